@@ -97,12 +97,53 @@ groups:
         annotations:
           summary: "objects have had fewer copies than their bucket asks for, for 15 minutes, and not by maintenance"
           do: "`holdfast cluster status` names the nodes; stop no other node until all nodes are up and have disk space"
+      - alert: HoldfastFragmentsMissing
+        expr: |
+          max by (job) (holdfast_health_finding{kind="fragments_missing"}) == 1
+            unless max by (job) (holdfast_health_finding{kind="maintenance"}) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "coded chunks have lacked fragments for 15 minutes, and no member is in maintenance"
+          do: "`holdfast cluster status` says how many more they can lose; stop nothing else until all members are up and have disk space"
+      - alert: HoldfastEmptySlots
+        expr: max by (job) (holdfast_health_finding{kind="empty_slots"}) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "there are fewer members than a code has fragments"
+          do: "add a member, or convert to a code with fewer fragments"
+      - alert: HoldfastStraysStay
+        expr: max by (job) (holdfast_health_finding{kind="strays_stay"}) == 1
+        for: 6h
+        labels: { severity: warning }
+        annotations:
+          summary: "chunks that were written as copies do not get their fragments"
+          do: "bring back the members that are down, free space on full disks, and fill empty slots"
+      - alert: HoldfastChunkShort
+        expr: max by (job) (holdfast_health_finding{kind="chunk_short"}) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "objects have too few fragments, and cannot be read"
+          do: "run `holdfast repair`, then `holdfast repair --lost` lists them; restore or delete them"
+      - alert: HoldfastChecksumsDiffer
+        expr: max by (job) (holdfast_health_finding{kind="checksums_differ"}) == 1
+        labels: { severity: critical }
+        annotations:
+          summary: "pieces of one chunk have different checksums"
+          do: "remove no member; the log of the node names the chunks. Check its memory and disk, and write the objects again from a backup"
+      - alert: HoldfastCodingMismatch
+        expr: max by (job) (holdfast_health_finding{kind="coding_mismatch"}) == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "rebuilt blocks or new parity have failed their check, and were not used"
+          do: "run `holdfast repair`; if it happens again on the same machine, test its memory"
       - alert: HoldfastChangeStuck
         expr: max by (job) (holdfast_health_finding{kind="change_stuck"}) == 1
         for: 15m
         labels: { severity: warning }
         annotations:
-          summary: "a change of the members does not go on"
+          summary: "a change of the members or a conversion does not go on"
           do: "`holdfast cluster layout` says what it waits for; start that member, free its disk, or cancel the change"
       - alert: HoldfastDiskFailed
         # `for` would start anew whenever a retry ends with another error, so we look two minutes back instead.

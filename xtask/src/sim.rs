@@ -22,6 +22,8 @@ const MEMBERS_DIVISOR: u64 = 8;
 const VERSIONS_DIVISOR: u64 = 2;
 /// The same for runs with imports.
 const IMPORTS_DIVISOR: u64 = 4;
+/// The same for runs with erasure coding.
+const ERASURE_DIVISOR: u64 = 2;
 
 pub fn run(arguments: &[String]) -> Outcome {
     process::run(simulator()?.args(arguments))
@@ -32,7 +34,7 @@ pub fn smoke() -> Outcome {
 }
 
 /// Runs so many seeds, from one on: with plain clients, and with clients that race. Fewer follow
-/// with versions, with imports, with replication, and in which the members change.
+/// with versions, with imports, with replication, with codes, and in which the members change.
 pub fn seeds(plain: u64, racing: u64, from: u64) -> Outcome {
     let fewer = racing / MEMBERS_DIVISOR;
     for (kind, count) in [
@@ -46,6 +48,7 @@ pub fn seeds(plain: u64, racing: u64, from: u64) -> Outcome {
         ("--members --imports", fewer),
         ("--replication", fewer),
         ("--members --replication", fewer / 2),
+        ("--erasure", racing / ERASURE_DIVISOR),
     ] {
         let mut simulator = simulator()?;
         simulator

@@ -241,6 +241,7 @@ class BucketInfo(TypedDict):
     versioning: VersioningState
     conflict: Conflict
     created: str
+    erasure: NotRequired[str | None]
     id: str
     importing: NotRequired[bool]
     mode: BucketMode
@@ -274,6 +275,7 @@ class BucketMade(TypedDict):
     versioning: VersioningState
     conflict: Conflict
     created: str
+    erasure: NotRequired[str | None]
     id: str
     importing: NotRequired[bool]
     mode: BucketMode
@@ -314,6 +316,7 @@ class Bucket(TypedDict):
     versioning: VersioningState
     conflict: Conflict
     created: str
+    erasure: NotRequired[str | None]
     id: str
     importing: NotRequired[bool]
     mode: BucketMode
@@ -372,7 +375,9 @@ class ChangeRequest(TypedDict):
     based_on: NotRequired[str | None]
     cancel: NotRequired[bool]
     copies: NotRequired[dict[str, int]]
+    default_erasure: NotRequired[str | None]
     drain: NotRequired[list[str]]
+    erasure: NotRequired[dict[str, str]]
     force: NotRequired[bool]
     give_up: NotRequired[bool]
     ignore_space: NotRequired[bool]
@@ -402,6 +407,31 @@ class PreviewedBucket(TypedDict):
     w: int
 
 
+class ByteBounds(TypedDict):
+    """Small objects keep copies, and only the number and the total size of a bucket's objects are known"""
+    max: int
+    min: int
+
+
+class ConvertedBucket(TypedDict):
+    """A bucket that gets another code"""
+    disk_bytes: NotRequired[ByteBounds | None]
+    disk_bytes_before: NotRequired[ByteBounds | None]
+    erasure: str
+    erasure_before: str
+    name: str
+
+
+class ErasurePreview(TypedDict):
+    """What a change of erasure codes would do. Bytes and times are estimates, without the buckets that cannot be counted"""
+    buckets: list[ConvertedBucket]
+    changes_nothing: bool
+    default_erasure: str
+    duration_s: NotRequired[int | None]
+    extra_bytes: int
+    moved_bytes: int
+
+
 class PreviewedMember(TypedDict):
     """A member after the change"""
     capacity_bytes: int
@@ -428,6 +458,7 @@ class ChangePreview(TypedDict):
     buckets: list[PreviewedBucket]
     bytes: int
     duration_s: NotRequired[int | None]
+    erasure: NotRequired[ErasurePreview | None]
     members: list[PreviewedMember]
     members_are_disks: bool
     moves: list[PlannedMove]
@@ -464,6 +495,8 @@ ChunkState: TypeAlias = Literal["present", "lost", "unknown"]
 class Chunk(TypedDict):
     """A chunk of a body"""
     bytes: int
+    erasure: NotRequired[str | None]
+    fragments: NotRequired[list[Node | None] | None]
     homes: NotRequired[list[Node] | None]
     number: int
     part: int
@@ -655,6 +688,33 @@ class EventCopiesLost(TypedDict):
     node: Node
 
 
+class EventPiecesDiffer(TypedDict):
+    """Something that happened, as seen by the node that reports it"""
+    bucket: NotRequired[str | None]
+    chunk: str
+    event: Literal["pieces_differ"]
+    at: NotRequired[str]
+    node: Node
+
+
+class EventCodingMismatch(TypedDict):
+    """Something that happened, as seen by the node that reports it"""
+    bucket: NotRequired[str | None]
+    chunk: str
+    event: Literal["coding_mismatch"]
+    at: NotRequired[str]
+    node: Node
+
+
+class EventChunkShort(TypedDict):
+    """Something that happened, as seen by the node that reports it"""
+    bucket: NotRequired[str | None]
+    key: str
+    event: Literal["chunk_short"]
+    at: NotRequired[str]
+    node: Node
+
+
 class EventRepairBegun(TypedDict):
     """Something that happened, as seen by the node that reports it"""
     event: Literal["repair_begun"]
@@ -715,8 +775,8 @@ class EventForgotten(TypedDict):
 Event: TypeAlias = Union[
     EventMissed, EventSuspect, EventDown, EventStopped, EventUp, EventMaintenance, EventRejoined, EventAutopilotRemoves, EventClockOff,
     EventClockRight, EventOldCopyFound, EventFilling, EventFilled, EventHintStored, EventHintDelivered, EventRepaired, EventMended,
-    EventRegisterDamaged, EventCopiesLost, EventRepairBegun, EventRepairEnded, EventSiblingsMade, EventSiblingsResolved, EventGateHeld,
-    EventForgotten,
+    EventRegisterDamaged, EventCopiesLost, EventPiecesDiffer, EventCodingMismatch, EventChunkShort, EventRepairBegun, EventRepairEnded,
+    EventSiblingsMade, EventSiblingsResolved, EventGateHeld, EventForgotten,
 ]
 
 
@@ -919,9 +979,12 @@ class Layout(TypedDict):
 
 
 class BucketCopies(TypedDict):
-    """A bucket and its number of copies"""
+    """A bucket, its number of copies and its erasure code"""
     copies: int
     copies_before: int
+    erasure: str
+    erasure_before: str
+    erasure_is_default: bool
     name: str
 
 
@@ -941,11 +1004,26 @@ class MemberShare(TypedDict):
     zone: str
 
 
-ChangePhase: TypeAlias = Literal["idle", "filling", "moving", "finishing"]
+class ConversionProgress(TypedDict):
+    """How far a conversion is"""
+    buckets: list[str]
+    bytes_left: NotRequired[int | None]
+    is_cancelled: bool
+    left_s: NotRequired[int | None]
+    partitions_done: int
+    partitions_in_step: int
+    partitions_total: int
+    percent: int
+    sentence: str
+    stuck: NotRequired[str | None]
+
+
+ChangePhase: TypeAlias = Literal["idle", "filling", "moving", "finishing", "converting"]
 
 
 class ChangeProgress(TypedDict):
     """How far a change of the layout is"""
+    conversion: NotRequired[ConversionProgress | None]
     left_s: NotRequired[int | None]
     percent: NotRequired[int | None]
     phase: ChangePhase
@@ -956,6 +1034,7 @@ class ChangeProgress(TypedDict):
 class LayoutStatus(TypedDict):
     """The members, and how far a change is"""
     buckets: list[BucketCopies]
+    default_erasure: str
     epoch: int
     members: list[MemberShare]
     members_are_disks: bool
@@ -1198,6 +1277,7 @@ class RoomForecast(TypedDict):
 
 class BucketSize(TypedDict):
     bytes: int
+    erasure: NotRequired[str | None]
     name: str
     objects: int
 
@@ -1890,11 +1970,12 @@ class Checked(TypedDict):
 
 
 FindingKind: TypeAlias = Literal[
-    "data_loss", "unavailable", "master_key_missing", "certificate_expired", "master_key_file_changed", "node_down", "disk_failed",
-    "disk_stalled", "disk_full", "change_stuck", "refilling", "clock_off", "event_queue_full", "maintenance", "changing", "copies_missing",
-    "catching_up", "writes_waiting", "events_waiting", "audit_failing", "audit_dropped", "replication_behind", "import_stalled",
-    "restore_unfinished", "backup_old", "disk_low", "garbage_backlog", "certificate_expiring", "unsafe_no_sync", "versions_differ",
-    "repairing", "single_copy", "disk_unused", "space_held", "all_nodes_needed", "fewer_nodes_than_copies",
+    "data_loss", "chunk_short", "unavailable", "master_key_missing", "certificate_expired", "master_key_file_changed", "checksums_differ",
+    "node_down", "disk_failed", "disk_stalled", "disk_full", "change_stuck", "refilling", "empty_slots", "clock_off", "event_queue_full",
+    "maintenance", "changing", "copies_missing", "fragments_missing", "catching_up", "writes_waiting", "strays_stay", "coding_mismatch",
+    "events_waiting", "audit_failing", "audit_dropped", "replication_behind", "import_stalled", "restore_unfinished", "backup_old",
+    "disk_low", "garbage_backlog", "certificate_expiring", "unsafe_no_sync", "versions_differ", "repairing", "single_copy", "converting",
+    "strays", "disk_unused", "space_held", "all_nodes_needed", "fewer_nodes_than_copies",
 ]
 
 
@@ -2017,6 +2098,7 @@ class View(TypedDict):
 class Located(TypedDict):
     """Where a key is stored"""
     bucket: str
+    codes: NotRequired[list[str]]
     homes: int
     key: str
     partition: int

@@ -698,7 +698,7 @@ class Operations(Transport):
         return self._json(Request("GET", "/v1/layout", headers={"If-None-Match": if_none_match}))
 
     def apply_layout(self, body: models.ChangeRequest) -> models.ChangeApplied:
-        """Change the members or a bucket's copies
+        """Change the members, a bucket's copies, or an erasure code
 
         Takes the `change` of a preview, and returns when the members have chosen the new layout. The data move afterwards. Needs the
         admin token or the root key.
@@ -706,7 +706,7 @@ class Operations(Transport):
         return self._json(Request("POST", "/v1/layout/apply", json=body))
 
     def preview_layout(self, body: models.ChangeRequest) -> models.ChangePreviewed:
-        """Preview a change of the members or of a bucket's copies
+        """Preview a change of the members, of a bucket's copies, or of an erasure code
 
         Changes nothing. A replaced member that is down is added to `remove`. Needs the admin token or the root key.
         """

@@ -42,6 +42,8 @@ pub struct NodeConfig {
     /// A record that knows of more lives than this forgets those that are over; [`LIVES_KEPT`]
     /// except in tests.
     pub lives_kept: usize,
+    /// The length of a block of a chunk, as the store checks it; [`crate::types::erasure::BLOCK_BYTES`] except in tests.
+    pub block_bytes: u32,
     /// Key of the hash in fingerprints. Secret, and the same on every member (rule A1).
     pub fingerprint_key: FingerprintKey,
     /// Time between two comparisons, each with the next member, in milliseconds.

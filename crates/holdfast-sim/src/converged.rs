@@ -5,13 +5,14 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use holdfast_core::bodies::placement::chunk_position;
+use holdfast_core::bodies::placement::{Placement, chunk_partition};
 use holdfast_core::registry::N_DEFAULT;
 use holdfast_core::registry::Registry;
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::content::Manifest;
+use holdfast_core::types::erasure::{Piece, PieceId};
 use holdfast_core::types::ids::{BucketId, ChunkId, NodeId, SYSTEM_BUCKET, UploadId};
-use holdfast_core::types::place::{Place, partition_of};
+use holdfast_core::types::place::Place;
 use holdfast_core::types::record::{Record, Sibling};
 use holdfast_core::types::storage::{ChunkToken, Space, Storage};
 use holdfast_core::wire::format::record::decode_row;
@@ -191,14 +192,25 @@ fn check_chunks(
             let id = ChunkId { part: part.id, index };
             let length = (part.size - u64::from(index) * u64::from(part.chunk_bytes)).min(u64::from(part.chunk_bytes));
             let expected = bodies::bytes_of(part.id.0, index, length as usize);
-            let partition = partition_of(chunk_position(id), world.layout.partition_bits());
-            let homes: Vec<NodeId> = world.layout.homes(partition, settings.copies()).collect();
-            for home in homes {
-                let member = number_of(world, home);
-                let found = read_chunk(world, member, partition, id, length as u32);
-                if found.as_ref() != Some(&expected) {
-                    let found = found.map(|bytes| bytes.len());
-                    let what = format!("n{member} has {found:?} bytes of chunk {id:?} of {:?}", place.key);
+            let (layout, partition) = (world.layout.clone(), chunk_partition(&world.layout, id));
+            let placement = Placement::of_chunk(&layout, id, settings.copies());
+            for (piece, home) in placement.with_length(length as u32, world.block_bytes()).pieces() {
+                let member = number_of(world, home.expect("operators have given up codes with empty slots"));
+                // The bytes of a fragment were checked when it was stored.
+                let is_intact = match piece {
+                    Piece::Copy => read_chunk(world, member, partition, id, length as u32).as_ref() == Some(&expected),
+                    Piece::Fragment(_) => {
+                        let (store, chunk) = (&world.members[member].disk.store, id);
+                        store.has_piece(PieceId {
+                            partition,
+                            chunk,
+                            piece,
+                        })
+                    }
+                };
+                if !is_intact {
+                    let (piece, chunk) = (trace_text::piece(piece), trace_text::chunk(id));
+                    let what = format!("n{member} has no intact {piece} of {chunk} of {:?}", place.key);
                     violated(world, monitor, what);
                 }
             }

@@ -220,6 +220,36 @@ pub enum Situation {
     RequestsDelayed,
     /// A replica has refused a state that was read before the one that it has.
     RequestsOutdated,
+    /// Chunks that were written as fragments, and those that were written as copies instead (rule E3).
+    StripesWritten,
+    WritesFellBack,
+    /// A read rebuilt blocks.
+    DegradedReads,
+    /// A member was asked which pieces of a chunk it holds (rule E7).
+    SurveyQuestions,
+    /// A home could not make its piece, because the chunk is short.
+    ShortChunksMet,
+    PiecesMade,
+    StraysDropped,
+    /// Operators' changes of codes that were made, by their kind.
+    CodesSet,
+    CodesUnset,
+    ConversionsCancelled,
+    /// An operator went back to copies, because a removal had left too few members for a code.
+    EmptySlotsGivenUp,
+    /// Layouts with a step of a conversion (rule E9), and conversions that ended under load.
+    ConversionSteps,
+    ConversionsEnded,
+    /// The members changed while a conversion was under way.
+    ConversionsInterrupted,
+    /// The codec computed a wrong block.
+    CodecErred,
+    ParityFalsified,
+    /// A node noticed a wrong block or wrong parity (rule E4).
+    MismatchesNoticed,
+    /// Falsified parity was encoded anew.
+    ParityMended,
+    FragmentsRotted,
 }
 
 impl Situation {
@@ -425,8 +455,43 @@ impl Situation {
         Self::RequestsOutdated,
     ];
 
+    /// What runs with erasure coding must meet.
+    pub const OF_ERASURE: [Self; 31] = [
+        Self::Operations,
+        Self::Faults,
+        Self::PowerCuts,
+        Self::DisksFilled,
+        Self::HostsLost,
+        Self::GatewayHandedOn,
+        Self::WireRoundTrips,
+        Self::BarriersOpened,
+        Self::Drains,
+        Self::Replacements,
+        Self::Removals,
+        Self::SettledUnderLoad,
+        Self::StripesWritten,
+        Self::WritesFellBack,
+        Self::DegradedReads,
+        Self::SurveyQuestions,
+        Self::ShortChunksMet,
+        Self::PiecesMade,
+        Self::StraysDropped,
+        Self::CodesSet,
+        Self::CodesUnset,
+        Self::ConversionsCancelled,
+        Self::EmptySlotsGivenUp,
+        Self::ConversionSteps,
+        Self::ConversionsEnded,
+        Self::ConversionsInterrupted,
+        Self::CodecErred,
+        Self::ParityFalsified,
+        Self::MismatchesNoticed,
+        Self::ParityMended,
+        Self::FragmentsRotted,
+    ];
+
     /// One more than the number of the last situation.
-    const COUNT: usize = Self::RequestsOutdated as usize + 1;
+    const COUNT: usize = Self::FragmentsRotted as usize + 1;
 }
 
 /// How often each situation was met.

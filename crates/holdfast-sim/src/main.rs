@@ -35,6 +35,8 @@ usage: cargo xtask sim --seeds N [--from S] [--jobs J] [--hashes]     run N seed
        cargo xtask sim --replication --seeds N | --seed S             the same with buckets that are replicated and backed up
        cargo xtask sim --members [--rounds | --versions | --imports | --replication] --seeds N
                                                                       the same while operators change the members
+       cargo xtask sim --erasure [--members] --seeds N | --seed S     up to eight members with codes that change; with
+                                                                      --members, the members change in each seed
        cargo xtask sim --hosts [...] --seeds N                        any of these, with several disks on a host in each seed
        cargo xtask sim --planted [--from S] [--only NAME] [--both]    check that every planted fault is noticed;
                                                                       --both: also by checkers that see only
@@ -68,6 +70,8 @@ enum UsageError {
     UnknownFault(String),
     #[error("a cluster has 1 to {MEMBERS_MAX} members, not {0}")]
     ClusterSize(u64),
+    #[error("--erasure has clients of its own; leave out {0}")]
+    OtherClients(&'static str),
 }
 
 struct Arguments(Vec<String>);
@@ -130,6 +134,10 @@ fn act(arguments: &Arguments) -> Result<bool, UsageError> {
     if arguments.flag("--traffic") {
         return print_traffic(arguments).map(|()| true);
     }
+    let mut clients = ["--rounds", "--versions", "--imports", "--replication"].into_iter();
+    if let Some(other) = clients.find(|other| arguments.flag(other) && arguments.flag("--erasure")) {
+        return Err(UsageError::OtherClients(other));
+    }
     if let Some(seed) = arguments.number("--seed")? {
         return replay(arguments, seed);
     }
@@ -165,6 +173,7 @@ fn seeds(arguments: &Arguments, from: u64, count: u64) -> Result<bool, UsageErro
         versions: arguments.flag("--versions"),
         imports: arguments.flag("--imports"),
         replication: arguments.flag("--replication"),
+        erasure: arguments.flag("--erasure"),
         members: arguments.flag("--members"),
         hosts: arguments.flag("--hosts"),
         planted: arguments.value("--planted-fault").map(fault).transpose()?,
@@ -224,6 +233,7 @@ fn replay(arguments: &Arguments, seed: u64) -> Result<bool, UsageError> {
         versions: arguments.flag("--versions") || usual.versions,
         imports: arguments.flag("--imports") || usual.imports,
         replication: arguments.flag("--replication") || usual.replication,
+        erasure: arguments.flag("--erasure") || usual.erasure,
         members: arguments.flag("--members") || usual.members,
         hosts: arguments.flag("--hosts"),
         ..RunOptions::default()
@@ -248,6 +258,7 @@ fn all_faults() -> Vec<Planted> {
         &Planted::OF_VERSIONS,
         &Planted::OF_IMPORTS,
         &Planted::OF_REPLICATION,
+        &Planted::OF_ERASURE,
     ]
     .concat()
 }
@@ -329,6 +340,7 @@ fn medians(faults: &[Planted], from: u64, starts: u64, jobs: usize) -> bool {
 
 fn replay_command(seed: u64, options: RunOptions) -> String {
     let kind = match (options.versions, options.rounds) {
+        _ if options.erasure => " --erasure",
         _ if options.replication => " --replication",
         _ if options.imports => " --imports",
         (true, _) => " --versions",

@@ -22,6 +22,7 @@ use crate::coverage::{Coverage, Situation};
 use crate::observation::{Cause, RowChange};
 use crate::trace::Trace;
 use crate::trace_text;
+use crate::truth::chunks::ChunksTruth;
 use crate::truth::imports::ImportsTruth;
 use crate::truth::versions::VersionsTruth;
 use crate::truth::{KeyIx, NodeIx, Truth, WriteIx, copies_of};
@@ -41,6 +42,7 @@ pub struct Monitor {
     pub imports: Option<ImportsTruth>,
     /// Row keys of object versions that at least one node has deleted from its disk.
     pub erased_versions: BTreeSet<Vec<u8>>,
+    pub chunks: ChunksTruth,
     pub layouts: ChosenLayouts,
     pub coverage: Coverage,
     pub trace: Trace,
@@ -63,6 +65,7 @@ impl Monitor {
             versions: None,
             imports: None,
             erased_versions: BTreeSet::new(),
+            chunks: ChunksTruth::default(),
             layouts: ChosenLayouts::default(),
             coverage: Coverage::default(),
             trace,

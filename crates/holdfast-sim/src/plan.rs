@@ -5,15 +5,20 @@
 //! old layout code failed in 11 of 20 runs with crashes alone, and in none with crashes, partitions
 //! and clock errors.
 
+mod erasure;
+
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use holdfast_core::config::MESSAGE_LIFE_MS;
 use holdfast_core::layout::{Layout, Member};
+use holdfast_core::types::erasure::BLOCK_BYTES;
 use holdfast_core::types::ids::NodeId;
 
 use crate::rng::{Rng, Stream};
+
+pub use erasure::ErasurePlan;
 
 /// Message life in runs that collect garbage, in milliseconds.
 const SHORT_LIFE_MS: u64 = 6_000;
@@ -76,10 +81,14 @@ pub enum FaultKind {
     HostCutOff,
     /// A host returns with empty disks.
     HostLost,
+    /// For a while, the codec of a machine computes some blocks wrongly.
+    WrongCodec,
+    /// Parity fragments on one machine become wrong, and get checksums that fit.
+    WrongParity,
 }
 
 impl FaultKind {
-    /// The kinds that do not depend on hosts.
+    /// The kinds that depend neither on hosts nor on codes.
     pub const ALL: [Self; 22] = [
         Self::Loss,
         Self::LateDelivery,
@@ -188,8 +197,10 @@ pub struct SeedPlan {
     pub round_loss: u64,
     /// So many of a thousand loads of rows must wait for the disk. The others find their rows cached.
     pub cold_loads: u64,
-    /// `None`: the founders stay the members.
+    /// `None`: the founding layout stays.
     pub changes: Option<ChangePlan>,
+    /// `None`: no code is ever set.
+    pub erasure: Option<ErasurePlan>,
 }
 
 /// How the members change in a run.
@@ -282,6 +293,7 @@ impl SeedPlan {
             round_loss: *Rng::new(seed, Stream::Rounds).pick(&[0, 0, 50, 250]),
             message_life_ms: if forgets { SHORT_LIFE_MS } else { MESSAGE_LIFE_MS },
             changes: None,
+            erasure: None,
         }
     }
 
@@ -323,7 +335,7 @@ impl SeedPlan {
     pub(crate) fn survives_host_of(&self, machine: usize) -> bool {
         let hosts: BTreeSet<&u64> = self.hosts.iter().take(self.members).collect();
         hosts.len() > 2
-            && self.changes.is_none()
+            && !self.changes_members()
             && 2 * self.disks_beside(machine).len() < self.members
             && self.buckets.iter().all(|bucket| bucket.n > 1)
     }
@@ -352,11 +364,16 @@ impl SeedPlan {
 
     /// The founding layout.
     pub(crate) fn layout(&self) -> Arc<Layout> {
-        if self.hosts.is_empty() {
-            return layout(self.members, self.partition_bits);
+        let plain = if self.hosts.is_empty() {
+            layout(self.members, self.partition_bits)
+        } else {
+            let members = (1..=self.members as u64).map(|number| self.member(number));
+            Arc::new(Layout::of_disks(members.collect(), self.partition_bits))
+        };
+        match self.erasure.as_ref().and_then(|erasure| erasure.founding_code) {
+            Some(code) => Arc::new(Layout::clone(&plain).with_default_code(code).expect("the code fits")),
+            None => plain,
         }
-        let members = (1..=self.members as u64).map(|number| self.member(number));
-        Arc::new(Layout::of_disks(members.collect(), self.partition_bits))
     }
 
     /// The same plan with operators who change the members.
@@ -415,6 +432,14 @@ impl SeedPlan {
     /// The N of buckets in a run with locks. A lock needs three copies, so that one wrong clock is outvoted (rule V8).
     pub(crate) fn n_with_locks(&self) -> u8 {
         self.buckets.iter().map(|bucket| bucket.n).fold(3, u8::max)
+    }
+
+    pub(crate) fn changes_members(&self) -> bool {
+        self.changes.is_some() && self.erasure.as_ref().is_none_or(|erasure| erasure.changes_members)
+    }
+
+    pub(crate) fn block_bytes(&self) -> u32 {
+        self.erasure.as_ref().map_or(BLOCK_BYTES, |erasure| erasure.block_bytes)
     }
 
     /// Founders and joiners.

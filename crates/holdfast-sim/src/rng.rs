@@ -47,6 +47,10 @@ pub enum Stream {
     Hosts = 16,
     /// Whether disks hang or refuse writes.
     FailingDisks = 17,
+    /// The members, codes and further faults of a run with erasure coding.
+    ErasurePlan = 18,
+    /// Changes of codes, and the codec's delays and faults.
+    Codes = 19,
 }
 
 impl Rng {

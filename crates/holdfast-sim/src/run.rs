@@ -201,6 +201,7 @@ impl Run {
             }
         }
         self.world.check_former_homes(&mut self.monitor);
+        self.world.check_pieces_at_rest(&mut self.monitor);
         self.absence();
         self.write_once_more();
     }

@@ -19,6 +19,8 @@ pub struct RunOptions {
     pub imports: bool,
     /// Replicate buckets and list them for a backup, whatever the three above say.
     pub replication: bool,
+    /// Set and change codes, with clients that mostly write and read chunks. It excludes the four above.
+    pub erasure: bool,
     /// Change the members during the run.
     pub members: bool,
     /// Give the hosts of every seed several disks, instead of every seventh.
@@ -37,6 +39,7 @@ impl RunOptions {
             versions: Planted::OF_VERSIONS.contains(&fault),
             imports: Planted::OF_IMPORTS.contains(&fault),
             replication: Planted::OF_REPLICATION.contains(&fault),
+            erasure: Planted::OF_ERASURE.contains(&fault),
             members: Planted::OF_MEMBERS.contains(&fault),
             ..Self::default()
         }
@@ -49,6 +52,9 @@ impl RunOptions {
 
     pub(crate) fn plan(self, seed: u64) -> SeedPlan {
         let plan = SeedPlan::draw(seed);
+        if self.erasure {
+            return plan.with_erasure(self.hosts, self.members);
+        }
         let plan = if self.hosts || seed % 7 == 6 {
             plan.with_hosts()
         } else {
@@ -68,7 +74,9 @@ impl RunOptions {
 
     /// The situations that many such runs must meet.
     pub const fn situations(self) -> &'static [Situation] {
-        if self.members {
+        if self.erasure {
+            &Situation::OF_ERASURE
+        } else if self.members {
             &Situation::OF_MEMBERS
         } else if self.replication {
             &Situation::OF_REPLICATION

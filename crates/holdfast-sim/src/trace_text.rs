@@ -4,11 +4,14 @@ use std::fmt::{self, Display};
 
 use holdfast_core::layout::Layout;
 use holdfast_core::node::Input;
+use holdfast_core::types::coding::CodingResult;
 use holdfast_core::types::content::Revision;
 use holdfast_core::types::context::Context;
-use holdfast_core::types::ids::{Dot, Tick, VersionId};
+use holdfast_core::types::erasure::{Piece, PieceId};
+use holdfast_core::types::ids::{ChunkId, Dot, Tick, VersionId};
 use holdfast_core::types::record::Record;
 use holdfast_core::wire::message::{Envelope, Message, ReadResult, ShardRows, VersionsHeld, WritePurpose};
+use holdfast_core::wire::piece_message::{PieceReply, PieceRequest};
 use holdfast_core::wire::request::{Answer, ClientRequest, PageEntry, PutValue, Request, UploadStep};
 use holdfast_core::wire::round_message::{Proposal, RoundRequest};
 
@@ -134,6 +137,9 @@ pub fn kind(message: &Message) -> u64 {
         Message::RoundReply { op, .. } => (30, *op),
         Message::Layout { op, .. } => (31, *op),
         Message::LayoutReply { op, .. } => (0, *op),
+        // All five bits are taken, so these share the numbers of their counterparts for copies.
+        Message::Piece { op, .. } => (9, *op),
+        Message::PieceReply { op, .. } => (10, *op),
     };
     op.0 << 5 | tag
 }
@@ -197,6 +203,11 @@ pub fn envelope(envelope: &Envelope) -> String {
         }
         Message::LeaseGrant { op, up_to } => format!("granted {:x} up to {}", op.0, tick(*up_to)),
         Message::Round { op, ask } => format!("round {:x} {}", op.0, round(ask)),
+        Message::Piece { op, ask } => format!("piece {:x} {}", op.0, piece_request(ask)),
+        Message::PieceReply { op, reply } => format!("piece reply {:x} {}", op.0, piece_reply(reply)),
+        Message::WriteChunk {
+            op, header, stands_for, ..
+        } => format!("write {:x} copy of {} for {stands_for:?}", op.0, chunk(header.id)),
         Message::ForwardReply { op, answer } => format!("forwarded {:x} {}", op.0, self::answer(answer)),
         Message::ListReply { op, result: Ok(shards) } => {
             let shards = shards.iter().map(|shard| match shard {
@@ -215,6 +226,65 @@ pub fn envelope(envelope: &Envelope) -> String {
     )
 }
 
+/// The first digits of a chunk's part, and its index.
+#[must_use]
+pub fn chunk(id: ChunkId) -> String {
+    format!("chunk {:08x}.{}", id.part.0 >> 96, id.index)
+}
+
+/// `copy`, or the number of a fragment and its code.
+#[must_use]
+pub fn piece(piece: Piece) -> String {
+    match piece {
+        Piece::Copy => "copy".to_owned(),
+        Piece::Fragment(fragment) => format!("{}/{}", fragment.index(), fragment.code()),
+    }
+}
+
+#[must_use]
+pub fn piece_id(id: PieceId) -> String {
+    format!("{} of {}", piece(id.piece), chunk(id.chunk))
+}
+
+fn piece_request(ask: &PieceRequest) -> String {
+    match ask {
+        PieceRequest::Write(header, body) => format!("write {}", piece_id(header.piece_id(body.piece))),
+        PieceRequest::Read(range) => format!("read {} at {}+{}", piece_id(range.id), range.from, range.length),
+        PieceRequest::Survey { chunk: id, pass, .. } => format!("survey {pass} of {}", chunk(*id)),
+        PieceRequest::Confirm(pieces) => {
+            let pieces: Vec<String> = pieces.iter().map(|wanted| piece_id(wanted.id)).collect();
+            format!("confirm {}", pieces.join(", "))
+        }
+        PieceRequest::Make(wanted, _) => format!("make {}", piece_id(wanted.id)),
+        PieceRequest::Remake(wanted) => format!("remake {}", piece_id(wanted.id)),
+        PieceRequest::Suspect(id) => format!("suspect {}", piece_id(*id)),
+        other => short(other),
+    }
+}
+
+fn piece_reply(reply: &PieceReply) -> String {
+    match reply {
+        PieceReply::Read { piece: of, result, .. } => {
+            format!(
+                "{} has {:?}",
+                piece(*of),
+                result.as_ref().map(|slice| slice.bytes.len())
+            )
+        }
+        PieceReply::Survey { pass, result: Ok(held) } => {
+            let pieces = held.chunk.iter().flat_map(|chunk| &chunk.pieces);
+            let pieces: Vec<String> = pieces.map(|stored| piece(stored.piece)).collect();
+            format!("survey {pass} finds {pieces:?} (busy: {})", held.is_busy)
+        }
+        PieceReply::Confirmed(digests) => {
+            let marks = digests.iter().map(|digest| if digest.is_some() { '+' } else { '-' });
+            format!("confirmed {}", marks.collect::<String>())
+        }
+        PieceReply::Made(id, outcome) => format!("made {} {outcome:?}", chunk(*id)),
+        other @ PieceReply::Survey { .. } => short(other),
+    }
+}
+
 /// The members go by their numbers in the run, which are one below their ids.
 #[must_use]
 pub fn layout(layout: &Layout) -> String {
@@ -223,8 +293,18 @@ pub fn layout(layout: &Layout) -> String {
         .iter()
         .filter_map(|member| Some(format!("n{} {:?}", member.id.0 - 1, layout.role(member.id)?)));
     let state = if layout.is_joint() { "joint" } else { "settled" };
+    let codes = if layout.has_codes() {
+        let choices: Vec<_> = layout.code_choices().collect();
+        let (default, conversion) = (layout.default_code(), layout.conversion());
+        format!(
+            " default {default:?}, {choices:?}, {conversion:?}, moving: {}",
+            layout.is_moving_chunks()
+        )
+    } else {
+        String::new()
+    };
     format!(
-        "epoch {} ({state}: {})",
+        "epoch {} ({state}: {}){codes}",
         layout.epoch(),
         members.collect::<Vec<_>>().join(", ")
     )
@@ -286,7 +366,11 @@ pub fn request(request: &ClientRequest) -> String {
             }
             step => format!("upload {:?} {}", upload.key.key, short(step)),
         },
-        Request::WriteChunk(chunk) => format!("write chunk {:?}", chunk.id),
+        Request::WriteChunk(write) => format!("write {} of {} bytes", chunk(write.id), write.body.len()),
+        Request::ReadChunk(read) => {
+            let (from, length, of) = (read.from, read.length, read.chunk_length);
+            format!("read {} at {from}+{length} of {of:?}", chunk(read.id))
+        }
         other => short(other),
     }
 }
@@ -307,6 +391,8 @@ pub const fn input_kind(input: &Input) -> &'static str {
         Input::Loaded(..) => "loaded",
         Input::ChunkWritten(..) => "chunk written",
         Input::ChunkRead(..) => "chunk read",
+        Input::PieceRead(..) => "piece read",
+        Input::Coded(..) => "coded",
         Input::ChunksRemoved(..) => "chunks removed",
         Input::Timer => "timer",
     }
@@ -320,6 +406,14 @@ pub fn input(input: &Input) -> String {
             let length = result.as_ref().map(|bytes| bytes.as_ref().map(bytes::Bytes::len));
             format!("chunk read {} {length:?}", token.0)
         }
+        Input::PieceRead(token, result) => {
+            let length = result.as_ref().map(|read| read.as_ref().map(|slice| slice.bytes.len()));
+            format!("piece read {} {length:?}", token.0)
+        }
+        Input::Coded(op, CodingResult::Encoded(fragments)) => {
+            format!("coded {:x}: {} fragments", op.0, fragments.len())
+        }
+        Input::Coded(op, CodingResult::Assembled(bytes)) => format!("coded {:x}: {} bytes", op.0, bytes.len()),
         other => short(other),
     }
 }

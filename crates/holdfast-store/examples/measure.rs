@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use holdfast_core::types::ids::{BucketId, ChunkId, ObjectKey, PartId, Partition};
 use holdfast_core::types::storage::{
-    Batch, ChunkHeader, ChunkToken, ChunkWriteError, ReadError, Space, Storage, Visit, WriteSeq,
+    Batch, ChunkHeader, ChunkToken, ChunkWriteError, PieceSlice, ReadError, Space, Storage, Visit, WriteSeq,
 };
 use holdfast_store::{Completions, Engine, Options, StoreFailure};
 
@@ -61,6 +61,8 @@ impl Completions for Waiters {
         result.expect("undamaged").expect("present");
         self.token(token);
     }
+
+    fn piece_read(&self, _: ChunkToken, _: Result<Option<Box<PieceSlice>>, ReadError>) {}
 
     fn chunks_removed(&self, _: ChunkToken, _: Result<(), ChunkWriteError>) {}
 

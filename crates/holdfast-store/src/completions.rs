@@ -3,16 +3,30 @@
 use std::fmt;
 
 use bytes::Bytes;
+use holdfast_core::types::erasure::{Piece, PieceRange};
 use holdfast_core::types::ids::{ChunkId, Partition};
-use holdfast_core::types::storage::{ChunkToken, ChunkWriteError, ReadError, WriteSeq};
+use holdfast_core::types::storage::{ChunkToken, ChunkWriteError, PieceSlice, ReadError, WriteSeq};
 
-/// A range of a chunk. What lies beyond the end of the chunk is cut off.
+use crate::piece::piece_id;
+
+/// A range of a copy of a chunk. What lies beyond the end of the chunk is cut off.
 #[derive(Clone, Copy, Debug)]
 pub struct ChunkSlice {
     pub partition: Partition,
     pub id: ChunkId,
     pub from: u32,
     pub length: u32,
+}
+
+impl From<ChunkSlice> for PieceRange {
+    fn from(range: ChunkSlice) -> Self {
+        Self {
+            id: piece_id(range.partition, range.id, Piece::Copy),
+            from: range.from,
+            length: range.length,
+            with_checksums: false,
+        }
+    }
 }
 
 /// Receives the results of the engine's own threads.
@@ -42,7 +56,15 @@ pub trait Completions: Send + Sync {
         false
     }
 
-    /// A removal of chunks ended. `Ok`: none of them can be read, and none returns after a crash
+    /// A read of a piece ended. `None`: there is no such piece on this disk.
+    fn piece_read(&self, token: ChunkToken, result: Result<Option<Box<PieceSlice>>, ReadError>);
+
+    /// Like [`Self::take_chunk_read`], from within `Storage::read_piece`.
+    fn take_piece_read(&self, _token: ChunkToken, _range: PieceRange) -> bool {
+        false
+    }
+
+    /// A removal of chunks or pieces ended. `Ok`: none of them can be read, and none returns after a crash
     /// once a later batch is durable. `Err`: some may be left.
     fn chunks_removed(&self, token: ChunkToken, result: Result<(), ChunkWriteError>);
 

@@ -22,16 +22,29 @@ use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use parking_lot::Mutex;
 
 use crate::disk::{Disk, WhichSync};
 use crate::open_error::OpenError;
 
-/// The format of a new store. It is the oldest one, so that an operator can go back to an earlier release.
-const FIRST_FORMAT: u32 = 1;
+/// The number in the file `FORMAT`. A store keeps the oldest format that its contents allow, so that an operator
+/// can go back to an earlier release.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[repr(u32)]
+pub enum StoreFormat {
+    First = 1,
+    /// The store may hold rows of versions, which earlier releases would misread (rule V12).
+    Versions = 2,
+    /// It may also hold fragments. Earlier releases would take one for a torn tail, and cut it off (rule E10).
+    Fragments = 3,
+}
 
-/// The newest format that this version reads. A store gets it with the first row that earlier releases would misread.
-const FORMAT: u32 = 2;
+impl StoreFormat {
+    const NEWEST: Self = Self::Fragments;
+}
+
 const FORMAT_PREFIX: &str = "holdfast-store ";
 
 /// Whether a directory contains a store, complete or damaged.
@@ -62,18 +75,18 @@ impl DataDir {
         let lock = lock(root)?;
         let format = read_format(root)?;
         if let Some(found) = format
-            && found > FORMAT
+            && found > StoreFormat::NEWEST as u32
         {
             return Err(OpenError::NewerFormat {
                 path: root.to_path_buf(),
                 found,
-                supported: FORMAT,
+                supported: StoreFormat::NEWEST as u32,
             });
         }
         let data_dir = Self {
             root: root.to_path_buf(),
             is_new: format.is_none(),
-            format: format.unwrap_or(FIRST_FORMAT),
+            format: format.unwrap_or(StoreFormat::First as u32),
             lock: Arc::new(lock),
         };
         for directory in [data_dir.rows(), data_dir.segments()] {
@@ -107,7 +120,7 @@ impl DataDir {
     /// were opened and found empty.
     pub(crate) fn finish(&mut self, disk: &Disk) -> Result<(), OpenError> {
         let written = if self.is_new {
-            write_format(disk, &self.root, FIRST_FORMAT)
+            write_format(disk, &self.root, StoreFormat::First)
         } else {
             Ok(())
         };
@@ -122,7 +135,8 @@ impl DataDir {
         FormatFile {
             disk: disk.clone(),
             root: self.root.clone(),
-            is_raised: AtomicBool::new(self.format == FORMAT),
+            number: AtomicU32::new(self.format),
+            raising: Mutex::new(()),
         }
     }
 
@@ -143,22 +157,35 @@ impl DataDir {
 pub(crate) struct FormatFile {
     disk: Disk,
     root: PathBuf,
-    is_raised: AtomicBool,
+    /// The format that is durable.
+    number: AtomicU32,
+    /// Writers of rows and of fragments may raise the format at the same time.
+    raising: Mutex<()>,
 }
 
 impl FormatFile {
-    /// Whether the store has the newest format.
-    pub(crate) fn is_raised(&self) -> bool {
-        self.is_raised.load(Ordering::Acquire)
+    pub(crate) fn get(&self) -> StoreFormat {
+        match self.number.load(Ordering::Acquire) {
+            1 => StoreFormat::First,
+            2 => StoreFormat::Versions,
+            _ => StoreFormat::Fragments,
+        }
     }
 
-    /// Gives the store the newest format, durably. Only one thread at a time may call this.
-    pub(crate) fn raise(&self) -> io::Result<()> {
-        write_format(&self.disk, &self.root, FORMAT)?;
+    /// Gives the store this format durably, unless it has it or a later one.
+    pub(crate) fn raise(&self, format: StoreFormat) -> io::Result<()> {
+        if self.get() >= format {
+            return Ok(());
+        }
+        let _raising = self.raising.lock();
+        if self.get() >= format {
+            return Ok(());
+        }
+        write_format(&self.disk, &self.root, format)?;
         self.disk.sync_dir(WhichSync::Root, &self.root)?;
-        self.is_raised.store(true, Ordering::Release);
+        self.number.store(format as u32, Ordering::Release);
         tracing::info!(
-            format = FORMAT,
+            format = format as u32,
             "the store has a new format, so earlier releases no longer start on it"
         );
         Ok(())
@@ -166,14 +193,14 @@ impl FormatFile {
 }
 
 /// The caller must sync the directory.
-fn write_format(disk: &Disk, root: &Path, format: u32) -> io::Result<()> {
+fn write_format(disk: &Disk, root: &Path, format: StoreFormat) -> io::Result<()> {
     let aside = root.join("FORMAT.new");
     match fs::remove_file(&aside) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
     let mut file = disk.create_new(&aside)?;
-    writeln!(file, "{FORMAT_PREFIX}{format}")?;
+    writeln!(file, "{FORMAT_PREFIX}{}", format as u32)?;
     disk.sync_data(WhichSync::FormatData, &aside, &file)?;
     disk.rename(&aside, &root.join("FORMAT"))
 }

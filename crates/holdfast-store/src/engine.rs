@@ -17,14 +17,17 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_core::types::erasure::{PieceBody, PieceId, PieceRange};
 use holdfast_core::types::ids::{ChunkId, Partition};
-use holdfast_core::types::storage::{Batch, ChunkHeader, ChunkToken, ReadError, Space, Storage, Visit, WriteSeq};
+use holdfast_core::types::storage::{
+    Batch, ChunkHeader, ChunkToken, PieceSlice, ReadError, Space, Storage, StoredChunk, Visit, WriteSeq,
+};
 use holdfast_core::wire::load::Load;
 
-use crate::chunks::{CachedRead, ChunkAppender, ChunkReader, RemoveJob, SegmentFiles, WriteJob};
-use crate::chunks::{entry_range, header_of, recover};
-use crate::completions::{ChunkSlice, Completions};
-use crate::data_dir::DataDir;
+use crate::chunks::{CachedRead, ChunkAppender, ChunkReader, RemovalTarget, RemoveJob, SegmentFiles, WriteJob};
+use crate::chunks::{finish_drops, list_chunks, recover};
+use crate::completions::{ChunkSlice, Completions, StoreFailure};
+use crate::data_dir::{DataDir, StoreFormat};
 use crate::disk::Disk;
 use crate::gauge::DiskGauge;
 use crate::journal::Journal;
@@ -33,6 +36,7 @@ use crate::loss::LossMarker;
 use crate::nowait::if_cached;
 use crate::open_error::OpenError;
 use crate::options::Options;
+use crate::piece::NewBody;
 use crate::probe;
 use crate::read_pool::{ReadPool, unless_panicked};
 use crate::rows::{KeyspaceId, RowStore};
@@ -100,9 +104,14 @@ impl Engine {
             require_empty(&data_dir, &rows, &files)?;
         }
         data_dir.finish(&disk)?;
+        let of_rows = |error| OpenError::from_io(&data_dir.rows(), error);
+        let had_drops =
+            finish_drops(&disk, &files, &rows).map_err(|failure| of_rows(std::io::Error::other(failure)))?;
         let tail = recover(&disk, &files, &rows, options.segment_bytes_max)?;
-        let journal =
-            Journal::open(&disk, &data_dir.rows()).map_err(|error| OpenError::from_io(&data_dir.rows(), error))?;
+        let mut journal = Journal::open(&disk, &data_dir.rows()).map_err(of_rows)?;
+        if had_drops {
+            journal.sync().map_err(of_rows)?;
+        }
 
         let merging = Arc::clone(&rows);
         let space = FreeSpace::new(
@@ -161,6 +170,16 @@ impl Engine {
     /// if the page cache has the byte at which it begins.
     #[must_use]
     pub fn read_cached(&self, range: ChunkSlice) -> CachedRead {
+        match self.read_piece_cached(range.into()) {
+            CachedRead::Hit(slice) => CachedRead::Hit(slice.bytes),
+            CachedRead::Miss => CachedRead::Miss,
+            CachedRead::Unavailable => CachedRead::Unavailable,
+        }
+    }
+
+    /// Like [`Self::read_cached`], for any piece. A read that wants the checksums is a miss.
+    #[must_use]
+    pub fn read_piece_cached(&self, range: PieceRange) -> CachedRead<PieceSlice> {
         self.shared.reader.read_cached(range)
     }
 
@@ -170,7 +189,20 @@ impl Engine {
         range: ChunkSlice,
         on_read: impl FnOnce(Result<Option<Bytes>, ReadError>) + Send + 'static,
     ) {
-        self.shared.reader.push(range, on_read);
+        self.shared.reader.push(range.into(), |result| {
+            on_read(result.map(|found| found.map(|slice| slice.bytes)))
+        });
+    }
+
+    /// Like [`Storage::read_piece`], but the result goes to `on_read` and not to the completions.
+    pub fn read_piece_in_background(
+        &self,
+        range: PieceRange,
+        on_read: impl FnOnce(Result<Option<Box<PieceSlice>>, ReadError>) + Send + 'static,
+    ) {
+        self.shared
+            .reader
+            .push(range, |result| on_read(result.map(|found| found.map(Box::new))));
     }
 
     /// Loads rows on this thread, if all of them are cached. It never waits for the disk.
@@ -263,10 +295,19 @@ impl Engine {
         self.threads.watchdog.0.longest_wait()
     }
 
-    /// Whether the store has ever held a row for which [`Options::needs_newest_format`] holds.
+    /// The format that the store has durably.
     #[must_use]
-    pub fn has_newest_format(&self) -> bool {
-        self.shared.syncer.format.is_raised()
+    pub fn format(&self) -> StoreFormat {
+        self.shared.syncer.format.get()
+    }
+
+    /// Keeps releases that do not know this format from starting on the store. It waits for the disk, unless the
+    /// store has the format already. The store does this itself before it writes anything that needs the format.
+    pub fn raise_format(&self, format: StoreFormat) -> Result<(), StoreFailure> {
+        let syncer = &self.shared.syncer;
+        syncer
+            .raise_format(format)
+            .inspect_err(|failure| syncer.fail(failure.clone()))
     }
 
     /// Whether the store stopped because of a failure in this run. Nothing has been written since.
@@ -356,6 +397,12 @@ impl Storage for Engine {
     }
 
     fn write_chunk(&mut self, token: ChunkToken, header: ChunkHeader, body: Bytes) {
+        let body = NewBody::Copy(body);
+        self.shared.appender.push(WriteJob { token, header, body });
+    }
+
+    fn write_piece(&mut self, token: ChunkToken, header: ChunkHeader, body: PieceBody) {
+        let body = NewBody::Piece(body);
         self.shared.appender.push(WriteJob { token, header, body });
     }
 
@@ -372,8 +419,21 @@ impl Storage for Engine {
         }
     }
 
+    fn read_piece(&mut self, token: ChunkToken, range: PieceRange) {
+        let completions = Arc::clone(&self.shared.completions);
+        if !completions.take_piece_read(token, range) {
+            self.read_piece_in_background(range, move |result| completions.piece_read(token, result));
+        }
+    }
+
     fn remove_chunks(&mut self, token: ChunkToken, chunks: Vec<(Partition, ChunkId)>) {
-        self.shared.appender.push_removal(RemoveJob { token, chunks });
+        let targets = chunks.into_iter().map(RemovalTarget::Chunk).collect();
+        self.shared.appender.push_removal(RemoveJob { token, targets });
+    }
+
+    fn remove_pieces(&mut self, token: ChunkToken, pieces: Vec<PieceId>) {
+        let targets = pieces.into_iter().map(RemovalTarget::Piece).collect();
+        self.shared.appender.push_removal(RemoveJob { token, targets });
     }
 
     fn chunks(
@@ -381,28 +441,8 @@ impl Storage for Engine {
         partition: Partition,
         after: Option<ChunkId>,
         count_max: usize,
-    ) -> Result<Vec<ChunkHeader>, ReadError> {
-        let mut headers = Vec::new();
-        if count_max == 0 {
-            return Ok(headers);
-        }
-        let mut damaged = false;
-        let (from, to) = entry_range(partition, after);
-        self.shared
-            .rows
-            .scan(KeyspaceId::Chunks, &from, &to, &mut |key, value| {
-                let Some(header) = header_of(key, value) else {
-                    damaged = true;
-                    return Visit::Stop;
-                };
-                headers.push(header);
-                if headers.len() < count_max {
-                    Visit::Next
-                } else {
-                    Visit::Stop
-                }
-            })?;
-        if damaged { Err(ReadError::Corrupt) } else { Ok(headers) }
+    ) -> Result<Vec<StoredChunk>, ReadError> {
+        list_chunks(&self.shared.rows, self.format(), partition, after, count_max)
     }
 }
 

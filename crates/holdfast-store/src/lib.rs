@@ -18,8 +18,11 @@ mod disk;
 mod nowait;
 mod open_error;
 mod options;
+mod piece;
 mod probe;
 mod read_pool;
+#[expect(unsafe_code, reason = "memory that processes share has no safe interface")]
+pub mod shared_slots;
 mod watchdog;
 
 // Layer: the data directory.
@@ -47,9 +50,9 @@ pub mod memory;
 
 pub use buffered::BufferedStore;
 pub use buffers::ALIGNMENT_BYTES;
-pub use chunks::{CachedRead, RANGE_BYTES, body_offset};
+pub use chunks::{CachedRead, RANGE_BYTES, body_offset, piece_body_offset};
 pub use completions::{ChunkSlice, Completions, StoreFailure};
-pub use data_dir::store_exists;
+pub use data_dir::{StoreFormat, store_exists};
 pub use engine::{Engine, Statistics};
 pub use gauge::DiskGauge;
 pub use loaded::LoadedRows;

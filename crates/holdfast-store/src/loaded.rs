@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use holdfast_core::types::ids::{ChunkId, Partition};
-use holdfast_core::types::storage::{ChunkHeader, ReadError, Space, Storage, Visit};
+use holdfast_core::types::storage::{ReadError, Space, Storage, StoredChunk, Visit};
 use holdfast_core::wire::load::{Load, RowLoader};
 
 /// A row, or the knowledge that there is none.
@@ -209,20 +209,20 @@ impl RowLoader for Recorder<'_> {
         }
     }
 
-    fn chunks(&mut self, partition: Partition, after: Option<ChunkId>, count_max: usize) -> Vec<ChunkHeader> {
+    fn chunks(&mut self, partition: Partition, after: Option<ChunkId>, count_max: usize) -> Vec<StoredChunk> {
         if count_max == 0 {
             return Vec::new();
         }
-        let headers = self.disk.chunks(partition, after, count_max);
-        if headers == Err(ReadError::Io) {
+        let chunks = self.disk.chunks(partition, after, count_max);
+        if chunks == Err(ReadError::Io) {
             self.loaded.chunks_failed_after.push((partition, after));
         }
-        let headers = headers.unwrap_or_default();
-        let last = headers
+        let chunks = chunks.unwrap_or_default();
+        let last = chunks
             .last()
-            .filter(|_| headers.len() == count_max)
-            .map(|header| header.id);
+            .filter(|_| chunks.len() == count_max)
+            .map(|chunk| chunk.header.id);
         self.loaded.chunks.push((partition, after, last));
-        headers
+        chunks
     }
 }

@@ -42,8 +42,8 @@ pub struct Options {
     /// Called on the engine's own threads when the engine becomes idle, for allocators that keep
     /// memory for each thread.
     pub on_idle: fn(),
-    /// Whether earlier releases would misread a row. The store raises its format before it writes the first such row.
-    pub needs_newest_format: RowTest,
+    /// Whether releases without versions would misread a row. The store raises its format before the first such row.
+    pub needs_versions_format: RowTest,
     /// Reports writes as synced without syncing the journal and the segments. A power cut then
     /// loses acknowledged writes; a killed process still loses none. Only for comparisons with
     /// stores that do the same.
@@ -76,7 +76,7 @@ impl Default for Options {
             read_threads: 128,
             idle_flush_after: Duration::from_secs(5),
             on_idle: || {},
-            needs_newest_format: |_, _, _| false,
+            needs_versions_format: |_, _, _| false,
             unsafe_no_sync: false,
             operation_time_max: None,
             distrusts_page_cache: false,

@@ -22,8 +22,8 @@ mod missing;
 use std::collections::HashSet;
 use std::fs::File;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -97,6 +97,7 @@ impl KeyspaceId {
             Self::Space(Space::Receipts) => "receipts",
             Self::Space(Space::Versions) => "versions",
             Self::Space(Space::HintVersions) => "hint-versions",
+            Self::Space(Space::Strays) => "strays",
             Self::Chunks => "chunks",
             Self::Marks => "marks",
         }
@@ -123,7 +124,7 @@ pub(crate) type Change = (KeyspaceId, Vec<u8>, Option<Bytes>);
 
 pub(crate) struct RowStore {
     database: Database,
-    keyspaces: [Keyspace; KeyspaceId::COUNT],
+    keyspaces: keyspaces::Keyspaces,
     /// Unset while a keyspace is known to be empty. Every request looks for a hint, and most nodes have none.
     may_have_rows: [AtomicBool; KeyspaceId::COUNT],
     hot: HotRows,
@@ -166,9 +167,12 @@ impl RowStore {
         Ok(Self {
             database,
             // The estimate is an upper bound, because it also counts removed rows.
-            may_have_rows: keyspaces
-                .each_ref()
-                .map(|keyspace| (keyspace.approximate_len() > 0).into()),
+            may_have_rows: keyspaces.each_ref().map(|keyspace| {
+                keyspace
+                    .get()
+                    .is_some_and(|keyspace| keyspace.approximate_len() > 0)
+                    .into()
+            }),
             keyspaces,
             hot: HotRows::new(options.cache_bytes / 2),
             memtable_bytes_max: KeyspaceId::all_sized(options),
@@ -189,7 +193,7 @@ impl RowStore {
 
     /// Whether no keyspace has a row, apart from the one in `Marks`.
     pub(crate) fn is_empty(&self) -> fjall::Result<bool> {
-        for id in KeyspaceId::all().filter(|id| *id != KeyspaceId::Marks) {
+        for id in KeyspaceId::all().filter(|id| *id != KeyspaceId::Marks && self.exists(*id)) {
             if !self.keyspace(id).is_empty()? {
                 return Ok(false);
             }
@@ -262,7 +266,7 @@ impl RowStore {
         to: &[u8],
         visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
     ) -> Result<(), ReadError> {
-        if from >= to {
+        if from >= to || !self.exists(id) {
             return Ok(());
         }
         self.note_read();
@@ -304,10 +308,18 @@ impl RowStore {
         Ok(())
     }
 
+    /// The keys with `from <= key < to`, also of rows whose value is damaged.
+    pub(crate) fn keys(&self, id: KeyspaceId, from: &[u8], to: &[u8]) -> Result<Vec<Slice>, ReadError> {
+        self.note_read();
+        let rows = self.database.snapshot().range(self.keyspace(id), from..to);
+        rows.map(|row| row.key().map_err(|error| self.read_failed(id, from, &error)))
+            .collect()
+    }
+
     /// The key of the first row in a range, if its value is damaged. Values may be in files of
     /// their own. A damaged block also hides its keys, so there is no answer then.
     pub(crate) fn damaged_row(&self, id: KeyspaceId, from: &[u8], to: &[u8]) -> Option<Vec<u8>> {
-        if from >= to {
+        if from >= to || !self.exists(id) {
             return None;
         }
         self.note_read();
@@ -328,6 +340,12 @@ impl RowStore {
         let mut touched = [false; KeyspaceId::COUNT];
         let mut hot_changes = Vec::with_capacity(changes.len());
         for (id, key, value) in changes {
+            if !self.exists(id) {
+                if value.is_none() {
+                    continue;
+                }
+                self.create(id)?;
+            }
             let keyspace = self.keyspace(id);
             touched[id.index()] = true;
             let may_have_rows = &self.may_have_rows[id.index()];
@@ -350,8 +368,8 @@ impl RowStore {
             self.hot.changed(key, value.as_ref().filter(|_| result.is_ok()));
         }
         self.note_wait(begun);
-        for (place, _) in touched.iter().enumerate().filter(|(_, touched)| **touched) {
-            if self.keyspaces[place].tree.active_memtable().size() > self.memtable_bytes_max[place] {
+        for id in KeyspaceId::all().filter(|id| touched[id.index()]) {
+            if self.keyspace(id).tree.active_memtable().size() > self.memtable_bytes_max[id.index()] {
                 self.rotation_due.store(true, Ordering::Relaxed);
             }
         }
@@ -387,7 +405,7 @@ impl RowStore {
     /// The size of all rows, on disk and in the memtables.
     pub(crate) fn stored_bytes(&self) -> u64 {
         let bytes = |keyspace: &Keyspace| keyspace.disk_space() + keyspace.tree.active_memtable().size();
-        self.keyspaces.iter().map(bytes).sum()
+        self.existing().map(bytes).sum()
     }
 
     /// Empties the caches. That takes milliseconds or more, and a node becomes idle after every
@@ -422,8 +440,25 @@ impl RowStore {
         self.stalls.load(Ordering::Relaxed)
     }
 
+    fn exists(&self, id: KeyspaceId) -> bool {
+        self.keyspaces[id.index()].get().is_some()
+    }
+
+    fn create(&self, id: KeyspaceId) -> Result<(), StoreFailure> {
+        let _call = self.watchdog.begin("creating a keyspace");
+        let created = keyspaces::open_or_create(&self.database, id);
+        let keyspace = created.map_err(|error| fatal("creating a keyspace", &error))?;
+        self.keyspaces[id.index()].get_or_init(|| keyspace);
+        Ok(())
+    }
+
+    fn existing(&self) -> impl Iterator<Item = &Keyspace> {
+        self.keyspaces.iter().filter_map(OnceLock::get)
+    }
+
     fn keyspace(&self, id: KeyspaceId) -> &Keyspace {
-        &self.keyspaces[id.index()]
+        let keyspace = self.keyspaces[id.index()].get();
+        keyspace.expect("callers check a keyspace that is created with its first row")
     }
 }
 

@@ -18,7 +18,7 @@ use parking_lot::{Condvar, Mutex};
 use tracing::error;
 
 use crate::completions::{Completions, StoreFailure};
-use crate::data_dir::FormatFile;
+use crate::data_dir::{FormatFile, StoreFormat};
 use crate::journal::Journal;
 use crate::loss::LossMarker;
 use crate::options::{Options, RowTest};
@@ -32,12 +32,16 @@ struct SyncState {
     wanted: u64,
     /// The last batch that the disk has.
     synced: u64,
+    /// Calls of [`Syncer::sync_and_wait`] so far, and how many of them a sync has covered.
+    waits_begun: u64,
+    waits_ended: u64,
     /// How many batches the last sync has covered.
     last_group: u64,
     /// The next step to release memory when the node is idle.
     idle: Idle,
     sleeping: bool,
     stopping: bool,
+    has_ended: bool,
     /// Why the engine must stop. The thread takes it when it reports it.
     failure: Option<StoreFailure>,
 }
@@ -77,9 +81,10 @@ fn sync(journal: &mut Journal, rows: &RowStore) -> Result<(), StoreFailure> {
 pub(crate) struct Syncer {
     state: Mutex<SyncState>,
     wake: Condvar,
+    wait_ended: Condvar,
     pub(crate) queue: WriteQueue,
     pub(crate) format: FormatFile,
-    needs_newest_format: RowTest,
+    needs_versions_format: RowTest,
     failed: AtomicBool,
     is_reported: AtomicBool,
     syncs: AtomicU64,
@@ -101,9 +106,10 @@ impl Syncer {
         Self {
             state: Mutex::default(),
             wake: Condvar::new(),
+            wait_ended: Condvar::new(),
             queue: WriteQueue::default(),
             format,
-            needs_newest_format: options.needs_newest_format,
+            needs_versions_format: options.needs_versions_format,
             failed: AtomicBool::new(false),
             is_reported: AtomicBool::new(false),
             syncs: AtomicU64::new(0),
@@ -136,14 +142,18 @@ impl Syncer {
     /// An earlier release must refuse the store before the journal has a row that it would misread.
     fn raise_format_for(&self, changes: &[QueuedChange]) -> Result<(), StoreFailure> {
         let is_newer = |change: &QueuedChange| match change {
-            (KeyspaceId::Space(space), key, Some(value)) => (self.needs_newest_format)(*space, key, value),
+            (KeyspaceId::Space(space), key, Some(value)) => (self.needs_versions_format)(*space, key, value),
             _ => false,
         };
-        if self.format.is_raised() || !changes.iter().any(is_newer) {
+        if self.format.get() >= StoreFormat::Versions || !changes.iter().any(is_newer) {
             return Ok(());
         }
+        self.raise_format(StoreFormat::Versions)
+    }
+
+    pub(crate) fn raise_format(&self, format: StoreFormat) -> Result<(), StoreFailure> {
         self.format
-            .raise()
+            .raise(format)
             .map_err(|error| StoreFailure::once("raising the format of the store", &error))
     }
 
@@ -153,6 +163,22 @@ impl Syncer {
         state.wanted = state.wanted.max(seq.0);
         state.idle = Idle::Flush;
         self.wake_up(&mut state);
+    }
+
+    /// Blocks until all rows that were committed before the call are durable. Returns false if the store has
+    /// stopped instead.
+    pub(crate) fn sync_and_wait(&self) -> bool {
+        let mut state = self.state.lock();
+        (state.waits_begun, state.idle) = (state.waits_begun + 1, Idle::Flush);
+        let ticket = state.waits_begun;
+        self.wake_up(&mut state);
+        while state.waits_ended < ticket {
+            if state.has_ended || self.has_failed() {
+                return false;
+            }
+            self.wait_ended.wait(&mut state);
+        }
+        true
     }
 
     /// Something was written that needs no sync of its own.
@@ -173,6 +199,7 @@ impl Syncer {
         error!(%failure, "the store has stopped");
         let mut state = self.state.lock();
         state.failure = Some(failure);
+        self.wait_ended.notify_all();
         self.wake_up(&mut state);
     }
 
@@ -239,7 +266,11 @@ impl Syncer {
         rows.wait_for_room()?;
         // Waking this thread preempts the writer that woke it, which often has more writes ready. Under
         // load it may add them first: that saves a seventh of a put's CPU. An idle core yields to nobody.
-        if self.state.lock().last_group > 1 {
+        let (last_group, waits) = {
+            let state = self.state.lock();
+            (state.last_group, state.waits_begun)
+        };
+        if last_group > 1 {
             std::thread::yield_now();
         }
         self.write_out(self.queue.last(), rows);
@@ -249,6 +280,8 @@ impl Syncer {
         {
             let mut state = self.state.lock();
             (state.last_group, state.synced) = (up_to - state.synced, up_to);
+            state.waits_ended = waits;
+            self.wait_ended.notify_all();
         }
         if !self.has_failed() {
             self.completions.synced(WriteSeq(up_to));
@@ -265,9 +298,10 @@ impl Syncer {
                 if let Some(failure) = state.failure.take() {
                     return Task::Fail(failure);
                 }
-            } else if state.wanted > state.synced {
+            } else if state.wanted > state.synced || state.waits_begun > state.waits_ended {
                 return Task::Sync;
             } else if state.stopping {
+                state.has_ended = true;
                 return Task::End;
             }
             state.sleeping = true;

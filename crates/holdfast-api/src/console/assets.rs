@@ -40,6 +40,7 @@ files![
     "js/spark.js",
     "js/ring.js",
     "js/hosts.js",
+    "js/erasure.js",
     "js/bays.js",
     "js/lights.js",
     "js/upload.js",

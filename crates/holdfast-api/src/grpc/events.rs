@@ -8,8 +8,9 @@ use std::sync::Arc;
 
 use futures_core::stream::BoxStream;
 use futures_util::{FutureExt, StreamExt, stream};
+use holdfast_core::bodies::placement::chunk_position;
 use holdfast_core::types::event::ClusterEvent;
-use holdfast_core::types::ids::ObjectKey;
+use holdfast_core::types::ids::{ChunkId, ObjectKey};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::error::{OperationError, RequestError};
 use holdfast_objects::server::EventNotice;
@@ -59,6 +60,10 @@ fn happened(event: &ClusterEvent, backend: &Backend, names: &NodeNames) -> What 
         bucket: backend.bucket_name(of.bucket),
         key: of.key.clone(),
     };
+    let chunk_name = |bucket, chunk: &ChunkId| v1::ChunkName {
+        bucket: backend.bucket_name(bucket),
+        chunk: chunk_position(*chunk).to_string(),
+    };
     let hint = |of, home| v1::Hint {
         of: Some(key_name(of)),
         home: Some(node(home)),
@@ -92,6 +97,9 @@ fn happened(event: &ClusterEvent, backend: &Backend, names: &NodeNames) -> What 
         ClusterEvent::RegisterDamaged { of } => What::RegisterDamaged(key_name(of)),
         ClusterEvent::Mended { of } => What::Mended(key_name(of)),
         ClusterEvent::CopiesLost { of, nodes } => What::CopiesLost(key_and_nodes(of, nodes)),
+        ClusterEvent::PiecesDiffer { bucket, chunk } => What::PiecesDiffer(chunk_name(*bucket, chunk)),
+        ClusterEvent::CodingMismatch { bucket, chunk } => What::CodingMismatch(chunk_name(*bucket, chunk)),
+        ClusterEvent::ChunkShort { of } => What::ChunkShort(key_name(of)),
         ClusterEvent::RepairBegun => What::RepairBegun(v1::RepairBegun {}),
         ClusterEvent::RepairEnded {
             damaged,

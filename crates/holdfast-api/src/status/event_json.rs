@@ -2,6 +2,7 @@
 
 use holdfast_client::types::cluster::NodeJson;
 use holdfast_client::types::events::{EventJson, EventKey, EventKind};
+use holdfast_core::bodies::placement::chunk_position;
 use holdfast_core::types::event::ClusterEvent;
 use holdfast_core::types::ids::{NodeId, ObjectKey};
 use holdfast_objects::backend::Backend;
@@ -87,6 +88,15 @@ fn event_kind(event: &ClusterEvent, backend: &Backend, names: &NodeNames) -> Eve
             of: about(of),
             nodes: names.nodes(nodes),
         },
+        ClusterEvent::PiecesDiffer { bucket, chunk } => EventKind::PiecesDiffer {
+            bucket: backend.bucket_name(*bucket),
+            chunk: chunk_position(*chunk).to_string(),
+        },
+        ClusterEvent::CodingMismatch { bucket, chunk } => EventKind::CodingMismatch {
+            bucket: backend.bucket_name(*bucket),
+            chunk: chunk_position(*chunk).to_string(),
+        },
+        ClusterEvent::ChunkShort { of } => EventKind::ChunkShort { of: about(of) },
         ClusterEvent::RepairBegun => EventKind::RepairBegun,
         ClusterEvent::RepairEnded {
             damaged,

@@ -1,21 +1,26 @@
 //! Estimates how many more bytes of objects fit into the cluster, and for how long. All functions here are pure.
 //!
 //! New data spread over the members by their shares of the ring. So the file system with the least room for its share
-//! fills first, and the space that others have left then does not count.
+//! fills first, and the space that others have left then does not count. If buckets are coded, new data are expected in
+//! the forms of the stored ones. During a conversion, the estimate is that for the time after it.
 //!
 //! **Weak**: the rows of small objects take more than their bytes, and deleted data that are not freed yet count as
 //! used.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_client::types::usage::RoomForecast;
 use holdfast_core::layout::Layout;
-use holdfast_core::types::ids::NodeId;
+use holdfast_core::types::bucket::{BucketSettings, Copies};
+use holdfast_core::types::ids::{NodeId, Partition};
+use holdfast_core::wire::request::ObjectCount;
+use holdfast_objects::hidden_buckets::is_hidden;
 use holdfast_objects::usage_history::StoredGrowth;
 
 use super::health::MemberHealth;
-use super::layout_change::{NamedBucket, largest_n, partition_counts};
-use super::wording::{bytes_text, counted};
+use super::layout_change::{NamedBucket, largest_n};
+use super::shares::{MemberShares, StorageForm, add_shares, coded_bytes_min};
+use super::wording::{bytes_text, copies_text, counted};
 
 /// A week of history says nothing about a longer time.
 const FORECAST_DAYS_MAX: f64 = 3_650.0;
@@ -24,10 +29,12 @@ const FORECAST_DAYS_MAX: f64 = 3_650.0;
 #[derive(Clone, Copy, Debug)]
 struct MemberDisk {
     id: NodeId,
-    /// The part of all objects of which it has a copy.
+    /// The bytes that it stores for each byte of new objects.
     share: f64,
     /// Free bytes beyond the reserve.
     usable_bytes: u64,
+    /// What the rest of a conversion adds to its store.
+    growth_bytes: f64,
     /// Equal for members on one file system. `None`: unknown, so the member is taken to have its own.
     file_system: Option<u32>,
 }
@@ -36,41 +43,149 @@ struct MemberDisk {
 pub(crate) struct RoomEstimate {
     pub(crate) bytes: u64,
     pub(crate) copies: usize,
+    /// The forms in which `bytes` would be stored.
+    pub(crate) assumed: Vec<StorageForm>,
+    /// The bytes that fit if all new objects have one form. Empty unless a bucket is coded.
+    pub(crate) by_form: BTreeMap<StorageForm, u64>,
     /// The members on the file system that fills first.
     pub(crate) limited_by: Vec<NodeId>,
     /// Members that the estimate leaves out, because their disks are unknown.
     pub(crate) unknown: Vec<NodeId>,
 }
 
-/// `None` if no member's disk is known.
+/// `counts` are the sizes of the buckets, as far as the caller knows them. `None` if no member's disk is known.
 pub(crate) fn estimate_room(
     layout: &Layout,
     buckets: &[NamedBucket<'_>],
+    counts: &[(String, ObjectCount)],
     members: &BTreeMap<NodeId, MemberHealth>,
 ) -> Option<RoomEstimate> {
-    let n = largest_n(layout, buckets);
-    let (mut disks, mut unknown) = (Vec::new(), Vec::new());
-    for (id, [_, partitions]) in partition_counts(layout, n)
-        .into_iter()
-        .filter(|(_, counts)| counts[1] > 0)
-    {
-        match members.get(&id).and_then(|health| Some((health, health.disk?))) {
-            Some((health, disk)) => disks.push(MemberDisk {
-                id,
-                share: partitions as f64 / layout.partition_count() as f64,
-                usable_bytes: if health.is_full { 0 } else { disk.usable() },
-                file_system: health.file_system,
-            }),
-            None => unknown.push(id),
-        }
+    let rows: BTreeMap<&str, BucketSettings> = buckets.iter().copied().collect();
+    let sizes = counts.iter().filter(|(_, count)| count.bytes > 0);
+    let sizes = Vec::from_iter(sizes.filter_map(|(name, count)| Some((rows.get(name.as_str())?.copies(), *count))));
+    let growth = conversion_growth(layout, &sizes);
+    let disk = |id: &NodeId, share: f64| {
+        let health = members.get(id)?;
+        let usable_bytes = health.disk?.usable();
+        Some(MemberDisk {
+            id: *id,
+            share,
+            usable_bytes: if health.is_full { 0 } else { usable_bytes },
+            growth_bytes: growth.get(id).copied().unwrap_or(0.0),
+            file_system: health.file_system,
+        })
+    };
+    let room = |shares: &MemberShares| {
+        let disks = shares.iter().filter_map(|(id, share)| disk(id, *share));
+        first_to_fill(&Vec::from_iter(disks))
+    };
+    let copies = layout.homes_count(largest_n(layout, buckets)[1]);
+    let mut forms = target_forms(layout, buckets);
+    let weights = if forms.iter().any(|form| matches!(form, StorageForm::Coded(_))) {
+        let weights = expected_forms(layout, &forms, &sizes);
+        forms.insert(StorageForm::Copies(copies as u8));
+        weights
+    } else {
+        forms.clear();
+        BTreeMap::from([(StorageForm::Copies(copies as u8), 1.0)])
+    };
+    let mut shares = MemberShares::new();
+    for (form, weight) in &weights {
+        add_shares(&mut shares, &form.shares(layout), *weight);
     }
-    let (bytes, limited_by) = first_to_fill(&disks)?;
+    let (bytes, limited_by) = room(&shares)?;
+    let by_form = forms
+        .into_iter()
+        .filter_map(|form| Some((form, room(&form.shares(layout))?.0)));
     Some(RoomEstimate {
         bytes,
-        copies: layout.homes_count(n[1]),
+        copies,
+        assumed: weights.into_keys().collect(),
+        by_form: by_form.collect(),
         limited_by,
-        unknown,
+        unknown: shares.into_keys().filter(|id| disk(id, 0.0).is_none()).collect(),
     })
+}
+
+/// The forms of the clients' buckets, or that of the first bucket that they would create.
+fn target_forms(layout: &Layout, buckets: &[NamedBucket<'_>]) -> BTreeSet<StorageForm> {
+    let of_clients = buckets.iter().filter(|(name, _)| !is_hidden(name));
+    let mut forms = BTreeSet::from_iter(of_clients.map(|(_, row)| StorageForm::target(layout, row.copies())));
+    if forms.is_empty() {
+        forms.extend(layout.default_code().map(StorageForm::Coded));
+    }
+    forms
+}
+
+/// The part of new bytes that gets each form: as much as of the stored bytes. Without those, the costliest form gets all.
+fn expected_forms(
+    layout: &Layout,
+    forms: &BTreeSet<StorageForm>,
+    sizes: &[(Copies, ObjectCount)],
+) -> BTreeMap<StorageForm, f64> {
+    let all: f64 = sizes.iter().map(|(_, count)| count.bytes as f64).sum();
+    let mut weights = BTreeMap::new();
+    for (copies, count) in sizes {
+        let form = StorageForm::target(layout, *copies).for_objects(*count, layout.homes_count(*copies) as u8);
+        *weights.entry(form).or_default() += count.bytes as f64 / all;
+    }
+    if weights.is_empty() {
+        let costliest = forms
+            .iter()
+            .max_by(|one, other| one.overhead().total_cmp(&other.overhead()));
+        weights.extend(costliest.map(|form| (*form, 1.0)));
+    }
+    weights
+}
+
+/// By how many bytes the rest of a conversion makes each member's store grow. Negative: it frees them.
+fn conversion_growth(layout: &Layout, sizes: &[(Copies, ObjectCount)]) -> MemberShares {
+    let mut converting = BTreeMap::<(StorageForm, StorageForm, Vec<Partition>), f64>::new();
+    for (copies, count) in sizes.iter().filter(|(copies, _)| layout.codes_of(*copies).len() > 1) {
+        let n = layout.homes_count(*copies) as u8;
+        let to = StorageForm::target(layout, *copies).for_objects(*count, n);
+        let mut waiting = BTreeMap::<StorageForm, Vec<Partition>>::new();
+        for partition in layout.partitions() {
+            let from = StorageForm::present(layout, partition, *copies).for_objects(*count, n);
+            waiting.entry(from).or_default().push(partition);
+        }
+        for (from, partitions) in waiting.into_iter().filter(|(from, _)| *from != to) {
+            *converting.entry((from, to, partitions)).or_default() += count.bytes as f64;
+        }
+    }
+    let mut growth = MemberShares::new();
+    for ((from, to, partitions), bytes) in converting {
+        add_shares(&mut growth, &to.shares_in(layout, partitions.iter().copied()), bytes);
+        add_shares(&mut growth, &from.shares_in(layout, partitions.into_iter()), -bytes);
+    }
+    growth
+}
+
+impl RoomEstimate {
+    /// Says in which form the room is counted, and how much fits in other forms.
+    pub(crate) fn forms_text(&self) -> String {
+        let mut text = match self.assumed[..] {
+            [StorageForm::Copies(n)] if self.by_form.is_empty() => {
+                format!("With {} of each object.", copies_text(n.into()))
+            }
+            [StorageForm::Copies(n)] => format!(
+                "With {}, which small objects and uncoded buckets keep.",
+                copies_text(n.into())
+            ),
+            [form] => format!("With {}.", form.text()),
+            _ => "With copies and codes in the proportion of the stored bytes.".to_owned(),
+        };
+        for (form, bytes) in self.by_form.iter().filter(|(form, _)| self.assumed != [**form]) {
+            let small = match (form, &self.assumed[..]) {
+                (StorageForm::Copies(_), [StorageForm::Coded(code)]) => {
+                    format!(", as for objects below {}", bytes_text(coded_bytes_min(*code)))
+                }
+                _ => String::new(),
+            };
+            text.push_str(&format!(" With {}{small}: {}.", form.text(), bytes_text(*bytes)));
+        }
+        text
+    }
 }
 
 /// The bytes of objects that fit until a file system is full, and the members on that file system.
@@ -85,8 +200,15 @@ fn first_to_fill(disks: &[MemberDisk]) -> Option<(u64, Vec<NodeId>)> {
     let rooms = file_systems.into_values().map(|sharing| {
         let usable_bytes = sharing.iter().map(|disk| disk.usable_bytes).min().unwrap_or(0);
         let share: f64 = sharing.iter().map(|disk| disk.share).sum();
+        let growth_bytes: f64 = sharing.iter().map(|disk| disk.growth_bytes).sum();
+        // A full disk holds a conversion up, so nothing will be freed there.
+        let free_bytes = if usable_bytes == 0 {
+            0.0
+        } else {
+            usable_bytes as f64 - growth_bytes
+        };
         (
-            (usable_bytes as f64 / share) as u64,
+            (free_bytes / share) as u64,
             sharing.iter().map(|disk| disk.id).collect(),
         )
     });
@@ -142,7 +264,95 @@ fn days_text(days: f64) -> String {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_core::layout::{CodeChoice, LayoutChange, LayoutEdit, Member, QuorumsInUse};
+    use holdfast_core::registry::system_settings;
+    use holdfast_core::types::erasure::Code;
+    use holdfast_core::types::ids::BucketId;
+    use holdfast_store::DiskBytes;
+
     use super::*;
+
+    const DISK: DiskBytes = DiskBytes {
+        used: 1 << 39,
+        total: 1 << 40,
+    };
+
+    /// Six disks with the default code 4+2, on which the bucket `logs` is set to keep copies.
+    fn converting() -> Layout {
+        let member = |id| Member {
+            id: NodeId(id),
+            name: format!("d{id}"),
+            host: "a".to_owned(),
+            zone: "z".to_owned(),
+            capacity_bytes: DISK.total,
+        };
+        let layout = Layout::of_disks((1..=6).map(member).collect(), 6);
+        let change = LayoutChange {
+            edits: vec![LayoutEdit::Code {
+                bucket: Some(BucketId(8)),
+                choice: CodeChoice::Off,
+            }],
+            ..LayoutChange::default()
+        };
+        let layout = layout.with_default_code(Code::new(4, 2).unwrap()).unwrap();
+        layout.changed(&change, &QuorumsInUse::new()).unwrap()
+    }
+
+    /// Takes the GiB and the objects of `photos`, and of `logs` if it exists.
+    fn estimate(layout: &Layout, sizes: &[(u64, u64)]) -> RoomEstimate {
+        let (mut buckets, mut counts) = (Vec::new(), Vec::new());
+        for ((name, id), (gib, objects)) in [("photos", BucketId(7)), ("logs", BucketId(8))].into_iter().zip(sizes) {
+            buckets.push((
+                name,
+                BucketSettings {
+                    id,
+                    ..system_settings(3)
+                },
+            ));
+            counts.push((
+                name.to_owned(),
+                ObjectCount {
+                    objects: *objects,
+                    bytes: gib << 30,
+                },
+            ));
+        }
+        let health = || MemberHealth {
+            disk: Some(DISK),
+            ..MemberHealth::default()
+        };
+        let members = (1..=6).map(|id| (NodeId(id), health())).collect();
+        estimate_room(layout, &buckets, &counts, &members).unwrap()
+    }
+
+    #[test]
+    fn the_room_counts_each_bucket_with_its_code() {
+        let layout = converting().converted();
+        for (sizes, overhead, words) in [
+            (
+                &[][..],
+                1.5,
+                "With the code 4+2. With 3 copies, as for objects below 256.0 KiB: ",
+            ),
+            (&[(10, 10)], 1.5, "With the code 4+2."),
+            (&[(10, 1_000_000)], 3.0, "With 3 copies, which small objects"),
+            (&[(0, 0), (0, 0)], 3.0, "With the code 4+2: "),
+            (&[(30, 10), (10, 10)], 1.875, "in the proportion"),
+        ] {
+            let room = estimate(&layout, sizes);
+            let found = 6.0 * DISK.usable() as f64 / room.bytes as f64;
+            assert!((found / overhead - 1.0).abs() < 0.04, "{sizes:?}: {found}");
+            assert!(room.forms_text().contains(words), "{}", room.forms_text());
+        }
+    }
+
+    #[test]
+    fn a_conversion_to_copies_takes_its_room_in_advance() {
+        let (layout, sizes) = (converting(), [(0, 0), (200, 10)]);
+        let taken = estimate(&layout.converted(), &sizes).bytes - estimate(&layout, &sizes).bytes;
+        // 200 GiB grow by 300 GiB on the disks, which would have held three copies of 100 GiB.
+        assert!((95..105).contains(&(taken >> 30)), "{taken}");
+    }
 
     /// Takes the share, the usable bytes and the file system of each member.
     fn room(disks: &[(f64, u64, Option<u32>)]) -> Option<(u64, Vec<u64>)> {
@@ -150,6 +360,7 @@ mod tests {
             id: NodeId(id),
             share,
             usable_bytes,
+            growth_bytes: 0.0,
             file_system,
         };
         let (bytes, limited_by) = first_to_fill(&Vec::from_iter(disks.iter().zip(0..).map(disk)))?;

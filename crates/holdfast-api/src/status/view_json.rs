@@ -19,7 +19,7 @@ use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::health::{HealthSummary, IdleDiskHealth, MemberHealth, backup_text};
+use super::health::{HealthSummary, IdleDiskHealth, MemberHealth, backup_text, piece_facts};
 use super::layout_change::{failure_sentence, named_buckets, role_name};
 use super::watch::NodeStats;
 use super::wording::why_name;
@@ -84,10 +84,11 @@ pub(crate) fn cluster_json(backend: &Backend, view: &ClusterView, health: &Healt
     }
 }
 
-/// A member that refills its disk has no copies to offer, so it counts as down.
+/// A member that refills its disk has no copies or fragments to offer, so it counts as down.
 fn tolerance(backend: &Backend, view: &ClusterView) -> Option<String> {
     let (layout, registry) = (backend.server.node()?.layout(), backend.client.registry());
     let sound = (view.members.iter()).filter(|member| member.up && view.trust_of(member) != Some(Trust::Filling));
+    let sound = sound.filter(|member| !piece_facts(member).is_refilling);
     let sound = sound.map(|member| member.id).collect();
     failure_sentence(&layout, &named_buckets(&registry), &sound)
 }

@@ -49,6 +49,9 @@ pub struct BucketJson {
     pub r: u8,
     /// Replicas that must have synced a write before it succeeds
     pub w: u8,
+    /// The erasure code of large objects, such as `4+2`. Absent if they have `n` copies, and at a gateway
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub erasure: Option<String>,
     /// Shards of the bucket's index
     pub shards: u16,
     /// Whether other nodes accept writes for replicas that are down (sloppy quorum)

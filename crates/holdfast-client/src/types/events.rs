@@ -104,6 +104,16 @@ pub enum EventKind {
         of: EventKey,
         nodes: Vec<NodeJson>,
     },
+    /// Pieces of a chunk have different checksums. They are not combined, and none is dropped. `chunk` is its
+    /// position on the ring
+    PiecesDiffer { bucket: Option<String>, chunk: String },
+    /// A rebuilt block or new parity has failed its check, and was not used
+    CodingMismatch { bucket: Option<String>, chunk: String },
+    /// A chunk of an object has no copy, and too few fragments
+    ChunkShort {
+        #[serde(flatten)]
+        of: EventKey,
+    },
     /// An operator started a repair of the node
     RepairBegun,
     /// The repair ended

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+use super::erasure::{ConversionProgress, ErasurePreview};
 use super::status::Success;
 
 /// The members, and how far a change is
@@ -21,6 +22,8 @@ pub struct LayoutStatus {
     pub members_are_disks: bool,
     /// Sorted by name
     pub buckets: Vec<BucketCopies>,
+    /// The erasure code of the buckets with 3 copies that name none, such as `4+2`, or `off`
+    pub default_erasure: String,
     pub progress: ChangeProgress,
     /// What each host sends at most, and receives at most. 0: no limit
     pub move_bytes_per_s: u64,
@@ -57,7 +60,7 @@ pub struct MemberShare {
     pub bytes_left: Option<u64>,
 }
 
-/// A bucket and its number of copies
+/// A bucket, its number of copies and its erasure code
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct BucketCopies {
@@ -65,11 +68,18 @@ pub struct BucketCopies {
     pub copies: u8,
     /// Differs from `copies` in the phase `filling`
     pub copies_before: u8,
+    /// Its code, such as `4+2`, or `off`
+    pub erasure: String,
+    /// Differs from `erasure` while the bucket converts
+    pub erasure_before: String,
+    /// Whether it names no code of its own
+    pub erasure_is_default: bool,
 }
 
 /// `filling`: new homes copy the records, and also the chunks if a bucket gets more copies. `moving`:
 /// chunks follow, and surplus copies go. `finishing`: drained members shut down, the members have not
-/// all reported yet, or a bucket still shows its old number of copies
+/// all reported yet, or a bucket still shows its old number of copies. `converting`: buckets get another
+/// erasure code, and no other change is under way
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(rename_all = "lowercase")]
@@ -79,6 +89,7 @@ pub enum ChangePhase {
     Filling,
     Moving,
     Finishing,
+    Converting,
     /// A value of a later release. No server sends this word
     #[serde(other, skip_serializing)]
     Unknown,
@@ -96,6 +107,9 @@ pub struct ChangeProgress {
     pub left_s: Option<u64>,
     /// Why the change does not go on, and what to do. Null if it does
     pub stuck: Option<String>,
+    /// Absent if no bucket converts. In another phase than `converting`, the conversion waits
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub conversion: Option<ConversionProgress>,
 }
 
 /// A change of the layout. Members are given by name or id. Except in `replace`, `host:NAME` stands for the members of
@@ -116,7 +130,14 @@ pub struct ChangeRequest {
     pub set: Vec<MemberUpdate>,
     /// A new number of copies, from 1 to 254, by the name of the bucket. Its `r` and `w` become the majority
     pub copies: BTreeMap<String, u8>,
-    /// Undoes a change that is in the phase `filling`
+    /// A new erasure code by the name of the bucket: data and parity fragments such as `4+2`, `auto`, `off` for
+    /// copies, or `default` to follow the cluster
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub erasure: BTreeMap<String, String>,
+    /// A new erasure code for all buckets with 3 copies that name none: such as `4+2`, `auto`, or `off`
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub default_erasure: Option<String>,
+    /// Undoes a change that is in the phase `filling` or `converting`
     pub cancel: bool,
     /// What each host sends at most, and receives at most. 0: no limit
     pub move_bytes_per_s: Option<u64>,
@@ -170,6 +191,9 @@ pub struct ChangePreview {
     /// Whether each member is one disk of a host
     pub members_are_disks: bool,
     pub buckets: Vec<PreviewedBucket>,
+    /// Absent unless the change sets an erasure code or cancels a conversion
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub erasure: Option<ErasurePreview>,
     pub moves: Vec<PlannedMove>,
     /// The sum of the moves
     pub bytes: u64,

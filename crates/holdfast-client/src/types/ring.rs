@@ -21,6 +21,29 @@ pub struct KeyLocation {
     pub homes: u8,
     /// The homes, then the members that can stand in
     pub preference_list: Vec<NodeJson>,
+    /// The codes of the bucket's large chunks, which have homes of their own. A conversion may have two. Absent for
+    /// copies, and if a gateway was asked
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub codes: Vec<String>,
+}
+
+/// Where some chunks of an object are stored. The server's answer has more fields.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ChunkLocations {
+    pub chunks: Vec<ChunkLocation>,
+    /// The first chunk of the next page.
+    pub next: Option<u64>,
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ChunkLocation {
+    pub bytes: u64,
+    /// `None` if a gateway was asked.
+    pub homes: Option<Vec<NodeJson>>,
+    /// `None`: each home has a copy.
+    pub erasure: Option<String>,
+    /// The home of each fragment, the data first. An empty slot has none.
+    pub fragments: Option<Vec<Option<NodeJson>>>,
 }
 
 /// The Chord routing table of a node

@@ -85,7 +85,7 @@ pub struct StoredTotal {
 pub struct RoomLeft {
     /// Bytes of objects that fit until the first disk refuses data
     pub bytes: u64,
-    /// The copies of each object that the estimate assumes: the most that any bucket has
+    /// The most copies that any bucket has. The estimate assumes them for each object, unless a bucket is coded
     pub copies: u64,
     /// The members on the file system that fills first
     pub limited_by: Vec<NodeJson>,
@@ -109,6 +109,9 @@ pub struct RoomForecast {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct BucketSize {
     pub name: String,
+    /// The code that it has or converts to, such as `4+2`. Absent for copies, and if a gateway was asked
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub erasure: Option<String>,
     pub bytes: u64,
     pub objects: u64,
 }

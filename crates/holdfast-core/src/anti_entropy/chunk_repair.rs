@@ -10,16 +10,20 @@
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
 
 use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
+use crate::bodies::placement::chunk_partition;
 use crate::bodies::repair::{ChunkRepair, RepairOutcome};
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
-use crate::types::ids::{ChunkId, NodeId, Partition};
+use crate::types::erasure::{Piece, PieceId};
+use crate::types::ids::{ChunkId, NodeId};
 use crate::types::planted::Planted;
 use crate::types::storage::{ChunkHeader, ChunkWriteError};
 use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, Progress};
+use crate::wire::piece_message::PieceRequest;
 
 /// Repairs in flight. The next read of a chunk beyond that finds the damage again.
 const CHUNK_REPAIRS_MAX: usize = 4;
@@ -43,12 +47,14 @@ pub(crate) struct ChunkRepairs {
 }
 
 impl ChunkRepairs {
+    fn is_due(&self, now_us: u64, chunk: ChunkId) -> bool {
+        self.not_before_us.get(&chunk).is_none_or(|time| *time <= now_us)
+    }
+
     /// Begins with a chunk, unless it is being repaired, has failed lately, or too many others are
     /// being repaired. Returns whether it has begun.
     fn begin(&mut self, now_us: u64, not_before_us: u64, chunk: ChunkId) -> bool {
-        if self.in_flight.len() >= CHUNK_REPAIRS_MAX
-            || self.not_before_us.get(&chunk).is_some_and(|time| *time > now_us)
-        {
+        if self.in_flight.len() >= CHUNK_REPAIRS_MAX || !self.is_due(now_us, chunk) {
             return false;
         }
         if self.not_before_us.len() >= RETRY_TIMES_MAX {
@@ -92,16 +98,39 @@ impl ChunkRepairs {
 pub(crate) struct ChunkRepairOp(ChunkRepair);
 
 impl ChunkRepairOp {
-    /// Begins to repair a chunk of this disk, unless a repair is running or has failed lately.
-    pub(crate) fn spawn(step: &mut AntiEntropyStep<'_>, partition: Partition, chunk: ChunkId) {
+    /// Begins to repair a piece of this disk, unless a repair is running or has failed lately. Until it is
+    /// repaired, this node does not confirm it (rule E6).
+    pub(crate) fn spawn(step: &mut AntiEntropyStep<'_>, id: PieceId) {
+        if step.layout().has_codes() {
+            step.chunks_mut().pieces_mut().note_damaged(id);
+        }
         let (now_us, not_before_us) = (step.now().mono_us, step.now().after_ms(RETRY_MS));
-        if step.disk().is_full() || !step.anti_entropy.chunk_repairs.begin(now_us, not_before_us, chunk) {
+        if step.disk().is_full() || !step.anti_entropy.chunk_repairs.begin(now_us, not_before_us, id.chunk) {
             return;
         }
-        let Ok(Some(header)) = step.chunks().header(partition, chunk) else {
-            return step.anti_entropy.chunk_repairs.end(chunk, false);
-        };
-        Self::spawn_for(step, header);
+        match step.chunks().stored(id.partition, id.chunk) {
+            Ok(Some(chunk)) if chunk.holds(id.piece) => return Self::spawn_for(step, chunk.header, id.piece),
+            Ok(_) => step.chunks_mut().pieces_mut().forget(id.chunk, Some(id.piece)),
+            Err(_) => {}
+        }
+        step.anti_entropy.chunk_repairs.end(id.chunk, false);
+    }
+
+    /// Has damaged pieces repaired whose repair was skipped or has failed. Healthy reads touch no parity, so
+    /// nothing else would meet them before the next scrub. A message to this node itself loads their index entries.
+    pub(crate) fn retry_damaged(step: &mut AntiEntropyStep<'_>) {
+        let (repairs, chunks) = (&step.anti_entropy.chunk_repairs, step.chunks());
+        let due = chunks.pieces().damaged_pieces();
+        let due = due.filter(|(chunk, _)| repairs.is_due(step.now().mono_us, *chunk));
+        for (chunk, piece) in Vec::from_iter(due.take(CHUNK_REPAIRS_MAX - repairs.in_flight.len())) {
+            let (partition, op) = (chunk_partition(step.layout(), chunk), step.new_op());
+            let id = PieceId {
+                partition,
+                chunk,
+                piece,
+            };
+            step.ask_about_piece(step.me(), op, PieceRequest::Suspect(id));
+        }
     }
 
     /// Begins to repair a chunk for a repair on demand, even if it has failed lately. Only this
@@ -112,6 +141,11 @@ impl ChunkRepairOp {
         if step.anti_entropy.repair.is_repairing_chunk(header.id) {
             return true;
         }
+        let plain = (!step.layout().has_codes()).then_some(Piece::Copy);
+        let Some(piece) = plain.or_else(|| step.chunks().pieces().damaged_piece(header.id)) else {
+            // It has been made again or dropped meanwhile.
+            return true;
+        };
         if step.disk().is_full() {
             step.anti_entropy.repair.chunk_repair_failed(header);
             return true;
@@ -121,14 +155,14 @@ impl ChunkRepairOp {
             .chunk_repairs
             .begin_on_demand(step.now().after_ms(RETRY_MS), header.id);
         if begins {
-            Self::spawn_for(step, header.clone());
+            Self::spawn_for(step, header.clone(), piece);
         }
         begins
     }
 
-    fn spawn_for(step: &mut AntiEntropyStep<'_>, header: ChunkHeader) {
+    fn spawn_for(step: &mut AntiEntropyStep<'_>, header: ChunkHeader, piece: Piece) {
         step.anti_entropy.repair.chunk_repair_begun(header.id);
-        let repair = ChunkRepair::new(step.replica_mut(), header);
+        let repair = ChunkRepair::new(step.replica_mut(), header, piece);
         step.spawned.push(Box::new(Self(repair)));
     }
 
@@ -147,6 +181,9 @@ impl ChunkRepairOp {
         }
         step.anti_entropy.chunks_repaired += u64::from(is_repaired);
         step.anti_entropy.repair.chunk_repair_ended(header, is_repaired);
+        if is_repaired {
+            Self::retry_damaged(step);
+        }
         Progress::Done
     }
 }

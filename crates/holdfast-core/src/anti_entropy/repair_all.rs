@@ -143,7 +143,7 @@ impl RepairAllOp {
                     let headers = loader.chunks(Partition(partition), after.take(), HEADERS_AT_ONCE);
                     counted += headers.len() as u64;
                     match headers.get(HEADERS_AT_ONCE - 1) {
-                        Some(last) => after = Some(last.id),
+                        Some(last) => after = Some(last.header.id),
                         None => break,
                     }
                 }
@@ -153,17 +153,21 @@ impl RepairAllOp {
             return suspended;
         }
         while usize::from(partition.0) < partitions && partition.0 < last && counted < COUNTED_AT_ONCE {
-            let headers = step.chunks().headers(partition, after, HEADERS_AT_ONCE);
+            let headers = step.chunks().list(partition, after, HEADERS_AT_ONCE);
             let headers = headers.unwrap_or_default();
             counted += headers.len() as u64;
-            self.bytes += headers.iter().map(|header| u64::from(header.length)).sum::<u64>();
-            after = headers.last().map(|header| header.id);
+            for chunk in &headers {
+                for stored in &chunk.pieces {
+                    self.chunks += 1;
+                    self.bytes += u64::from(stored.piece.length(chunk.header.length, step.config().block_bytes));
+                }
+            }
+            after = headers.last().map(|chunk| chunk.header.id);
             if headers.len() < HEADERS_AT_ONCE {
                 (partition, after) = (Partition(partition.0 + 1), None);
             }
         }
         self.counted = (partition, after);
-        self.chunks += counted;
         if usize::from(partition.0) >= partitions {
             let rows = COMPARED_SPACES.map(|space| step.fingerprints().row_count(space));
             let report = &mut step.anti_entropy.repair.report;

@@ -8,8 +8,10 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use crate::anti_entropy::AntiEntropyStep;
+use crate::anti_entropy::chunk_repair::ChunkRepairOp;
 use crate::anti_entropy::compare::CompareOp;
 use crate::anti_entropy::damaged_registry::REPAIR_EVERY_MS;
+use crate::bodies::placement::stripe_peers;
 use crate::replica::disk::trust::FILL_EVERY_MS;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
@@ -53,6 +55,7 @@ impl AntiEntropyStep<'_> {
             self.repair_hints();
             self.anti_entropy.compared_without_chunks.remove(&node);
             self.anti_entropy.catch_up.member_returned(node);
+            self.chunks_mut().pieces_mut().strays.hurry();
             CompareOp::spawn(self, node);
             self.begin_handoffs(&[node]);
         }
@@ -87,6 +90,7 @@ impl AntiEntropyStep<'_> {
         self.anti_entropy.next_compare_us = Some(self.now().mono_us.saturating_add(every_us));
         let (me, (preferred, unrelated)) = (self.me(), self.members_to_compare());
         self.repair_hints();
+        ChunkRepairOp::retry_damaged(self);
         if let Some(node) = self.anti_entropy.turns.next(me, &preferred, &unrelated) {
             CompareOp::spawn(self, node);
         }
@@ -107,7 +111,11 @@ impl AntiEntropyStep<'_> {
         }
         let n_max = self.buckets().n_max();
         let homes = layout.partitions().map(|partition| layout.old_list(partition, n_max));
-        let sharing: BTreeSet<&NodeId> = homes.filter(|homes| homes.contains(&me)).flatten().collect();
+        let of_stripes = layout
+            .partitions()
+            .flat_map(|partition| stripe_peers(layout, partition, me));
+        let of_copies = homes.filter(|homes| homes.contains(&me)).flatten().copied();
+        let sharing: BTreeSet<NodeId> = of_copies.chain(of_stripes).collect();
         up.partition(|node| sharing.contains(node) || !self.anti_entropy.has_caught_up_with(*node))
     }
 

@@ -25,6 +25,7 @@ use crate::replica::parts::Parts;
 use crate::replica::rows::multipart::load_for_closed_uploads;
 use crate::replica::rows::versions::rebuild::load_for_scrub;
 use crate::replica::step::Step;
+use crate::types::erasure::{Piece, PieceRange};
 use crate::types::fingerprint::KeyRange;
 use crate::types::ids::{ChunkId, NodeId, Partition, Tick};
 use crate::types::place::Place;
@@ -76,8 +77,8 @@ enum Stage {
 pub(crate) struct ScrubOp {
     id: OpId,
     stage: Stage,
-    /// Headers of the next chunks, the first one last.
-    headers: Vec<ChunkHeader>,
+    /// The next pieces, the first one last.
+    pieces: Vec<(ChunkHeader, Piece)>,
     /// The chunk that is being read, and since when, in monotonic microseconds.
     reading: Option<(ChunkHeader, u64)>,
     /// It belongs to a repair on demand.
@@ -121,7 +122,7 @@ impl ScrubOp {
         let op = Self {
             id: step.new_op(),
             stage,
-            headers: Vec::new(),
+            pieces: Vec::new(),
             reading: None,
             is_on_demand,
             to_repair: None,
@@ -135,7 +136,7 @@ impl ScrubOp {
             step.anti_entropy.scrub.begin();
             self.is_on_demand = true;
             self.stage = Stage::Rows(0, None);
-            self.headers.clear();
+            self.pieces.clear();
             return Progress::Until(step.now().mono_us);
         }
         match self.stage.clone() {
@@ -236,31 +237,21 @@ impl ScrubOp {
             self.to_repair = Some(header);
             return Progress::Until(step.now().after_ms(REPAIR_WAIT_MS));
         }
-        if let Some(header) = self.headers.pop() {
+        if let Some((header, piece)) = self.pieces.pop() {
             self.stage = Stage::Chunks(partition, Some(header.id));
-            self.id = step.new_op();
-            step.anti_entropy.scrub.chunks += 1;
-            step.anti_entropy.scrub.bytes += u64::from(header.length);
-            if self.is_on_demand {
-                step.anti_entropy.repair.report.chunks.advance(1);
-                step.anti_entropy.repair.report.bytes.advance(u64::from(header.length));
-            }
-            step.chunks_mut()
-                .read(ChunkWaiter::Own(self.id), partition, header.id, 0, WHOLE_CHUNK);
-            self.reading = Some((header, step.now().mono_us));
-            return Progress::Until(step.now().after_ms(READ_WAIT_MS));
+            return self.read_piece(step, header, piece);
         }
         if usize::from(partition.0) >= step.layout().partition_count() {
             return self.finish(step);
         }
         // Headers that cannot be read are skipped. Other homes find these chunks missing in a
         // comparison, and send them.
-        let headers = step.chunks().headers(partition, after, HEADERS_AT_ONCE);
+        let headers = step.chunks().list(partition, after, HEADERS_AT_ONCE);
         if headers.is_err() && self.is_on_demand {
             step.anti_entropy.repair.report.damaged += 1;
             step.anti_entropy.repair.count_unrepaired(None);
         }
-        let mut headers = headers.unwrap_or_default();
+        let headers = headers.unwrap_or_default();
         if headers.is_empty() {
             let next = Partition(partition.0 + 1);
             self.stage = Stage::Chunks(next, None);
@@ -272,9 +263,38 @@ impl ScrubOp {
                 remember(step, ScrubMemory { next, ..memory });
             }
         }
-        headers.reverse();
-        self.headers = headers;
+        for chunk in headers.iter().rev() {
+            let pieces = chunk.pieces.iter().map(|stored| (chunk.header.clone(), stored.piece));
+            self.pieces.extend(pieces);
+        }
         Progress::Until(step.now().after_ms(1))
+    }
+
+    fn read_piece(&mut self, step: &mut AntiEntropyStep<'_>, header: ChunkHeader, piece: Piece) -> Progress {
+        let length = u64::from(piece.length(header.length, step.config().block_bytes));
+        self.id = step.new_op();
+        step.anti_entropy.scrub.chunks += 1;
+        step.anti_entropy.scrub.bytes += length;
+        if self.is_on_demand {
+            step.anti_entropy.repair.report.chunks.advance(1);
+            step.anti_entropy.repair.report.bytes.advance(length);
+        }
+        let waiter = ChunkWaiter::Own(self.id);
+        if piece == Piece::Copy {
+            step.chunks_mut()
+                .read(waiter, header.partition, header.id, 0, WHOLE_CHUNK);
+        } else {
+            // Only the record of a fragment has the chunk's checksums, so they are checked, too.
+            let range = PieceRange {
+                id: header.piece_id(piece),
+                from: 0,
+                length: WHOLE_CHUNK,
+                with_checksums: true,
+            };
+            step.chunks_mut().read_piece(waiter, range);
+        }
+        self.reading = Some((header, step.now().mono_us));
+        Progress::Until(step.now().after_ms(READ_WAIT_MS))
     }
 
     fn finish(&self, step: &mut AntiEntropyStep<'_>) -> Progress {
@@ -378,7 +398,7 @@ impl Operation<AntiEntropyLayer> for ScrubOp {
                 Some(rows.and(Load::range(space, &segment.from, &segment.to, 0)))
             }),
             &Stage::Chunks(partition, after) => self
-                .headers
+                .pieces
                 .is_empty()
                 .then(|| Load::scan(move |loader| drop(loader.chunks(partition, after, HEADERS_AT_ONCE)))),
         };

@@ -5,14 +5,17 @@
 
 use alloc::vec::Vec;
 
-use crate::bodies::placement::Placement;
+use crate::bodies::placement::{Placement, stripe_peers};
+use crate::replica::chunks::PieceClass;
 use crate::replica::chunks::keys::{chunk_key, last_chunk_before};
 use crate::replica::chunks::sums::HEADERS_AT_ONCE;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
+use crate::types::erasure::Piece;
 use crate::types::fingerprint::{Digest, Fingerprint, KeyRange, together};
-use crate::types::ids::{BucketId, NodeId, Partition};
+use crate::types::ids::{NodeId, Partition};
 use crate::types::place::{after_key, after_prefix};
+use crate::types::planted::Planted;
 use crate::wire::load::Load;
 use crate::wire::message::{RangeRows, Refusal};
 
@@ -58,8 +61,8 @@ pub(crate) fn known_shared_chunks(step: &ReplicaStep<'_>, peer: NodeId, range: &
         let sums = step.chunks().known_sums(partition).filter(|_| is_whole)?;
         let shared = sums
             .iter()
-            .filter(|(bucket, _)| is_shared(step, peer, partition, *bucket));
-        shared.for_each(|(_, of_bucket)| sum.add(*of_bucket));
+            .filter(|(class, _)| is_shared(step, peer, partition, *class));
+        shared.for_each(|(_, of_class)| sum.add(*of_class));
     }
     Some(sum)
 }
@@ -82,11 +85,11 @@ pub(crate) fn chunk_split_key(step: &mut ReplicaStep<'_>, peer: NodeId, range: &
     parts.pop();
     parts.into_iter().find_map(|(partition, part, is_whole)| {
         let sum = if is_whole {
-            let by_bucket = step.chunks_mut().sums(partition);
-            by_bucket.map(|by_bucket| together(by_bucket.iter().map(|(_, sum)| *sum)))
+            let by_class = step.chunks_mut().sums(partition);
+            by_class.map(|by_class| together(by_class.iter().map(|(_, sum)| *sum)))
         } else {
-            let by_bucket = step.chunks().read_sums(partition, Some(&part), &|_| true);
-            by_bucket.map(|by_bucket| together(by_bucket.into_values()))
+            let by_class = step.chunks().read_sums(partition, Some(&part), &|_| true);
+            by_class.map(|by_class| together(by_class.into_values()))
         };
         // Split after a partition with a read error: its count is unknown, so later ones may not be loaded.
         count += sum.map_or(CHUNKS_PER_STEP as u64, |sum| sum.count);
@@ -107,10 +110,8 @@ pub(crate) fn shared_chunk_pieces(
             chunks_of_partition(step, peer, partition)
         } else {
             step.chunks()
-                .read_sums(partition, Some(&part), &|bucket| {
-                    is_shared(step, peer, partition, bucket)
-                })
-                .map(|by_bucket| together(by_bucket.into_values()))
+                .read_sums(partition, Some(&part), &|class| is_shared(step, peer, partition, class))
+                .map(|by_class| together(by_class.into_values()))
         };
         let fingerprint = read.unwrap_or(Fingerprint::UNKNOWN);
         if fingerprint.count > 0 {
@@ -121,10 +122,10 @@ pub(crate) fn shared_chunk_pieces(
 }
 
 fn chunks_of_partition(step: &mut ReplicaStep<'_>, peer: NodeId, partition: Partition) -> Result<Fingerprint, Refusal> {
-    let by_bucket = step.chunks_mut().sums(partition)?.to_vec();
-    let shared = by_bucket
+    let by_class = step.chunks_mut().sums(partition)?.to_vec();
+    let shared = by_class
         .into_iter()
-        .filter(|(bucket, _)| is_shared(step, peer, partition, *bucket));
+        .filter(|(class, _)| is_shared(step, peer, partition, *class));
     Ok(together(shared.map(|(_, sum)| sum)))
 }
 
@@ -140,22 +141,23 @@ pub(crate) fn shared_chunks(
     for (partition, ..) in partitions_in(step, peer, &KeyRange::new(from.to_vec(), to.to_vec())) {
         let mut after = last_chunk_before(partition, from);
         loop {
-            let headers = step.chunks().headers(partition, after, HEADERS_AT_ONCE)?;
+            let headers = step.chunks().list(partition, after, HEADERS_AT_ONCE)?;
             let complete = headers.len() < HEADERS_AT_ONCE;
-            for header in headers {
-                after = Some(header.id);
-                let key = chunk_key(partition, header.id);
+            for chunk in headers {
+                after = Some(chunk.header.id);
+                let key = chunk_key(partition, chunk.header.id);
                 if !to.is_empty() && key.as_slice() >= to {
                     return Ok(RangeRows { rows, to: to.to_vec() });
                 }
-                if key.as_slice() < from || !is_shared(step, peer, partition, header.owner.bucket) {
+                let mut classes = step.chunks().classes(&chunk).filter(|_| key.as_slice() >= from);
+                let Some((_, digest)) = classes.find(|(class, _)| is_shared(step, peer, partition, *class)) else {
                     continue;
-                }
+                };
                 if rows.len() >= rows_max {
                     let end = rows.last().map(|(key, _)| after_key(key)).unwrap_or_default();
                     return Ok(RangeRows { rows, to: end });
                 }
-                rows.push((key, Digest::default()));
+                rows.push((key, digest));
             }
             if complete {
                 break;
@@ -166,13 +168,32 @@ pub(crate) fn shared_chunks(
 }
 
 /// Returns a test of whether this node and `peer` may have chunks of a partition in common. The headers of
-/// other partitions need not be read, and in a large cluster those are nearly all.
+/// other partitions need not be read, and in a large cluster those are nearly all. The partitions of a conversion's
+/// step are left to the handover, which keeps to the throttle (rule E9). That does not hold for a disk that is
+/// refilling: it may have been lost after the handover had passed.
 pub(crate) fn may_share_chunks<'a>(step: &ReplicaStep<'a>, peer: NodeId) -> impl Fn(&Partition) -> bool + use<'a> {
-    let (layout, nodes, n_max) = (step.layout(), [step.me(), peer], step.buckets().n_max());
-    move |partition| Placement::of_partition(layout, *partition, n_max.into()).is_compared_between(nodes)
+    let (layout, me, n_max) = (step.layout(), step.me(), step.buckets().n_max());
+    let is_refill = is_refilling(step, me) || is_refilling(step, peer);
+    move |partition| {
+        let share_copies = Placement::of_partition(layout, *partition, n_max.into()).is_compared_between([me, peer]);
+        (share_copies || stripe_peers(layout, *partition, me).any(|other| other == peer))
+            && (is_refill || !layout.is_converting_in(*partition))
+    }
 }
 
-fn is_shared(step: &ReplicaStep<'_>, peer: NodeId, partition: Partition, bucket: BucketId) -> bool {
-    Placement::of_partition(step.layout(), partition, step.buckets().copies_of(bucket))
-        .is_compared_between([step.me(), peer])
+/// Whether gossip says that a member has lost its disk, and does not have all its pieces again (rule E8).
+pub(crate) fn is_refilling(step: &ReplicaStep<'_>, node: NodeId) -> bool {
+    let facts = step.membership().gossip.facts_of(node);
+    facts.is_some_and(|facts| facts.pieces.is_refilling)
+}
+
+/// Two homes count a chunk if each holds its own piece. Strays are never compared (rule E5).
+fn is_shared(step: &ReplicaStep<'_>, peer: NodeId, partition: Partition, class: PieceClass) -> bool {
+    let copies = Placement::of_partition(step.layout(), partition, step.buckets().copies_of(class.bucket));
+    let placement = if class.piece == Piece::Copy && step.is_planted(Planted::StrayCopiesRepaired) {
+        copies
+    } else {
+        copies.with_blocks(class.k_max.into())
+    };
+    placement.is_compared_between([step.me(), peer]) && placement.piece_of(step.me()) == Some(class.piece)
 }

@@ -1,19 +1,33 @@
-//! The bodies of large objects, which are cut into chunks (rules D9 to D11).
+//! The bodies of large objects, which are cut into chunks (rules D9 to D11, E1 to E10).
 //!
 //! [`placement`] alone says which member holds which piece of a chunk. The other files ask it whenever they
-//! need a member. `write.rs` and `read.rs` serve clients. `repair.rs` replaces a damaged chunk,
-//! `compare.rs` lists chunks for anti-entropy, and `push.rs` sends one to another node. `hints.rs` and
-//! `handover.rs` follow a change of the layout, and `remove.rs` deletes garbage.
+//! need a member.
+//!
+//! | job | copies | coded chunks |
+//! |---|---|---|
+//! | serve clients | `write.rs`, `read.rs` | `stripe_write.rs`, `stripe_read.rs`, `gather` |
+//! | give a home its piece | `push.rs`, `hints.rs` | `make.rs`, `piece_handover`, `strays.rs` |
+//! | answer members | `write.rs` | `serve.rs` |
+//!
+//! For both, `repair.rs` replaces a damaged piece, `compare.rs` lists chunks for anti-entropy, `handover.rs`
+//! follows a change of the layout, and `remove.rs` deletes garbage.
 //!
 //! The replica below only stores what it is given. The layers above run the scans and timers of
 //! comparisons, handoff and handover, which chunks share with rows.
 
 pub(crate) mod compare;
+mod gather;
 pub(crate) mod handover;
 pub(crate) mod hints;
+mod make;
+pub(crate) mod piece_handover;
 pub mod placement;
 pub(crate) mod push;
 pub(crate) mod read;
 pub(crate) mod remove;
 pub(crate) mod repair;
+pub(crate) mod serve;
+pub(crate) mod strays;
+pub(crate) mod stripe_read;
+pub(crate) mod stripe_write;
 pub(crate) mod write;

@@ -1,21 +1,24 @@
-//! Which member holds which piece of a chunk (rule D9).
+//! Which member holds which piece of a chunk (rules D9, E1, E2).
 //!
-//! A chunk has a position of its own on the ring. There is one kind of placement: every piece is a
-//! whole copy, and the first N members of the partition's preference list hold one each.
+//! A chunk has a position of its own on the ring. Without a code, the first N members of the partition's
+//! preference list hold a copy each. With a code, the member in each of its slots holds that fragment.
 //!
 //! **Invariant**: no other code of a node derives the homes of a chunk from the layout. Chunks and records
 //! have the same homes in a partition only because this file says so. Stand-ins are no homes:
 //! `stand_ins.rs` chooses them, for chunks as for records.
 //!
-//! **Weak**: gateways have preference lists but no layout. They take only the position from here, and
-//! assume that the first N members are the homes.
+//! **Weak**: gateways have preference lists but no layout. They take only the position from here, and send
+//! whole chunks to the first N members, which coordinate.
 
 use crate::layout::Layout;
 use crate::replica::buckets::Buckets;
+use crate::replica::step::Step;
 use crate::types::bucket::{BucketSettings, Copies};
-use crate::types::ids::{ChunkId, NodeId, Partition, Position};
+use crate::types::erasure::{Code, Piece};
+use crate::types::ids::{BucketId, ChunkId, NodeId, Partition, Position};
 use crate::types::place::{first_u64, partition_of};
 use crate::types::quorum::Tally;
+use crate::types::storage::ChunkHeader;
 
 /// The position of a chunk. Chunks spread over the whole ring, so one big object uses the whole
 /// cluster.
@@ -39,10 +42,12 @@ pub struct Placement<'a> {
     layout: &'a Layout,
     partition: Partition,
     copies: Copies,
+    code: Option<Code>,
 }
 
 impl<'a> Placement<'a> {
-    /// The placement of a chunk in a bucket with this many copies.
+    /// The placement of a chunk's copies in a bucket with this many of them. Whether the chunk is coded instead
+    /// depends on its length: see [`Self::with_length`].
     #[must_use]
     pub fn of_chunk(layout: &'a Layout, chunk: ChunkId, copies: impl Into<Copies>) -> Self {
         Self::of_partition(layout, chunk_partition(layout, chunk), copies.into())
@@ -53,12 +58,71 @@ impl<'a> Placement<'a> {
             layout,
             partition,
             copies,
+            code: None,
         }
     }
 
-    /// The members that should hold a piece, best first. A joint layout has the old and the new ones.
+    /// The placement of a chunk in this node's layout. `None`: the node has not heard of the bucket yet.
+    pub(crate) fn in_bucket(
+        buckets: &Buckets<'a>,
+        partition: Partition,
+        bucket: BucketId,
+        length: u32,
+    ) -> Option<Self> {
+        let copies = Self::of_partition(buckets.layout(), partition, buckets.known_n(bucket)?);
+        Some(copies.with_length(length, buckets.config().block_bytes))
+    }
+
+    /// See [`Self::in_bucket`].
+    pub(crate) fn of_header(buckets: &Buckets<'a>, header: &ChunkHeader) -> Option<Self> {
+        Self::in_bucket(buckets, header.partition, header.owner.bucket, header.length)
+    }
+
+    /// The placement of a chunk of this length. A chunk with fewer than k whole blocks keeps its copies.
+    #[must_use]
+    pub fn with_length(self, chunk_length: u32, block_bytes: u32) -> Self {
+        self.with_blocks(chunk_length / block_bytes)
+    }
+
+    pub(crate) fn with_blocks(self, blocks: u32) -> Self {
+        let code = self.layout.code_of(self.partition, self.copies);
+        Self {
+            code: code.filter(|code| u32::from(code.k()) <= blocks),
+            ..self
+        }
+    }
+
+    /// `None`: the homes hold copies.
+    #[must_use]
+    pub const fn code(self) -> Option<Code> {
+        self.code
+    }
+
+    /// Each piece with its home. `None`: its slot is empty. In a joint layout, copies belong on the old and
+    /// the new homes, and fragments in the old slots.
+    pub fn pieces(self) -> impl Iterator<Item = (Piece, Option<NodeId>)> + 'a {
+        let Self { layout, partition, .. } = self;
+        let copies = self.code.is_none().then(|| layout.homes(partition, self.copies));
+        let fragments = self.code.into_iter().flat_map(move |code| {
+            let slots = layout.slots(partition, code);
+            let home = |index: u8| slots.get(usize::from(index)).copied().flatten();
+            code.fragments()
+                .map(move |fragment| (Piece::Fragment(fragment), home(fragment.index())))
+        });
+        let copies = copies.into_iter().flatten().map(|home| (Piece::Copy, Some(home)));
+        copies.chain(fragments)
+    }
+
+    /// The piece that belongs on a member. All others of the chunk are strays there.
+    #[must_use]
+    pub fn piece_of(self, node: NodeId) -> Option<Piece> {
+        let (piece, _) = self.pieces().find(|(_, home)| *home == Some(node))?;
+        Some(piece)
+    }
+
+    /// The members that should hold a piece.
     pub fn homes(self) -> impl Iterator<Item = NodeId> + 'a {
-        self.layout.homes(self.partition, self.copies)
+        self.pieces().filter_map(|(_, home)| home)
     }
 
     /// Whether a member should hold a piece.
@@ -67,15 +131,30 @@ impl<'a> Placement<'a> {
         self.homes().any(|home| home == node)
     }
 
-    /// The members that hold a piece once the layout is settled.
+    /// The members that hold a copy once the layout is settled.
     pub(super) fn settled_homes(self) -> &'a [NodeId] {
         self.layout.new_homes(self.partition, self.copies)
     }
 
     /// Whether a comparison between two members covers these chunks (rule A1).
     pub(super) fn is_compared_between(self, nodes: [NodeId; 2]) -> bool {
-        self.layout.are_both_old_homes(nodes, self.partition, self.copies)
+        match self.code {
+            Some(_) => nodes.iter().all(|node| self.is_home(*node)),
+            None => self.layout.are_both_old_homes(nodes, self.partition, self.copies),
+        }
     }
+}
+
+/// The members that hold fragments of some code in a partition in which `node` does, that node included.
+pub(crate) fn stripe_peers(layout: &Layout, partition: Partition, node: NodeId) -> impl Iterator<Item = NodeId> + '_ {
+    let stripes = layout.codes_in_use().map(move |code| layout.slots(partition, code));
+    let own = stripes.filter(move |slots| slots.contains(&Some(node)));
+    own.flatten().flatten().copied()
+}
+
+/// Whether the pieces of a partition may still be on their way to the homes of the present layout.
+pub(crate) fn are_pieces_moving(layout: &Layout, partition: Partition) -> bool {
+    layout.is_moving_chunks() || layout.is_converting_in(partition)
 }
 
 /// The homes that a write goes to, and how many of them must sync their piece (rule Q1).

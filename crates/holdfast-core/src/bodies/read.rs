@@ -1,25 +1,25 @@
 //! Reads a range of a chunk from any node that has it (rules D11, Q3). Any node may coordinate.
+//!
+//! This is the way to copies. Where the cluster has codes and no copy is found, the chunk may still be
+//! fragments, so `stripe_read.rs` has the last word.
 
 use alloc::vec::Vec;
 use bytes::Bytes;
 
+use crate::bodies::gather::HEDGE_MS;
 use crate::bodies::placement::{chunk_partition, sources};
+use crate::bodies::stripe_read::ReadStripeOp;
 use crate::layout::LayoutStamp;
 use crate::origin::Origin;
 use crate::replica::chunks::ChunkWaiter;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::{About, Step};
-use crate::types::ids::{ChunkId, NodeId, Partition};
+use crate::types::ids::{NodeId, Partition};
 use crate::types::storage::ReadError;
 use crate::wire::fault::{read_fault, timed_out_read};
 use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::operation::{Layer, Operation, Progress};
 use crate::wire::request::{Answer, ReadChunk, ReadFault};
-
-/// Another node is asked for a range after this long (rule Q2), in milliseconds, and each further one after
-/// twice as long as the one before. If all disks are busy, asking every node at once would only add to the
-/// load.
-const HEDGE_MS: u64 = 400;
 
 /// Reads a range of a chunk. It tries the local disk first unless that is slow, and then the members of the
 /// preference list that are up, one after the other. The chunk is lost only if all members say so (rule D11).
@@ -27,9 +27,7 @@ pub(crate) struct ReadChunkOp {
     id: OpId,
     origin: Origin,
     partition: Partition,
-    chunk: ChunkId,
-    from: u32,
-    length: u32,
+    read: ReadChunk,
     /// Nodes not asked yet, best last.
     candidates: Vec<NodeId>,
     /// The chunk may move to a node that has just answered, so all are asked a second time.
@@ -53,9 +51,7 @@ impl ReadChunkOp {
             id: step.new_op(),
             origin,
             partition,
-            chunk: read.id,
-            from: read.from,
-            length: read.length,
+            read: read.clone(),
             candidates: Self::candidates(step, partition),
             may_have_moved: step.layout().stamp() != LayoutStamp::FOUNDING,
             asked: Vec::new(),
@@ -98,15 +94,15 @@ impl ReadChunkOp {
             if node == step.me() {
                 let waiter = ChunkWaiter::Own(self.id);
                 step.chunks_mut()
-                    .read(waiter, self.partition, self.chunk, self.from, self.length);
+                    .read(waiter, self.partition, self.read.id, self.read.from, self.read.length);
             } else {
-                let (partition, id) = (self.partition, self.chunk);
+                let (partition, id) = (self.partition, self.read.id);
                 let message = Message::ReadChunk {
                     op: self.id,
                     partition,
                     id,
-                    from: self.from,
-                    length: self.length,
+                    from: self.read.from,
+                    length: self.read.length,
                 };
                 step.send(node, message, About::default());
             }
@@ -114,6 +110,10 @@ impl ReadChunkOp {
         }
         if !self.asked.is_empty() {
             return Progress::Until(self.deadline_us);
+        }
+        if step.layout().has_codes() {
+            ReadStripeOp::spawn(step, self.origin, self.deadline_us, &self.read);
+            return Progress::Done;
         }
         if core::mem::take(&mut self.may_have_moved) {
             (self.candidates, self.away) = (Self::candidates(step, self.partition), Vec::new());

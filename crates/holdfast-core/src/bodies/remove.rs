@@ -2,13 +2,14 @@
 
 use alloc::vec::Vec;
 
-use crate::bodies::placement::chunk_partition;
+use crate::bodies::placement::{Placement, chunk_partition};
 use crate::replica::chunks::ChunkWaiter;
 use crate::replica::chunks::keys::chunk_key;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
 use crate::types::garbage::ChunkRange;
 use crate::types::ids::{ChunkId, NodeId, Partition};
+use crate::types::planted::Planted;
 use crate::types::storage::{Space, WriteSeq};
 use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId, Refusal};
@@ -38,7 +39,7 @@ pub(crate) fn load_for_removal(step: &ReplicaStep<'_>, ranges: &[ChunkRange]) ->
     chunks.into_iter().map(hint).collect()
 }
 
-/// Removes up to [`CHUNKS_AT_ONCE`] chunks from this disk, and the hints for them. The waiter
+/// Removes all pieces of up to [`CHUNKS_AT_ONCE`] chunks from this disk, and the hints for them. The waiter
 /// is told when they are gone.
 fn remove_chunks(step: &mut ReplicaStep<'_>, waiter: ChunkWaiter, ranges: &[ChunkRange]) {
     let chunks = chunks_in(step, ranges);
@@ -47,6 +48,14 @@ fn remove_chunks(step: &mut ReplicaStep<'_>, waiter: ChunkWaiter, ranges: &[Chun
             // An unreadable hint stays for now. Its handoff will find that the chunk is gone.
             let _ = step.hints_mut().disown_chunk(&chunk_key(*partition, *id));
         }
+    }
+    if step.is_planted(Planted::CollectsWantedOnly) {
+        let own = chunks.iter().filter_map(|(partition, id)| {
+            let header = step.chunks().stored(*partition, *id).ok()??.header;
+            Some(header.piece_id(Placement::of_header(step.buckets(), &header)?.piece_of(step.me())?))
+        });
+        let own = own.collect();
+        return step.chunks_mut().remove_pieces(waiter, own);
     }
     step.chunks_mut().remove(waiter, chunks);
 }

@@ -4,6 +4,8 @@
 //! The node that holds the damaged copy repairs it, not the node that read it, because only the
 //! holder knows the chunk's owner and commit deadline. The store accepts the second write because
 //! the chunk that it has is not whole.
+//!
+//! Where the cluster has codes, the other nodes may hold any kind of piece. Then `make.rs` does the work.
 
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -14,11 +16,13 @@ use crate::replica::ReplicaLayer;
 use crate::replica::chunks::ChunkWaiter;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::{About, Step};
+use crate::types::erasure::Piece;
 use crate::types::event::ClusterEvent;
 use crate::types::ids::NodeId;
 use crate::types::storage::{ChunkHeader, ChunkWriteError};
-use crate::wire::message::{Message, OpId};
+use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::operation::{Operation, Progress};
+use crate::wire::piece_message::{MakeOutcome, PieceReply, PieceRequest, WantedPiece};
 
 /// Another node is asked after this long, in milliseconds.
 const REPLY_WAIT_MS: u64 = 5_000;
@@ -37,6 +41,7 @@ pub(crate) enum RepairOutcome {
 pub(crate) struct ChunkRepair {
     id: OpId,
     header: ChunkHeader,
+    piece: Piece,
     /// Nodes not asked yet, best last.
     candidates: Vec<NodeId>,
     waiting_for: Option<NodeId>,
@@ -46,13 +51,14 @@ pub(crate) struct ChunkRepair {
 }
 
 impl ChunkRepair {
-    pub(crate) fn new(step: &mut ReplicaStep<'_>, header: ChunkHeader) -> Self {
+    pub(crate) fn new(step: &mut ReplicaStep<'_>, header: ChunkHeader, piece: Piece) -> Self {
         let others = sources(step.layout(), header.partition).filter(|node| *node != step.me());
         let mut candidates: Vec<NodeId> = others.collect();
         candidates.reverse();
         Self {
             id: step.new_op(),
             header,
+            piece,
             candidates,
             waiting_for: None,
             is_writing: false,
@@ -69,6 +75,12 @@ impl ChunkRepair {
     }
 
     fn ask_next(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
+        if step.layout().has_codes() {
+            self.is_writing = true;
+            let wanted = WantedPiece::of(&self.header, self.piece);
+            step.ask_about_piece(step.me(), self.id, PieceRequest::Remake(wanted));
+            return Self::wait(step);
+        }
         while let Some(node) = self.candidates.pop() {
             if step.is_up(node) {
                 self.waiting_for = Some(node);
@@ -126,12 +138,29 @@ impl Operation<ReplicaLayer> for ChunkRepair {
             Message::ReadChunkReply { result: Err(_), .. } if self.waiting_for == Some(from) && !self.is_writing => {
                 self.ask_next(step)
             }
+            Message::PieceReply { reply, .. } => match *reply {
+                PieceReply::Made(_, MakeOutcome::Pending) => Self::wait(step),
+                PieceReply::Made(_, MakeOutcome::Confirmed(_) | MakeOutcome::Unconfirmed) => {
+                    self.own_chunk_written(step, Ok(()))
+                }
+                PieceReply::Made(_, MakeOutcome::Refused(Refusal::Overloaded | Refusal::Absent)) => {
+                    self.outcome = RepairOutcome::SourcesSkipped;
+                    Progress::Done
+                }
+                _ => {
+                    self.outcome = RepairOutcome::Failed;
+                    Progress::Done
+                }
+            },
             _ => Self::wait(step),
         }
     }
 
     fn timer(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
-        if self.is_writing {
+        if step.layout().has_codes() {
+            // Even a request to this node itself is dropped if the layout changes or its rows cannot be loaded.
+            self.ask_next(step)
+        } else if self.is_writing {
             Self::wait(step)
         } else {
             self.skip_source(step)

@@ -3,11 +3,15 @@
 //!
 //! Any node may coordinate. A chunk never changes and its name says everything about it, so nothing
 //! must be read before it is written.
+//!
+//! A coded chunk comes here when too many homes of its fragments are away (rule E3). Its copies are
+//! strays, so a stand-in notes them in its worklist instead of a hint.
 
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-use crate::bodies::placement::{chunk_partition, write_quorum};
+use crate::bodies::placement::{Placement, chunk_partition, write_quorum};
+use crate::bodies::strays::note_if_stray;
 use crate::origin::Origin;
 use crate::replica::chunks::ChunkWaiter;
 use crate::replica::chunks::keys::chunk_key;
@@ -16,6 +20,7 @@ use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::{About, Step};
 use crate::stand_ins::{StandIns, unresponsive_and_needed};
 use crate::types::bucket::BucketSettings;
+use crate::types::erasure::{Code, Piece};
 use crate::types::ids::NodeId;
 use crate::types::quorum::{QuorumState, Tally, Vote};
 use crate::types::storage::{ChunkHeader, ChunkWriteError, Space, WriteSeq};
@@ -27,10 +32,10 @@ use crate::wire::request::{Answer, WriteChunk};
 
 /// Homes that have not answered are sent the chunk again after this long, in milliseconds. It may
 /// wait in a long queue, and is expensive to send twice.
-const RESEND_MS: u64 = 5_000;
+pub(super) const RESEND_MS: u64 = 5_000;
 
 /// How often to check for homes that have become unresponsive, in milliseconds.
-const CHECK_MS: u64 = 500;
+pub(super) const CHECK_MS: u64 = 500;
 
 /// A chunk being written to its homes.
 pub(crate) struct WriteChunkOp {
@@ -41,7 +46,7 @@ pub(crate) struct WriteChunkOp {
     settings: BucketSettings,
     tally: Tally,
     stand_ins: StandIns,
-    /// The batch with this node's hint for the chunk, if this node is a stand-in.
+    /// The batch with this node's hint for the chunk, or its row in the worklist of strays.
     owed: WriteSeq,
     begun_us: u64,
     /// When the nodes that have not answered are sent the chunk again.
@@ -51,16 +56,26 @@ pub(crate) struct WriteChunkOp {
     refusal: Option<Refusal>,
 }
 
+pub(super) fn header_of(step: &ReplicaStep<'_>, write: &WriteChunk) -> ChunkHeader {
+    ChunkHeader {
+        id: write.id,
+        partition: chunk_partition(step.layout(), write.id),
+        owner: write.owner.clone(),
+        length: write.body.len() as u32,
+        commit_deadline_ms: write.commit_deadline_ms,
+    }
+}
+
+/// The code of a chunk that is written with these settings. `None`: it keeps copies.
+pub(super) fn code_of(step: &ReplicaStep<'_>, header: &ChunkHeader, settings: &BucketSettings) -> Option<Code> {
+    let copies = Placement::of_partition(step.layout(), header.partition, settings.copies());
+    copies.with_length(header.length, step.config().block_bytes).code()
+}
+
 impl WriteChunkOp {
     pub(crate) fn new(step: &mut ReplicaStep<'_>, origin: Origin, deadline_ms: u32, write: WriteChunk) -> Self {
-        let partition = chunk_partition(step.layout(), write.id);
-        let header = ChunkHeader {
-            id: write.id,
-            partition,
-            owner: write.owner,
-            length: write.body.len() as u32,
-            commit_deadline_ms: write.commit_deadline_ms,
-        };
+        let header = header_of(step, &write);
+        let partition = header.partition;
         Self {
             id: step.new_op(),
             origin,
@@ -78,8 +93,14 @@ impl WriteChunkOp {
         }
     }
 
+    /// Only a planted fault calls this.
+    pub(super) fn count_as_stored(&mut self, home: NodeId) {
+        self.tally.set(home, Vote::Yes);
+    }
+
     fn ask_homes(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
-        let homes: Vec<NodeId> = self.tally.homes().collect();
+        let lacks = |home: &NodeId| self.tally.get(*home) != Some(Vote::Yes);
+        let homes: Vec<NodeId> = self.tally.homes().filter(lacks).collect();
         for home in homes {
             if home == step.me() && step.disk().is_full() {
                 self.note(home, Err(Refusal::DiskFull));
@@ -97,9 +118,14 @@ impl WriteChunkOp {
     }
 
     fn send_to(&mut self, step: &mut ReplicaStep<'_>, home: NodeId) {
+        let mut owes = self.stand_ins.owed_by(home);
+        if code_of(step, &self.header, &self.settings).is_some() {
+            owes.clear();
+        }
         if home == step.me() {
-            let owes = self.stand_ins.owed_by(home);
-            if !owes.is_empty() {
+            if owes.is_empty() {
+                self.owed = note_if_stray(step, &self.header, Piece::Copy);
+            } else {
                 let key = chunk_key(self.header.partition, self.header.id);
                 let Ok(owed) = step.hints_mut().owe_chunk(&key, &owes) else {
                     self.tally.set(home, Vote::No);
@@ -114,7 +140,7 @@ impl WriteChunkOp {
                 op: self.id,
                 header: self.header.clone(),
                 body: self.body.clone(),
-                stands_for: self.stand_ins.owed_by(home),
+                stands_for: owes,
             };
             step.send(home, message, About::default());
         }
@@ -233,8 +259,8 @@ where
     fn own_chunk_written(&mut self, step: &mut L::Step<'_>, result: Result<(), ChunkWriteError>) -> Progress {
         let step = step.replica_mut();
         let me = step.me();
-        if result.is_ok() && !self.stand_ins.owed_by(me).is_empty() {
-            // The copy of a stand-in counts once its hint is on disk, too.
+        if result.is_ok() && self.owed != WriteSeq(0) {
+            // A copy that does not belong here counts once the row that says so is on disk, too.
             step.disk_mut().wait(self.owed, SyncWaiter::OwnCopy(self.id));
             return self.next_wake(step);
         }
@@ -275,7 +301,10 @@ where
 
     fn layout_changed(&mut self, step: &mut L::Step<'_>) -> Option<Progress> {
         let step = step.replica_mut();
-        (self.id, self.stand_ins) = (step.new_op(), StandIns::default());
+        if self.answered && code_of(step, &self.header, &self.settings).is_some() {
+            return Some(Progress::Done);
+        }
+        (self.id, self.stand_ins, self.owed) = (step.new_op(), StandIns::default(), WriteSeq(0));
         self.tally = write_quorum(step.buckets(), self.header.partition, &self.settings);
         Some(self.ask_homes(step))
     }
@@ -288,6 +317,15 @@ where
     }
 }
 
+/// Why this disk takes no piece now.
+pub(super) fn write_refusal(step: &ReplicaStep<'_>) -> Option<Refusal> {
+    if step.disk().is_full() {
+        Some(Refusal::DiskFull)
+    } else {
+        step.disk().trust().is_condemned().then_some(Refusal::Abstains)
+    }
+}
+
 /// Stores a chunk that a member has sent. A stand-in first notes which homes it owes the chunk to.
 pub(crate) fn serve_chunk_write(
     step: &mut ReplicaStep<'_>,
@@ -297,12 +335,10 @@ pub(crate) fn serve_chunk_write(
     body: Bytes,
     stands_for: &[NodeId],
 ) {
-    let refusal = if step.disk().is_full() {
-        Refusal::DiskFull
-    } else if step.disk().trust().is_condemned() {
-        Refusal::Abstains
+    let refusal = if let Some(refusal) = write_refusal(step) {
+        refusal
     } else if stands_for.is_empty() {
-        let waiter = ChunkWaiter::Member(from, op, WriteSeq(0));
+        let waiter = ChunkWaiter::Member(from, op, note_if_stray(step, &header, Piece::Copy));
         return step.chunks_mut().write_as_home(waiter, header, body);
     } else {
         match step

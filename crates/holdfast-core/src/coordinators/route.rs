@@ -6,6 +6,8 @@ use alloc::vec::Vec;
 
 use crate::anti_entropy::read_repair::ReadRepairOp;
 use crate::bodies::read::ReadChunkOp;
+use crate::bodies::stripe_read::ReadStripeOp;
+use crate::bodies::stripe_write::WriteStripeOp;
 use crate::bodies::write::WriteChunkOp;
 use crate::coordinators::CoordinatorStep;
 use crate::coordinators::count::CountOp;
@@ -69,8 +71,14 @@ impl CoordinatorStep<'_> {
                 self.spawned.push(Box::new(op));
             }
             Request::WriteChunk(write) => {
-                let op = WriteChunkOp::new(self.replica_mut(), origin, deadline_ms, write);
-                self.spawned.push(Box::new(op));
+                if let Some(write) = WriteStripeOp::spawn_if_coded(self.replica_mut(), origin, deadline_ms, write) {
+                    let op = WriteChunkOp::new(self.replica_mut(), origin, deadline_ms, write);
+                    self.spawned.push(Box::new(op));
+                }
+            }
+            Request::ReadChunk(read) if ReadStripeOp::suits(self.replica(), &read) => {
+                let deadline_us = self.now().after_ms(deadline_ms.into());
+                ReadStripeOp::spawn(self.replica_mut(), origin, deadline_us, &read);
             }
             Request::ReadChunk(read) => {
                 let op = ReadChunkOp::new(self.replica_mut(), origin, deadline_ms, &read);

@@ -5,13 +5,15 @@
 //! deadline has passed. A sweep deletes nothing: it notes such chunks as garbage, and a collection
 //! deletes them after the gate. Chunks that cannot be asked about now are met again the next day.
 //! The sweep also aborts uploads that were not completed in time, so that their parts become
-//! garbage.
+//! garbage. And it adds strays to their worklist that are missing there (rule E6).
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+use crate::bodies::placement::are_pieces_moving;
+use crate::bodies::strays::note_if_stray;
 use crate::gc::requests::{GcRequests, homes_to_ask};
 use crate::gc::{GcLayer, GcStep};
 use crate::replica::garbage::{PartSeen, abandoned_key};
@@ -23,7 +25,7 @@ use crate::types::garbage::{GcReply, GcRequest};
 use crate::types::ids::{BucketId, ChunkId, NodeId, ObjectKey, PartId, Partition};
 use crate::types::place::Place;
 use crate::types::planted::Planted;
-use crate::types::storage::Space;
+use crate::types::storage::{Space, StoredChunk};
 use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, Progress};
@@ -131,7 +133,7 @@ impl SweepOp {
     }
 
     /// Reads some headers. Empty partitions cost next to nothing, so one step covers several.
-    fn read_headers(&mut self, step: &GcStep<'_>) {
+    fn read_headers(&mut self, step: &mut GcStep<'_>) {
         let mut left = HEADERS_AT_ONCE;
         for _ in 0..HEADERS_AT_ONCE {
             if left == 0 || usize::from(self.partition) >= step.layout().partition_count() {
@@ -141,16 +143,21 @@ impl SweepOp {
             // next partition.
             let headers = step
                 .chunks()
-                .headers(Partition(self.partition), self.after, left)
+                .list(Partition(self.partition), self.after, left)
                 .unwrap_or_default();
             if headers.len() < left {
                 self.partition += 1;
                 self.after = None;
             } else {
-                self.after = headers.last().map(|header| header.id);
+                self.after = headers.last().map(|chunk| chunk.header.id);
             }
             left -= headers.len();
-            for header in headers {
+            for StoredChunk { header, pieces } in headers {
+                // While pieces move, the handover takes care of them.
+                let is_moving = are_pieces_moving(step.layout(), header.partition);
+                for stored in pieces.iter().filter(|_| !is_moving) {
+                    note_if_stray(step.replica_mut(), &header, stored.piece);
+                }
                 if step.is_outlived(header.commit_deadline_ms)
                     && let Some(place) = self.place_of(step, &header.owner)
                 {

@@ -47,7 +47,7 @@ fn priority_of(before: &MemberFacts, after: &MemberFacts) -> u8 {
         disk_total_bytes: after.facts.disk_total_bytes,
         ..before.facts.clone()
     };
-    if before.facts.hinted != after.facts.hinted {
+    if before.facts.hinted != after.facts.hinted || before.facts.pieces != after.facts.pieces {
         2 * NEWS_REPEATS
     } else if before.generation != after.generation || routinely_changed != after.facts {
         NEWS_REPEATS
@@ -157,6 +157,7 @@ mod tests {
                 tick_bound: Tick(0),
                 trust: Trust::Sound,
                 is_ending: false,
+                pieces: Default::default(),
             },
         }
     }

@@ -49,7 +49,7 @@ pub use crate::gossip::view::MemberView;
 use crate::types::announcement::Announcement;
 use crate::types::event::ClusterEvent;
 use crate::types::ids::{NodeId, Partition, Tick};
-use crate::types::member::facts::{Hinted, MemberFacts, NodeFacts, Trust};
+use crate::types::member::facts::{Hinted, MemberFacts, NodeFacts, PieceFacts, Trust};
 use crate::types::member::identity::{Generation, GossipIdentity};
 use crate::types::member::maintenance::MaintenanceMark;
 use crate::types::member::state::MemberState;
@@ -203,6 +203,7 @@ impl Gossip {
                 tick_bound: bound,
                 trust,
                 is_ending: false,
+                pieces: PieceFacts::default(),
             },
         });
         let peers: BTreeMap<NodeId, Peer> = members.filter(|id| *id != me).map(|id| (id, Peer::unheard())).collect();
@@ -295,6 +296,13 @@ impl Gossip {
     /// Sets whether this node's disk can be trusted, for the other members to know.
     pub(crate) fn set_trust(&mut self, trust: Trust) {
         self.facts.change(self.me, |facts| facts.trust = trust);
+    }
+
+    /// Sets what the layout cannot tell of this node's pieces, for the other members to know.
+    pub(crate) fn set_piece_facts(&mut self, pieces: PieceFacts) {
+        if self.facts.of(self.me).is_some_and(|facts| facts.pieces != pieces) {
+            self.facts.change(self.me, |facts| facts.pieces = pieces);
+        }
     }
 
     /// The latest known facts of a member.

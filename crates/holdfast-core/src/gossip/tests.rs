@@ -17,11 +17,12 @@ use crate::config::{
 use crate::gossip::{Gossip, PERIOD_US, PeerVerdict};
 use crate::layout::{Layout, Member};
 use crate::types::announcement::Announcement;
+use crate::types::erasure::{BLOCK_BYTES, PieceBody, PieceId, PieceRange};
 use crate::types::fingerprint::FingerprintKey;
 use crate::types::ids::{ActorId, ChunkId, ClusterId, NodeId, Partition};
 use crate::types::member::facts::Trust;
 use crate::types::member::state::MemberState;
-use crate::types::storage::{Batch, ChunkHeader, ChunkToken, ReadError, Space, Storage, Visit, WriteSeq};
+use crate::types::storage::{Batch, ChunkHeader, ChunkToken, ReadError, Space, Storage, StoredChunk, Visit, WriteSeq};
 use crate::types::time::Now;
 use crate::wire::effect::Effect;
 
@@ -58,8 +59,11 @@ impl Storage for GossipDisk {
     fn write_chunk(&mut self, _: ChunkToken, _: ChunkHeader, _: Bytes) {}
     fn read_chunk(&mut self, _: ChunkToken, _: Partition, _: ChunkId, _: u32, _: u32) {}
     fn remove_chunks(&mut self, _: ChunkToken, _: Vec<(Partition, ChunkId)>) {}
+    fn write_piece(&mut self, _: ChunkToken, _: ChunkHeader, _: PieceBody) {}
+    fn read_piece(&mut self, _: ChunkToken, _: PieceRange) {}
+    fn remove_pieces(&mut self, _: ChunkToken, _: Vec<PieceId>) {}
 
-    fn chunks(&self, _: Partition, _: Option<ChunkId>, _: usize) -> Result<Vec<ChunkHeader>, ReadError> {
+    fn chunks(&self, _: Partition, _: Option<ChunkId>, _: usize) -> Result<Vec<StoredChunk>, ReadError> {
         Ok(vec![])
     }
 }
@@ -132,6 +136,7 @@ impl Cluster {
             dead_wait_ms: DEAD_WAIT_MS,
             collection_parts_max: COLLECTION_PARTS_MAX,
             lives_kept: LIVES_KEPT,
+            block_bytes: BLOCK_BYTES,
             fingerprint_key: FingerprintKey([7; 32]),
             compare_every_ms: COMPARE_EVERY_MS,
             scrub_every_ms: SCRUB_EVERY_MS,

@@ -9,10 +9,11 @@ use alloc::vec::Vec;
 
 use crate::layout::rebalance::rebalance;
 use crate::layout::{
-    Layout, LayoutSettings, LayoutStamp, Member, MemberRole, MovingChunks, OldHomes, PLACE_NAME_BYTES_MAX,
+    CodeChoice, CodeFacts, CodeMisfit, Layout, LayoutSettings, LayoutStamp, Member, MemberRole, MovingChunks, OldHomes,
+    PLACE_NAME_BYTES_MAX,
 };
+use crate::types::erasure::Code;
 use crate::types::ids::{BucketId, NodeId, Partition};
-use crate::types::quorum::majority;
 
 /// A layout must fit into a message of 8 MiB, with room for the rest.
 const LAYOUT_BYTES_MAX: usize = 4 << 20;
@@ -56,6 +57,13 @@ pub enum LayoutEdit {
     /// A joint layout returns to its old homes.
     Cancel,
     Tune(LayoutSettings),
+    /// A bucket, or with `None` the default, is converted to another code or to copies (rules E1, E9).
+    Code {
+        bucket: Option<BucketId>,
+        choice: CodeChoice,
+    },
+    /// All that is being converted returns to the choice that it had before.
+    CancelConversion,
 }
 
 /// Why a change was not made.
@@ -87,14 +95,42 @@ pub enum LayoutRefusal {
     NoMajority,
     /// The change was proposed, and may still be chosen.
     Undecided,
+    /// The code needs k + m serving members.
+    TooFewMembers {
+        code: Code,
+        serving: usize,
+    },
+    /// A drain would leave fewer than the k + m serving members that this code needs.
+    DrainBelowCode {
+        code: Code,
+        left: usize,
+    },
+    /// The code does not fit this bucket, or with `None` cannot be the default.
+    CodeMisfit {
+        bucket: Option<BucketId>,
+        code: Code,
+        cause: CodeMisfit,
+    },
+    /// No conversion is running.
+    NoConversion,
 }
 
 /// The N and W of the buckets that exist.
 pub type QuorumsInUse = BTreeSet<(u8, u8)>;
 
 impl Layout {
-    /// The next layout.
+    /// The next layout, as far as it can be checked without the buckets' rows and gossip.
     pub fn changed(&self, change: &LayoutChange, quorums: &QuorumsInUse) -> Result<Self, LayoutRefusal> {
+        self.changed_with(change, quorums, &CodeFacts::default())
+    }
+
+    /// The next layout.
+    pub fn changed_with(
+        &self,
+        change: &LayoutChange,
+        quorums: &QuorumsInUse,
+        facts: &CodeFacts,
+    ) -> Result<Self, LayoutRefusal> {
         if change.based_on.is_some_and(|stamp| stamp != self.stamp) {
             return Err(LayoutRefusal::Outdated);
         }
@@ -106,9 +142,16 @@ impl Layout {
             gives_up: false,
         });
         for edit in &change.edits {
-            next.edit(edit, self.old.as_ref(), &mut old.changing_copies)?;
+            next.edit(edit, self.old.as_ref(), &mut old.changing_copies, facts)?;
         }
-        let lost = self.at_risk(&next.with_role(MemberRole::Gone), quorums);
+        // A removal that was allowed must not block other edits because a member has begun to refill since.
+        let removes = change.edits.iter().any(|edit| matches!(edit, LayoutEdit::Remove(_)));
+        let gone = next.with_role(MemberRole::Gone);
+        let lost = if removes {
+            self.at_risk_with(&gone, quorums, facts)
+        } else {
+            self.at_risk(&gone, quorums)
+        };
         old.gives_up |= change.gives_up || change.force.is_some();
         if !lost.is_empty() && !old.gives_up {
             return Err(LayoutRefusal::WouldLoseData(lost));
@@ -130,7 +173,10 @@ impl Layout {
         if next.voters().next().is_none() {
             return Err(LayoutRefusal::NoMemberLeft);
         }
-        if !Self::is_storable(&next.members, next.partition_bits) || next.encode().len() > LAYOUT_BYTES_MAX {
+        next.finish_codes(self, facts)?;
+        if !Self::is_storable(&next.members, next.partition_bits)
+            || next.encode().len() + next.coming_slots_bytes() > LAYOUT_BYTES_MAX
+        {
             return Err(LayoutRefusal::TooLarge);
         }
         Ok(next)
@@ -146,27 +192,16 @@ impl Layout {
         })
     }
 
-    /// The partitions in which these members may hold the only copies of a write.
-    #[must_use]
-    pub fn at_risk(&self, gone: &[NodeId], quorums: &QuorumsInUse) -> Vec<Partition> {
-        // While chunks move, each of these may hold chunks of any partition, as did those removed before.
-        let holders = self.chunk_holders().filter(|node| gone.contains(node)).count();
-        let moving = self.moving.filter(|_| holders > 0);
-        let lost_anywhere = moving.map(|moving| holders + usize::from(moving.removed));
-        let is_at_risk = |partition: &Partition| {
-            quorums.iter().any(|(n, w)| {
-                let homes = self.old_list(*partition, *n);
-                let lost = lost_anywhere.unwrap_or_else(|| homes.iter().filter(|home| gone.contains(home)).count());
-                lost >= usize::from(*w).clamp(1, majority(homes.len()))
-            })
-        };
-        self.partitions().filter(is_at_risk).collect()
-    }
-
     /// The next layout, once the new homes are filled.
     pub(crate) fn settled(&self) -> Self {
         let mut next = self.successor();
-        (next.old, next.moving) = (None, Some(self.moving.unwrap_or_default()));
+        // A newcomer in an empty slot lacks its fragments until the chunks have moved (rule E8).
+        let empty_slots = self.codes_in_use().map(|code| self.empty_slots_count(code) as u8);
+        let removed = empty_slots.fold(self.moving.unwrap_or_default().removed, u8::max);
+        (next.old, next.moving) = (None, Some(MovingChunks { removed }));
+        for slots in next.codes.iter_mut().flat_map(|codes| codes.slots.values_mut()) {
+            slots.follow(&self.lists);
+        }
         next.copies
             .extend(self.changing_copies().map(|(bucket, [_, new])| (bucket, new)));
         next.forget_gone(self);
@@ -187,7 +222,7 @@ impl Layout {
         })
     }
 
-    fn successor(&self) -> Self {
+    pub(super) fn successor(&self) -> Self {
         let mut next = self.clone();
         next.stamp.epoch += 1;
         next
@@ -222,6 +257,7 @@ impl Layout {
         edit: &LayoutEdit,
         old_homes: Option<&OldHomes>,
         changing_copies: &mut BTreeMap<BucketId, [u8; 2]>,
+        facts: &CodeFacts,
     ) -> Result<(), LayoutRefusal> {
         use MemberRole::{Gone, Leaving, Serving, Spare};
         match edit {
@@ -278,6 +314,8 @@ impl Layout {
                     ..*settings
                 };
             }
+            LayoutEdit::Code { bucket, choice } => self.choose_code(*bucket, *choice, facts),
+            LayoutEdit::CancelConversion => self.cancel_conversion()?,
         }
         Ok(())
     }
@@ -304,251 +342,6 @@ impl Layout {
 }
 
 #[cfg(test)]
-mod tests {
-    use alloc::{format, vec};
-
-    use proptest::prelude::proptest;
-
-    use super::LayoutEdit::{Add, Cancel, Drain, Join, Remove, Replace, Update};
-    use super::*;
-    use crate::layout::N_ALL;
-
-    fn member(id: u64) -> Member {
-        Member {
-            id: NodeId(id),
-            name: format!("n{id}"),
-            zone: String::new(),
-            host: format!("h{id}"),
-            capacity_bytes: 1_000,
-        }
-    }
-
-    fn change(edits: &[LayoutEdit]) -> LayoutChange {
-        LayoutChange {
-            edits: edits.to_vec(),
-            ..LayoutChange::default()
-        }
-    }
-
-    fn after(layout: &Layout, change: &LayoutChange) -> Result<Layout, LayoutRefusal> {
-        layout.changed(change, &[(3, 2), (N_ALL, N_ALL)].into())
-    }
-
-    fn edited(layout: &Layout, edits: &[LayoutEdit]) -> Layout {
-        after(layout, &change(edits)).expect("allowed")
-    }
-
-    /// Members 1 to 4 serve, and 5 is a spare.
-    fn base() -> Layout {
-        edited(
-            &Layout::new((1..=4).map(member).collect(), 4),
-            &[Join(member(5), "h5:1".into())],
-        )
-    }
-
-    const REPLACE: LayoutEdit = Replace {
-        old: NodeId(1),
-        new: NodeId(5),
-    };
-
-    #[test]
-    fn a_replacement_takes_exactly_the_places_of_the_old_member() {
-        let joint = edited(&base(), &[REPLACE]);
-        for partition in joint.partitions() {
-            let renamed = joint
-                .old_homes(partition, 3)
-                .map(|home| if home == NodeId(1) { NodeId(5) } else { home });
-            assert_eq!(
-                renamed.collect::<BTreeSet<_>>(),
-                joint.new_homes(partition, 3).iter().copied().collect()
-            );
-        }
-        assert!(joint.voters().eq(base().voters()));
-        assert!(joint.may_settle(3, |node| node == NodeId(5)) && !joint.may_settle(3, |node| node != NodeId(5)));
-        assert_eq!(joint.settled().role(NodeId(1)), Some(MemberRole::Leaving));
-        assert_eq!(joint.settled().after_handover(|node| node != NodeId(1)), None);
-        let left = joint.settled().after_handover(|node| node == NodeId(1)).expect("news");
-        assert!(!left.is_changing() && left.is_moving_chunks());
-    }
-
-    #[test]
-    fn a_set_that_shrinks_needs_a_filled_majority() {
-        let joint = edited(&base(), &[Drain(NodeId(1)), Drain(NodeId(2))]);
-        assert!(joint.may_settle(N_ALL, |node| node.0 > 2) && !joint.may_settle(N_ALL, |node| node.0 > 3));
-    }
-
-    #[test]
-    fn cancelling_undoes_every_plan_since_the_last_settled_layout() {
-        let larger = Member {
-            capacity_bytes: 9_000,
-            ..member(3)
-        };
-        let joint = edited(&edited(&base(), &[REPLACE]), &[Remove(NodeId(2)), Update(larger)]);
-        assert_eq!(
-            Layout {
-                stamp: base().stamp,
-                ..edited(&joint, &[Cancel])
-            },
-            base()
-        );
-    }
-
-    #[test]
-    fn refusals_by_table() {
-        use LayoutRefusal::{NameTaken, NoMemberLeft, NoSuchMember, NothingToCancel, Outdated, TooLarge, WrongRole};
-        for (edits, refusal) in [
-            (vec![Drain(NodeId(9))], NoSuchMember(NodeId(9))),
-            (vec![Update(member(9))], NoSuchMember(NodeId(9))),
-            (vec![Add(NodeId(1))], WrongRole(NodeId(1), MemberRole::Serving)),
-            (vec![REPLACE, REPLACE], WrongRole(NodeId(1), MemberRole::Leaving)),
-            (
-                vec![Join(
-                    Member {
-                        id: NodeId(9),
-                        ..member(1)
-                    },
-                    String::new(),
-                )],
-                NameTaken("n1".into()),
-            ),
-            (vec![Join(member(9), "a".repeat(256))], TooLarge),
-            ((6..=256).map(|id| Join(member(id), String::new())).collect(), TooLarge),
-            ((1..=4).map(NodeId).map(Drain).collect(), NoMemberLeft),
-            (vec![Cancel], NothingToCancel),
-        ] {
-            assert_eq!(after(&base(), &change(&edits)), Err(refusal));
-        }
-        assert_eq!(
-            after(
-                &base(),
-                &LayoutChange {
-                    based_on: Some(LayoutStamp::FOUNDING),
-                    ..change(&[])
-                }
-            ),
-            Err(Outdated)
-        );
-    }
-
-    #[test]
-    fn a_layout_that_no_message_could_carry_is_refused() {
-        let mut layout = Layout::new((1..=70).map(member).collect(), 0);
-        (layout.partition_bits, layout.lists) = (16, vec![layout.lists[0].clone(); 1 << 16]);
-        assert_eq!(after(&layout, &change(&[])).err(), Some(LayoutRefusal::TooLarge));
-    }
-
-    #[test]
-    fn a_second_home_of_a_partition_is_removed_only_by_giving_up() {
-        let (first, second) = (edited(&base(), &[Remove(NodeId(1))]), change(&[Remove(NodeId(2))]));
-        let shared = first
-            .partitions()
-            .filter(|at| first.old_homes(*at, 3).filter(|home| home.0 <= 2).count() == 2);
-        assert_eq!(
-            after(&first, &second),
-            Err(LayoutRefusal::WouldLoseData(shared.collect()))
-        );
-        let given_up = after(
-            &first,
-            &LayoutChange {
-                gives_up: true,
-                ..second
-            },
-        )
-        .expect("allowed");
-        assert_eq!(given_up.voters().count(), 2);
-        assert_eq!(
-            after(&given_up, &change(&[Cancel])),
-            Err(LayoutRefusal::NothingToCancel)
-        );
-        assert_eq!(given_up.settled().members().len(), 3);
-    }
-
-    #[test]
-    fn a_member_counts_as_lost_until_its_chunks_are_copied() {
-        let remove = |layout: &Layout, id| after(layout, &change(&[Remove(NodeId(id))]));
-        let is_refused = |result| matches!(result, Err(LayoutRefusal::WouldLoseData(_)));
-        let without_1 = edited(&base(), &[Remove(NodeId(1))]).settled();
-        assert!(is_refused(remove(&without_1, 2)));
-        assert!(remove(&without_1, 5).is_ok(), "a spare holds nothing");
-        assert_eq!(without_1.after_handover(|node| node != NodeId(2)), None);
-        let copied = without_1.after_handover(|node| node != NodeId(5)).expect("news");
-        assert!(remove(&copied, 2).is_ok());
-
-        // One death during the move of another change loses nothing. A second one may.
-        let drained = edited(&base(), &[Drain(NodeId(1))]).settled();
-        assert!(remove(&drained, 2).is_ok());
-        assert!(is_refused(remove(&remove(&drained, 1).expect("allowed"), 2)));
-    }
-
-    #[test]
-    fn two_members_that_share_no_partition_may_have_shared_one_before() {
-        let in_zone = |id: u64| Member {
-            zone: format!("z{}", id % 3),
-            ..member(id)
-        };
-        let rezoned: Vec<_> = (1..=6).map(in_zone).map(Update).collect();
-        let moving = edited(&Layout::new((1..=6).map(member).collect(), 6), &rezoned).settled();
-        let whole_zone = change(&[Remove(NodeId(1)), Remove(NodeId(4))]);
-        assert!(matches!(
-            after(&moving, &whole_zone),
-            Err(LayoutRefusal::WouldLoseData(_))
-        ));
-        assert!(after(&moving.after_handover(|_| true).expect("news"), &whole_zone).is_ok());
-    }
-
-    #[test]
-    fn forced_layouts_differ_and_outrank_all_before() {
-        let force = |layout: &Layout, random| {
-            after(
-                layout,
-                &LayoutChange {
-                    force: Some(random),
-                    ..change(&[])
-                },
-            )
-            .expect("allowed")
-        };
-        let (low, high) = (force(&base(), 0), force(&base(), u16::MAX));
-        assert!(base().era() < low.era() && low.era() < high.era() && high.era() < force(&high, 0).era());
-    }
-
-    proptest! {
-        #[test]
-        fn any_history_keeps_the_old_homes_and_survives_encoding(
-            steps in proptest::collection::vec((0..8_usize, 1..8_u64, 1..8_u64), 0..24),
-        ) {
-            steps.into_iter().fold(base(), checked_step);
-        }
-    }
-
-    fn checked_step(layout: Layout, (kind, a, b): (usize, u64, u64)) -> Layout {
-        let (old, new) = (NodeId(a), NodeId(b));
-        let moved = Member {
-            zone: format!("z{b}"),
-            capacity_bytes: 500 * (b - 1),
-            ..member(a)
-        };
-        let edits = [
-            Join(member(a), "h:1".into()),
-            Add(old),
-            Drain(old),
-            Remove(old),
-            Replace { old, new },
-            Update(moved),
-            Cancel,
-        ];
-        let Some(edits) = edits.get(kind..=kind) else {
-            return layout.settled();
-        };
-        let Ok(next) = after(&layout, &change(edits)) else {
-            return layout;
-        };
-        assert_eq!(next.epoch(), layout.epoch() + 1);
-        assert!(
-            next.partitions()
-                .all(|at| next.old_list(at, N_ALL) == layout.old_list(at, N_ALL))
-        );
-        assert_eq!(Layout::decode(&next.encode()).as_ref(), Ok(&next));
-        next
-    }
-}
+mod code_tests;
+#[cfg(test)]
+mod tests;

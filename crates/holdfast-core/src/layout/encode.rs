@@ -1,6 +1,7 @@
 //! Encodes a layout: its members, and a digest of the preference lists (rules L1, L8).
 //!
 //! That is format 1, for the founding layout. Later ones have their lists instead (`stored_lists.rs`).
+//! Codes follow at the end, in formats that older programs refuse (`stored_codes.rs`).
 //!
 //! The founding lists are not written, because they follow from the members. But a program that
 //! computed other lists would store and acknowledge writes in the wrong places. So the bytes name
@@ -10,7 +11,7 @@
 //!
 //! | field | bytes |
 //! |---|---|
-//! | format version: 1, or 3 if the members are disks | 1 |
+//! | format version: 1, or 3 if the members are disks, or 4 with a default code | 1 |
 //! | optimiser version, 1 | 1 |
 //! | era | 4 |
 //! | epoch | 8 |
@@ -20,6 +21,7 @@
 //! | … name, zone, host: length, then UTF-8 | varint, n |
 //! | … capacity in bytes | 8 |
 //! | BLAKE3 of the lists: every list's indexes in turn, 2 bytes each | 32 |
+//! | only in format 4: whether the members are disks, and the default code | 2 |
 //!
 //! **Invariants**: a layout has exactly one encoding. Reading never panics, and takes bounded time
 //! and memory, whatever the bytes are ([`MEMBERS_MAX`], [`PARTITION_BITS_MAX`]).
@@ -30,6 +32,7 @@
 use alloc::vec::Vec;
 
 use crate::layout::LayoutStamp;
+use crate::layout::stored_codes::{read_code, write_choice};
 use crate::layout::{Layout, Member, optimise};
 use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::types::ids::NodeId;
@@ -40,6 +43,10 @@ const FORMAT_VERSION: u8 = 1;
 const STORED_LISTS_VERSION: u8 = 2;
 /// The version of a founding layout whose members are disks. It is of format level 5.
 const DISKS_VERSION: u8 = 3;
+/// The versions of a founding layout with a default code, and of a later layout with codes. They are of format
+/// level 6.
+const DEFAULT_CODE_VERSION: u8 = 4;
+const STORED_CODES_VERSION: u8 = 5;
 
 /// Partition numbers have 16 bits.
 pub const PARTITION_BITS_MAX: u8 = 16;
@@ -88,10 +95,12 @@ impl Layout {
     pub fn encode(&self) -> Vec<u8> {
         let mut to = Encoder::with_capacity(64 * (self.members.len() + 1));
         let is_founding = self.stamp == LayoutStamp::FOUNDING;
-        to.raw(match (is_founding, self.settings.members_are_disks) {
-            (true, false) => &[FORMAT_VERSION, optimise::VERSION],
-            (true, true) => &[DISKS_VERSION, optimise::VERSION],
-            (false, _) => &[STORED_LISTS_VERSION],
+        to.raw(match (is_founding, self.has_codes(), self.settings.members_are_disks) {
+            (true, false, false) => &[FORMAT_VERSION, optimise::VERSION],
+            (true, false, true) => &[DISKS_VERSION, optimise::VERSION],
+            (true, true, _) => &[DEFAULT_CODE_VERSION, optimise::VERSION],
+            (false, false, _) => &[STORED_LISTS_VERSION],
+            (false, true, _) => &[STORED_CODES_VERSION],
         });
         to.u32(self.era());
         to.u64(self.epoch());
@@ -99,8 +108,13 @@ impl Layout {
         write_members(&mut to, &self.members);
         if is_founding {
             to.raw(&self.lists_digest());
+            if self.has_codes() {
+                to.flag(self.settings.members_are_disks);
+                write_choice(&mut to, self.default_code().into());
+            }
         } else {
             self.write_stored_lists(&mut to);
+            self.write_codes(&mut to);
         }
         to.into_vec()
     }
@@ -113,8 +127,8 @@ impl Layout {
     pub fn decode(bytes: &[u8]) -> Result<Self, LayoutDecodeError> {
         let mut from = Decoder::over_slice(bytes);
         let version = from.u8()?;
-        let is_founding = matches!(version, FORMAT_VERSION | DISKS_VERSION);
-        if !is_founding && version != STORED_LISTS_VERSION {
+        let is_founding = matches!(version, FORMAT_VERSION | DISKS_VERSION | DEFAULT_CODE_VERSION);
+        if !is_founding && !matches!(version, STORED_LISTS_VERSION | STORED_CODES_VERSION) {
             return Err(DecodeError::UnknownVersion {
                 what: "layout",
                 version,
@@ -137,19 +151,31 @@ impl Layout {
         }
         if !is_founding {
             layout.read_stored_lists(&mut from)?;
+            if version == STORED_CODES_VERSION {
+                layout.codes = Some(layout.read_codes(&mut from)?);
+            }
             from.finish()?;
             return Ok(layout);
         }
-        if version == DISKS_VERSION {
-            layout.settings = layout.settings.for_disks();
-        }
+        layout.read_founding(&mut from, version)
+    }
+
+    /// Reads what a founding layout has after its members.
+    fn read_founding(mut self, from: &mut Decoder<'_>, version: u8) -> Result<Self, LayoutDecodeError> {
         let digest: [u8; 32] = from.array()?;
+        let has_code = version == DEFAULT_CODE_VERSION;
+        if version == DISKS_VERSION || (has_code && from.flag("kind of members")?) {
+            self.settings = self.settings.for_disks();
+        }
+        let code = has_code.then(|| read_code(from)).transpose()?;
         from.finish()?;
-        layout.compute_lists();
-        if layout.lists_digest() != digest {
+        self.compute_lists();
+        if self.lists_digest() != digest {
             return Err(LayoutDecodeError::OtherLists);
         }
-        Ok(layout)
+        let Some(code) = code else { return Ok(self) };
+        let misfit = DecodeError::NotCanonical { what: "default code" };
+        self.with_default_code(code).map_err(|_| misfit.into())
     }
 
     /// Whether [`Layout::decode`] can read a layout of these members. The founder checks this

@@ -4,20 +4,33 @@
 //! A layout never changes. The members of one layout choose the next (`change.rs`).
 
 mod change;
+mod code_edits;
+mod codes;
+mod conversion;
 mod copies;
 pub(crate) mod encode;
 mod homes;
 pub(crate) mod optimise;
 pub mod rebalance;
+mod risk;
+mod slots;
+mod stored_codes;
 mod stored_lists;
+mod survival;
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
 pub use crate::layout::change::{LayoutChange, LayoutEdit, LayoutRefusal, QuorumsInUse};
+pub use crate::layout::code_edits::{CodeFacts, CodeMisfit};
+pub use crate::layout::codes::CodeChoice;
+use crate::layout::codes::Codes;
+pub use crate::layout::conversion::{CodeChange, Conversion, ConversionPause};
 pub use crate::layout::encode::{LayoutDecodeError, MEMBERS_MAX, PARTITION_BITS_MAX, PLACE_NAME_BYTES_MAX};
 pub use crate::layout::homes::N_ALL;
+pub use crate::layout::slots::Slots;
+pub use crate::layout::survival::Survival;
 use crate::types::ids::{BucketId, NodeId, Partition};
 
 /// A member of the cluster.
@@ -133,6 +146,8 @@ pub struct Layout {
     old: Option<OldHomes>,
     /// `None`: all chunks are on their homes.
     moving: Option<MovingChunks>,
+    /// `None`: no code was ever set.
+    codes: Option<Codes>,
 }
 
 /// Chunks follow a settled layout. Until then any member may be the former home that holds one.
@@ -199,6 +214,7 @@ impl Layout {
             copies: BTreeMap::new(),
             old: None,
             moving: None,
+            codes: None,
         }
     }
 

@@ -2,7 +2,8 @@
 //!
 //! The autopilot acts only if one member that holds data is down, and no other. Two that are cut off together
 //! may be acknowledging writes that no other member has. It leaves a node alone that was stopped in order
-//! or is in maintenance, and never lowers the number of copies, or of their zones or hosts.
+//! or is in maintenance, and never lowers the number of copies, or of their zones or hosts. Neither does it leave a
+//! slot empty, or lower what the fragments of a code survive (rule E8).
 //!
 //! **Weak**: in a joint layout it waits for the operator, also if the dead member keeps that layout from settling.
 
@@ -11,10 +12,11 @@ use alloc::vec::Vec;
 use core::cmp::Reverse;
 
 use crate::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal, Member, MemberRole, N_ALL};
-use crate::layout_change::{LayoutStep, plan};
+use crate::layout_change::LayoutStep;
 use crate::registry::N_DEFAULT;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
+use crate::types::erasure::Code;
 use crate::types::ids::{NodeId, Partition};
 use crate::types::member::facts::Hinted;
 use crate::types::member::state::MemberState;
@@ -36,6 +38,14 @@ pub enum AutopilotObstacle {
     FewerHosts {
         now: usize,
         then: usize,
+    },
+    /// Fewer members would serve than this code has fragments.
+    EmptySlot {
+        code: Code,
+    },
+    /// The fragments of this code would survive the loss of fewer hosts or zones.
+    WeakerStripes {
+        code: Code,
     },
     /// The file system of this member would be too full.
     NoRoom {
@@ -124,11 +134,10 @@ impl LayoutStep<'_> {
             edits: removed.into_iter().map(LayoutEdit::Remove).chain(replace).collect(),
             ..LayoutChange::default()
         };
-        let next =
-            plan(layout, self.membership(), self.buckets().registry(), &change).map_err(|refusal| match refusal {
-                LayoutRefusal::WouldLoseData(_) => AutopilotObstacle::OnlyCopies,
-                _ => AutopilotObstacle::Refused,
-            })?;
+        let next = self.plan(&change).map_err(|refusal| match refusal {
+            LayoutRefusal::WouldLoseData(_) => AutopilotObstacle::OnlyCopies,
+            _ => AutopilotObstacle::Refused,
+        })?;
         let n = self
             .buckets()
             .registry()
@@ -149,21 +158,29 @@ impl LayoutStep<'_> {
         if then < now {
             return Err(AutopilotObstacle::FewerHosts { now, then });
         }
+        require_slots(layout, &next)?;
         self.require_room(&next)?;
         Ok(next)
     }
 
     /// The members that get more partitions must have room for them.
     fn require_room(&self, next: &Layout) -> Result<(), AutopilotObstacle> {
-        let place_bytes = self.place_bytes();
+        // Nobody knows how much of a store has which code. So each form is assumed to fill it, and the worst counts.
+        let widths = self.layout().codes_in_use().map(Code::width).chain([N_DEFAULT]);
+        let forms: Vec<(u8, u64)> = widths.map(|width| (width, self.place_bytes(width))).collect();
         for member in next.serving().map(|member| member.id) {
-            let gained = places(next, member).saturating_sub(places(self.layout(), member));
+            let gained = |width| places(next, member, width).saturating_sub(places(self.layout(), member, width));
+            let gains = forms.iter().map(|(width, bytes)| (gained(*width), *bytes));
+            let incoming = gains
+                .filter(|(count, _)| *count > 0)
+                .map(|(count, bytes)| count.saturating_mul(bytes))
+                .max();
             let facts = self.membership().gossip.facts_of(member);
             let facts = facts.ok_or(AutopilotObstacle::Refused)?;
             let (used_bytes, total_bytes) = (facts.disk_used_bytes, facts.disk_total_bytes);
-            let incoming_bytes = gained.saturating_mul(place_bytes);
+            let incoming_bytes = incoming.unwrap_or(0);
             let percent_max = u128::from(AutopilotObstacle::USED_PERCENT_MAX);
-            if gained > 0
+            if incoming.is_some()
                 && u128::from(used_bytes.saturating_add(incoming_bytes)) * 100 > u128::from(total_bytes) * percent_max
             {
                 return Err(AutopilotObstacle::NoRoom {
@@ -177,11 +194,11 @@ impl LayoutStep<'_> {
         Ok(())
     }
 
-    /// The size of one copy of one partition, estimated from this node's store. Gossip has only the
+    /// The size of one of a partition's `width` copies or slots, estimated from this node's store. Gossip has only the
     /// usage of whole file systems, which includes other programs' data. That is the fallback, because
     /// it errs on the safe side.
-    fn place_bytes(&self) -> u64 {
-        let per_place = |bytes: u64, node| bytes.checked_div(places(self.layout(), node));
+    fn place_bytes(&self, width: u8) -> u64 {
+        let per_place = |bytes: u64, node| bytes.checked_div(places(self.layout(), node, width));
         let by_file_system = |member: &Member| {
             let facts = self.membership().gossip.facts_of(member.id)?;
             per_place(facts.disk_used_bytes, member.id)
@@ -191,6 +208,19 @@ impl LayoutStep<'_> {
             .or_else(|| self.layout().serving().filter_map(by_file_system).max())
             .unwrap_or(0)
     }
+}
+
+/// Every code must have a member in each slot, and survive as much as before.
+fn require_slots(layout: &Layout, next: &Layout) -> Result<(), AutopilotObstacle> {
+    for code in layout.needed_codes() {
+        if next.serving().count() < usize::from(code.width()) {
+            return Err(AutopilotObstacle::EmptySlot { code });
+        }
+        if !next.survival_of(code).covers(layout.survival_of(code)) {
+            return Err(AutopilotObstacle::WeakerStripes { code });
+        }
+    }
+    Ok(())
 }
 
 /// The spares, the best successor of the dead member first. One of its host, or else of its zone, can take its
@@ -222,8 +252,8 @@ fn least_spread(layout: &Layout, n: u8, site: fn(&Member) -> &str) -> usize {
     layout.partitions().map(spread).min().unwrap_or(0)
 }
 
-/// The number of partitions of which a member is a home.
-fn places(layout: &Layout, node: NodeId) -> u64 {
-    let is_home = |at: &Partition| layout.new_homes(*at, N_DEFAULT).contains(&node);
+/// The number of partitions in which a member is among the first `width`.
+fn places(layout: &Layout, node: NodeId, width: u8) -> u64 {
+    let is_home = |at: &Partition| layout.new_homes(*at, width).contains(&node);
     layout.partitions().filter(is_home).count() as u64
 }

@@ -8,7 +8,7 @@ use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 
 use crate::layout::{Layout, LayoutChange, LayoutRefusal, LayoutStamp, MemberRole};
-use crate::layout_change::{LayoutLayer, LayoutStep, plan};
+use crate::layout_change::{LayoutLayer, LayoutStep};
 use crate::replica::parts::Parts;
 use crate::replica::serve::layout::ask_about_layout;
 use crate::replica::step::Step;
@@ -59,7 +59,7 @@ pub(crate) struct ChooseOp {
 impl ChooseOp {
     /// Begins an operator's change.
     pub(crate) fn request(step: &mut LayoutStep<'_>, token: ClientToken, change: LayoutChange) {
-        match plan(step.layout(), step.membership(), step.buckets().registry(), &change) {
+        match step.plan(&change) {
             Ok(layout) => Self::spawn(step, layout, Some((token, change))),
             Err(refusal) => step.emit(Effect::LayoutAnswer(token, Err(refusal))),
         }

@@ -6,6 +6,8 @@
 //! 4. `handover.rs` moves the chunks. Former homes drop what all present homes have confirmed.
 //! 5. `survey.rs` finds the chunks moved, and proposes a layout that says so, without drained members.
 //!
+//! A conversion to another code repeats the last two steps for one range of partitions after another (rule E9).
+//!
 //! **Invariant**: each step follows from the layout and the disks alone, so any member goes on after
 //! a crash.
 
@@ -21,18 +23,19 @@ use alloc::vec::Vec;
 
 use crate::anti_entropy::AntiEntropyStep;
 use crate::coordinators::CoordinatorStep;
-use crate::layout::Layout;
+use crate::layout::{Layout, LayoutChange, LayoutRefusal};
 use crate::replica::layouts::{HandoverStage, LayoutState};
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
 use crate::types::event::ClusterEvent;
 use crate::types::ids::NodeId;
 use crate::types::member::facts::Trust;
+use crate::types::planted::Planted;
 use crate::wire::operation::{Layer, Operation};
 
 pub use autopilot::AutopilotObstacle;
 pub(crate) use choose::ChooseOp;
-pub(crate) use plan::plan;
+pub(crate) use plan::{code_facts, plan};
 
 /// Time between two checks of what a change needs next, in milliseconds.
 const CHECK_MS: u64 = 500;
@@ -84,6 +87,7 @@ impl LayoutWork {
     pub(crate) fn next_us(&self, layout: &Layout, state: &LayoutState, is_filling: bool) -> Option<u64> {
         let is_busy = layout.is_changing()
             || layout.is_moving_chunks()
+            || layout.awaits_conversion_step()
             || state.handover() != HandoverStage::Done
             || state.has_accepted();
         (is_busy || is_filling || self.steering > 0).then_some(self.check_us)
@@ -161,9 +165,29 @@ impl<'a> LayoutStep<'a> {
 
     /// Chunks may move for days, so the members are asked only when all of them could say yes.
     fn may_chunks_have_moved(&self) -> bool {
-        self.layout().is_moving_chunks()
-            && self.layouts().handover() == HandoverStage::Done
-            && self.layout().chunk_holders().all(|node| self.is_up(node))
+        let could_all_agree = self.layouts().handover() == HandoverStage::Done
+            && self.layout().chunk_holders().all(|node| self.is_up(node));
+        (self.layout().is_moving_chunks() || self.layout().awaits_conversion_step())
+            && (could_all_agree || self.advances_cursor_early())
+    }
+
+    /// The planted fault `CursorAdvancesEarly`.
+    fn advances_cursor_early(&self) -> bool {
+        self.is_planted(Planted::CursorAdvancesEarly)
+            && !self.layout().is_moving_chunks()
+            && !self.layout().is_changing()
+    }
+
+    fn plan(&self, change: &LayoutChange) -> Result<Layout, LayoutRefusal> {
+        let (registry, planted) = (self.buckets().registry(), self.config().planted);
+        plan(self.layout(), self.membership(), registry, change, planted)
+    }
+
+    /// The size of this node's store. Until the runtime has measured it, the usage of the whole file system stands
+    /// in, which errs on the safe side.
+    fn stored_bytes(&self) -> u64 {
+        let by_file_system = || Some(self.membership().gossip.facts_of(self.me())?.disk_used_bytes);
+        self.work.stored_bytes.or_else(by_file_system).unwrap_or(0)
     }
 
     /// One member proposes the next step, so that proposals seldom compete. Safety never depends on it.

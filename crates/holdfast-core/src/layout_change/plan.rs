@@ -1,12 +1,15 @@
 //! Checks a change against what this node knows of the members now. A preview ends here.
 
-use crate::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal, MemberRole};
+use alloc::collections::BTreeSet;
+
+use crate::layout::{CodeFacts, Layout, LayoutChange, LayoutEdit, LayoutRefusal, MemberRole};
 use crate::membership::Membership;
 use crate::registry::Registry;
 use crate::types::ids::NodeId;
 use crate::types::member::facts::Trust;
+use crate::types::planted::Planted;
 use crate::types::quorum::majority;
-use crate::wire::DISKS_LEVEL;
+use crate::wire::{DISKS_LEVEL, ERASURE_LEVEL};
 
 /// The layout that a change would give.
 pub(crate) fn plan(
@@ -14,6 +17,7 @@ pub(crate) fn plan(
     membership: &Membership,
     registry: &Registry,
     change: &LayoutChange,
+    planted: Option<Planted>,
 ) -> Result<Layout, LayoutRefusal> {
     // An older release that is down does no harm: the others refuse its stamps when it returns.
     let mut members = layout.members().iter().map(|member| member.id);
@@ -44,14 +48,64 @@ pub(crate) fn plan(
             _ => {}
         }
     }
-    let next = layout.changed(change, &registry.quorums(layout))?;
-    if next.settings().members_are_disks && !layout.settings().members_are_disks {
+    let facts = code_facts(layout, membership, registry, planted);
+    let next = layout.changed_with(change, &registry.quorums(layout), &facts)?;
+    let gets_disks = next.settings().members_are_disks && !layout.settings().members_are_disks;
+    let gets_codes = next.has_codes() && !layout.has_codes();
+    if let Some(level) = gets_codes
+        .then_some(ERASURE_LEVEL)
+        .or(gets_disks.then_some(DISKS_LEVEL))
+    {
         // An older member that is down could never return, so it counts as well.
         let mut staying =
             (next.members().iter().map(|member| member.id)).filter(|node| next.role(*node) != Some(MemberRole::Gone));
-        if let Some(older) = staying.find(|node| !membership.is_known_to_have(*node, DISKS_LEVEL)) {
+        if let Some(older) = staying.find(|node| !membership.is_known_to_have(*node, level)) {
             return Err(LayoutRefusal::NeedsUpgrade(older));
         }
     }
-    Ok(next)
+    // A node that gossip does not know yet is checked when it connects. It could not read this layout either.
+    let is_older = |node: &NodeId| {
+        let facts = membership.gossip.facts_of(*node);
+        facts.is_some_and(|facts| facts.format_level < ERASURE_LEVEL)
+    };
+    let mut newcomers = change.edits.iter().filter_map(|edit| match edit {
+        LayoutEdit::Join(member, _) => Some(member.id),
+        LayoutEdit::Add(new) | LayoutEdit::Replace { new, .. } => Some(*new),
+        _ => None,
+    });
+    match newcomers.find(is_older) {
+        Some(older) if next.has_codes() => Err(LayoutRefusal::NeedsUpgrade(older)),
+        _ => Ok(next),
+    }
+}
+
+pub(crate) fn code_facts(
+    layout: &Layout,
+    membership: &Membership,
+    registry: &Registry,
+    planted: Option<Planted>,
+) -> CodeFacts {
+    let mut facts = CodeFacts {
+        buckets: registry.buckets().map(|bucket| bucket.settings).collect(),
+        planted,
+        ..CodeFacts::default()
+    };
+    if !layout.has_codes() {
+        return facts;
+    }
+    let live: BTreeSet<_> = facts.buckets.iter().map(|row| row.id).collect();
+    let known = registry.all_bucket_settings().map(|row| row.id);
+    let known = known.chain(registry.past_buckets().into_keys());
+    facts.deleted = known.filter(|bucket| !live.contains(bucket)).collect();
+    for node in layout.members().iter().map(|member| member.id) {
+        let told = membership.gossip.facts_of(node);
+        // After a restart nobody may remember what a dead member told last.
+        if told.map_or(!layout.is_spare_or_drained_spare(node), |told| told.pieces.holds_strays) {
+            facts.stray_holders.insert(node);
+        }
+        if told.is_some_and(|told| told.pieces.is_refilling || told.trust == Trust::Filling) {
+            facts.refilling.insert(node);
+        }
+    }
+    facts
 }

@@ -61,7 +61,11 @@ impl SurveyOp {
         let layout = step.layout();
         let has_handed_over = |node| self.reports.get(&node).is_some_and(|report| report.has_handed_over);
         if !layout.is_joint() {
-            return layout.after_handover(has_handed_over);
+            let partitions_count = layout.step_partitions_count(step.me(), step.stored_bytes());
+            return layout.after_reports(
+                |node| has_handed_over(node) || step.advances_cursor_early(),
+                partitions_count,
+            );
         }
         // A majority of the voters knows every bucket, and so every N for which homes must be filled.
         let heard = layout.voters().filter(|voter| self.reports.contains_key(voter)).count();
@@ -84,7 +88,11 @@ impl SurveyOp {
             && layout
                 .changing_copies()
                 .all(|(bucket, [old, _])| layout.may_settle(Copies::of(bucket, old), has_filled));
-        (is_ready || step.is_planted(Planted::SettledBeforeFilled)).then(|| layout.settled())
+        let mut settled = (is_ready || step.is_planted(Planted::SettledBeforeFilled)).then(|| layout.settled())?;
+        if step.is_planted(Planted::SlotsByRank) {
+            settled.order_slots_by_rank();
+        }
+        Some(settled)
     }
 }
 

@@ -1,6 +1,7 @@
 //! Messages from members and results from this node's disk. A reply or a result goes to the
 //! operation that waits for it; a request goes to the layer that serves it.
 
+use alloc::boxed::Box;
 use bytes::Bytes;
 
 use super::Turn;
@@ -8,6 +9,7 @@ use crate::anti_entropy::chunk_repair::ChunkRepairOp;
 use crate::anti_entropy::compare::answer::{load_for_answer, serve_compare};
 use crate::bodies::handover::hand_over_if_stray;
 use crate::bodies::remove::{load_for_removal, serve_removal};
+use crate::bodies::serve::{load_for_piece, serve_piece};
 use crate::bodies::write::serve_chunk_write;
 use crate::coordinators::write_lease::WriteLeaseOp;
 use crate::origin::Origin;
@@ -16,14 +18,16 @@ use crate::replica::disk::sync_queue::SyncWaiter;
 use crate::replica::parts::Parts;
 use crate::replica::serve::loads::load_for_request;
 use crate::replica::step::{LoadWaiter, Step};
+use crate::types::erasure::PieceRange;
 use crate::types::fingerprint::KeyRange;
 use crate::types::garbage::{GcReply, GcRequest};
 use crate::types::ids::{NodeId, Tick};
 use crate::types::planted::Planted;
-use crate::types::storage::{Batch, ChunkToken, ChunkWriteError, ReadError, WriteSeq};
+use crate::types::storage::{Batch, ChunkToken, ChunkWriteError, PieceSlice, ReadError, WriteSeq};
 use crate::wire::load::{Load, LoadToken};
 use crate::wire::message::{Envelope, Message, OpId, Refusal};
 use crate::wire::operation::OperationEvent;
+use crate::wire::piece_message::{PieceReply, PieceRequest};
 use crate::wire::request::ClientRequest;
 
 impl Turn<'_> {
@@ -84,9 +88,21 @@ impl Turn<'_> {
             | Message::Announced { op, .. }
             | Message::RoundReply { op, .. }
             | Message::LayoutReply { op, .. }
+            | Message::PieceReply { op, .. }
             | Message::GcReply { op, .. } => {
                 self.wake(op, OperationEvent::Reply(from, envelope.message));
             }
+            _ => self.serve_request(from, envelope),
+        }
+    }
+
+    /// Passes a request to the layer that serves it.
+    fn serve_request(&mut self, from: NodeId, envelope: Envelope) {
+        match envelope.message {
+            Message::Piece { op, ask } => match *ask {
+                PieceRequest::Suspect(id) => ChunkRepairOp::spawn(self.step.anti_entropy_mut(), id),
+                ask => serve_piece(self.step.replica_mut(), from, op, ask),
+            },
             Message::WriteChunk {
                 op,
                 header,
@@ -144,6 +160,7 @@ impl Turn<'_> {
                 ask: GcRequest::Remove(ranges),
                 ..
             } => load_for_removal(self.step.replica(), ranges),
+            Message::Piece { ask, .. } => load_for_piece(ask),
             message => load_for_request(self.step.replica(), from, message),
         }
     }
@@ -211,7 +228,7 @@ impl Turn<'_> {
     }
 
     pub(super) fn chunk_written(&mut self, token: ChunkToken, result: Result<(), ChunkWriteError>) {
-        if let Some((partition, bucket)) = self.step.chunks_mut().finish_change(token) {
+        if let Some((partition, bucket)) = self.step.chunks_mut().finish_change(token, result.is_ok()) {
             hand_over_if_stray(self.step.replica_mut(), partition, bucket);
         }
         match self.step.chunks_mut().take_waiter(token) {
@@ -228,11 +245,45 @@ impl Turn<'_> {
         }
     }
 
-    pub(super) fn chunk_read(&mut self, token: ChunkToken, result: Result<Option<Bytes>, ReadError>) {
-        if let (Some((partition, chunk)), Err(ReadError::Corrupt)) = (self.step.chunks_mut().take_read(token), &result)
-        {
-            ChunkRepairOp::spawn(self.step.anti_entropy_mut(), partition, chunk);
+    /// Returns what was read, and has it repaired if it is damaged.
+    fn end_read(&mut self, token: ChunkToken, error: Option<&ReadError>) -> Option<PieceRange> {
+        let range = self.step.chunks_mut().take_read(token)?;
+        if error == Some(&ReadError::Corrupt) {
+            ChunkRepairOp::spawn(self.step.anti_entropy_mut(), range.id);
         }
+        Some(range)
+    }
+
+    pub(super) fn piece_read(&mut self, token: ChunkToken, result: Result<Option<Box<PieceSlice>>, ReadError>) {
+        let range = self.end_read(token, result.as_ref().err());
+        match (self.step.chunks_mut().take_waiter(token), range) {
+            (Some(ChunkWaiter::Own(op)), _) => {
+                let bytes = result.map(|slice| slice.map(|slice| slice.bytes));
+                self.wake(op, OperationEvent::OwnChunkRead(bytes));
+            }
+            (Some(ChunkWaiter::Member(node, op, _)), Some(PieceRange { id, from, length, .. })) => {
+                let result = match result {
+                    Ok(slice) => slice.map(|slice| *slice).ok_or(Refusal::Absent),
+                    Err(error) => Err(error.into()),
+                };
+                let piece = id.piece;
+                self.step.reply_about_piece(
+                    node,
+                    op,
+                    PieceReply::Read {
+                        piece,
+                        from,
+                        length,
+                        result,
+                    },
+                );
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn chunk_read(&mut self, token: ChunkToken, result: Result<Option<Bytes>, ReadError>) {
+        self.end_read(token, result.as_ref().err());
         match self.step.chunks_mut().take_waiter(token) {
             Some(ChunkWaiter::Own(op)) => {
                 self.wake(op, OperationEvent::OwnChunkRead(result));
@@ -251,7 +302,7 @@ impl Turn<'_> {
     /// Chunks are gone, but their removal from the index is not on disk yet. It is once any later
     /// batch is.
     pub(super) fn chunks_removed(&mut self, token: ChunkToken, result: Result<(), ChunkWriteError>) {
-        self.step.chunks_mut().finish_change(token);
+        self.step.chunks_mut().finish_change(token, result.is_ok());
         match self.step.chunks_mut().take_waiter(token) {
             Some(ChunkWaiter::Own(op)) => {
                 self.wake(op, OperationEvent::OwnChunksRemoved(result));

@@ -16,11 +16,13 @@ mod start;
 mod status;
 mod stragglers;
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::anti_entropy::repair_all::RepairAllOp;
 use crate::anti_entropy::{AntiEntropy, AntiEntropyStep};
+use crate::bodies::serve::update_piece_facts;
 use crate::config::NodeConfig;
 use crate::coordinators::{CoordinatorStep, Coordinators};
 use crate::gc::{GarbageCollection, GcStep};
@@ -31,13 +33,15 @@ use crate::origin::Origin;
 use crate::replica::Replica;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
+use crate::types::coding::CodingResult;
 use crate::types::ids::{NodeId, Position};
-use crate::types::storage::{ChunkToken, ChunkWriteError, ReadError, Storage, WriteSeq};
+use crate::types::storage::{ChunkToken, ChunkWriteError, PieceSlice, ReadError, Storage, WriteSeq};
 use crate::types::time::Now;
 use crate::wire::effect::{ClientToken, Effect};
 use crate::wire::format::chord::CHORD_DATAGRAM;
 use crate::wire::load::LoadToken;
-use crate::wire::message::Envelope;
+use crate::wire::message::{Envelope, OpId};
+use crate::wire::operation::OperationEvent;
 use crate::wire::request::ClientRequest;
 use operations::Operations;
 
@@ -81,6 +85,10 @@ pub enum Input {
     ChunkWritten(ChunkToken, Result<(), ChunkWriteError>),
     /// A range of a chunk was read. `Ok(None)`: there is no such chunk.
     ChunkRead(ChunkToken, Result<Option<Bytes>, ReadError>),
+    /// A range of a piece was read. `Ok(None)`: there is no such piece.
+    PieceRead(ChunkToken, Result<Option<Box<PieceSlice>>, ReadError>),
+    /// The result of an [`Effect::Code`].
+    Coded(OpId, CodingResult),
     /// Chunks were removed, or not all of them.
     ChunksRemoved(ChunkToken, Result<(), ChunkWriteError>),
     /// [`Node::next_timer_us`] has been reached.
@@ -146,6 +154,7 @@ impl Node {
         turn.step.disk_mut().judge_trust();
         turn.step.disk_mut().judge_lives();
         turn.begin_due_work();
+        update_piece_facts(turn.step.replica_mut());
         drop(turn);
         self.operations.collections = self.gc.collections();
     }
@@ -178,6 +187,8 @@ impl Turn<'_> {
             Input::Loaded(token, result) => self.loaded(token, result),
             Input::ChunkWritten(token, result) => self.chunk_written(token, result),
             Input::ChunkRead(token, result) => self.chunk_read(token, result),
+            Input::PieceRead(token, result) => self.piece_read(token, result),
+            Input::Coded(op, result) => self.wake(op, OperationEvent::Coded(result)),
             Input::ChunksRemoved(token, result) => self.chunks_removed(token, result),
             Input::Timer => self.timer(),
         }

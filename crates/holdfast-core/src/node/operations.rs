@@ -11,6 +11,7 @@ use super::stragglers::Stragglers;
 use crate::anti_entropy::AntiEntropyLayer;
 use crate::anti_entropy::read_repair::ReadRepairOp;
 use crate::anti_entropy::scrub::ScrubOp;
+use crate::bodies::strays::StraysOp;
 use crate::coordinators::CoordinatorLayer;
 use crate::coordinators::upload::UploadOp;
 use crate::gc::GcLayer;
@@ -305,6 +306,7 @@ impl Turn<'_> {
     pub(super) fn begin_due_work(&mut self) {
         CollectOp::spawn_if_wanted(self.step.anti_entropy_mut().gc_mut());
         SweepOp::spawn_if_due(self.step.anti_entropy_mut().gc_mut());
+        StraysOp::spawn_if_due(self.step.replica_mut());
         ScrubOp::spawn_if_due(self.step.anti_entropy_mut());
         self.step.anti_entropy_mut().compare_if_due();
         self.step.anti_entropy_mut().repair_registry_if_due();

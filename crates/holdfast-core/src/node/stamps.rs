@@ -6,8 +6,8 @@
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
 
-use crate::layout::{Layout, LayoutChange, LayoutRefusal, LayoutStamp};
-use crate::layout_change::{MoveStats, plan};
+use crate::layout::{CodeFacts, Layout, LayoutChange, LayoutRefusal, LayoutStamp};
+use crate::layout_change::{MoveStats, code_facts, plan};
 use crate::node::{Input, Node, Turn};
 use crate::replica::disk::announce::AnnounceOp;
 use crate::replica::layouts::HandoverStage;
@@ -20,6 +20,7 @@ use crate::wire::effect::Effect;
 use crate::wire::layout_message::LayoutRequest;
 use crate::wire::message::{Envelope, Message, OpId};
 use crate::wire::operation::RESEND_MS;
+use crate::wire::piece_message::{PieceReply, PieceRequest};
 
 /// Messages that may wait for their layout. Further ones are dropped, and their senders repeat them.
 const WAITING_MAX: usize = 512;
@@ -48,7 +49,15 @@ impl Node {
             &self.membership,
             self.replica.buckets().registry(),
             change,
+            self.config.planted,
         )
+    }
+
+    /// What [`Node::preview`] knows beyond the layout when it judges codes and removals.
+    #[must_use]
+    pub fn code_facts(&self) -> CodeFacts {
+        let buckets = self.replica.buckets();
+        code_facts(&self.config.layout, &self.membership, buckets.registry(), None)
     }
 
     /// When this node next checks what a change needs. `None`: no change needs it.
@@ -82,19 +91,23 @@ impl Turn<'_> {
             return Some(envelope);
         }
         if stamp < own {
-            if !envelope.message.needs_same_layout() || self.step.is_planted(Planted::OlderStampTaken) {
+            if !envelope.message.needs_same_layout() || self.is_stamp_ignored(&envelope.message) {
                 return Some(envelope);
             }
             self.send_layout(from);
             return None;
         }
+        if self.step.is_planted(Planted::CodeOutsideLayout)
+            && matches!(&envelope.message, Message::Piece { ask, .. } if matches!(**ask, PieceRequest::Confirm(_)))
+        {
+            return Some(envelope);
+        }
         // Any request with this node's older stamp makes the member send its layout.
         self.send_rarely(from, LayoutRequest::Report);
-        let is_chunk = |envelope: &Envelope| {
-            matches!(
-                envelope.message,
-                Message::WriteChunk { .. } | Message::ReadChunkReply { .. }
-            )
+        let is_chunk = |envelope: &Envelope| match &envelope.message {
+            Message::Piece { ask, .. } => matches!(**ask, PieceRequest::Write(..)),
+            Message::PieceReply { reply, .. } => matches!(**reply, PieceReply::Read { .. }),
+            message => matches!(message, Message::WriteChunk { .. } | Message::ReadChunkReply { .. }),
         };
         let waiting = &mut self.other_stamps.waiting;
         if waiting.len() < WAITING_MAX
@@ -104,6 +117,17 @@ impl Turn<'_> {
             waiting.push_back((from, envelope));
         }
         None
+    }
+
+    fn is_stamp_ignored(&self, message: &Message) -> bool {
+        self.step.is_planted(match message {
+            Message::Piece { ask, .. } => match **ask {
+                PieceRequest::Write(..) => Planted::WriteWithOlderStamp,
+                PieceRequest::Survey { .. } => Planted::SurveyAcrossLayouts,
+                _ => Planted::CodeOutsideLayout,
+            },
+            _ => Planted::OlderStampTaken,
+        })
     }
 
     /// An idle member sends no message with a stamp, but gossip tells its epoch. A removed node sends
@@ -140,6 +164,7 @@ impl Turn<'_> {
         let layout = self.step.layout();
         self.step.emit(Effect::LayoutChanged(self.step.config().layout.clone()));
         self.step.layouts_mut().begin(before);
+        self.step.chunks_mut().forget_layout();
         let io = self.step.io_mut();
         io.membership.set_members(io.clock, before, layout, io.effects);
         self.notify_layout_changed();

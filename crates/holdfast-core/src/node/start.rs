@@ -30,6 +30,7 @@ impl Node {
         let trust = replica.disk().trust();
         let mut gossip = Gossip::start(&config, trust.announcement(), trust.trust(), storage)?;
         gossip.set_hinted_partitions(&replica.hints().partitions());
+        gossip.set_piece_facts(replica.chunks().pieces().facts());
         let seq = storage.write(batch);
         let membership = Membership::new(&config, gossip);
         Ok((

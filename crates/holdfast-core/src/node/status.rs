@@ -10,6 +10,7 @@ use crate::registry::Registry;
 use crate::registry_history::{RegistryDigest, RegistryHistory};
 use crate::replica::hints::index::Owed;
 use crate::replica::parts::{Parts, ReplicaStep};
+use crate::types::erasure::PieceStats;
 use crate::types::garbage::GarbageStats;
 use crate::types::ids::{ActorId, SYSTEM_BUCKET};
 use crate::types::member::facts::Trust;
@@ -37,6 +38,7 @@ impl Node {
                 .next_us()
                 .and_then(|due_us| self.replica.loads().delay_due_work(due_us)),
             self.next_layout_us(),
+            self.next_strays_us(),
         ];
         let frequent = [self.next_operation_us(), self.next_gossip_us()];
         frequent.into_iter().chain(rare).flatten().min()
@@ -53,6 +55,12 @@ impl Node {
     #[must_use]
     pub fn next_sweep_us(&self) -> Option<u64> {
         self.gc.next_sweep_us()
+    }
+
+    /// When the next pass through the worklist of strays begins.
+    #[must_use]
+    pub fn next_strays_us(&self) -> Option<u64> {
+        self.replica.chunks().pieces().next_pass_us()
     }
 
     /// When the next scrub begins.
@@ -101,6 +109,12 @@ impl Node {
         let mut batch = Batch::default();
         self.replica.disk().identity().stop(&mut batch);
         storage.write(batch)
+    }
+
+    /// What this node has done with the pieces of coded chunks, and what it knows to be wrong with them.
+    #[must_use]
+    pub fn piece_stats(&self) -> PieceStats {
+        self.replica.chunks().pieces().stats()
     }
 
     /// The actor of this disk.

@@ -174,10 +174,12 @@ impl Layouts<'_> {
         // The turns may have been booked under a far lower throttle.
         self.state.next_turn_us = 0;
 
-        let stage = if self.layout().keeps_homes_of(before) {
+        let stage = if !self.layout().keeps_homes_of(before) {
+            HandoverStage::Hints
+        } else if self.layout().keeps_codes_of(before) {
             self.state.handover
         } else {
-            HandoverStage::Hints
+            self.state.handover.min(HandoverStage::Chunks)
         };
         self.set_handover(stage);
         self.disk.forget_layout();
@@ -206,7 +208,7 @@ impl Layouts<'_> {
 
     /// Books the next turn for a chunk, and returns how long its sender must wait, in microseconds.
     /// All members may send to one new member, so only the receiver can keep to its throttle.
-    pub(super) fn book_turn(&mut self, bytes: u64) -> u64 {
+    pub(crate) fn book_turn(&mut self, bytes: u64) -> u64 {
         let takes_us = self.layout().move_us(self.me(), bytes.min(CHUNK_BYTES.into()));
         let turn_us = self.state.next_turn_us.max(self.now().mono_us);
         self.state.next_turn_us = turn_us.saturating_add(takes_us);

@@ -96,7 +96,7 @@ impl Replica {
             acceptor: AcceptorIndex::read(storage)?,
             layouts: LayoutState::read(config.layout.stamp(), storage)?,
             fingerprints: FingerprintIndex::unread(config.fingerprint_key),
-            chunks: ChunkWork::default(),
+            chunks: ChunkWork::read(&config.layout, storage),
             rows: RowCache::default(),
             loads: Loads::default(),
             // Operation ids of different runs must not meet, so that a late reply to an earlier run finds no
@@ -116,6 +116,10 @@ impl Replica {
 
     pub(crate) const fn buckets(&self) -> &RegistryCache {
         &self.buckets
+    }
+
+    pub(crate) const fn chunks(&self) -> &ChunkWork {
+        &self.chunks
     }
 
     pub(crate) const fn fingerprints(&self) -> &FingerprintIndex {

@@ -9,6 +9,8 @@ use crate::config::NodeConfig;
 use crate::layout::Layout;
 use crate::membership::Membership;
 use crate::replica::ReplicaLayer;
+use crate::types::coding::{CodingJob, CodingTask};
+use crate::types::erasure::Stripe;
 use crate::types::event::ClusterEvent;
 use crate::types::ids::{NodeId, RequestId};
 use crate::types::place::Place;
@@ -20,6 +22,7 @@ use crate::wire::effect::Effect;
 use crate::wire::load::{Load, LoadToken};
 use crate::wire::message::{Envelope, Message, MessageHeader, OpId};
 use crate::wire::operation::{Operation, Progress};
+use crate::wire::piece_message::{PieceReply, PieceRequest};
 
 /// The pause before a load that was refused is asked for again, in milliseconds.
 pub(crate) const LOAD_AGAIN_MS: u64 = 100;
@@ -271,10 +274,25 @@ pub(crate) trait Step<'a> {
         self.io_mut().effects.push(effect);
     }
 
+    /// Has the runtime encode or rebuild for an operation. `Operation::coded` follows.
+    fn code(&mut self, op: OpId, stripe: Stripe, task: CodingTask) {
+        let planted = self.config().planted;
+        self.emit(Effect::Code(op, Box::new(CodingJob { stripe, task, planted })));
+    }
+
     /// Sends to a member, which may be this node.
     fn send(&mut self, to: NodeId, message: Message, about: About) {
         let envelope = self.io().envelope(message, about);
         self.io_mut().post(to, envelope);
+    }
+
+    fn ask_about_piece(&mut self, to: NodeId, op: OpId, ask: PieceRequest) {
+        self.send(to, Message::Piece { op, ask: Box::new(ask) }, About::default());
+    }
+
+    fn reply_about_piece(&mut self, to: NodeId, op: OpId, reply: PieceReply) {
+        let reply = Box::new(reply);
+        self.reply(to, Message::PieceReply { op, reply });
     }
 
     fn reply(&mut self, to: NodeId, message: Message) {

@@ -141,6 +141,15 @@ pub struct ManifestPart {
     pub checksums: Vec<(String, String)>,
 }
 
+impl ManifestPart {
+    /// The length of one of its chunks in bytes. The last one may be short.
+    #[must_use]
+    pub fn chunk_length(&self, index: u64) -> u32 {
+        let rest = self.size.saturating_sub(index.saturating_mul(self.chunk_bytes.into()));
+        rest.min(self.chunk_bytes.into()) as u32
+    }
+}
+
 /// A body that is stored already, or is small enough to travel with its record.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum StoredBody {

@@ -6,7 +6,7 @@
 use alloc::vec::Vec;
 
 use crate::types::garbage::GcBlocker;
-use crate::types::ids::{NodeId, ObjectKey};
+use crate::types::ids::{BucketId, ChunkId, NodeId, ObjectKey};
 use crate::types::member::state::MemberState;
 use crate::types::repair::Healed;
 
@@ -62,6 +62,12 @@ pub enum ClusterEvent {
     },
     /// A damaged chunk on this disk has been written again.
     Mended { of: ObjectKey },
+    /// Pieces of a chunk have different checksums. They are not combined, and none is dropped (rule E4).
+    PiecesDiffer { bucket: BucketId, chunk: ChunkId },
+    /// A rebuilt block or new parity has failed its check, and was not used (rule E4).
+    CodingMismatch { bucket: BucketId, chunk: ChunkId },
+    /// An object names a chunk of which there is no copy, and too few fragments (rule E7).
+    ChunkShort { of: ObjectKey },
     /// This node's copy of a key was damaged, and so were copies on other homes. It has been
     /// written again from the rest. A write that only the damaged copies had is lost.
     CopiesLost {

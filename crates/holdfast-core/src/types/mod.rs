@@ -4,7 +4,7 @@
 //!
 //! Objects: `ids`, `place`, `context`, `record`, `content`, `sealed`, `condition`, `bucket`. Versions:
 //! `version`, `lock`, `amendment`. Replication:
-//! `quorum`, `paxos`, `fingerprint`, `garbage`. Members: `member`, `announcement`. Reports to operators:
+//! `quorum`, `paxos`, `fingerprint`, `garbage`. Erasure coding: `erasure`, `coding`. Members: `member`, `announcement`. Reports to operators:
 //! `event`, `repair`, `scrub`. The environment: `storage`, `time`, `random`. `codec` has the primitives of
 //! all formats, `shared_map` the registry's maps, and `planted` the faults that the simulator must catch.
 
@@ -12,9 +12,11 @@ pub mod amendment;
 pub mod announcement;
 pub mod bucket;
 pub mod codec;
+pub mod coding;
 pub mod condition;
 pub mod content;
 pub mod context;
+pub mod erasure;
 pub mod event;
 pub mod fingerprint;
 pub mod garbage;

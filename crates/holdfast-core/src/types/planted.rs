@@ -298,6 +298,60 @@ pub enum Planted {
     EntryDroppedUnread,
     /// M12: a pass deletes at the target what the origin lacks.
     SurplusDeleted,
+    /// E1: a home confirms and makes pieces for a member that has another layout.
+    CodeOutsideLayout,
+    /// E2: fragment i follows rank i of the preference list.
+    SlotsByRank,
+    /// E3: a write is acknowledged once k fragments are synced.
+    AckAtK,
+    /// E3: a write that falls back counts the fragments that are synced as copies.
+    FragmentsCountAsCopies,
+    /// E3: a home stores a fragment for a coordinator with an older layout, which counts it.
+    WriteWithOlderStamp,
+    /// E3: a write counts its fragments without regard to their hosts and zones.
+    FragmentsCountedWithoutHosts,
+    /// E4: a rebuilt block is served without a look at its checksum.
+    RebuiltBlockUnchecked,
+    /// E4: new parity is stored without its test.
+    ParityUntested,
+    /// E4: pieces are combined, and confirm each other, although their checksums differ.
+    ListsCombined,
+    /// E5: comparisons count and restore the copies of a coded chunk.
+    StrayCopiesRepaired,
+    /// E6: a stray is dropped once k + W - 1 homes have confirmed.
+    DropAtWriteQuorum,
+    /// E6: a fragment is dropped once its new home has it.
+    DropWhenOwnPieceMoved,
+    /// E6: confirmations of an earlier layout still count.
+    ConfirmationsKept,
+    /// E6: a home confirms a piece that it is still writing.
+    ConfirmUnsynced,
+    /// E6: a home confirms a piece that it is removing.
+    ConfirmWhileDropping,
+    /// E6: a home confirms whichever piece of the chunk it holds.
+    ConfirmAnyPiece,
+    /// E6: a slot without a member counts as confirmed.
+    EmptySlotConfirms,
+    /// E6: a stray piece shuts the gate, as a hint does.
+    StraysShutGate,
+    /// E7: a chunk is short after one survey.
+    OneSurvey,
+    /// E7: the answers to a survey may come from different layouts.
+    SurveyAcrossLayouts,
+    /// E7: a member that is writing a piece answers a survey as if it were not.
+    SurveyIgnoresArrivals,
+    /// E7: a short chunk that no version names holds up the handover.
+    ShortStripeAwaited,
+    /// E8: a member reports its handover although other homes of its stripes have not confirmed.
+    ReportWithoutOtherHomes,
+    /// E8: a member walks its chunks while a piece of an earlier layout is on its way to its disk.
+    ReportWhileArriving,
+    /// E8: a removal counts gone members among the first N homes only.
+    RemovalCountsNHomes,
+    /// E9: a conversion takes its next step before all members have handed over.
+    CursorAdvancesEarly,
+    /// D10: a collection removes only the piece that the layout wants on a member.
+    CollectsWantedOnly,
 }
 
 impl Planted {
@@ -395,6 +449,24 @@ impl Planted {
         Self::AbsentDeletionUnwritten,
         Self::EntryDroppedUnread,
         Self::SurplusDeleted,
+    ];
+
+    /// The same for runs with erasure coding.
+    pub const OF_ERASURE: [Self; 14] = [
+        Self::CodeOutsideLayout,
+        Self::SlotsByRank,
+        Self::AckAtK,
+        Self::FragmentsCountAsCopies,
+        Self::WriteWithOlderStamp,
+        Self::FragmentsCountedWithoutHosts,
+        Self::RebuiltBlockUnchecked,
+        Self::ParityUntested,
+        Self::ListsCombined,
+        Self::DropAtWriteQuorum,
+        Self::ConfirmationsKept,
+        Self::ConfirmAnyPiece,
+        Self::CursorAdvancesEarly,
+        Self::CollectsWantedOnly,
     ];
 
     #[must_use]

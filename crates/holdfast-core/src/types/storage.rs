@@ -12,6 +12,7 @@
 use alloc::vec::Vec;
 use bytes::Bytes;
 
+use crate::types::erasure::{ChecksumsDigest, Piece, PieceBody, PieceChecksums, PieceId, PieceRange};
 use crate::types::ids::{ChunkId, ObjectKey, Partition};
 
 /// An ordered keyspace. Its number is part of the disk format (docs/internals/format.md).
@@ -51,10 +52,12 @@ pub enum Space {
     Versions = 13,
     /// The index of versions that a node derives from its [`Space::Hints`].
     HintVersions = 14,
+    /// An empty row per chunk of which this disk may hold a stray (rule E6), keyed like [`Space::ChunkHints`].
+    Strays = 15,
 }
 
 impl Space {
-    pub const ALL: [Self; 15] = [
+    pub const ALL: [Self; 16] = [
         Self::Meta,
         Self::Rows,
         Self::Bodies,
@@ -70,6 +73,7 @@ impl Space {
         Self::Receipts,
         Self::Versions,
         Self::HintVersions,
+        Self::Strays,
     ];
 }
 
@@ -115,6 +119,9 @@ pub enum ChunkWriteError {
     DiskFull,
     Io,
     Overloaded,
+    /// The bytes of a piece do not match the checksums that came with them, or the disk holds that piece with
+    /// another list of checksums (rule E4).
+    Mismatch,
 }
 
 /// What a visitor of [`Storage::scan`] wants next.
@@ -135,10 +142,59 @@ pub struct ChunkHeader {
     pub partition: Partition,
     /// The object that the chunk was written for.
     pub owner: ObjectKey,
-    /// Length of the body in bytes.
+    /// Length of the whole chunk in bytes, also in the header of a fragment.
     pub length: u32,
     /// Unix milliseconds until which a sibling that names this part may be committed (rule D10).
     pub commit_deadline_ms: u64,
+}
+
+impl ChunkHeader {
+    #[must_use]
+    pub const fn piece_id(&self, piece: Piece) -> PieceId {
+        PieceId {
+            partition: self.partition,
+            chunk: self.id,
+            piece,
+        }
+    }
+}
+
+/// A chunk of which a disk holds something.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct StoredChunk {
+    pub header: ChunkHeader,
+    /// At least one, in ascending order. There are several only while the chunk moves or is converted.
+    pub pieces: Vec<StoredPiece>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct StoredPiece {
+    pub piece: Piece,
+    pub digest: ChecksumsDigest,
+}
+
+impl StoredChunk {
+    /// The digest of a piece's checksums, if the disk holds that piece.
+    #[must_use]
+    pub fn digest_of(&self, piece: Piece) -> Option<ChecksumsDigest> {
+        let stored = self.pieces.iter().find(|stored| stored.piece == piece)?;
+        Some(stored.digest)
+    }
+
+    #[must_use]
+    pub fn holds(&self, piece: Piece) -> bool {
+        self.digest_of(piece).is_some()
+    }
+}
+
+/// What a read of a piece has found.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PieceSlice {
+    pub bytes: Bytes,
+    pub chunk_length: u32,
+    pub digest: ChecksumsDigest,
+    /// Present if [`PieceRange::with_checksums`] is set.
+    pub record: Option<(ChunkHeader, PieceChecksums)>,
 }
 
 /// One node's disk, as the core sees it.
@@ -184,27 +240,38 @@ pub trait Storage {
         false
     }
 
-    /// Writes a chunk in the background. `Input::ChunkWritten` with this token follows once it is
-    /// durable. Writing a chunk that exists succeeds and changes nothing.
+    /// Writes a copy of a chunk in the background. `Input::ChunkWritten` with this token follows once it is
+    /// durable. Writing a copy that exists intact succeeds and changes nothing.
     fn write_chunk(&mut self, token: ChunkToken, header: ChunkHeader, body: Bytes);
 
-    /// Reads `[from, from + length)` of a chunk in the background. `Input::ChunkRead` with this
-    /// token follows. `Ok(None)`: there is no such chunk. A range beyond the end is cut short.
+    /// Like [`Self::write_chunk`], for a piece whose checksums are known. Bytes that do not match them are
+    /// refused, and so is a piece that exists with another list of the chunk's checksums. A damaged piece is
+    /// replaced, and so is parity whose own checksums differ (rule E4).
+    fn write_piece(&mut self, token: ChunkToken, header: ChunkHeader, body: PieceBody);
+
+    /// Reads `[from, from + length)` of a copy in the background. `Input::ChunkRead` with this
+    /// token follows. `Ok(None)`: there is no such copy. A range beyond the end is cut short.
     /// Every byte returned has passed its checksum.
     fn read_chunk(&mut self, token: ChunkToken, partition: Partition, id: ChunkId, from: u32, length: u32);
 
-    /// Removes chunks in the background and frees their space. `Input::ChunksRemoved` with this
-    /// token follows. After that they cannot be read, and once a later batch is durable none comes
+    /// Like [`Self::read_chunk`], for any piece. `Input::PieceRead` with this token follows.
+    fn read_piece(&mut self, token: ChunkToken, range: PieceRange);
+
+    /// Removes all pieces of these chunks in the background, and frees their space. `Input::ChunksRemoved` with
+    /// this token follows. After that they cannot be read, and once a later batch is durable none comes
     /// back. A chunk that does not exist is no error.
     fn remove_chunks(&mut self, token: ChunkToken, chunks: Vec<(Partition, ChunkId)>);
 
-    /// Headers of up to `count_max` chunks of a partition with ids above `after`, in the order of
-    /// their ids.
+    /// Like [`Self::remove_chunks`], but the other pieces of these chunks stay.
+    fn remove_pieces(&mut self, token: ChunkToken, pieces: Vec<PieceId>);
+
+    /// Up to `count_max` chunks of a partition with ids above `after`, in the order of their ids, each with
+    /// all its pieces.
     #[track_caller]
     fn chunks(
         &self,
         partition: Partition,
         after: Option<ChunkId>,
         count_max: usize,
-    ) -> Result<Vec<ChunkHeader>, ReadError>;
+    ) -> Result<Vec<StoredChunk>, ReadError>;
 }

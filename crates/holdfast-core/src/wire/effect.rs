@@ -1,15 +1,17 @@
 //! What a node wants its runtime to do.
 
+use alloc::boxed::Box;
 use alloc::sync::Arc;
 use bytes::Bytes;
 
 use crate::chord::lookup::LookupResult;
 use crate::layout::{Layout, LayoutRefusal, LayoutStamp};
 use crate::registry::Registry;
+use crate::types::coding::CodingJob;
 use crate::types::event::ClusterEvent;
 use crate::types::ids::NodeId;
 use crate::wire::load::{Load, LoadToken};
-use crate::wire::message::Envelope;
+use crate::wire::message::{Envelope, OpId};
 use crate::wire::request::Answer;
 
 /// Names a client's request. Chosen by the runtime, unique per process.
@@ -27,6 +29,8 @@ pub enum Effect {
     Answer(ClientToken, Answer),
     /// Read these rows into memory, without the node. `Input::Loaded` with this token must follow.
     Load(LoadToken, Arc<Load>),
+    /// Encode or rebuild, without the node. `Input::Coded` with this id must follow.
+    Code(OpId, Box<CodingJob>),
     /// Give a client the result of a lookup.
     Found(ClientToken, LookupResult),
     /// Buckets or access keys changed.

@@ -26,6 +26,7 @@ impl From<ChunkWriteError> for Refusal {
             ChunkWriteError::DiskFull => Self::DiskFull,
             ChunkWriteError::Io => Self::Io,
             ChunkWriteError::Overloaded => Self::Overloaded,
+            ChunkWriteError::Mismatch => Self::Malformed,
         }
     }
 }

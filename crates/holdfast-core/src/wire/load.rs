@@ -15,7 +15,7 @@ use core::fmt;
 use crate::types::fingerprint::{Digest, KeyRange};
 use crate::types::ids::{ChunkId, Partition, RequestId};
 use crate::types::place::Place;
-use crate::types::storage::{ChunkHeader, Space, Visit};
+use crate::types::storage::{Space, StoredChunk, Visit};
 use crate::wire::request::WantedBodies;
 
 /// Names a load. The core chooses it, and a later load has a higher one.
@@ -207,5 +207,5 @@ pub trait RowLoader {
     fn scan(&mut self, space: Space, from: &[u8], to: &[u8], visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit);
 
     /// Loads the headers of up to `count_max` chunks with ids above `after`, and returns those that can be read.
-    fn chunks(&mut self, partition: Partition, after: Option<ChunkId>, count_max: usize) -> Vec<ChunkHeader>;
+    fn chunks(&mut self, partition: Partition, after: Option<ChunkId>, count_max: usize) -> Vec<StoredChunk>;
 }

@@ -20,6 +20,7 @@ use crate::types::storage::{ChunkHeader, Space};
 use crate::types::version::{VersionQuestion, VersionRank};
 use crate::wire::format::encoded::EncodedRecord;
 use crate::wire::layout_message::{LayoutReply, LayoutRequest};
+use crate::wire::piece_message::{PieceReply, PieceRequest};
 use crate::wire::request::{Answer, ClientRequest, ObjectCount, WantedBodies};
 use crate::wire::round_message::{RoundReply, RoundRequest};
 use crate::wire::route_reply::RouteReply;
@@ -265,12 +266,19 @@ pub enum Message {
         op: OpId,
         result: Result<LayoutReply, Refusal>,
     },
+    /// A request about a piece of a coded chunk (rules E3 to E8).
+    Piece { op: OpId, ask: Box<PieceRequest> },
+    /// The answer.
+    PieceReply { op: OpId, reply: Box<PieceReply> },
 }
 
 impl Message {
     /// Whether the message is a request that addresses its receiver as a home, a stand-in or a voter (rule
     /// L4). A forwarded request does not, because its receiver coordinates it in its own layout.
-    pub(crate) const fn needs_same_layout(&self) -> bool {
+    pub(crate) fn needs_same_layout(&self) -> bool {
+        if let Self::Piece { ask, .. } = self {
+            return !matches!(**ask, PieceRequest::Read(_));
+        }
         matches!(
             self,
             Self::Write(_)

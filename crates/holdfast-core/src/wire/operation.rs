@@ -6,6 +6,7 @@
 
 use bytes::Bytes;
 
+use crate::types::coding::CodingResult;
 use crate::types::ids::{NodeId, Tick};
 use crate::types::storage::{ChunkWriteError, ReadError};
 use crate::wire::load::Load;
@@ -66,6 +67,8 @@ pub(crate) enum OperationEvent {
     OwnChunksRemoved(Result<(), ChunkWriteError>),
     /// Its chunk was read from this node's disk, or could not be.
     OwnChunkRead(Result<Option<Bytes>, ReadError>),
+    /// Its coding job is done.
+    Coded(CodingResult),
 }
 
 /// An operation in flight. Events that cannot concern it change nothing.
@@ -135,6 +138,12 @@ pub(crate) trait Operation<L: Layer>: Send {
         self.timer(step)
     }
 
+    /// See [`OperationEvent::Coded`].
+    fn coded(&mut self, step: &mut L::Step<'_>, result: CodingResult) -> Progress {
+        let _ = result;
+        self.timer(step)
+    }
+
     /// Bytes that it keeps in order to send them again to slow members, once its client has an answer;
     /// `None` before that. When such operations keep too much, the oldest are ended.
     fn straggling_bytes(&self) -> Option<usize> {
@@ -165,6 +174,7 @@ pub(crate) trait Operation<L: Layer>: Send {
             OperationEvent::OwnChunkWritten(result) => self.own_chunk_written(step, result),
             OperationEvent::OwnChunksRemoved(result) => self.own_chunks_removed(step, result),
             OperationEvent::OwnChunkRead(result) => self.own_chunk_read(step, result),
+            OperationEvent::Coded(result) => self.coded(step, result),
         })
     }
 }

@@ -230,6 +230,8 @@ pub struct ReadChunk {
     pub from: u32,
     /// Cut short at the end of the chunk.
     pub length: u32,
+    /// Tells which fragments hold the range. `None`: the node learns it from any piece.
+    pub chunk_length: Option<u32>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -29,12 +29,14 @@ use crate::arbitrary::{
     object_key, op, partition, place, record, row_key, settings, stored_body, text, tick, upload_id, upload_info,
     upload_part,
 };
+use crate::arbitrary_pieces::{chunk_length, piece_message};
 
 /// Any message with any header.
 pub fn envelope() -> BoxedStrategy<Envelope> {
     let message = prop_oneof![
         8 => key_message(),
         5 => chunk_message(),
+        6 => piece_message(),
         8 => range_message(),
         2 => gc_message(),
         4 => (op(), tick(), client_request()).prop_map(|(op, granted_up_to, request)| Message::Forward { op, granted_up_to, request }),
@@ -49,7 +51,7 @@ fn encoded() -> impl Strategy<Value = EncodedRecord> {
     record().prop_map(|record| EncodedRecord::of(&record))
 }
 
-fn refusal() -> BoxedStrategy<Refusal> {
+pub fn refusal() -> BoxedStrategy<Refusal> {
     select(vec![
         Refusal::Damaged,
         Refusal::Absent,
@@ -67,7 +69,7 @@ fn refusal() -> BoxedStrategy<Refusal> {
     .boxed()
 }
 
-fn or_refusal<T: Clone + std::fmt::Debug + 'static>(value: BoxedStrategy<T>) -> BoxedStrategy<Result<T, Refusal>> {
+pub fn or_refusal<T: Clone + std::fmt::Debug + 'static>(value: BoxedStrategy<T>) -> BoxedStrategy<Result<T, Refusal>> {
     prop_oneof![3 => value.prop_map(Ok), 1 => refusal().prop_map(Err)].boxed()
 }
 
@@ -476,13 +478,15 @@ fn client_request() -> BoxedStrategy<ClientRequest> {
             body,
         },
     );
-    let read =
-        (settings(), chunk_id(), any::<u32>(), any::<u32>()).prop_map(|(settings, id, from, length)| ReadChunk {
+    let read = (settings(), chunk_id(), any::<(u32, u32)>(), option::of(chunk_length())).prop_map(
+        |(settings, id, (from, length), chunk_length)| ReadChunk {
             settings,
             id,
             from,
             length,
-        });
+            chunk_length,
+        },
+    );
     let upload =
         (settings(), object_key(), upload_step()).prop_map(|(settings, key, step)| Upload { settings, key, step });
     let what = prop_oneof![

@@ -134,10 +134,12 @@ const fn number_of(message: &Message) -> usize {
         Message::RoundReply { .. } => 29,
         Message::Layout { .. } => 30,
         Message::LayoutReply { .. } => 31,
+        Message::Piece { .. } => 32,
+        Message::PieceReply { .. } => 33,
     }
 }
 
-const VARIANTS: usize = 32;
+const VARIANTS: usize = 34;
 
 #[test]
 fn every_message_has_a_golden_file() {

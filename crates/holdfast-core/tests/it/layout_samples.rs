@@ -1,8 +1,9 @@
-//! An example of every row and message of format level 3.
+//! An example of every row and message about layouts.
 
 use std::sync::Arc;
 
-use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, LayoutSettings, Member, QuorumsInUse};
+use holdfast_core::layout::{CodeChoice, Layout, LayoutChange, LayoutEdit, LayoutSettings, Member, QuorumsInUse};
+use holdfast_core::types::erasure::Code;
 use holdfast_core::types::fingerprint::Digest;
 use holdfast_core::types::ids::{BucketId, NodeId};
 use holdfast_core::types::paxos::Ballot;
@@ -81,6 +82,23 @@ fn of_disks() -> Arc<Layout> {
     Arc::new(founded.changed(&change, &QuorumsInUse::new()).expect("a layout"))
 }
 
+fn coded() -> Arc<Layout> {
+    let founded = Layout::new((1..=3).map(member).collect(), 1);
+    let code = Code::new(2, 1).expect("a code");
+    Arc::new(founded.with_default_code(code).expect("it fits"))
+}
+
+/// One bucket is in the first step of its way back to copies.
+fn converting() -> Arc<Layout> {
+    let (bucket, choice) = (Some(BucketId(0xb1)), CodeChoice::Off);
+    let change = LayoutChange {
+        edits: vec![LayoutEdit::Code { bucket, choice }],
+        ..LayoutChange::default()
+    };
+    let asked = coded().changed(&change, &QuorumsInUse::new()).expect("a layout");
+    Arc::new(asked.after_step(1).expect("a step"))
+}
+
 pub fn vote() -> LayoutVote {
     LayoutVote {
         promised: Ballot { number: 4, run: 5 },
@@ -114,6 +132,8 @@ pub fn messages() -> Vec<(&'static str, Message)> {
         ("layout-adopt", ask(LayoutRequest::Adopt(settled()))),
         ("layout-adopt-moving", ask(LayoutRequest::Adopt(moving()))),
         ("layout-adopt-disks", ask(LayoutRequest::Adopt(of_disks()))),
+        ("layout-adopt-coded", ask(LayoutRequest::Adopt(coded()))),
+        ("layout-adopt-converting", ask(LayoutRequest::Adopt(converting()))),
         ("layout-report", ask(LayoutRequest::Report)),
         ("layout-prepare", ask(LayoutRequest::Prepare(BALLOT))),
         ("layout-accept", ask(LayoutRequest::Accept(BALLOT, joint()))),

@@ -3,6 +3,7 @@
 mod allocations;
 mod arbitrary;
 mod arbitrary_messages;
+mod arbitrary_pieces;
 mod garbage_samples;
 mod golden;
 mod hostile;
@@ -10,6 +11,7 @@ mod hosts;
 mod import_samples;
 mod layout_samples;
 mod limits;
+mod piece_samples;
 mod round_samples;
 mod round_trip;
 mod rows;

@@ -190,6 +190,9 @@ fn chunks_are_never_copied() {
         [
             "message-write-chunk",
             "message-read-chunk-reply",
+            "message-piece-write",
+            "message-piece-reply-slice",
+            "message-piece-reply-checksums",
             "message-forward-write-chunk",
             "message-forward-reply-chunk-read"
         ]

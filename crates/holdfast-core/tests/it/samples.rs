@@ -339,7 +339,7 @@ pub fn object_key() -> ObjectKey {
     }
 }
 
-fn chunk_id() -> ChunkId {
+pub fn chunk_id() -> ChunkId {
     ChunkId {
         part: PartId(0xf0f1_f2f3_f4f5_f6f7_f8f9_fafb_fcfd_feff),
         index: 258,
@@ -384,6 +384,7 @@ pub fn messages() -> Vec<(String, Envelope)> {
         .chain(crate::version_samples::messages())
         .chain(crate::import_samples::messages())
         .chain(crate::import_samples::whole_reads())
+        .chain(crate::piece_samples::messages())
     {
         add(name, message);
     }
@@ -803,6 +804,7 @@ fn requests() -> Vec<(&'static str, Request)> {
                 id: chunk_id(),
                 from: 65_536,
                 length: 22,
+                chunk_length: None,
             }),
         ),
         ("count", Request::Count(settings())),

@@ -22,7 +22,8 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use holdfast_core::registry::{Registry, RegistryEntry};
-use holdfast_core::types::bucket::AccessKey;
+use holdfast_core::types::bucket::{AccessKey, Copies};
+use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{BucketId, PartId, RequestId, Tick};
 use holdfast_core::wire::request::{Answer, ReadFault, Request};
 use parking_lot::RwLock;
@@ -34,6 +35,7 @@ use registry::leases::Leases;
 use registry::lookups::RowLookups;
 use remotes::{ReadSignature, SourceRead};
 
+pub use bodies::ranges::StripeState;
 pub use bodies::reader::{BodyReader, LocalChunks};
 pub use bodies::writer::ChunkedWriter;
 pub use context_tokens::{OpenedContext, confirmed_part};
@@ -112,9 +114,15 @@ pub trait RequestHandler: Send + Sync + 'static {
 
     /// An id for a new part of this many chunks. If possible, the handler itself is a home of all
     /// of them.
-    fn new_part_id(&self, n: u8, chunks: u32) -> PartId {
+    fn new_part_id(&self, n: Copies, chunks: u32) -> PartId {
         let _ = (n, chunks);
         PartId(random_u128())
+    }
+
+    /// The code in which this process writes a bucket's chunks. A gateway leaves the coding to nodes.
+    fn target_code(&self, n: Copies) -> Option<Code> {
+        let _ = n;
+        None
     }
 
     /// The size of the cluster.

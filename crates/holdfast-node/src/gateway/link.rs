@@ -13,11 +13,11 @@ use holdfast_core::chord::lookup::LookupResult;
 use holdfast_core::gateway::{Gateway, GatewayEffect, GatewayInput};
 use holdfast_core::types::ids::{NodeId, Partition, Position};
 use holdfast_core::types::time::Now;
-use holdfast_core::wire::FORMAT_LEVEL;
 use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::format::message::{decode, encode};
-use holdfast_core::wire::message::Envelope;
-use holdfast_core::wire::request::{Answer, ClientRequest, ReadFault};
+use holdfast_core::wire::message::{Envelope, Message};
+use holdfast_core::wire::request::{Answer, ClientRequest, ReadFault, Request};
+use holdfast_core::wire::{ERASURE_LEVEL, FORMAT_LEVEL};
 use holdfast_store::buffers;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
@@ -166,11 +166,18 @@ impl ClusterLink {
             return;
         };
         match effect {
-            GatewayEffect::Send(to, envelope) => {
+            GatewayEffect::Send(to, mut envelope) => {
                 if let Some(message) = reply_for_old_node(&envelope.message)
-                    && connections.is_of_level_1(to)
+                    && connections.is_below(to, 2)
                 {
                     return self.feed(GatewayInput::Peer(to, Envelope { message, ..envelope }));
+                }
+                if let Message::Forward { request, .. } = &mut envelope.message
+                    && let Request::ReadChunk(read) = &mut request.what
+                    && connections.is_below(to, ERASURE_LEVEL)
+                {
+                    // That node could not decode the length, and has no fragments for which it would need it.
+                    read.chunk_length = None;
                 }
                 let (head, payload) = encode(&envelope);
                 if let outcome @ (SendOutcome::TooLong | SendOutcome::Unknown) = connections.send(to, head, payload) {

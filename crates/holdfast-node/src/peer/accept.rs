@@ -6,7 +6,7 @@
 //! oldest, so a flood of silent connections delays members by milliseconds only.
 
 use super::frame::{FrameKind, Hello, Lane};
-use super::frame_io::{FrameReader, FrameWriter, WireError};
+use super::frame_io::{Frame, FrameReader, FrameWriter, WireError};
 use super::handshake::{self, HandshakeError, TlsConnection};
 use super::{Peer, Shared, gateway_sessions, key_offers, member_lists};
 use crate::tls::authority::gateway_name;
@@ -26,7 +26,7 @@ use tokio::time::{sleep, timeout};
 use tracing::{info, warn};
 
 /// Time for the TLS handshake and the greetings together.
-const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
+pub(super) const HANDSHAKE_WITHIN: Duration = Duration::from_secs(5);
 /// Handshakes at a time. A cluster of a hundred nodes that all start at once rarely needs more.
 const HANDSHAKES_MAX: usize = 128;
 /// Connections of one member: one for small messages, those for large ones, and as many again for a
@@ -74,27 +74,35 @@ impl AcceptedSessions {
     }
 
     /// Runs `receive` as part of a session. A connection for small messages starts a new session
-    /// and ends the one before, whose connections have nothing useful left. A connection for large
-    /// messages must belong to the current session.
+    /// and ends the one before, whose connections have nothing useful left.
     fn admit(
         &self,
         hello: &Hello,
         certificate: CertificateDer<'static>,
         receive: impl Future<Output = ()> + Send + 'static,
     ) -> Result<(), Refused> {
-        let mut sessions = self.sessions.lock();
-        if hello.lane == Lane::Small {
-            let task = tokio::spawn(receive).abort_handle();
-            let session = Session {
-                id: hello.session,
-                certificate,
-                connections: vec![task],
-            };
-            if let Some(before) = sessions.insert(hello.node, session) {
-                before.end();
-            }
-            return Ok(());
+        if hello.lane != Lane::Small {
+            return self.admit_bulk(hello, receive);
         }
+        let mut sessions = self.sessions.lock();
+        let session = Session {
+            id: hello.session,
+            certificate,
+            connections: vec![tokio::spawn(receive).abort_handle()],
+        };
+        if let Some(before) = sessions.insert(hello.node, session) {
+            before.end();
+        }
+        Ok(())
+    }
+
+    /// Runs `receive` for a connection for large messages, which must belong to the current session.
+    pub(super) fn admit_bulk(
+        &self,
+        hello: &Hello,
+        receive: impl Future<Output = ()> + Send + 'static,
+    ) -> Result<(), Refused> {
+        let mut sessions = self.sessions.lock();
         let Some(session) = sessions
             .get_mut(&hello.node)
             .filter(|session| session.id == hello.session)
@@ -366,15 +374,7 @@ async fn receive(
             }
         };
         match frame {
-            Ok(frame) if frame.kind == FrameKind::Message => {
-                let bytes = frame.head.len() + frame.payload.len();
-                peer.outbox.counters.received.fetch_add(1, Ordering::Relaxed);
-                peer.outbox
-                    .counters
-                    .received_bytes
-                    .fetch_add(bytes as u64, Ordering::Relaxed);
-                shared.receiver.message(peer.id, frame.head, frame.payload);
-            }
+            Ok(frame) if frame.kind == FrameKind::Message => deliver(shared, peer, frame),
             Ok(frame) if frame.kind == FrameKind::Ping => {
                 silence.as_mut().reset(tokio::time::Instant::now() + SILENCE_MAX);
                 if let Err(error) = answer(&mut writer, FrameKind::Pong).await {
@@ -385,6 +385,14 @@ async fn receive(
             Err(error) => return error,
         }
     }
+}
+
+/// Counts a member's message and hands it over.
+pub(super) fn deliver(shared: &Shared, peer: &Peer, frame: Frame) {
+    let (counters, bytes) = (&peer.outbox.counters, frame.head.len() + frame.payload.len());
+    counters.received.fetch_add(1, Ordering::Relaxed);
+    counters.received_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
+    shared.receiver.message(peer.id, frame.head, frame.payload);
 }
 
 async fn answer(writer: &mut FrameWriter, kind: FrameKind) -> Result<(), WireError> {

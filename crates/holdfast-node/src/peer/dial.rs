@@ -12,6 +12,7 @@ use super::frame::{FrameKind, Hello, Lane};
 use super::frame_io::{FrameReader, FrameWriter, WireError};
 use super::handshake::{self, HandshakeError, TlsConnection};
 use super::outbox::{DueFrames, OutgoingMessage, PeerOutbox};
+use super::unix_socket::UnixSender;
 use super::{Peer, Shared, member_lists, random_u128};
 use crate::identity::keyring::COPY_KEYS;
 use crate::tls::{MemberTls, any_member_name, server_name};
@@ -116,6 +117,14 @@ impl Drop for UpGuard<'_> {
     }
 }
 
+/// What a connection for large messages must know of its session.
+#[derive(Clone, Copy)]
+struct Session {
+    id: u128,
+    /// The random id of the peer's process.
+    process: u128,
+}
+
 /// Runs one session. Returns why it ended.
 async fn session(shared: &Arc<Shared>, peer: &Arc<Peer>) -> WireError {
     let (mut session, mut outdated) = (random_u128(), shared.reconnect.lock().subscribe());
@@ -129,7 +138,18 @@ async fn session(shared: &Arc<Shared>, peer: &Arc<Peer>) -> WireError {
     peer.outbox.open();
     shared.receiver.up(&theirs);
     loop {
-        if let Err(error) = carry(shared, peer, session, (reader, writer), &outdated).await {
+        if let Err(error) = carry(
+            shared,
+            peer,
+            Session {
+                id: session,
+                process: theirs.process,
+            },
+            (reader, writer),
+            &outdated,
+        )
+        .await
+        {
             return error;
         }
         let _until_connected = std::mem::replace(&mut outdated, shared.reconnect.lock().subscribe());
@@ -146,7 +166,7 @@ async fn session(shared: &Arc<Shared>, peer: &Arc<Peer>) -> WireError {
 async fn carry(
     shared: &Arc<Shared>,
     peer: &Arc<Peer>,
-    session: u128,
+    session: Session,
     (reader, writer): (FrameReader, FrameWriter),
     outdated: &watch::Receiver<()>,
 ) -> Result<(), WireError> {
@@ -340,10 +360,50 @@ pub(super) async fn write_in_time(
     .await
 }
 
+/// A connection for large messages.
+enum BulkConnection {
+    Tls(Box<(FrameReader, FrameWriter, Hello)>),
+    Unix(UnixSender),
+}
+
+impl BulkConnection {
+    /// Uses TLS unless the peer's process is a worker on this machine.
+    async fn open(shared: &Shared, peer: &Peer, session: Session) -> Result<Self, WireError> {
+        let ours = shared.hello(session.id, Lane::Bulk);
+        if shared.config.is_worker
+            && let Ok(Ok(connection)) =
+                timeout(DIAL_WITHIN, UnixSender::dial(&shared.slots, session.process, &ours)).await
+        {
+            return Ok(Self::Unix(connection));
+        }
+        Ok(Self::Tls(Box::new(dial(shared, peer, session.id, Lane::Bulk).await?)))
+    }
+
+    async fn write(&mut self, OutgoingMessage { head, payload }: OutgoingMessage) -> Result<(), WireError> {
+        match self {
+            Self::Tls(halves) => write_in_time(&mut halves.1, FrameKind::Message, &head, &payload).await,
+            Self::Unix(connection) => in_time(connection.send(&head, &payload)).await,
+        }
+    }
+}
+
+/// Waits until the peer has read everything.
+async fn close(connection: Option<BulkConnection>) {
+    match connection {
+        Some(BulkConnection::Tls(halves)) => {
+            let (mut reader, writer, _) = *halves;
+            drop(writer);
+            let _ = timeout(WRITE_WITHIN, reader.next()).await;
+        }
+        Some(BulkConnection::Unix(sender)) => drop(timeout(WRITE_WITHIN, sender.close()).await),
+        None => {}
+    }
+}
+
 /// Sends large messages one after the other on a connection of its own, which is opened when it is
 /// first needed. A failed transfer loses its message, but not the session.
-async fn send_bulk(shared: Arc<Shared>, peer: Arc<Peer>, session: u128, mut outdated: watch::Receiver<()>) {
-    let mut connection: Option<(FrameReader, FrameWriter, Hello)> = None;
+async fn send_bulk(shared: Arc<Shared>, peer: Arc<Peer>, session: Session, mut outdated: watch::Receiver<()>) {
+    let mut connection: Option<BulkConnection> = None;
     let mut backoff = Backoff::default();
     loop {
         let message = tokio::select! {
@@ -351,7 +411,7 @@ async fn send_bulk(shared: Arc<Shared>, peer: Arc<Peer>, session: u128, mut outd
             _ = outdated.changed() => break,
             message = peer.outbox.take_bulk() => message,
             () = sleep(BULK_IDLE), if connection.is_some() => {
-                connection = None;
+                close(connection.take()).await;
                 continue;
             }
         };
@@ -369,26 +429,21 @@ async fn send_bulk(shared: Arc<Shared>, peer: Arc<Peer>, session: u128, mut outd
             }
         }
     }
-    if let Some((mut reader, writer, _)) = connection {
-        drop(writer);
-        let _ = timeout(WRITE_WITHIN, reader.next()).await;
-    }
+    close(connection).await;
 }
 
 async fn transfer(
     shared: &Shared,
     peer: &Peer,
-    session: u128,
-    connection: &mut Option<(FrameReader, FrameWriter, Hello)>,
+    session: Session,
+    connection: &mut Option<BulkConnection>,
     message: OutgoingMessage,
 ) -> Result<(), WireError> {
-    if connection.is_none() {
-        *connection = Some(dial(shared, peer, session, Lane::Bulk).await?);
-    }
-    let Some((_, writer, _)) = connection else {
-        return Err(WireError::Closed);
+    let connection = match connection {
+        Some(open) => open,
+        None => connection.insert(BulkConnection::open(shared, peer, session).await?),
     };
-    write_in_time(writer, FrameKind::Message, &message.head, &message.payload).await
+    connection.write(message).await
 }
 
 /// Detects that the peer is gone: the connection ends, or a ping is not answered.

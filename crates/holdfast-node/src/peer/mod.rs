@@ -7,7 +7,7 @@
 //!
 //! Small messages to a peer share one connection, in order, many to a write. Large ones travel one
 //! at a time on a few further connections, where TCP does the flow control. There are no windows
-//! and no priorities.
+//! and no priorities. Between the workers of one machine those connections are Unix sockets.
 //!
 //! **Invariants:**
 //! - Memory is bounded: queues by bytes, frames by the limits in [`frame`], connections by their
@@ -34,6 +34,7 @@ mod node_connections;
 mod outbox;
 mod payload_offset;
 mod record;
+mod unix_socket;
 
 pub use accept::configure_socket;
 pub use frame::Hello;
@@ -158,6 +159,8 @@ pub struct PeerConfig {
     pub members: Vec<PeerAddress>,
     /// Limits for the messages that wait for one peer.
     pub limits: PeerLimits,
+    /// This node is one of several that a launcher runs, and exchanges large messages with them on Unix sockets.
+    pub is_worker: bool,
     /// Serves nodes that want to register. `None`: they are refused.
     pub registration_handler: Option<Arc<dyn UnauthenticatedHandler>>,
     /// Serves gateways that want a certificate. `None`: they are refused.
@@ -213,6 +216,7 @@ struct Shared {
     accepted: accept::AcceptedSessions,
     gateways: gateway_sessions::GatewaySessions,
     log_limiter: LogLimiter,
+    slots: Arc<unix_socket::SlotFiles>,
 }
 
 impl Shared {
@@ -267,8 +271,8 @@ impl Shared {
         let is_gateway = matches!(theirs.lane, Lane::GatewaySmall | Lane::GatewayBulk);
         if !is_gateway && theirs.format_levels.1 < self.receiver.member_level_min() {
             return Some(format!(
-                "the cluster uses versions or several disks for each node, and node {} runs a release without them; \
-                 upgrade that node",
+                "the cluster uses versions or several disks for each node, or erasure coding, and node {} runs a release \
+                 without them; upgrade that node",
                 theirs.node
             ));
         }
@@ -316,7 +320,7 @@ impl Shared {
 /// All connections of this node to other nodes. They close when it is dropped.
 pub struct PeerConnections {
     shared: Arc<Shared>,
-    accepting: AbortHandle,
+    accepting: Vec<AbortHandle>,
 }
 
 impl std::fmt::Debug for PeerConnections {
@@ -357,11 +361,22 @@ impl PeerConnections {
             accepted: accept::AcceptedSessions::default(),
             gateways: gateway_sessions::GatewaySessions::default(),
             log_limiter: LogLimiter::default(),
+            slots: Arc::default(),
         });
         // Members first: a member that is already waiting to connect would otherwise be refused as
         // unknown.
         shared.set_members(members);
-        let accepting = tokio::spawn(accept::accept(shared.clone(), listener)).abort_handle();
+        let mut accepting = vec![tokio::spawn(accept::accept(shared.clone(), listener)).abort_handle()];
+        match shared.config.is_worker.then(|| unix_socket::listen(shared.process)) {
+            Some(Ok(socket)) => {
+                accepting.push(tokio::spawn(unix_socket::accept(shared.clone(), socket)).abort_handle())
+            }
+            Some(Err(error)) => tracing::warn!(
+                "cannot open a Unix socket: {error}. The workers use TLS instead, which costs more CPU. \
+                 Allow AF_UNIX for this service"
+            ),
+            None => {}
+        }
         Self { shared, accepting }
     }
 
@@ -463,7 +478,7 @@ impl PeerConnections {
 
 impl Drop for PeerConnections {
     fn drop(&mut self) {
-        self.accepting.abort();
+        self.accepting.iter().for_each(AbortHandle::abort);
         let peers = self.shared.peers.read();
         for (id, (_, dialling)) in peers.iter() {
             dialling.abort();

@@ -130,12 +130,12 @@ impl NodeConnections {
         }
     }
 
-    /// Whether this node runs a release of format level 1.
-    pub fn is_of_level_1(&self, id: NodeId) -> bool {
+    /// Whether this node runs a release below this format level.
+    pub fn is_below(&self, id: NodeId, level: u16) -> bool {
         let nodes = self.nodes.read();
         nodes
             .get(&id)
-            .is_some_and(|(host, _)| host.level.load(Ordering::Relaxed) < 2)
+            .is_some_and(|(host, _)| host.level.load(Ordering::Relaxed) < level)
     }
 
     /// The addresses of the connected nodes below this format level.

@@ -3,26 +3,20 @@
 //! The message cannot be decoded before its payload has arrived, so this is a guess from its head. A
 //! wrong guess costs one copy and nothing else.
 
-use holdfast_core::types::codec::Decoder;
-use holdfast_core::types::storage::ChunkHeader;
-use holdfast_core::wire::format::field::Field;
-use holdfast_core::wire::format::message::HEAD_BYTES_MIN;
-use holdfast_core::wire::message::OpId;
+use holdfast_core::wire::format::message::piece_to_store;
 
-/// The best offset of the payload within a page, if the head reads as that of a `WriteChunk`.
+/// The best offset of the payload within a page, if the head asks this node to store a copy or a fragment.
 pub(super) fn page_offset(head: &[u8], payload_bytes: usize) -> Option<usize> {
-    let fields = head
-        .get(HEAD_BYTES_MIN + OpId::BYTES_MIN..)
-        .filter(|_| payload_bytes > 0)?;
-    let header = ChunkHeader::read(&mut Decoder::over_slice(fields)).ok()?;
-    Some(holdfast_store::body_offset(&header.owner, payload_bytes))
+    let (header, piece) = piece_to_store(Some(head).filter(|_| payload_bytes > 0)?)?;
+    Some(holdfast_store::piece_body_offset(&header.owner, piece, header.length))
 }
 
 #[cfg(test)]
 mod tests {
     use holdfast_core::types::ids::{BucketId, ChunkId, ObjectKey, PartId, Partition};
+    use holdfast_core::types::storage::ChunkHeader;
     use holdfast_core::wire::format::message::encode;
-    use holdfast_core::wire::message::{Envelope, Message, MessageHeader};
+    use holdfast_core::wire::message::{Envelope, Message, MessageHeader, OpId};
 
     use super::*;
 

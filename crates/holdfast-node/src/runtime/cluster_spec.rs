@@ -3,6 +3,7 @@
 //! `founding` it is opaque. A node that joins later gets the cluster as of that day.
 
 use holdfast_core::layout::{Layout, LayoutDecodeError, Member, PLACE_NAME_BYTES_MAX};
+use holdfast_core::registry::N_DEFAULT;
 use holdfast_core::types::codec::{DecodeError, Decoder, Encoder};
 use holdfast_core::types::ids::NodeId;
 
@@ -88,6 +89,16 @@ impl ClusterSpec {
     pub fn of_disks(self) -> Self {
         let layout = Layout::of_disks(self.layout.members().to_vec(), self.layout.partition_bits());
         Self { layout, ..self }
+    }
+
+    /// The same new cluster, whose buckets have the code that `auto` chooses. Below four members there is none.
+    #[must_use]
+    pub fn coded(self) -> Self {
+        let code = self.layout.auto_code(N_DEFAULT, N_DEFAULT / 2 + 1);
+        match code.map(|code| self.layout.clone().with_default_code(code)) {
+            Some(Ok(layout)) => Self { layout, ..self },
+            Some(Err(_)) | None => self,
+        }
     }
 
     /// The bytes for the founding payload and the identity directory.
@@ -208,6 +219,18 @@ mod tests {
             ClusterSpec::found(&[], 4, root()),
         ] {
             assert!(refused.is_err_and(|error| error.advice().contains("fewer nodes")));
+        }
+    }
+
+    #[test]
+    fn a_machine_is_coded_from_four_disks_on() {
+        for (disks, code) in [(3, None), (4, Some("2+2")), (7, Some("4+2")), (12, Some("6+2"))] {
+            let mut nodes: Vec<_> = (1..=disks).map(|id| node(id, "")).collect();
+            nodes.iter_mut().for_each(|node| node.description.host = "a".to_owned());
+            let found = ClusterSpec::found(&nodes, 4, root()).expect("founded");
+            let read = ClusterSpec::decode(&found.of_disks().coded().encode()).expect("read again");
+            let default = read.layout.default_code().map(|code| code.to_string());
+            assert_eq!((default.as_deref(), read.layout.is_converting()), (code, false));
         }
     }
 

@@ -10,6 +10,8 @@
 use holdfast_core::bodies::placement::Placement;
 use holdfast_core::layout::Layout;
 use holdfast_core::types::bucket::Copies;
+use holdfast_core::types::content::CHUNK_BYTES;
+use holdfast_core::types::erasure::BLOCK_BYTES;
 use holdfast_core::types::ids::{ChunkId, NodeId, PartId};
 
 use super::{Inner, RunningNode};
@@ -23,10 +25,19 @@ const POSITIONS_MAX: u32 = 16 * 1024;
 pub const GRANT_CODE_BYTES: usize = 16;
 
 impl RunningNode {
-    /// The homes of a chunk in a bucket of `n` replicas, best first.
+    /// The members that hold bytes of a chunk: the homes of its copies, best first, or of its data fragments.
+    /// Each of them can serve the whole chunk, and fetches what it lacks.
     #[must_use]
-    pub fn chunk_homes(&self, n: Copies, chunk: ChunkId) -> Vec<NodeId> {
-        Placement::of_chunk(&self.layout(), chunk, n).homes().collect()
+    pub fn chunk_homes(&self, n: Copies, chunk: ChunkId, chunk_length: u32) -> Vec<NodeId> {
+        let layout = self.layout();
+        let placement = Placement::of_chunk(&layout, chunk, n).with_length(chunk_length, BLOCK_BYTES);
+        let data = placement.pieces().filter(|(piece, _)| !piece.is_parity());
+        let homes: Vec<NodeId> = data.filter_map(|(_, home)| home).collect();
+        if homes.is_empty() {
+            // All slots of data can be empty if the code has as much parity.
+            return placement.homes().collect();
+        }
+        homes
     }
 
     /// The authentication code of a transfer grant. Every member computes the same code, and only
@@ -43,13 +54,16 @@ impl RunningNode {
 impl Inner {
     /// An id for a new part of this many chunks, such that this node is a home of all of them. If
     /// no such id is found, this node is a home of the first ones.
-    pub(super) fn part_held_here(&self, n: u8, chunks: u32) -> PartId {
+    pub(super) fn part_held_here(&self, n: Copies, chunks: u32) -> PartId {
         part_held_by(&self.layout(), self.identity.node, n, chunks, random_u128)
     }
 }
 
-fn part_held_by(layout: &Layout, node: NodeId, n: u8, chunks: u32, mut draw: impl FnMut() -> u128) -> PartId {
-    let holds = |part: PartId, index: u32| Placement::of_chunk(layout, ChunkId { part, index }, n).is_home(node);
+fn part_held_by(layout: &Layout, node: NodeId, n: Copies, chunks: u32, mut draw: impl FnMut() -> u128) -> PartId {
+    let holds = |part: PartId, index: u32| {
+        let copies = Placement::of_chunk(layout, ChunkId { part, index }, n);
+        copies.with_length(CHUNK_BYTES, BLOCK_BYTES).is_home(node)
+    };
     let mut left = POSITIONS_MAX;
     let mut best = (PartId(draw()), 0);
     let mut part = best.0;
@@ -99,7 +113,7 @@ mod tests {
         for nodes in [1, 3, 5, 40] {
             let layout = layout(nodes);
             for node in layout.members() {
-                let part = part_held_by(&layout, node.id, 3, 2, drawn());
+                let part = part_held_by(&layout, node.id, 3.into(), 2, drawn());
                 for index in 0..2 {
                     let position = chunk_position(ChunkId { part, index });
                     let partition = partition_of(position, layout.partition_bits());
@@ -118,7 +132,7 @@ mod tests {
             draws += 1;
             draw()
         };
-        part_held_by(&layout, NodeId(1), 3, 1_280, count);
+        part_held_by(&layout, NodeId(1), 3.into(), 1_280, count);
         assert!(draws <= POSITIONS_MAX + 1, "{draws}");
     }
 }

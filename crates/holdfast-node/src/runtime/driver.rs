@@ -8,8 +8,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use holdfast_core::node::Input;
+use holdfast_core::types::erasure::PieceRange;
 use holdfast_core::types::ids::NodeId;
-use holdfast_core::types::storage::{ChunkToken, ChunkWriteError, ReadError, Storage, WriteSeq};
+use holdfast_core::types::storage::{ChunkToken, ChunkWriteError, PieceSlice, ReadError, Storage, WriteSeq};
 use holdfast_core::types::time::Now;
 use holdfast_core::wire::effect::{ClientToken, Effect};
 use holdfast_core::wire::format::message::{decode, encode};
@@ -162,10 +163,12 @@ impl Inner {
         drop(core);
         // Rule D2 assumes that a killed process has lost nothing that others have seen. Gossip shows no rows.
         // Messages wait in their outbox, and `prepare_to_send` writes the batches of all of them at once.
-        if effects
-            .iter()
-            .any(|effect| !matches!(effect, Effect::Load(..) | Effect::Datagram(..) | Effect::Send(..)))
-        {
+        if effects.iter().any(|effect| {
+            !matches!(
+                effect,
+                Effect::Load(..) | Effect::Code(..) | Effect::Datagram(..) | Effect::Send(..)
+            )
+        }) {
             self.engine.write_out(step.last_write);
         }
         if step.has_written {
@@ -212,6 +215,7 @@ impl Inner {
                     gossip_socket.send(to, bytes);
                 }
             }
+            Effect::Code(op, job) => self.spawn_coding(op, job),
             Effect::Event(event) => self.note_event(event),
             Effect::PutDataAside => (self.on_stop)(StopReason::OldCopy),
             Effect::StartAgain => (self.on_stop)(StopReason::ClockWasAhead),
@@ -483,6 +487,14 @@ impl Completions for StoreEvents {
 
     fn take_chunk_read(&self, token: ChunkToken, range: ChunkSlice) -> bool {
         (self.inner.get()).is_some_and(|inner| super::local_chunks::spawn_read(inner, token, range))
+    }
+
+    fn piece_read(&self, token: ChunkToken, result: Result<Option<Box<PieceSlice>>, ReadError>) {
+        self.feed(Input::PieceRead(token, result));
+    }
+
+    fn take_piece_read(&self, token: ChunkToken, range: PieceRange) -> bool {
+        (self.inner.get()).is_some_and(|inner| super::local_chunks::spawn_piece_read(inner, token, range))
     }
 
     fn chunks_removed(&self, token: ChunkToken, result: Result<(), ChunkWriteError>) {

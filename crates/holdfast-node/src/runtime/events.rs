@@ -70,17 +70,14 @@ impl Inner {
                 );
             }
             ClusterEvent::CopiesLost { of, nodes } => {
-                let nodes: Vec<String> = nodes.iter().map(|node| name(*node)).collect();
-                tracing::error!(
-                    key = of.key,
-                    bucket = %of.bucket,
-                    also = nodes.join(", "),
-                    "the replicas of an object were damaged on this node and on others. They are restored from the \
-                     intact ones, but a write that only the damaged replicas had is lost. Check the disks of these \
-                     nodes"
-                );
+                log_copies_lost(of, &Vec::from_iter(nodes.iter().map(|node| name(*node))));
             }
             ClusterEvent::RegisterDamaged { of } => log_register_damaged(of),
+            ClusterEvent::PiecesDiffer { .. }
+            | ClusterEvent::CodingMismatch { .. }
+            | ClusterEvent::ChunkShort { .. } => {
+                self.log_piece_fault(event);
+            }
             ClusterEvent::AutopilotRemoves { member } => tracing::warn!(
                 member = name(*member),
                 "the autopilot removes a member that has been dead for too long; see `holdfast cluster layout`"
@@ -113,6 +110,49 @@ impl Inner {
             | ClusterEvent::SiblingsResolved { .. } => {}
         }
     }
+
+    /// Every read of the chunk meets the same fault, so the lines are limited.
+    fn log_piece_fault(&self, event: &ClusterEvent) {
+        let allow = |cause| self.log_limiter.allow(cause);
+        match event {
+            ClusterEvent::PiecesDiffer { bucket, chunk } if let Some(left_out) = allow("pieces differ") => {
+                tracing::error!(
+                    %bucket,
+                    ?chunk,
+                    left_out,
+                    "the pieces of a chunk have different checksums, so they are not combined and none is dropped. Test \
+                     the memory of the members, run `holdfast cluster repair`, and report this as a bug"
+                );
+            }
+            ClusterEvent::CodingMismatch { bucket, chunk } if let Some(left_out) = allow("coding mismatch") => {
+                tracing::error!(
+                    %bucket,
+                    ?chunk,
+                    left_out,
+                    "rebuilt bytes or new parity failed their check, and were not used. A wrong fragment is made again \
+                     by itself. If this repeats, test the memory of this node"
+                );
+            }
+            ClusterEvent::ChunkShort { of } if let Some(left_out) = allow("chunk short") => tracing::error!(
+                key = of.key,
+                bucket = %of.bucket,
+                left_out,
+                "too few fragments of a chunk are left to read an object. `holdfast cluster repair` lists all lost \
+                 objects; upload them again, or restore them from a backup"
+            ),
+            _ => {}
+        }
+    }
+}
+
+fn log_copies_lost(of: &ObjectKey, others: &[String]) {
+    tracing::error!(
+        key = of.key,
+        bucket = %of.bucket,
+        also = others.join(", "),
+        "the replicas of an object were damaged on this node and on others. They are restored from the intact ones, but \
+         a write that only the damaged replicas had is lost. Check the disks of these nodes"
+    );
 }
 
 fn log_register_damaged(of: &ObjectKey) {

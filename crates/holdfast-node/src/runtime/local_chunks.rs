@@ -1,5 +1,5 @@
-//! Reads chunks of this node's disk without the core, and takes what the core reads from the page cache
-//! without the store's threads.
+//! Reads copies and data fragments of this node's disk without the core, and takes what the core reads from the
+//! page cache without the store's threads.
 //!
 //! A read without the core needs no trust in the disk (rules S1, S2). A chunk never changes, so even an old copy of a
 //! disk has the right bytes or none. Which chunks make up an object was decided by a quorum.
@@ -7,21 +7,25 @@
 use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
-use holdfast_core::bodies::placement::chunk_partition;
+use holdfast_core::bodies::placement::{Placement, chunk_partition};
+use holdfast_core::layout::Layout;
 use holdfast_core::node::Input;
+use holdfast_core::types::erasure::{BLOCK_BYTES, Piece, PieceId, PieceRange, Stripe};
+use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::storage::ChunkToken;
 use holdfast_core::wire::request::ReadChunk;
 use holdfast_store::{CachedRead, ChunkSlice, RANGE_BYTES};
+use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
 use super::Inner;
-use crate::cluster::LocalChunks;
+use crate::cluster::{LocalChunks, StripeState};
 
 /// Carries out a read of the core in a task. If the range is cached, another member gets it without a thread
 /// switch, and does not wait behind slow reads. Returns `false` if the store's threads must do the read.
 pub(super) fn spawn_read(inner: &Weak<Inner>, token: ChunkToken, range: ChunkSlice) -> bool {
     // Whole chunks are read for background work, which must not take time from requests.
-    let (Ok(runtime), 1..=RANGE_BYTES) = (tokio::runtime::Handle::try_current(), range.length) else {
+    let (Ok(runtime), 1..=RANGE_BYTES) = (Handle::try_current(), range.length) else {
         return false;
     };
     let inner = inner.clone();
@@ -40,31 +44,100 @@ pub(super) fn spawn_read(inner: &Weak<Inner>, token: ChunkToken, range: ChunkSli
     true
 }
 
-impl Inner {
-    fn chunk_range(&self, read: &ReadChunk) -> ChunkSlice {
-        ChunkSlice {
-            partition: chunk_partition(&self.cluster.layout, read.id),
-            id: read.id,
-            from: read.from,
-            length: read.length,
+/// Like [`spawn_read`], for a piece.
+pub(super) fn spawn_piece_read(inner: &Weak<Inner>, token: ChunkToken, range: PieceRange) -> bool {
+    let (Ok(runtime), 1..=RANGE_BYTES, false) = (Handle::try_current(), range.length, range.with_checksums) else {
+        return false;
+    };
+    let inner = inner.clone();
+    runtime.spawn(async move {
+        let Some(inner) = inner.upgrade() else { return };
+        if let CachedRead::Hit(slice) = inner.engine.read_piece_cached(range) {
+            return inner.feed(Input::PieceRead(token, Ok(Some(Box::new(slice)))));
         }
+        let waiting = Arc::downgrade(&inner);
+        inner.engine.read_piece_in_background(range, move |result| {
+            if let Some(inner) = waiting.upgrade() {
+                inner.feed(Input::PieceRead(token, result));
+            }
+        });
+    });
+    true
+}
+
+/// The stripe of a chunk and its slots. `None`: the layout wants copies.
+fn stripe_of<'a>(layout: &'a Layout, read: &ReadChunk) -> Option<(Stripe, Placement<'a>)> {
+    let chunk_length = read.chunk_length.filter(|_| layout.has_codes())?;
+    let placement = Placement::of_chunk(layout, read.id, read.settings.copies()).with_length(chunk_length, BLOCK_BYTES);
+    let stripe = Stripe {
+        code: placement.code()?,
+        chunk_length,
+        block_bytes: BLOCK_BYTES,
+    };
+    Some((stripe, placement))
+}
+
+impl Inner {
+    /// Where this disk would have a range. `None`: it lies in the fragments of other members.
+    fn own_range(&self, read: &ReadChunk) -> Option<PieceRange> {
+        let layout = self.layout();
+        let (piece, from) = match stripe_of(&layout, read) {
+            None => (Piece::Copy, read.from),
+            Some((stripe, placement)) => {
+                let piece = placement.piece_of(self.identity.node)?;
+                let run = piece.run(stripe.chunk_length, BLOCK_BYTES);
+                if piece.is_parity() || !run.contains(&read.from) || read.length > run.end - read.from {
+                    return None;
+                }
+                (piece, read.from - run.start)
+            }
+        };
+        let (partition, chunk) = (chunk_partition(&layout, read.id), read.id);
+        Some(PieceRange {
+            id: PieceId {
+                partition,
+                chunk,
+                piece,
+            },
+            from,
+            length: read.length,
+            with_checksums: false,
+        })
     }
 }
 
 impl LocalChunks for Inner {
+    fn stripe_state(&self, read: &ReadChunk) -> Option<StripeState> {
+        let (layout, peers) = (self.layout(), self.peers.get()?);
+        let (stripe, placement) = stripe_of(&layout, read)?;
+        let is_up = |home: NodeId| home == self.identity.node || peers.is_up(home);
+        let bits = placement.pieces().zip(0..);
+        let missing = bits.map(|((_, home), index)| u16::from(!home.is_some_and(is_up)) << index);
+        Some(StripeState {
+            stripe,
+            missing: missing.sum(),
+        })
+    }
+
     fn read_cached(&self, read: &ReadChunk) -> CachedRead {
         // The core sees nothing of a long download, and the node would count as idle.
         self.timer.note_activity();
-        self.engine.read_cached(self.chunk_range(read))
+        match self.own_range(read).map(|range| self.engine.read_piece_cached(range)) {
+            Some(CachedRead::Hit(slice)) => CachedRead::Hit(slice.bytes),
+            Some(CachedRead::Miss) => CachedRead::Miss,
+            Some(CachedRead::Unavailable) | None => CachedRead::Unavailable,
+        }
     }
 
     fn read(&self, read: &ReadChunk) -> oneshot::Receiver<Bytes> {
         let (sender, receiver) = oneshot::channel();
-        self.engine.read_in_background(self.chunk_range(read), |result| {
-            if let Ok(Some(bytes)) = result {
-                let _ = sender.send(bytes);
-            }
-        });
+        if let Some(range) = self.own_range(read) {
+            self.engine.read_piece_in_background(range, |result| {
+                if let Ok(Some(slice)) = result {
+                    let _ = sender.send(slice.bytes);
+                }
+            });
+        }
         receiver
     }
 }

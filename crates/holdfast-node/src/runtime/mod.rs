@@ -5,13 +5,15 @@
 //! message, or a thread of the store with a finished sync. A thread of its own for the core would be
 //! woken twice for each request, which costs more than the request itself.
 //!
-//! `driver` is that loop. Around it, `members` tracks the other nodes, `layouts` changes the layout,
-//! `keys` rotates the cluster's keys, `leases` keeps the lease of the registry, and `gateways` serves gateways.
+//! `driver` is that loop. Around it, `coding` computes parity, `members` tracks the other nodes, `layouts` changes
+//! the layout, `keys` rotates the cluster's keys, `leases` keeps the lease of the registry, and `gateways` serves
+//! gateways.
 //!
 //! **Invariants:** the core takes one input at a time. Its effects are carried out, its rows are loaded and
 //! its batches are written while the lock is released. Decision 41 has the few exceptions.
 
 mod cluster_spec;
+mod coding;
 mod config;
 mod datagram;
 mod direct_transfers;
@@ -52,6 +54,7 @@ use holdfast_core::config::{COLLECTION_PARTS_MAX, LIVES_KEPT, NodeConfig};
 use holdfast_core::layout::Layout;
 use holdfast_core::node::{Node, NodeLoad, stored_layout};
 use holdfast_core::registry::Registry;
+use holdfast_core::types::erasure::{BLOCK_BYTES, PieceStats};
 use holdfast_core::types::event::ClusterEvent;
 use holdfast_core::types::fingerprint::FingerprintKey;
 use holdfast_core::types::ids::{ActorId, NodeId};
@@ -94,10 +97,12 @@ struct Inner {
     engine: Engine,
     /// For loads that end on another thread.
     itself: Weak<Self>,
+    /// For tasks that a thread of the store begins.
+    runtime: tokio::runtime::Handle,
     peers: OnceLock<PeerConnections>,
     client: OnceLock<WeakClusterClient>,
     gateway_tasks: Arc<Semaphore>,
-    gateway_log: peer::LogLimiter,
+    log_limiter: peer::LogLimiter,
     message_life_ms: u64,
     gossip_socket: OnceLock<GossipSocket>,
     /// When the disk usage was last handed to gossip, in monotonic microseconds.
@@ -168,7 +173,7 @@ impl RunningNode {
         gossip: Option<UdpSocket>,
     ) -> Result<Self, StartError> {
         let cluster = ClusterSpec::decode(&config.identity.layout).map_err(StartError::ClusterFile)?;
-        let (me, now_ms) = (config.identity.node, unix_ms());
+        let (me, now_ms, is_worker) = (config.identity.node, unix_ms(), gossip.is_some());
         let keys = keys::NodeKeys::load(config.data.clone(), &config.identity)?;
         let on_stop = Arc::from(std::mem::replace(&mut config.on_stop, Box::new(drop)));
         let completions = Arc::new(driver::StoreEvents::new(Arc::clone(&on_stop)));
@@ -193,6 +198,7 @@ impl RunningNode {
         let (actor, boot, entries_unreadable) = (node.actor(), node.boot(), node.entries_unreadable());
         let inner = Arc::new_cyclic(|itself| Inner {
             itself: itself.clone(),
+            runtime: tokio::runtime::Handle::current(),
             layout: watch::Sender::new(node.layout().clone()),
             registry: RwLock::new(node.registry()),
             registry_changes: watch::Sender::new(()),
@@ -207,7 +213,7 @@ impl RunningNode {
             peers: OnceLock::new(),
             client: OnceLock::new(),
             gateway_tasks: Arc::new(Semaphore::new(gateways::messages::GATEWAY_TASKS_MAX)),
-            gateway_log: peer::LogLimiter::default(),
+            log_limiter: peer::LogLimiter::default(),
             message_life_ms: config.gc.message_life_ms,
             gossip_socket: OnceLock::new(),
             disk_reported_us: AtomicU64::new(0),
@@ -255,7 +261,7 @@ impl RunningNode {
             inner.registry_changes.subscribe(),
         ));
         tokio::spawn(members::changes::follow(Arc::downgrade(&inner), layouts));
-        inner.connect(actor, boot, listener, config.join_secret_file);
+        inner.connect(actor, boot, listener, config.join_secret_file, is_worker);
         let node = Self { inner, client };
         tokio::spawn(keys::resume(Arc::downgrade(&node.inner), node.keyring()));
         Ok(node)
@@ -329,6 +335,12 @@ impl RunningNode {
         self.inner.lock_core().node.load()
     }
 
+    /// What this node has done with pieces since its start, and what it knows to be wrong.
+    #[must_use]
+    pub fn piece_stats(&self) -> PieceStats {
+        self.inner.lock_core().node.piece_stats()
+    }
+
     /// About how much space the deleted and overwritten objects take on this node. Blocks.
     #[must_use]
     pub fn freeable_bytes(&self) -> u64 {
@@ -351,6 +363,7 @@ impl Inner {
         boot: u64,
         listener: Arc<TcpListener>,
         join_secret_file: Option<JoinSecretFile>,
+        is_worker: bool,
     ) {
         let config = peer::PeerConfig {
             credentials: self.identity.credentials(),
@@ -359,6 +372,7 @@ impl Inner {
             format_levels: (1, holdfast_core::wire::FORMAT_LEVEL),
             members: peer_addresses(&self.address_book.peers()),
             limits: peer::PeerLimits::default(),
+            is_worker,
             registration_handler: Some(members::admission::handler(self, join_secret_file)),
             gateway_handler: Some(gateways::token::admission(Arc::downgrade(self))),
         };
@@ -401,6 +415,7 @@ fn core_config(
         dead_wait_ms: config.gc.dead_wait_ms,
         collection_parts_max: COLLECTION_PARTS_MAX,
         lives_kept: LIVES_KEPT,
+        block_bytes: BLOCK_BYTES,
         fingerprint_key: FingerprintKey(config.identity.secret.derive("fingerprints")),
         compare_every_ms: config.repair_intervals.compare_every_ms,
         scrub_every_ms: config.repair_intervals.scrub_every_ms,
@@ -425,7 +440,7 @@ fn open_store(
         return Err(StartError::StoreMissing(directory));
     }
     let options = holdfast_store::Options {
-        needs_newest_format: members::levels::is_row_of_versions,
+        needs_versions_format: members::levels::is_row_of_versions,
         ..options
     };
     Ok((
@@ -447,5 +462,6 @@ fn newest_members(data: &Path, me: NodeId, first: &Layout, engine: &Engine) -> R
         record_removal(data).map_err(StartError::Identity)?;
         return Err(StartError::Removed);
     }
+    members::levels::raise_format_for(&list.layout, engine).map_err(StartError::Sync)?;
     Ok(list)
 }

@@ -10,7 +10,8 @@ use holdfast_core::chord::ChordTable;
 use holdfast_core::chord::lookup::LookupResult;
 use holdfast_core::node::Input;
 use holdfast_core::registry::Registry;
-use holdfast_core::types::bucket::BucketSettings;
+use holdfast_core::types::bucket::{BucketSettings, Copies};
+use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{ObjectKey, PartId, Position, RequestId, Tick};
 use holdfast_core::types::place::{Place, partition_of, shard_position};
 use holdfast_core::wire::effect::ClientToken;
@@ -93,8 +94,12 @@ impl RequestHandler for Inner {
         (!self.stopping.load(Ordering::Acquire)).then_some(self)
     }
 
-    fn new_part_id(&self, n: u8, chunks: u32) -> PartId {
+    fn new_part_id(&self, n: Copies, chunks: u32) -> PartId {
         self.part_held_here(n, chunks)
+    }
+
+    fn target_code(&self, n: Copies) -> Option<Code> {
+        self.layout().target_code(n)
     }
 
     async fn cluster_size(&self) -> Result<ClusterSize, ReadFault> {

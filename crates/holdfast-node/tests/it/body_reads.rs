@@ -9,11 +9,13 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use holdfast_core::registry::{Registry, system_settings};
 use holdfast_core::types::content::{CHUNK_BYTES, ManifestPart, StoredBody};
+use holdfast_core::types::erasure::{BLOCK_BYTES, Code, Stripe};
 use holdfast_core::types::ids::{ObjectKey, PartId, RequestId};
 use holdfast_core::wire::request::{Answer, ReadChunk, ReadFault, Request};
 use holdfast_node::cluster::RootKey;
 use holdfast_node::cluster::{
     BodyReader, ChunkedWriter, ClusterClient, ClusterClientConfig, ClusterSize, LocalChunks, RequestHandler,
+    StripeState,
 };
 use holdfast_store::CachedRead;
 use tokio::sync::oneshot;
@@ -35,12 +37,14 @@ async fn read(client: &ClusterClient, part: &ManifestPart, range: Range<usize>) 
     let mut reader = BodyReader::part(client, system_settings(2), part.clone(), range);
     let mut bytes = Vec::new();
     while let Some(piece) = reader.next().await {
-        bytes.extend_from_slice(&piece.expect("readable"));
+        let piece = piece.expect("readable");
+        assert!(piece.len() <= MIB);
+        bytes.extend_from_slice(&piece);
     }
     bytes
 }
 
-async fn wait_until(has_happened: impl Fn() -> bool) {
+pub async fn wait_until(has_happened: impl Fn() -> bool) {
     let waiting = async {
         while !has_happened() {
             tokio::time::sleep(Duration::from_millis(10)).await;
@@ -88,16 +92,18 @@ async fn a_read_that_meets_damage_takes_another_copy_and_repairs_its_own() {
 enum Disk {
     Cached,
     Cold,
+    Empty,
     LacksSecondChunk,
     Fails,
     Hangs,
 }
 
-/// A node with one body, which counts the requests to its core.
+/// A node with one body, which records the requests to its core.
 struct CountingNode {
     body: Bytes,
     disk: Disk,
-    requests: Mutex<usize>,
+    state: Option<StripeState>,
+    requests: Mutex<Vec<ReadChunk>>,
     hanging: Mutex<Vec<oneshot::Sender<Bytes>>>,
 }
 
@@ -109,8 +115,15 @@ impl CountingNode {
 }
 
 impl LocalChunks for CountingNode {
+    fn stripe_state(&self, read: &ReadChunk) -> Option<StripeState> {
+        let mut state = self.state?;
+        state.stripe.chunk_length = read.chunk_length.expect("named");
+        Some(state)
+    }
+
     fn read_cached(&self, read: &ReadChunk) -> CachedRead {
         match self.disk {
+            Disk::Empty => CachedRead::Unavailable,
             Disk::LacksSecondChunk if read.id.index == 1 => CachedRead::Unavailable,
             Disk::Cached | Disk::LacksSecondChunk => CachedRead::Hit(self.range(read)),
             Disk::Cold | Disk::Fails | Disk::Hangs => CachedRead::Miss,
@@ -132,7 +145,7 @@ impl LocalChunks for CountingNode {
 impl RequestHandler for CountingNode {
     async fn handle(&self, _: RequestId, _: u32, what: Request) -> Option<Answer> {
         let Request::ReadChunk(read) = what else { return None };
-        *self.requests.lock().unwrap() += 1;
+        self.requests.lock().unwrap().push(read.clone());
         Some(Answer::ChunkRead(self.range(&read)))
     }
 
@@ -149,15 +162,35 @@ impl RequestHandler for CountingNode {
     }
 }
 
+const PART: ManifestPart = ManifestPart {
+    id: PartId(1),
+    number: 1,
+    size: 6 * MIB as u64,
+    chunk_bytes: CHUNK_BYTES,
+    checksums: Vec::new(),
+};
+
+/// The client has the least memory for bodies.
+fn counting_node(disk: Disk, state: Option<StripeState>) -> (Arc<CountingNode>, ClusterClient) {
+    let node = Arc::new(CountingNode {
+        body: body(),
+        disk,
+        state,
+        requests: Mutex::default(),
+        hanging: Mutex::default(),
+    });
+    let (id, secret) = ("ROOT".to_owned(), "secret".to_owned());
+    let config = ClusterClientConfig {
+        root: RootKey { id, secret },
+        context_key: [0; 32],
+        body_bytes_max: 0,
+        commit_within_ms: 0,
+    };
+    (node.clone(), ClusterClient::new(node, config))
+}
+
 #[tokio::test(start_paused = true)]
 async fn the_core_is_asked_only_for_ranges_that_the_own_disk_does_not_give() {
-    let part = ManifestPart {
-        id: PartId(1),
-        number: 1,
-        size: 6 * MIB as u64,
-        chunk_bytes: CHUNK_BYTES,
-        checksums: Vec::new(),
-    };
     for (disk, requests) in [
         (Disk::Cached, 0),
         (Disk::Cold, 0),
@@ -165,22 +198,9 @@ async fn the_core_is_asked_only_for_ranges_that_the_own_disk_does_not_give() {
         (Disk::Fails, 6),
         (Disk::Hangs, 6),
     ] {
-        let node = Arc::new(CountingNode {
-            body: body(),
-            disk,
-            requests: Mutex::default(),
-            hanging: Mutex::default(),
-        });
-        let (id, secret) = ("ROOT".to_owned(), "secret".to_owned());
-        let config = ClusterClientConfig {
-            root: RootKey { id, secret },
-            context_key: [0; 32],
-            body_bytes_max: 0,
-            commit_within_ms: 0,
-        };
-        let client = ClusterClient::new(node.clone(), config);
-        assert!(read(&client, &part, 7..6 * MIB).await == node.body[7..], "{disk:?}");
-        assert_eq!(*node.requests.lock().unwrap(), requests, "{disk:?}");
+        let (node, client) = counting_node(disk, None);
+        assert!(read(&client, &PART, 7..6 * MIB).await == node.body[7..], "{disk:?}");
+        assert_eq!(node.requests.lock().unwrap().len(), requests, "{disk:?}");
         let hanging = node.hanging.lock().unwrap().len();
         assert_eq!(
             hanging,
@@ -188,4 +208,48 @@ async fn the_core_is_asked_only_for_ranges_that_the_own_disk_does_not_give() {
             "four ranges are read ahead"
         );
     }
+}
+
+/// The requests for a range of a body with the code 3+2, as chunk, first block and blocks. `readers` other downloads
+/// have begun and stopped before.
+async fn coded_requests(missing: u16, range: Range<usize>, readers: usize) -> Vec<(u32, u32, u32)> {
+    let stripe = Stripe {
+        code: Code::new(3, 2).unwrap(),
+        chunk_length: 0,
+        block_bytes: BLOCK_BYTES,
+    };
+    let (node, client) = counting_node(Disk::Empty, Some(StripeState { stripe, missing }));
+    let mut stopped = Vec::new();
+    for _ in 0..readers {
+        let mut reader = BodyReader::part(&client, system_settings(2), PART, 0..u64::from(CHUNK_BYTES));
+        reader.next().await.unwrap().unwrap();
+        stopped.push(reader);
+    }
+    node.requests.lock().unwrap().clear();
+    assert!(read(&client, &PART, range.clone()).await == node.body[range]);
+    let in_blocks = |read: &ReadChunk| (read.id.index, read.from / BLOCK_BYTES, read.length / BLOCK_BYTES);
+    node.requests.lock().unwrap().iter().map(in_blocks).collect()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_coded_chunk_is_read_by_fragments_unless_one_must_be_rebuilt() {
+    // The first chunk has runs of 22, 21 and 21 blocks, and the second of 11, 11 and 10.
+    let healthy = [
+        (0, 22, 16),
+        (0, 38, 5),
+        (0, 43, 16),
+        (0, 59, 5),
+        (1, 0, 11),
+        (1, 11, 11),
+        (1, 22, 10),
+    ];
+    let from_second = 22 * BLOCK_BYTES as usize..6 * MIB;
+    assert_eq!(coded_requests(0b11000, from_second.clone(), 0).await, healthy);
+    let mut rebuilt = healthy[..4].to_vec();
+    rebuilt.push((1, 0, 32));
+    assert_eq!(coded_requests(0b001, from_second, 0).await, rebuilt);
+    assert_eq!(coded_requests(0b110, 0..4 * MIB, 0).await, [(0, 0, 64)]);
+    // The other download holds the memory for rebuilding a whole chunk.
+    let small = [(0, 0, 16), (0, 16, 6), (0, 22, 4), (0, 26, 4), (0, 30, 2)];
+    assert_eq!(coded_requests(0b010, 0..2 * MIB, 1).await, small);
 }

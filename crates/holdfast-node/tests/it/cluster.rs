@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 use holdfast_core::types::ids::{ActorId, NodeId};
-use holdfast_node::founding::{FoundedMember, NodeDescription, found_together};
+use holdfast_node::founding::{FoundedMember, NodeDescription, Registration, SettingsError, found_together};
 use holdfast_node::peer::{Hello, PeerAddress, PeerConfig, PeerConnections, PeerLimits, PeerReceiver};
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -104,8 +104,10 @@ impl PeerReceiver for Recorder {
 /// A node of the cluster under test.
 pub struct TestNode {
     pub founding: FoundedMember,
+    pub data: PathBuf,
     pub address: SocketAddr,
     pub listener: Arc<TcpListener>,
+    pub is_worker: bool,
     pub peers: Option<PeerConnections>,
     pub events: mpsc::UnboundedReceiver<Event>,
 }
@@ -138,6 +140,7 @@ impl TestNode {
             format_levels,
             members,
             limits,
+            is_worker: self.is_worker,
             registration_handler: None,
             gateway_handler: None,
         };
@@ -183,23 +186,32 @@ impl TestNode {
 
 /// Nodes of one cluster, not started.
 pub async fn founded(scratch: &TestDirectory, count: usize) -> Vec<TestNode> {
+    founded_with(scratch, count, |_| Ok(b"layout".to_vec())).await
+}
+
+/// Like [`founded`]. `compose` makes the payload of the founding.
+pub async fn founded_with(
+    scratch: &TestDirectory,
+    count: usize,
+    compose: impl FnOnce(&[Registration]) -> Result<Vec<u8>, SettingsError>,
+) -> Vec<TestNode> {
     let mut listeners = Vec::new();
     let mut nodes = Vec::new();
     for index in 0..count {
         let (listener, address) = listener().await;
-        listeners.push((listener, address));
         static NEXT: AtomicU32 = AtomicU32::new(0);
         let unique = NEXT.fetch_add(1, Ordering::Relaxed);
-        nodes.push((
-            scratch.directory(&format!("node-{index}-{unique}")),
-            describe(&format!("n{index}"), address),
-        ));
+        let data = scratch.directory(&format!("node-{index}-{unique}"));
+        nodes.push((data.clone(), describe(&format!("n{index}"), address)));
+        listeners.push((data, listener, address));
     }
-    let founded = found_together(nodes, |_| Ok(b"layout".to_vec())).expect("founding");
-    let node = |(founding, (listener, address)): (FoundedMember, _)| TestNode {
+    let founded = found_together(nodes, compose).expect("founding");
+    let node = |(founding, (data, listener, address)): (FoundedMember, _)| TestNode {
+        data,
         founding,
         address,
         listener,
+        is_worker: false,
         peers: None,
         events: mpsc::unbounded_channel().1,
     };

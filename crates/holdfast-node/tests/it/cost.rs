@@ -75,6 +75,7 @@ async fn pair(scratch: &TestDirectory) -> Vec<(NodeId, Arc<PeerConnections>, Arc
             format_levels: (1, 1),
             members: node.founding.peers(),
             limits: PeerLimits::default(),
+            is_worker: false,
             registration_handler: None,
             gateway_handler: None,
         };

@@ -71,7 +71,7 @@ fn start_gateway(admitted: &GatewayIdentity) -> RunningGateway {
     RunningGateway::start(admitted, 64 << 20, 60_000, Box::new(|| {})).expect("starts")
 }
 
-async fn await_connections(nodes: &[RunningNode]) {
+pub async fn await_connections(nodes: &[RunningNode]) {
     for node in nodes {
         while node.trust() != Trust::Sound || !nodes.iter().all(|other| node.is_up(other.node())) {
             sleep(Duration::from_millis(20)).await;

@@ -4,6 +4,7 @@
 mod address_changes;
 mod body_reads;
 mod cluster;
+mod codes;
 mod cost;
 mod founding;
 mod gateway;
@@ -16,3 +17,4 @@ mod leases;
 mod refusals;
 mod registry;
 mod sessions;
+mod unix_sockets;

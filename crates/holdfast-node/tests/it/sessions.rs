@@ -8,7 +8,7 @@ use holdfast_node::peer::{PeerLimits, PeerStatus, SendOutcome};
 use std::time::{Duration, Instant};
 
 /// Bytes that differ from position to position, so that a misplaced piece is noticed.
-fn body(bytes: usize) -> Bytes {
+pub fn body(bytes: usize) -> Bytes {
     (0..bytes)
         .map(|i| u8::try_from((i ^ (i >> 8) ^ (i >> 16)) & 0xff).expect("masked"))
         .collect::<Vec<u8>>()

@@ -5,7 +5,9 @@
 
 use std::sync::Arc;
 
-use holdfast_core::types::bucket::{AttributeStore, Bucket, BucketState, Conflict, Versioning};
+use holdfast_core::layout::{CodeMisfit, Layout, LayoutRefusal};
+use holdfast_core::registry::bucket_id;
+use holdfast_core::types::bucket::{AttributeStore, Bucket, BucketSettings, BucketState, Conflict, Versioning};
 use holdfast_core::types::import::ImportState;
 use holdfast_core::types::lock::{DefaultRetention, RetentionPeriod};
 use holdfast_core::wire::request::{StateChange, WriteError, WriteFault};
@@ -41,7 +43,7 @@ pub async fn change_versioning(
     change: VersioningChange,
 ) -> BackendResult<Arc<Bucket>> {
     let layout = backend.server.node().map(|node| node.layout());
-    let apply = |row: &Bucket| {
+    let apply = |row: &Bucket| -> BackendResult<Bucket> {
         // A request of the former origin must not lock a replica that was promoted while the request ran.
         if (bucket.settings.import, row.settings.import) == (ImportState::Replica, ImportState::Promoted) {
             let (state, fault) = (StateChange::Unchanged, WriteFault::SettingsChanged);
@@ -51,7 +53,11 @@ pub async fn change_versioning(
         let copies = layout
             .as_ref()
             .map_or([row.settings.n; 2], |layout| layout.n_of(row.settings.copies()));
-        change.apply(row, copies[0].min(copies[1]), unix_ms())
+        let changed = change.apply(row, copies[0].min(copies[1]), unix_ms())?;
+        if changed.settings.versioning == Versioning::Locked && row.settings.versioning != Versioning::Locked {
+            check_code(layout.as_deref(), &changed.settings)?;
+        }
+        Ok(changed)
     };
     if !bucket.settings.versioning.has_versions() && apply(bucket)?.settings.versioning.has_versions() {
         require_versions_level(backend)?;
@@ -110,14 +116,35 @@ impl VersioningChange {
     }
 }
 
-/// Refuses a new bucket whose versioning contradicts its other settings, or which the cluster cannot have yet.
+/// Refuses a new bucket whose settings contradict each other or its code, or which the cluster cannot have yet.
 pub(crate) fn check_new_bucket(backend: &Backend, new: &CreateBucket) -> BackendResult<()> {
     let copies = new.n.unwrap_or(LOCKED_COPIES_MIN);
     check_settings(new.versioning, new.default_retention, new.conflict, copies)?;
+    let layout = backend.server.node().map(|node| node.layout());
+    // No bucket has the empty name. So the layout names no code for this id, as for that of a new bucket.
+    check_code(layout.as_deref(), &new.settings(bucket_id("", 0), 1))?;
     if new.versioning.has_versions() || new.import != ImportState::Never {
         require_versions_level(backend)?;
     }
     Ok(())
+}
+
+/// Refuses settings that the bucket's erasure code would not keep (rule E1). A gateway has no layout, and leaves that
+/// to the node that takes the bucket's row.
+fn check_code(layout: Option<&Layout>, settings: &BucketSettings) -> BackendResult<()> {
+    let Some(Err(LayoutRefusal::CodeMisfit { code, cause, .. })) = layout.map(|layout| layout.check_bucket(settings))
+    else {
+        return Ok(());
+    };
+    let need = match cause {
+        CodeMisfit::Locked => "Object lock needs at least 2 parity fragments".to_owned(),
+        CodeMisfit::TooLittleParity { w } => format!("W={w} needs at least {} parity fragments", w - 1),
+        CodeMisfit::TooMuchParity { n } => format!("N={n} allows at most {} parity fragments", n - 1),
+    };
+    Err(wrong_state(format!(
+        "{need}, and the bucket would have the erasure code {code}. Change that first, with `holdfast bucket set \
+         BUCKET --erasure` or, for a new bucket, `holdfast cluster erasure`."
+    )))
 }
 
 /// Refuses a repeated creation that asks for more protection than the bucket has, because the client would assume that

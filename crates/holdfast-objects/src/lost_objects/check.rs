@@ -1,4 +1,4 @@
-//! Checks that each chunk of each sibling of one version is on some member, and that its key exists.
+//! Checks that each chunk of each sibling of one version is on some member or can be rebuilt, and that its key exists.
 
 use std::time::Duration;
 
@@ -93,8 +93,26 @@ impl CheckDepth {
 }
 
 impl LostObjects {
-    /// Whether some member has an intact copy of the range. An error means that this is unknown.
-    pub async fn is_stored(&self, settings: BucketSettings, span: ChunkSpan) -> Result<bool, ReadFault> {
+    /// Whether the range can be read or rebuilt. An error means that this is unknown. Without the chunk's length,
+    /// a coded bucket has to ask all members.
+    pub async fn is_stored(
+        &self,
+        settings: BucketSettings,
+        span: ChunkSpan,
+        chunk_length: Option<u32>,
+    ) -> Result<bool, ReadFault> {
+        // One byte stands for the whole chunk, but lies in one fragment. An empty read shows that there are k.
+        let empty = ChunkSpan { length: 0, ..span };
+        Ok(self.probe(settings, span, chunk_length).await?
+            && (span.length != 1 || self.probe(settings, empty, chunk_length).await?))
+    }
+
+    async fn probe(
+        &self,
+        settings: BucketSettings,
+        span: ChunkSpan,
+        chunk_length: Option<u32>,
+    ) -> Result<bool, ReadFault> {
         let ChunkSpan { id, from, length } = span;
         let mut pauses_ms = OVERLOAD_PAUSES_MS.into_iter();
         loop {
@@ -103,6 +121,7 @@ impl LostObjects {
                 id,
                 from,
                 length,
+                chunk_length,
             });
             match self.client.handle(RequestId(0), PROBE_DEADLINE_MS, read).await {
                 Some(Answer::ChunkRead(_)) => return Ok(true),
@@ -136,7 +155,7 @@ impl LostObjects {
         }
         let parts = parts_of(&got)?;
         if let Some(span) = suspect.filter(|span| has_chunk(&parts, span))
-            && !self.is_stored(bucket.settings, span).await?
+            && !self.is_stored(bucket.settings, span, None).await?
         {
             return Ok(Some(span));
         }
@@ -156,18 +175,19 @@ impl LostObjects {
         part: &ManifestPart,
         depth: CheckDepth,
     ) -> Result<Option<ChunkSpan>, ReadFault> {
+        let probe = |span: ChunkSpan| self.is_stored(settings, span, Some(part.chunk_length(span.id.index.into())));
         let mut offset = 0;
         while offset < part.size {
             let (mut spans, mut probes) = (Vec::new(), Vec::new());
             while offset < part.size && spans.len() < PROBES_AT_ONCE {
                 let span = depth.span_at(part, offset);
                 spans.push(span);
-                probes.push(self.is_stored(settings, span));
+                probes.push(probe(span));
                 offset = offset.saturating_add(depth.step_bytes(part));
             }
             for (span, is_stored) in spans.into_iter().zip(join_all(probes).await) {
                 // Members are asked one by one, so a probe can miss a chunk that a stand-in hands off meanwhile.
-                if !is_stored? && !self.is_stored(settings, span).await? {
+                if !is_stored? && !probe(span).await? {
                     return Ok(Some(span));
                 }
             }

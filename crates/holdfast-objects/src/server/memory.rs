@@ -19,6 +19,7 @@ use holdfast_core::layout::{Layout, LayoutChange, LayoutRefusal, LayoutStamp, Me
 use holdfast_core::node::{HandoverStage, Input, MoveStats, Node, RoundStats};
 use holdfast_core::registry::Registry;
 use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::erasure::PieceStats;
 use holdfast_core::types::event::ClusterEvent;
 use holdfast_core::types::fingerprint::FingerprintKey;
 use holdfast_core::types::ids::{ActorId, BucketId, ChunkId, ClusterId, NodeId, Position, RequestId, Tick};
@@ -172,6 +173,7 @@ impl Core {
             dead_wait_ms: DEAD_WAIT_MS,
             collection_parts_max: COLLECTION_PARTS_MAX,
             lives_kept: LIVES_KEPT,
+            block_bytes: holdfast_core::types::erasure::BLOCK_BYTES,
             fingerprint_key: FingerprintKey([2; 32]),
             compare_every_ms: COMPARE_EVERY_MS,
             scrub_every_ms: SCRUB_EVERY_MS,
@@ -219,6 +221,7 @@ impl Core {
                 StoreEvent::Synced(seq) => Input::Synced(seq),
                 StoreEvent::ChunkWritten(token, result) => Input::ChunkWritten(token, result),
                 StoreEvent::ChunksRemoved(token, result) => Input::ChunksRemoved(token, result),
+                StoreEvent::PieceRead(token, result) => Input::PieceRead(token, result),
                 StoreEvent::ChunkRead(token, result) => Input::ChunkRead(token, result),
             }));
         }
@@ -409,12 +412,16 @@ impl NodeControl for MemoryNode {
         self.core.lock().node.rounds()
     }
 
+    fn piece_stats(&self) -> PieceStats {
+        self.core.lock().node.piece_stats()
+    }
+
     fn orphans(&self) -> Option<BTreeMap<BucketId, ObjectCount>> {
         let core = self.core.lock();
         holdfast_core::node::count_orphans(&core.node.registry(), &core.store).ok()
     }
 
-    fn chunk_homes(&self, _: &Bucket, _: ChunkId) -> Vec<NodeId> {
+    fn chunk_homes(&self, _: &Bucket, _: ChunkId, _: u32) -> Vec<NodeId> {
         vec![Self::ID]
     }
 

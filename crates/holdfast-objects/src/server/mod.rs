@@ -26,6 +26,7 @@ use holdfast_core::chord::lookup::LookupResult;
 use holdfast_core::layout::{Layout, LayoutChange, LayoutRefusal, LayoutStamp};
 use holdfast_core::node::{HandoverStage, MoveStats, RoundStats};
 use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::erasure::PieceStats;
 use holdfast_core::types::event::ClusterEvent;
 use holdfast_core::types::ids::{BucketId, ChunkId, NodeId, Position};
 use holdfast_core::types::repair::RepairReport;
@@ -101,13 +102,15 @@ pub trait NodeControl: Send + Sync {
     fn repair_report(&self) -> RepairReport;
     /// What this node has done in Paxos rounds since its start.
     fn rounds(&self) -> RoundStats;
+    /// What this node has done with the pieces of coded chunks since its start.
+    fn piece_stats(&self) -> PieceStats;
     /// The objects on this node whose bucket is deleted. `None` if the disk cannot be read. Blocks.
     fn orphans(&self) -> Option<BTreeMap<BucketId, ObjectCount>>;
     /// Frees the space of deleted bodies without waiting for their readers. Returns about how long that takes, in
     /// milliseconds.
     fn free_space(&self) -> u64;
-    /// The homes of a chunk, in order of preference.
-    fn chunk_homes(&self, bucket: &Bucket, chunk: ChunkId) -> Vec<NodeId>;
+    /// The homes of a chunk's copies, in order of preference, or of its data fragments.
+    fn chunk_homes(&self, bucket: &Bucket, chunk: ChunkId, chunk_length: u32) -> Vec<NodeId>;
     /// The message authentication code of a grant. Only members can compute it.
     fn grant_code(&self, grant: &[u8]) -> [u8; 16];
     /// Sends a datagram to the front end of one member, or of all others. It may be lost.

@@ -12,6 +12,7 @@ use holdfast_core::gossip::MemberView as Seen;
 use holdfast_core::layout::{Layout, LayoutChange, LayoutRefusal, LayoutStamp};
 use holdfast_core::node::{HandoverStage, MoveStats, Owed, RoundStats};
 use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::erasure::PieceStats;
 use holdfast_core::types::ids::{BucketId, ChunkId, NodeId, Position};
 use holdfast_core::types::member::state::MemberState;
 use holdfast_core::types::repair::RepairReport;
@@ -180,12 +181,16 @@ impl NodeControl for NodeServer {
         self.running.rounds()
     }
 
+    fn piece_stats(&self) -> PieceStats {
+        self.running.piece_stats()
+    }
+
     fn orphans(&self) -> Option<BTreeMap<BucketId, ObjectCount>> {
         self.running.orphans()
     }
 
-    fn chunk_homes(&self, bucket: &Bucket, chunk: ChunkId) -> Vec<NodeId> {
-        self.running.chunk_homes(bucket.settings.copies(), chunk)
+    fn chunk_homes(&self, bucket: &Bucket, chunk: ChunkId, chunk_length: u32) -> Vec<NodeId> {
+        self.running.chunk_homes(bucket.settings.copies(), chunk, chunk_length)
     }
 
     fn grant_code(&self, grant: &[u8]) -> [u8; 16] {

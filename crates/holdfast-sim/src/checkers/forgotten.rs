@@ -8,7 +8,7 @@ use holdfast_core::types::content::BodyForm;
 use holdfast_core::types::ids::{ActorId, BucketId, ChunkId, Life, PartId, Partition, SYSTEM_BUCKET, Tick};
 use holdfast_core::types::place::Place;
 use holdfast_core::types::record::{Record, Sibling};
-use holdfast_core::types::storage::{Space, Storage};
+use holdfast_core::types::storage::{Space, Storage, StoredChunk};
 use holdfast_core::wire::format::hint::decode_hint;
 use holdfast_core::wire::format::record::decode_row;
 use holdfast_core::wire::format::rows::{decode_manifest, decode_part, decode_upload};
@@ -47,7 +47,7 @@ pub fn check_gone(disks: &[&MemoryStore], partitions: usize, now_ms: u64) -> Opt
     }
     for (member, disk) in disks.iter().enumerate() {
         for partition in (0..partitions).map(|number| Partition(number as u16)) {
-            for header in disk.chunks(partition, None, usize::MAX).unwrap_or_default() {
+            for StoredChunk { header, .. } in disk.chunks(partition, None, usize::MAX).unwrap_or_default() {
                 if header.commit_deadline_ms < now_ms && !named.contains(&header.id.part) {
                     return Some(format!(
                         "n{member} still has chunk {} of {:?} of {:?}, which nothing names",

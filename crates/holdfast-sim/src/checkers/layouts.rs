@@ -36,6 +36,11 @@ impl ChosenLayouts {
         })
     }
 
+    /// The layouts from this one on.
+    pub fn since(&self, stamp: LayoutStamp) -> impl Iterator<Item = &Layout> {
+        self.0.range(stamp..).map(|(_, layout)| &**layout)
+    }
+
     /// An operator whose change was made has got the layout of its preview.
     #[must_use]
     pub fn check_preview(&self, stamp: LayoutStamp, preview: &Layout) -> Option<String> {
@@ -126,6 +131,7 @@ pub(crate) fn n_of_any(registry: &Registry, bucket: BucketId) -> Option<Copies> 
 }
 
 /// Finds what a node holds without being its home. A stand-in keeps its chunks until they are garbage.
+/// In a cluster with codes, `pieces.rs` checks the chunks.
 #[must_use]
 pub fn check_nothing_left(
     id: NodeId,
@@ -151,7 +157,9 @@ pub fn check_nothing_left(
     let mut chunks = node
         .layout()
         .partitions()
-        .flat_map(|partition| store.chunks(partition, None, usize::MAX).unwrap_or_default());
+        .flat_map(|partition| store.chunks(partition, None, usize::MAX).unwrap_or_default())
+        .map(|chunk| chunk.header)
+        .filter(|_| !node.layout().has_codes());
     let left = chunks.find(|chunk| is_stray(chunk.partition, chunk.owner.bucket) && !was_hinted(chunk.id))?;
     Some(format!("still holds chunk {:?}", left.id))
 }

@@ -18,6 +18,7 @@ pub mod listing;
 pub mod lives;
 pub mod loaded;
 pub mod membership;
+pub mod pieces;
 pub mod replaced;
 pub mod replication;
 pub mod retries;
@@ -144,6 +145,16 @@ pub enum Promise {
     DeletionsReplicated,
     /// A replica keeps what its origin has merely lost (rule M12).
     LossesStayLocal,
+    /// An acknowledged chunk survives W − 1 lost disks, and after a drop those of a complete stripe (rules E3, E6, E8).
+    ChunksSurvive,
+    /// Every piece that a node stores encodes the written bytes (rule E4).
+    PiecesRight,
+    /// No read takes a chunk for lost that has survived (rule E7).
+    SurvivorsFound,
+    /// A chunk is written while W nodes can be reached, whatever its code (rule E3).
+    ChunksWritable,
+    /// After all faults have ended, each home holds its piece, and no stray is left (rules E5, E6).
+    PiecesAtHome,
 }
 
 impl Promise {
@@ -175,6 +186,8 @@ impl Promise {
                 | Self::ReplicaConverges
                 | Self::DeletionsReplicated
                 | Self::LossesStayLocal
+                | Self::SurvivorsFound
+                | Self::ChunksWritable
         )
     }
 }

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use holdfast_core::config::{COLLECTION_PARTS_MAX, COMPARE_EVERY_MS, LIVES_KEPT, NodeConfig, SCRUB_EVERY_MS};
 use holdfast_core::layout::Layout;
 use holdfast_core::node::{Input, Node};
+use holdfast_core::types::erasure::BLOCK_BYTES;
 use holdfast_core::types::fingerprint::FingerprintKey;
 use holdfast_core::types::ids::{ActorId, ClusterId, NodeId, Partition, RequestId};
 use holdfast_core::types::storage::Storage;
@@ -163,6 +164,10 @@ impl CountedCluster {
                 (to, Input::Datagram(node_at(at), datagram))
             }
             Effect::Load(token, _) => return self.inputs.push(self.now_us, (at, Input::Loaded(token, Ok(())))),
+            Effect::Code(op, job) => {
+                let coded = Input::Coded(op, holdfast_erasure::run(&job));
+                return self.inputs.push(self.now_us, (at, coded));
+            }
             Effect::Answer(_, Answer::WriteFailed(_) | Answer::ReadFailed(_))
             | Effect::PutDataAside
             | Effect::StartAgain => panic!("n{at} has no fault, but says {effect:?}"),
@@ -195,6 +200,7 @@ fn config(node: NodeId, layout: &Arc<Layout>) -> NodeConfig {
         dead_wait_ms: DEAD_WAIT_MS,
         collection_parts_max: COLLECTION_PARTS_MAX,
         lives_kept: LIVES_KEPT,
+        block_bytes: BLOCK_BYTES,
         fingerprint_key: FingerprintKey([7; 32]),
         compare_every_ms: COMPARE_EVERY_MS,
         scrub_every_ms: SCRUB_EVERY_MS,
@@ -209,6 +215,7 @@ fn input_of(event: StoreEvent) -> Input {
         StoreEvent::Synced(seq) => Input::Synced(seq),
         StoreEvent::ChunkWritten(token, result) => Input::ChunkWritten(token, result),
         StoreEvent::ChunkRead(token, result) => Input::ChunkRead(token, result),
+        StoreEvent::PieceRead(token, result) => Input::PieceRead(token, result),
         StoreEvent::ChunksRemoved(token, result) => Input::ChunksRemoved(token, result),
     }
 }

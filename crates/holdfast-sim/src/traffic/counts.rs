@@ -60,7 +60,9 @@ impl TrafficKind {
             Message::WriteChunk { .. }
             | Message::WriteChunkReply { .. }
             | Message::ReadChunk { .. }
-            | Message::ReadChunkReply { .. } => Self::Chunks,
+            | Message::ReadChunkReply { .. }
+            | Message::Piece { .. }
+            | Message::PieceReply { .. } => Self::Chunks,
             Message::List { .. } | Message::ListReply { .. } => Self::Listings,
             Message::GcRequest { .. } | Message::GcReply { .. } => Self::GarbageCollection,
             _ => Self::Other,

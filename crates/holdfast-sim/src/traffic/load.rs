@@ -148,6 +148,7 @@ impl SteadyLoad {
                 id,
                 from: 0,
                 length: CHUNK_BYTES,
+                chunk_length: None,
             })
         };
         match self.second % LARGE_EVERY_S {

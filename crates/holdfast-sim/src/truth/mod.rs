@@ -12,6 +12,7 @@
 //! **Weak**: a blind write counts as having replaced everything issued before it, whether or not
 //! its coordinator had seen it. The checkers of replacement look from the other side.
 
+pub mod chunks;
 mod durable;
 pub mod imports;
 mod index_set;

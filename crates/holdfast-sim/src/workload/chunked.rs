@@ -11,6 +11,7 @@ use super::session::choose_known;
 use crate::checkers::bodies::bytes_of;
 use crate::rng::Rng;
 use crate::truth::{EPOCH_MS, WrittenObject};
+use crate::world::PATIENT_DEADLINE_MS;
 
 /// Time to commit a part of an upload, counted from its beginning (rule D10).
 pub(super) const PART_COMMIT_MS: u64 = 24 * 3_600 * 1_000;
@@ -60,7 +61,11 @@ impl Chunks {
             commit_deadline_ms: self.commit_deadline_ms,
             body: bytes_of(self.part.id.0, index, length),
         };
-        Some(PlannedRequest::read(cx, Request::WriteChunk(write)))
+        let mut ask = PlannedRequest::read(cx, Request::WriteChunk(write));
+        if cx.world.has_codes() && cx.rng.per_mille(500) {
+            ask.deadline_ms = PATIENT_DEADLINE_MS;
+        }
+        Some(ask)
     }
 }
 

@@ -7,6 +7,7 @@
 
 mod buckets;
 mod check_answer;
+mod chunk_reads;
 mod chunked;
 mod listing;
 mod operation;
@@ -53,6 +54,8 @@ pub(crate) struct TaskContext<'a> {
 enum Task {
     Session(session::Session),
     Chunked(chunked::ChunkedPut),
+    /// So many reads are left.
+    ChunkReads(u64),
     Upload(Box<upload::Upload>),
     Listing(Box<listing::Listing>),
     Count(Option<TestBucket>),
@@ -64,6 +67,10 @@ impl Task {
         match self {
             Self::Session(task) => task.next(cx, outcome),
             Self::Chunked(task) => task.next(cx, outcome),
+            Self::ChunkReads(left) => {
+                *left = left.checked_sub(1)?;
+                chunk_reads::any_read(cx)
+            }
             Self::Upload(task) => task.next(cx, outcome),
             Self::Listing(task) => task.next(cx, outcome),
             Self::Count(target) => target
@@ -100,6 +107,8 @@ pub struct Workload {
     memory: ClientMemory,
     phase: Phase,
     think_us_max: u64,
+    /// How often clients choose each kind of task.
+    task_weights: [u64; 8],
     probes: Vec<Task>,
     counts: BTreeMap<BucketId, ObjectCount>,
 }
@@ -119,6 +128,10 @@ impl Workload {
             memory: ClientMemory::default(),
             phase: Phase::Preparing,
             think_us_max: plan.think_us_max,
+            task_weights: match plan.erasure {
+                None => [60, 9, 6, 14, 3, 4, 4, 0],
+                Some(_) => [10, 18, 2, 1, 1, 1, 1, 66],
+            },
             probes: Vec::new(),
             counts: BTreeMap::new(),
         }
@@ -197,14 +210,15 @@ impl Workload {
     fn any_task(&mut self) -> Task {
         let target = self.rng.pick(self.buckets.buckets()).clone();
         let rng = &mut self.rng;
-        match rng.weighted(&[60, 9, 6, 14, 3, 4, 4]) {
+        match rng.weighted(&self.task_weights) {
             0 => Task::Session(session::Session::new(rng, target)),
             1 => Task::Chunked(chunked::ChunkedPut::new(rng, target)),
             2 => Task::Upload(Box::new(upload::Upload::new(rng, target))),
             3 => Task::Listing(Box::new(listing::Listing::new(rng, target))),
             4 => Task::Count(Some(target)),
             5 => Task::Session(session::Session::new(rng, self.buckets.system.clone())),
-            _ => Task::Registry(registry::RegistryChange::of_access_key()),
+            6 => Task::Registry(registry::RegistryChange::of_access_key()),
+            _ => Task::ChunkReads(rng.between(1, 6)),
         }
     }
 

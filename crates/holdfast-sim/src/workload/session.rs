@@ -211,6 +211,7 @@ fn reads_of(target: &TestBucket, manifest: &Manifest) -> VecDeque<(ReadChunk, By
                 id: ChunkId { part: part.id, index },
                 from: length / 3,
                 length: length - length / 3,
+                chunk_length: (index % 2 == 0).then_some(length),
             };
             reads.push_back((
                 read,

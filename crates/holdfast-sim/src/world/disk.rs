@@ -1,11 +1,15 @@
 //! A node's disk: the in-memory store, and a log of what each step wrote, for the checkers.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use holdfast_core::layout::LayoutStamp;
+use holdfast_core::types::erasure::{Piece, PieceBody, PieceChecksums, PieceId, PieceRange};
 use holdfast_core::types::ids::{ChunkId, NodeId, PartId, Partition};
 use holdfast_core::types::place::after_prefix;
-use holdfast_core::types::storage::{Batch, ChunkHeader, ChunkToken, ReadError, Space, Storage, Visit, WriteSeq};
+use holdfast_core::types::storage::{
+    Batch, ChunkHeader, ChunkToken, ReadError, Space, Storage, StoredChunk, Visit, WriteSeq,
+};
 use holdfast_core::wire::format::hint::{decode_owed, row_in_hint};
 use holdfast_store::MemoryStore;
 
@@ -17,7 +21,12 @@ use crate::observation::RowChange;
 pub struct RecordingDisk {
     pub store: MemoryStore,
     pub reads: ReadWatch,
+    /// The stamp that its node had before the present step.
+    pub stamp: Option<LayoutStamp>,
     changes: Vec<RowChange>,
+    new_pieces: Vec<(ChunkId, PieceBody)>,
+    /// The chunks of each pending removal, and the stamp under which it began.
+    drops: BTreeMap<ChunkToken, (Vec<ChunkId>, LayoutStamp)>,
     chunk_operations: Vec<ChunkToken>,
     removals: Vec<Vec<(Partition, ChunkId)>>,
     /// Chunks that the disk held when it was told to remove them.
@@ -28,7 +37,13 @@ pub struct RecordingDisk {
 
 impl RecordingDisk {
     #[must_use]
-    pub fn chunk_header(&self, (partition, id): (Partition, ChunkId)) -> Option<ChunkHeader> {
+    pub fn chunk_header(&self, chunk: (Partition, ChunkId)) -> Option<ChunkHeader> {
+        self.stored(chunk).map(|stored| stored.header)
+    }
+
+    /// The pieces of a chunk, damaged ones included.
+    #[must_use]
+    pub fn stored(&self, (partition, id): (Partition, ChunkId)) -> Option<StoredChunk> {
         let before = match id.index.checked_sub(1) {
             Some(index) => ChunkId { index, ..id },
             None => ChunkId {
@@ -40,7 +55,7 @@ impl RecordingDisk {
             .chunks(partition, Some(before), 1)
             .ok()?
             .pop()
-            .filter(|header| header.id == id)
+            .filter(|stored| stored.header.id == id)
     }
 
     #[must_use]
@@ -63,6 +78,26 @@ impl RecordingDisk {
     /// Chunk removals requested since the last call.
     pub fn take_removals(&mut self) -> Vec<Vec<(Partition, ChunkId)>> {
         std::mem::take(&mut self.removals)
+    }
+
+    /// Pieces that were to be written since the last call.
+    pub fn take_new_pieces(&mut self) -> Vec<(ChunkId, PieceBody)> {
+        std::mem::take(&mut self.new_pieces)
+    }
+
+    /// The chunks of a removal that has ended, and the stamp under which it began.
+    pub fn take_drop(&mut self, token: ChunkToken) -> Option<(Vec<ChunkId>, LayoutStamp)> {
+        self.drops.remove(&token)
+    }
+
+    fn begin_removal(&mut self, token: ChunkToken, chunks: &[(Partition, ChunkId)]) {
+        self.chunk_operations.push(token);
+        for chunk in chunks {
+            self.removed.extend(self.chunk_header(*chunk).map(|_| *chunk));
+        }
+        let ids = chunks.iter().map(|(_, id)| *id).collect();
+        self.drops
+            .insert(token, (ids, self.stamp.unwrap_or(LayoutStamp::FOUNDING)));
     }
 
     /// Chunk operations requested since the last call.
@@ -147,7 +182,24 @@ impl Storage for RecordingDisk {
 
     fn write_chunk(&mut self, token: ChunkToken, header: ChunkHeader, body: Bytes) {
         self.chunk_operations.push(token);
+        let copy = PieceBody {
+            piece: Piece::Copy,
+            checksums: PieceChecksums::default(),
+            bytes: body.clone(),
+        };
+        self.new_pieces.push((header.id, copy));
         self.store.write_chunk(token, header, body);
+    }
+
+    fn write_piece(&mut self, token: ChunkToken, header: ChunkHeader, body: PieceBody) {
+        self.chunk_operations.push(token);
+        self.new_pieces.push((header.id, body.clone()));
+        self.store.write_piece(token, header, body);
+    }
+
+    fn read_piece(&mut self, token: ChunkToken, range: PieceRange) {
+        self.chunk_operations.push(token);
+        self.store.read_piece(token, range);
     }
 
     fn read_chunk(&mut self, token: ChunkToken, partition: Partition, id: ChunkId, from: u32, length: u32) {
@@ -156,12 +208,15 @@ impl Storage for RecordingDisk {
     }
 
     fn remove_chunks(&mut self, token: ChunkToken, chunks: Vec<(Partition, ChunkId)>) {
-        self.chunk_operations.push(token);
-        for chunk in &chunks {
-            self.removed.extend(self.chunk_header(*chunk).map(|_| *chunk));
-        }
+        self.begin_removal(token, &chunks);
         self.removals.push(chunks.clone());
         self.store.remove_chunks(token, chunks);
+    }
+
+    fn remove_pieces(&mut self, token: ChunkToken, pieces: Vec<PieceId>) {
+        let chunks: Vec<_> = pieces.iter().map(|id| (id.partition, id.chunk)).collect();
+        self.begin_removal(token, &chunks);
+        self.store.remove_pieces(token, pieces);
     }
 
     fn chunks(
@@ -169,10 +224,10 @@ impl Storage for RecordingDisk {
         partition: Partition,
         after: Option<ChunkId>,
         count_max: usize,
-    ) -> Result<Vec<ChunkHeader>, ReadError> {
-        let headers = self.store.chunks(partition, after, count_max)?;
-        let last = headers.last().filter(|_| headers.len() == count_max);
-        self.reads.chunks(partition, after, last.map(|header| header.id));
-        Ok(headers)
+    ) -> Result<Vec<StoredChunk>, ReadError> {
+        let chunks = self.store.chunks(partition, after, count_max)?;
+        let last = chunks.last().filter(|_| chunks.len() == count_max);
+        self.reads.chunks(partition, after, last.map(|chunk| chunk.header.id));
+        Ok(chunks)
     }
 }

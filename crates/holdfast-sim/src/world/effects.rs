@@ -1,27 +1,25 @@
-//! Carries out what nodes want: messages, replies to clients, syncs and chunk operations of disks,
-//! timers.
+//! Carries out what nodes want: messages, replies to clients, syncs of disks, timers.
 
 use holdfast_core::layout::LayoutStamp;
 use holdfast_core::node::{Input, Node};
-use holdfast_core::types::ids::{ChunkId, NodeId, Partition};
+use holdfast_core::types::garbage::GcRequest;
+use holdfast_core::types::ids::{ChunkId, NodeId};
 use holdfast_core::types::member::facts::Trust;
-use holdfast_core::types::storage::{ChunkToken, Space, Storage, WriteSeq};
+use holdfast_core::types::storage::{Space, Storage, WriteSeq};
 use holdfast_core::wire::effect::{ClientToken, Effect};
 use holdfast_core::wire::format::message::{decode, encode};
 use holdfast_core::wire::format::record::decode_row;
 use holdfast_core::wire::message::{Comparison, Envelope, Message, Refusal, ShardRows, WalkEnd, WritePurpose};
+use holdfast_core::wire::piece_message::{MakeOutcome, PieceReply, PieceRequest};
 use holdfast_core::wire::request::{Answer, ClientRequest, PutOutcome, Request};
-use holdfast_store::MemoryStore;
-use holdfast_store::memory::{ChunkFault, StoreEvent};
 
-use super::lifecycle::LIVES_KEPT_FEW;
 use super::{ClientEvent, Event, Process, RareWork, World};
-use crate::checkers::{Promise, clocks, dots, durable, forgotten, hosts, layouts};
+use crate::checkers::{Promise, clocks, dots, durable, hosts, layouts};
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
 use crate::observation::{Cause, RowChange};
 use crate::trace_text;
-use crate::truth::{EPOCH_MS, NodeIx};
+use crate::truth::NodeIx;
 
 /// The longest disk operation. Longer than any client waits, but short enough to end when all
 /// faults have ended.
@@ -65,10 +63,7 @@ impl World {
             }
             monitor.row_written(self.now_us, NodeIx(member), actor, cause, &change);
         }
-        for mut chunks in self.members[member].disk.take_removals() {
-            chunks.retain(|chunk| !self.is_handed_over(member, *chunk));
-            self.check_removal(monitor, chunks);
-        }
+        self.check_chunk_operations(monitor, member, layout.stamp());
         let mut loads = Vec::new();
         for effect in effects {
             if let Effect::Answer(_, Answer::Put(outcome))
@@ -96,6 +91,7 @@ impl World {
                 Effect::Send(to, envelope) => self.send(monitor, member, to, envelope),
                 Effect::Answer(token, answer) => self.answer(monitor, member, token, answer),
                 Effect::Load(token, load) => loads.push((token, load)),
+                Effect::Code(op, job) => self.begin_coding(member, op, job),
                 Effect::Datagram(to, bytes) => self.send_datagram(monitor, member, to, &bytes),
                 Effect::Event(event) => self.note_event(monitor, member, event),
                 Effect::PutDataAside => {
@@ -145,38 +141,6 @@ impl World {
             .map(|view| clocks::HomeClock::new(view, node.is_up(view.node)))
             .collect();
         clocks::check_begun(member, &heard, &others)
-    }
-
-    /// Checks a removal against all disks, once: every member is asked to remove the same chunks.
-    fn check_removal(&mut self, monitor: &mut Monitor, chunks: Vec<(Partition, ChunkId)>) {
-        if chunks.is_empty() || self.removed_last == chunks {
-            return;
-        }
-        let members = self
-            .members
-            .iter()
-            .enumerate()
-            .filter(|(_, of)| !of.is_old_copy && self.layout.role(of.id).is_some());
-        let disks: Vec<(usize, &MemoryStore)> = members.map(|(member, of)| (member, &of.disk.store)).collect();
-        let found = forgotten::check(&disks, &chunks);
-        monitor.report(self.now_us, Promise::LiveChunksKept, found);
-        self.removed_last = chunks;
-    }
-
-    /// Garbage that should have been collected: a chunk, a tombstone, a closed upload or an old
-    /// life.
-    pub fn dead_chunk(&self) -> Option<String> {
-        let disks: Vec<&MemoryStore> = self.members.iter().map(|of| &of.disk.store).collect();
-        let now_ms = EPOCH_MS + self.now_us / 1_000;
-        // Homes collect no garbage in a deleted bucket whose name was reused.
-        let is_past = |bucket| {
-            let mut members = self.members.iter();
-            members.any(|of| matches!(&of.process, Process::Up(node) if node.registry().is_past(bucket)))
-        };
-        forgotten::check_gone(&disks, self.layout.partition_count(), now_ms)
-            .or_else(|| forgotten::check_no_tombstone(&disks, now_ms, is_past))
-            .or_else(|| forgotten::check_no_closed_upload(&disks, is_past))
-            .or_else(|| forgotten::check_no_old_lives(&disks, LIVES_KEPT_FEW))
     }
 
     fn plan_disk(&mut self, member: usize) {
@@ -280,26 +244,6 @@ impl World {
         self.plan_disk(member);
     }
 
-    pub(super) fn chunk_done(&mut self, monitor: &mut Monitor, member: usize, incarnation: u32, token: ChunkToken) {
-        let of = &mut self.members[member];
-        if of.incarnation != incarnation {
-            return;
-        }
-        let fails = self.rng.per_mille(of.chunk_errors) || of.refuses_writes;
-        let fault = if fails { ChunkFault::Io } else { ChunkFault::None };
-        match of.disk.store.complete_chunk_op(token, fault) {
-            Some(StoreEvent::ChunkWritten(token, result)) => {
-                self.feed(monitor, member, Input::ChunkWritten(token, result));
-            }
-            Some(StoreEvent::ChunkRead(token, result)) => self.feed(monitor, member, Input::ChunkRead(token, result)),
-            Some(StoreEvent::ChunksRemoved(token, result)) => {
-                monitor.coverage.note(Situation::ChunksForgotten);
-                self.feed(monitor, member, Input::ChunksRemoved(token, result));
-            }
-            Some(StoreEvent::Synced(_)) | None => {}
-        }
-    }
-
     pub(super) fn send(&mut self, monitor: &mut Monitor, from: usize, to: NodeId, envelope: Envelope) {
         let Some(to) = self.number_of(to) else {
             return;
@@ -395,7 +339,8 @@ impl World {
 
     pub(super) fn answer(&mut self, monitor: &mut Monitor, member: usize, token: ClientToken, answer: Answer) {
         let in_flight = self.in_flight.remove(&token);
-        if self.is_calm() {
+        let is_garbage = in_flight.is_some_and(|asked| self.check_chunk_answer(monitor, &asked, &answer));
+        if self.is_calm() && !is_garbage {
             monitor.report(
                 self.now_us,
                 Promise::ChangesUnnoticed,
@@ -509,6 +454,25 @@ fn note_sent(monitor: &mut Monitor, from: usize, envelope: &Envelope) {
         Message::Write(write) if write.purpose == WritePurpose::Repair => monitor.coverage.note(Situation::RepairSent),
         Message::WriteChunk { stands_for, .. } if !stands_for.is_empty() => {
             monitor.coverage.note(Situation::ChunksHandedOff);
+        }
+        Message::Piece { ask, .. } if matches!(**ask, PieceRequest::Survey { .. }) => {
+            monitor.coverage.note(Situation::SurveyQuestions);
+        }
+        Message::PieceReply { reply, .. } if matches!(**reply, PieceReply::Made(_, MakeOutcome::Short)) => {
+            monitor.coverage.note(Situation::ShortChunksMet);
+        }
+        Message::GcRequest {
+            ask: GcRequest::Remove(ranges),
+            ..
+        } => {
+            for range in ranges {
+                let [from, to] = [range.from, range.to].map(|index| ChunkId {
+                    part: range.part,
+                    index,
+                });
+                let chunks = monitor.chunks.by_id.range_mut(from..to);
+                chunks.for_each(|(_, chunk)| chunk.is_collected = true);
+            }
         }
         Message::Forward { request, .. } => {
             monitor.coverage.note(Situation::Forwarded);

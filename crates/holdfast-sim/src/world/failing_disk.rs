@@ -122,6 +122,7 @@ impl World {
     }
 
     /// Whether the victim's disk has failed for good, and nothing keeps the autopilot from replacing it.
+    /// Codes give the autopilot further reasons to wait, so a run with codes does not rely on it.
     pub(super) fn awaits_replacement(&self) -> bool {
         let (victim, Some(changes)) = (&self.members[self.victim()], self.plan.changes) else {
             return false;
@@ -134,6 +135,7 @@ impl World {
         let n = self.members.iter().filter_map(n_known_to).fold(n_min, u8::max);
         let is_on = self.layout.settings().replace_after_ms == REPLACE_AFTER_MS;
         is_on
+            && self.plan.erasure.is_none()
             && victim.is_dead
             && victim.failed_run.is_some()
             && failed_disks::is_replaceable(&self.layout, victim.id, n)

@@ -30,8 +30,14 @@ impl World {
         }
         self.faults_from_us = Some(self.now_us);
         if let Some(changes) = self.plan.changes {
-            self.queue
-                .push(self.now_us + super::members::CONNECTED_US, Event::Operate);
+            let connected_us = self.now_us + super::members::CONNECTED_US;
+            if self.plan.changes_members() {
+                self.queue.push(connected_us, Event::Operate);
+            }
+            if self.has_codes() {
+                let at_us = connected_us + self.code_rng.below(over_us / 4);
+                self.queue.push(at_us, Event::ChangeCode);
+            }
             if changes.has_death {
                 self.queue
                     .push(self.now_us + self.change_rng.below(over_us * 2 / 3), Event::VictimDies);
@@ -53,6 +59,7 @@ impl World {
             format!("FAULT {kind:?} n{member} for {} ms", lasts_us / 1_000)
         });
         self.check_loss_of_hosts(monitor);
+        self.members[member].struck_us = self.now_us;
         let mut links = Vec::new();
         match kind {
             FaultKind::Kill => return self.kill(monitor, member, false, lasts_us / 2),
@@ -69,6 +76,8 @@ impl World {
             FaultKind::SlowDisk => self.members[member].slowness = self.fault_rng.spread(10, 500),
             FaultKind::DiskFull => self.members[member].disk.store.set_full(true),
             FaultKind::ChunkErrors => self.members[member].chunk_errors = self.fault_rng.between(100, 900),
+            FaultKind::WrongCodec => self.members[member].coding_errors = self.fault_rng.between(300, 1_000),
+            FaultKind::WrongParity => return self.falsify_parity(monitor, member),
             FaultKind::LostAnswers => self.lost_answers = self.fault_rng.between(50, 600),
             FaultKind::HostPowerCut => return self.cut_power_of_host(monitor, member, lasts_us),
             FaultKind::HostLost => return self.lose_host(monitor, lasts_us / 2),
@@ -104,7 +113,9 @@ impl World {
             .line(self.now_us, || format!("RELIEF {:?} n{}", fault.kind, fault.member));
         self.check_loss_of_hosts(monitor);
         let member = &mut self.members[fault.member];
+        member.struck_us = self.now_us;
         match fault.kind {
+            FaultKind::WrongCodec => member.coding_errors = 0,
             FaultKind::SlowDisk => member.slowness = 1,
             FaultKind::DiskFull => member.disk.store.set_full(false),
             FaultKind::ChunkErrors => member.chunk_errors = 0,
@@ -147,7 +158,7 @@ impl World {
             of.paused_until_us = of.paused_until_us.min(self.now_us);
             of.slowness = 1;
             of.doomed_us = None;
-            of.chunk_errors = 0;
+            (of.chunk_errors, of.coding_errors, of.struck_us) = (0, 0, self.now_us);
             of.refuses_writes = false;
             of.disk.store.set_full(false);
             of.clock.offset_ms = offset_ms;

@@ -58,6 +58,7 @@ impl World {
             },
             collection_parts_max: COLLECTION_PARTS_FEW,
             lives_kept: LIVES_KEPT_FEW,
+            block_bytes: self.plan.block_bytes(),
             fingerprint_key: FingerprintKey([7; 32]),
             compare_every_ms: COMPARE_EVERY_SHORT_MS,
             scrub_every_ms: SCRUB_EVERY_SHORT_MS,
@@ -66,6 +67,7 @@ impl World {
             planted: self.planted,
         };
         of.incarnation += 1;
+        of.disk.store.set_block_bytes(config.block_bytes);
         match Node::start(config, &mut of.disk) {
             Ok((node, until)) => {
                 let layout = node.layout().clone();
@@ -131,6 +133,7 @@ impl World {
                 monitor.coverage.note(Situation::PrefixesKept);
             }
             monitor.coverage.add(Situation::BatchesLost, unsynced - kept);
+            of.has_lost_batches |= kept < unsynced;
             let last_kept = WriteSeq(of.disk.store.last_synced().0 + kept);
             monitor.truth.copies[member].crashed(last_kept);
             let chunks_kept = self.fault_rng.below(4) as usize;

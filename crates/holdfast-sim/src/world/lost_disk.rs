@@ -52,6 +52,7 @@ impl World {
     ) {
         self.kill(monitor, member, false, restart_after_us);
         monitor.truth.copies[member].replaced(copies);
+        self.note_lost_pieces(monitor, member);
         let of = &mut self.members[member];
         of.disk = RecordingDisk::default();
         of.disk.store = store;

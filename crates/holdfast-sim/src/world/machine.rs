@@ -5,8 +5,9 @@ use std::sync::Arc;
 
 use holdfast_core::layout::Layout;
 use holdfast_core::node::Node;
+use holdfast_core::types::erasure::PieceStats;
 use holdfast_core::types::ids::NodeId;
-use holdfast_core::types::storage::WriteSeq;
+use holdfast_core::types::storage::{Storage, WriteSeq};
 
 use super::clock::NodeClock;
 use super::disk::RecordingDisk;
@@ -33,14 +34,20 @@ pub struct SimulatedMachine {
     pub first_layout: Option<Arc<Layout>>,
     /// The newest layout that it has had with this disk.
     pub layout: Option<Arc<Layout>>,
+    /// When it got that layout.
+    pub adopted_us: u64,
     /// When it last learned of a new member.
     pub met_member_us: u64,
     /// It does not start until the world revives it.
     pub is_dead: bool,
     /// The run that a failing disk has ended.
     pub failed_run: Option<u64>,
+    /// A layout has removed it while it was dead.
+    pub was_removed: bool,
     /// It has found itself outside the layout.
     pub has_left: bool,
+    /// A power cut has taken batches that were not synced.
+    pub has_lost_batches: bool,
     pub process: Process,
     /// Changes with every start and end, so that no event reaches a later process than it was meant
     /// for.
@@ -64,6 +71,12 @@ pub struct SimulatedMachine {
     pub slowness: u64,
     /// Chunk operations that fail, per mille.
     pub chunk_errors: u64,
+    /// Coding jobs that compute a wrong block, per mille.
+    pub coding_errors: u64,
+    /// What its process has reported last.
+    pub piece_stats: PieceStats,
+    /// When a fault that was aimed at it last began or ended.
+    pub struck_us: u64,
     /// No operation of its disk completes until the process ends.
     pub is_disk_hung: bool,
     /// Syncs and chunk operations fail. A failed sync ends the process.
@@ -82,11 +95,14 @@ impl SimulatedMachine {
             disk: RecordingDisk::default(),
             is_disk_lost: false,
             is_old_copy: false,
+            has_lost_batches: false,
             first_layout: None,
             layout: None,
+            adopted_us: 0,
             met_member_us: 0,
             is_dead: false,
             failed_run: None,
+            was_removed: false,
             has_left: false,
             process: Process::Down,
             incarnation: 0,
@@ -102,6 +118,9 @@ impl SimulatedMachine {
             syncing: false,
             slowness: 1,
             chunk_errors: 0,
+            coding_errors: 0,
+            piece_stats: PieceStats::default(),
+            struck_us: 0,
             is_disk_hung: false,
             refuses_writes: false,
             connected_to: vec![None; members],
@@ -128,6 +147,13 @@ impl SimulatedMachine {
         self.paused_until_us > now_us
     }
 
+    /// Whether its disk takes every write, at the usual speed.
+    #[must_use]
+    pub fn has_sound_disk(&self) -> bool {
+        let fails = self.chunk_errors > 0 || self.is_disk_hung || self.refuses_writes || self.disk.is_full();
+        self.slowness == 1 && self.doomed_us.is_none() && !fails
+    }
+
     /// Since when the process has served without a pause, and known all its members.
     #[must_use]
     pub fn runs_since(&self, now_us: u64) -> Option<u64> {
@@ -146,6 +172,7 @@ impl SimulatedMachine {
         self.is_disk_hung = false;
         self.syncing = false;
         self.paused_until_us = 0;
+        self.piece_stats = PieceStats::default();
         self.connected_to.fill(None);
     }
 }

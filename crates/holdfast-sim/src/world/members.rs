@@ -8,6 +8,7 @@ use holdfast_core::node::HandoverStage;
 use holdfast_core::types::ids::{ChunkId, Partition};
 use holdfast_core::wire::layout_message::{LayoutReply, LayoutRequest};
 use holdfast_core::wire::message::Message;
+use holdfast_core::wire::piece_message::PieceRequest;
 
 use super::{ClientIx, Event, Process, RecordingDisk, SimulatedMachine, World};
 use crate::checkers::{Promise, layouts};
@@ -43,6 +44,7 @@ impl World {
             format!("n{member} has {}", crate::trace_text::layout(layout))
         });
         let of = &mut self.members[member];
+        of.adopted_us = self.now_us;
         if let Some(before) = of.layout.replace(layout.clone()) {
             monitor.report(
                 self.now_us,
@@ -85,6 +87,7 @@ impl World {
             }
         }
         self.check_successor(monitor, &before);
+        self.check_departures(monitor, &before);
         if self.healed {
             return self.revive_if_awaited();
         }
@@ -114,6 +117,12 @@ impl World {
                 Situation::PlansChanged,
                 before.is_joint() && layout.is_joint() && !has_same_goal,
             ),
+            (Situation::ConversionSteps, layout.has_conversion_step()),
+            (
+                Situation::ConversionsEnded,
+                before.is_converting() && !layout.is_converting(),
+            ),
+            (Situation::ConversionsInterrupted, is_settled && layout.is_converting()),
         ] {
             monitor.coverage.add(situation, is_met.into());
         }
@@ -137,6 +146,7 @@ impl World {
                 result: Ok(LayoutReply::Vote(_) | LayoutReply::Rows(_)),
                 ..
             } => (10, 0),
+            Message::Piece { ask, .. } if matches!(**ask, PieceRequest::Confirm(_)) => (3, plan.loss / 4),
             // A missed write shows only if some homes lack it.
             Message::Write(_) | Message::Read { .. } => (0, plan.loss),
             _ => return false,
@@ -156,6 +166,9 @@ impl World {
     pub(super) fn retire(&mut self, monitor: &mut Monitor, member: usize) {
         monitor.coverage.note(Situation::NodesLeft);
         self.kill(monitor, member, false, 0);
+        if self.members[member].was_removed {
+            self.note_lost_pieces(monitor, member);
+        }
         self.members[member].disk = RecordingDisk::default();
     }
 
@@ -215,7 +228,9 @@ impl World {
             matches!(&of.process, Process::Up(node) if node.layout().stamp() == self.layout.stamp()
                 && node.move_progress().0 == HandoverStage::Done && node.next_layout_us().is_none())
         };
-        self.members.iter().filter(|of| of.may_run()).all(is_done) && !self.awaits_replacement()
+        self.members.iter().filter(|of| of.may_run()).all(is_done)
+            && !self.awaits_replacement()
+            && self.has_conversion_ended()
     }
 
     /// Whether a node may drop a chunk because all its homes are others, and have had it (rule L5).

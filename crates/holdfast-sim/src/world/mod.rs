@@ -5,7 +5,9 @@
 //! [`Monitor`]. Messages are passed as values; in some seeds they are encoded and decoded on the
 //! way.
 
+mod chunks;
 mod clock;
+mod codes;
 mod disk;
 mod effects;
 mod failing_disk;
@@ -20,6 +22,7 @@ mod machine;
 mod members;
 mod network;
 mod operator;
+mod pieces;
 pub(crate) mod queue;
 mod rot;
 
@@ -50,6 +53,7 @@ pub use disk::RecordingDisk;
 pub use faults::ActiveFault;
 pub use machine::{Process, SimulatedMachine};
 pub use network::Network;
+pub use pieces::PATIENT_DEADLINE_MS;
 use queue::EventQueue;
 
 /// The number of a client in the run.
@@ -125,6 +129,7 @@ enum Event {
         token: ChunkToken,
     },
     LoadDone(Box<loads::PendingLoad>),
+    Coded(Box<codes::PendingJob>),
     Arrive {
         member: usize,
         token: ClientToken,
@@ -144,6 +149,7 @@ enum Event {
     BeginFault(Option<usize>),
     /// An operator asks for a change of the members.
     Operate,
+    ChangeCode,
     VictimDies,
     VictimReturns,
     EndFault(Box<ActiveFault>),
@@ -178,6 +184,7 @@ struct InFlight {
     arrival_us: u64,
     member: usize,
     write: Option<(WriteIx, u8)>,
+    chunk: Option<pieces::ChunkRequest>,
 }
 
 pub enum WorldStep {
@@ -208,6 +215,7 @@ pub struct World {
     gossip_rng: Rng,
     change_rng: Rng,
     load_rng: Rng,
+    code_rng: Rng,
     asked_changes: BTreeMap<ClientToken, operator::AskedChange>,
     /// When the safety phase began.
     faults_from_us: Option<u64>,
@@ -258,6 +266,7 @@ impl World {
             fault_rng: Rng::new(plan.seed, Stream::Faults),
             gossip_rng: Rng::new(plan.seed, Stream::Gossip),
             load_rng: Rng::new(plan.seed, Stream::Loads),
+            code_rng: Rng::new(plan.seed, Stream::Codes),
             change_rng: Rng::new(plan.seed, Stream::Changes),
             asked_changes: BTreeMap::new(),
             faults_from_us: None,
@@ -377,6 +386,7 @@ impl World {
                 arrival_us,
                 member,
                 write,
+                chunk: None,
             },
         );
         self.queue.push(arrival_us, Event::Arrive { member, token, request });
@@ -453,11 +463,13 @@ impl World {
                 token,
             } => self.chunk_done(monitor, member, incarnation, token),
             Event::LoadDone(load) => self.load_done(monitor, *load),
+            Event::Coded(job) => self.coding_done(monitor, &job),
             Event::Arrive { member, token, request } => self.arrive(monitor, member, token, *request),
             Event::Detect { from, to } => self.detect(monitor, from, to),
             Event::Start { member } => self.start(monitor, member),
             Event::BeginFault(member) => self.begin_fault(monitor, member),
             Event::Operate => self.operate(monitor),
+            Event::ChangeCode => self.change_code(monitor),
             Event::VictimDies => self.doom_victim(monitor),
             Event::VictimReturns => self.victim_returns(monitor),
             Event::EndFault(fault) => self.end_fault(monitor, &fault),
@@ -475,6 +487,7 @@ impl World {
     }
 
     fn arrive(&mut self, monitor: &mut Monitor, member: usize, token: ClientToken, request: ClientRequest) {
+        self.note_chunk_request(monitor, token, &request);
         if self.is_gateway(member) {
             self.feed_gateway(monitor, GatewayInput::Client(token, request));
         } else if self.members[member].is_up() {
@@ -554,11 +567,13 @@ fn addressee(event: &Event) -> Option<usize> {
         | Event::Arrive { member, .. }
         | Event::Detect { from: member, .. } => Some(*member),
         Event::LoadDone(load) => Some(load.member),
+        Event::Coded(job) => Some(job.member),
         Event::Client(_)
         | Event::Rush(_)
         | Event::Start { .. }
         | Event::BeginFault(_)
         | Event::Operate
+        | Event::ChangeCode
         | Event::VictimDies
         | Event::VictimReturns
         | Event::EndFault(_)

@@ -51,11 +51,22 @@ impl World {
         else {
             return;
         };
+        self.ask_for_change(monitor, member, kind, edits);
+    }
+
+    /// `kind` is counted if the change is made.
+    pub(super) fn ask_for_change(
+        &mut self,
+        monitor: &mut Monitor,
+        member: usize,
+        kind: Situation,
+        edits: Vec<LayoutEdit>,
+    ) {
         let of = &self.members[member];
         let (Process::Up(node), false) = (&of.process, of.is_paused(self.now_us)) else {
             return;
         };
-        let based_on = (kind != Situation::Joins).then(|| layout.stamp());
+        let based_on = (kind != Situation::Joins).then(|| node.layout().stamp());
         let change = LayoutChange {
             based_on,
             edits,

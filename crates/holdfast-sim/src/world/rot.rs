@@ -4,17 +4,19 @@
 //! nothing else can be repaired. At the end all of it must be repaired.
 
 use bytes::Bytes;
-use holdfast_core::types::ids::{ChunkId, Partition};
+use holdfast_core::types::erasure::{Piece, PieceId};
 use holdfast_core::types::place::{Place, after_prefix};
 use holdfast_core::types::record::Record;
 use holdfast_core::types::storage::{ReadError, Space, Storage, Visit};
 use holdfast_core::wire::format::hint::decode_hint;
 use holdfast_core::wire::format::record::decode_row;
 use holdfast_store::MemoryStore;
+use holdfast_store::memory::MemoryPiece;
 
 use super::World;
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
+use crate::trace_text;
 
 /// Rows and chunks that rot at a time.
 const AT_ONCE: u64 = 4;
@@ -67,7 +69,7 @@ enum Shared {
 #[derive(Clone, Debug)]
 enum Thing {
     Row(Space, Vec<u8>),
-    Chunk(Partition, ChunkId),
+    Piece(PieceId),
 }
 
 impl World {
@@ -75,7 +77,7 @@ impl World {
     pub(super) fn rot(&mut self, monitor: &mut Monitor) {
         let victim = self.victim();
         for _ in 0..AT_ONCE {
-            let mut things = self.things_others_have(victim);
+            let mut things = self.things_others_have(monitor, victim);
             if things.is_empty() {
                 return;
             }
@@ -83,7 +85,7 @@ impl World {
             let store = &mut self.members[victim].disk.store;
             let rots = match &thing {
                 Thing::Row(space, key) => store.corrupt(*space, key),
-                Thing::Chunk(partition, id) => store.corrupt_chunk(*partition, *id),
+                Thing::Piece(id) => store.corrupt_piece(*id),
             };
             if rots {
                 self.members[victim].disk.reads.note_damage(true);
@@ -91,6 +93,8 @@ impl World {
                 monitor.coverage.note(Situation::Rotted);
                 let is_index = matches!(&thing, Thing::Row(space, _) if DERIVED.contains(space));
                 monitor.coverage.add(Situation::IndexRotted, is_index.into());
+                let is_fragment = matches!(&thing, Thing::Piece(id) if id.piece != Piece::Copy);
+                monitor.coverage.add(Situation::FragmentsRotted, is_fragment.into());
                 monitor
                     .trace
                     .line(self.now_us, || format!("n{victim} can no longer read {thing:?}"));
@@ -111,21 +115,12 @@ impl World {
                 }
             }
         }
-        let mut chunks = self.chunks_of(store);
-        let unreadable = chunks.find(|(partition, id)| !store.has_chunk(*partition, *id));
-        unreadable.map(|(_, id)| format!("n{victim} still cannot read chunk {} of {:?}", id.index, id.part))
+        let unreadable = store.pieces().map(MemoryPiece::id).find(|id| !store.has_piece(*id));
+        unreadable.map(|id| format!("n{victim} still cannot read {}", trace_text::piece_id(id)))
     }
 
-    fn chunks_of<'s>(&self, store: &'s MemoryStore) -> impl Iterator<Item = (Partition, ChunkId)> + use<'s> {
-        let partitions = (0..self.layout.partition_count()).map(|number| Partition(number as u16));
-        partitions.flat_map(|partition| {
-            let headers = store.chunks(partition, None, usize::MAX).unwrap_or_default();
-            headers.into_iter().map(move |header| (partition, header.id))
-        })
-    }
-
-    /// Rows and chunks that another member has synced, too.
-    fn things_others_have(&self, victim: usize) -> Vec<Thing> {
+    /// Rows and copies that another member has synced, too, and pieces that the others can make again.
+    fn things_others_have(&self, monitor: &Monitor, victim: usize) -> Vec<Thing> {
         let store = &self.members[victim].disk.store;
         let others: Vec<&MemoryStore> = self
             .present()
@@ -163,11 +158,15 @@ impl World {
                     .map(|(key, _)| Thing::Row(space, key.to_vec())),
             );
         }
-        for (partition, id) in self.chunks_of(store) {
-            if store.has_chunk(partition, id) && others.iter().any(|other| other.has_chunk(partition, id)) {
-                things.push(Thing::Chunk(partition, id));
-            }
-        }
+        let is_spare = |id: &PieceId| match monitor.chunks.by_id.get(&id.chunk) {
+            Some(chunk) => self.survives_without(victim, chunk),
+            None => others.iter().any(|other| other.has_piece(*id)),
+        };
+        let pieces = store
+            .pieces()
+            .map(MemoryPiece::id)
+            .filter(|id| store.has_piece(*id) && is_spare(id));
+        things.extend(pieces.map(Thing::Piece));
         things
     }
 }

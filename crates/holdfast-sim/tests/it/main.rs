@@ -7,6 +7,7 @@ mod chord;
 mod coverage;
 mod determinism;
 mod dynamo;
+mod erasure;
 mod garbage_collection;
 mod hosts;
 mod imports;

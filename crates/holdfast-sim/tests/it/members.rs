@@ -296,7 +296,8 @@ fn holdings(cluster: &SmallCluster) -> BTreeMap<(usize, Vec<u8>), usize> {
         let chunks = cluster
             .layout
             .partitions()
-            .flat_map(|partition| store.chunks(partition, None, usize::MAX).expect("readable"));
+            .flat_map(|partition| store.chunks(partition, None, usize::MAX).expect("readable"))
+            .map(|stored| stored.header);
         held.extend(chunks.map(|chunk| ((at, chunk.id.part.0.to_be_bytes().to_vec()), chunk.length as usize)));
     }
     held

@@ -9,6 +9,7 @@ use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal, Lay
 use holdfast_core::node::{EndCause, Input, Node};
 use holdfast_core::types::bucket::{BucketSettings, Versioning};
 use holdfast_core::types::content::{Manifest, ManifestPart, StoredBody};
+use holdfast_core::types::erasure::BLOCK_BYTES;
 use holdfast_core::types::event::ClusterEvent;
 use holdfast_core::types::fingerprint::FingerprintKey;
 use holdfast_core::types::ids::{ActorId, BucketId, ClusterId, NodeId, ObjectKey, PartId, RequestId};
@@ -17,9 +18,10 @@ use holdfast_core::types::time::Now;
 use holdfast_core::wire::effect::{ClientToken, Effect};
 use holdfast_core::wire::format::message::encode;
 use holdfast_core::wire::message::{Envelope, Message};
+use holdfast_core::wire::piece_message::PieceRequest;
 use holdfast_core::wire::request::{Answer, ClientRequest, Put, PutValue, Request};
 use holdfast_store::MemoryStore;
-use holdfast_store::memory::StoreEvent;
+use holdfast_store::memory::{ChunkFault, StoreEvent};
 
 pub(crate) const CLUSTER: ClusterId = ClusterId(9);
 pub(crate) const PARTITION_BITS: u8 = 4;
@@ -91,6 +93,12 @@ pub(crate) fn chunked_value() -> PutValue {
     }
 }
 
+/// Says whether a message from one node to another is delayed.
+type Delays = Box<dyn Fn(usize, usize, &Message) -> bool>;
+
+/// Says whether an operation on chunks waits, by the event that would report its failure.
+pub(crate) type ChunkOpKind = fn(&StoreEvent) -> bool;
+
 /// Nodes 1 to n at indexes 0 to n − 1. Messages between them arrive at once and in order. Time
 /// passes only when a test says so.
 pub(crate) struct SmallCluster {
@@ -126,6 +134,15 @@ pub(crate) struct SmallCluster {
     hanging: Option<(usize, Vec<Input>)>,
     /// Whether a message from one node to another is lost.
     pub(crate) loses: fn(usize, usize, &Message) -> bool,
+    delays: Delays,
+    /// The messages that are delayed, as (from, to, message).
+    pub(crate) delayed: Vec<(usize, usize, Envelope)>,
+    /// The node on whose disk some operations on chunks wait. Its rows are synced as usual.
+    stalled_chunks: Option<(usize, ChunkOpKind)>,
+    /// Whether the codec gets a bit wrong in all that it computes.
+    pub(crate) has_faulty_codec: bool,
+    /// The nodes that were sent a request to read a piece.
+    pub(crate) asked_for_pieces: Vec<usize>,
     /// Whether all requests for a comparison are lost.
     pub(crate) loses_comparisons: bool,
     /// Bytes of all messages that were delivered. `None`: they are not counted.
@@ -175,6 +192,11 @@ impl SmallCluster {
             stalled: None,
             hanging: None,
             loses: |_, _, _| false,
+            delays: Box::new(|_, _, _| false),
+            delayed: Vec::new(),
+            stalled_chunks: None,
+            has_faulty_codec: false,
+            asked_for_pieces: Vec::new(),
             loses_comparisons: false,
             sent_bytes: None,
             joined_in: BTreeMap::new(),
@@ -184,8 +206,7 @@ impl SmallCluster {
         };
         for id in 1..=count {
             let mut store = MemoryStore::new();
-            let config = cluster.config(id, false);
-            let (node, _) = Node::start(config, &mut store).expect("starts");
+            let node = start(cluster.config(id, false), &mut store);
             cluster.nodes.push((node, store));
         }
         for at in 0..cluster.nodes.len() {
@@ -262,7 +283,7 @@ impl SmallCluster {
         let layout = self.nodes[0].0.layout().clone();
         self.joined_in.insert(id, layout.clone());
         self.ahead_ms.push(0);
-        let (node, _) = Node::start(self.config(id, false), &mut store).expect("starts");
+        let node = start(self.config(id, false), &mut store);
         self.nodes.push((node, store));
         (0..at)
             .filter(|other| layout.role(node_at(*other)).is_some())
@@ -343,6 +364,57 @@ impl SmallCluster {
         self.held.remove(&(from, to));
     }
 
+    /// Delays these messages from now on, instead of those that were chosen before. Neither side knows.
+    pub(crate) fn delay(&mut self, delays: impl Fn(usize, usize, &Message) -> bool + 'static) {
+        self.delays = Box::new(delays);
+    }
+
+    /// Delivers the delayed messages that would no longer be delayed.
+    pub(crate) fn deliver_delayed(&mut self) {
+        for (from, to, envelope) in std::mem::take(&mut self.delayed) {
+            if (self.delays)(from, to, &envelope.message) {
+                self.delayed.push((from, to, envelope));
+            } else {
+                self.feed(to, Input::Peer(node_at(from), envelope));
+            }
+        }
+    }
+
+    /// Delays no further message, and delivers those that were.
+    pub(crate) fn end_delays(&mut self) {
+        self.delay(|_, _, _| false);
+        self.deliver_delayed();
+    }
+
+    /// A node's disk finishes no such operation until [`Self::resume_chunks`].
+    pub(crate) fn stall_chunks(&mut self, at: usize, kind: ChunkOpKind) {
+        self.stalled_chunks = Some((at, kind));
+    }
+
+    pub(crate) fn resume_chunks(&mut self) {
+        let (at, _) = self.stalled_chunks.take().expect("stalled chunks");
+        self.feed(at, Input::Timer);
+    }
+
+    /// Has a node's disk finish all that is not stalled.
+    fn take_events(&mut self, at: usize) -> Vec<StoreEvent> {
+        let store = &mut self.nodes[at].1;
+        if self.stalled == Some(at) {
+            return Vec::new();
+        }
+        let Some((_, waits)) = self.stalled_chunks.filter(|(stalled, _)| *stalled == at) else {
+            return store.take_events();
+        };
+        let mut events = Vec::from_iter(store.sync().map(StoreEvent::Synced));
+        for token in Vec::from_iter(store.chunk_ops_pending()) {
+            let failure = store.clone().complete_chunk_op(token, ChunkFault::Io);
+            if !failure.as_ref().is_some_and(waits) {
+                events.extend(store.complete_chunk_op(token, ChunkFault::None));
+            }
+        }
+        events
+    }
+
     /// Requests a repair of everything on a node.
     pub(crate) fn repair(&mut self, at: usize) {
         self.feed(at, Input::Repair);
@@ -387,7 +459,7 @@ impl SmallCluster {
         };
         let (node, store) = &mut self.nodes[at];
         store.crash();
-        (*node, _) = Node::start(config, store).expect("starts");
+        *node = start(config, store);
         self.stalled = None;
         (0..self.nodes.len()).for_each(|other| self.feed(at, Input::PeerUp(node_at(other))));
     }
@@ -410,8 +482,7 @@ impl SmallCluster {
         let (_, store) = &mut self.nodes[at];
         store.sync();
         store.take_events();
-        let (node, _) = Node::start(config, store).expect("starts");
-        self.nodes[at].0 = node;
+        self.nodes[at].0 = start(config, store);
         self.again.remove(&at);
     }
 
@@ -431,6 +502,7 @@ impl SmallCluster {
             dead_wait_ms: DEAD_WAIT_MS,
             collection_parts_max: COLLECTION_PARTS_MAX,
             lives_kept: LIVES_KEPT,
+            block_bytes: BLOCK_BYTES,
             fingerprint_key: FingerprintKey([7; 32]),
             compare_every_ms: COMPARE_EVERY_MS,
             scrub_every_ms: SCRUB_EVERY_MS,
@@ -463,14 +535,12 @@ impl SmallCluster {
             let (node, store) = &mut self.nodes[at];
             let mut effects = Vec::new();
             node.handle(now, input, store, &mut effects);
-            if self.stalled != Some(at) {
-                for event in store.take_events() {
-                    match (&mut self.hanging, &event) {
-                        (Some((node, waiting)), StoreEvent::ChunkRead(..)) if *node == at => {
-                            waiting.push(reported(event))
-                        }
-                        _ => inputs.push_back((at, reported(event))),
+            for event in self.take_events(at) {
+                match (&mut self.hanging, &event) {
+                    (Some((node, waiting)), StoreEvent::ChunkRead(..) | StoreEvent::PieceRead(..)) if *node == at => {
+                        waiting.push(reported(event))
                     }
+                    _ => inputs.push_back((at, reported(event))),
                 }
             }
             for effect in effects {
@@ -483,21 +553,16 @@ impl SmallCluster {
                         },
                     ) if self.loses_comparisons => continue,
                     Effect::Send(to, envelope) if (self.loses)(at, to.0 as usize - 1, &envelope.message) => continue,
+                    Effect::Send(to, envelope) if (self.delays)(at, to.0 as usize - 1, &envelope.message) => {
+                        self.delayed.push((at, to.0 as usize - 1, envelope));
+                        continue;
+                    }
                     Effect::Send(to, envelope) => {
                         if let Some(held) = self.held.get_mut(&(at, to.0 as usize - 1)) {
                             held.push((node_at(at), envelope));
                             continue;
                         }
-                        if matches!(envelope.message, Message::Compare { .. } | Message::CompareReply { .. }) {
-                            self.compared_bytes += encode(&envelope).0.len();
-                        }
-                        if let Some(sent_bytes) = &mut self.sent_bytes
-                            && !self.cut.contains(&(at, to.0 as usize - 1))
-                        {
-                            let (head, payload) = encode(&envelope);
-                            *sent_bytes += head.len() + payload.len();
-                        }
-                        self.chunk_questions += usize::from(matches!(envelope.message, Message::ReadChunk { .. }));
+                        self.count(at, to.0 as usize - 1, &envelope);
                         (to, Input::Peer(node_at(at), envelope))
                     }
                     Effect::Load(token, _) => {
@@ -506,6 +571,12 @@ impl SmallCluster {
                             Some((node, waiting)) if *node == at => waiting.push(loaded),
                             _ => inputs.push_back((at, loaded)),
                         }
+                        continue;
+                    }
+                    Effect::Code(op, job) => {
+                        let mut fault = |bytes: &mut [u8]| bytes[0] ^= u8::from(self.has_faulty_codec);
+                        let result = holdfast_erasure::run_with_fault(&job, &mut fault);
+                        inputs.push_back((at, Input::Coded(op, result)));
                         continue;
                     }
                     Effect::Datagram(to, bytes) => (to, Input::Datagram(node_at(at), bytes)),
@@ -542,6 +613,22 @@ impl SmallCluster {
                     inputs.push_front((to, carried));
                 }
             }
+        }
+    }
+
+    /// Counts a message that is neither lost nor held back.
+    fn count(&mut self, from: usize, to: usize, envelope: &Envelope) {
+        match &envelope.message {
+            Message::Compare { .. } | Message::CompareReply { .. } => self.compared_bytes += encode(envelope).0.len(),
+            Message::ReadChunk { .. } => self.chunk_questions += 1,
+            Message::Piece { ask, .. } if matches!(**ask, PieceRequest::Read(_)) => self.asked_for_pieces.push(to),
+            _ => {}
+        }
+        if let Some(sent_bytes) = &mut self.sent_bytes
+            && !self.cut.contains(&(from, to))
+        {
+            let (head, payload) = encode(envelope);
+            *sent_bytes += head.len() + payload.len();
         }
     }
 
@@ -638,11 +725,17 @@ pub(crate) const fn node_at(at: usize) -> NodeId {
     NodeId(at as u64 + 1)
 }
 
+fn start(config: NodeConfig, store: &mut MemoryStore) -> Node {
+    store.set_block_bytes(config.block_bytes);
+    Node::start(config, store).expect("starts").0
+}
+
 fn reported(event: StoreEvent) -> Input {
     match event {
         StoreEvent::Synced(seq) => Input::Synced(seq),
         StoreEvent::ChunkWritten(token, result) => Input::ChunkWritten(token, result),
         StoreEvent::ChunkRead(token, result) => Input::ChunkRead(token, result),
+        StoreEvent::PieceRead(token, result) => Input::PieceRead(token, result),
         StoreEvent::ChunksRemoved(token, result) => Input::ChunksRemoved(token, result),
     }
 }

@@ -22,8 +22,11 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use holdfast_core::types::erasure::{PieceBody, PieceId, PieceRange};
 use holdfast_core::types::ids::{ChunkId, Partition};
-use holdfast_core::types::storage::{Batch, ChunkHeader, ChunkToken, ReadError, Space, Storage, Visit, WriteSeq};
+use holdfast_core::types::storage::{
+    Batch, ChunkHeader, ChunkToken, ReadError, Space, Storage, StoredChunk, Visit, WriteSeq,
+};
 use holdfast_core::wire::load::LoadToken;
 
 use crate::engine::Engine;
@@ -220,12 +223,24 @@ impl Storage for BufferedStore {
         self.engine.write_chunk(token, header, body);
     }
 
+    fn write_piece(&mut self, token: ChunkToken, header: ChunkHeader, body: PieceBody) {
+        self.engine.write_piece(token, header, body);
+    }
+
     fn read_chunk(&mut self, token: ChunkToken, partition: Partition, id: ChunkId, from: u32, length: u32) {
         self.engine.read_chunk(token, partition, id, from, length);
     }
 
+    fn read_piece(&mut self, token: ChunkToken, range: PieceRange) {
+        self.engine.read_piece(token, range);
+    }
+
     fn remove_chunks(&mut self, token: ChunkToken, chunks: Vec<(Partition, ChunkId)>) {
         self.engine.remove_chunks(token, chunks);
+    }
+
+    fn remove_pieces(&mut self, token: ChunkToken, pieces: Vec<PieceId>) {
+        self.engine.remove_pieces(token, pieces);
     }
 
     fn chunks(
@@ -233,7 +248,7 @@ impl Storage for BufferedStore {
         partition: Partition,
         after: Option<ChunkId>,
         count_max: usize,
-    ) -> Result<Vec<ChunkHeader>, ReadError> {
+    ) -> Result<Vec<StoredChunk>, ReadError> {
         if self.loaded.have_chunks_failed(partition, after) {
             return Err(ReadError::Io);
         }

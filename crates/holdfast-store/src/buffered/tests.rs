@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use holdfast_core::types::storage::ChunkWriteError;
+use holdfast_core::types::storage::{ChunkWriteError, PieceSlice};
 use holdfast_core::wire::load::RowLoader;
 use proptest::prelude::*;
 use rustix::fs::{Advice, fadvise};
@@ -20,6 +20,7 @@ impl Completions for Ignored {
     fn synced(&self, _: WriteSeq) {}
     fn chunk_written(&self, _: ChunkToken, _: Result<(), ChunkWriteError>) {}
     fn chunk_read(&self, _: ChunkToken, _: Result<Option<Bytes>, ReadError>) {}
+    fn piece_read(&self, _: ChunkToken, _: Result<Option<Box<PieceSlice>>, ReadError>) {}
     fn chunks_removed(&self, _: ChunkToken, _: Result<(), ChunkWriteError>) {}
     fn failed(&self, failure: StoreFailure) {
         panic!("{failure}");
@@ -182,7 +183,7 @@ impl Storage for Failing {
         self.0.scan(space, from, &[5], visit).and(Err(ReadError::Io))
     }
 
-    fn chunks(&self, _: Partition, _: Option<ChunkId>, _: usize) -> Result<Vec<ChunkHeader>, ReadError> {
+    fn chunks(&self, _: Partition, _: Option<ChunkId>, _: usize) -> Result<Vec<StoredChunk>, ReadError> {
         Err(ReadError::Io)
     }
 
@@ -212,6 +213,9 @@ impl Storage for Failing {
 
     fn write_chunk(&mut self, _: ChunkToken, _: ChunkHeader, _: Bytes) {}
     fn read_chunk(&mut self, _: ChunkToken, _: Partition, _: ChunkId, _: u32, _: u32) {}
+    fn write_piece(&mut self, _: ChunkToken, _: ChunkHeader, _: PieceBody) {}
+    fn read_piece(&mut self, _: ChunkToken, _: PieceRange) {}
+    fn remove_pieces(&mut self, _: ChunkToken, _: Vec<PieceId>) {}
     fn remove_chunks(&mut self, _: ChunkToken, _: Vec<(Partition, ChunkId)>) {}
 }
 

@@ -7,6 +7,7 @@
 //! **Weak**: a popular range is read from the disk three times, and twice more after a restart or when
 //! the counters are cleared. Ranges may share a counter, which admits them early.
 
+use holdfast_core::types::erasure::BLOCK_BYTES;
 use parking_lot::Mutex;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
@@ -54,6 +55,9 @@ impl CacheAdmission {
 }
 
 fn counter_index(location: &ChunkLocation, from: u32) -> usize {
+    // A download cuts its ranges at offsets in the chunk, and a fragment may begin in the middle of one.
+    let start = location.piece.run(location.header.length, BLOCK_BYTES).start;
+    let from = from.saturating_add(start % RANGE_BYTES);
     let place = location.offset + u64::from(from - from % RANGE_BYTES);
     xxh3_64_with_seed(&place.to_le_bytes(), u64::from(location.segment.0)) as usize % COUNTER_COUNT
 }

@@ -15,18 +15,21 @@ use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdfast_core::types::storage::{ChunkHeader, ChunkToken, ChunkWriteError, ReadError};
+use holdfast_core::types::erasure::{Piece, PieceBody};
+use holdfast_core::types::storage::{ChunkToken, ChunkWriteError, ReadError};
 use parking_lot::{Condvar, Mutex};
 use tracing::{debug, warn};
 
 use super::direct::{AlignedBuffer, DIRECT_BYTES_MIN, DirectFile};
 use super::order::{ChunkOrder, ChunkPlace};
-use super::record::{SEGMENT_HEADER_BYTES, SegmentIdentity, encode_header, encode_segment_header, header_bytes};
-use super::remove::{Removal, RemoveJob};
-use super::{ALIGNMENT, BODY_BYTES_MAX, ChunkLocation, OWNER_KEY_BYTES_MAX, SegmentFiles, SegmentNumber};
-use super::{block_checksums, index, read};
+use super::record::{SEGMENT_HEADER_BYTES, SegmentIdentity, encode_header, encode_segment_header, piece_body_offset};
+use super::remove::{Removal, RemovalTarget, RemoveJob};
+use super::write::{WriteJob, WriteStep};
+use super::{ALIGNMENT, ChunkLocation, SegmentFiles, SegmentNumber, index, read};
 use crate::completions::{Completions, StoreFailure};
+use crate::data_dir::StoreFormat;
 use crate::disk::{Disk, WhichSync};
+use crate::piece::VerifiedPiece;
 use crate::read_pool::{ReadPool, unless_panicked};
 use crate::rows::{Change, KeyspaceId, RowStore};
 use crate::space::FreeSpace;
@@ -38,25 +41,12 @@ const GROUP_BYTES_MAX: usize = 32 << 20;
 /// Removals that run at once. Each keeps the segments of its chunks open.
 const REMOVAL_THREADS: usize = 4;
 
-#[derive(Debug)]
-pub(crate) struct WriteJob {
-    pub token: ChunkToken,
-    pub header: ChunkHeader,
-    pub body: Bytes,
-}
-
-impl WriteJob {
-    const fn place(&self) -> ChunkPlace {
-        (self.header.partition, self.header.id)
-    }
-}
-
 /// The thread does the jobs of each chunk in the given order.
 #[derive(Debug)]
 enum Job {
     Write(WriteJob),
-    /// A write, and whether its chunk is stored already.
-    Checked(WriteJob, Result<bool, ReadError>),
+    /// A write, after its piece was looked for on the disk.
+    Checked(ChunkToken, VerifiedPiece, WriteStep),
     Remove(RemoveJob),
     /// A removal whose records are gone, or that failed.
     Removed(RemoveJob, Removal),
@@ -93,8 +83,9 @@ pub(super) struct OpenSegment {
 }
 
 impl OpenSegment {
-    fn write(&mut self, buffer: &mut AlignedBuffer, location: &ChunkLocation, body: &[u8]) -> io::Result<()> {
-        let header = encode_header(self.identity.salt, location);
+    fn write(&mut self, buffer: &mut AlignedBuffer, location: &ChunkLocation, body: &PieceBody) -> io::Result<()> {
+        let header = encode_header(self.identity.salt, location, &body.checksums);
+        let body: &[u8] = &body.bytes;
         if location.end() - location.offset >= DIRECT_BYTES_MIN
             && let Some(direct) = &self.direct
         {
@@ -117,7 +108,7 @@ pub(crate) struct ChunkAppender {
     segment_bytes_max: u64,
     pub(super) files: Arc<SegmentFiles>,
     pub(super) rows: Arc<RowStore>,
-    space: Arc<FreeSpace>,
+    pub(super) space: Arc<FreeSpace>,
     on_idle: fn(),
     checks: ReadPool,
     removals: ReadPool,
@@ -149,7 +140,7 @@ impl Tail {
 struct Group {
     written: Vec<ChunkLocation>,
     tokens: Vec<ChunkToken>,
-    /// Finds a chunk that is written twice in one group.
+    /// The index does not have these chunks yet, so the next job for one of them ends the group.
     places: HashSet<ChunkPlace>,
     bytes: usize,
 }
@@ -191,10 +182,10 @@ impl ChunkAppender {
     /// completions get the error.
     pub(crate) fn push(&self, job: WriteJob) {
         let mut queue = self.queue.lock();
-        if queue.bytes.saturating_add(job.body.len()) > self.queue_bytes_max {
+        if queue.bytes.saturating_add(job.body.bytes().len()) > self.queue_bytes_max {
             queue.refused.push((job.token, ChunkWriteError::Overloaded));
         } else {
-            queue.bytes += job.body.len();
+            queue.bytes += job.body.bytes().len();
             queue.worked = true;
             queue.jobs.push_back(Job::Write(job));
         }
@@ -273,56 +264,44 @@ impl ChunkAppender {
         job: Job,
     ) -> Result<(), StoreFailure> {
         let chunks = match &job {
-            Job::Write(job) => vec![job.place()],
-            Job::Remove(job) => job.chunks.clone(),
+            Job::Write(job) => vec![(job.header.partition, job.header.id)],
+            Job::Remove(job) => job.chunks(),
             Job::Checked(..) | Job::Removed(..) | Job::Idle => Vec::new(),
         };
         let Some(job) = order.admit(job, &chunks) else {
             return Ok(());
         };
+        // The job must find the pieces that were written before it.
+        if chunks.iter().any(|chunk| group.places.contains(chunk)) {
+            self.finish(tail, group)?;
+        }
         let released = match job {
-            Job::Write(job) => {
-                let (partition, id) = job.place();
-                if group.places.contains(&job.place())
-                    || read::locate_cached(&self.rows, partition, id) == Some(Ok(None))
-                {
-                    return self.write(tail, group, job, Ok(false));
-                }
-                order.begin(&chunks);
-                let appender = Arc::clone(self);
-                self.checks.submit(move |admitted| {
-                    let check = || read::is_whole(&appender.rows, &appender.files, partition, id);
-                    let is_stored = admitted.and_then(|()| unless_panicked(check));
-                    appender.push_job(Job::Checked(job, is_stored));
-                });
-                return Ok(());
-            }
-            Job::Checked(job, is_stored) => {
-                let released = order.end(&[job.place()]);
-                self.write(tail, group, job, is_stored)?;
+            Job::Write(job) => return self.begin_write(tail, group, order, job),
+            Job::Checked(token, piece, step) => {
+                let released = order.end(&[(piece.header.partition, piece.header.id)]);
+                self.end_write(tail, group, token, piece, step)?;
                 released
             }
             Job::Remove(job) => {
-                // The removal must find the chunks that were written before it.
-                if chunks.iter().any(|chunk| group.places.contains(chunk)) {
-                    self.finish(tail, group)?;
-                }
                 order.begin(&chunks);
                 let appender = Arc::clone(self);
                 self.removals.submit(move |admitted| {
-                    let removal = match admitted.and_then(|()| unless_panicked(|| appender.remove_records(&job.chunks)))
-                    {
-                        Ok(removal) => removal,
-                        Err(ReadError::Overloaded) => Removal::Refused(ChunkWriteError::Overloaded),
-                        Err(ReadError::Corrupt | ReadError::Io) => Removal::Refused(ChunkWriteError::Io),
-                    };
+                    let removal =
+                        match admitted.and_then(|()| unless_panicked(|| appender.remove_records(&job.targets))) {
+                            Ok(removal) => removal,
+                            Err(ReadError::Overloaded) => Removal::Refused(ChunkWriteError::Overloaded),
+                            Err(ReadError::Corrupt | ReadError::Io) => Removal::Refused(ChunkWriteError::Io),
+                        };
                     appender.push_job(Job::Removed(job, removal));
                 });
                 return Ok(());
             }
             Job::Removed(job, removal) => {
-                self.finish_removal(&job, removal)?;
-                order.end(&job.chunks)
+                let result = self.finish_removal(&job.targets, removal)?;
+                if !self.syncer.has_failed() {
+                    self.completions.chunks_removed(job.token, result);
+                }
+                order.end(&job.chunks())
             }
             Job::Idle => {
                 self.finish(tail, group)?;
@@ -338,19 +317,56 @@ impl ChunkAppender {
             .try_for_each(|job| self.do_job(tail, group, order, job))
     }
 
-    fn write(
+    /// Appends a piece that is known to be absent. Any other is checked on a pool first.
+    fn begin_write(
+        self: &Arc<Self>,
+        tail: &mut Tail,
+        group: &mut Group,
+        order: &mut ChunkOrder<Job>,
+        job: WriteJob,
+    ) -> Result<(), StoreFailure> {
+        let (token, bytes) = (job.token, job.body.bytes().len());
+        let piece = match job.verify() {
+            Ok(piece) => piece,
+            Err(error) => {
+                self.queue.lock().bytes -= bytes;
+                self.completions.chunk_written(token, Err(error));
+                return Ok(());
+            }
+        };
+        if read::locate_cached(&self.rows, piece.id()) == Some(Ok(None)) {
+            return self.end_write(tail, group, token, piece, WriteStep::Append);
+        }
+        order.begin(&[(piece.header.partition, piece.header.id)]);
+        let appender = Arc::clone(self);
+        self.checks.submit(move |admitted| {
+            let step = admitted.and_then(|()| unless_panicked(|| appender.check_stored(&piece)));
+            let step = step.unwrap_or(WriteStep::Report(Err(ChunkWriteError::Overloaded)));
+            appender.push_job(Job::Checked(token, piece, step));
+        });
+        Ok(())
+    }
+
+    fn end_write(
         &self,
         tail: &mut Tail,
         group: &mut Group,
-        job: WriteJob,
-        is_stored: Result<bool, ReadError>,
+        token: ChunkToken,
+        piece: VerifiedPiece,
+        step: WriteStep,
     ) -> Result<(), StoreFailure> {
-        let bytes = job.body.len();
-        match is_stored {
-            Ok(is_stored) => self.append(tail, group, job, is_stored)?,
-            Err(_) => self
-                .completions
-                .chunk_written(job.token, Err(ChunkWriteError::Overloaded)),
+        let bytes = piece.body.bytes.len();
+        let result = match step {
+            WriteStep::Append => None,
+            WriteStep::Replace(removal) => {
+                let removed = self.finish_removal(&[RemovalTarget::Piece(piece.id())], removal)?;
+                removed.err().map(Err)
+            }
+            WriteStep::Report(result) => Some(result),
+        };
+        match result {
+            Some(result) => self.completions.chunk_written(token, result),
+            None => self.append(tail, group, token, piece)?,
         }
         self.queue.lock().bytes -= bytes;
         if group.bytes >= GROUP_BYTES_MAX {
@@ -374,34 +390,22 @@ impl ChunkAppender {
     }
 
     /// Writes a record without a sync. If that fails, reports the error and leaves nothing behind.
-    fn append(&self, tail: &mut Tail, group: &mut Group, job: WriteJob, is_stored: bool) -> Result<(), StoreFailure> {
-        let place = job.place();
-        let WriteJob { token, header, body } = job;
-        if header.length as usize != body.len()
-            || body.len() > BODY_BYTES_MAX
-            || header.owner.key.len() > OWNER_KEY_BYTES_MAX
-        {
-            warn!(id = ?header.id, "a chunk is refused, because its header does not match its body");
-            self.completions.chunk_written(token, Err(ChunkWriteError::Io));
-            return Ok(());
-        }
-        if group.places.contains(&place) {
-            group.tokens.push(token);
-            return Ok(());
-        }
-        if is_stored {
-            self.completions.chunk_written(token, Ok(()));
-            return Ok(());
-        }
+    fn append(
+        &self,
+        tail: &mut Tail,
+        group: &mut Group,
+        token: ChunkToken,
+        piece: VerifiedPiece,
+    ) -> Result<(), StoreFailure> {
         if self.space.is_full() {
             self.completions.chunk_written(token, Err(ChunkWriteError::DiskFull));
             return Ok(());
         }
-        match self.write_record(tail, group, header, &body) {
+        match self.write_record(tail, group, piece) {
             Ok(location) => {
-                self.space.wrote(body.len() as u64);
-                group.bytes += body.len();
-                group.places.insert(place);
+                self.space.wrote(location.body_bytes().into());
+                group.bytes += location.body_bytes() as usize;
+                group.places.insert((location.header.partition, location.header.id));
                 group.tokens.push(token);
                 group.written.push(location);
                 Ok(())
@@ -418,11 +422,19 @@ impl ChunkAppender {
         &self,
         tail: &mut Tail,
         group: &mut Group,
-        header: ChunkHeader,
-        body: &[u8],
+        piece: VerifiedPiece,
     ) -> Result<ChunkLocation, AppendError> {
-        let header_bytes = header_bytes(&header);
-        let record_bytes = (header_bytes + body.len()) as u64;
+        let VerifiedPiece {
+            header, body, blocks, ..
+        } = piece;
+        if body.piece != Piece::Copy {
+            // An earlier release must refuse the store before a segment has a record that it would cut off (rule E10).
+            self.syncer
+                .raise_format(StoreFormat::Fragments)
+                .map_err(AppendError::Failed)?;
+        }
+        let header_bytes = piece_body_offset(&header.owner, body.piece, header.length);
+        let record_bytes = (header_bytes + body.bytes.len()) as u64;
         if let Some(open) = &tail.open
             && open.end + record_bytes > self.segment_bytes_max
             && open.end > SEGMENT_HEADER_BYTES
@@ -442,10 +454,12 @@ impl ChunkAppender {
             offset: open.end,
             // At most HEADER_BYTES_MAX.
             header_bytes: u32::try_from(header_bytes).unwrap_or(u32::MAX),
-            blocks: block_checksums(body),
             header,
+            piece: body.piece,
+            digest: body.checksums.of_chunk.digest(),
+            blocks,
         };
-        match open.write(&mut tail.buffer, &location, body) {
+        match open.write(&mut tail.buffer, &location, &body) {
             Ok(()) => {
                 open.end = location.end();
                 Ok(location)
@@ -464,7 +478,7 @@ impl ChunkAppender {
     /// Syncs the group, adds it to the index, and reports it.
     fn finish(&self, tail: &mut Tail, group: &mut Group) -> Result<(), StoreFailure> {
         let group = std::mem::take(group);
-        if group.written.is_empty() && group.tokens.is_empty() {
+        if group.written.is_empty() {
             return Ok(());
         }
         if let Some(open) = &tail.open {
@@ -473,11 +487,9 @@ impl ChunkAppender {
                 .sync_data(WhichSync::SegmentData, &path, &open.file)
                 .map_err(|error| StoreFailure::once("syncing a segment", &error))?;
         }
-        if !group.written.is_empty() {
-            self.rows.commit(group.written.iter().map(entry))?;
-            self.rows.rotate_full();
-            self.syncer.wrote_unsynced();
-        }
+        self.rows.commit(group.written.iter().map(entry))?;
+        self.rows.rotate_full();
+        self.syncer.wrote_unsynced();
         for token in group.tokens {
             // After a failure elsewhere, nothing may be reported as durable.
             if self.syncer.has_failed() {
@@ -537,7 +549,7 @@ fn refused(error: io::Error) -> AppendError {
 }
 
 pub(super) fn entry(location: &ChunkLocation) -> Change {
-    let key = index::entry_key(location.header.partition, location.header.id);
+    let key = index::entry_key(location.id());
     (
         KeyspaceId::Chunks,
         key,

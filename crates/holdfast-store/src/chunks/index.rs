@@ -1,27 +1,34 @@
-//! The chunk index: rows in the keyspace `chunks` that say where each chunk is.
+//! The chunk index: rows in the keyspace `chunks` that say where each piece is.
 //!
 //! A key is `[kind][partition][part id][index]`, big-endian, so the chunks of a partition are one
-//! range. An entry repeats the chunk's header and block checksums, so listing chunks and checking a
-//! range need no other read.
+//! range. The key of a fragment continues with k, m and its index, so the pieces of a chunk are neighbours.
+//! An entry repeats the chunk's header and the checksums of the piece's blocks, so listing chunks and
+//! checking a range need no other read.
 
+use holdfast_core::types::erasure::{ChecksumsDigest, Piece, PieceId};
 use holdfast_core::types::ids::{BucketId, ChunkId, ObjectKey, PartId, Partition};
-use holdfast_core::types::storage::ChunkHeader;
+use holdfast_core::types::storage::{ChunkHeader, ReadError, StoredChunk, StoredPiece, Visit};
 
 use super::record::Fields;
-use super::{BLOCK_BYTES, ChunkLocation, SegmentNumber};
+use super::{ChunkLocation, SegmentNumber, block_count};
+use crate::data_dir::StoreFormat;
+use crate::piece::{piece_id, push_piece};
+use crate::rows::{KeyspaceId, RowStore};
 
 /// A row that says that a segment is full and all its entries were written before.
 const KIND_SEAL: u8 = 0;
-/// A row with the location of a chunk.
+/// A row with the location of a piece.
 const KIND_ENTRY: u8 = 1;
+/// The former entry of a dropped piece, until its record is a hole.
+const KIND_MARKER: u8 = 2;
 
 const ID_MIN: ChunkId = ChunkId {
     part: PartId(0),
     index: 0,
 };
 
-pub(crate) fn entry_key(partition: Partition, id: ChunkId) -> Vec<u8> {
-    let mut key = Vec::with_capacity(23);
+fn chunk_key(partition: Partition, id: ChunkId) -> Vec<u8> {
+    let mut key = Vec::with_capacity(26);
     key.push(KIND_ENTRY);
     key.extend_from_slice(&partition.0.to_be_bytes());
     key.extend_from_slice(&id.part.0.to_be_bytes());
@@ -29,22 +36,96 @@ pub(crate) fn entry_key(partition: Partition, id: ChunkId) -> Vec<u8> {
     key
 }
 
-/// The range `from <= key < to` of a partition's entries with ids above `after`.
-pub(crate) fn entry_range(partition: Partition, after: Option<ChunkId>) -> (Vec<u8>, Vec<u8>) {
+pub(super) fn entry_key(id: PieceId) -> Vec<u8> {
+    let mut key = chunk_key(id.partition, id.chunk);
+    if id.piece != Piece::Copy {
+        key.extend_from_slice(&id.piece.to_bytes());
+    }
+    key
+}
+
+/// A key above all pieces of a chunk, and below the next chunk. No code has a k of 255.
+fn end_of_chunk(partition: Partition, id: ChunkId) -> Vec<u8> {
+    let mut key = chunk_key(partition, id);
+    key.push(u8::MAX);
+    key
+}
+
+/// The range `from <= key < to` of a partition's entries with chunk ids above `after`.
+fn entry_range(partition: Partition, after: Option<ChunkId>) -> (Vec<u8>, Vec<u8>) {
     let from = match after {
-        None => entry_key(partition, ID_MIN),
-        Some(id) => {
-            // The next key after another one is that key with an additional zero byte.
-            let mut key = entry_key(partition, id);
-            key.push(0);
-            key
-        }
+        None => chunk_key(partition, ID_MIN),
+        Some(id) => end_of_chunk(partition, id),
     };
     let to = match partition.0.checked_add(1) {
-        Some(next) => entry_key(Partition(next), ID_MIN),
+        Some(next) => chunk_key(Partition(next), ID_MIN),
         None => vec![KIND_ENTRY + 1],
     };
     (from, to)
+}
+
+/// Up to `count_max` chunks of a partition with ids above `after`, each with all its pieces.
+pub(crate) fn list_chunks(
+    rows: &RowStore,
+    format: StoreFormat,
+    partition: Partition,
+    after: Option<ChunkId>,
+    count_max: usize,
+) -> Result<Vec<StoredChunk>, ReadError> {
+    let mut chunks = Vec::new();
+    if count_max == 0 {
+        return Ok(chunks);
+    }
+    let (from, to) = entry_range(partition, after);
+    add_pieces(rows, &from, &to, count_max, &mut chunks)?;
+    // The last chunk may have more pieces. They get a scan of their own, because the entry behind them may be
+    // damaged, or lie behind many deleted ones.
+    if let Some(last) = chunks.get(count_max - 1)
+        && format >= StoreFormat::Fragments
+    {
+        let mut from = entry_key(piece_id(partition, last.header.id, last.pieces[0].piece));
+        from.push(0);
+        let to = end_of_chunk(partition, last.header.id);
+        add_pieces(rows, &from, &to, usize::MAX, &mut chunks)?;
+    }
+    Ok(chunks)
+}
+
+/// Adds the pieces in a range of keys, and stops at the first piece of chunk number `count_max`.
+fn add_pieces(
+    rows: &RowStore,
+    from: &[u8],
+    to: &[u8],
+    count_max: usize,
+    chunks: &mut Vec<StoredChunk>,
+) -> Result<(), ReadError> {
+    let mut outcome = Ok(());
+    rows.scan(KeyspaceId::Chunks, from, to, &mut |key, value| {
+        let Some(ChunkLocation {
+            header, piece, digest, ..
+        }) = decode_entry(key, value)
+        else {
+            outcome = Err(ReadError::Corrupt);
+            return Visit::Stop;
+        };
+        push_piece(chunks, header, StoredPiece { piece, digest });
+        if chunks.len() < count_max {
+            Visit::Next
+        } else {
+            Visit::Stop
+        }
+    })?;
+    outcome
+}
+
+/// The pieces of a chunk that have an entry, even if its value is damaged.
+pub(super) fn pieces_of(rows: &RowStore, partition: Partition, id: ChunkId) -> Result<Vec<PieceId>, ReadError> {
+    let keys = rows.keys(
+        KeyspaceId::Chunks,
+        &chunk_key(partition, id),
+        &end_of_chunk(partition, id),
+    )?;
+    Ok(keys.iter().filter_map(|key| decode_key(key)).collect())
 }
 
 pub(super) fn seal_key(segment: SegmentNumber) -> Vec<u8> {
@@ -66,6 +147,20 @@ pub(super) fn sealed_segment(key: &[u8]) -> Option<SegmentNumber> {
     }
 }
 
+pub(super) fn marker_key(id: PieceId) -> Vec<u8> {
+    [&[KIND_MARKER], &entry_key(id)[1..]].concat()
+}
+
+/// The range `from <= key < to` of all drop markers.
+pub(super) fn marker_range() -> (Vec<u8>, Vec<u8>) {
+    (vec![KIND_MARKER], vec![KIND_MARKER + 1])
+}
+
+/// `None`: the marker is damaged.
+pub(super) fn decode_marker(key: &[u8], value: &[u8]) -> Option<ChunkLocation> {
+    decode_entry(&[&[KIND_ENTRY], key.get(1..)?].concat(), value)
+}
+
 pub(super) fn encode_entry(location: &ChunkLocation) -> Vec<u8> {
     let header = &location.header;
     let mut bytes = Vec::with_capacity(46 + header.owner.key.len() + location.blocks.len() * 8);
@@ -82,61 +177,66 @@ pub(super) fn encode_entry(location: &ChunkLocation) -> Vec<u8> {
     for block in &location.blocks {
         bytes.extend_from_slice(&block.to_le_bytes());
     }
+    if location.piece != Piece::Copy {
+        bytes.extend_from_slice(&location.digest.0.to_le_bytes());
+    }
     bytes
+}
+
+fn decode_key(key: &[u8]) -> Option<PieceId> {
+    let mut key = Fields(key);
+    (key.take()? == [KIND_ENTRY]).then_some(())?;
+    let partition = Partition(u16::from_be_bytes(key.take()?));
+    let part = PartId(u128::from_be_bytes(key.take()?));
+    let index = u32::from_be_bytes(key.take()?);
+    let piece = match key.0 {
+        [] => Piece::Copy,
+        rest => Piece::from_bytes(rest.try_into().ok()?).filter(|piece| *piece != Piece::Copy)?,
+    };
+    Some(piece_id(partition, ChunkId { part, index }, piece))
 }
 
 /// `None`: the entry is damaged.
 pub(super) fn decode_entry(key: &[u8], value: &[u8]) -> Option<ChunkLocation> {
-    let (header, place, rest) = decode_fields(key, value)?;
-    let (segment, offset, header_bytes) = place;
-    let mut fields = Fields(rest);
-    let blocks = fields.u64s((header.length as usize).div_ceil(BLOCK_BYTES))?;
-    fields.0.is_empty().then_some(())?;
-    Some(ChunkLocation {
-        segment,
-        offset,
-        header_bytes,
-        header,
-        blocks,
-    })
-}
-
-/// The chunk header in an entry. `None`: the entry is damaged.
-pub(crate) fn header_of(key: &[u8], value: &[u8]) -> Option<ChunkHeader> {
-    decode_fields(key, value).map(|(header, _, _)| header)
-}
-
-type Place = (SegmentNumber, u64, u32);
-
-fn decode_fields<'a>(key: &[u8], value: &'a [u8]) -> Option<(ChunkHeader, Place, &'a [u8])> {
-    let (kind, key) = key.split_first()?;
-    (*kind == KIND_ENTRY).then_some(())?;
-    let mut key = Fields(key);
-    let partition = Partition(u16::from_be_bytes(key.take()?));
-    let part = PartId(u128::from_be_bytes(key.take()?));
-    let index = u32::from_be_bytes(key.take()?);
-    key.0.is_empty().then_some(())?;
-
+    let PieceId {
+        partition,
+        chunk,
+        piece,
+    } = decode_key(key)?;
     let mut fields = Fields(value);
-    let place = (SegmentNumber(fields.u32()?), fields.u64()?, fields.u32()?);
+    let (segment, offset, header_bytes) = (SegmentNumber(fields.u32()?), fields.u64()?, fields.u32()?);
     let length = fields.u32()?;
     let commit_deadline_ms = fields.u64()?;
     let bucket = BucketId(fields.u64()?);
     let key_bytes = usize::from(fields.u16()?);
     let key = std::str::from_utf8(fields.slice(key_bytes)?).ok()?.to_owned();
     let header = ChunkHeader {
-        id: ChunkId { part, index },
+        id: chunk,
         partition,
         owner: ObjectKey { bucket, key },
         length,
         commit_deadline_ms,
     };
-    Some((header, place, fields.0))
+    let blocks = fields.u64s(block_count(piece, length))?;
+    let digest = match piece {
+        Piece::Copy => ChecksumsDigest::of(blocks.iter().copied()),
+        Piece::Fragment(_) => ChecksumsDigest(fields.u64()?),
+    };
+    fields.0.is_empty().then_some(ChunkLocation {
+        segment,
+        offset,
+        header_bytes,
+        header,
+        piece,
+        digest,
+        blocks,
+    })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::chunks::record::tests::{example, from_hex};
 
     fn id(part: u128, index: u32) -> ChunkId {
         ChunkId {
@@ -146,29 +246,34 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_comes_back() {
-        let location = ChunkLocation {
-            segment: SegmentNumber(1),
-            offset: 4096,
-            header_bytes: 99,
-            header: ChunkHeader {
-                id: id(5, 6),
-                partition: Partition(7),
-                owner: ObjectKey {
-                    bucket: BucketId(8),
-                    key: "ключ".into(),
-                },
-                length: 70_000,
-                commit_deadline_ms: 9,
-            },
-            blocks: vec![10, 11],
-        };
-        let key = entry_key(Partition(7), id(5, 6));
-        let value = encode_entry(&location);
-        assert_eq!(decode_entry(&key, &value).as_ref(), Some(&location));
-        assert_eq!(header_of(&key, &value), Some(location.header));
-        assert_eq!(decode_entry(&key, &value[..value.len() - 1]), None);
-        assert_eq!(decode_entry(&key[..22], &value), None);
+    fn entries_keep_their_bytes() {
+        let key = "01 0004 00000000000000000000000000000102 00000003";
+        let value = "07000000 0010000000000000 HH000000 01000200 0600000000000000 0500000000000000 0100 6b";
+        // The header length, the end of the key, and the end of the value. The last word of a fragment is the digest.
+        let golden = [
+            (
+                [0, 0, 0],
+                "71",
+                "",
+                "a100000000000000 a200000000000000 a300000000000000",
+            ),
+            ([2, 1, 1], "71", "020101", "a300000000000000 fdcc431e02d97770"),
+            (
+                [2, 1, 2],
+                "81",
+                "020102",
+                "b100000000000000 b200000000000000 fdcc431e02d97770",
+            ),
+        ];
+        for (piece, header_bytes, key_end, value_end) in golden {
+            let (location, _) = example(piece);
+            let key = from_hex(&[key, key_end].concat());
+            let value = from_hex(&[&value.replace("HH", header_bytes), value_end].concat());
+            assert_eq!((&entry_key(location.id()), &encode_entry(&location)), (&key, &value));
+            assert_eq!(decode_entry(&key, &value), Some(location));
+            assert_eq!(decode_entry(&key, &value[..value.len() - 1]), None);
+            assert_eq!(decode_entry(&key[..key.len() - 1], &value), None);
+        }
     }
 
     #[test]
@@ -176,13 +281,15 @@ mod tests {
         for partition in [Partition(0), Partition(7), Partition(u16::MAX)] {
             let (from, to) = entry_range(partition, None);
             for id in [id(0, 0), id(u128::MAX, u32::MAX)] {
-                let key = entry_key(partition, id);
-                assert!(from <= key && key < to);
-                let (above, _) = entry_range(partition, Some(id));
-                assert!(key < above);
+                for piece in [[0, 0, 0], [12, 4, 15]] {
+                    let key = entry_key(piece_id(partition, id, Piece::from_bytes(piece).expect("a piece")));
+                    assert!(from <= key && key < to);
+                    let (above, _) = entry_range(partition, Some(id));
+                    assert!(key < above);
+                }
             }
             let (above, _) = entry_range(partition, Some(id(1, 1)));
-            assert!(above < entry_key(partition, id(1, 2)) && above < entry_key(partition, id(2, 0)));
+            assert!(above < chunk_key(partition, id(1, 2)) && above < chunk_key(partition, id(2, 0)));
         }
         assert!(seal_key(SegmentNumber(u32::MAX)) < entry_range(Partition(0), None).0);
     }

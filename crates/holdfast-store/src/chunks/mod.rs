@@ -1,4 +1,4 @@
-//! Chunks on disk: appended to segment files, and found through an index in the row store.
+//! Copies and fragments of chunks on disk: appended to segment files, and found through an index in the row store.
 //!
 //! These are the steps of a write, with what a crash leaves (docs/internals/format-store.md, "Chunks"):
 //!
@@ -19,11 +19,13 @@
 //! succeeds at once.
 //!
 //! A new segment is created, and its directory synced, before its first record is reported.
+//! The store has the format of fragments before the first one is appended (rule E10).
 //! Removals have an order of their own ([`remove`]).
 
 mod admission;
 mod append;
 mod direct;
+mod drop;
 mod files;
 mod index;
 mod order;
@@ -31,21 +33,25 @@ mod read;
 mod record;
 mod recover;
 mod remove;
+mod write;
 
 pub use admission::RANGE_BYTES;
-pub(crate) use append::{ChunkAppender, Tail, WriteJob};
+pub(crate) use append::{ChunkAppender, Tail};
+pub(crate) use drop::finish_drops;
 pub(crate) use files::SegmentFiles;
-pub(crate) use index::{entry_range, header_of};
+pub(crate) use index::list_chunks;
 pub use read::CachedRead;
 pub(crate) use read::ChunkReader;
-pub use record::body_offset;
+pub use record::{body_offset, piece_body_offset};
 pub(crate) use recover::recover;
-pub(crate) use remove::RemoveJob;
+pub(crate) use remove::{RemovalTarget, RemoveJob};
+pub(crate) use write::WriteJob;
 
+use holdfast_core::types::erasure::{BLOCK_BYTES, ChecksumsDigest, Piece, PieceId};
 use holdfast_core::types::storage::ChunkHeader;
 
-/// Each block of a body has a checksum, so that reading a small range is cheap (rule D9).
-pub(crate) const BLOCK_BYTES: usize = 64 << 10;
+use crate::piece::piece_id;
+
 /// Records begin at multiples of this, the block size of common file systems, so that a removed one
 /// can become a hole.
 pub(crate) const ALIGNMENT: u64 = crate::buffers::ALIGNMENT_BYTES as u64;
@@ -59,7 +65,7 @@ pub(crate) const OWNER_KEY_BYTES_MAX: usize = holdfast_core::types::ids::KEY_BYT
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub(crate) struct SegmentNumber(pub u32);
 
-/// An index entry: where a chunk is, and what is needed to check it.
+/// An index entry: where a piece is, and what is needed to check it.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ChunkLocation {
     pub segment: SegmentNumber,
@@ -68,25 +74,34 @@ pub(crate) struct ChunkLocation {
     /// Length of the record before the body.
     pub header_bytes: u32,
     pub header: ChunkHeader,
+    pub piece: Piece,
+    /// Stands for the checksums of all blocks of the chunk. A fragment has that list only in its record.
+    pub digest: ChecksumsDigest,
     /// CRC-64/NVME of each block of the body.
     pub blocks: Vec<u64>,
 }
 
 impl ChunkLocation {
+    pub(crate) const fn id(&self) -> PieceId {
+        piece_id(self.header.partition, self.header.id, self.piece)
+    }
+
+    /// The length of the piece. The header has that of the whole chunk.
+    pub(crate) fn body_bytes(&self) -> u32 {
+        self.piece.length(self.header.length, BLOCK_BYTES)
+    }
+
     pub(crate) fn body_offset(&self) -> u64 {
         self.offset + u64::from(self.header_bytes)
     }
 
     /// Offset of the next record.
     pub(crate) fn end(&self) -> u64 {
-        (self.body_offset() + u64::from(self.header.length)).next_multiple_of(ALIGNMENT)
+        (self.body_offset() + u64::from(self.body_bytes())).next_multiple_of(ALIGNMENT)
     }
 }
 
-pub(crate) fn block_checksums(body: &[u8]) -> Vec<u64> {
-    body.chunks(BLOCK_BYTES).map(block_checksum).collect()
-}
-
-pub(crate) fn block_checksum(block: &[u8]) -> u64 {
-    crc_fast::checksum(crc_fast::CrcAlgorithm::Crc64Nvme, block)
+/// The number of blocks, and so of checksums, of a piece of a chunk.
+fn block_count(piece: Piece, chunk_length: u32) -> usize {
+    piece.length(chunk_length, BLOCK_BYTES).div_ceil(BLOCK_BYTES) as usize
 }

@@ -1,4 +1,4 @@
-//! Reads chunks: a thread of a [`ReadPool`] looks up the chunk, reads the blocks of the range, checks
+//! Reads pieces: a thread of a [`ReadPool`] looks up the piece, reads the blocks of the range, checks
 //! them and reports the result.
 //!
 //! A lookup may also wait for the disk, so it runs there and not on the caller's thread, which holds
@@ -17,24 +17,24 @@ use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdfast_core::types::ids::{ChunkId, Partition};
-use holdfast_core::types::storage::ReadError;
+use holdfast_core::types::erasure::{BLOCK_BYTES, Piece, PieceChecksums, PieceId, PieceRange};
+use holdfast_core::types::storage::{PieceSlice, ReadError};
 use rustix::io::{ReadWriteFlags, preadv2};
 use tracing::error;
 
 use super::admission::{CacheAdmission, RANGE_BYTES};
-use super::{ALIGNMENT, BLOCK_BYTES, ChunkLocation, SegmentFiles, block_checksum, direct, index};
+use super::{ALIGNMENT, ChunkLocation, SegmentFiles, direct, index, record};
 use crate::buffers::BodyBuffer;
-use crate::completions::ChunkSlice;
 use crate::nowait::if_cached;
+use crate::piece::{block_checksum, checksums_of_copy};
 use crate::read_pool::ReadPool;
 use crate::rows::{KeyspaceId, RowStore};
 
 /// The result of a read that does not wait for the disk.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum CachedRead {
+pub enum CachedRead<T = Bytes> {
     /// The bytes, which have passed their checksums.
-    Hit(Bytes),
+    Hit(T),
     /// Only a read that waits can get the bytes, or tell whether the chunk exists.
     Miss,
     /// The chunk is absent or damaged. A read that waits tells which.
@@ -62,8 +62,8 @@ impl ChunkReader {
     /// Begins a read, without waiting for the disk. `on_read` runs on a thread of the pool.
     pub(crate) fn push(
         self: &Arc<Self>,
-        range: ChunkSlice,
-        on_read: impl FnOnce(Result<Option<Bytes>, ReadError>) + Send + 'static,
+        range: PieceRange,
+        on_read: impl FnOnce(Result<Option<PieceSlice>, ReadError>) + Send + 'static,
     ) {
         let reader = Arc::clone(self);
         self.pool
@@ -71,8 +71,11 @@ impl ChunkReader {
     }
 
     /// Reads a range if the page cache has all of it. For an empty range, tests the byte at `from`.
-    pub(crate) fn read_cached(&self, range: ChunkSlice) -> CachedRead {
-        let location = match locate_cached(&self.rows, range.partition, range.id) {
+    pub(crate) fn read_cached(&self, range: PieceRange) -> CachedRead<PieceSlice> {
+        if range.with_checksums {
+            return CachedRead::Miss;
+        }
+        let location = match locate_cached(&self.rows, range.id) {
             Some(Ok(Some(location))) => location,
             Some(_) => return CachedRead::Unavailable,
             None => return CachedRead::Miss,
@@ -90,7 +93,7 @@ impl ChunkReader {
         if range.length == 0 {
             let is_cached = read_without_waiting(&mut [0], location.body_offset() + u64::from(range.from));
             return if is_cached {
-                CachedRead::Hit(Bytes::new())
+                CachedRead::Hit(slice_of(&location, Bytes::new()))
             } else {
                 CachedRead::Miss
             };
@@ -103,16 +106,20 @@ impl ChunkReader {
         buffer.advance(blocks.bytes);
         blocks
             .verify(&buffer.into_bytes())
-            .map_or(CachedRead::Unavailable, CachedRead::Hit)
+            .map_or(CachedRead::Unavailable, |bytes| {
+                CachedRead::Hit(slice_of(&location, bytes))
+            })
     }
 
     /// Reads a range past the page cache, unless it is admitted to it. `None`: it is, or the read failed.
-    fn read_direct(&self, location: &ChunkLocation, from: u32, length: u32) -> Option<Bytes> {
-        if self.admission.is_admitted(location, from) {
+    fn read_direct(&self, location: &ChunkLocation, range: PieceRange) -> Option<Bytes> {
+        let PieceRange { from, length, .. } = range;
+        if length == 0 || self.admission.is_admitted(location, from) {
             return None;
         }
-        // Scrubs, repairs and handovers read whole chunks, which makes none of them popular.
-        if length <= RANGE_BYTES {
+        // Scrubs, repairs and handovers read whole pieces, which makes none of them popular. A whole fragment
+        // may be as short as a download's range, but a download needs no checksums.
+        if length <= RANGE_BYTES && !range.with_checksums {
             self.admission.count_direct_read(location, from);
         }
         let blocks = Blocks::around(location, from, length);
@@ -125,61 +132,103 @@ impl ChunkReader {
         blocks.verify(&pages.slice((blocks.place % ALIGNMENT) as usize..))
     }
 
-    fn read(&self, range: ChunkSlice) -> Result<Option<Bytes>, ReadError> {
-        let (partition, id) = (range.partition, range.id);
-        let Some(location) = locate(&self.rows, partition, id)? else {
+    fn read(&self, range: PieceRange) -> Result<Option<PieceSlice>, ReadError> {
+        let Some(location) = locate(&self.rows, range.id)? else {
             return Ok(None);
         };
-        if let Some(bytes) = self.read_direct(&location, range.from, range.length) {
-            return Ok(Some(bytes));
+        let error = match self.read_at(&location, range) {
+            Ok(slice) => return Ok(Some(slice)),
+            Err(error) => error,
+        };
+        // A piece that is being removed, or was removed or replaced meanwhile, is not damaged.
+        if self.files.being_removed.contains(range.id) {
+            return Ok(None);
         }
-        match read_range(&self.files, &location, range.from, range.length) {
-            // The chunk is being removed, or was removed meanwhile, so it is missing, not damaged.
-            Err(_)
-                if self.files.being_removed.contains(partition, id)
-                    || locate(&self.rows, partition, id) == Ok(None) =>
-            {
-                Ok(None)
-            }
-            result => result.map(Some),
+        match locate(&self.rows, range.id) {
+            Ok(None) => Ok(None),
+            Ok(Some(newer)) if newer != location => self.read_at(&newer, range).map(Some),
+            _ => Err(error),
         }
+    }
+
+    fn read_at(&self, location: &ChunkLocation, range: PieceRange) -> Result<PieceSlice, ReadError> {
+        let bytes = match self.read_direct(location, range) {
+            Some(bytes) => bytes,
+            None => read_range(&self.files, location, range.from, range.length)?,
+        };
+        let mut slice = slice_of(location, bytes);
+        if range.with_checksums {
+            slice.record = Some((location.header.clone(), read_checksums(&self.files, location)?));
+        }
+        Ok(slice)
     }
 }
 
-/// Reads a chunk completely and checks it. Only used when a chunk is written again, which is rare,
-/// and which is how a damaged chunk is repaired.
-pub(super) fn is_whole(rows: &RowStore, files: &SegmentFiles, partition: Partition, id: ChunkId) -> bool {
-    match locate(rows, partition, id) {
-        Ok(Some(location)) => read_range(files, &location, 0, location.header.length).is_ok(),
-        Ok(None) | Err(_) => false,
+const fn slice_of(location: &ChunkLocation, bytes: Bytes) -> PieceSlice {
+    PieceSlice {
+        bytes,
+        chunk_length: location.header.length,
+        digest: location.digest,
+        record: None,
+    }
+}
+
+/// Reads a piece completely and checks it.
+pub(super) fn is_intact(files: &SegmentFiles, location: &ChunkLocation) -> bool {
+    read_range(files, location, 0, u32::MAX).is_ok() && read_checksums(files, location).is_ok()
+}
+
+/// The index has all checksums of a copy. Those of a fragment are in the header of its record.
+fn read_checksums(files: &SegmentFiles, location: &ChunkLocation) -> Result<PieceChecksums, ReadError> {
+    if location.piece == Piece::Copy {
+        return Ok(checksums_of_copy(&location.blocks));
+    }
+    let read = || record::read_checksums(&*files.get(location.segment)?, location);
+    let (segment, place) = (location.segment.0, location.offset);
+    let found = files.watchdog.watch("reading a chunk", read);
+    found
+        .map_err(|error| read_failed(files, location, place, &error))?
+        .ok_or_else(|| {
+            error!(segment, place, id = ?location.header.id, "the header of a fragment is damaged");
+            ReadError::Corrupt
+        })
+}
+
+fn read_failed(files: &SegmentFiles, location: &ChunkLocation, place: u64, error: &io::Error) -> ReadError {
+    error!(segment = location.segment.0, place, %error, "a chunk cannot be read");
+    match error.kind() {
+        // The index proves that these bytes were durable, so a missing or short file is damage.
+        io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof => ReadError::Corrupt,
+        _ => {
+            files
+                .watchdog
+                .count_failed_read((location.segment.0, location.offset), error);
+            ReadError::Io
+        }
     }
 }
 
 /// Like [`locate`], without waiting for the disk. `None`: that part of the index is not in memory.
-pub(super) fn locate_cached(
-    rows: &RowStore,
-    partition: Partition,
-    id: ChunkId,
-) -> Option<Result<Option<ChunkLocation>, ReadError>> {
-    if_cached(|| locate(rows, partition, id))
+pub(super) fn locate_cached(rows: &RowStore, id: PieceId) -> Option<Result<Option<ChunkLocation>, ReadError>> {
+    if_cached(|| locate(rows, id))
 }
 
-pub(super) fn locate(rows: &RowStore, partition: Partition, id: ChunkId) -> Result<Option<ChunkLocation>, ReadError> {
-    let key = index::entry_key(partition, id);
+pub(super) fn locate(rows: &RowStore, id: PieceId) -> Result<Option<ChunkLocation>, ReadError> {
+    let key = index::entry_key(id);
     let Some(value) = rows.get(KeyspaceId::Chunks, &key)? else {
         return Ok(None);
     };
     index::decode_entry(&key, &value).map(Some).ok_or(ReadError::Corrupt)
 }
 
-/// Reads and checks a range of a chunk, up to the chunk's end.
+/// Reads and checks a range of a piece, up to its end.
 pub(super) fn read_range(
     files: &SegmentFiles,
     location: &ChunkLocation,
     from: u32,
     length: u32,
 ) -> Result<Bytes, ReadError> {
-    if length == 0 || from >= location.header.length {
+    if length == 0 || from >= location.body_bytes() {
         return Ok(Bytes::new());
     }
     let blocks = Blocks::around(location, from, length);
@@ -190,19 +239,7 @@ pub(super) fn read_range(
             .read_exact_at(buffer.spare(blocks.bytes), place)
     };
     let result = files.watchdog.watch("reading a chunk", read);
-    if let Err(error) = result {
-        error!(segment = location.segment.0, place, %error, "a chunk cannot be read");
-        return Err(match error.kind() {
-            // The index proves that these bytes were durable, so a missing or short file is damage.
-            io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof => ReadError::Corrupt,
-            _ => {
-                files
-                    .watchdog
-                    .count_failed_read((location.segment.0, location.offset), &error);
-                ReadError::Io
-            }
-        });
-    }
+    result.map_err(|error| read_failed(files, location, place, &error))?;
     buffer.advance(blocks.bytes);
     blocks.verify(&buffer.into_bytes()).ok_or_else(|| {
         error!(segment = location.segment.0, place, id = ?location.header.id, "a chunk's checksum does not match");
@@ -223,13 +260,13 @@ struct Blocks<'a> {
 
 impl<'a> Blocks<'a> {
     fn around(location: &'a ChunkLocation, from: u32, length: u32) -> Self {
-        let end = location.header.length as usize;
+        let (end, block_bytes) = (location.body_bytes() as usize, BLOCK_BYTES as usize);
         let from = (from as usize).min(end);
         let to = from.saturating_add(length as usize).min(end);
-        let first_block = from / BLOCK_BYTES;
-        let start = first_block * BLOCK_BYTES;
+        let first_block = from / block_bytes;
+        let start = first_block * block_bytes;
         Self {
-            bytes: to.next_multiple_of(BLOCK_BYTES).min(end) - start,
+            bytes: to.next_multiple_of(block_bytes).min(end) - start,
             place: location.body_offset() + start as u64,
             checksums: location.blocks.get(first_block..).unwrap_or_default(),
             wanted: from - start..to - start,
@@ -240,7 +277,7 @@ impl<'a> Blocks<'a> {
     fn verify(&self, bytes: &Bytes) -> Option<Bytes> {
         let mut expected = self.checksums.iter();
         let is_intact = bytes
-            .chunks(BLOCK_BYTES)
+            .chunks(BLOCK_BYTES as usize)
             .all(|block| expected.next() == Some(&block_checksum(block)));
         is_intact.then(|| bytes.slice(self.wanted.clone()))
     }

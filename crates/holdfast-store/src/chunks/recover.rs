@@ -4,7 +4,7 @@
 //! aligned offset. A record counts if its header is intact and either the index has it, which
 //! proves that it was synced, or its whole body matches its checksums. Records that the index lacks
 //! are added. Everything after the last record that counts is cut off, so that later records leave
-//! no gap. If two records have the same chunk, the later one wins: it replaced a damaged one.
+//! no gap. If two records have the same piece, the later one wins: it replaced a damaged one.
 //!
 //! A removal destroys the record's header before the index entry, so no scan restores a removed
 //! chunk.
@@ -13,15 +13,12 @@
 
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::FileExt;
 
 use holdfast_core::types::storage::ReadError;
 use tracing::info;
 
 use super::append::{Tail, entry, reopen, seal};
-use super::record::{
-    HEADER_BYTES_MAX, SEGMENT_HEADER_BYTES, SegmentIdentity, claimed_header_bytes, decode_header, decode_segment_header,
-};
+use super::record::{SEGMENT_HEADER_BYTES, SegmentIdentity, read_record, read_record_of, segment_identity};
 use super::{ALIGNMENT, ChunkLocation, SegmentFiles, SegmentNumber, index, read};
 use crate::disk::{Disk, WhichSync};
 use crate::open_error::OpenError;
@@ -119,14 +116,13 @@ fn scan(
     let mut end = SEGMENT_HEADER_BYTES;
     let mut offset = SEGMENT_HEADER_BYTES;
     while offset < length {
-        let record = read_record(file, offset, identity)?;
+        let record = read_record(file, offset, identity)?.map(|(location, _)| location);
         let counts = match &record {
             None => false,
-            Some(location) => match read::locate(rows, location.header.partition, location.header.id) {
-                Ok(Some(known)) if (known.segment, known.offset) == (location.segment, location.offset) => true,
-                Ok(Some(known)) if (known.segment, known.offset) > (location.segment, location.offset) => true,
+            Some(location) => match read::locate(rows, location.id()) {
+                Ok(Some(known)) if known == *location || is_replaced(file, location, &known)? => true,
                 _ => {
-                    let whole = read::read_range(files, location, 0, location.header.length).is_ok();
+                    let whole = read::read_range(files, location, 0, u32::MAX).is_ok();
                     if whole {
                         missing.push(location.clone());
                     }
@@ -145,41 +141,13 @@ fn scan(
     Ok((end, missing))
 }
 
-/// `None`: the segment's header is damaged.
-pub(super) fn segment_identity(file: &File) -> io::Result<Option<SegmentIdentity>> {
-    Ok(decode_segment_header(&read_up_to(file, 0, 64)?))
-}
-
-/// Reads the header of the record at an offset.
-pub(super) fn read_record(file: &File, offset: u64, identity: SegmentIdentity) -> io::Result<Option<ChunkLocation>> {
-    // One read is enough for almost every header.
-    let mut bytes = read_up_to(file, offset, ALIGNMENT as usize)?;
-    let Some(claimed) = claimed_header_bytes(&bytes) else {
-        return Ok(None);
-    };
-    debug_assert!(claimed <= HEADER_BYTES_MAX, "claims are bounded where they are parsed");
-    if claimed > bytes.len() {
-        bytes = read_up_to(file, offset, claimed)?;
+/// Whether the index names a later record of the same piece. An interrupted removal leaves an entry without a
+/// record, and a start may have cut off the hole, so that the piece was then written again further in front.
+fn is_replaced(file: &File, record: &ChunkLocation, known: &ChunkLocation) -> io::Result<bool> {
+    if known.segment != record.segment {
+        return Ok(known.segment > record.segment);
     }
-    Ok(bytes
-        .get(..claimed)
-        .and_then(|header| decode_header(identity, offset, header)))
-}
-
-/// Reads `length` bytes, or fewer at the end of the file.
-fn read_up_to(file: &File, offset: u64, length: usize) -> io::Result<Vec<u8>> {
-    let mut bytes = vec![0; length];
-    let mut filled = 0;
-    while filled < length {
-        match file.read_at(&mut bytes[filled..], offset + filled as u64) {
-            Ok(0) => break,
-            Ok(count) => filled += count,
-            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
-            Err(error) => return Err(error),
-        }
-    }
-    bytes.truncate(filled);
-    Ok(bytes)
+    Ok(known.offset > record.offset && read_record_of(file, known)?.is_some())
 }
 
 /// The sealed segments, ascending.

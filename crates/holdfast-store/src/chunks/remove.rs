@@ -1,4 +1,4 @@
-//! Removes chunks: first their records, then their index entries.
+//! Removes chunks: first their records, then their index entries. `drop.rs` removes single pieces.
 //!
 //! These are the steps, with what a crash leaves:
 //!
@@ -26,136 +26,155 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use holdfast_core::types::ids::{ChunkId, Partition};
+use holdfast_core::types::erasure::{Piece, PieceId};
 use holdfast_core::types::storage::{ChunkToken, ChunkWriteError, ReadError};
 use parking_lot::Mutex;
 use rustix::fs::{Advice, FallocateFlags};
 use tracing::warn;
 
 use super::append::ChunkAppender;
-use super::recover::{read_record, segment_identity};
-use super::{ALIGNMENT, ChunkLocation, SegmentNumber, index, read};
+use super::order::ChunkPlace;
+use super::record::read_record_of;
+use super::{ALIGNMENT, ChunkLocation, SegmentFiles, SegmentNumber, index, read};
 use crate::completions::StoreFailure;
-use crate::disk::WhichSync;
+use crate::data_dir::StoreFormat;
+use crate::disk::{Disk, WhichSync};
+use crate::piece::piece_id;
 use crate::rows::{Change, KeyspaceId};
 
 #[derive(Debug)]
 pub(crate) struct RemoveJob {
     pub token: ChunkToken,
-    pub chunks: Vec<(Partition, ChunkId)>,
+    /// Either chunks or single pieces.
+    pub targets: Vec<RemovalTarget>,
+}
+
+impl RemoveJob {
+    pub(super) fn chunks(&self) -> Vec<ChunkPlace> {
+        let chunk_of = |target: &RemovalTarget| match *target {
+            RemovalTarget::Chunk(chunk) => chunk,
+            RemovalTarget::Piece(id) => (id.partition, id.chunk),
+        };
+        self.targets.iter().map(chunk_of).collect()
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum RemovalTarget {
+    /// All pieces of a chunk.
+    Chunk(ChunkPlace),
+    Piece(PieceId),
 }
 
 /// The outcome of steps 1 and 2.
 #[derive(Debug)]
 pub(super) enum Removal {
-    /// The records are durably gone. These are the index entries to remove.
+    /// The records are durably gone. These are the rows to remove from the index.
     Done(Vec<Change>),
     /// Some records may be gone, and the caller tries again.
     Refused(ChunkWriteError),
     Failed(StoreFailure),
 }
 
-/// Records that have become holes.
-struct Holes {
-    /// The index entries to remove.
-    entries: Vec<Change>,
-    /// The segments with holes, not synced yet.
-    segments: BTreeMap<SegmentNumber, File>,
+/// A piece that has an index entry.
+pub(super) struct FoundPiece {
+    id: PieceId,
+    /// `None`: the entry is damaged. Without an entry, nothing can reach the record.
+    pub(super) location: Option<ChunkLocation>,
 }
 
-/// Chunks whose records are removed and whose index entries will be.
+impl FoundPiece {
+    pub(super) fn entry_removal(&self) -> Change {
+        (KeyspaceId::Chunks, index::entry_key(self.id), None)
+    }
+}
+
+/// Chunks and pieces whose records are removed and whose index entries will be.
 #[derive(Debug, Default)]
 pub(crate) struct ChunksBeingRemoved {
-    chunks: Mutex<BTreeSet<(Partition, ChunkId)>>,
+    targets: Mutex<BTreeSet<RemovalTarget>>,
     /// The warning about a file system without holes was logged.
     warned: AtomicBool,
 }
 
 impl ChunksBeingRemoved {
-    pub(super) fn contains(&self, partition: Partition, id: ChunkId) -> bool {
-        self.chunks.lock().contains(&(partition, id))
+    pub(super) fn contains(&self, id: PieceId) -> bool {
+        let targets = self.targets.lock();
+        targets.contains(&RemovalTarget::Piece(id)) || targets.contains(&RemovalTarget::Chunk((id.partition, id.chunk)))
     }
 }
 
 impl ChunkAppender {
     /// Steps 1 and 2, on a thread that may wait for reads. A missing chunk is no error.
-    pub(super) fn remove_records(&self, chunks: &[(Partition, ChunkId)]) -> Removal {
-        self.files.being_removed.chunks.lock().extend(chunks.iter().copied());
-        match self.make_holes(chunks) {
-            Ok(holes) => match self.sync_holes(&holes.segments) {
-                Ok(()) => Removal::Done(holes.entries),
-                Err(failure) => Removal::Failed(failure),
-            },
-            Err(error) => {
-                warn!(%error, "chunks of deleted objects could not be removed");
-                Removal::Refused(ChunkWriteError::Io)
-            }
+    pub(super) fn remove_records(&self, targets: &[RemovalTarget]) -> Removal {
+        self.files.being_removed.targets.lock().extend(targets);
+        self.try_remove_records(targets).unwrap_or_else(|error| {
+            warn!(%error, "chunks of deleted objects could not be removed");
+            Removal::Refused(ChunkWriteError::Io)
+        })
+    }
+
+    fn try_remove_records(&self, targets: &[RemovalTarget]) -> io::Result<Removal> {
+        let found = self.find(targets)?;
+        if matches!(targets.first(), Some(RemovalTarget::Piece(_))) {
+            return Ok(self.drop_pieces(found).unwrap_or_else(Removal::Failed));
         }
+        let locations = found.iter().filter_map(|piece| piece.location.as_ref());
+        let segments = make_holes(&self.disk, &self.files, locations)?;
+        Ok(match sync_holes(&self.disk, &self.files, &segments) {
+            Ok(()) => Removal::Done(found.iter().map(FoundPiece::entry_removal).collect()),
+            Err(failure) => Removal::Failed(failure),
+        })
     }
 
     /// Step 3, on the appender's thread.
-    pub(super) fn finish_removal(&self, job: &RemoveJob, removal: Removal) -> Result<(), StoreFailure> {
+    pub(super) fn finish_removal(
+        &self,
+        targets: &[RemovalTarget],
+        removal: Removal,
+    ) -> Result<Result<(), ChunkWriteError>, StoreFailure> {
         let outcome = match removal {
             Removal::Done(entries) => self.forget(entries).map(Ok),
             Removal::Refused(error) => Ok(Err(error)),
             Removal::Failed(failure) => Err(failure),
         };
-        self.end_removal(&job.chunks);
-        let result = outcome?;
-        if !self.syncer.has_failed() {
-            self.completions.chunks_removed(job.token, result);
-        }
-        Ok(())
+        self.end_removal(targets);
+        outcome
     }
 
-    /// Step 1.
-    fn make_holes(&self, chunks: &[(Partition, ChunkId)]) -> io::Result<Holes> {
-        let mut entries = Vec::new();
-        let mut touched: BTreeMap<SegmentNumber, File> = BTreeMap::new();
-        for (partition, id) in chunks {
-            let location = match read::locate(&self.rows, *partition, *id) {
-                Ok(None) => continue,
-                Ok(Some(location)) => Some(location),
-                // The location of the record is lost. Without an entry, nothing can reach it.
-                Err(ReadError::Corrupt) => None,
-                Err(ReadError::Io | ReadError::Overloaded) => {
-                    return Err(io::Error::other("the chunk index cannot be read"));
+    /// The pieces that a removal may find.
+    fn pieces_of(&self, targets: &[RemovalTarget]) -> io::Result<Vec<PieceId>> {
+        let may_have_fragments = self.syncer.format.get() >= StoreFormat::Fragments;
+        let mut pieces = Vec::with_capacity(targets.len());
+        for target in targets {
+            match *target {
+                RemovalTarget::Piece(id) => pieces.push(id),
+                RemovalTarget::Chunk((partition, id)) if !may_have_fragments => {
+                    pieces.push(piece_id(partition, id, Piece::Copy));
                 }
-            };
-            entries.push((KeyspaceId::Chunks, index::entry_key(*partition, *id), None));
-            let Some(location) = location else { continue };
-            let _call = self.disk.watchdog.begin("removing a chunk");
-            let file = match touched.remove(&location.segment) {
-                Some(file) => file,
-                None => match open_for_holes(&self.files.path(location.segment)) {
-                    // The whole segment is missing, and the chunk with it.
-                    Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
-                    opened => opened?,
+                RemovalTarget::Chunk((partition, id)) => match index::pieces_of(&self.rows, partition, id) {
+                    Ok(found) => pieces.extend(found),
+                    // A damaged block of the index hides its keys, and only that of the copy is known.
+                    Err(ReadError::Corrupt) => pieces.push(piece_id(partition, id, Piece::Copy)),
+                    Err(ReadError::Io | ReadError::Overloaded) => return Err(unreadable_index()),
                 },
-            };
-            // Another chunk may be there by now: a start cuts off a hole at the end of a segment,
-            // and new records follow.
-            if is_record_of(&file, &location)? {
-                self.make_hole(&file, &location)?;
             }
-            touched.insert(location.segment, file);
         }
-        Ok(Holes {
-            entries,
-            segments: touched,
-        })
+        Ok(pieces)
     }
 
-    /// Step 2. A second sync after a failed one would prove nothing, because the kernel may
-    /// consider the lost pages clean.
-    fn sync_holes(&self, segments: &BTreeMap<SegmentNumber, File>) -> Result<(), StoreFailure> {
-        for (number, file) in segments {
-            let synced = self
-                .disk
-                .sync_data(WhichSync::DeadRecords, &self.files.path(*number), file);
-            synced.map_err(|error| StoreFailure::once("syncing removed chunks", &error))?;
+    fn find(&self, targets: &[RemovalTarget]) -> io::Result<Vec<FoundPiece>> {
+        let mut found = Vec::new();
+        for id in self.pieces_of(targets)? {
+            let location = match read::locate(&self.rows, id) {
+                Ok(None) => continue,
+                Ok(location) => location,
+                Err(ReadError::Corrupt) => None,
+                Err(ReadError::Io | ReadError::Overloaded) => return Err(unreadable_index()),
+            };
+            found.push(FoundPiece { id, location });
         }
-        Ok(())
+        Ok(found)
     }
 
     fn forget(&self, entries: Vec<Change>) -> Result<(), StoreFailure> {
@@ -167,27 +186,67 @@ impl ChunkAppender {
         Ok(())
     }
 
-    fn make_hole(&self, file: &File, location: &ChunkLocation) -> io::Result<()> {
-        let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
-        let length = location.end() - location.offset;
-        let Err(error) = rustix::fs::fallocate(file, flags, location.offset, length) else {
-            return Ok(());
-        };
-        if !self.files.being_removed.warned.swap(true, Ordering::Relaxed) {
-            warn!(
-                %error,
-                "this file system does not support holes, so deleted objects do not free their space: use ext4, XFS or btrfs"
-            );
+    fn end_removal(&self, targets: &[RemovalTarget]) {
+        let mut dying = self.files.being_removed.targets.lock();
+        for target in targets {
+            dying.remove(target);
         }
-        file.write_all_at(&[0; ALIGNMENT as usize], location.offset)
     }
+}
 
-    fn end_removal(&self, chunks: &[(Partition, ChunkId)]) {
-        let mut dying = self.files.being_removed.chunks.lock();
-        for chunk in chunks {
-            dying.remove(chunk);
+/// Step 1. Returns the segments with holes, which are not synced yet.
+pub(super) fn make_holes<'a>(
+    disk: &Disk,
+    files: &SegmentFiles,
+    locations: impl Iterator<Item = &'a ChunkLocation>,
+) -> io::Result<BTreeMap<SegmentNumber, File>> {
+    let mut touched: BTreeMap<SegmentNumber, File> = BTreeMap::new();
+    for location in locations {
+        let _call = disk.watchdog.begin("removing a chunk");
+        let file = match touched.remove(&location.segment) {
+            Some(file) => file,
+            None => match open_for_holes(&files.path(location.segment)) {
+                // The whole segment is missing, and the chunk with it.
+                Err(error) if error.kind() == io::ErrorKind::NotFound => continue,
+                opened => opened?,
+            },
+        };
+        // Another chunk may be there by now: a start cuts off a hole at the end of a segment,
+        // and new records follow.
+        if read_record_of(&file, location)?.is_some() {
+            make_hole(files, &file, location)?;
         }
+        touched.insert(location.segment, file);
     }
+    Ok(touched)
+}
+
+fn make_hole(files: &SegmentFiles, file: &File, location: &ChunkLocation) -> io::Result<()> {
+    let flags = FallocateFlags::PUNCH_HOLE | FallocateFlags::KEEP_SIZE;
+    let length = location.end() - location.offset;
+    let Err(error) = rustix::fs::fallocate(file, flags, location.offset, length) else {
+        return Ok(());
+    };
+    if !files.being_removed.warned.swap(true, Ordering::Relaxed) {
+        warn!(
+            %error,
+            "this file system does not support holes, so deleted objects do not free their space: use ext4, XFS or btrfs"
+        );
+    }
+    file.write_all_at(&[0; ALIGNMENT as usize], location.offset)
+}
+
+/// Step 2. A second sync after a failed one would prove nothing, because the kernel may consider the lost pages clean.
+pub(super) fn sync_holes(
+    disk: &Disk,
+    files: &SegmentFiles,
+    segments: &BTreeMap<SegmentNumber, File>,
+) -> Result<(), StoreFailure> {
+    for (number, file) in segments {
+        let synced = disk.sync_data(WhichSync::DeadRecords, &files.path(*number), file);
+        synced.map_err(|error| StoreFailure::once("syncing removed chunks", &error))?;
+    }
+    Ok(())
 }
 
 /// Only headers are read. The kernel's read-ahead would also fetch the bodies that are about to be removed.
@@ -197,13 +256,6 @@ fn open_for_holes(path: &Path) -> io::Result<File> {
     Ok(file)
 }
 
-/// Whether the record at this location still is the chunk's.
-fn is_record_of(file: &File, location: &ChunkLocation) -> io::Result<bool> {
-    let Some(identity) = segment_identity(file)?.filter(|identity| identity.number == location.segment) else {
-        return Ok(false);
-    };
-    let record = read_record(file, location.offset, identity)?;
-    Ok(record.is_some_and(|record| {
-        record.header.id == location.header.id && record.header.partition == location.header.partition
-    }))
+fn unreadable_index() -> io::Error {
+    io::Error::other("the chunk index cannot be read")
 }

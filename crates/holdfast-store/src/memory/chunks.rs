@@ -1,47 +1,39 @@
 //! Chunks of the in-memory store. Operations wait until the owner completes them, with or without a
 //! fault.
 
-use std::ops::Bound;
-
 use bytes::Bytes;
+use holdfast_core::types::erasure::{Checksums, Piece, PieceBody, PieceId, PieceRange};
 use holdfast_core::types::ids::{ChunkId, PartId, Partition};
-use holdfast_core::types::storage::{ChunkHeader, ChunkToken, ChunkWriteError, ReadError};
+use holdfast_core::types::storage::{
+    ChunkHeader, ChunkToken, ChunkWriteError, PieceSlice, ReadError, StoredChunk, StoredPiece,
+};
 
 use super::{MemoryStore, StoreEvent};
+use crate::piece::{Comparison, NewBody, block_checksums, piece_id, push_piece};
 
+/// A copy or a fragment in a [`MemoryStore`].
 #[derive(Clone, Debug)]
-pub(super) struct Chunk {
-    header: ChunkHeader,
-    body: Bytes,
-    corrupt: bool,
+pub struct MemoryPiece {
+    pub header: ChunkHeader,
+    pub body: PieceBody,
+    /// Reads return [`ReadError::Corrupt`]. The bytes are still those that were written.
+    pub is_damaged: bool,
+}
+
+impl MemoryPiece {
+    #[must_use]
+    pub const fn id(&self) -> PieceId {
+        piece_id(self.header.partition, self.header.id, self.body.piece)
+    }
 }
 
 #[derive(Clone, Debug)]
 pub(super) enum Operation {
-    Write {
-        token: ChunkToken,
-        header: ChunkHeader,
-        body: Bytes,
-    },
-    Read {
-        token: ChunkToken,
-        partition: Partition,
-        id: ChunkId,
-        from: u32,
-        length: u32,
-    },
-    Remove {
-        token: ChunkToken,
-        chunks: Vec<(Partition, ChunkId)>,
-    },
-}
-
-impl Operation {
-    fn token(&self) -> ChunkToken {
-        match self {
-            Self::Write { token, .. } | Self::Read { token, .. } | Self::Remove { token, .. } => *token,
-        }
-    }
+    Write(ChunkHeader, NewBody),
+    ReadChunk(PieceRange),
+    ReadPiece(PieceRange),
+    RemoveChunks(Vec<(Partition, ChunkId)>),
+    RemovePieces(Vec<PieceId>),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -53,27 +45,9 @@ pub enum ChunkFault {
 }
 
 impl MemoryStore {
-    pub(super) fn queue_write(&mut self, token: ChunkToken, header: ChunkHeader, body: Bytes) {
-        self.operations.push_back(Operation::Write { token, header, body });
-    }
-
-    pub(super) fn queue_read(&mut self, token: ChunkToken, partition: Partition, id: ChunkId, from: u32, length: u32) {
-        self.operations.push_back(Operation::Read {
-            token,
-            partition,
-            id,
-            from,
-            length,
-        });
-    }
-
-    pub(super) fn queue_removal(&mut self, token: ChunkToken, chunks: Vec<(Partition, ChunkId)>) {
-        self.operations.push_back(Operation::Remove { token, chunks });
-    }
-
     /// Tokens of the waiting chunk operations, oldest first.
     pub fn chunk_ops_pending(&self) -> impl Iterator<Item = ChunkToken> {
-        self.operations.iter().map(Operation::token)
+        self.operations.iter().map(|(token, _)| *token)
     }
 
     /// Completes all waiting chunk operations in order, without faults.
@@ -81,134 +55,180 @@ impl MemoryStore {
         let operations = std::mem::take(&mut self.operations);
         operations
             .into_iter()
-            .map(|operation| self.complete(operation, ChunkFault::None))
+            .map(|(token, operation)| self.complete(token, operation))
             .collect()
     }
 
     /// Completes one chunk operation. A disk need not finish them in order. `None`: no waiting
     /// operation has this token.
     pub fn complete_chunk_op(&mut self, token: ChunkToken, fault: ChunkFault) -> Option<StoreEvent> {
-        let place = self
-            .operations
-            .iter()
-            .position(|operation| operation.token() == token)?;
-        let operation = self.operations.remove(place)?;
-        Some(self.complete(operation, fault))
-    }
-
-    /// Damages a chunk: reads return [`ReadError::Corrupt`] until it is written again. Returns
-    /// false if there is none.
-    pub fn corrupt_chunk(&mut self, partition: Partition, id: ChunkId) -> bool {
-        match self.chunks.get_mut(&(partition, id)) {
-            None => false,
-            Some(chunk) => {
-                chunk.corrupt = true;
-                true
+        let place = self.chunk_ops_pending().position(|pending| pending == token)?;
+        let (_, operation) = self.operations.remove(place)?;
+        Some(match (fault, operation) {
+            (ChunkFault::None, operation) => self.complete(token, operation),
+            (ChunkFault::Io, Operation::Write(..)) => StoreEvent::ChunkWritten(token, Err(ChunkWriteError::Io)),
+            (ChunkFault::Io, Operation::ReadChunk(_)) => StoreEvent::ChunkRead(token, Err(ReadError::Io)),
+            (ChunkFault::Io, Operation::ReadPiece(_)) => StoreEvent::PieceRead(token, Err(ReadError::Io)),
+            (ChunkFault::Io, Operation::RemoveChunks(_) | Operation::RemovePieces(_)) => {
+                StoreEvent::ChunksRemoved(token, Err(ChunkWriteError::Io))
             }
-        }
+        })
     }
 
-    /// Whether there is an undamaged chunk.
+    /// All pieces, damaged ones too, in the order of their ids.
+    pub fn pieces(&self) -> impl Iterator<Item = &MemoryPiece> {
+        self.pieces.values()
+    }
+
+    #[must_use]
+    pub fn piece(&self, id: PieceId) -> Option<&MemoryPiece> {
+        self.pieces.get(&id)
+    }
+
+    /// Whether the store holds this piece undamaged.
+    #[must_use]
+    pub fn has_piece(&self, id: PieceId) -> bool {
+        self.piece(id).is_some_and(|stored| !stored.is_damaged)
+    }
+
+    /// Whether the store holds an undamaged copy of a chunk.
     #[must_use]
     pub fn has_chunk(&self, partition: Partition, id: ChunkId) -> bool {
-        self.chunks.get(&(partition, id)).is_some_and(|chunk| !chunk.corrupt)
+        self.has_piece(piece_id(partition, id, Piece::Copy))
     }
 
-    pub(super) fn chunk_headers(
+    /// Damages a piece: reads return [`ReadError::Corrupt`] until it is written again. Returns
+    /// false if there is none.
+    pub fn corrupt_piece(&mut self, id: PieceId) -> bool {
+        let Some(stored) = self.pieces.get_mut(&id) else {
+            return false;
+        };
+        stored.is_damaged = true;
+        true
+    }
+
+    /// Damages the copy of a chunk, like [`Self::corrupt_piece`].
+    pub fn corrupt_chunk(&mut self, partition: Partition, id: ChunkId) -> bool {
+        self.corrupt_piece(piece_id(partition, id, Piece::Copy))
+    }
+
+    /// Replaces the bytes of a piece and makes its checksums match, so that reads notice nothing. Parity
+    /// keeps the chunk's list; any other piece then has a list of its own. Returns false if there is no such
+    /// piece of this length.
+    pub fn forge_piece(&mut self, id: PieceId, bytes: Bytes) -> bool {
+        let block_bytes = self.block_bytes();
+        let stored = self.pieces.get_mut(&id);
+        let Some(MemoryPiece { header, body, .. }) = stored.filter(|stored| stored.body.bytes.len() == bytes.len())
+        else {
+            return false;
+        };
+        let blocks = block_checksums(&bytes, block_bytes);
+        if id.piece.is_parity() {
+            body.checksums.of_parity = blocks;
+        } else {
+            let first = id.piece.run(header.length, block_bytes).start.div_ceil(block_bytes) as usize;
+            let mut list = body.checksums.of_chunk.0.to_vec();
+            list[first..first + blocks.len()].copy_from_slice(&blocks);
+            body.checksums.of_chunk = Checksums(list.into());
+        }
+        body.bytes = bytes;
+        true
+    }
+
+    pub(super) fn list_chunks(
         &self,
         partition: Partition,
         after: Option<ChunkId>,
         count_max: usize,
-    ) -> Vec<ChunkHeader> {
-        let last = ChunkId {
-            part: PartId(u128::MAX),
-            index: u32::MAX,
-        };
-        let from = match after {
-            // There is nothing after the last id, and a range that excludes the same key on both
-            // sides panics.
-            Some(id) if id == last => return Vec::new(),
-            Some(id) => Bound::Excluded((partition, id)),
-            None => Bound::Included((
-                partition,
-                ChunkId {
-                    part: PartId(0),
-                    index: 0,
-                },
-            )),
-        };
-        self.chunks
-            .range((from, Bound::Included((partition, last))))
-            .take(count_max)
-            .map(|(_, chunk)| chunk.header.clone())
-            .collect()
+    ) -> Vec<StoredChunk> {
+        let first = after.unwrap_or(ChunkId {
+            part: PartId(0),
+            index: 0,
+        });
+        let mut chunks: Vec<StoredChunk> = Vec::new();
+        for (id, stored) in self.pieces.range(piece_id(partition, first, Piece::Copy)..) {
+            let is_next_chunk = chunks.last().is_none_or(|last| last.header.id != id.chunk);
+            if id.partition != partition || (is_next_chunk && chunks.len() == count_max) {
+                break;
+            }
+            if Some(id.chunk) != after {
+                let (piece, digest) = (id.piece, stored.body.checksums.of_chunk.digest());
+                push_piece(&mut chunks, stored.header.clone(), StoredPiece { piece, digest });
+            }
+        }
+        chunks
     }
 
-    fn read(&self, partition: Partition, id: ChunkId, from: u32, length: u32) -> Result<Option<Bytes>, ReadError> {
-        let Some(chunk) = self.chunks.get(&(partition, id)) else {
+    fn read(&self, range: PieceRange) -> Result<Option<PieceSlice>, ReadError> {
+        let Some(stored) = self.piece(range.id) else {
             return Ok(None);
         };
-        if chunk.corrupt {
+        if stored.is_damaged {
             return Err(ReadError::Corrupt);
         }
-        let end = chunk.body.len();
-        let from = (from as usize).min(end);
-        let to = from.saturating_add(length as usize).min(end);
-        Ok(Some(chunk.body.slice(from..to)))
+        let PieceBody { checksums, bytes, .. } = &stored.body;
+        let from = (range.from as usize).min(bytes.len());
+        let to = from.saturating_add(range.length as usize).min(bytes.len());
+        Ok(Some(PieceSlice {
+            bytes: bytes.slice(from..to),
+            chunk_length: stored.header.length,
+            digest: checksums.of_chunk.digest(),
+            record: range.with_checksums.then(|| (stored.header.clone(), checksums.clone())),
+        }))
     }
 
-    /// Stores a chunk, unless there is an undamaged one. Chunks are immutable, so both would be
-    /// equal.
-    pub(super) fn store_chunk(&mut self, header: ChunkHeader, body: Bytes) {
-        let place = (header.partition, header.id);
-        match self.chunks.get(&place) {
-            Some(chunk) if !chunk.corrupt => {}
-            _ => {
-                let corrupt = false;
-                self.chunks.insert(place, Chunk { header, body, corrupt });
+    pub(super) fn store(&mut self, header: ChunkHeader, body: NewBody) -> Result<(), ChunkWriteError> {
+        let block_bytes = self.block_bytes();
+        let new = body.verify(header, block_bytes)?;
+        if self.full {
+            return Err(ChunkWriteError::DiskFull);
+        }
+        let id = new.id();
+        if let Some(MemoryPiece { header, body, .. }) = self.piece(id).filter(|stored| !stored.is_damaged) {
+            let blocks = body.checksums.of_piece(id.piece, header.length, block_bytes);
+            match new.compare(body.checksums.of_chunk.digest(), blocks.unwrap_or_default()) {
+                Comparison::Same => return Ok(()),
+                Comparison::OtherList => return Err(ChunkWriteError::Mismatch),
+                Comparison::OtherParity => {}
             }
+        }
+        let stored = MemoryPiece {
+            header: new.header,
+            body: new.body,
+            is_damaged: false,
+        };
+        self.pieces.insert(id, stored);
+        Ok(())
+    }
+
+    fn remove_chunk(&mut self, partition: Partition, chunk: ChunkId) {
+        while let Some((&id, _)) = self.pieces.range(piece_id(partition, chunk, Piece::Copy)..).next()
+            && (id.partition, id.chunk) == (partition, chunk)
+        {
+            self.pieces.remove(&id);
         }
     }
 
-    fn complete(&mut self, operation: Operation, fault: ChunkFault) -> StoreEvent {
+    fn complete(&mut self, token: ChunkToken, operation: Operation) -> StoreEvent {
         match operation {
-            Operation::Write { token, header, body } => {
-                let result = match fault {
-                    ChunkFault::Io => Err(ChunkWriteError::Io),
-                    // A header from a peer may be wrong. The engine checks it, too.
-                    ChunkFault::None if header.length as usize != body.len() => Err(ChunkWriteError::Io),
-                    ChunkFault::None if self.full => Err(ChunkWriteError::DiskFull),
-                    ChunkFault::None => {
-                        self.store_chunk(header, body);
-                        Ok(())
-                    }
-                };
-                StoreEvent::ChunkWritten(token, result)
+            Operation::Write(header, body) => StoreEvent::ChunkWritten(token, self.store(header, body)),
+            Operation::ReadChunk(range) => {
+                StoreEvent::ChunkRead(token, self.read(range).map(|found| found.map(|slice| slice.bytes)))
             }
-            Operation::Read {
-                token,
-                partition,
-                id,
-                from,
-                length,
-            } => {
-                let result = match fault {
-                    ChunkFault::Io => Err(ReadError::Io),
-                    ChunkFault::None => self.read(partition, id, from, length),
-                };
-                StoreEvent::ChunkRead(token, result)
+            Operation::ReadPiece(range) => {
+                StoreEvent::PieceRead(token, self.read(range).map(|found| found.map(Box::new)))
             }
-            Operation::Remove { token, chunks } => {
-                let result = match fault {
-                    ChunkFault::Io => Err(ChunkWriteError::Io),
-                    ChunkFault::None => {
-                        for place in chunks {
-                            self.chunks.remove(&place);
-                        }
-                        Ok(())
-                    }
-                };
-                StoreEvent::ChunksRemoved(token, result)
+            Operation::RemoveChunks(chunks) => {
+                for (partition, chunk) in chunks {
+                    self.remove_chunk(partition, chunk);
+                }
+                StoreEvent::ChunksRemoved(token, Ok(()))
+            }
+            Operation::RemovePieces(pieces) => {
+                for id in pieces {
+                    self.pieces.remove(&id);
+                }
+                StoreEvent::ChunksRemoved(token, Ok(()))
             }
         }
     }

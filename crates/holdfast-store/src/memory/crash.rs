@@ -1,6 +1,7 @@
 //! Crashes of the in-memory store, which undo what was not synced.
 
-use super::{MemoryStore, chunks};
+use super::MemoryStore;
+use super::chunks::Operation;
 
 impl MemoryStore {
     /// Crashes the node. The disk keeps only what was synced, and waiting chunk operations never
@@ -30,15 +31,14 @@ impl MemoryStore {
         self.synced = 0;
 
         let operations = std::mem::take(&mut self.operations);
-        let writes = operations.into_iter().filter_map(|operation| match operation {
-            chunks::Operation::Write { header, body, .. } => Some((header, body)),
-            // Waiting removals have not happened. The caller requests them again.
-            chunks::Operation::Read { .. } | chunks::Operation::Remove { .. } => None,
+        // Waiting removals have not happened. The caller requests them again.
+        let writes = operations.into_iter().filter_map(|(_, operation)| match operation {
+            Operation::Write(header, body) => Some((header, body)),
+            _ => None,
         });
-        if !self.full {
-            for (header, body) in writes.take(chunk_writes_kept) {
-                self.store_chunk(header, body);
-            }
+        for (header, body) in writes.take(chunk_writes_kept) {
+            // Nobody is left to learn of a refusal.
+            let _ = self.store(header, body);
         }
     }
 }

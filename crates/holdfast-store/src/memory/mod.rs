@@ -26,12 +26,17 @@ mod tests;
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
+use holdfast_core::types::erasure::{BLOCK_BYTES, PieceBody, PieceId, PieceRange};
 use holdfast_core::types::ids::{ChunkId, Partition};
 use holdfast_core::types::storage::{
-    Batch, ChunkHeader, ChunkToken, ChunkWriteError, ReadError, Space, Storage, Visit, WriteSeq,
+    Batch, ChunkHeader, ChunkToken, ChunkWriteError, PieceSlice, ReadError, Space, Storage, StoredChunk, Visit,
+    WriteSeq,
 };
 
-pub use chunks::ChunkFault;
+use crate::completions::ChunkSlice;
+use crate::piece::NewBody;
+use chunks::Operation;
+pub use chunks::{ChunkFault, MemoryPiece};
 
 /// What the engine would report from one of its threads.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -44,6 +49,8 @@ pub enum StoreEvent {
     ChunksRemoved(ChunkToken, Result<(), ChunkWriteError>),
     /// `None`: there is no such chunk. Empty: the range is beyond the chunk's end.
     ChunkRead(ChunkToken, Result<Option<Bytes>, ReadError>),
+    /// `None`: there is no such piece.
+    PieceRead(ChunkToken, Result<Option<Box<PieceSlice>>, ReadError>),
 }
 
 #[derive(Clone, Debug)]
@@ -68,8 +75,10 @@ pub struct MemoryStore {
     written: u64,
     /// The last durable batch of this run. `written - synced` equals `undo.len()`.
     synced: u64,
-    chunks: BTreeMap<(Partition, ChunkId), chunks::Chunk>,
-    operations: VecDeque<chunks::Operation>,
+    pieces: BTreeMap<PieceId, MemoryPiece>,
+    operations: VecDeque<(ChunkToken, Operation)>,
+    /// `None`: [`BLOCK_BYTES`].
+    block_bytes: Option<u32>,
     full: bool,
     exhausted: bool,
 }
@@ -78,6 +87,17 @@ impl MemoryStore {
     #[must_use]
     pub fn new() -> Self {
         Self::default()
+    }
+
+    /// Sets the length of the blocks that have a checksum each, so that tests can cut short chunks into
+    /// fragments. It must be the node's `block_bytes`, and must not change once the store holds a piece.
+    pub const fn set_block_bytes(&mut self, block_bytes: u32) {
+        self.block_bytes = Some(block_bytes);
+    }
+
+    #[must_use]
+    pub fn block_bytes(&self) -> u32 {
+        self.block_bytes.unwrap_or(BLOCK_BYTES)
     }
 
     /// Uses up half of the reserve, so that only deletions find room.
@@ -136,15 +156,35 @@ impl Storage for MemoryStore {
     }
 
     fn write_chunk(&mut self, token: ChunkToken, header: ChunkHeader, body: Bytes) {
-        self.queue_write(token, header, body);
+        self.operations
+            .push_back((token, Operation::Write(header, NewBody::Copy(body))));
+    }
+
+    fn write_piece(&mut self, token: ChunkToken, header: ChunkHeader, body: PieceBody) {
+        self.operations
+            .push_back((token, Operation::Write(header, NewBody::Piece(body))));
     }
 
     fn read_chunk(&mut self, token: ChunkToken, partition: Partition, id: ChunkId, from: u32, length: u32) {
-        self.queue_read(token, partition, id, from, length);
+        let range = ChunkSlice {
+            partition,
+            id,
+            from,
+            length,
+        };
+        self.operations.push_back((token, Operation::ReadChunk(range.into())));
+    }
+
+    fn read_piece(&mut self, token: ChunkToken, range: PieceRange) {
+        self.operations.push_back((token, Operation::ReadPiece(range)));
     }
 
     fn remove_chunks(&mut self, token: ChunkToken, chunks: Vec<(Partition, ChunkId)>) {
-        self.queue_removal(token, chunks);
+        self.operations.push_back((token, Operation::RemoveChunks(chunks)));
+    }
+
+    fn remove_pieces(&mut self, token: ChunkToken, pieces: Vec<PieceId>) {
+        self.operations.push_back((token, Operation::RemovePieces(pieces)));
     }
 
     fn chunks(
@@ -152,7 +192,7 @@ impl Storage for MemoryStore {
         partition: Partition,
         after: Option<ChunkId>,
         count_max: usize,
-    ) -> Result<Vec<ChunkHeader>, ReadError> {
-        Ok(self.chunk_headers(partition, after, count_max))
+    ) -> Result<Vec<StoredChunk>, ReadError> {
+        Ok(self.list_chunks(partition, after, count_max))
     }
 }

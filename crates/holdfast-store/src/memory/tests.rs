@@ -1,12 +1,14 @@
 //! What the in-memory store keeps and loses in a crash.
 
 use bytes::Bytes;
+use holdfast_core::types::erasure::{Piece, PieceBody, PieceRange};
 use holdfast_core::types::ids::{BucketId, ChunkId, ObjectKey, PartId, Partition};
 use holdfast_core::types::storage::{
     Batch, ChunkHeader, ChunkToken, ChunkWriteError, ReadError, Space, Storage, WriteSeq,
 };
 
 use super::{ChunkFault, MemoryStore, StoreEvent};
+use crate::piece::{block_checksums, checksums_of_copy, piece_id};
 
 fn put(store: &mut MemoryStore, key: &str, value: &str) -> WriteSeq {
     let mut batch = Batch::default();
@@ -135,7 +137,8 @@ fn chunks_appear_when_completed_and_a_crash_drops_those_under_way() {
     );
     store.crash();
     let held = store.chunks(Partition(7), None, 10).expect("readable");
-    assert_eq!(held, vec![header(2, 4)]);
+    let headers: Vec<_> = held.into_iter().map(|chunk| chunk.header).collect();
+    assert_eq!(headers, [header(2, 4)]);
     store.read_chunk(ChunkToken(4), Partition(7), header(2, 4).id, 1, 2);
     store.read_chunk(ChunkToken(5), Partition(7), header(1, 4).id, 1, 2);
     store.read_chunk(ChunkToken(6), Partition(7), header(2, 4).id, 9, 2);
@@ -165,4 +168,51 @@ fn a_full_disk_refuses_chunks_and_says_so() {
         store.take_events(),
         vec![StoreEvent::ChunkWritten(ChunkToken(2), Ok(()))]
     );
+}
+
+#[test]
+fn pieces_with_short_blocks_can_be_forged_and_damaged() {
+    let mut store = MemoryStore::new();
+    store.set_block_bytes(2);
+    for (index, bytes, repair_of_forged) in [(1, "ef", Err(ChunkWriteError::Mismatch)), (2, "wxyz", Ok(()))] {
+        let piece = Piece::from_bytes([2, 1, index]).expect("a fragment");
+        let (id, bytes) = (piece_id(Partition(7), header(1, 6).id, piece), Bytes::from(bytes));
+        let mut checksums = checksums_of_copy(&block_checksums(b"abcdef", 2));
+        if piece.is_parity() {
+            checksums.of_parity = block_checksums(&bytes, 2);
+        }
+        let right = PieceBody {
+            piece,
+            checksums,
+            bytes,
+        };
+        let write = |store: &mut MemoryStore, body: &PieceBody, result| {
+            store.write_piece(ChunkToken(1), header(1, 6), body.clone());
+            assert_eq!(store.chunk_ops(), [StoreEvent::ChunkWritten(ChunkToken(1), result)]);
+        };
+        write(&mut store, &right, Ok(()));
+        assert!(!store.forge_piece(id, "too long".into()));
+        assert!(store.forge_piece(id, vec![0; right.bytes.len()].into()));
+        let forged = store.piece(id).expect("stored").body.clone();
+        assert_ne!(forged.bytes, right.bytes);
+        write(&mut store, &forged, Ok(()));
+        write(&mut store, &right, repair_of_forged);
+
+        assert!(store.corrupt_piece(id) && !store.has_piece(id));
+        store.read_piece(
+            ChunkToken(2),
+            PieceRange {
+                id,
+                from: 0,
+                length: 1,
+                with_checksums: false,
+            },
+        );
+        assert_eq!(
+            store.chunk_ops(),
+            [StoreEvent::PieceRead(ChunkToken(2), Err(ReadError::Corrupt))]
+        );
+        write(&mut store, &right, Ok(()));
+        assert!(store.has_piece(id) && store.pieces().any(|stored| stored.body == right));
+    }
 }

@@ -41,18 +41,23 @@ const JOURNALS_MAX: usize = if cfg!(test) { 2 } else { 8 };
 const NO_ROW: &[u8] = &[0xff; 3];
 
 impl RowStore {
+    fn with_memtable_limits(&self) -> impl Iterator<Item = (&Keyspace, u64)> {
+        let all = self.keyspaces.iter().zip(self.memtable_bytes_max);
+        all.filter_map(|(keyspace, bytes_max)| Some((keyspace.get()?, bytes_max)))
+    }
+
     /// Waits until all memtables have room.
     pub(crate) fn wait_for_room(&self) -> Result<(), StoreFailure> {
         if !self.rotation_due.load(Ordering::Relaxed) {
             return Ok(());
         }
-        let is_crowded = |place: usize| {
-            let tree = &self.keyspaces[place].tree;
-            tree.active_memtable().size() > self.memtable_bytes_max[place].saturating_mul(OVERSIZE_MAX)
+        let is_crowded = |(keyspace, bytes_max): (&Keyspace, u64)| {
+            let tree = &keyspace.tree;
+            tree.active_memtable().size() > bytes_max.saturating_mul(OVERSIZE_MAX)
                 && tree.sealed_memtable_count() >= SEALED_COUNT_MAX
         };
         let begun = Instant::now();
-        while (0..KeyspaceId::COUNT).any(is_crowded) {
+        while self.with_memtable_limits().any(is_crowded) {
             self.check_health()?;
             if begun.elapsed() > ROOM_WAIT_MAX {
                 let cause = format!("nothing was flushed for {} s", ROOM_WAIT_MAX.as_secs());
@@ -75,7 +80,7 @@ impl RowStore {
         if !self.rotation_due.swap(false, Ordering::Relaxed) {
             return;
         }
-        for (keyspace, bytes_max) in self.keyspaces.iter().zip(self.memtable_bytes_max) {
+        for (keyspace, bytes_max) in self.with_memtable_limits() {
             let bytes = keyspace.tree.active_memtable().size();
             if bytes <= bytes_max {
                 continue;
@@ -97,10 +102,10 @@ impl RowStore {
     pub(crate) fn flush_idle(&self) -> Result<bool, StoreFailure> {
         let mut flushing = false;
         let is_worth_it = |keyspace: &Keyspace| keyspace.tree.active_memtable().size() >= IDLE_FLUSH_BYTES_MIN;
-        if !self.keyspaces.iter().any(is_worth_it) {
+        if !self.existing().any(is_worth_it) {
             return Ok(false);
         }
-        for keyspace in &self.keyspaces {
+        for keyspace in self.existing() {
             let is_small = keyspace.tree.active_memtable().size() < IDLE_FLUSH_TOO_BYTES_MIN;
             if !is_small && keyspace.tree.sealed_memtable_count() < SEALED_COUNT_MAX {
                 flushing |= rotate(keyspace);
@@ -141,7 +146,7 @@ impl RowStore {
             // The next write reports the reason.
             return;
         }
-        for keyspace in &self.keyspaces {
+        for keyspace in self.existing() {
             if keyspace.tree.sealed_memtable_count() < SEALED_COUNT_MAX {
                 rotate(keyspace);
             }

@@ -1,7 +1,7 @@
 //! How each keyspace is tuned, and why. The figures come from `examples/measure.rs`.
 
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use fjall::compaction::Leveled;
 use fjall::config::{CompressionPolicy, PartitioningPolicy, RestartIntervalPolicy};
@@ -32,7 +32,11 @@ const JOURNALS_BYTES_MAX: u64 = 192 << 20;
 /// would leave dead bodies in small stores: of ten such files, one is rewritten.
 pub(super) const RENEWED_AT_ONCE: f32 = 0.1;
 
-pub(super) fn open(directory: &Path, options: &Options) -> fjall::Result<(Database, [Keyspace; KeyspaceId::COUNT])> {
+/// The keyspaces by their index. `Strays` is created with its first row, so that a store without erasure codes has
+/// the same files and uses the same memory as before there were any.
+pub(super) type Keyspaces = [OnceLock<Keyspace>; KeyspaceId::COUNT];
+
+pub(super) fn open(directory: &Path, options: &Options) -> fjall::Result<(Database, Keyspaces)> {
     let database = Database::builder(directory)
         .cache_size(options.cache_bytes / 2)
         .worker_threads(WORKER_THREADS)
@@ -40,14 +44,17 @@ pub(super) fn open(directory: &Path, options: &Options) -> fjall::Result<(Databa
         .max_cached_files(Some(options.table_files_max))
         .with_compaction_filter_factories(IdleCallback::when_marks_are_compacted(options.on_idle))
         .open()?;
-    let mut keyspaces = Vec::with_capacity(KeyspaceId::COUNT);
+    let mut keyspaces = Keyspaces::default();
     for id in KeyspaceId::all() {
-        keyspaces.push(database.keyspace(id.name(), || tuning(id))?);
+        if id != KeyspaceId::Space(Space::Strays) || database.keyspace_exists(id.name()) {
+            keyspaces[id.index()] = open_or_create(&database, id)?.into();
+        }
     }
-    match keyspaces.try_into() {
-        Ok(keyspaces) => Ok((database, keyspaces)),
-        Err(_) => unreachable!("one keyspace was opened for each id"),
-    }
+    Ok((database, keyspaces))
+}
+
+pub(super) fn open_or_create(database: &Database, id: KeyspaceId) -> fjall::Result<Keyspace> {
+    database.keyspace(id.name(), || tuning(id))
 }
 
 fn tuning(id: KeyspaceId) -> KeyspaceCreateOptions {
@@ -101,7 +108,8 @@ pub(super) fn memtable_bytes_max(id: KeyspaceId, options: &Options) -> u64 {
             | Space::Dead
             | Space::Registers
             | Space::Receipts
-            | Space::HintVersions,
+            | Space::HintVersions
+            | Space::Strays,
         )
         | KeyspaceId::Marks => SMALL_MEMTABLE_BYTES,
     }

@@ -4,11 +4,12 @@ use std::fs::File;
 use std::io::IoSliceMut;
 use std::os::unix::fs::FileExt;
 
+use holdfast_core::types::erasure::PieceRange;
 use holdfast_core::types::storage::{ChunkHeader, ReadError};
 use holdfast_store::{CachedRead, ChunkSlice, RANGE_BYTES};
 use rustix::io::{ReadWriteFlags, preadv2};
 
-use crate::subject::{OnDisk, Subject, chunk, next_token};
+use crate::subject::{OnDisk, Subject, chunk, cut, fragment, next_token, piece_id};
 
 fn read_cached(store: &OnDisk, header: &ChunkHeader, from: u32, length: u32) -> CachedRead {
     store.engine.as_ref().expect("open").read_cached(ChunkSlice {
@@ -48,6 +49,43 @@ fn a_large_range_enters_the_page_cache_with_its_third_read() {
         assert_eq!(read_cached(&store, &header, from, 0), CachedRead::Hit("".into()));
         file.write_all_at(b"damage", 3 << 19).expect("written");
         assert_eq!(read_cached(&store, &header, from, length), CachedRead::Unavailable);
+    }
+}
+
+/// The second fragment of 3+2 begins within the second range of its chunk, and ends within the third.
+#[test]
+fn the_ranges_of_a_fragment_are_admitted_like_those_of_a_copy() {
+    let mut store = OnDisk::new("fragment-admission");
+    let (header, body) = chunk(1, 4 << 20);
+    let piece = cut(&body, fragment(3, 2, 1));
+    assert_eq!(store.write_piece(&header, &piece), Ok(()));
+    let (id, length) = (piece_id(&header, piece.piece), 10 << 16);
+    let read_cached = |store: &mut OnDisk| {
+        store.engine().read_piece_cached(PieceRange {
+            id,
+            from: 0,
+            length,
+            with_checksums: false,
+        })
+    };
+    let read = |store: &mut OnDisk, from, with_checksums| {
+        let slice = store.read_piece(&header, id.piece, from, length, with_checksums);
+        *slice.expect("undamaged").expect("stored")
+    };
+    for _ in 0..3 {
+        // Neither a repair nor a read of the next range counts.
+        read(&mut store, 0, true);
+        read(&mut store, length, false);
+    }
+    for _ in 0..2 {
+        assert!(read_cached(&mut store) == CachedRead::Miss);
+        read(&mut store, 0, false);
+    }
+    let file = segment(&store);
+    if preadv2(&file, &mut [IoSliceMut::new(&mut [0])], 1 << 60, ReadWriteFlags::NOWAIT).is_ok() {
+        let slice = read(&mut store, 0, false);
+        assert!(slice.bytes == piece.bytes[..length as usize]);
+        assert!(read_cached(&mut store) == CachedRead::Hit(slice));
     }
 }
 

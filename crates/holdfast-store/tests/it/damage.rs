@@ -30,13 +30,13 @@ pub fn find(bytes: &[u8], pattern: &[u8]) -> Option<usize> {
     bytes.windows(pattern.len()).position(|window| window == pattern)
 }
 
-fn flip(path: &Path, place: usize) {
+pub fn flip(path: &Path, place: usize) {
     let mut bytes = fs::read(path).expect("readable");
     bytes[place] ^= 0x40;
     fs::write(path, bytes).expect("written");
 }
 
-fn segment(subject: &OnDisk, number: u32) -> PathBuf {
+pub fn segment(subject: &OnDisk, number: u32) -> PathBuf {
     subject.directory.join(format!("segments/{number:08}.seg"))
 }
 

@@ -13,11 +13,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast_core::types::storage::{ChunkToken, ChunkWriteError, ReadError, Storage, WriteSeq};
+use holdfast_core::types::storage::{ChunkToken, ChunkWriteError, PieceSlice, ReadError, Storage, WriteSeq};
 use holdfast_store::{Completions, Options, StoreFailure};
 
-use crate::subject::{STARTS_A_PROCESS, TempDir, chunk, open_engine};
-use crate::workload::{Acknowledged, Dice, batch, chunk_bytes, verify};
+use crate::subject::{STARTS_A_PROCESS, TempDir, open_engine};
+use crate::workload::{Acknowledged, Dice, batch, send_chunk, verify};
 
 const DIRECTORY: &str = "HOLDFAST_KILL_DIRECTORY";
 const FIRST: &str = "HOLDFAST_KILL_FIRST";
@@ -157,6 +157,8 @@ impl Completions for Teller {
 
     fn chunk_read(&self, _: ChunkToken, _: Result<Option<Bytes>, ReadError>) {}
 
+    fn piece_read(&self, _: ChunkToken, _: Result<Option<Box<PieceSlice>>, ReadError>) {}
+
     fn chunks_removed(&self, _: ChunkToken, _: Result<(), ChunkWriteError>) {}
 
     fn failed(&self, failure: StoreFailure) {
@@ -191,8 +193,7 @@ fn victim() {
         }
         if counter % 4 == 0 && chunks_begun < teller.chunks_done.load(Ordering::SeqCst) + 8 {
             let number = (first / 1000 + chunks_begun) as u32;
-            let (header, body) = chunk(number, chunk_bytes(number));
-            engine.write_chunk(ChunkToken(number.into()), header, body);
+            send_chunk(&mut engine, number);
             chunks_begun += 1;
         }
     }

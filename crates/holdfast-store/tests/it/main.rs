@@ -3,6 +3,7 @@
 //! - `suite`: the promises of the `Storage` trait, for the engine and the in-memory store
 //! - `model`: random histories of both stores against a model
 //! - `damage`: flipped bytes and torn tails
+//! - `fragments`: their space, format, damage and recovery
 //! - `kill`: `kill -9` at random moments
 //! - `power_cut`: recovery from what completed syncs covered, and proof that each sync is needed
 //! - `refusing_disk`: a disk that refuses writes, while the kernel still has them
@@ -13,6 +14,7 @@
 
 mod cached_reads;
 mod damage;
+mod fragments;
 mod idle;
 mod kill;
 mod model;

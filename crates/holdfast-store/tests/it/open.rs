@@ -87,12 +87,12 @@ fn a_directory_that_must_not_be_touched_is_refused() {
 fn a_newer_format_is_refused() {
     let mut subject = OnDisk::new("newer");
     subject.close();
-    fs::write(subject.directory.join("FORMAT"), "holdfast-store 3\n").expect("written");
+    fs::write(subject.directory.join("FORMAT"), "holdfast-store 4\n").expect("written");
     assert!(matches!(
         refused(&subject.directory),
         OpenError::NewerFormat {
-            found: 3,
-            supported: 2,
+            found: 4,
+            supported: 3,
             ..
         }
     ));
@@ -101,7 +101,7 @@ fn a_newer_format_is_refused() {
 #[test]
 fn the_format_is_raised_by_the_first_row_that_needs_it_and_stays() {
     let options = Options {
-        needs_newest_format: |_, key, _| key == b"newer",
+        needs_versions_format: |_, key, _| key == b"newer",
         ..Options::default()
     };
     let mut subject = OnDisk::with_options("raised", options);
@@ -116,7 +116,7 @@ fn the_format_is_raised_by_the_first_row_that_needs_it_and_stays() {
         );
         subject.close();
         subject.open();
-        assert_eq!(subject.engine().has_newest_format(), format == 2);
+        assert_eq!(subject.engine().format() as u32, format);
     }
 }
 

@@ -22,11 +22,11 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
-use holdfast_core::types::storage::{ChunkToken, ChunkWriteError, ReadError, Storage, WriteSeq};
-use holdfast_store::{Completions, Engine, Observer, Options, SharedObserver, StoreFailure, WhichSync};
+use holdfast_core::types::storage::{ChunkToken, ChunkWriteError, PieceSlice, ReadError, Storage, WriteSeq};
+use holdfast_store::{Completions, Engine, Observer, Options, SharedObserver, StoreFailure, StoreFormat, WhichSync};
 
 use crate::subject::{TempDir, chunk, open_engine};
-use crate::workload::{Acknowledged, Dice, batch, chunk_bytes, verify};
+use crate::workload::{Acknowledged, Dice, batch, chunk_bytes, send_chunk, verify};
 
 const PAGE: usize = 4096;
 
@@ -130,6 +130,10 @@ impl History {
         let completions: Arc<dyn Completions> = listener.clone();
         // Only an omitted sync can keep the store from opening. The check after this reports it.
         if let Ok(mut engine) = open_engine(&data(&self.disk), options, completions) {
+            if matches!(ending, Ending::Kill) {
+                // The first fragment renames FORMAT, which must not happen while the files are copied.
+                engine.raise_format(StoreFormat::Fragments).expect("raised");
+            }
             let steps = self.work(&mut engine, &listener, first);
             // First what was acknowledged, then what is durable. In the reverse order, a sync
             // between the two would look like a loss.
@@ -235,11 +239,6 @@ impl History {
     }
 }
 
-fn send_chunk(engine: &mut Engine, number: u32) {
-    let (header, body) = chunk(number, chunk_bytes(number));
-    engine.write_chunk(ChunkToken(number.into()), header, body);
-}
-
 #[derive(Default)]
 struct Listener {
     synced: AtomicU64,
@@ -284,6 +283,8 @@ impl Completions for Listener {
     }
 
     fn chunk_read(&self, _: ChunkToken, _: Result<Option<Bytes>, ReadError>) {}
+
+    fn piece_read(&self, _: ChunkToken, _: Result<Option<Box<PieceSlice>>, ReadError>) {}
 
     fn chunks_removed(&self, token: ChunkToken, result: Result<(), ChunkWriteError>) {
         result.expect("removed");
@@ -506,7 +507,7 @@ fn tear(durable: &[u8], live: &[u8], dice: &mut Dice) -> Vec<u8> {
     bytes
 }
 
-fn copy_tree(from: &Path, to: &Path) {
+pub fn copy_tree(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("made");
     for entry in fs::read_dir(from).expect("readable").flatten() {
         let target = to.join(entry.file_name());

@@ -6,7 +6,7 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use crate::subject::{OnDisk, Subject, chunk};
 
 /// Bytes that the segments use on the disk.
-fn taken_bytes(subject: &OnDisk) -> u64 {
+pub fn taken_bytes(subject: &OnDisk) -> u64 {
     let segments = fs::read_dir(subject.directory.join("segments")).expect("readable");
     let blocks = segments.flatten().map(|file| file.metadata().expect("there").blocks());
     blocks.sum::<u64>() * 512

@@ -7,12 +7,17 @@ use std::sync::{Arc, Condvar, Mutex, RwLock};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use holdfast_core::types::erasure::{BLOCK_BYTES, Checksums, Piece, PieceBody, PieceChecksums, PieceId, PieceRange};
 use holdfast_core::types::ids::{BucketId, ChunkId, ObjectKey, PartId, Partition};
 use holdfast_core::types::storage::{
-    Batch, ChunkHeader, ChunkToken, ChunkWriteError, ReadError, Space, Storage, Visit, WriteSeq,
+    Batch, ChunkHeader, ChunkToken, ChunkWriteError, PieceSlice, ReadError, Space, Storage, Visit, WriteSeq,
 };
 use holdfast_store::memory::StoreEvent;
 use holdfast_store::{Completions, Engine, MemoryStore, OpenError, Options, StoreFailure};
+
+pub const BLOCK: usize = BLOCK_BYTES as usize;
+
+pub type PieceRead = Result<Option<Box<PieceSlice>>, ReadError>;
 
 /// Held exclusively while a test starts a process. Until that process runs its own program, it also
 /// has all files open that this one has, and so keeps the lock of a store that is closed meanwhile.
@@ -102,6 +107,10 @@ impl Completions for Recorder {
         self.record(StoreEvent::ChunkRead(token, result));
     }
 
+    fn piece_read(&self, token: ChunkToken, result: PieceRead) {
+        self.record(StoreEvent::PieceRead(token, result));
+    }
+
     fn chunks_removed(&self, token: ChunkToken, result: Result<(), ChunkWriteError>) {
         self.record(StoreEvent::ChunksRemoved(token, result));
     }
@@ -123,6 +132,8 @@ pub trait Subject {
     fn chunks_removed(&mut self, token: ChunkToken) -> Result<(), ChunkWriteError>;
     /// Waits for the end of a chunk read.
     fn chunk_read(&mut self, token: ChunkToken) -> Result<Option<Bytes>, ReadError>;
+    /// Waits for the end of a read of a piece.
+    fn piece_read(&mut self, token: ChunkToken) -> PieceRead;
 
     fn put(&mut self, space: Space, key: &str, value: &str) -> WriteSeq {
         let mut batch = Batch::default();
@@ -164,6 +175,54 @@ pub trait Subject {
         self.storage()
             .read_chunk(token, header.partition, header.id, from, length);
         self.chunk_read(token)
+    }
+
+    fn write_piece(&mut self, header: &ChunkHeader, body: &PieceBody) -> Result<(), ChunkWriteError> {
+        let token = next_token();
+        self.storage().write_piece(token, header.clone(), body.clone());
+        self.chunk_written(token)
+    }
+
+    fn remove_pieces(&mut self, header: &ChunkHeader, pieces: &[Piece]) -> Result<(), ChunkWriteError> {
+        let token = next_token();
+        let ids = pieces.iter().map(|piece| piece_id(header, *piece));
+        self.storage().remove_pieces(token, ids.collect());
+        self.chunks_removed(token)
+    }
+
+    fn read_piece(
+        &mut self,
+        header: &ChunkHeader,
+        piece: Piece,
+        from: u32,
+        length: u32,
+        with_checksums: bool,
+    ) -> PieceRead {
+        let (token, id) = (next_token(), piece_id(header, piece));
+        self.storage().read_piece(
+            token,
+            PieceRange {
+                id,
+                from,
+                length,
+                with_checksums,
+            },
+        );
+        self.piece_read(token)
+    }
+
+    /// Reads a piece with its checksums, as a repair does.
+    fn whole_piece(&mut self, header: &ChunkHeader, piece: Piece) -> Result<Option<PieceBody>, ReadError> {
+        Ok(self.read_piece(header, piece, 0, u32::MAX, true)?.map(|slice| {
+            let (stored, checksums) = slice.record.expect("asked for");
+            assert_eq!(&stored, header);
+            let bytes = slice.bytes;
+            PieceBody {
+                piece,
+                checksums,
+                bytes,
+            }
+        }))
     }
 }
 
@@ -273,6 +332,13 @@ impl Subject for OnDisk {
             _ => None,
         })
     }
+
+    fn piece_read(&mut self, token: ChunkToken) -> PieceRead {
+        self.recorder.wait(|event| match event {
+            StoreEvent::PieceRead(of, result) if *of == token => Some(result.clone()),
+            _ => None,
+        })
+    }
 }
 
 #[derive(Default)]
@@ -314,6 +380,13 @@ impl Subject for InMemory {
             other => panic!("not a chunk read: {other:?}"),
         }
     }
+
+    fn piece_read(&mut self, token: ChunkToken) -> PieceRead {
+        match self.store.complete_chunk_op(token, Default::default()) {
+            Some(StoreEvent::PieceRead(_, result)) => result,
+            other => panic!("not a read of a piece: {other:?}"),
+        }
+    }
 }
 
 /// A chunk whose bytes follow from its number.
@@ -339,4 +412,43 @@ pub fn chunk(number: u32, length: usize) -> (ChunkHeader, Bytes) {
         state as u8
     });
     (header, body.take(length).collect())
+}
+
+pub fn fragment(k: u8, m: u8, index: u8) -> Piece {
+    Piece::from_bytes([k, m, index]).expect("a fragment")
+}
+
+pub fn piece_id(header: &ChunkHeader, piece: Piece) -> PieceId {
+    PieceId {
+        partition: header.partition,
+        chunk: header.id,
+        piece,
+    }
+}
+
+fn checksums(bytes: &[u8]) -> Vec<u64> {
+    let checksum = |block| crc_fast::checksum(crc_fast::CrcAlgorithm::Crc64Nvme, block);
+    bytes.chunks(BLOCK).map(checksum).collect()
+}
+
+/// A piece of a chunk. The store knows no arithmetic, so any bytes of the right length serve as parity.
+pub fn cut(chunk: &Bytes, piece: Piece) -> PieceBody {
+    let run = piece.run(chunk.len() as u32, BLOCK_BYTES);
+    let body = PieceBody {
+        piece,
+        checksums: PieceChecksums {
+            of_chunk: Checksums(checksums(chunk).into()),
+            of_parity: Vec::new(),
+        },
+        bytes: chunk.slice(run.start as usize..run.end as usize),
+    };
+    if piece.is_parity() { other_parity(&body) } else { body }
+}
+
+/// Parity of the same chunk with other bytes, which match its own checksums.
+pub fn other_parity(parity: &PieceBody) -> PieceBody {
+    let mut other = parity.clone();
+    other.bytes = parity.bytes.iter().map(|byte| byte.wrapping_add(1)).collect();
+    other.checksums.of_parity = checksums(&other.bytes);
+    other
 }

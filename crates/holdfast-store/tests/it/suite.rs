@@ -1,10 +1,13 @@
 //! The promises of the `Storage` trait, tested on both stores.
 
 use bytes::Bytes;
+use holdfast_core::types::erasure::{Checksums, Piece};
 use holdfast_core::types::ids::{ChunkId, PartId, Partition};
-use holdfast_core::types::storage::{Batch, ChunkWriteError, Space, Storage, Visit, WriteSeq};
+use holdfast_core::types::storage::{
+    Batch, ChunkHeader, ChunkWriteError, Space, Storage, StoredChunk, StoredPiece, Visit, WriteSeq,
+};
 
-use crate::subject::{InMemory, OnDisk, Subject, chunk};
+use crate::subject::{BLOCK, InMemory, OnDisk, Subject, chunk, cut, fragment, other_parity};
 
 /// Declares a test for both stores.
 macro_rules! both {
@@ -37,6 +40,11 @@ both! {
     removed_chunks_are_gone_and_may_come_again
     a_chunk_that_contradicts_its_header_is_refused
     many_chunks_at_once_all_end
+    pieces_come_back_whole_and_in_ranges
+    a_piece_that_contradicts_its_checksums_is_refused
+    a_stored_piece_keeps_its_list_but_parity_is_replaced
+    no_page_splits_the_pieces_of_a_chunk
+    removals_take_the_named_pieces_or_all
 }
 
 fn writes_are_visible_at_once_and_numbered_from_one(subject: &mut dyn Subject) {
@@ -181,7 +189,6 @@ fn large_rows_come_back(subject: &mut dyn Subject) {
 }
 
 fn chunks_come_back_whole_and_in_ranges(subject: &mut dyn Subject) {
-    const BLOCK: usize = 64 << 10;
     for (number, length) in [
         (1, 0),
         (2, 1),
@@ -234,7 +241,20 @@ fn writing_a_chunk_again_changes_nothing(subject: &mut dyn Subject) {
     let (_, other) = chunk(2, 100_000);
     assert_eq!(subject.write_chunk(&header, &other), Ok(()));
     assert_eq!(subject.read_chunk(&header, 0, u32::MAX), Ok(Some(body)));
-    assert_eq!(subject.storage().chunks(header.partition, None, 10), Ok(vec![header]));
+    assert_eq!(listed(subject, header.partition, None, 10), [header]);
+}
+
+fn listed(
+    subject: &mut dyn Subject,
+    partition: Partition,
+    after: Option<ChunkId>,
+    count_max: usize,
+) -> Vec<ChunkHeader> {
+    let chunks = subject
+        .storage()
+        .chunks(partition, after, count_max)
+        .expect("undamaged");
+    chunks.into_iter().map(|chunk| chunk.header).collect()
 }
 
 fn chunks_are_listed_in_order_of_their_ids(subject: &mut dyn Subject) {
@@ -252,15 +272,16 @@ fn chunks_are_listed_in_order_of_their_ids(subject: &mut dyn Subject) {
     }
     headers.sort_by_key(|header| header.id);
     let partition = headers[0].partition;
-    let storage = subject.storage();
-    assert_eq!(storage.chunks(partition, None, 100), Ok(headers.clone()));
-    assert_eq!(storage.chunks(partition, None, 2), Ok(headers[..2].to_vec()));
-    assert_eq!(storage.chunks(partition, None, 0), Ok(Vec::new()));
+    assert_eq!(listed(subject, partition, None, 100), headers);
+    assert_eq!(listed(subject, partition, None, 2), headers[..2]);
+    assert_eq!(listed(subject, partition, None, 0), []);
     for place in 0..headers.len() {
-        let after = Some(headers[place].id);
-        assert_eq!(storage.chunks(partition, after, 100), Ok(headers[place + 1..].to_vec()));
+        assert_eq!(
+            listed(subject, partition, Some(headers[place].id), 100),
+            headers[place + 1..]
+        );
     }
-    assert_eq!(storage.chunks(Partition(u16::MAX), None, 100), Ok(Vec::new()));
+    assert_eq!(listed(subject, Partition(u16::MAX), None, 100), []);
 }
 
 fn chunks_survive_a_reopen(subject: &mut dyn Subject) {
@@ -330,6 +351,114 @@ fn many_chunks_at_once_all_end(subject: &mut dyn Subject) {
     }
     for (token, (_, body)) in tokens.into_iter().zip(&chunks) {
         assert_eq!(subject.chunk_read(token), Ok(Some(body.slice(1..1001))));
+    }
+}
+
+fn pieces_come_back_whole_and_in_ranges(subject: &mut dyn Subject) {
+    let pieces = [Piece::Copy, fragment(4, 2, 0), fragment(4, 2, 3), fragment(4, 2, 5)];
+    for (number, length) in [(1, 1), (2, 4 * BLOCK), (3, 6 * BLOCK - 7), (4, 4 << 20)] {
+        let (header, body) = chunk(number, length);
+        for piece in pieces.map(|piece| cut(&body, piece)) {
+            assert_eq!(subject.whole_piece(&header, piece.piece), Ok(None));
+            assert_eq!(subject.write_piece(&header, &piece), Ok(()));
+            let end = piece.bytes.len();
+            for (from, count) in [
+                (0, 0),
+                (1, BLOCK),
+                (BLOCK - 1, 2),
+                (end / 2, end),
+                (end, 1),
+                (end + 5, 1),
+            ] {
+                let read = subject.read_piece(&header, piece.piece, from as u32, count as u32, false);
+                let slice = read.expect("undamaged").expect("stored");
+                assert!(
+                    slice.bytes == piece.bytes[from.min(end)..(from + count).min(end)],
+                    "{count} bytes from {from}"
+                );
+                let expected = (header.length, piece.checksums.of_chunk.digest(), None);
+                assert_eq!((slice.chunk_length, slice.digest, slice.record), expected);
+            }
+            assert!(subject.whole_piece(&header, piece.piece) == Ok(Some(piece)));
+        }
+        assert!(subject.read_chunk(&header, 0, u32::MAX) == Ok(Some(body)));
+    }
+}
+
+fn a_piece_that_contradicts_its_checksums_is_refused(subject: &mut dyn Subject) {
+    let (header, body) = chunk(1, 4 * BLOCK);
+    for right in [Piece::Copy, fragment(2, 1, 1), fragment(2, 1, 2)].map(|piece| cut(&body, piece)) {
+        let mut wrong = [(); 5].map(|()| right.clone());
+        wrong[0].bytes = other_parity(&right).bytes;
+        wrong[1].bytes.truncate(BLOCK);
+        wrong[2].checksums.of_chunk = Checksums::default();
+        wrong[3].checksums.of_parity.push(0);
+        wrong[4].piece = fragment(2, 1, 0);
+        for piece in &wrong {
+            assert_eq!(subject.write_piece(&header, piece), Err(ChunkWriteError::Mismatch));
+        }
+    }
+    assert_eq!(listed(subject, header.partition, None, 9), []);
+}
+
+fn a_stored_piece_keeps_its_list_but_parity_is_replaced(subject: &mut dyn Subject) {
+    let ((header, body), (_, other_body)) = (chunk(1, 3 * BLOCK), chunk(2, 3 * BLOCK));
+    for piece in [Piece::Copy, fragment(2, 1, 1), fragment(2, 1, 2)] {
+        let first = cut(&body, piece);
+        assert_eq!(subject.write_piece(&header, &first), Ok(()));
+        assert_eq!(subject.write_piece(&header, &first), Ok(()));
+        assert_eq!(
+            subject.write_piece(&header, &cut(&other_body, piece)),
+            Err(ChunkWriteError::Mismatch)
+        );
+        assert!(subject.whole_piece(&header, piece) == Ok(Some(first)));
+    }
+    let replacement = other_parity(&cut(&body, fragment(2, 1, 2)));
+    assert_eq!(subject.write_piece(&header, &replacement), Ok(()));
+    subject.reopen();
+    assert!(subject.whole_piece(&header, replacement.piece) == Ok(Some(replacement)));
+}
+
+fn no_page_splits_the_pieces_of_a_chunk(subject: &mut dyn Subject) {
+    let all = [Piece::Copy, fragment(2, 1, 2), fragment(2, 2, 0), fragment(12, 4, 15)];
+    let mut expected = Vec::new();
+    for (number, pieces) in [(1, &all[..]), (6, &all[..1]), (11, &all[1..]), (16, &all[3..])] {
+        let (header, body) = chunk(number, 2 * BLOCK + 1);
+        for piece in pieces.iter().rev() {
+            assert_eq!(subject.write_piece(&header, &cut(&body, *piece)), Ok(()));
+        }
+        let digest = cut(&body, Piece::Copy).checksums.of_chunk.digest();
+        let pieces = pieces.iter().map(|&piece| StoredPiece { piece, digest }).collect();
+        expected.push(StoredChunk { header, pieces });
+    }
+    for first in 0..=4_usize {
+        let after = first.checked_sub(1).map(|before| expected[before].header.id);
+        for count_max in 0..=5 {
+            let page = subject.storage().chunks(expected[0].header.partition, after, count_max);
+            assert_eq!(page.expect("undamaged"), expected[first..(first + count_max).min(4)]);
+        }
+    }
+}
+
+fn removals_take_the_named_pieces_or_all(subject: &mut dyn Subject) {
+    let pieces = [Piece::Copy, fragment(2, 1, 0), fragment(2, 1, 2), fragment(2, 2, 0)];
+    let [(gone, body), (thinned, _)] = [1, 6].map(|number| chunk(number, 2 * BLOCK));
+    for piece in pieces {
+        assert_eq!(subject.write_piece(&gone, &cut(&body, piece)), Ok(()));
+        assert_eq!(subject.write_piece(&thinned, &cut(&body, piece)), Ok(()));
+    }
+    assert_eq!(subject.remove_chunks(std::slice::from_ref(&gone)), Ok(()));
+    assert_eq!(
+        subject.remove_pieces(&thinned, &[pieces[0], pieces[1], fragment(2, 1, 1)]),
+        Ok(())
+    );
+    for _ in 0..2 {
+        for (place, piece) in pieces.into_iter().enumerate() {
+            assert_eq!(subject.whole_piece(&gone, piece), Ok(None));
+            assert!(subject.whole_piece(&thinned, piece) == Ok((place >= 2).then(|| cut(&body, piece))));
+        }
+        assert_eq!(subject.read_chunk(&thinned, 0, 1), Ok(None), "fragments are no copy");
+        subject.reopen();
     }
 }
 

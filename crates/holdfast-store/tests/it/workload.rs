@@ -1,13 +1,14 @@
-//! Writes whose survival can be verified: rows with a counter, each with a body, and chunks that
-//! follow from their number.
+//! Writes whose survival can be verified: rows with a counter, each with a body, and copies and
+//! fragments of chunks that follow from their number.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-use holdfast_core::types::storage::{Batch, Space, Storage};
-use holdfast_store::Options;
+use holdfast_core::types::erasure::Piece;
+use holdfast_core::types::storage::{Batch, ChunkToken, Space, Storage};
+use holdfast_store::{Engine, Options, StoreFormat};
 
-use crate::subject::{OnDisk, Subject, chunk, open_engine};
+use crate::subject::{OnDisk, Subject, chunk, cut, fragment, open_engine};
 
 /// Few keys, so that most writes replace one.
 const KEYS: u64 = 50;
@@ -53,6 +54,20 @@ pub fn chunk_bytes(number: u32) -> usize {
     33_000 + (number as usize * 7919) % 200_000
 }
 
+/// Half of all chunks are copies, and the others data or parity fragments.
+fn piece_of(number: u32) -> Piece {
+    [Piece::Copy, fragment(2, 1, 0), Piece::Copy, fragment(2, 1, 2)][(number + number / 1000) as usize % 4]
+}
+
+/// Begins to write a piece of a chunk. The chunk's number is the token.
+pub fn send_chunk(engine: &mut Engine, number: u32) {
+    let (token, (header, body)) = (ChunkToken(number.into()), chunk(number, chunk_bytes(number)));
+    match piece_of(number) {
+        Piece::Copy => engine.write_chunk(token, header, body),
+        piece => engine.write_piece(token, header, cut(&body, piece)),
+    }
+}
+
 /// Opens the directory and checks that it has everything acknowledged.
 pub fn verify(
     directory: &Path,
@@ -79,21 +94,25 @@ pub fn verify(
     }
     for number in &acknowledged.chunks {
         let (header, body) = chunk(*number, chunk_bytes(*number));
-        match subject.read_chunk(&header, 0, u32::MAX) {
-            Ok(Some(found)) if found == body => {}
+        let piece = piece_of(*number);
+        if piece != Piece::Copy && subject.engine().format() != StoreFormat::Fragments {
+            return Err(format!("fragment {number} was acknowledged in a store of an earlier format").into());
+        }
+        match subject.whole_piece(&header, piece) {
+            Ok(Some(found)) if found == cut(&body, piece) => {}
             other => {
-                let other = other.map(|found| found.map(|found| found.len()));
+                let other = other.map(|found| found.map(|found| found.bytes.len()));
                 return Err(format!("chunk {number} was acknowledged, found {other:?}").into());
             }
         }
         let listed = subject.engine().chunks(header.partition, None, usize::MAX);
-        if !listed.is_ok_and(|headers| headers.contains(&header)) {
+        if !listed.is_ok_and(|chunks| chunks.iter().any(|chunk| chunk.header == header && chunk.holds(piece))) {
             return Err(format!("chunk {number} is not listed").into());
         }
     }
     for number in &acknowledged.removed {
         let (header, _) = chunk(*number, chunk_bytes(*number));
-        let found = subject.read_chunk(&header, 0, 1);
+        let found = subject.read_piece(&header, piece_of(*number), 0, 1, false);
         if found != Ok(None) {
             return Err(format!("chunk {number} was removed, found {found:?}").into());
         }

@@ -304,7 +304,8 @@ impl RestArgs {
             Some(local_node) => local_node.admin_token(),
             None => Err(Failure::usage(
                 "no admin token is set",
-                "set HOLDFAST_ADMIN_TOKEN to the content of the file admin-token in any node's data directory",
+                "set HOLDFAST_ADMIN_TOKEN to the content of the file admin-token in any node's data directory, \
+                 or ask the cluster's operator to run the command",
             )),
         }
     }

@@ -10,6 +10,7 @@ use tokio::sync::mpsc;
 use holdfast_client::shell_quote::quote;
 
 use crate::dev::cluster::{DevCluster, DevLock, DevState, make_dir};
+use crate::dev::readiness::ReadinessProbe;
 use crate::dev::start::StartedNode;
 use crate::dev::{StartArgs, certificate, env_file, start, stop};
 use crate::failure::Failure;
@@ -84,7 +85,8 @@ async fn run_in(dir: &Path, args: &StartArgs, temporary: bool, json: bool) -> Re
         stop::all(&cluster).await;
         return Err(failure);
     }
-    print_ready(&cluster, args, &pids, temporary, json)?;
+    let code = ReadinessProbe::new(&cluster)?.default_code(&cluster).await;
+    print_ready(&cluster, args, &pids, code.as_deref(), temporary, json)?;
     drop(lock);
     if args.detach {
         return Ok(());
@@ -170,6 +172,7 @@ fn print_ready(
     cluster: &DevCluster,
     args: &StartArgs,
     pids: &[i32],
+    code: Option<&str>,
     temporary: bool,
     json: bool,
 ) -> Result<(), Failure> {
@@ -184,7 +187,7 @@ fn print_ready(
             json!({
                 "data": cluster.dir, "s3": s3, "rest": rest, "pids": pids, "region": state.region,
                 "access_key": state.access_key, "secret_key": state.secret_key, "admin_token": state.admin_token,
-                "ca_bundle": cluster.ca_bundle(), "console": console,
+                "ca_bundle": cluster.ca_bundle(), "console": console, "erasure": code,
             })
         })?;
         return out.finish();
@@ -211,6 +214,7 @@ fn print_ready(
     lines.push(format!("secret key   {}", state.secret_key));
     lines.push(format!("admin token  {}", state.admin_token));
     lines.push(format!("region       {}", state.region));
+    lines.extend(code.map(|code| format!("erasure code {code}")));
     lines.push(format!("data         {}", cluster.dir.display()));
     if state.unsafe_no_sync {
         lines.push("WARNING      --unsafe-no-sync: writes are acknowledged before they are on disk".to_owned());

@@ -74,6 +74,16 @@ impl ReadinessProbe {
         Some(answer.token)
     }
 
+    /// The default erasure code. `None`: the cluster keeps copies, or its first node does not answer.
+    pub async fn default_code(&self, cluster: &DevCluster) -> Option<String> {
+        let url = format!("{}/v1/layout/status", cluster.rest_endpoint(cluster.nodes().first()?));
+        let request = self.http.get(url).bearer_auth(&cluster.state.admin_token);
+        let answer = request.timeout(Duration::from_secs(5)).send().await.ok()?;
+        let status: serde_json::Value = answer.json().await.ok()?;
+        let code = status["default_erasure"].as_str()?;
+        (code != "off").then(|| code.to_owned())
+    }
+
     /// Waits until a node is ready or its process has ended.
     pub async fn wait(&self, cluster: &DevCluster, node: &DevNode, process: &NodeProcess) -> Result<(), Failure> {
         let until = Instant::now() + READY_WITHIN;

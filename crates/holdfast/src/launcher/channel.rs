@@ -113,7 +113,10 @@ pub enum Report {
         removed: Vec<u64>,
     },
     /// It is about to accept clients.
-    Opening,
+    Opening {
+        /// The default erasure code, for the banner.
+        code: Option<String>,
+    },
     /// It accepts no more clients.
     Closed,
     GatherMetrics {

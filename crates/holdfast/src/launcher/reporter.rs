@@ -142,9 +142,9 @@ impl<'a> NodeReporter<'a> {
                 tokio::spawn(report_layouts(Arc::clone(self.link), node.clone()));
                 self.node = Some(node);
             }
-            NodeProgress::Opening(metrics, opened) => {
+            NodeProgress::Opening(metrics, code, opened) => {
                 (self.metrics, self.opened) = (Some(metrics), Some(opened));
-                self.link.send(&Report::Opening);
+                self.link.send(&Report::Opening { code });
             }
             NodeProgress::Closed => self.link.send(&Report::Closed),
             NodeProgress::Hung(_) => unreachable!("the callback has ended the process"),

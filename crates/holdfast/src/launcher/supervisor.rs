@@ -255,7 +255,7 @@ impl<'a> Supervisor<'a> {
                     self.disks[index].send(&Order::Invite);
                 }
             }
-            Report::Opening => self.open_to_clients(index),
+            Report::Opening { code } => self.open_to_clients(index, code.as_deref()),
             Report::Closed => disk.stage = WorkerStage::Closing,
             Report::GatherMetrics { request } => self.gather_metrics(index, request),
             Report::Metrics {
@@ -277,7 +277,7 @@ impl<'a> Supervisor<'a> {
         }
     }
 
-    fn open_to_clients(&mut self, index: usize) {
+    fn open_to_clients(&mut self, index: usize, code: Option<&str>) {
         self.disks[index].stage = WorkerStage::Serving;
         self.disks[index].clear_fault();
         self.publish();
@@ -294,7 +294,7 @@ impl<'a> Supervisor<'a> {
         }
         if !std::mem::replace(&mut self.has_served, true) && self.phase != Phase::Stopping {
             systemd::ready("serving");
-            welcome::show(&self.config.for_disk(index));
+            welcome::show(&self.config.for_disk(index), code);
         }
     }
 

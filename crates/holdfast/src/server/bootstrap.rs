@@ -1,5 +1,6 @@
 //! Makes a new node a member of a cluster: it founds one or joins one (rule L7).
 
+use holdfast_core::wire::{DISKS_LEVEL, ERASURE_LEVEL};
 use holdfast_node::cluster::RootKey;
 use holdfast_node::founding::{
     FoundConfig, Founder, FoundingError, JoinConfig, NodeDescription, Registration, SettingsError, found_alone, join,
@@ -70,7 +71,11 @@ pub async fn bootstrap(
                 write_secret(path, &token)?;
             }
             if let Some(worker) = worker {
-                founder.require_level(holdfast_core::wire::DISKS_LEVEL);
+                founder.require_level(if is_one_machine(config) {
+                    ERASURE_LEVEL
+                } else {
+                    DISKS_LEVEL
+                });
                 worker.report(NodeProgress::Founding(founder.token()));
             }
             if worker.is_none() || *members as usize > config.directories.len() {
@@ -161,13 +166,23 @@ fn describe(config: &ServerConfig, data_dir: &DataDir) -> NodeDescription {
     }
 }
 
+/// Whether the disks of this machine are all the members of the new cluster. Only then is it coded from the start,
+/// because a cluster of several machines reads coded chunks over the network, and not at all in a minority.
+fn is_one_machine(config: &ServerConfig) -> bool {
+    let disks = config.directories.len();
+    config.worker.is_some()
+        && matches!(config.bootstrap, BootstrapMode::Found { members, .. } if members as usize == disks)
+}
+
 fn encode_cluster(
     config: &ServerConfig,
     root: RootKey,
 ) -> impl FnOnce(&[Registration]) -> Result<Vec<u8>, SettingsError> {
     move |nodes| {
         let cluster = ClusterSpec::found(nodes, PARTITION_BITS, root)?;
-        Ok(if config.worker.is_some() {
+        Ok(if is_one_machine(config) {
+            cluster.of_disks().coded()
+        } else if config.worker.is_some() {
             cluster.of_disks()
         } else {
             cluster

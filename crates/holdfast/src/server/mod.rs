@@ -316,8 +316,9 @@ async fn serve(
     if let Some(tls) = frontends.tls_reloader().filter(|_| config.tls_auto) {
         renewing.spawn(auto_tls::renew(config.clone(), keyring, tls));
     }
+    let code = node.layout().default_code().map(|code| code.to_string());
     if let Some(worker) = worker {
-        worker.open(frontends.own_metrics()).await;
+        worker.open(frontends.own_metrics(), code.clone()).await;
     }
     let last_report = frontends.failure_reporter();
     let frontends = RunningFrontends::start(frontends);
@@ -328,7 +329,7 @@ async fn serve(
         "ready to serve"
     );
     if worker.is_none() {
-        welcome::show(config);
+        welcome::show(config, code.as_deref());
     }
     membership::log_next_step(node);
     let reason = tokio::select! {

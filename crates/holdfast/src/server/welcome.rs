@@ -8,7 +8,8 @@ use tracing::info;
 
 use crate::config::{LogFormat, ServerConfig};
 
-pub fn show(config: &ServerConfig) {
+/// `code` is the default erasure code, such as `4+2`.
+pub fn show(config: &ServerConfig, code: Option<&str>) {
     let data = std::path::absolute(&config.data).unwrap_or_else(|_| config.data.clone());
     let [root_key, admin_token] = ["root-key", "admin-token"].map(|name| data.join(name).display().to_string());
     let (s3, console) = (&config.s3_advertise, config.console_url());
@@ -16,6 +17,7 @@ pub fn show(config: &ServerConfig) {
         info!(
             console,
             s3,
+            erasure = code,
             root_key_file = root_key,
             admin_token_file = admin_token,
             "open the console, and sign in with the root key"
@@ -23,7 +25,7 @@ pub fn show(config: &ServerConfig) {
         return;
     }
     let env = format!("holdfast env --data {}", quote(&data.display().to_string()));
-    let lines = [
+    let mut lines = vec![
         "Holdfast is ready.".to_owned(),
         format!("console      {console}"),
         format!("S3           {s3}  (region {})", config.region),
@@ -31,5 +33,6 @@ pub fn show(config: &ServerConfig) {
         format!("admin token  in {admin_token}"),
         format!("for a shell  eval \"$({env})\""),
     ];
+    lines.extend(code.map(|code| format!("erasure code {code}  (see `holdfast cluster erasure`)")));
     let _ = std::io::stderr().write_all(format!("\n{}\n\n", lines.join("\n  ")).as_bytes());
 }

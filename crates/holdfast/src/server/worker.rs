@@ -25,8 +25,8 @@ pub enum NodeProgress {
     Founding(JoinToken),
     /// Its store is open, and it talks to other members.
     Running(RunningNode),
-    /// It accepts clients as soon as the sender is used.
-    Opening(OwnMetrics, oneshot::Sender<()>),
+    /// It accepts clients as soon as the sender is used. The text is the cluster's default erasure code.
+    Opening(OwnMetrics, Option<String>, oneshot::Sender<()>),
     /// It accepts no more clients.
     Closed,
     /// Its disk hangs. Every thread of the runtime may be blocked, so the callback must end the process itself.
@@ -39,9 +39,9 @@ impl Worker {
     }
 
     /// Waits until the launcher has stopped refusing clients, or it would close connections meant for this node.
-    pub async fn open(&self, metrics: OwnMetrics) {
+    pub async fn open(&self, metrics: OwnMetrics, code: Option<String>) {
         let (opened, is_open) = oneshot::channel();
-        self.report(NodeProgress::Opening(metrics, opened));
+        self.report(NodeProgress::Opening(metrics, code, opened));
         let _ = is_open.await;
     }
 }

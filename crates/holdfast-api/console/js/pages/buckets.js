@@ -2,6 +2,7 @@
 
 import { get, send } from "../api.js";
 import { empty, h, put, table } from "../dom.js";
+import { explainCode } from "../erasure.js";
 import { BUCKET_RULE, actionsColumn, button, checkbox, choice, feedback, fields, form, rowButton, text } from "../form.js";
 import { when } from "../format.js";
 import { live, on } from "../live.js";
@@ -49,6 +50,7 @@ export async function show(main, { query, session, signal }) {
       buckets.map((one) => [
         [h("a", { href: paths.bucket(one.name) }, one.name), (one.public || hasAcls(one)) && [" ", h("a", { class: "tag watch", href: paths.access(one.name) }, one.public ? "public" : "ACLs")],
           one.unsigned_writes && [" ", h("a", { class: "tag watch", href: paths.access(one.name) }, "unsigned writes")], versioningTag(one),
+          one.erasure && [" ", h("span", { class: "tag", title: explainCode(one.erasure) }, `erasure ${one.erasure}`)],
           one.importing && [" ", session.manages_keys ? h("a", { class: "tag watch", href: "/console/imports" }, "importing") : h("span", { class: "tag watch" }, "importing")],
           (one.restoring || one.replica) && [" ", h("span", { class: "tag watch" }, one.replica ? "replica" : "restoring")]],
         ...figures.get(one.name),

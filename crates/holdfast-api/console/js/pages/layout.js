@@ -2,6 +2,7 @@
 
 import { get, send } from "../api.js";
 import { command, confirm, field, h, put, s, state, table } from "../dom.js";
+import { codeCell, conversionPicture, explainCode } from "../erasure.js";
 import { button, feedback } from "../form.js";
 import { bytes, counted, when } from "../format.js";
 import { byName, grouped } from "../hosts.js";
@@ -16,16 +17,18 @@ export async function show(main, { session, signal }) {
   let [drawn, turn] = ["", 0];
 
   function draw() {
-    const { phase, sentence, percent, stuck } = now.progress;
-    put(told, h("h2", {}, sentence), phase !== "idle" && h("progress", { max: 100, value: percent || 0, "aria-label": "Progress" }),
-      stuck && h("p", {}, stuck.replaceAll("`", "")), h("p", { class: "dim" }, now.settings));
-    cancel.hidden = phase !== "filling";
+    const { phase, sentence, percent, stuck, conversion } = now.progress;
+    // A conversion rests during a change of the members. Then both are shown.
+    put(told, phase !== "converting" && [h("h2", {}, sentence), phase !== "idle" && h("progress", { max: 100, value: percent || 0, "aria-label": "Progress" }),
+      stuck && h("p", {}, stuck.replaceAll("`", ""))], conversion && conversionPicture(conversion), h("p", { class: "dim" }, now.settings),
+    now.default_erasure !== "off" && h("p", { class: "dim" }, `The default erasure code is ${now.default_erasure}. ${explainCode(now.default_erasure)}`));
+    cancel.hidden = phase !== "filling" && (phase !== "converting" || conversion.is_cancelled);
     // Drawing the table again would close an open menu.
     const key = now.stamp + now.members.map((one) => one.up) + now.buckets.map((one) => one.name);
     if (key === drawn) return;
     drawn = key;
     put(list, now.members_are_disks ? hostTables() : memberTable("Members", now.members, "Member"));
-    put(buckets, h("summary", {}, "Copies of buckets"), table("Copies", [["Bucket"], ["Copies"], ["Change to"]], now.buckets.map(bucket)));
+    put(buckets, h("summary", {}, "Copies of buckets"), table("Copies", [["Bucket"], ["Erasure code"], ["Copies"], ["Change to"]], now.buckets.map(bucket)));
     if (staged.size || copies.size) stage();
   }
 
@@ -47,8 +50,8 @@ export async function show(main, { session, signal }) {
         memberTable(`Disks of ${disks[0].host}`, disks.toSorted((a, b) => byName(a.name, b.name)), "Disk")))];
   }
 
-  function bucket({ name, copies: n, copies_before }) {
-    return [name, copies_before === n ? n : `${copies_before} → ${n}`, h("input", {
+  function bucket({ name, copies: n, copies_before, ...codes }) {
+    return [name, codeCell(codes), copies_before === n ? n : `${copies_before} → ${n}`, h("input", {
       type: "number", min: 1, max: 254, value: copies.get(name) ?? n, "aria-label": `Copies of ${name}`,
       on: { change: ({ target }) => {
         if (target.value && +target.value !== n) copies.set(name, +target.value);

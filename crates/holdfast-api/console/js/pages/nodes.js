@@ -17,7 +17,7 @@ export function show(main, { query, session, signal }) {
   const update = () => {
     if (!live.view) return;
     backup.textContent = live.view.backup?.message ?? "";
-    if (!live.view.members_are_disks) return void put(sheet, listed(live.view));
+    if (!live.view.members_are_disks) return void put(sheet, live.view.tolerance && h("p", {}, live.view.tolerance), listed(live.view));
     patch(hosts, bays(live.view, session.manages_keys));
     put(rows, figures.open && listed(live.view));
     if (hosts.isConnected) return;

@@ -177,15 +177,24 @@ function body(told) {
     [h("a", { href: paths.node(node) }, node), meter(chunks / most), count(chunks)]);
   const missing = told.chunks.filter((chunk) => chunk.state !== "present");
   const lost = missing.filter((chunk) => chunk.state === "lost").length;
+  const codes = [...new Set(told.chunks.map((chunk) => chunk.erasure).filter(Boolean))];
   const listed = [...missing, ...told.chunks.filter((chunk) => chunk.state === "present")].slice(0, 200);
   return h("div", { class: "stack" },
     h("p", {}, `${counted(told.chunks_in_all, "chunk")} in ${counted(told.parts, "part")}, each on its own nodes`,
       told.next ? `; of the first ${count(told.chunks.length)}:` : ":"),
-    lost > 0 && h("p", {}, state("alarm", `No node has ${counted(lost, "chunk")}.`)),
+    codes.map((code) => h("p", { class: "dim" }, `With the code ${code}, each node holds one fragment of a chunk, and any ${parseInt(code)} of them give it back.`)),
+    lost > 0 && h("p", {}, state("alarm", `${codes.length ? "Too little is left of" : "No node has"} ${counted(lost, "chunk")}.`)),
     missing.length > lost && h("p", {}, state("watch", `${counted(missing.length - lost, "chunk")} cannot be reached now.`)),
     shares.length > 0 && table("Chunks by node", [["Node"], ["Share"], ["Chunks", "num"]], shares),
     h("details", { open: missing.length > 0 }, h("summary", {}, "Every chunk"),
       table("Chunks", [["Chunk", "num"], ["State"], ["Bytes", "num"], ["Position", "optional"], ["Homes"]], listed.map((chunk) => [
-        count(chunk.number), state(...CHUNK_STATES[chunk.state]), bytes(chunk.bytes), h("code", {}, chunk.position), (chunk.homes || []).map((home) => home.name).join(", "),
+        count(chunk.number), state(...CHUNK_STATES[chunk.state]), bytes(chunk.bytes), h("code", {}, chunk.position), homesText(chunk),
       ]))));
+}
+
+function homesText({ homes, erasure, fragments }) {
+  const names = (nodes) => nodes.map((node) => node?.name ?? "(empty slot)").join(", ");
+  if (!erasure) return names(homes || []);
+  const k = parseInt(erasure);
+  return `data: ${names(fragments.slice(0, k))}; parity: ${names(fragments.slice(k))}`;
 }

@@ -28,6 +28,7 @@ use holdfast_objects::buckets::counts::counted_bucket;
 use holdfast_objects::buckets::ownership::create_bucket;
 use holdfast_objects::quotas::usage::uploads_in;
 use holdfast_objects::quotas::users::require_deletable;
+use holdfast_objects::server::NodeControl;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use utoipa::openapi::schema::{AllOfBuilder, ObjectBuilder, Schema};
@@ -151,6 +152,8 @@ pub(crate) struct BucketDeleted {
 }
 
 fn bucket_json(backend: &Backend, bucket: &Bucket) -> BucketJson {
+    let layout = backend.server.node().map(NodeControl::layout);
+    let code = layout.and_then(|layout| layout.target_code(bucket.settings.copies()));
     BucketJson {
         name: bucket.name.clone(),
         id: bucket.settings.id.to_string(),
@@ -159,6 +162,7 @@ fn bucket_json(backend: &Backend, bucket: &Bucket) -> BucketJson {
         n: bucket.settings.n,
         r: bucket.settings.r,
         w: bucket.settings.w,
+        erasure: code.map(|code| code.to_string()),
         shards: bucket.settings.shards,
         sloppy: bucket.settings.sloppy,
         conflict: match bucket.conflict {

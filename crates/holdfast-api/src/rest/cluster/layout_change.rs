@@ -1,4 +1,5 @@
-//! Shows, previews and changes the members of the cluster and the copies of buckets (docs/operate/members.md).
+//! Shows, previews and changes the members of the cluster, and the copies and erasure codes of buckets
+//! (docs/operate/members.md, docs/operate/erasure-coding.md).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -9,9 +10,11 @@ use holdfast_client::types::layout::{
     BucketCopies, ChangeApplied, ChangePhase, ChangePreview, ChangePreviewed, ChangeRequest, LayoutStatus, MemberShare,
 };
 use holdfast_client::types::status::Success;
-use holdfast_core::layout::LayoutChange;
-use holdfast_core::types::ids::NodeId;
+use holdfast_core::layout::{CodeChoice, Layout, LayoutChange, LayoutEdit};
+use holdfast_core::types::ids::{BucketId, NodeId};
 use holdfast_node::random::random_bytes;
+use holdfast_node::runtime::RunningNode;
+use holdfast_objects::buckets::counts::count_buckets;
 use tracing::info;
 
 use crate::http::document;
@@ -20,12 +23,15 @@ use crate::problem::{ApiResult, Problem};
 use crate::rest::problem_responses::{AnyConflict, BadRequest, NoSuchMember, NoVote, NotThisNode};
 use crate::rest::{App, By, RestState};
 use crate::status::layout_change::{
-    PlannedChange, explain_refusal, largest_n, named_buckets, partition_counts, pin_request, require_room,
-    resolve_request, role_name, settings_text, stamp_text,
+    NamedBucket, PlannedChange, code_name, explain_refusal, former_code, largest_n, named_buckets, partition_counts,
+    pin_request, require_room, resolve_request, role_name, settings_text, stamp_text,
 };
+use crate::status::shares::StorageForm;
 
 /// A short timeout for the body, so that a thief cannot delay a change until the stolen secret is replaced.
 const BODY_WITHIN: Duration = Duration::from_secs(2);
+/// A preview goes on without the sizes of the buckets that are not counted by then.
+const COUNTS_WITHIN: Duration = Duration::from_secs(10);
 
 /// Get the roles of the members and the progress of a change
 ///
@@ -47,14 +53,7 @@ pub(crate) async fn status(State(app): App, caller: By) -> ApiResult<SortedJson<
     let registry = app.backend.client.registry();
     let buckets = named_buckets(&registry);
     let counts = partition_counts(&layout, largest_n(&layout, &buckets));
-    let buckets = buckets.into_iter().map(|(name, row)| {
-        let [copies_before, copies] = layout.n_of(row.copies());
-        BucketCopies {
-            name: name.to_owned(),
-            copies,
-            copies_before,
-        }
-    });
+    let buckets = buckets.into_iter().map(|bucket| bucket_copies(&layout, bucket));
     let members = view.members.into_iter().filter_map(|member| {
         let [share_before, share] = counts
             .get(&member.id)?
@@ -86,6 +85,7 @@ pub(crate) async fn status(State(app): App, caller: By) -> ApiResult<SortedJson<
         members,
         members_are_disks: layout.settings().members_are_disks,
         buckets: buckets.collect(),
+        default_erasure: code_name(layout.default_code()),
         progress: health.change,
         move_bytes_per_s: layout.settings().move_bytes_per_s,
         throttle_per_disk: layout.settings().is_throttle_per_member,
@@ -94,7 +94,19 @@ pub(crate) async fn status(State(app): App, caller: By) -> ApiResult<SortedJson<
     }))
 }
 
-/// Preview a change of the members or of a bucket's copies
+fn bucket_copies(layout: &Layout, (name, row): NamedBucket<'_>) -> BucketCopies {
+    let [copies_before, copies] = layout.n_of(row.copies());
+    BucketCopies {
+        name: name.to_owned(),
+        copies,
+        copies_before,
+        erasure: code_name(layout.target_code(row.copies())),
+        erasure_before: code_name(former_code(layout, row)),
+        erasure_is_default: layout.code_choice(row.id) == CodeChoice::Default,
+    }
+}
+
+/// Preview a change of the members, of a bucket's copies, or of an erasure code
 ///
 /// Changes nothing. A replaced member that is down is added to `remove`. Needs the admin token or
 /// the root key.
@@ -118,7 +130,7 @@ pub(crate) async fn preview(State(app): App, caller: By, body: Body) -> ApiResul
     }))
 }
 
-/// Change the members or a bucket's copies
+/// Change the members, a bucket's copies, or an erasure code
 ///
 /// Takes the `change` of a preview, and returns when the members have chosen the new layout. The
 /// data move afterwards. Needs the admin token or the root key.
@@ -141,10 +153,10 @@ pub(crate) async fn apply(State(app): App, caller: By, body: Body) -> ApiResult<
         change = asked,
         "an operator proposes a change of the layout"
     );
-    let stamp = node
-        .change_layout(change)
-        .await
-        .map_err(|refusal| explain_refusal(&refusal, &node.layout()))?;
+    let stamp = node.change_layout(change).await.map_err(|refusal| {
+        let registry = app.backend.client.registry();
+        explain_refusal(&refusal, &node.layout(), &named_buckets(&registry))
+    })?;
     Ok(SortedJson(ChangeApplied {
         status: Success::Success,
         stamp: stamp_text(stamp),
@@ -160,8 +172,8 @@ async fn plan(app: &RestState, request: &ChangeRequest) -> ApiResult<(LayoutChan
     let change = resolve_request(request, &before, &buckets, &up, u16::from_le_bytes(random_bytes()))?;
     let next = node
         .preview(&change)
-        .map_err(|refusal| explain_refusal(&refusal, &before))?;
-    let mut bucket_bytes = BTreeMap::new();
+        .map_err(|refusal| explain_refusal(&refusal, &before, &buckets))?;
+    let mut bucket_bytes = coded_bytes(app, &before).await;
     for bucket in next.changing_copies().filter_map(|(id, _)| registry.bucket_by_id(id)) {
         // A bucket that cannot be counted must not prevent the change that mends it.
         let count = app.backend.client.count(bucket.settings).await;
@@ -169,22 +181,43 @@ async fn plan(app: &RestState, request: &ChangeRequest) -> ApiResult<(LayoutChan
     }
     app.watch.state().ask_for_sizes();
     let (_, health) = app.watch.state().current_health().await;
-    let preview = PlannedChange {
+    let planned = PlannedChange {
         before: &before,
         change: &change,
         next: &next,
         buckets: &buckets,
         bucket_bytes: &bucket_bytes,
         quorums: &registry.quorums(&before),
+        code_facts: &node.running().map(RunningNode::code_facts).unwrap_or_default(),
         up: &up,
         members: &health.members,
         is_moving: health.change.phase == ChangePhase::Moving,
-    }
-    .preview();
-    if !request.ignore_space {
+    };
+    let mut preview = planned.preview();
+    let converting = planned.converting_buckets();
+    let converting = Vec::from_iter(converting.filter_map(|(_, row)| registry.bucket_by_id(row.id).cloned()));
+    let counts = count_buckets(&app.backend, &converting, COUNTS_WITHIN).await;
+    planned.add_conversion(&mut preview, request, &counts.counted.into_iter().collect());
+    // A conversion that has filled a disk must be able to turn back.
+    if !request.ignore_space && !change.edits.contains(&LayoutEdit::CancelConversion) {
         require_room(&preview)?;
     }
     Ok((change, preview))
+}
+
+/// The sizes of the buckets whose bytes are mostly fragments. One that is not counted in time is taken for copies.
+async fn coded_bytes(app: &RestState, layout: &Layout) -> BTreeMap<BucketId, u64> {
+    const COUNTED_WITHIN: Duration = Duration::from_secs(3);
+    let registry = app.backend.client.registry();
+    let coded = (registry.buckets()).filter(|bucket| layout.target_code(bucket.settings.copies()).is_some());
+    let coded = Vec::from_iter(coded.cloned());
+    let counts = BTreeMap::from_iter(count_buckets(&app.backend, &coded, COUNTED_WITHIN).await.counted);
+    let sizes = coded.iter().filter_map(|bucket| {
+        let (count, settings) = (*counts.get(&bucket.name)?, bucket.settings);
+        let form = StorageForm::target(layout, settings.copies()).for_objects(count, settings.n);
+        matches!(form, StorageForm::Coded(_)).then_some((settings.id, count.bytes))
+    });
+    sizes.collect()
 }
 
 fn members_up(app: &RestState) -> BTreeSet<NodeId> {

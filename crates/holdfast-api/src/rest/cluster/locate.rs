@@ -88,7 +88,15 @@ pub(crate) async fn located(
     let opened = app.backend.open_object(caller, bucket, WantedAction::get(key)).await?;
     let bucket = opened.judge(None).await?;
     let location = app.backend.server.locate(&bucket, key).await?;
+    let layout = app.backend.server.node().map(|node| node.layout());
+    let codes = layout.map(|layout| layout.codes_of(bucket.settings.copies()));
     let json = KeyLocation {
+        codes: codes
+            .into_iter()
+            .flatten()
+            .flatten()
+            .map(|code| code.to_string())
+            .collect(),
         status: Success::Success,
         bucket: bucket.name.clone(),
         key: key.to_owned(),

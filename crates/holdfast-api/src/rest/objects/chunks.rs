@@ -10,8 +10,9 @@ use holdfast_client::types::status::Success;
 use holdfast_client::types::words::one_of;
 use holdfast_core::bodies::placement::{Placement, chunk_partition, chunk_position};
 use holdfast_core::layout::Layout;
-use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::bucket::{Bucket, Copies};
 use holdfast_core::types::content::{BodyForm, ManifestPart};
+use holdfast_core::types::erasure::BLOCK_BYTES;
 use holdfast_core::types::ids::ChunkId;
 use holdfast_core::wire::request::WantedBodies;
 use holdfast_objects::access::WantedAction;
@@ -85,12 +86,18 @@ struct Chunk {
     partition: Option<u16>,
     /// Nodes that store the chunk, preferred first. Null if the node asked has no layout
     homes: Option<Vec<NodeJson>>,
+    /// Its code, such as `4+2`. Absent if each home has a copy
+    #[serde(skip_serializing_if = "Option::is_none")]
+    erasure: Option<String>,
+    /// The home of each fragment, the data first. Null for an empty slot. Absent if each home has a copy
+    #[serde(skip_serializing_if = "Option::is_none")]
+    fragments: Option<Vec<Option<NodeJson>>>,
     state: ChunkState,
     #[serde(skip)]
     id: ChunkId,
 }
 
-/// `present`: some node has the chunk. `lost`: no member has an intact copy. `unknown`: no node that
+/// `present`: the chunk can be read. `lost`: the members have no intact copy, and too few fragments. `unknown`: no node that
 /// answered has it, but others may
 #[derive(Clone, Copy, Serialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
@@ -150,7 +157,7 @@ pub(crate) async fn read(
                 part,
                 index,
                 number + index,
-                bucket.settings.n,
+                bucket.settings.copies(),
                 layout.as_deref(),
                 &names,
             ));
@@ -190,7 +197,7 @@ async fn probe(lost: &LostObjects, bucket: &Bucket, object: LostKey, chunks: &mu
     for some in chunks.chunks_mut(PROBES_AT_ONCE) {
         let mut probes = Vec::new();
         for chunk in &*some {
-            probes.push(lost.is_stored(bucket.settings, span_of(chunk.id)));
+            probes.push(lost.is_stored(bucket.settings, span_of(chunk.id), u32::try_from(chunk.bytes).ok()));
         }
         let found = join_all(probes).await;
         for (chunk, is_stored) in some.iter_mut().zip(found) {
@@ -210,7 +217,14 @@ fn chunks_of(part: &ManifestPart) -> u64 {
     part.size.div_ceil(u64::from(part.chunk_bytes.max(1)))
 }
 
-fn chunk(part: &ManifestPart, index: u64, number: u64, n: u8, layout: Option<&Layout>, names: &NodeNames) -> Chunk {
+fn chunk(
+    part: &ManifestPart,
+    index: u64,
+    number: u64,
+    copies: Copies,
+    layout: Option<&Layout>,
+    names: &NodeNames,
+) -> Chunk {
     let id = ChunkId {
         part: part.id,
         index: u32::try_from(index).unwrap_or(u32::MAX),
@@ -218,7 +232,13 @@ fn chunk(part: &ManifestPart, index: u64, number: u64, n: u8, layout: Option<&La
     let position = chunk_position(id);
     let bytes = u64::from(part.chunk_bytes).min(part.size - index * u64::from(part.chunk_bytes));
     let partition = layout.map(|layout| chunk_partition(layout, id));
-    let homes = layout.map(|layout| names.nodes(&Placement::of_chunk(layout, id, n).homes().collect::<Vec<_>>()));
+    let placement = layout.map(|layout| Placement::of_chunk(layout, id, copies).with_length(bytes as u32, BLOCK_BYTES));
+    let homes = placement.map(|placement| names.nodes(&Vec::from_iter(placement.homes())));
+    let code = placement.and_then(Placement::code);
+    let fragments = placement.filter(|_| code.is_some()).map(|placement| {
+        let homes = placement.pieces().map(|(_, home)| home.map(|home| names.node(home)));
+        homes.collect()
+    });
     Chunk {
         number,
         part: part.number,
@@ -226,6 +246,8 @@ fn chunk(part: &ManifestPart, index: u64, number: u64, n: u8, layout: Option<&La
         position: position.to_string(),
         partition: partition.map(|partition| partition.0),
         homes,
+        erasure: code.map(|code| code.to_string()),
+        fragments,
         state: ChunkState::Unknown,
         id,
     }

@@ -134,7 +134,7 @@ impl ClusterHealth<'_> {
     }
 
     /// The advice names only the causes that apply, because nobody can start a node that is up.
-    fn advice_on_failing_requests(&self) -> String {
+    pub(super) fn advice_on_failing_requests(&self) -> String {
         let causes = [
             (
                 self.view.members.iter().any(|member| !member.up),
@@ -149,7 +149,7 @@ impl ClusterHealth<'_> {
                 "enlarge the full disks, or delete objects and run `holdfast cluster free-space`",
             ),
             (
-                self.members_up().any(|member| self.is_refilling(member)),
+                self.members_up().any(|member| self.lacks_fragments(member)),
                 FindingKind::Refilling.advice(),
             ),
         ];
@@ -292,7 +292,7 @@ impl ClusterHealth<'_> {
         (writers.len().min(hosts_up * on_each_host)).min(hosts_up + n.saturating_sub(hosts))
     }
 
-    fn ids_up(&self, is_meant: impl Fn(&MemberStatus) -> bool) -> BTreeSet<NodeId> {
+    pub(super) fn ids_up(&self, is_meant: impl Fn(&MemberStatus) -> bool) -> BTreeSet<NodeId> {
         self.members_up()
             .filter(|member| is_meant(member))
             .map(|member| member.id)

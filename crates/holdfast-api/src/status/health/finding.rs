@@ -40,23 +40,29 @@ pub(crate) struct HealthFinding {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum FindingKind {
     DataLoss,
+    ChunkShort,
     Unavailable,
     MasterKeyMissing,
     CertificateExpired,
     MasterKeyFileChanged,
+    ChecksumsDiffer,
     NodeDown,
     DiskFailed,
     DiskStalled,
     DiskFull,
     ChangeStuck,
     Refilling,
+    EmptySlots,
     ClockOff,
     EventQueueFull,
     Maintenance,
     Changing,
     CopiesMissing,
+    FragmentsMissing,
     CatchingUp,
     WritesWaiting,
+    StraysStay,
+    CodingMismatch,
     EventsWaiting,
     AuditFailing,
     AuditDropped,
@@ -71,6 +77,8 @@ pub(crate) enum FindingKind {
     VersionsDiffer,
     Repairing,
     SingleCopy,
+    Converting,
+    Strays,
     DiskUnused,
     SpaceHeld,
     AllNodesNeeded,
@@ -80,23 +88,29 @@ pub(crate) enum FindingKind {
 impl FindingKind {
     pub(crate) const ALL: &[Self] = &[
         Self::DataLoss,
+        Self::ChunkShort,
         Self::Unavailable,
         Self::MasterKeyMissing,
         Self::CertificateExpired,
         Self::MasterKeyFileChanged,
+        Self::ChecksumsDiffer,
         Self::NodeDown,
         Self::DiskFailed,
         Self::DiskStalled,
         Self::DiskFull,
         Self::ChangeStuck,
         Self::Refilling,
+        Self::EmptySlots,
         Self::ClockOff,
         Self::EventQueueFull,
         Self::Maintenance,
         Self::Changing,
         Self::CopiesMissing,
+        Self::FragmentsMissing,
         Self::CatchingUp,
         Self::WritesWaiting,
+        Self::StraysStay,
+        Self::CodingMismatch,
         Self::EventsWaiting,
         Self::AuditFailing,
         Self::AuditDropped,
@@ -111,6 +125,8 @@ impl FindingKind {
         Self::VersionsDiffer,
         Self::Repairing,
         Self::SingleCopy,
+        Self::Converting,
+        Self::Strays,
         Self::DiskUnused,
         Self::SpaceHeld,
         Self::AllNodesNeeded,
@@ -162,6 +178,14 @@ impl FindingKind {
             Self::AuditDropped => AUDIT_DROPPED,
             Self::ReplicationBehind => REPLICATION_BEHIND,
             Self::ImportStalled => IMPORT_STALLED,
+            Self::ChunkShort => "chunk_short",
+            Self::ChecksumsDiffer => "checksums_differ",
+            Self::EmptySlots => "empty_slots",
+            Self::FragmentsMissing => "fragments_missing",
+            Self::StraysStay => "strays_stay",
+            Self::CodingMismatch => "coding_mismatch",
+            Self::Converting => "converting",
+            Self::Strays => "strays",
             Self::SingleCopy => "single_copy",
             Self::FewerNodesThanCopies => "fewer_nodes_than_copies",
         }
@@ -171,7 +195,11 @@ impl FindingKind {
     /// which follows, says enough.
     pub(super) const fn headline(self) -> &'static str {
         match self {
-            Self::DataLoss => "Data may be lost.",
+            Self::DataLoss | Self::ChunkShort => "Data may be lost.",
+            Self::ChecksumsDiffer => "Stored data disagree.",
+            Self::EmptySlots | Self::FragmentsMissing | Self::StraysStay => "Some fragments are missing.",
+            Self::CodingMismatch => "Computed data have failed their check.",
+            Self::Converting => "A conversion is under way.",
             Self::Unavailable => "Requests fail.",
             Self::CertificateExpired => "A certificate has expired.",
             Self::MasterKeyMissing => "The master key is missing.",
@@ -200,9 +228,12 @@ impl FindingKind {
             Self::VersionsDiffer => "An upgrade is unfinished.",
             Self::Repairing => "A repair is under way.",
             Self::SingleCopy => "Objects have no second copy.",
-            Self::NodeDown | Self::DiskUnused | Self::SpaceHeld | Self::AllNodesNeeded | Self::FewerNodesThanCopies => {
-                ""
-            }
+            Self::NodeDown
+            | Self::Strays
+            | Self::DiskUnused
+            | Self::SpaceHeld
+            | Self::AllNodesNeeded
+            | Self::FewerNodesThanCopies => "",
         }
     }
 
@@ -212,6 +243,7 @@ impl FindingKind {
             self,
             Self::BackupOld
                 | Self::AuditDropped
+                | Self::Converting
                 | Self::DiskLow
                 | Self::DiskUnused
                 | Self::GarbageBacklog
@@ -224,11 +256,18 @@ impl FindingKind {
     pub(crate) const fn level(self) -> HealthLevel {
         match self {
             Self::DataLoss
+            | Self::ChunkShort
+            | Self::ChecksumsDiffer
             | Self::Unavailable
             | Self::CertificateExpired
             | Self::MasterKeyMissing
             | Self::MasterKeyFileChanged => HealthLevel::Alarm,
-            Self::DiskUnused | Self::SpaceHeld | Self::AllNodesNeeded | Self::FewerNodesThanCopies => HealthLevel::Good,
+            Self::DiskUnused
+            | Self::SpaceHeld
+            | Self::AllNodesNeeded
+            | Self::FewerNodesThanCopies
+            | Self::Converting
+            | Self::Strays => HealthLevel::Good,
             _ => HealthLevel::Warning,
         }
     }
@@ -237,7 +276,7 @@ impl FindingKind {
     /// script.
     pub(super) const fn verdict(self) -> HealthVerdict {
         match self {
-            Self::DataLoss => HealthVerdict::DataLoss,
+            Self::DataLoss | Self::ChunkShort => HealthVerdict::DataLoss,
             Self::Unavailable
             | Self::CertificateExpired
             | Self::MasterKeyMissing
@@ -248,6 +287,8 @@ impl FindingKind {
             | Self::DiskFull
             | Self::ChangeStuck
             | Self::Refilling
+            | Self::EmptySlots
+            | Self::ChecksumsDiffer
             | Self::EventQueueFull
             | Self::ClockOff => HealthVerdict::Degraded,
             _ => HealthVerdict::Ok,
@@ -328,6 +369,26 @@ impl FindingKind {
             Self::ImportStalled => {
                 "`holdfast import status` has the whole cause; check that the source runs and accepts the remote's key"
             }
+            Self::ChunkShort => {
+                "run `holdfast repair`, then `holdfast repair --lost` lists the objects: restore or delete them. Stop \
+                 a leaving member that waits for them, and remove it with `holdfast cluster remove --give-up`"
+            }
+            Self::ChecksumsDiffer => {
+                "remove no member; the log of the node names the chunks. Check its memory and disk, and write the \
+                 objects again from a backup"
+            }
+            Self::EmptySlots => {
+                "add a member (`holdfast cluster token`, `holdfast cluster add`), or convert to a code with fewer \
+                 fragments (`holdfast cluster erasure`)"
+            }
+            Self::FragmentsMissing => {
+                "stop nothing else until all members are up and have disk space; if fragments are still missing \
+                 then, run `holdfast repair`"
+            }
+            Self::StraysStay => "bring back the members that are down, free space on full disks, and fill empty slots",
+            Self::CodingMismatch => "run `holdfast repair`; if it happens again on the same machine, test its memory",
+            Self::Converting => "nothing; `holdfast cluster erasure` shows the progress",
+            Self::Strays => "nothing: they are dropped once every member has its fragment",
             Self::SingleCopy => "add two nodes (`holdfast cluster token`), or keep a backup",
             Self::FewerNodesThanCopies => "add nodes (`holdfast cluster token`): the missing copies follow",
         }

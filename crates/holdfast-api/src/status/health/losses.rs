@@ -57,6 +57,12 @@ fn obstacle_text(layout: &Layout, dead: NodeId, obstacle: AutopilotObstacle) -> 
             bytes_text(total_bytes),
             bytes_text(incoming_bytes)
         ),
+        AutopilotObstacle::EmptySlot { code } => {
+            format!("the code {code} needs {} members, so a spare must join", code.width())
+        }
+        AutopilotObstacle::WeakerStripes { code } => {
+            format!("the code {code} would survive fewer lost hosts or zones, so a spare of its host must join")
+        }
         AutopilotObstacle::OnlyCopies => "it may hold the only copies of some writes".to_owned(),
         AutopilotObstacle::Refused => "`holdfast cluster remove --dry-run` says why".to_owned(),
     };

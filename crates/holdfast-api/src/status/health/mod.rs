@@ -11,6 +11,7 @@
 mod audit;
 mod backups;
 mod conditions;
+mod conversion;
 mod copies;
 mod events;
 mod finding;
@@ -22,6 +23,7 @@ mod losses;
 mod master_key;
 mod members;
 mod moves;
+mod pieces;
 mod refill;
 mod replication;
 mod report;
@@ -53,7 +55,8 @@ pub(crate) use finding::{FindingKind, HealthFinding, HealthLevel};
 pub(crate) use garbage::raise_garbage_backlog;
 pub(crate) use idle_disks::{IdleDiskHealth, ReportedDisk};
 pub(crate) use losses::raise_losses;
-pub(crate) use report::{MemberReport, MoveReport, PATH_BYTES_MAX, VERSION};
+pub(crate) use pieces::piece_facts;
+pub(crate) use report::{MemberReport, MoveReport, PATH_BYTES_MAX, PieceReport, VERSION};
 pub(crate) use stalled_disk::raise_stalled_disk;
 
 /// Everything that the judgement depends on.
@@ -181,6 +184,7 @@ impl ClusterHealth<'_> {
         findings.extend(self.idle_disk_findings(&idle_disks));
         findings.extend(self.spare_findings());
         findings.extend(self.copy_findings());
+        findings.extend(self.piece_findings());
         findings.extend(self.condition_findings());
         findings.extend(self.backup_findings());
         let (change, of_change) = self.change_progress();

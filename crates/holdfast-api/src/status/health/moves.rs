@@ -18,7 +18,7 @@ use crate::status::wording::{bytes_text, copies_text, duration_text, join_names,
 
 /// A move counts as stuck after this long without progress. It is generous, because a member moves nothing
 /// while it counts the chunks of its disk, which takes minutes.
-const STUCK_AFTER_S: u64 = 1_800;
+pub(super) const STUCK_AFTER_S: u64 = 1_800;
 
 impl ClusterHealth<'_> {
     pub(super) fn move_report(&self, member: &MemberStatus) -> Option<MoveReport> {
@@ -26,7 +26,8 @@ impl ClusterHealth<'_> {
         (member.up && report.stamp == (self.layout.era(), self.layout.epoch())).then_some(report)
     }
 
-    pub(super) fn change_progress(&self) -> (ChangeProgress, Vec<HealthFinding>) {
+    /// The progress of a change of members or copies.
+    pub(super) fn move_progress(&self) -> (ChangeProgress, Vec<HealthFinding>) {
         let layout = self.layout;
         let reports = || self.members_up().filter_map(|member| self.move_report(member));
         let busy: Vec<MoveReport> = reports().filter(|report| !report.is_done).collect();
@@ -118,6 +119,7 @@ impl ClusterHealth<'_> {
                 percent,
                 left_s,
                 stuck,
+                conversion: None,
             },
             findings,
         )
@@ -187,6 +189,12 @@ impl ClusterHealth<'_> {
             .fold(N_DEFAULT, u8::max)
     }
 
+    /// The most members that the copies or the fragments of one chunk need.
+    fn most_homes(&self) -> u8 {
+        let widths = self.layout.needed_codes().into_iter().map(|code| code.width());
+        widths.fold(self.most_copies(), u8::max)
+    }
+
     /// Advises how to replace dead members. The autopilot's own decisions are made in the core.
     pub(super) fn replacement_advice(&self, down: &[&MemberStatus]) -> String {
         let [dead] = down else {
@@ -224,7 +232,7 @@ impl ClusterHealth<'_> {
             "cannot act now: the data of a member that was removed before are still being copied".to_owned()
         } else if self.members_up().count() + 1 < self.view.members.len() {
             "cannot act now: another member is not up".to_owned()
-        } else if serving <= usize::from(self.most_copies()) && layout.with_role(MemberRole::Spare).is_empty() {
+        } else if serving <= usize::from(self.most_homes()) && layout.with_role(MemberRole::Spare).is_empty() {
             format!("replaces it after {} if a spare has joined", duration_text(wait_ms))
         } else if down_ms < wait_ms {
             format!(

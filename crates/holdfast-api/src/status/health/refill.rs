@@ -6,11 +6,10 @@
 //! **Weak**: those stores also hold deleted data that is not freed yet, so a refill can end early.
 
 use holdfast_client::types::cluster::RefillProgress;
-use holdfast_core::registry::N_DEFAULT;
-use holdfast_core::types::ids::Partition;
 use holdfast_objects::server::MemberStatus;
 
 use super::{ClusterHealth, FindingKind, HealthFinding};
+use crate::status::shares::StorageForm;
 use crate::status::wording::progress_text;
 
 impl ClusterHealth<'_> {
@@ -30,14 +29,16 @@ impl ClusterHealth<'_> {
     pub(super) fn refill_progress(&self, member: &MemberStatus) -> Option<RefillProgress> {
         let own = self.reports.get(&member.id).filter(|_| self.is_refilling(member))?;
         let stored = u128::from(own.stored_bytes?);
-        let (mut bytes, mut partitions) = (0, 0);
+        let shares = StorageForm::usual(self.layout, self.buckets).shares(self.layout);
+        let share_of = |member: &MemberStatus| shares.get(&member.id).copied().unwrap_or(0.0);
+        let (mut bytes, mut share) = (0, 0.0);
         for (other, report) in self.reporting().filter(|(other, _)| !self.is_refilling(other)) {
             if let Some(stored) = report.stored_bytes {
                 bytes += u128::from(stored);
-                partitions += self.partitions_of(other);
+                share += share_of(other);
             }
         }
-        let expected = (bytes * self.partitions_of(member)).checked_div(partitions)?;
+        let expected = (share > 0.0).then(|| (bytes as f64 * share_of(member) / share).round() as u128)?;
         let percent = (stored * 100).checked_div(expected)?.min(99) as u64;
         let left_s = expected
             .saturating_sub(stored)
@@ -48,10 +49,5 @@ impl ClusterHealth<'_> {
                 .and_then(|left_s| left_s.try_into().ok())
                 .filter(|_| (1..99).contains(&percent)),
         })
-    }
-
-    fn partitions_of(&self, member: &MemberStatus) -> u128 {
-        let is_home = |number: &usize| self.layout.is_home(member.id, Partition(*number as u16), N_DEFAULT);
-        (0..self.layout.partition_count()).filter(is_home).count() as u128
     }
 }

@@ -55,6 +55,9 @@ pub(crate) struct MemberReport {
     /// The ids of the first few members with which it has not caught up.
     pub(crate) not_caught_up: Vec<u64>,
     pub(crate) moves: Option<MoveReport>,
+    /// Absent while nothing is wrong, and so in every cluster without codes.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) pieces: Option<PieceReport>,
     /// The conditions that its components have raised, by the name of their kind.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) conditions: BTreeMap<String, RaisedCondition>,
@@ -95,4 +98,22 @@ pub(crate) struct MoveReport {
     pub(crate) idle_s: u64,
     /// The id of a member that blocks its progress.
     pub(crate) waits_for: Option<u64>,
+}
+
+/// What a member knows to be wrong with coded chunks.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct PieceReport {
+    /// Pieces that belong on its disk, and that it could not make or knows to be damaged.
+    pub(crate) missing: u64,
+    /// Chunks with a stray on its disk.
+    pub(crate) strays: u64,
+    /// For how long it has held strays without dropping one.
+    pub(crate) stay_s: u64,
+    /// Whether computed bytes have failed their check in the last hour.
+    pub(crate) mismatch: bool,
+    /// Whether it has met pieces with different checksums in the last hour.
+    pub(crate) conflict: bool,
+    /// Whether it has found a chunk of an object short in the last hour.
+    pub(crate) short: bool,
 }

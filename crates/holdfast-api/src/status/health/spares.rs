@@ -105,7 +105,7 @@ impl ClusterHealth<'_> {
         let rows = self.buckets.iter().map(|(_, row)| self.layout.settled_settings(*row));
         let quorums = rows.map(|row| (row.n, row.w));
         let quorums = quorums.chain([(N_DEFAULT, N_DEFAULT), (N_ALL, N_ALL)]).collect();
-        !self.layout.at_risk(&gone, &quorums).is_empty()
+        !self.layout.at_risk_with(&gone, &quorums, &self.code_facts()).is_empty()
     }
 
     /// How a command line must name this member: by its id if its name could mean something else.

@@ -1,6 +1,7 @@
 //! Tests of the health summary in each state of a cluster.
 
 mod disks;
+mod pieces;
 
 use std::collections::BTreeMap;
 
@@ -8,6 +9,7 @@ use holdfast_client::types::cluster::HealthVerdict::{self, DataLoss, Degraded, O
 use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, Member, QuorumsInUse};
 use holdfast_core::registry::system_settings;
 use holdfast_core::types::bucket::BucketSettings;
+use holdfast_core::types::erasure::Code;
 use holdfast_core::types::garbage::GarbageStats;
 use holdfast_core::types::ids::{ActorId, BucketId, NodeId, Tick};
 use holdfast_core::types::member::facts::{Hinted, NodeFacts, Trust};
@@ -39,6 +41,7 @@ fn facts() -> NodeFacts {
         tick_bound: Tick(0),
         trust: Trust::Sound,
         is_ending: false,
+        pieces: Default::default(),
     }
 }
 
@@ -55,6 +58,8 @@ struct Story {
     /// The last members are spares.
     spares: usize,
     idle: Vec<ReportedDisk>,
+    /// The default code from the founding on.
+    code: Option<Code>,
 }
 
 impl Story {
@@ -78,6 +83,7 @@ impl Story {
             disks_per_host: None,
             spares: 0,
             idle: Vec::new(),
+            code: None,
         }
     }
 
@@ -124,6 +130,9 @@ impl Story {
             Some(_) => Layout::of_disks(members, 6),
             None => Layout::new(members, 6),
         };
+        if let Some(code) = self.code {
+            layout = layout.with_default_code(code).unwrap();
+        }
         let joins = spares
             .into_iter()
             .map(|spare| LayoutEdit::Join(spare, "a:1".to_owned()));

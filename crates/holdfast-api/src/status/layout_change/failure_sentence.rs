@@ -8,13 +8,13 @@ use holdfast_core::layout::{Layout, Member};
 use holdfast_core::types::ids::NodeId;
 
 use super::NamedBucket;
-use super::tolerance::{group_sizes, loss_tolerance, tolerances};
+use super::tolerance::{bucket_codes, group_sizes, loss_tolerance, tolerances};
 use crate::status::wording::counted;
 
 /// The sentences for the cluster's status. `up` are the members that answer and have their data. `None` unless
-/// members are disks.
+/// members are disks, or some bucket has a code.
 pub(crate) fn failure_sentence(layout: &Layout, buckets: &[NamedBucket<'_>], up: &BTreeSet<NodeId>) -> Option<String> {
-    layout.settings().members_are_disks.then(|| {
+    (layout.settings().members_are_disks || !bucket_codes(layout, buckets).is_empty()).then(|| {
         let [now, _] = tolerances(layout, buckets, up);
         let mut sentences = vec![capitalised(&tolerance_text(layout, now)) + "."];
         // While data move, a chunk may lie on any former home, so nothing exact can be said of losses.
@@ -61,6 +61,9 @@ fn text_for_disks(layout: &Layout, tolerance: FailureTolerance) -> String {
 /// What survives a loss once the layout is settled, and which host the cluster depends on.
 pub(super) fn loss_sentences(layout: &Layout, buckets: &[NamedBucket<'_>], up: &BTreeSet<NodeId>) -> Vec<String> {
     let objects = match loss_tolerance(layout, buckets, up) {
+        None if !bucket_codes(layout, buckets).is_empty() => {
+            "Some objects cannot be read without the disks that are down.".to_owned()
+        }
         None => "All copies of some objects are on disks that are down.".to_owned(),
         Some(loss) if loss.stored.nodes == 0 => "The next loss of a disk can destroy objects.".to_owned(),
         Some(loss) => {
@@ -75,7 +78,8 @@ pub(super) fn loss_sentences(layout: &Layout, buckets: &[NamedBucket<'_>], up: &
             )
         }
     };
-    [objects].into_iter().chain(dominant_host(layout)).collect()
+    let host = dominant_host(layout).filter(|_| layout.settings().members_are_disks);
+    [objects].into_iter().chain(host).collect()
 }
 
 /// The registry lives on all serving members, so a host with half of them takes its majority along.
@@ -122,6 +126,8 @@ fn capitalised(clause: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_core::types::erasure::Code;
+
     use super::*;
     use crate::status::layout_change::tests::layout_of_disks;
 
@@ -167,6 +173,30 @@ mod tests {
             "{text}"
         );
         assert!(sentence("x7 x4 x4", &[]).starts_with("Any 1 disk or 1 host may fail"));
+    }
+
+    #[test]
+    fn a_code_is_judged_by_the_worse_of_records_and_slots() {
+        let sentence = |layout: Layout, k, m, down| {
+            let layout = layout.with_default_code(Code::new(k, m).unwrap()).unwrap();
+            let up = layout.members().iter().skip(down).map(|member| member.id).collect();
+            failure_sentence(&layout, &[], &up).unwrap()
+        };
+        let nodes = || Layout::new(layout_of_disks("x1 x1 x1 x1 x1 x1").members().to_vec(), 4);
+        assert_eq!(
+            sentence(nodes(), 4, 2, 0),
+            "Any 1 node may fail, but not a whole zone. Stored objects survive the loss of any 2 disks or 2 hosts. The \
+             newest writes survive that of any 1 disk or 1 host."
+        );
+        assert!(sentence(nodes(), 4, 1, 0).contains("Stored objects survive the loss of any 1 disk or 1 host."));
+        assert!(sentence(nodes(), 4, 1, 1).ends_with("The next loss of a disk can destroy objects."));
+        assert!(sentence(nodes(), 4, 1, 2).ends_with("cannot be read without the disks that are down."));
+        // Three copies on these hosts survive the loss of one, but a host has up to three of eight fragments.
+        let text = sentence(layout_of_disks("x3 x3 x3"), 6, 2, 0);
+        assert!(
+            text.contains("but not a whole host. Stored objects survive the loss of any 2 disks."),
+            "{text}"
+        );
     }
 
     #[test]

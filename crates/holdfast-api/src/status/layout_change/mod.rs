@@ -1,8 +1,11 @@
 //! A change of the layout as an operator sees it: the request, its preview, and why it is refused.
 //! `copies`, `tolerance` and `traffic` compute parts of the preview, and `failure_sentence` also serves the status.
+//! `codes` reads requests for erasure codes, and `conversion` previews them.
 //! `hosts` resolves names. All functions here are pure. The core decides what is safe, and `health/moves.rs` reports
 //! the progress.
 
+mod codes;
+mod conversion;
 mod copies;
 mod failure_sentence;
 mod hosts;
@@ -24,12 +27,14 @@ use holdfast_objects::hidden_buckets::USAGE_BUCKET;
 
 use super::wording::{bytes_text, duration_text};
 
+pub(crate) use codes::{code_name, code_text, former_code};
 pub(crate) use copies::settings_in;
 pub(crate) use failure_sentence::failure_sentence;
 pub(crate) use hosts::{NamedMembers, member_names, members_named, one_disk_warning};
 pub(crate) use preview::{PlannedChange, require_room};
 pub(crate) use refusal::explain_refusal;
 pub(crate) use request::{pin_request, resolve_request};
+pub(crate) use tolerance::bucket_codes;
 
 /// The name of a bucket, and the settings in its row.
 pub(crate) type NamedBucket<'a> = (&'a str, BucketSettings);

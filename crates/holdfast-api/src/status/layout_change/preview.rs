@@ -3,16 +3,18 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_client::types::layout::{ChangePreview, PlannedMove, PreviewedMember};
-use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, Member, MemberRole, N_ALL, QuorumsInUse};
+use holdfast_core::layout::{CodeFacts, Layout, LayoutChange, LayoutEdit, Member, MemberRole, N_ALL, QuorumsInUse};
 use holdfast_core::types::bucket::Versioning;
+use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{BucketId, NodeId, Partition};
 use holdfast_node::cluster::LOCKED_COPIES_MIN;
 use holdfast_store::DiskBytes;
 use http::StatusCode;
 
+use super::codes::is_about_codes;
 use super::copies::bucket_summary;
 use super::failure_sentence::{loss_sentences, tolerance_text};
-use super::tolerance::{group_sizes, tolerances};
+use super::tolerance::{bucket_codes, group_sizes, tolerances};
 use super::{
     NamedBucket, largest_n, member_names, one_disk_warning, partition_counts, role_name, settings_text, throttled_unit,
 };
@@ -29,9 +31,10 @@ pub(crate) struct PlannedChange<'a> {
     pub(crate) change: &'a LayoutChange,
     pub(crate) next: &'a Layout,
     pub(crate) buckets: &'a [NamedBucket<'a>],
-    /// The size of one copy of each bucket whose N changes in `next`, if it could be counted.
+    /// The size of one copy of each bucket that is coded or whose N changes in `next`, if it could be counted.
     pub(crate) bucket_bytes: &'a BTreeMap<BucketId, u64>,
     pub(crate) quorums: &'a QuorumsInUse,
+    pub(crate) code_facts: &'a CodeFacts,
     pub(crate) up: &'a BTreeSet<NodeId>,
     pub(crate) members: &'a BTreeMap<NodeId, MemberHealth>,
     /// Whether an earlier change is still moving data.
@@ -81,11 +84,12 @@ impl PlannedChange<'_> {
             members,
             buckets,
             moves,
+            erasure: None,
             tolerates_meanwhile,
             tolerates_afterwards,
             partitions_at_risk: self
                 .before
-                .at_risk(&self.removed(), self.quorums)
+                .at_risk_with(&self.removed(), self.quorums, self.code_facts)
                 .iter()
                 .map(|partition| partition.0)
                 .collect(),
@@ -94,6 +98,7 @@ impl PlannedChange<'_> {
         preview.warnings = [
             of_buckets.concat(),
             self.removal_warnings(&preview),
+            self.empty_slot_warnings(),
             Vec::from_iter(self.lock_warning()),
             self.warnings(&preview),
             self.host_warnings(),
@@ -151,9 +156,13 @@ impl PlannedChange<'_> {
         quorums.retain(|(n, _)| *n != N_ALL);
         let has_no_copy = |partition: &Partition| {
             let is_gone = |n: u8| self.before.old_homes(*partition, n).all(|home| removed.contains(&home));
-            quorums.iter().any(|(n, _)| is_gone(*n))
+            let is_short = |code| {
+                let homes = self.before.slots(*partition, code).iter().flatten();
+                homes.filter(|home| !removed.contains(home)).count() < usize::from(code.k())
+            };
+            quorums.iter().any(|(n, _)| is_gone(*n)) || self.before.codes_in_use().any(is_short)
         };
-        let at_risk = self.before.at_risk(&removed, &quorums);
+        let at_risk = self.before.at_risk_with(&removed, &quorums, self.code_facts);
         let (without_copy, outdated): (Vec<_>, Vec<_>) = at_risk.into_iter().partition(has_no_copy);
         [without_copy, outdated].map(|partitions| partitions.iter().map(|partition| partition.0).collect())
     }
@@ -167,7 +176,13 @@ impl PlannedChange<'_> {
                 .any(is_setting)
                 .then(|| settings_text(self.next.settings())),
         );
-        if self.change.edits.iter().all(is_setting) {
+        // `conversion.rs` has the sentences on codes.
+        if self
+            .change
+            .edits
+            .iter()
+            .all(|edit| is_setting(edit) || is_about_codes(edit))
+        {
             return lines;
         }
         lines.extend(
@@ -198,8 +213,10 @@ impl PlannedChange<'_> {
         let [meanwhile, afterwards] = [preview.tolerates_meanwhile, preview.tolerates_afterwards]
             .map(|figures| tolerance_text(self.next, figures));
         lines.extend([format!("Meanwhile {meanwhile}."), format!("Afterwards {afterwards}.")]);
-        if preview.members_are_disks {
+        if preview.members_are_disks || !bucket_codes(self.next, self.buckets).is_empty() {
             lines.extend(loss_sentences(self.next, self.buckets, self.up));
+        }
+        if preview.members_are_disks {
             // If the change makes it worse, this is a warning instead.
             lines.extend(self.shared_hosts_text().filter(|_| !self.loses_hosts()));
         }
@@ -276,11 +293,7 @@ impl PlannedChange<'_> {
                 preview.partitions_outdated.len()
             ));
         }
-        if !self
-            .before
-            .at_risk(&self.removed(), &[(N_ALL, N_ALL)].into())
-            .is_empty()
-        {
+        if self.before.is_registry_at_risk(&self.removed()) {
             warnings.push("The latest changes of buckets, access keys and settings may be undone.".to_owned());
         }
         if !removed.is_empty() {
@@ -289,6 +302,21 @@ impl PlannedChange<'_> {
             ));
         }
         warnings
+    }
+
+    /// A drain that leaves too few members for a code is refused, but a dead member must be removable (rule E8).
+    fn empty_slot_warnings(&self) -> Vec<String> {
+        let [before, left] = [self.before, self.next].map(|layout| layout.serving().count());
+        let codes = bucket_codes(self.next, self.buckets).into_keys();
+        let too_wide = codes.filter(|code| left < before.min(code.width().into()));
+        let warning = |code: Code| {
+            format!(
+                "The code {code} needs {} members, and {left} will be left. Its objects lack fragments until you add \
+                 a member, or convert to a narrower code.",
+                code.width()
+            )
+        };
+        too_wide.map(warning).collect()
     }
 
     /// Names the buckets with object lock if the change may lose versions, or leaves them few copies (rule V8).
@@ -359,8 +387,9 @@ impl PlannedChange<'_> {
 
 /// Settings can be changed even while a running change lacks room.
 pub(crate) fn require_room(preview: &ChangePreview) -> ApiResult<()> {
+    let converts = preview.erasure.as_ref().is_some_and(|erasure| erasure.extra_bytes > 0);
     match preview.members.iter().find(|member| !member.fits) {
-        Some(full) if !preview.buckets.is_empty() || preview.members.iter().any(|member| member.edited) => {
+        Some(full) if converts || !preview.buckets.is_empty() || preview.members.iter().any(|member| member.edited) => {
             Err(Problem::new(
                 StatusCode::CONFLICT,
                 "no_room",

@@ -1,11 +1,13 @@
 //! Why a change was refused, and what to do instead.
 
-use holdfast_core::layout::{Layout, LayoutRefusal, MemberRole};
-use holdfast_core::types::ids::NodeId;
+use holdfast_core::layout::{CodeMisfit, Layout, LayoutRefusal, MemberRole};
+use holdfast_core::types::erasure::Code;
+use holdfast_core::types::ids::{BucketId, NodeId};
 use http::StatusCode;
 
-use super::member_names;
+use super::{NamedBucket, member_names};
 use crate::problem::Problem;
+use crate::status::wording::{copies_text, counted};
 
 pub(super) fn no_such_member(name: &str) -> Problem {
     Problem::new(
@@ -23,7 +25,8 @@ pub(super) fn no_such_bucket(name: &str) -> Problem {
     }
 }
 
-pub(crate) fn explain_refusal(refusal: &LayoutRefusal, layout: &Layout) -> Problem {
+/// Long on purpose: it is a table with one row for each refusal.
+pub(crate) fn explain_refusal(refusal: &LayoutRefusal, layout: &Layout, buckets: &[NamedBucket<'_>]) -> Problem {
     let name = |node: &NodeId| member_names(layout, [*node]);
     let conflict = |error, message: &str, advice| Problem::new(StatusCode::CONFLICT, error, message, advice);
     let unavailable =
@@ -51,11 +54,11 @@ pub(crate) fn explain_refusal(refusal: &LayoutRefusal, layout: &Layout) -> Probl
             "no member would be left to hold the data",
             "add another node first, or use `holdfast cluster replace`",
         ),
-        LayoutRefusal::NothingToCancel => conflict(
+        LayoutRefusal::NothingToCancel | LayoutRefusal::NoConversion => conflict(
             "nothing_to_cancel",
-            "no change is in its first step, or it has given data up",
+            "nothing can be cancelled: only a conversion can, and a change of members or copies in its first step",
             "make the opposite change: `holdfast cluster add` keeps a member that is leaving, `drain` undoes `add`, \
-             and `copies` takes the former number",
+             `copies` takes the former number, and `erasure` or `bucket set --erasure` the former code",
         ),
         LayoutRefusal::WouldLoseData(partitions) => conflict(
             "would_lose_data",
@@ -72,6 +75,9 @@ pub(crate) fn explain_refusal(refusal: &LayoutRefusal, layout: &Layout) -> Probl
             "start one of them and drain it; if they are lost for good, the same `remove` or `replace` with `--give-up` \
              lists the partitions and does without those writes",
         ),
+        LayoutRefusal::TooFewMembers { code, serving } => too_few_members(layout, *code, *serving),
+        LayoutRefusal::DrainBelowCode { code, left } => drain_below_code(layout, buckets, *code, *left),
+        LayoutRefusal::CodeMisfit { bucket, code, cause } => code_misfit(buckets, *bucket, *code, cause),
         LayoutRefusal::IsDown(node) => conflict(
             "member_down",
             &format!("{} is down, and cannot take data", name(node)),
@@ -104,6 +110,87 @@ pub(crate) fn explain_refusal(refusal: &LayoutRefusal, layout: &Layout) -> Probl
         )
         .with_unknown_state(),
     }
+}
+
+/// `3 nodes`, or `3 disks`.
+pub(super) fn members_text(layout: &Layout, count: usize) -> String {
+    if layout.settings().members_are_disks {
+        counted(count as u64, "disk", "disks")
+    } else {
+        counted(count as u64, "node", "nodes")
+    }
+}
+
+fn too_few_members(layout: &Layout, code: Code, serving: usize) -> Problem {
+    Problem::new(
+        StatusCode::CONFLICT,
+        "too_few_members",
+        format!(
+            "the code {code} needs {}, one for each fragment, and the cluster stores data on {serving}",
+            members_text(layout, code.width().into())
+        ),
+        if serving > usize::from(Code::K_MIN) {
+            "give a narrower code or `auto`, or first add members with `holdfast cluster add`"
+        } else {
+            "keep copies, or first add members: the narrowest code, 2+1, needs three"
+        },
+    )
+}
+
+fn drain_below_code(layout: &Layout, buckets: &[NamedBucket<'_>], code: Code, left: usize) -> Problem {
+    let has_code = |(_, row): &NamedBucket<'_>| layout.codes_of(row.copies()).contains(&Some(code));
+    Problem::new(
+        StatusCode::CONFLICT,
+        "too_few_members",
+        format!(
+            "the code {code} needs {}, one for each fragment, and only {left} would be left",
+            members_text(layout, code.width().into())
+        ),
+        if layout.default_code() == Some(code) || buckets.iter().any(has_code) {
+            "add a member first, or convert to a narrower code and wait until that is done; `holdfast cluster \
+             erasure` shows what has this code"
+        } else {
+            "no bucket has this code any more: set the cluster's present default again with `holdfast cluster \
+             erasure CODE`, and wait until that is done"
+        },
+    )
+}
+
+/// `bucket` is `None` for the cluster's default.
+fn code_misfit(buckets: &[NamedBucket<'_>], bucket: Option<BucketId>, code: Code, cause: &CodeMisfit) -> Problem {
+    let subject = match buckets.iter().find(|(_, row)| Some(row.id) == bucket) {
+        Some((name, _)) => format!("the bucket {name}"),
+        None if bucket.is_some() => "a bucket".to_owned(),
+        None => "the cluster's default".to_owned(),
+    };
+    let (why, advice) = match *cause {
+        CodeMisfit::TooLittleParity { w } => (
+            format!(
+                "with w={w} a write survives {} lost disks, so it needs as many parity fragments",
+                w.saturating_sub(1)
+            ),
+            "give that bucket a code with more parity, or `off`: `holdfast bucket set BUCKET --erasure CODE`",
+        ),
+        CodeMisfit::TooMuchParity { n } => (
+            format!(
+                "with {} of its records, it can use at most {}",
+                copies_text(n.into()),
+                counted(n.saturating_sub(1).into(), "parity fragment", "parity fragments")
+            ),
+            "a bucket needs more copies than parity fragments: for fewer copies, first give it a code with less \
+             parity, or `off`; for more parity, first run `holdfast cluster copies BUCKET N`",
+        ),
+        CodeMisfit::Locked => (
+            "object lock needs at least 2 parity fragments".to_owned(),
+            "give that bucket a code such as 4+2, or `off`: `holdfast bucket set BUCKET --erasure CODE`",
+        ),
+    };
+    Problem::new(
+        StatusCode::CONFLICT,
+        "code_misfit",
+        format!("the code {code} does not fit {subject}: {why}"),
+        advice,
+    )
 }
 
 fn wrong_role(name: &str, role: MemberRole) -> Problem {

@@ -11,6 +11,7 @@ use holdfast_core::types::ids::NodeId;
 use holdfast_node::cluster::LOCKED_COPIES_MIN;
 use http::StatusCode;
 
+use super::codes::code_edits;
 use super::hosts::refuse_bare_host;
 use super::refusal::{explain_refusal, no_such_bucket};
 use super::{NamedBucket, NamedMembers, member_names, members_named, stamp_text};
@@ -51,7 +52,7 @@ pub(crate) fn resolve_request(
         )
     })?;
     if *based_on != stamp_text(layout.stamp()) {
-        return Err(explain_refusal(&LayoutRefusal::Outdated, layout));
+        return Err(explain_refusal(&LayoutRefusal::Outdated, layout, buckets));
     }
     if (request.give_up || request.force) && request.remove.is_empty() {
         return Err(Problem::bad_request(
@@ -78,6 +79,7 @@ pub(crate) fn resolve_request(
             &down,
         )?);
     }
+    edits.extend(code_edits(request, layout, buckets)?);
     if edits.is_empty() {
         return Err(Problem::bad_request(
             "the change is empty",
@@ -106,7 +108,7 @@ fn edits_of(request: &ChangeRequest, layout: &Layout, up: &BTreeSet<NodeId>) -> 
     }
     let removed = ids(&request.remove, &[Serving, Spare, Leaving, Gone])?;
     let mut leaving = ids(&request.drain, &[Serving, Spare])?;
-    let mut edits = Vec::from_iter(request.cancel.then_some(LayoutEdit::Cancel));
+    let mut edits = Vec::from_iter(request.cancel.then(|| cancelling_edit(layout)));
     edits.extend(leaving.iter().copied().map(LayoutEdit::Drain));
     edits.extend(removed.iter().copied().map(LayoutEdit::Remove));
     for MemberReplacement { old, new } in &request.replace {
@@ -147,6 +149,15 @@ fn edits_of(request: &ChangeRequest, layout: &Layout, up: &BTreeSet<NodeId>) -> 
         }));
     }
     Ok(edits)
+}
+
+/// An operator who is too late to cancel a change of members must not cancel the conversion behind it instead.
+fn cancelling_edit(layout: &Layout) -> LayoutEdit {
+    if layout.is_converting() && !layout.is_changing() && !layout.is_moving_chunks() {
+        LayoutEdit::CancelConversion
+    } else {
+        LayoutEdit::Cancel
+    }
 }
 
 fn updated_member(update: &MemberUpdate, member: &Member) -> ApiResult<Member> {

@@ -3,10 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_client::types::layout::ChangeRequest;
-use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, Member, QuorumsInUse};
+use holdfast_core::layout::{CodeFacts, Layout, LayoutChange, LayoutEdit, Member, QuorumsInUse};
 use holdfast_core::registry::system_settings;
 use holdfast_core::types::bucket::BucketSettings;
+use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{BucketId, NodeId};
+use holdfast_core::wire::request::ObjectCount;
 use holdfast_store::DiskBytes;
 use serde_json::{Value, json};
 
@@ -84,21 +86,64 @@ fn preview_of(before: &Layout, up: &BTreeSet<NodeId>, disk_gib: u64, request: Va
     let change = &resolve_request(&request, before, buckets, up, 1)?;
     let next = &before
         .changed(change, quorums)
-        .map_err(|refusal| explain_refusal(&refusal, before))?;
-    let preview = PlannedChange {
+        .map_err(|refusal| explain_refusal(&refusal, before, buckets))?;
+    let planned = PlannedChange {
         before,
         change,
         next,
         buckets,
         bucket_bytes: &BTreeMap::from([(BucketId(1), 10 << 30)]),
         quorums,
+        code_facts: &CodeFacts::default(),
         up,
         members: &members,
         is_moving: false,
-    }
-    .preview();
+    };
+    let (mut preview, objects, bytes) = (planned.preview(), 100, 400 << 30);
+    let counts = [("photos".to_owned(), ObjectCount { objects, bytes })];
+    planned.add_conversion(&mut preview, &request, &counts.into());
     require_room(&preview)?;
     Ok(json!(preview))
+}
+
+#[test]
+fn a_conversion_needs_room_for_one_step_and_a_cancel_moves_only_what_was_converted() {
+    let copies = layout_of_disks("x6");
+    let gib = |layout: &Layout, request: Value| {
+        let shown = preview_of_disks(layout, "", request).unwrap();
+        ["moved_bytes", "extra_bytes"].map(|field| shown["erasure"][field].as_u64().unwrap() >> 30)
+    };
+    let [moved, extra] = gib(&copies, json!({"erasure": {"photos": "4+2"}}));
+    assert!(moved.abs_diff(3 * 400) <= 1 && extra <= 600 / 4, "{moved}, {extra}");
+    let (bucket, choice) = (Some(BucketId(1)), Code::new(4, 2).into());
+    let change = LayoutChange {
+        edits: vec![LayoutEdit::Code { bucket, choice }],
+        ..LayoutChange::default()
+    };
+    let asked = copies.changed(&change, &QuorumsInUse::new()).unwrap();
+    let begun = asked.after_step(asked.partition_count() / 16).unwrap();
+    let [moved, extra] = gib(&begun, json!({"cancel": true}));
+    assert!(moved.abs_diff(3 * 400 / 16) <= 1 && extra <= moved, "{moved}, {extra}");
+    let again = preview_of_disks(&begun, "", json!({"erasure": {"photos": "4+2"}})).unwrap();
+    assert_eq!(
+        again["summary"],
+        json!(["The codes are set like that already, and the conversion goes on."])
+    );
+}
+
+#[test]
+fn a_drain_moves_the_fragments_of_a_coded_bucket() {
+    let copies = layout_of_disks("x7");
+    let coded = copies.clone().with_default_code(Code::new(4, 2).unwrap()).unwrap();
+    let moved_gib = |layout| {
+        let shown = preview_of_disks(layout, "", json!({"drain": ["a-d7"]})).unwrap();
+        (shown["bytes"].as_u64().unwrap() >> 30, shown["moves"].to_string())
+    };
+    let [(of_copies, copy_moves), (of_code, code_moves)] = [&copies, &coded].map(moved_gib);
+    assert!(of_copies.abs_diff(of_code) <= 2, "{of_copies}, {of_code}");
+    // Copies come from the homes that stay, and a fragment from the member that leaves.
+    let from_leaving = r#""from":"a-d7""#;
+    assert!(code_moves.contains(from_leaving) && !copy_moves.contains(from_leaving));
 }
 
 #[test]

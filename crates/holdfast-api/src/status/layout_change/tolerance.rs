@@ -1,14 +1,18 @@
 //! How many members, hosts or zones may fail in the worst case: before some request loses its quorum, and
-//! before some object loses its last copy. `failure_sentence` puts the figures into words.
+//! before some object loses its last copy or its k-th fragment. `failure_sentence` puts the figures into words.
 //!
-//! Requests count only homes, because reads, uploads and conditional writes take no stand-ins.
+//! Requests count only homes, because reads, uploads and conditional writes take no stand-ins. A coded chunk is read
+//! from k of its slots. Its write needs no slots, because it falls back to copies (rule E3).
+//!
+//! **Weak**: during a conversion, the old and the new code count in every partition.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_client::types::layout::FailureTolerance;
 use holdfast_core::layout::{Layout, Member, N_ALL};
 use holdfast_core::registry::{N_DEFAULT, system_settings};
-use holdfast_core::types::bucket::BucketSettings;
+use holdfast_core::types::bucket::{BucketSettings, Copies};
+use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{NodeId, Partition};
 use holdfast_core::types::quorum::majority;
 
@@ -17,9 +21,9 @@ use super::{NamedBucket, settings_in};
 /// What may be lost for good once the layout is settled and all data have moved.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct LossTolerance {
-    /// For objects of which every home has a copy.
+    /// For objects of which every home has its piece.
     pub(super) stored: FailureTolerance,
-    /// For writes that have only the W copies of their acknowledgement. No rule spreads those over zones, so
+    /// For writes that have only the pieces of their acknowledgement. No rule spreads those over zones, so
     /// `zones` is 0.
     pub(super) newest: FailureTolerance,
 }
@@ -36,7 +40,7 @@ pub(super) fn tolerances(
             .map(|bucket| (bucket.n, bucket.r.max(bucket.w)))
             .collect();
         let all = homes(Partition(0), N_ALL);
-        let mut worst = tolerance_of_homes(layout, &all, majority(all.len()), up)?;
+        let mut worst = tolerance_of_homes(layout, &all, majority(all.len()).min(all.len()), up)?;
         for partition in layout.partitions() {
             for (n, quorum) in &quorums {
                 let homes = homes(partition, *n);
@@ -46,15 +50,62 @@ pub(super) fn tolerances(
         }
         Some(worst)
     };
+    let codes = bucket_codes(layout, buckets);
     let new = worst(1, &|partition, n| layout.new_homes(partition, n).to_vec());
+    let afterwards = codes.keys().fold(new, |worst, code| {
+        let slots = layout.planned_slots(*code);
+        let stripes = layout.partitions().map(|partition| slots.of(partition));
+        with_stripes(layout, worst?, *code, stripes, up)
+    });
     if !layout.is_joint() {
-        return [new, new];
+        return [afterwards, afterwards];
     }
     let old = worst(0, &|partition, n| layout.old_homes(partition, n).collect());
-    [old.zip(new).map(|(old, new)| weaker(old, new)), new]
+    // Fragments stay in the old slots until the layout settles (rule E2).
+    let in_use = layout.codes_in_use().filter(|code| codes.contains_key(code));
+    let meanwhile = in_use.fold(old.zip(new).map(|(old, new)| weaker(old, new)), |worst, code| {
+        let stripes = layout.partitions().map(|partition| layout.slots(partition, code));
+        with_stripes(layout, worst?, code, stripes, up)
+    });
+    [meanwhile, afterwards]
 }
 
-/// For a layout whose members are disks. `None`: all homes of some partition are down.
+/// The codes that some bucket has or is converting to, each with the smallest W of those buckets. A cluster without
+/// buckets is judged by the bucket that it would create.
+pub(crate) fn bucket_codes(layout: &Layout, buckets: &[NamedBucket<'_>]) -> BTreeMap<Code, u8> {
+    let mut codes = BTreeMap::new();
+    let by_default = Copies {
+        bucket: None,
+        n: N_DEFAULT,
+    };
+    let rows = buckets
+        .iter()
+        .map(|(_, row)| (row.copies(), settings_in(layout, *row)[1].w));
+    let rows = rows.chain(buckets.is_empty().then_some((by_default, N_DEFAULT / 2 + 1)));
+    for (copies, w) in rows.take_while(|_| layout.has_codes()) {
+        for code in layout.codes_of(copies).into_iter().flatten() {
+            let least = codes.entry(code).or_insert(w);
+            *least = w.min(*least);
+        }
+    }
+    codes
+}
+
+/// Lowers a tolerance to what leaves k fragments of each of these stripes.
+fn with_stripes<'a>(
+    layout: &Layout,
+    tolerance: FailureTolerance,
+    code: Code,
+    mut stripes: impl Iterator<Item = &'a [Option<NodeId>]>,
+    up: &BTreeSet<NodeId>,
+) -> Option<FailureTolerance> {
+    stripes.try_fold(tolerance, |worst, slots| {
+        let homes = Vec::from_iter(slots.iter().flatten().copied());
+        Some(weaker(worst, tolerance_of_homes(layout, &homes, code.k().into(), up)?))
+    })
+}
+
+/// `None`: all homes of some partition are down, or more than m of its slots.
 pub(super) fn loss_tolerance(
     layout: &Layout,
     buckets: &[NamedBucket<'_>],
@@ -79,7 +130,25 @@ pub(super) fn loss_tolerance(
             });
         }
     }
-    worst
+    // Rule E3 leaves a new stripe one host, if the whole stripe and W allow that. It promises no second host.
+    bucket_codes(layout, buckets)
+        .into_iter()
+        .try_fold(worst?, |worst, (code, w)| {
+            let slots = layout.planned_slots(code);
+            let stripes = layout.partitions().map(|partition| slots.of(partition));
+            let stored = with_stripes(layout, worst.stored, code, stripes, up)?;
+            let nodes = u64::from(w.saturating_sub(1));
+            let hosts = if group_sizes(layout.serving(), |member| &member.host).first() == Some(&1) {
+                nodes
+            } else {
+                nodes.min(1)
+            };
+            let newest = weaker(
+                weaker(worst.newest, stored),
+                FailureTolerance { nodes, hosts, zones: 0 },
+            );
+            Some(LossTolerance { stored, newest })
+        })
 }
 
 /// A cluster without buckets is judged by the bucket that it would create.
@@ -97,9 +166,9 @@ fn bucket_settings<'a>(
 /// speak only of plain reads and writes.
 fn homes_needed(layout: &Layout, homes: usize, quorum: usize) -> usize {
     if layout.settings().members_are_disks {
-        quorum.max(majority(homes))
+        quorum.max(majority(homes)).min(homes)
     } else {
-        quorum
+        quorum.min(homes)
     }
 }
 
@@ -111,7 +180,7 @@ fn tolerance_of_homes(
 ) -> Option<FailureTolerance> {
     let living = homes.iter().filter(|home| up.contains(*home));
     let living: Vec<&Member> = living.map(|home| layout.member(*home)).collect::<Option<_>>()?;
-    let nodes = living.len().checked_sub(needed.min(homes.len()))? as u64;
+    let nodes = living.len().checked_sub(needed)? as u64;
     Some(FailureTolerance {
         nodes,
         hosts: groups_within(&group_sizes(living.iter().copied(), |home| &home.host), nodes),
@@ -237,6 +306,37 @@ mod tests {
             newest: FailureTolerance { zones: 0, ..newest },
         });
         assert_eq!(loss_tolerance(layout, &buckets, &up), expected, "{case}");
+    }
+
+    #[test]
+    fn the_figures_of_a_code_equal_those_of_trying_every_failure() {
+        for hosts in ["x6", "x3 x3", "x2 x2 x2", "x2 y2 z2", "x4 y1 y1 y1", "x2 x2 y2 y2"] {
+            for (k, m, down) in [(2, 1, 0), (2, 2, 0), (4, 1, 0), (4, 2, 0), (4, 2, 1), (3, 2, 0b111)] {
+                let code = Code::new(k, m).unwrap();
+                let layout = layout_of_disks(hosts).with_default_code(code).unwrap();
+                let members = layout.members().iter().enumerate();
+                let up = members.filter(|(place, _)| down >> place & 1 == 0);
+                let up = up.map(|(_, member)| member.id).collect();
+                let has = |failed: u32, copies_min: u32| {
+                    let left = |nodes: &[NodeId]| (bits(&layout, nodes) & !(failed | down)).count_ones();
+                    layout.partitions().all(|at| {
+                        let slots = Vec::from_iter(layout.slots(at, code).iter().flatten().copied());
+                        left(&slots) >= k.into() && left(layout.new_homes(at, 3)) >= copies_min
+                    })
+                };
+                let all = layout.members().len() as u32;
+                let serves = |failed: u32| has(failed, 2) && 2 * (all - (failed | down).count_ones()) > all;
+                let stored = loss_tolerance(&layout, &[], &up).map(|loss| loss.stored);
+                assert_eq!(
+                    [tolerances(&layout, &[], &up)[1], stored],
+                    [
+                        by_brute_force(&layout, serves),
+                        by_brute_force(&layout, |failed| has(failed, 1))
+                    ],
+                    "{hosts}, {code}, down {down:b}"
+                );
+            }
+        }
     }
 
     #[test]

@@ -1,20 +1,24 @@
 //! Estimates what each member sends to each other one in a change.
 //!
 //! **Weak**: bytes are estimated from the sizes of the stores, as if all partitions were equally full
-//! and all buckets had the largest N. Stores also hold deleted data that are not freed yet. Only a
-//! bucket whose N changes is counted by itself.
+//! and all buckets had the largest N. Stores also hold deleted data that are not freed yet. Only
+//! coded buckets and a bucket whose N changes are counted by themselves, and a converting bucket counts as converted.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::layout::MemberRole;
+use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{NodeId, Partition};
 
 use super::{NamedBucket, PlannedChange, largest_n, partition_counts};
+use crate::status::shares::StorageForm;
 
 /// A group of buckets whose data move in the same way.
 pub(super) struct BucketGroup {
     /// N before the change, and after it.
     n: [u8; 2],
+    /// With a code, fragments move by their slots, and N does not matter.
+    code: Option<Code>,
     /// The size of one copy of one partition.
     pub(super) partition_bytes: Option<u64>,
 }
@@ -23,14 +27,24 @@ pub(super) struct BucketGroup {
 type MemberTransfers = BTreeMap<(NodeId, NodeId), (BTreeSet<Partition>, u64)>;
 
 impl PlannedChange<'_> {
-    /// One group for each bucket whose N changes, and one for all others.
+    /// One group for each bucket whose N changes, one for each code, and one for all others.
     pub(super) fn bucket_groups(&self) -> Vec<BucketGroup> {
         let (mut groups, mut others) = (Vec::new(), Vec::<NamedBucket<'_>>::new());
+        let mut coded = BTreeMap::<Code, u64>::new();
         for (name, row) in self.buckets {
+            if let Some((code, bytes)) = self
+                .before
+                .target_code(row.copies())
+                .zip(self.bucket_bytes.get(&row.id))
+            {
+                *coded.entry(code).or_default() += bytes;
+                continue;
+            }
             match self.next.n_of(row.copies()) {
                 [old, new] if old == new => others.push((name, *row)),
                 n => groups.push(BucketGroup {
                     n,
+                    code: None,
                     partition_bytes: self
                         .bucket_bytes
                         .get(&row.id)
@@ -39,8 +53,17 @@ impl PlannedChange<'_> {
             }
         }
         let n = largest_n(self.next, &others);
+        groups.extend(coded.into_iter().map(|(code, bytes)| BucketGroup {
+            n,
+            code: Some(code),
+            partition_bytes: Some(bytes.div_ceil(self.next.partition_count() as u64)),
+        }));
         let partition_bytes = self.partition_bytes(n, &groups);
-        groups.push(BucketGroup { n, partition_bytes });
+        groups.push(BucketGroup {
+            n,
+            code: None,
+            partition_bytes,
+        });
         groups
     }
 
@@ -56,9 +79,14 @@ impl PlannedChange<'_> {
             let counts = partition_counts(self.before, n);
             stores.keys().filter_map(|node| Some(counts.get(node)?[0])).sum()
         };
-        let known = counted
-            .iter()
-            .filter_map(|group| Some(group.partition_bytes? * partitions(group.n)));
+        let known = counted.iter().filter_map(|group| {
+            let Some(code) = group.code else {
+                return Some(group.partition_bytes? * partitions(group.n));
+            };
+            let shares = StorageForm::Coded(code).shares(self.before);
+            let share: f64 = stores.keys().filter_map(|node| shares.get(node)).sum();
+            Some((share * (group.partition_bytes? * self.before.partition_count() as u64) as f64) as u64)
+        });
         stores
             .values()
             .sum::<u64>()
@@ -70,6 +98,10 @@ impl PlannedChange<'_> {
     pub(super) fn transfers(&self, groups: &[BucketGroup]) -> MemberTransfers {
         let mut transfers = MemberTransfers::new();
         for group in groups {
+            if let Some(code) = group.code {
+                self.add_fragment_transfers(&mut transfers, code, group.partition_bytes.unwrap_or(0));
+                continue;
+            }
             for partition in self.before.partitions() {
                 let old: Vec<NodeId> = self.before.old_homes(partition, group.n[0]).collect();
                 let new = self.next.new_homes(partition, group.n[1]);
@@ -88,5 +120,25 @@ impl PlannedChange<'_> {
             }
         }
         transfers
+    }
+
+    /// A new home fetches its fragment from the slot's last member. Without that member, it reads k other fragments
+    /// and stores one. Only the stored one is counted, because the same figure decides whether the data fit.
+    fn add_fragment_transfers(&self, transfers: &mut MemberTransfers, code: Code, partition_bytes: u64) {
+        let [old, new] = [self.before, self.next].map(|layout| layout.planned_slots(code));
+        for partition in self.before.partitions() {
+            let sources = old.of(partition);
+            for (from, to) in sources.iter().zip(new.of(partition)).filter(|(from, to)| from != to) {
+                let from = from
+                    .iter()
+                    .chain(sources.iter().flatten())
+                    .find(|home| self.up.contains(*home));
+                if let Some((from, to)) = from.zip(*to) {
+                    let (partitions, bytes) = transfers.entry((*from, to)).or_default();
+                    partitions.insert(partition);
+                    *bytes += partition_bytes / u64::from(code.k());
+                }
+            }
+        }
     }
 }

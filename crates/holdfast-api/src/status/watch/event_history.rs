@@ -44,7 +44,10 @@ impl EventHistory {
 
 /// Whether an event is about a single key. There may be thousands of these a second.
 const fn is_of_key(notice: &EventNotice) -> bool {
-    use ClusterEvent::{CopiesLost, HintDelivered, HintStored, Mended, Repaired, SiblingsMade, SiblingsResolved};
+    use ClusterEvent::{
+        ChunkShort, CodingMismatch, CopiesLost, HintDelivered, HintStored, Mended, PiecesDiffer, Repaired,
+        SiblingsMade, SiblingsResolved,
+    };
     matches!(
         notice,
         EventNotice::Happened {
@@ -53,6 +56,9 @@ const fn is_of_key(notice: &EventNotice) -> bool {
                 | Repaired { .. }
                 | Mended { .. }
                 | CopiesLost { .. }
+                | PiecesDiffer { .. }
+                | CodingMismatch { .. }
+                | ChunkShort { .. }
                 | SiblingsMade { .. }
                 | SiblingsResolved { .. },
             ..

@@ -255,6 +255,7 @@ mod tests {
             hints: vec![(u64::MAX, 1_000_000); 8],
             not_caught_up: vec![u64::MAX; 8],
             moves: Some(Default::default()),
+            pieces: Some(Default::default()),
             conditions: conditions.all(),
             ..MemberReport::default()
         };

@@ -15,6 +15,7 @@ mod master_key;
 mod messages;
 mod move_meter;
 mod overview;
+mod piece_meter;
 mod reports;
 mod stats;
 mod task;

@@ -12,6 +12,7 @@ use holdfast_client::types::usage::{
     BucketLoad, BucketSize, LoadSeries, Overview, RoomLeft, StoredSample, StoredTotal,
 };
 use holdfast_core::types::ids::NodeId;
+use holdfast_core::wire::request::ObjectCount;
 use holdfast_node::clock::unix_ms;
 use holdfast_objects::buckets::counts::{BucketCounts, count_buckets};
 use holdfast_objects::error::OperationError;
@@ -26,7 +27,7 @@ use crate::json::NodeNames;
 use crate::status::health::HealthSummary;
 use crate::status::layout_change::{member_names, named_buckets};
 use crate::status::room::{RoomEstimate, estimate_room, forecast};
-use crate::status::wording::{copies_text, counted};
+use crate::status::wording::counted;
 
 /// Readers share an overview for this long after it was finished, so their number does not decide the cluster's work.
 const REUSED_FOR: Duration = Duration::from_secs(1);
@@ -50,9 +51,9 @@ impl WatchState {
     }
 
     /// `None` on a gateway, and if no disk is known.
-    pub(crate) fn room(&self, health: &HealthSummary) -> Option<RoomEstimate> {
+    pub(crate) fn room(&self, health: &HealthSummary, counts: &[(String, ObjectCount)]) -> Option<RoomEstimate> {
         let (layout, registry) = (self.backend.server.node()?.layout(), self.backend.client.registry());
-        estimate_room(&layout, &named_buckets(&registry), &health.members)
+        estimate_room(&layout, &named_buckets(&registry), counts, &health.members)
     }
 
     /// Saves this server's load, and tells the member that wants it.
@@ -125,7 +126,7 @@ impl WatchState {
             .or(stored_history.samples.last().copied());
         let growth = latest.and_then(|(at_ms, bytes)| stored_history.growth(at_ms, bytes, self.usage.day_ms()));
         let names = NodeNames::of(&self.backend);
-        let room = self.room_left(&health, &names, &mut warnings);
+        let room = self.room_left(&health, &counts, &names, &mut warnings);
         let mut forecast = forecast(room.as_ref().map(|room| room.bytes), growth);
         if last_day.is_none() && room.as_ref().is_none_or(|room| room.bytes > 0) {
             "There is no forecast while the history cannot be read.".clone_into(&mut forecast.message);
@@ -145,7 +146,7 @@ impl WatchState {
             },
             room,
             forecast,
-            largest: largest(counts),
+            largest: largest(counts, |name| self.code_text(name)),
             busiest: last_day.as_ref().map(busiest).unwrap_or_default(),
             last_day: last_day.map(|day| series(&day, self.usage.step_ms())),
             stored_history: stored_history.samples.iter().map(sample).collect(),
@@ -153,14 +154,27 @@ impl WatchState {
         }
     }
 
-    fn room_left(&self, health: &HealthSummary, names: &NodeNames, warnings: &mut Vec<String>) -> Option<RoomLeft> {
+    /// The code that a bucket has or converts to. `None` for copies, and on a gateway.
+    fn code_text(&self, bucket: &str) -> Option<String> {
+        let (layout, registry) = (self.backend.server.node()?.layout(), self.backend.client.registry());
+        let settings = registry.buckets().find(|known| known.name == bucket)?.settings;
+        layout.target_code(settings.copies()).map(|code| code.to_string())
+    }
+
+    fn room_left(
+        &self,
+        health: &HealthSummary,
+        counts: &BucketCounts,
+        names: &NodeNames,
+        warnings: &mut Vec<String>,
+    ) -> Option<RoomLeft> {
         let Some(node) = self.backend.server.node() else {
             warnings.push("A gateway knows no disks. Ask a node how much more fits.".to_owned());
             return None;
         };
-        let (room, layout) = (self.room(health)?, node.layout());
+        let (room, layout) = (self.room(health, &counts.counted)?, node.layout());
         if !room.unknown.is_empty() {
-            let unknown = member_names(&layout, room.unknown);
+            let unknown = member_names(&layout, room.unknown.iter().copied());
             warnings.push(format!(
                 "Less may fit: nothing is known of the disk space of {unknown}."
             ));
@@ -168,29 +182,33 @@ impl WatchState {
         if layout.is_joint() {
             warnings.push("Data are moving to other nodes. How much more fits will change until that ends.".to_owned());
         }
-        let (copies, first) = (
-            copies_text(room.copies),
+        if layout.is_converting() {
+            warnings.push("A conversion is under way. The room is that which will be left after it.".to_owned());
+        }
+        let (forms, first) = (
+            room.forms_text(),
             member_names(&layout, room.limited_by.iter().copied()),
         );
         Some(RoomLeft {
             bytes: room.bytes,
             copies: room.copies as u64,
             message: match room.limited_by.len() {
-                1 => format!("With {copies} of each object. The disk of {first} fills first."),
-                _ => format!("With {copies} of each object. The limit is the file system that {first} share."),
+                1 => format!("{forms} The disk of {first} fills first."),
+                _ => format!("{forms} The limit is the file system that {first} share."),
             },
             limited_by: names.nodes(&room.limited_by),
         })
     }
 }
 
-fn largest(mut counts: BucketCounts) -> Vec<BucketSize> {
+fn largest(mut counts: BucketCounts, code_text: impl Fn(&str) -> Option<String>) -> Vec<BucketSize> {
     counts
         .counted
         .sort_by(|one, other| (other.1.bytes, &one.0).cmp(&(one.1.bytes, &other.0)));
     let listed = counts.counted.into_iter().take(BUCKETS_LISTED);
     listed
         .map(|(name, count)| BucketSize {
+            erasure: code_text(&name),
             name,
             bytes: count.bytes,
             objects: count.objects,

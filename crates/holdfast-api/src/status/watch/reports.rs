@@ -18,6 +18,7 @@ use super::WatchState;
 use super::disks::hash_of;
 use super::messages::WatchMessage;
 use super::move_meter::MoveMeter;
+use super::piece_meter::PieceMeter;
 use super::stats::most_owed;
 use crate::status::disk_reading::READ_WITHIN;
 use crate::status::health::{
@@ -48,6 +49,7 @@ pub(super) struct MemberReports {
     store_sizes: Option<[(Instant, u64); 2]>,
     size_wanted_at: Option<Instant>,
     moves: MoveMeter,
+    pieces: PieceMeter,
 }
 
 impl MemberReports {
@@ -229,6 +231,8 @@ impl WatchState {
         // We read the layout first, so that the completion of one change is never attributed to the next.
         let (layout, progress) = (node.layout(), node.move_progress());
         let moves = self.reports().members.moves.read(&layout, progress, Instant::now());
+        let pieces = node.piece_stats();
+        let pieces = self.reports().members.pieces.read(pieces, Instant::now());
         raise_losses(&self.backend, node);
         raise_garbage_backlog(&self.backend.conditions, view.forgetting);
         MemberReport {
@@ -237,6 +241,7 @@ impl WatchState {
             path: self.own_path(),
             idle_list: hash_of(&self.own_idle_disks()),
             moves: Some(moves),
+            pieces,
             conditions: self.backend.conditions.all(),
             disk_bytes: node
                 .disk()

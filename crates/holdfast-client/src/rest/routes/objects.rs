@@ -8,7 +8,7 @@ use crate::error::Error;
 use crate::rest::routes::versions::version_query;
 use crate::rest::{Call, RestAnswer, RestClient};
 use crate::types::objects::{KeyInfo, ObjectPage, SharedLink, WriteResultJson};
-use crate::types::ring::KeyLocation;
+use crate::types::ring::{ChunkLocations, KeyLocation};
 use crate::types::transfers::{ReadPlan, WritePlan};
 use crate::uri::HfUri;
 
@@ -70,6 +70,15 @@ impl RestClient {
         let mut query = version_query(of, false);
         query.push(("from", &from));
         self.ask(Call::new(Method::GET, &["buckets", &of.bucket, "transfers", &of.key]).query(&query))
+            .await
+    }
+
+    /// Where the copies or fragments of an object's chunks are, from the chunk with this number on.
+    pub async fn chunk_locations(&self, of: &HfUri, from: u64) -> Result<RestAnswer<ChunkLocations>, Error> {
+        let from = from.to_string();
+        let mut query = version_query(of, false);
+        query.push(("from", &from));
+        self.ask(Call::new(Method::GET, &["buckets", &of.bucket, "chunks", &of.key]).query(&query))
             .await
     }
 

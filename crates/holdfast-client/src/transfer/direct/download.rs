@@ -19,7 +19,7 @@ use crate::checksum::{CombinedCrc, crc_base64, crc_of, has_etag};
 use crate::error::{Changes, Error};
 use crate::transfer::direct::journal::DownloadJournal;
 use crate::transfer::direct::part::{self, PartError, PieceBuffer};
-use crate::transfer::direct::plan::{Piece, TransferPlan};
+use crate::transfer::direct::plan::{PlannedRange, TransferPlan};
 use crate::transfer::direct::{DirectOutcome, DirectTransfer};
 use crate::transfer::progress::Progress;
 use crate::transfer::stats::TransferStats;
@@ -47,7 +47,7 @@ pub struct ExpectedObject {
 
 /// A piece that was written into the file.
 struct FetchedPiece {
-    piece: Piece,
+    piece: PlannedRange,
     crc: u64,
     from: Vec<(String, u64)>,
 }
@@ -159,9 +159,9 @@ impl Download {
 
     /// Fetches all pieces of one page of the plan.
     async fn fetch_page(&mut self, plan: &mut TransferPlan) -> Result<(), Error> {
-        let pieces: Vec<Vec<Piece>> = (0..plan.parts.len()).map(|part| plan.pieces(part)).collect();
+        let pieces: Vec<Vec<PlannedRange>> = (0..plan.parts.len()).map(|part| plan.pieces(part)).collect();
         let mut crcs: Vec<Vec<Option<u64>>> = pieces.iter().map(|pieces| vec![None; pieces.len()]).collect();
-        let mut missing: Vec<Piece> = Vec::new();
+        let mut missing: Vec<PlannedRange> = Vec::new();
         for (pieces, crcs) in pieces.iter().zip(&mut crcs) {
             for (piece, crc) in pieces.iter().zip(crcs) {
                 *crc = self.journal.crc_of_range_done(piece.offset, piece.length);
@@ -210,9 +210,13 @@ impl Download {
     }
 
     /// Fetches several pieces at a time.
-    async fn fetch_pieces(&mut self, plan: &mut TransferPlan, missing: Vec<Piece>) -> Result<Vec<FetchedPiece>, Error> {
+    async fn fetch_pieces(
+        &mut self,
+        plan: &mut TransferPlan,
+        missing: Vec<PlannedRange>,
+    ) -> Result<Vec<FetchedPiece>, Error> {
         let mut remaining = missing.into_iter();
-        let mut retries: Vec<Piece> = Vec::new();
+        let mut retries: Vec<PlannedRange> = Vec::new();
         let mut shared = Arc::new(plan.clone());
         let mut tasks = JoinSet::new();
         let mut all_fetched = Vec::new();
@@ -298,12 +302,12 @@ struct PieceFetch {
     slots: Arc<Semaphore>,
     plan: Arc<TransferPlan>,
     file: File,
-    piece: Piece,
+    piece: PlannedRange,
     turn: usize,
 }
 
 impl PieceFetch {
-    async fn run(self) -> Result<FetchedPiece, (Piece, PartError)> {
+    async fn run(self) -> Result<FetchedPiece, (PlannedRange, PartError)> {
         let piece = self.piece;
         let _slot = self.slots.acquire().await;
         let (bytes, from) = self.fetch().await.map_err(|error| (piece, error))?;
@@ -367,7 +371,7 @@ impl PieceFetch {
     }
 }
 
-fn combine(pieces: &[Piece], crcs: &[Option<u64>]) -> CombinedCrc {
+fn combine(pieces: &[PlannedRange], crcs: &[Option<u64>]) -> CombinedCrc {
     let each = pieces.iter().zip(crcs);
     each.fold(CombinedCrc::default(), |combined, (piece, crc)| {
         combined.append(crc.unwrap_or_default(), piece.length)

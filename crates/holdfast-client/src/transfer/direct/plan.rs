@@ -50,7 +50,7 @@ pub struct PlannedPart {
 
 /// A range that is fetched with one request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Piece {
+pub struct PlannedRange {
     /// Index of the part in its page.
     pub part: usize,
     /// Where the piece begins in the object.
@@ -91,7 +91,7 @@ impl TransferPlan {
     }
 
     /// Cuts a part into pieces, none of them across the border of two chunks.
-    pub fn pieces(&self, part: usize) -> Vec<Piece> {
+    pub fn pieces(&self, part: usize) -> Vec<PlannedRange> {
         let Some(found) = self.parts.get(part) else {
             return Vec::new();
         };
@@ -100,7 +100,7 @@ impl TransferPlan {
         while at < found.size {
             let chunk_end = (at / found.chunk_bytes + 1) * found.chunk_bytes;
             let length = (chunk_end - at).min(found.size - at).min(PIECE_BYTES_MAX);
-            pieces.push(Piece {
+            pieces.push(PlannedRange {
                 part,
                 offset: found.offset + at,
                 length,
@@ -111,7 +111,7 @@ impl TransferPlan {
     }
 
     /// The nodes that hold a piece, and all others.
-    pub fn peers(&self, piece: &Piece) -> (Vec<&DataNode>, Vec<&DataNode>) {
+    pub fn peers(&self, piece: &PlannedRange) -> (Vec<&DataNode>, Vec<&DataNode>) {
         let homes = self.parts.get(piece.part).and_then(|part| {
             let index = (piece.offset - part.offset) / part.chunk_bytes;
             part.homes.get(usize::try_from(index).ok()?)
@@ -130,7 +130,7 @@ impl TransferPlan {
     }
 
     /// The grant for a piece, and where the piece begins in its part.
-    pub fn grant(&self, piece: &Piece) -> Option<(&str, u64)> {
+    pub fn grant(&self, piece: &PlannedRange) -> Option<(&str, u64)> {
         let part = self.parts.get(piece.part)?;
         Some((&part.grant, piece.offset - part.offset))
     }
@@ -244,7 +244,7 @@ mod tests {
     #[test]
     fn pieces_cover_every_part_and_know_their_homes() {
         let page = parse(&answer()).expect("sound");
-        let pieces: Vec<Piece> = (0..2).flat_map(|part| page.pieces(part)).collect();
+        let pieces: Vec<PlannedRange> = (0..2).flat_map(|part| page.pieces(part)).collect();
         let ranges: Vec<(u64, u64)> = pieces.iter().map(|piece| (piece.offset, piece.length)).collect();
         assert_eq!(ranges, [(0, 10), (10, 5), (15, 10)]);
         let (homes, other_nodes) = page.peers(&pieces[1]);

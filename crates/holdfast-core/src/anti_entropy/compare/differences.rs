@@ -8,6 +8,8 @@ use crate::anti_entropy::AntiEntropyStep;
 use crate::anti_entropy::compare::CompareOp;
 use crate::anti_entropy::compare::answer::shared_range;
 use crate::anti_entropy::read_repair::REPAIRS_MAX;
+use crate::bodies::piece_handover::{CHUNKS_MAX, PieceHandover, Scope};
+use crate::bodies::placement::Placement;
 use crate::bodies::push::PushChunk;
 use crate::replica::chunks::keys::parse_chunk_key;
 use crate::replica::disk::trust::MISSING_MAX;
@@ -15,6 +17,7 @@ use crate::replica::parts::Parts;
 use crate::replica::rows::multipart::upload_key_of;
 use crate::replica::serve::write::serve_write_multipart;
 use crate::replica::step::{About, Step};
+use crate::types::erasure::Piece;
 use crate::types::fingerprint::{Digest, Fingerprint, KeyRange};
 use crate::types::ids::{ChunkId, Partition};
 use crate::types::place::{Place, after_key};
@@ -22,7 +25,7 @@ use crate::types::planted::Planted;
 use crate::types::storage::Space;
 use crate::wire::load::Load;
 use crate::wire::message::{ComparisonSubject, Message, MultipartRange, MultipartRow, RangeRows, Refusal};
-use crate::wire::operation::{Progress, RESEND_MS};
+use crate::wire::operation::{OperationEvent, Progress, RESEND_MS};
 
 /// Pause while too many repairs are running, in milliseconds.
 pub(super) const REPAIR_WAIT_MS: u64 = 20;
@@ -35,6 +38,8 @@ pub(super) enum Task {
     Repair(Place),
     PushMultipart(Space, Vec<u8>),
     PushChunk(Partition, ChunkId),
+    /// In a cluster with codes: chunks of which the member may have to make its piece (rule E5).
+    NameChunks(Vec<(Partition, ChunkId)>),
 }
 
 impl Task {
@@ -46,6 +51,10 @@ impl Task {
             }
             Self::PushMultipart(space, key) => Load::row(*space, key),
             Self::PushChunk(partition, id) => Load::chunk(*partition, *id),
+            Self::NameChunks(chunks) => chunks
+                .iter()
+                .map(|(partition, id)| Load::chunk(*partition, *id))
+                .collect(),
         }
     }
 }
@@ -103,6 +112,15 @@ impl CompareOp {
             }
         }
         let found = (self.tasks.len() - tasks) as u64;
+        if what == ComparisonSubject::Chunks && step.layout().has_codes() {
+            let chunks = self.tasks.drain(tasks..).filter_map(|task| match task {
+                Task::PushChunk(partition, id) => Some((partition, id)),
+                _ => None,
+            });
+            let chunks: Vec<_> = chunks.collect();
+            self.tasks
+                .extend(chunks.chunks(CHUNKS_MAX).map(|page| Task::NameChunks(page.to_vec())));
+        }
         let only_there = self
             .to_fetch
             .iter()
@@ -214,6 +232,7 @@ impl CompareOp {
                         return Progress::Until(step.now().after_ms(REPAIR_WAIT_MS));
                     }
                 }
+                Task::NameChunks(chunks) => return self.name_chunks(step, chunks),
                 Task::PushChunk(partition, id) => {
                     if let Some(progress) = self.begin_push(step, partition, id) {
                         return progress;
@@ -247,6 +266,49 @@ impl CompareOp {
         };
         step.send(self.peer, message, About::default());
         step.anti_entropy.repair.note_sent();
+    }
+
+    /// Has the member make its pieces of the coded chunks. Copies are sent afterwards.
+    fn name_chunks(&mut self, step: &mut AntiEntropyStep<'_>, chunks: Vec<(Partition, ChunkId)>) -> Progress {
+        let mut coded = Vec::new();
+        for (partition, id) in chunks {
+            let Ok(Some(chunk)) = step.chunks().stored(partition, id) else {
+                continue;
+            };
+            let placement = Placement::of_header(step.buckets(), &chunk.header);
+            if placement.is_some_and(|placement| placement.code().is_some())
+                && !(chunk.holds(Piece::Copy) && step.is_planted(Planted::StrayCopiesRepaired))
+            {
+                coded.push(chunk);
+            } else {
+                self.tasks.push_back(Task::PushChunk(partition, id));
+            }
+        }
+        self.id = step.new_op();
+        self.naming = Some(PieceHandover::new(
+            step.replica(),
+            self.id,
+            coded,
+            Scope::Home(self.peer),
+        ));
+        self.advance_naming(step, OperationEvent::Start)
+    }
+
+    pub(super) fn advance_naming(&mut self, step: &mut AntiEntropyStep<'_>, event: OperationEvent) -> Progress {
+        if let Some(naming) = &mut self.naming {
+            if matches!(event, OperationEvent::Reply(..)) {
+                step.anti_entropy
+                    .repair
+                    .comparison_progressed(self.peer, step.now().mono_us);
+            }
+            let Some(outcome) = naming.handle(step.replica_mut(), event) else {
+                return Progress::Until(naming.wake_us);
+            };
+            self.is_partial |= outcome.left > 0;
+            (0..outcome.made).for_each(|_| step.anti_entropy.repair.note_sent());
+        }
+        (self.naming, self.id) = (None, step.new_op());
+        Progress::Until(step.now().mono_us)
     }
 
     /// Begins to read a chunk that is to be sent. `None`: it is gone.

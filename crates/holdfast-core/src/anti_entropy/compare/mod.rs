@@ -4,6 +4,7 @@
 //! A range with equal fingerprints costs one question. A range that differs is split until its rows
 //! can be listed. Records that differ are merged on all homes. Rows of uploads and chunks that the
 //! member lacks are sent to it; those that this node lacks, the member sends in its own comparison.
+//! A coded chunk is only named, and the member makes its piece (rule E5).
 //!
 //! A comparison is background work: it has one question in flight, a limited number of repairs, and
 //! sends one chunk at a time.
@@ -21,7 +22,8 @@ use crate::anti_entropy::compare::answer::{
 };
 use crate::anti_entropy::compare::differences::{Task, task_for_own};
 use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
-use crate::bodies::compare::{CHUNKS_PER_STEP, may_share_chunks};
+use crate::bodies::compare::{CHUNKS_PER_STEP, is_refilling, may_share_chunks};
+use crate::bodies::piece_handover::PieceHandover;
 use crate::bodies::push::PushChunk;
 use crate::replica::disk::trust::MissingRow;
 use crate::replica::layouts::HandoverStage;
@@ -33,6 +35,7 @@ use crate::types::storage::{ReadError, Space};
 use crate::wire::load::Load;
 use crate::wire::message::{Comparison, ComparisonSubject, Message, MultipartRange, OpId, Refusal};
 use crate::wire::operation::{Operation, OperationEvent, Progress, RESEND_MS};
+use crate::wire::piece_message::PieceRequest;
 
 /// Pause after a range that needs no question, in milliseconds, so that other work gets its turn.
 const PAUSE_MS: u64 = 1;
@@ -48,9 +51,9 @@ const ATTEMPTS_MAX: u32 = 20;
 /// can be. A member that lost its disk lacks all of them.
 const LISTED_ROWS_MAX: u64 = 4_096;
 
-/// Chunks are compared in every tenth comparison with a member, and in the first one after an
-/// absence: that reads nearly all their headers. In between, a reader finds a missing chunk on
-/// another node.
+/// Chunks are compared in every tenth comparison with a member, in the first one after an absence,
+/// and while it is refilling: that reads nearly all their headers. In between, a reader finds a
+/// missing chunk on another node.
 const CHUNKS_EVERY: u8 = 10;
 
 /// Partitions in one question about chunks.
@@ -82,6 +85,8 @@ pub(crate) struct CompareOp {
     tasks: VecDeque<Task>,
     /// The chunk being sent.
     pushing: Option<PushChunk>,
+    /// The coded chunks of which the member is making its pieces.
+    naming: Option<PieceHandover>,
     /// Rows of uploads and parts to fetch from the member: while this node refills a lost disk
     /// (rule S2), and in a repair on demand.
     to_fetch: Vec<MultipartRange>,
@@ -118,6 +123,7 @@ impl CompareOp {
             awaits_reply: false,
             tasks: VecDeque::new(),
             pushing: None,
+            naming: None,
             to_fetch: Vec::new(),
             fetch_count: 0,
             pushed: 0,
@@ -242,13 +248,17 @@ impl CompareOp {
     }
 
     fn are_chunks_due(&self, step: &AntiEntropyStep<'_>) -> bool {
-        // Every home would send a new home the same chunks that the handover is sending.
-        if !step.layout().is_joint() && step.layouts().handover() != HandoverStage::Done {
+        // Every home would send a new home the same chunks that the handover is sending. A conversion
+        // takes weeks, so it pauses comparisons only in the partitions of its step (rule E9).
+        let layout = step.layout();
+        let is_only_converting = layout.has_codes() && !layout.is_moving_chunks();
+        if !layout.is_joint() && !is_only_converting && step.layouts().handover() != HandoverStage::Done {
             return false;
         }
         let times = step.anti_entropy.compared_without_chunks.get(&self.peer);
         self.partition > 0
             || step.anti_entropy.repair.is_comparing(self.peer)
+            || is_refilling(step.replica(), self.peer)
             || times.is_none_or(|times| *times >= CHUNKS_EVERY - 1)
     }
 
@@ -361,6 +371,9 @@ impl CompareOp {
         let is_complete = self.what().is_none() && !self.is_partial;
         if self.partition > 0 && is_complete {
             step.anti_entropy.compared_without_chunks.insert(self.peer, 0);
+            if step.layout().has_codes() {
+                step.ask_about_piece(self.peer, self.id, PieceRequest::Compared);
+            }
         } else if let Some(times) = step.anti_entropy.compared_without_chunks.get_mut(&self.peer) {
             *times = times.saturating_add(1);
         }
@@ -415,6 +428,7 @@ impl Operation<AntiEntropyLayer> for CompareOp {
 
     fn reply(&mut self, step: &mut AntiEntropyStep<'_>, from: NodeId, message: Message) -> Progress {
         match message {
+            _ if self.naming.is_some() => self.advance_naming(step, OperationEvent::Reply(from, message)),
             Message::CompareReply { result, .. } if from == self.peer && self.awaits_reply => {
                 self.take_answer(step, result)
             }
@@ -447,6 +461,9 @@ impl Operation<AntiEntropyLayer> for CompareOp {
     }
 
     fn timer(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
+        if self.naming.is_some() {
+            return self.advance_naming(step, OperationEvent::Timer);
+        }
         self.attempts += 1;
         let gives_up = self.attempts > ATTEMPTS_MAX;
         if self.pushing.is_some() {
@@ -483,6 +500,8 @@ impl Operation<AntiEntropyLayer> for CompareOp {
     fn peer_down(&mut self, step: &mut AntiEntropyStep<'_>, node: NodeId) -> Progress {
         if node == self.peer {
             self.finish(step)
+        } else if self.naming.is_some() {
+            self.advance_naming(step, OperationEvent::PeerDown(node))
         } else {
             Progress::Until(step.now().after_ms(RESEND_MS))
         }

@@ -1,9 +1,10 @@
 //! Chunks on this node's disk: reads, writes and removals, and who waits for each.
 //!
 //! This part does what it is asked. Only `bodies` knows which chunks belong on this disk. `keys.rs` names
-//! chunks in comparisons and hints, and `sums.rs` has their fingerprints.
+//! chunks in comparisons and hints, `sums.rs` has their fingerprints, and `pieces.rs` what only coded chunks need.
 
 pub(crate) mod keys;
+pub(crate) mod pieces;
 pub(crate) mod sums;
 
 use alloc::boxed::Box;
@@ -11,12 +12,15 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
+use crate::layout::{Layout, LayoutStamp};
 use crate::replica::buckets::Buckets;
 use crate::replica::chunks::keys::{chunk_key, last_chunk_before};
+use crate::replica::chunks::pieces::PieceWork;
 use crate::replica::step::Step;
+use crate::types::erasure::{Piece, PieceBody, PieceId, PieceRange};
 use crate::types::fingerprint::Fingerprint;
 use crate::types::ids::{BucketId, ChunkId, NodeId, Partition};
-use crate::types::storage::{ChunkHeader, ChunkToken, ReadError, WriteSeq};
+use crate::types::storage::{ChunkHeader, ChunkToken, ReadError, Storage, StoredChunk, WriteSeq};
 use crate::wire::message::OpId;
 
 /// Who waits for a chunk.
@@ -29,23 +33,52 @@ pub(crate) enum ChunkWaiter {
     Own(OpId),
 }
 
+/// The pieces that one fingerprint covers. In any layout, either all of them belong on this disk or none does.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) struct PieceClass {
+    pub(crate) bucket: BucketId,
+    pub(crate) piece: Piece,
+    /// The highest k of a code in use for which the chunks are long enough, or 0.
+    pub(crate) k_max: u8,
+}
+
+/// A write or removal that the disk has not answered yet.
+struct Change {
+    /// `None`: all pieces of the chunk.
+    pieces: Vec<(Partition, ChunkId, Option<Piece>)>,
+    is_write: bool,
+    /// The layout in which it began.
+    stamp: LayoutStamp,
+}
+
 /// Chunk operations that the disk has not answered yet, and cached fingerprints.
 #[derive(Default)]
 pub(crate) struct ChunkWork {
     last_token: u64,
     waiting: BTreeMap<ChunkToken, ChunkWaiter>,
-    /// Pending reads: the chunk, and the start time in monotonic microseconds. Tokens increase, so the oldest is first.
-    reads: BTreeMap<ChunkToken, ((Partition, ChunkId), u64)>,
-    /// The chunks that change under each token.
-    changes: BTreeMap<ChunkToken, Vec<(Partition, ChunkId)>>,
+    /// Pending reads, with the start time in monotonic microseconds. Tokens increase, so the oldest is first.
+    reads: BTreeMap<ChunkToken, (PieceRange, u64)>,
+    changes: BTreeMap<ChunkToken, Change>,
     /// The writes whose sender believes this node to be a home.
     as_home: BTreeMap<ChunkToken, (Partition, BucketId)>,
-    /// Fingerprints by bucket, for partitions whose chunks have not changed since they were read. A
-    /// partition mostly has chunks of one bucket, for which a map would take half a kilobyte.
-    sums: BTreeMap<Partition, Box<[(BucketId, Fingerprint)]>>,
+    /// Fingerprints by class, for partitions whose chunks have not changed since they were read. A
+    /// partition mostly has chunks of one class, for which a map would take half a kilobyte.
+    sums: BTreeMap<Partition, Box<[(PieceClass, Fingerprint)]>>,
+    pieces: PieceWork,
 }
 
 impl ChunkWork {
+    pub(super) fn read(layout: &Layout, storage: &dyn Storage) -> Self {
+        Self {
+            pieces: PieceWork::read(layout, storage),
+            ..Self::default()
+        }
+    }
+
+    pub(crate) const fn pieces(&self) -> &PieceWork {
+        &self.pieces
+    }
+
     fn token(&mut self, waiter: ChunkWaiter) -> ChunkToken {
         self.last_token += 1;
         let token = ChunkToken(self.last_token);
@@ -67,13 +100,50 @@ impl<'a> Chunks<'a> {
 }
 
 impl Chunks<'_> {
-    /// Writes a chunk to this disk.
+    pub(crate) const fn pieces(&self) -> &PieceWork {
+        &self.state.pieces
+    }
+
+    pub(crate) const fn pieces_mut(&mut self) -> &mut PieceWork {
+        &mut self.state.pieces
+    }
+
+    /// Drops what was valid only for the previous layout.
+    pub(crate) fn forget_layout(&mut self) {
+        if self.layout().has_codes() {
+            self.state.sums.clear();
+            self.state.pieces.forget_layout();
+        }
+    }
+
+    fn begin_change(
+        &mut self,
+        waiter: ChunkWaiter,
+        pieces: Vec<(Partition, ChunkId, Option<Piece>)>,
+        is_write: bool,
+    ) -> ChunkToken {
+        let (token, stamp) = (self.state.token(waiter), self.layout().stamp());
+        let change = Change {
+            pieces,
+            is_write,
+            stamp,
+        };
+        self.state.changes.insert(token, change);
+        token
+    }
+
+    /// Writes a copy of a chunk to this disk.
     pub(crate) fn write(&mut self, waiter: ChunkWaiter, header: ChunkHeader, body: Bytes) {
-        let token = self.state.token(waiter);
-        self.state
-            .changes
-            .insert(token, Vec::from([(header.partition, header.id)]));
+        let pieces = Vec::from([(header.partition, header.id, Some(Piece::Copy))]);
+        let token = self.begin_change(waiter, pieces, true);
         self.io_mut().storage.write_chunk(token, header, body);
+    }
+
+    /// Writes a piece whose checksums are known.
+    pub(crate) fn write_piece(&mut self, waiter: ChunkWaiter, header: ChunkHeader, body: PieceBody) {
+        let pieces = Vec::from([(header.partition, header.id, Some(body.piece))]);
+        let token = self.begin_change(waiter, pieces, true);
+        self.io_mut().storage.write_piece(token, header, body);
     }
 
     /// Like [`Self::write`], for a sender that believes this node to be a home of the chunk.
@@ -83,19 +153,42 @@ impl Chunks<'_> {
         self.state.as_home.insert(ChunkToken(self.state.last_token), of);
     }
 
-    /// Removes chunks from this disk.
+    /// Removes all pieces of these chunks from this disk.
     pub(crate) fn remove(&mut self, waiter: ChunkWaiter, chunks: Vec<(Partition, ChunkId)>) {
-        let token = self.state.token(waiter);
-        self.state.changes.insert(token, chunks.clone());
+        let pieces = chunks.iter().map(|(partition, id)| (*partition, *id, None));
+        let token = self.begin_change(waiter, pieces.collect(), false);
         self.io_mut().storage.remove_chunks(token, chunks);
     }
 
-    /// Reads a range of a chunk on this disk. A chunk that turns out to be damaged is repaired.
+    /// Removes these pieces, and leaves the others of their chunks.
+    pub(crate) fn remove_pieces(&mut self, waiter: ChunkWaiter, ids: Vec<PieceId>) {
+        let pieces = ids.iter().map(|id| (id.partition, id.chunk, Some(id.piece)));
+        let token = self.begin_change(waiter, pieces.collect(), false);
+        self.io_mut().storage.remove_pieces(token, ids);
+    }
+
+    fn begin_read(&mut self, waiter: ChunkWaiter, range: PieceRange) -> ChunkToken {
+        let (token, begun_us) = (self.state.token(waiter), self.now().mono_us);
+        self.state.reads.insert(token, (range, begun_us));
+        token
+    }
+
+    /// Reads a range of a copy on this disk. A copy that turns out to be damaged is repaired.
     pub(crate) fn read(&mut self, waiter: ChunkWaiter, partition: Partition, id: ChunkId, from: u32, length: u32) {
-        let token = self.state.token(waiter);
-        let begun_us = self.now().mono_us;
-        self.state.reads.insert(token, ((partition, id), begun_us));
+        let range = PieceRange {
+            id: PieceId::of_copy(partition, id),
+            from,
+            length,
+            with_checksums: false,
+        };
+        let token = self.begin_read(waiter, range);
         self.io_mut().storage.read_chunk(token, partition, id, from, length);
+    }
+
+    /// Like [`Self::read`], for any piece.
+    pub(crate) fn read_piece(&mut self, waiter: ChunkWaiter, range: PieceRange) {
+        let token = self.begin_read(waiter, range);
+        self.io_mut().storage.read_piece(token, range);
     }
 
     /// Returns who waited, once the disk has answered.
@@ -103,9 +196,9 @@ impl Chunks<'_> {
         self.state.waiting.remove(&token)
     }
 
-    /// Returns which chunk was read, once the disk has answered.
-    pub(crate) fn take_read(&mut self, token: ChunkToken) -> Option<(Partition, ChunkId)> {
-        self.state.reads.remove(&token).map(|(chunk, _)| chunk)
+    /// Returns what was read, once the disk has answered.
+    pub(crate) fn take_read(&mut self, token: ChunkToken) -> Option<PieceRange> {
+        self.state.reads.remove(&token).map(|(range, _)| range)
     }
 
     /// How long the oldest read of a chunk has waited for this disk, in microseconds.
@@ -116,9 +209,13 @@ impl Chunks<'_> {
 
     /// Ends the write or removal with this token, whether it succeeded or not. Returns the partition and
     /// bucket of a chunk that was sent to this node as a home.
-    pub(crate) fn finish_change(&mut self, token: ChunkToken) -> Option<(Partition, BucketId)> {
-        for (partition, _) in self.state.changes.remove(&token).into_iter().flatten() {
+    pub(crate) fn finish_change(&mut self, token: ChunkToken, has_succeeded: bool) -> Option<(Partition, BucketId)> {
+        let change = self.state.changes.remove(&token);
+        for (partition, chunk, piece) in change.into_iter().flat_map(|change| change.pieces) {
             self.state.sums.remove(&partition);
+            if has_succeeded {
+                self.state.pieces.forget(chunk, piece);
+            }
         }
         self.state.as_home.remove(&token)
     }
@@ -128,24 +225,60 @@ impl Chunks<'_> {
         self.changing().any(|(of, _)| of == partition)
     }
 
-    pub(super) fn changing(&self) -> impl Iterator<Item = (Partition, ChunkId)> + '_ {
-        self.state.changes.values().flatten().copied()
+    /// Whether a piece that was sent in an earlier layout is still on its way into a partition (rule E8).
+    pub(crate) fn awaits_earlier_write(&self, partition: Partition) -> bool {
+        let is_earlier = |change: &&Change| change.is_write && change.stamp != self.layout().stamp();
+        let mut earlier = self.state.changes.values().filter(is_earlier);
+        earlier.any(|change| change.pieces.iter().any(|(of, ..)| *of == partition))
     }
 
-    /// The headers of up to `count_max` chunks of a partition with ids above `after`, in their order.
-    pub(crate) fn headers(
+    /// Whether any piece of a chunk is being written or removed.
+    pub(crate) fn is_changing(&self, chunk: ChunkId) -> bool {
+        self.changing().any(|(_, other)| other == chunk)
+    }
+
+    pub(crate) fn is_being_written(&self, id: PieceId) -> bool {
+        self.has_change(id, true)
+    }
+
+    pub(crate) fn is_being_removed(&self, id: PieceId) -> bool {
+        self.has_change(id, false)
+    }
+
+    fn has_change(&self, id: PieceId, is_write: bool) -> bool {
+        let changes = self.state.changes.values().filter(|change| change.is_write == is_write);
+        let mut pieces = changes.flat_map(|change| &change.pieces);
+        pieces.any(|(_, chunk, piece)| *chunk == id.chunk && piece.is_none_or(|piece| piece == id.piece))
+    }
+
+    pub(super) fn changing(&self) -> impl Iterator<Item = (Partition, ChunkId)> + '_ {
+        let pieces = self.state.changes.values().flat_map(|change| &change.pieces);
+        pieces.map(|(partition, chunk, _)| (*partition, *chunk))
+    }
+
+    /// Up to `count_max` chunks of a partition with ids above `after`, in their order.
+    #[track_caller]
+    pub(crate) fn list(
         &self,
         partition: Partition,
         after: Option<ChunkId>,
         count_max: usize,
-    ) -> Result<Vec<ChunkHeader>, ReadError> {
+    ) -> Result<Vec<StoredChunk>, ReadError> {
         self.io().storage.chunks(partition, after, count_max)
     }
 
-    /// The header of a chunk on this disk.
-    pub(crate) fn header(&self, partition: Partition, id: ChunkId) -> Result<Option<ChunkHeader>, ReadError> {
+    /// What this disk holds of a chunk.
+    #[track_caller]
+    pub(crate) fn stored(&self, partition: Partition, id: ChunkId) -> Result<Option<StoredChunk>, ReadError> {
         let before = last_chunk_before(partition, &chunk_key(partition, id));
         let found = self.io().storage.chunks(partition, before, 1)?;
-        Ok(found.into_iter().find(|header| header.id == id))
+        Ok(found.into_iter().find(|chunk| chunk.header.id == id))
+    }
+
+    /// The header of a chunk, if this disk holds a copy of it.
+    #[track_caller]
+    pub(crate) fn header(&self, partition: Partition, id: ChunkId) -> Result<Option<ChunkHeader>, ReadError> {
+        let copy = self.stored(partition, id)?.filter(|chunk| chunk.holds(Piece::Copy));
+        Ok(copy.map(|chunk| chunk.header))
     }
 }

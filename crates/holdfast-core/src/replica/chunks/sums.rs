@@ -5,12 +5,13 @@
 
 use alloc::collections::BTreeMap;
 
-use crate::replica::chunks::Chunks;
 use crate::replica::chunks::keys::{chunk_key, last_chunk_before};
+use crate::replica::chunks::{Chunks, PieceClass};
 use crate::replica::step::Step;
+use crate::types::erasure::Piece;
 use crate::types::fingerprint::{Digest, Fingerprint, KeyRange};
-use crate::types::ids::{BucketId, Partition};
-use crate::types::storage::ReadError;
+use crate::types::ids::Partition;
+use crate::types::storage::{ReadError, StoredChunk};
 use crate::wire::load::{Load, RowLoader};
 use crate::wire::message::Refusal;
 
@@ -22,7 +23,7 @@ pub(in crate::replica) fn load_headers(loader: &mut dyn RowLoader, partition: Pa
     let (mut after, mut count) = (last_chunk_before(partition, &range.from), 0);
     loop {
         let headers = loader.chunks(partition, after, HEADERS_AT_ONCE);
-        (after, count) = (headers.last().map(|last| last.id), count + headers.len());
+        (after, count) = (headers.last().map(|last| last.header.id), count + headers.len());
         let is_within = after.is_some_and(|last| range.to.is_empty() || chunk_key(partition, last) < range.to);
         if headers.len() < HEADERS_AT_ONCE || !is_within {
             return count;
@@ -38,21 +39,21 @@ impl Chunks<'_> {
     }
 
     /// The fingerprints of a partition's chunks, if they need not be read.
-    pub(crate) fn known_sums(&self, partition: Partition) -> Option<&[(BucketId, Fingerprint)]> {
+    pub(crate) fn known_sums(&self, partition: Partition) -> Option<&[(PieceClass, Fingerprint)]> {
         self.state.sums.get(&partition).map(|sums| &**sums)
     }
 
     /// How many chunks a partition has, if their headers can be read.
     pub(crate) fn count(&mut self, partition: Partition) -> u64 {
-        let by_bucket = self.sums(partition);
-        by_bucket.map_or(0, |by_bucket| by_bucket.iter().map(|(_, sum)| sum.count).sum())
+        let by_class = self.sums(partition);
+        by_class.map_or(0, |by_class| by_class.iter().map(|(_, sum)| sum.count).sum())
     }
 
-    /// The fingerprints of a partition's chunks, by bucket.
-    pub(crate) fn sums(&mut self, partition: Partition) -> Result<&[(BucketId, Fingerprint)], Refusal> {
+    /// The fingerprints of a partition's chunks, by class.
+    pub(crate) fn sums(&mut self, partition: Partition) -> Result<&[(PieceClass, Fingerprint)], Refusal> {
         if !self.state.sums.contains_key(&partition) {
-            let by_bucket = self.read_sums(partition, None, &|_| true)?;
-            self.state.sums.insert(partition, by_bucket.into_iter().collect());
+            let by_class = self.read_sums(partition, None, &|_| true)?;
+            self.state.sums.insert(partition, by_class.into_iter().collect());
         }
         Ok(&self.state.sums[&partition])
     }
@@ -60,11 +61,27 @@ impl Chunks<'_> {
     /// Counts the cached fingerprints that do not match the disk. Only tests call this.
     pub(crate) fn count_wrong(&self) -> Result<u64, ReadError> {
         let mut wrong = 0;
-        for (partition, by_bucket) in &self.state.sums {
+        for (partition, by_class) in &self.state.sums {
             let on_disk = self.read_sums(*partition, None, &|_| true).map_err(|_| ReadError::Io)?;
-            wrong += u64::from(!on_disk.into_iter().eq(by_bucket.iter().copied()));
+            wrong += u64::from(!on_disk.into_iter().eq(by_class.iter().copied()));
         }
         Ok(wrong)
+    }
+
+    /// The class of each piece, and its digest in comparisons. All fragments of a stripe have the same one, so
+    /// their homes agree although their bytes differ (rule E5). That of a copy is zero, as older members expect.
+    pub(crate) fn classes<'c>(&self, chunk: &'c StoredChunk) -> impl Iterator<Item = (PieceClass, Digest)> + use<'c> {
+        let blocks = chunk.header.length / self.config().block_bytes;
+        let ks = self.layout().codes_in_use().map(|code| code.k());
+        let k_max = ks.filter(|k| u32::from(*k) <= blocks).max().unwrap_or(0);
+        chunk.pieces.iter().map(move |stored| {
+            let (bucket, piece) = (chunk.header.owner.bucket, stored.piece);
+            let digest = if piece == Piece::Copy { 0 } else { stored.digest.0 };
+            (
+                PieceClass { bucket, piece, k_max },
+                Digest(u128::from(digest).to_be_bytes()),
+            )
+        })
     }
 
     /// Reads the headers of a partition's chunks, or of those in a range of keys.
@@ -72,24 +89,23 @@ impl Chunks<'_> {
         &self,
         partition: Partition,
         within: Option<&KeyRange>,
-        wanted: &dyn Fn(BucketId) -> bool,
-    ) -> Result<BTreeMap<BucketId, Fingerprint>, Refusal> {
+        wanted: &dyn Fn(PieceClass) -> bool,
+    ) -> Result<BTreeMap<PieceClass, Fingerprint>, Refusal> {
         let hash = self.config().fingerprint_key;
-        let mut sums: BTreeMap<BucketId, Fingerprint> = BTreeMap::new();
+        let mut sums: BTreeMap<PieceClass, Fingerprint> = BTreeMap::new();
         let mut after = within.and_then(|range| last_chunk_before(partition, &range.from));
         loop {
             let headers = self.io().storage.chunks(partition, after, HEADERS_AT_ONCE)?;
             let is_end = headers.len() < HEADERS_AT_ONCE;
-            for header in headers {
-                after = Some(header.id);
-                let key = chunk_key(partition, header.id);
+            for chunk in headers {
+                after = Some(chunk.header.id);
+                let key = chunk_key(partition, chunk.header.id);
                 if within.is_some_and(|range| !range.to.is_empty() && key >= range.to) {
                     return Ok(sums);
                 }
                 let is_within = within.is_none_or(|range| range.contains(&key));
-                if is_within && wanted(header.owner.bucket) {
-                    let sum = sums.entry(header.owner.bucket).or_default();
-                    sum.add(hash.row(&key, Digest::default()));
+                for (class, digest) in self.classes(&chunk).filter(|(class, _)| is_within && wanted(*class)) {
+                    sums.entry(class).or_default().add(hash.row(&key, digest));
                 }
             }
             if is_end {

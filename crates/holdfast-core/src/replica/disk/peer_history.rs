@@ -285,6 +285,7 @@ mod tests {
             tick_bound: Tick(bound),
             trust: Trust::Sound,
             is_ending: false,
+            pieces: Default::default(),
         }
     }
 

@@ -210,7 +210,8 @@ fn hints_held(step: &ReplicaStep<'_>, partitions: &[Partition]) -> HintsHeld {
     // A row on a former home could bring back what was deleted, as a hint could (rule G3). A joint
     // layout drops no rows, even if its handover has gone on to the chunks.
     let may_hold_strays = (step.layout().is_joint() || step.layouts().handover() <= HandoverStage::Rows)
-        && !step.is_planted(Planted::CollectedBesideFormerHomes);
+        && !step.is_planted(Planted::CollectedBesideFormerHomes)
+        || step.is_planted(Planted::StraysShutGate) && step.chunks().pieces().facts().holds_strays;
     let held = partitions.iter().map(|partition| {
         (
             *partition,

@@ -11,6 +11,7 @@ use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::rows::moved::{load_for_moved_row, load_page};
 use crate::replica::step::{About, Step};
 use crate::types::bucket::Copies;
+use crate::types::erasure::PieceId;
 use crate::types::fingerprint::Digest;
 use crate::types::ids::{NodeId, Partition};
 use crate::types::planted::Planted;
@@ -129,8 +130,10 @@ pub(super) fn lacking(
         ComparisonSubject::Rows(space) => Ok(step.rows().digest_of_row(space, key) != Some(*digest)),
         ComparisonSubject::Chunks => {
             let (partition, id) = parse_chunk_key(key).ok_or(Refusal::Malformed)?;
-            // A chunk that is being written or removed counts as missing.
-            Ok(changing.contains(&(partition, id)) || !matches!(step.chunks().header(partition, id), Ok(Some(_))))
+            // A chunk that is being written or removed counts as missing, and so does one with known damage.
+            Ok(changing.contains(&(partition, id))
+                || step.chunks().pieces().is_damaged(PieceId::of_copy(partition, id))
+                || !matches!(step.chunks().header(partition, id), Ok(Some(_))))
         }
     };
     offered.iter().map(lacks).collect()

@@ -66,6 +66,17 @@ pub struct NodeFacts {
     pub trust: Trust,
     /// The member is stopping, and sends nothing more in this generation (rule F5).
     pub is_ending: bool,
+    pub pieces: PieceFacts,
+}
+
+/// Why the layout alone does not tell which pieces a member holds (rule E8). Both are false in a cluster
+/// without codes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct PieceFacts {
+    /// It may hold the only copies of a write that fell back, in any partition.
+    pub holds_strays: bool,
+    /// It has lost its disk, and has not made all its fragments again.
+    pub is_refilling: bool,
 }
 
 /// Whether a node's disk can be trusted, so that the node may answer for what it holds (rules S1,

@@ -10,7 +10,7 @@ use foca::State;
 
 use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::types::ids::{ActorId, NodeId, Partition, Tick};
-use crate::types::member::facts::{HINTED_MAX, Hinted, MemberFacts, NodeFacts, Trust};
+use crate::types::member::facts::{HINTED_MAX, Hinted, MemberFacts, NodeFacts, PieceFacts, Trust};
 use crate::types::member::identity::Generation;
 use crate::types::member::maintenance::MaintenanceMark;
 use crate::wire::format::swim::{read_state, state_tag};
@@ -158,11 +158,12 @@ fn write_told(writer: &mut Encoder, told: &MemberFacts) {
         Trust::Unconfirmed => 1,
         Trust::Filling => 2,
     });
-    writer.flag(facts.is_ending);
+    let pieces = facts.pieces;
+    writer.u8(u8::from(facts.is_ending) | u8::from(pieces.holds_strays) << 1 | u8::from(pieces.is_refilling) << 2);
 }
 
 fn read_told(reader: &mut Decoder<'_>) -> Result<MemberFacts, DecodeError> {
-    Ok(MemberFacts {
+    let mut told = MemberFacts {
         node: NodeId(reader.u64()?),
         generation: Generation(reader.varint()?),
         version: reader.varint()?,
@@ -177,9 +178,20 @@ fn read_told(reader: &mut Decoder<'_>) -> Result<MemberFacts, DecodeError> {
             run: reader.u64()?,
             tick_bound: Tick(reader.u64()?),
             trust: read_trust(reader)?,
-            is_ending: reader.flag("goodbye")?,
+            is_ending: false,
+            pieces: PieceFacts::default(),
         },
-    })
+    };
+    // Older programs refuse the two upper bits, which are set only in a cluster that has had a code (rule E10).
+    let flags = reader.u8()?;
+    if flags >> 3 != 0 {
+        let what = "set of flags";
+        return Err(DecodeError::BadTag { what, tag: flags });
+    }
+    told.facts.is_ending = flags & 1 != 0;
+    told.facts.pieces.holds_strays = flags & 2 != 0;
+    told.facts.pieces.is_refilling = flags & 4 != 0;
+    Ok(told)
 }
 
 fn read_trust(reader: &mut Decoder<'_>) -> Result<Trust, DecodeError> {
@@ -249,6 +261,7 @@ mod tests {
                 tick_bound: Tick(number),
                 trust: Trust::Filling,
                 is_ending: true,
+                pieces: PieceFacts::default(),
             },
         }
     }
@@ -322,6 +335,21 @@ mod tests {
             &[0, 0, 0, 0, 0, 0, 0, 8],
         ];
         assert_eq!(datagram.encode(), expected.concat());
+    }
+
+    #[test]
+    fn facts_about_pieces_are_further_bits_of_the_last_byte() {
+        for (holds_strays, is_refilling, byte) in [(true, false, 3), (false, true, 5), (true, true, 7)] {
+            let mut told = told(1, 3, Hinted::Many);
+            told.facts.pieces = PieceFacts {
+                holds_strays,
+                is_refilling,
+            };
+            let mut writer = Encoder::default();
+            write_told(&mut writer, &told);
+            assert_eq!(writer.as_slice().last(), Some(&byte));
+            assert_eq!(read_told(&mut Decoder::over_slice(writer.as_slice())), Ok(told));
+        }
     }
 
     #[test]

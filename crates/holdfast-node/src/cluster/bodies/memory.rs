@@ -1,8 +1,8 @@
 //! The memory that all bodies in transit may take together.
 //!
 //! Each connection may carry a body, and each body needs some MiB: a chunk that fills up, one on
-//! its way to the disks, ranges that are read ahead. Thousands of idle connections are cheap.
-//! Thousands of bodies at once are not, and neither are thousands of clients that stop in the
+//! its way to the disks with its parity, ranges that are read ahead or rebuilt. Thousands of idle connections are
+//! cheap. Thousands of bodies at once are not, and neither are thousands of clients that stop in the
 //! middle of one.
 //!
 //! So a body reserves memory from its tenant's share before its first byte is read. If none is free,

@@ -1,8 +1,8 @@
 //! Streams a body. One get returns the body's manifest, from which all ranges are planned.
 //!
-//! Ranges on this node's disk are read without the core. Every other range is a request to the
-//! core, which picks a node that has it. So is a range that this disk fails to give in time: the core
-//! then finds the same damage, takes another copy, and repairs this one.
+//! Ranges on this node's disk, in a copy or a data fragment, are read without the core. Every other range is a
+//! request to the core, which picks a node that has it, or rebuilds it. So is a range that this disk fails to give
+//! in time: the core then finds the same damage, takes other pieces, and repairs this one.
 //!
 //! **Invariants:** every byte has passed its checksum. At most [`AHEAD_COUNT_MAX`] ranges are read ahead,
 //! each in memory that was reserved for it.
@@ -16,8 +16,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_core::types::bucket::BucketSettings;
-use holdfast_core::types::content::{BodyForm, Manifest, ManifestPart};
-use holdfast_core::types::ids::ChunkId;
+use holdfast_core::types::content::{BodyForm, CHUNK_BYTES, Manifest, ManifestPart};
 use holdfast_core::wire::format::rows::decode_manifest;
 use holdfast_core::wire::request::{Answer, ReadChunk, ReadFault, Request};
 use holdfast_store::{CachedRead, RANGE_BYTES};
@@ -26,6 +25,7 @@ use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
 use crate::cluster::ClusterClient;
+use crate::cluster::bodies::ranges::{ChunkRange, StripeState, chunk_ranges};
 use crate::cluster::fair_pool::{PoolShare, Tenant};
 use crate::cluster::requests::NO_REQUEST_ID;
 
@@ -42,19 +42,14 @@ const DISK_WAIT: Duration = Duration::from_millis(400);
 
 /// The chunks on a node's own disk.
 pub trait LocalChunks: Sync {
+    /// `None`: the layout wants copies of the chunk.
+    fn stripe_state(&self, read: &ReadChunk) -> Option<StripeState>;
+
     /// Reads a range at once, if the page cache has it. An empty range only tests for its first byte.
     fn read_cached(&self, read: &ReadChunk) -> CachedRead;
 
     /// Begins to read a range from the disk. The channel closes if the read fails.
     fn read(&self, read: &ReadChunk) -> oneshot::Receiver<Bytes>;
-}
-
-/// A range of one chunk.
-#[derive(Clone, Copy, Debug)]
-struct Piece {
-    id: ChunkId,
-    from: u32,
-    length: u32,
 }
 
 /// A read in progress.
@@ -64,12 +59,13 @@ enum Reading {
     Core(JoinHandle<Option<Answer>>),
 }
 
-/// A piece after the one that the client takes.
+/// A range after the one that the client takes.
 struct Ahead {
     read: ReadChunk,
-    /// `None`: the page cache has the piece, so it is best read just before it is sent.
+    /// `None`: the page cache has the range, so it is best read just before it is sent.
     reading: Option<Reading>,
     memory: [Option<PoolShare>; 2],
+    is_rebuilt: bool,
 }
 
 impl Ahead {
@@ -78,6 +74,7 @@ impl Ahead {
             read,
             reading: None,
             memory: [None, None],
+            is_rebuilt: false,
         }
     }
 }
@@ -92,20 +89,22 @@ impl Drop for Ahead {
     }
 }
 
-/// Reads a range of a body, piece by piece.
+/// Reads a range of a body, in smaller ranges.
 pub struct BodyReader {
     client: ClusterClient,
     tenant: Tenant,
     settings: BucketSettings,
-    pieces: VecDeque<Piece>,
-    /// An inline body, which needs no disk, or an error.
+    wanted: VecDeque<ChunkRange>,
+    /// An inline body, the rest of a long range, or an error.
     ready: Option<Result<Bytes, ReadFault>>,
-    /// The pieces before those in `pieces`.
+    /// The ranges before those in `wanted`.
     ahead: VecDeque<Ahead>,
     /// This disk was slow, so the rest of the body does not wait for it.
     avoids_disk: bool,
     /// Memory for the range that is read. Reserved with the first one.
     memory: Option<PoolShare>,
+    /// Further memory, while that range is one that is rebuilt.
+    rebuild_memory: Option<PoolShare>,
     on_loss: Option<Box<dyn FnOnce(ReadChunk) + Send + Sync>>,
 }
 
@@ -129,7 +128,7 @@ impl BodyReader {
                 reader.ready = Some(Ok(row.slice(from.min(to)..to))).filter(|_| from < to);
             }
             BodyForm::Manifest { .. } => match decode_manifest(row) {
-                Ok(manifest) => reader.pieces = pieces(&manifest, range).collect(),
+                Ok(manifest) => reader.wanted = chunk_ranges(&manifest, range),
                 Err(_) => reader.ready = Some(Err(ReadFault::Damaged)),
             },
         }
@@ -140,7 +139,7 @@ impl BodyReader {
     #[must_use]
     pub fn part(client: &ClusterClient, settings: BucketSettings, part: ManifestPart, range: Range<u64>) -> Self {
         let manifest = Manifest { parts: vec![part] };
-        Self::of(client, settings, pieces(&manifest, range).collect())
+        Self::of(client, settings, chunk_ranges(&manifest, range))
     }
 
     /// Takes the body's memory from this tenant's share.
@@ -150,16 +149,17 @@ impl BodyReader {
         self
     }
 
-    fn of(client: &ClusterClient, settings: BucketSettings, pieces: VecDeque<Piece>) -> Self {
+    fn of(client: &ClusterClient, settings: BucketSettings, wanted: VecDeque<ChunkRange>) -> Self {
         Self {
             client: client.clone(),
             tenant: Tenant::default(),
             settings,
-            pieces,
+            wanted,
             ready: None,
             ahead: VecDeque::new(),
             avoids_disk: false,
             memory: None,
+            rebuild_memory: None,
             on_loss: None,
         }
     }
@@ -169,29 +169,43 @@ impl BodyReader {
         self.on_loss = Some(Box::new(report));
     }
 
-    /// The next bytes. `None`: the end. Nothing follows after an error.
+    /// The next bytes, at most [`RANGE_BYTES`] of them. `None`: the end. Nothing follows after an error.
     pub async fn next(&mut self) -> Option<Result<Bytes, ReadFault>> {
-        if let Some(ready) = self.ready.take() {
-            return Some(ready);
+        let mut result = match self.ready.take() {
+            Some(ready) => ready,
+            None => self.read_next().await?,
+        };
+        if let Ok(bytes) = &mut result
+            && bytes.len() > RANGE_BYTES as usize
+        {
+            self.ready = Some(Ok(bytes.split_off(RANGE_BYTES as usize)));
         }
-        if let Err(fault) = self.reservememory().await {
-            self.pieces.clear();
+        Some(result)
+    }
+
+    async fn read_next(&mut self) -> Option<Result<Bytes, ReadFault>> {
+        self.rebuild_memory = None;
+        if let Err(fault) = self.reserve_memory().await {
+            self.wanted.clear();
             return Some(Err(fault));
         }
         let (read, reading) = match self.ahead.pop_front() {
             Some(mut ahead) => match ahead.reading.take() {
-                Some(reading) => (ahead.read.clone(), reading),
+                Some(reading) => {
+                    self.rebuild_memory = ahead.memory[0].take().filter(|_| ahead.is_rebuilt);
+                    (ahead.read.clone(), reading)
+                }
                 None => self.begin(ahead.read.clone()),
             },
             None => {
-                let piece = self.pieces.pop_front()?;
-                self.begin(self.request(piece))
+                let read = self.take_due()?;
+                self.begin(read)
             }
         };
-        while self.ahead.len() < AHEAD_COUNT_MAX
+        while self.may_read_ahead()
             && let Some(ahead) = self.read_ahead()
         {
-            self.pieces.pop_front();
+            self.advance(ahead.read.length);
             self.ahead.push_back(ahead);
         }
         let result = match self.finish(&read, reading).await {
@@ -200,7 +214,7 @@ impl BodyReader {
             Err(fault) => Err(fault),
         };
         if result.is_err() {
-            self.pieces.clear();
+            self.wanted.clear();
             self.ahead.clear();
         }
         if let Some(report) = self.on_loss.take_if(|_| matches!(result, Err(ReadFault::Lost))) {
@@ -211,35 +225,75 @@ impl BodyReader {
 
     /// Reserves memory before the first range. As long as nothing was sent, the download can still
     /// be refused with a reason.
-    async fn reservememory(&mut self) -> Result<(), ReadFault> {
-        let Some(first) = self.pieces.front().filter(|_| self.memory.is_none()) else {
+    async fn reserve_memory(&mut self) -> Result<(), ReadFault> {
+        let Some(first) = self.wanted.front().filter(|_| self.memory.is_none()) else {
             return Ok(());
         };
-        let next = self.pieces.get(1).map_or(0, |next| next.length);
+        let wanted_bytes: usize = self.wanted.iter().take(3).map(|wanted| wanted.range.len()).sum();
+        let due = wanted_bytes.min(RANGE_BYTES as usize);
+        let next = (wanted_bytes - due).min(RANGE_BYTES as usize);
+        let rebuilt = first.small_cut(self.stripe_state(first)).memory_bytes as usize;
         let outgoing = &self.client.inner.bodies.outgoing;
-        let memory = outgoing.reserve(self.tenant, (first.length + next / 2) as usize).await;
+        let memory = outgoing.reserve(self.tenant, due.max(rebuilt) + next / 2).await;
         self.memory = Some(memory.ok_or(ReadFault::Overloaded)?);
         Ok(())
     }
 
-    const fn request(&self, Piece { id, from, length }: Piece) -> ReadChunk {
+    const fn request(&self, wanted: &ChunkRange, length: u32) -> ReadChunk {
         ReadChunk {
             settings: self.settings,
-            id,
-            from,
+            id: wanted.id,
+            from: wanted.range.start,
             length,
+            chunk_length: Some(wanted.chunk_length),
         }
+    }
+
+    fn stripe_state(&self, wanted: &ChunkRange) -> Option<StripeState> {
+        let local = self.client.inner.handler.local_chunks()?;
+        local.stripe_state(&self.request(wanted, 0))
+    }
+
+    /// Takes the range that is due although it was not read ahead. Without further memory it is a small one.
+    fn take_due(&mut self) -> Option<ReadChunk> {
+        let wanted = self.wanted.front()?;
+        let state = self.stripe_state(wanted);
+        let (best, small) = (wanted.best_cut(state), wanted.small_cut(state));
+        if best != small {
+            let outgoing = &self.client.inner.bodies.outgoing;
+            self.rebuild_memory = outgoing.try_reserve(self.tenant, best.memory_bytes as usize);
+        }
+        let cut = if self.rebuild_memory.is_some() { best } else { small };
+        let read = self.request(wanted, cut.length);
+        self.advance(cut.length);
+        Some(read)
+    }
+
+    /// Notes that a read has taken the first bytes of what is wanted.
+    fn advance(&mut self, length: u32) {
+        self.wanted.pop_front_if(|wanted| {
+            wanted.range.start += length;
+            wanted.range.is_empty()
+        });
+    }
+
+    fn may_read_ahead(&self) -> bool {
+        let bytes: u32 = self.ahead.iter().map(|ahead| ahead.read.length).sum();
+        self.ahead.len() < AHEAD_COUNT_MAX && bytes < CHUNK_BYTES
     }
 
     fn local_chunks(&self) -> Option<&dyn LocalChunks> {
         self.client.inner.handler.local_chunks().filter(|_| !self.avoids_disk)
     }
 
-    /// Begins to read the piece that is due, or takes its first bytes from the page cache.
+    /// Begins to read the range that is due, or takes its first bytes from the page cache.
     fn begin(&mut self, read: ReadChunk) -> (ReadChunk, Reading) {
         let Some(local) = self.local_chunks() else {
             return (read.clone(), Reading::Core(self.ask_core(read)));
         };
+        if self.rebuild_memory.is_some() {
+            return (read.clone(), Reading::Core(self.ask_core(read)));
+        }
         // The first bytes end at a block boundary, so that no block is read twice.
         let taken = read.length.min(CACHED_BYTES - read.from % CACHED_BYTES);
         let first = ReadChunk { length: taken, ..read };
@@ -256,16 +310,19 @@ impl BodyReader {
         }
     }
 
-    /// Begins to read the first of `pieces`, unless it is cached. `None`: there is none, or no memory for it.
+    /// Begins to read the next range, unless it is cached. `None`: there is none, or no memory for it.
     fn read_ahead(&self) -> Option<Ahead> {
-        let read = self.request(*self.pieces.front()?);
+        let wanted = self.wanted.front()?;
+        let cut = wanted.best_cut(self.stripe_state(wanted));
+        let (read, is_rebuilt) = (self.request(wanted, cut.length), cut.memory_bytes > cut.length);
+        let local = self.local_chunks().filter(|_| !is_rebuilt);
         let probe = ReadChunk { length: 0, ..read };
-        let disk = match self.local_chunks().map(|local| (local, local.read_cached(&probe))) {
+        let disk = match local.map(|local| (local, local.read_cached(&probe))) {
             Some((_, CachedRead::Hit(_))) => return Some(Ahead::cached(read)),
             Some((local, CachedRead::Miss)) => Some(local),
             Some((_, CachedRead::Unavailable)) | None => None,
         };
-        let (memory, bytes) = (&self.client.inner.bodies, read.length as usize);
+        let (memory, bytes) = (&self.client.inner.bodies, cut.memory_bytes as usize);
         let far_ahead = if self.ahead.iter().any(|ahead| ahead.reading.is_some()) {
             Some(memory.far_ahead.try_reserve(self.tenant, bytes)?)
         } else {
@@ -280,6 +337,7 @@ impl BodyReader {
             read,
             reading: Some(reading),
             memory: [Some(outgoing), far_ahead],
+            is_rebuilt,
         })
     }
 
@@ -317,74 +375,5 @@ impl BodyReader {
     fn ask_core(&self, read: ReadChunk) -> JoinHandle<Option<Answer>> {
         let (client, request) = (self.client.clone(), Request::ReadChunk(read));
         tokio::spawn(async move { client.handle(NO_REQUEST_ID, RANGE_DEADLINE_MS, request).await })
-    }
-}
-
-/// Cuts a range of a body into pieces, each within one chunk.
-fn pieces(manifest: &Manifest, range: Range<u64>) -> impl Iterator<Item = Piece> + use<> {
-    let mut pieces = Vec::new();
-    let mut part_start = 0u64;
-    for part in &manifest.parts {
-        let part_end = part_start + part.size;
-        let mut at = range.start.max(part_start);
-        let end = range.end.min(part_end);
-        let chunk_bytes = u64::from(part.chunk_bytes.max(1));
-        while at < end {
-            let within = at - part_start;
-            let (index, from) = (within / chunk_bytes, within % chunk_bytes);
-            let length = (chunk_bytes - from).min(end - at).min(u64::from(RANGE_BYTES));
-            pieces.push(Piece {
-                id: ChunkId {
-                    part: part.id,
-                    index: index as u32,
-                },
-                from: from as u32,
-                length: length as u32,
-            });
-            at += length;
-        }
-        part_start = part_end;
-    }
-    pieces.into_iter()
-}
-
-#[cfg(test)]
-mod tests {
-    use holdfast_core::types::ids::PartId;
-
-    use super::*;
-
-    fn manifest(sizes: &[u64]) -> Manifest {
-        let part = |(at, size): (usize, &u64)| ManifestPart {
-            id: PartId(at as u128),
-            number: at as u16 + 1,
-            size: *size,
-            chunk_bytes: 10,
-            checksums: Vec::new(),
-        };
-        Manifest {
-            parts: sizes.iter().enumerate().map(part).collect(),
-        }
-    }
-
-    #[test]
-    fn pieces_cover_exactly_the_range() {
-        let manifest = manifest(&[25, 0, 7]);
-        for from in 0..32 {
-            for to in from..=32 {
-                let total: u64 = pieces(&manifest, from..to).map(|piece| u64::from(piece.length)).sum();
-                assert_eq!(total, to - from);
-                assert!(pieces(&manifest, from..to).all(|piece| piece.from + piece.length <= 10));
-            }
-        }
-        let last: Vec<Piece> = pieces(&manifest, 24..27).collect();
-        assert_eq!(
-            (last[0].id.part, last[0].id.index, last[0].from, last[0].length),
-            (PartId(0), 2, 4, 1)
-        );
-        assert_eq!(
-            (last[1].id.part, last[1].id.index, last[1].from, last[1].length),
-            (PartId(2), 0, 0, 2)
-        );
     }
 }

@@ -9,6 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::content::{CHUNK_BYTES, INLINE_BYTES_MAX, Manifest, ManifestPart, StoredBody};
+use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{ChunkId, ObjectKey, PartId};
 use holdfast_core::wire::request::{Answer, Request, StateChange, WriteChunk, WriteError, WriteFault};
 use holdfast_store::buffers::BodyBuffer;
@@ -22,7 +23,7 @@ use crate::random::unique_id;
 /// Chunks of one body in flight. Two keep the client and the disks busy at the same time; more
 /// would only hold more memory.
 const CHUNKS_IN_FLIGHT: usize = 2;
-/// How long a chunk may take to be synced on W nodes, in milliseconds.
+/// How long a chunk may take to be synced on a quorum, in milliseconds.
 const CHUNK_DEADLINE_MS: u32 = 60_000;
 /// How long a part may wait for its upload to complete, in milliseconds. Longer than an upload may
 /// stay open (rule D10).
@@ -108,7 +109,7 @@ impl ChunkedWriter {
     pub fn prefer_local_part(&mut self, length: u64) {
         if self.size == 0 {
             let chunks = length.div_ceil(u64::from(CHUNK_BYTES)).try_into().unwrap_or(u32::MAX);
-            self.part = self.client.inner.handler.new_part_id(self.settings.n, chunks);
+            self.part = self.client.inner.handler.new_part_id(self.settings.copies(), chunks);
         }
     }
 
@@ -126,9 +127,9 @@ impl ChunkedWriter {
             return Ok(());
         }
         self.length = length;
-        let bytes = length.min(u64::from(CHUNK_BYTES)) + length.min(OVERHEAD_BYTES);
+        let bytes = self.with_parity(length.min(u64::from(CHUNK_BYTES)) as u32) + length.min(OVERHEAD_BYTES) as usize;
         let incoming = &self.client.inner.bodies.incoming;
-        let memory = incoming.reserve(self.tenant, bytes as usize).await;
+        let memory = incoming.reserve(self.tenant, bytes).await;
         self.memory = Some(Arc::new(memory.ok_or(unchanged(WriteFault::Overloaded))?));
         Ok(())
     }
@@ -172,7 +173,7 @@ impl ChunkedWriter {
         Ok(())
     }
 
-    /// Waits until all chunks are synced on W homes, and returns the stored body. Fails as
+    /// Waits until all chunks are synced on a quorum of their homes, and returns the stored body. Fails as
     /// [`ChunkedWriter::write`] does.
     pub async fn finish(mut self) -> Result<StoredBody, WriteError> {
         let rest = match self.whole.take() {
@@ -198,6 +199,13 @@ impl ChunkedWriter {
             manifest,
             commit_deadline_ms: self.commit_deadline_ms,
         })
+    }
+
+    /// The memory that a chunk takes on its way to its homes.
+    fn with_parity(&self, chunk_length: u32) -> usize {
+        let parity_bytes = |code: Code| chunk_length.div_ceil(code.k().into()) * u32::from(code.m());
+        let code = self.client.inner.handler.target_code(self.settings.copies());
+        (chunk_length + code.map_or(0, parity_bytes)) as usize
     }
 
     fn next_buffer(&self) -> BodyBuffer {
@@ -243,7 +251,7 @@ impl ChunkedWriter {
             .inner
             .bodies
             .incoming
-            .try_reserve(self.tenant, write.body.len());
+            .try_reserve(self.tenant, self.with_parity(write.body.len() as u32));
         let is_alone = more.is_none();
         let client = self.client.clone();
         // Spawned, so that it continues while the client's next bytes are awaited.

@@ -9,7 +9,7 @@ use holdfast_core::types::bucket::{
     AttributeStore, Bucket, BucketAccess, BucketOwnership, BucketSettings, BucketState, BucketVersions, Conflict,
     Versioning,
 };
-use holdfast_core::types::ids::{NodeId, RequestId, Tick};
+use holdfast_core::types::ids::{BucketId, NodeId, RequestId, Tick};
 use holdfast_core::types::import::ImportState;
 use holdfast_core::types::lock::DefaultRetention;
 use holdfast_core::wire::registry_change::{BucketDeletion, DeleteBucketFault};
@@ -266,28 +266,35 @@ impl ClusterClient {
 }
 
 impl CreateBucket {
-    fn entry(&self, name: &str, deleted: Option<&Bucket>, size: &ClusterSize) -> RegistryEntry {
-        let deletions = deleted.map_or(0, |old| old.deletions);
+    /// Its settings, under an id and a number of shards that are chosen last.
+    #[must_use]
+    pub fn settings(&self, id: BucketId, shards: u16) -> BucketSettings {
         let n = self.n.unwrap_or(N_DEFAULT);
         let majority = n / 2 + 1;
+        BucketSettings {
+            id,
+            version: 1,
+            shards,
+            n,
+            r: self.r.unwrap_or(majority),
+            w: self.w.unwrap_or(majority),
+            sloppy: self.sloppy.unwrap_or(true) && !self.strict,
+            strict: self.strict,
+            versioning: self.versioning,
+            import: self.import,
+        }
+    }
+
+    fn entry(&self, name: &str, deleted: Option<&Bucket>, size: &ClusterSize) -> RegistryEntry {
+        let deletions = deleted.map_or(0, |old| old.deletions);
+        // Orphans of the deleted bucket are found by this number, whatever the members are by now.
+        let shards = deleted.map_or_else(
+            || default_shards(size.members, size.partitions),
+            |old| old.settings.shards,
+        );
         RegistryEntry::Bucket(Bucket {
             name: name.to_owned(),
-            settings: BucketSettings {
-                id: bucket_id(name, deletions),
-                version: 1,
-                // Orphans of the deleted bucket are found by this number, whatever the members are by now.
-                shards: deleted.map_or_else(
-                    || default_shards(size.members, size.partitions),
-                    |old| old.settings.shards,
-                ),
-                n,
-                r: self.r.unwrap_or(majority),
-                w: self.w.unwrap_or(majority),
-                sloppy: self.sloppy.unwrap_or(true) && !self.strict,
-                strict: self.strict,
-                versioning: self.versioning,
-                import: self.import,
-            },
+            settings: self.settings(bucket_id(name, deletions), shards),
             owner: self.owner.clone(),
             created_ms: unix_ms(),
             conflict: self.conflict,

@@ -126,6 +126,7 @@ impl Founder {
             format_levels: (0, 0),
             members: Vec::new(),
             limits: PeerLimits::default(),
+            is_worker: false,
             registration_handler: Some(JoinService::new(self.registrar.clone())),
             gateway_handler: None,
         };

@@ -1,4 +1,4 @@
-//! The changes of the registry by which a gateway could undo an object lock, and which nodes refuse (rules V8, V12).
+//! The changes of the registry by which a gateway could undo an object lock, and which nodes refuse (rules V8, V12, E1).
 //!
 //! A gateway of this release checks them itself. An older one does not know of locks, and a gateway may run on a machine
 //! that is trusted less than the nodes.
@@ -37,9 +37,28 @@ impl RunningNode {
         }
     }
 
+    /// A gateway has no layout, so it cannot know that W or object lock needs more parity (rule E1).
+    fn suits_code(&self, stored: Option<&Bucket>, new: &Bucket) -> bool {
+        let layout = self.layout();
+        let fits = |bucket: &Bucket| bucket.state != BucketState::Live || layout.check_bucket(&bucket.settings).is_ok();
+        let suits = fits(new) || stored.is_some_and(|stored| !fits(stored));
+        if !suits && let Some(left_out) = self.inner.log_limiter.allow("code") {
+            tracing::warn!(
+                bucket = new.name,
+                left_out,
+                "refused a gateway's change of a bucket, because its W or its object lock needs an erasure code with \
+                 more parity; see `holdfast cluster erasure`"
+            );
+        }
+        suits
+    }
+
     async fn keeps_lock(&self, new: &Bucket) -> Result<bool, ReadFault> {
         let is_locked = |bucket: &Bucket| bucket.settings.versioning == Versioning::Locked;
         let stored = self.client.bucket(&new.name).await?;
+        if !self.suits_code(stored.as_deref(), new) {
+            return Ok(false);
+        }
         if let Some(old) = stored.filter(|old| is_locked(old)) {
             let placement = |bucket: &Bucket| (bucket.settings.id, bucket.settings.shards, bucket.settings.n);
             return Ok(is_locked(new) && placement(new) == placement(&old));

@@ -55,7 +55,7 @@ impl Inner {
         let bucket = named_buckets(request)
             .filter_map(|id| registry.bucket_by_id(id))
             .find(|bucket| bucket.needs_versions_level())?;
-        if let Some(left_out) = self.gateway_log.allow("versions") {
+        if let Some(left_out) = self.log_limiter.allow("versions") {
             warn!(
                 gateway = %gateway.node,
                 bucket = bucket.name,

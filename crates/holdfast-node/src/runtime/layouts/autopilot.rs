@@ -80,6 +80,15 @@ impl Inner {
                 name(member),
                 AutopilotObstacle::USED_PERCENT_MAX
             ),
+            AutopilotObstacle::EmptySlot { code } => {
+                format!(
+                    "the erasure code {code} needs {} members. Let a spare join",
+                    code.width()
+                )
+            }
+            AutopilotObstacle::WeakerStripes { code } => format!(
+                "the erasure code {code} would survive the loss of fewer hosts or zones. Let a spare of its host join"
+            ),
             AutopilotObstacle::OnlyCopies => {
                 "it may hold the only copies of some writes. Start it if you can".to_owned()
             }

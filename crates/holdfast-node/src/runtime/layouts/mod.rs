@@ -7,7 +7,7 @@ pub(super) mod bucket_copies;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use holdfast_core::layout::{Layout, LayoutChange, LayoutRefusal, LayoutStamp};
+use holdfast_core::layout::{CodeFacts, Layout, LayoutChange, LayoutRefusal, LayoutStamp};
 use holdfast_core::node::{HandoverStage, Input, MoveStats};
 use holdfast_core::wire::effect::ClientToken;
 use tokio::sync::{oneshot, watch};
@@ -33,6 +33,12 @@ impl RunningNode {
     /// The layout that a change would give now. Nothing changes.
     pub fn preview(&self, change: &LayoutChange) -> Result<Layout, LayoutRefusal> {
         self.inner.lock_core().node.preview(change)
+    }
+
+    /// What [`Self::preview`] knows beyond the layout when it judges codes and removals.
+    #[must_use]
+    pub fn code_facts(&self) -> CodeFacts {
+        self.inner.lock_core().node.code_facts()
     }
 
     /// Asks the members to choose the next layout, and returns when this node has adopted it. The data

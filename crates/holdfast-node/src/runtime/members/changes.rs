@@ -12,6 +12,7 @@ use tokio::sync::watch;
 use tracing::{info, warn};
 
 use crate::identity::record_removal;
+use crate::runtime::members::levels::raise_format_for;
 use crate::runtime::members::list::MemberList;
 use crate::runtime::{Inner, RunningNode, StopReason};
 
@@ -70,6 +71,9 @@ impl Inner {
         let mut list = self.member_list.lock();
         if !list.advance(self.layout()) {
             return;
+        }
+        if let Err(failure) = raise_format_for(&list.layout, &self.engine) {
+            return self.stop_by_itself(StopReason::StoreFailed(failure));
         }
         let role = list.layout.role(self.identity.node);
         let stored = if let Some(role) = role {

@@ -4,19 +4,20 @@
 //! with versions is one, and it reaches every member.
 //!
 //! **Invariant**: a node whose store is raised has no session with an older member, and admits none. The same holds
-//! for a node whose layout says that members are disks (rule K6).
+//! for a node whose layout says that members are disks (rule K6), or has had an erasure code (rule E10).
 //!
 //! **Weak**: what members were last seen to run is kept only in memory. If all nodes restart while one is down, the
 //! first use of versions must wait for that one.
 
-use holdfast_core::layout::MemberRole;
+use holdfast_core::layout::{Layout, MemberRole};
 use holdfast_core::types::ids::SYSTEM_BUCKET;
 use holdfast_core::types::place::Place;
 use holdfast_core::types::storage::Space;
 use holdfast_core::wire::format::hint::decode_hint;
 use holdfast_core::wire::format::record::{RECORD_VERSION, record_in_row};
 use holdfast_core::wire::format::rows::decode_entry;
-use holdfast_core::wire::{DISKS_LEVEL, VERSIONS_LEVEL};
+use holdfast_core::wire::{DISKS_LEVEL, ERASURE_LEVEL, VERSIONS_LEVEL};
+use holdfast_store::{Engine, StoreFailure, StoreFormat};
 
 use crate::runtime::{Inner, RunningNode};
 
@@ -46,11 +47,19 @@ pub(in crate::runtime) fn is_row_of_versions(space: Space, key: &[u8], value: &[
     }
 }
 
+/// Makes earlier releases refuse the store once the layout has had a code (rule E10). Blocks for a sync.
+pub(in crate::runtime) fn raise_format_for(layout: &Layout, engine: &Engine) -> Result<(), StoreFailure> {
+    if layout.has_codes() {
+        engine.raise_format(StoreFormat::Fragments)?;
+    }
+    Ok(())
+}
+
 impl RunningNode {
     /// Whether this node knows that the cluster has begun to use versions.
     #[must_use]
     pub fn has_used_versions(&self) -> bool {
-        self.inner.engine.has_newest_format()
+        self.inner.engine.format() >= holdfast_store::StoreFormat::Versions
     }
 
     /// The members that keep the cluster from its first use of versions. A member that is down counts with the release
@@ -92,17 +101,18 @@ impl RunningNode {
 impl Inner {
     /// The lowest format level that a member may have.
     pub(in crate::runtime) fn member_level_min(&self) -> u16 {
-        if self.engine.has_newest_format() {
-            VERSIONS_LEVEL
-        } else if self.layout().settings().members_are_disks {
-            DISKS_LEVEL
-        } else {
-            1
+        let layout = self.layout();
+        match self.engine.format() {
+            StoreFormat::Fragments => ERASURE_LEVEL,
+            _ if layout.has_codes() => ERASURE_LEVEL,
+            StoreFormat::Versions => VERSIONS_LEVEL,
+            StoreFormat::First if layout.settings().members_are_disks => DISKS_LEVEL,
+            StoreFormat::First => 1,
         }
     }
 
     /// Ends the sessions with older members. There are some if a member went back to an earlier release while it was
-    /// cut off from the node that allowed the first use of versions, or made the members disks.
+    /// cut off from the node that allowed the first use of versions, made the members disks, or set the first code.
     pub(in crate::runtime) fn disconnect_older_members(&self) {
         let level_min = self.member_level_min();
         let Some(peers) = self.peers.get().filter(|_| level_min > 1) else {

@@ -51,6 +51,7 @@ fn read_request() -> Request {
         id: chunk(),
         from: 5,
         length: 3,
+        chunk_length: None,
     })
 }
 
@@ -146,6 +147,7 @@ fn a_repair_is_retried_soon_if_a_member_was_away() {
                 id: one_key::chunk(),
                 from: 0,
                 length: 1,
+                chunk_length: None,
             });
             write_chunk(cluster, a);
             damage_chunk(cluster, a);

@@ -234,6 +234,7 @@ fn what_was_tried_in_vain_a_moment_ago_is_tried_again() {
         id: chunk(77),
         from: 0,
         length: 1,
+        chunk_length: None,
     };
     assert!(matches!(
         cluster.ask(0, Request::ReadChunk(read)),

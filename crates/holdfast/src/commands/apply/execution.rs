@@ -24,27 +24,35 @@ use crate::terminal::print::{Printer, escape_control, note};
 /// Each change waits for a round among the nodes, so several buckets or keys change at once.
 const ENTRIES_AT_ONCE: usize = 8;
 
-/// The one change of the layout for all copies and for the cluster's settings, if any is needed.
-pub fn layout_change(all: &[EntryDifference]) -> Option<ChangeRequest> {
-    let mut request = ChangeRequest::default();
-    for entry in all.iter().filter(|entry| changes_layout(entry)) {
+/// The one change of the layout for all copies and codes and for the cluster's settings, if any is needed.
+pub fn layout_change<'a>(all: impl IntoIterator<Item = &'a EntryDifference>) -> Option<ChangeRequest> {
+    let mut request = None;
+    for entry in all.into_iter().filter(|entry| changes_layout(entry)) {
+        let request: &mut ChangeRequest = request.get_or_insert_default();
         let changed = |field: &str| entry.changes(field).then(|| entry.new[field].as_u64().unwrap_or(0));
-        match changed("copies").and_then(|copies| u8::try_from(copies).ok()) {
-            Some(copies) => drop(request.copies.insert(entry.name.clone(), copies)),
-            None => {
-                request.move_bytes_per_s = changed("throttle");
-                request.replace_after_s = changed("autopilot").and_then(|seconds| u32::try_from(seconds).ok());
-            }
+        let code = (entry.changes("erasure")).then(|| entry.new["erasure"].as_str().unwrap_or("default").to_owned());
+        if entry.section == Section::Cluster {
+            request.move_bytes_per_s = changed("throttle");
+            request.replace_after_s = changed("autopilot").and_then(|seconds| u32::try_from(seconds).ok());
+            request.default_erasure = code;
+            continue;
         }
+        let copies = changed("copies").filter(|_| entry.action == EntryAction::Change);
+        let copies = copies.and_then(|copies| u8::try_from(copies).ok());
+        request.copies.extend(copies.map(|copies| (entry.name.clone(), copies)));
+        request.erasure.extend(code.map(|code| (entry.name.clone(), code)));
     }
-    all.iter().any(changes_layout).then_some(request)
+    request
 }
 
+/// A new bucket is created with its copies, but only the layout has its code.
 fn changes_layout(entry: &EntryDifference) -> bool {
-    entry.action == EntryAction::Change
-        && ["copies", "throttle", "autopilot"]
-            .iter()
-            .any(|field| entry.changes(field))
+    let fields: &[&str] = match entry.action {
+        EntryAction::Change => &["copies", "erasure", "throttle", "autopilot"],
+        EntryAction::Create => &["erasure"],
+        _ => &[],
+    };
+    fields.iter().any(|field| entry.changes(field))
 }
 
 /// Entries are told apart by their address: a pruned key is named by its id, which may be the name of a declared one.
@@ -140,6 +148,9 @@ impl Execution<'_> {
             }
             if !request.copies.is_empty() && !progress.out.is_json() {
                 note("The copies change in the background. `holdfast cluster layout --wait` follows that.");
+            }
+            if (request.default_erasure.is_some() || !request.erasure.is_empty()) && !progress.out.is_json() {
+                note("Buckets convert in the background. `holdfast cluster erasure` shows the progress.");
             }
         }
         Ok(())

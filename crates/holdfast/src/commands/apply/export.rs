@@ -119,7 +119,7 @@ fn written_fields(
             // These kinds cannot be written as `false`.
             _ if matches!(
                 field.kind,
-                FieldKind::ShortForm | FieldKind::Copies | FieldKind::Word(_)
+                FieldKind::ShortForm | FieldKind::Copies | FieldKind::Code | FieldKind::Word(_)
             ) && value.is_null() =>
             {
                 true

@@ -26,6 +26,8 @@ pub enum FieldKind {
     Count,
     /// A number of copies.
     Copies,
+    /// An erasure code or `off`. It is null if a bucket follows the default.
+    Code,
     /// Seconds.
     Duration,
     Days,
@@ -100,6 +102,7 @@ use FieldLife::{Fixed, Kept, Pruned};
 const CLUSTER: &[FieldSpec] = &[
     field("autopilot", Kind::Duration, Kept),
     field("throttle", Kind::Size, Kept),
+    field("erasure", Kind::Code, Kept),
     field("object_ownership", Kind::Word(OWNERSHIPS), Kept),
 ];
 
@@ -114,6 +117,7 @@ const AUDIT: &[FieldSpec] = &[
 
 const BUCKET: &[FieldSpec] = &[
     field("copies", Kind::Copies, Kept),
+    field("erasure", Kind::Code, Kept),
     field("read_quorum", Kind::Copies, Fixed),
     field("write_quorum", Kind::Copies, Fixed),
     field("mode", Kind::Word(&["available", "strict"]), Fixed),
@@ -149,7 +153,8 @@ const BUCKET: &[FieldSpec] = &[
 ];
 
 /// The fields of a bucket that its owner cannot change.
-pub const OPERATOR_FIELDS: [&str; 6] = [
+pub const OPERATOR_FIELDS: [&str; 7] = [
+    "erasure",
     "owner",
     "quota",
     "quota_objects",

@@ -94,7 +94,7 @@ impl LiveReader<'_> {
                 let or_off = |number: u64| (number > 0).then_some(number);
                 let fields = json!({
                     "autopilot": or_off(layout.replace_after_s), "throttle": or_off(layout.move_bytes_per_s),
-                    "object_ownership": defaults.object_ownership,
+                    "erasure": layout.default_erasure, "object_ownership": defaults.object_ownership,
                 });
                 add(String::new(), fields);
             }
@@ -206,8 +206,11 @@ impl LiveReader<'_> {
         // While copies are made, a bucket still shows its old number. A gateway does not know the layout.
         if is_operator && let Ok(layout) = self.rest.layout_status().await {
             for bucket in &layout.buckets {
-                let fields = entries.get_mut(&bucket.name).map(|entry| &mut entry.fields);
-                if let Some(fields) = fields.filter(|fields| fields["copies"] != bucket.copies) {
+                let Some(Entry { fields, .. }) = entries.get_mut(&bucket.name) else {
+                    continue;
+                };
+                fields["erasure"] = json!((!bucket.erasure_is_default).then_some(&bucket.erasure));
+                if fields["copies"] != bucket.copies {
                     fields["copies"] = json!(bucket.copies);
                     fields["read_quorum"] = json!(majority(&fields["copies"]));
                     fields["write_quorum"] = json!(majority(&fields["copies"]));

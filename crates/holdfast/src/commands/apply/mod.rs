@@ -100,7 +100,11 @@ pub async fn run(args: ApplyArgs, json: bool) -> Result<(), Failure> {
     if args.check && work > 0 {
         return Err(Failure::already_reported(Exit::Differs));
     }
-    if let Some(request) = execution::layout_change(&all) {
+    // The cluster can judge the code of a new bucket only once it exists.
+    let existing = all
+        .iter()
+        .filter(|entry| entry.action != difference::EntryAction::Create);
+    if let Some(request) = execution::layout_change(existing) {
         let previewed = rest.preview_layout_change(&request).await;
         let previewed = previewed.map_err(|error| Failure::from(error).changes(Changes::None))?;
         print_warnings(&previewed.preview.warnings);

@@ -165,6 +165,14 @@ fn changed_lines(old: &[String], new: &[String]) -> Vec<String> {
 
 /// What cannot be undone, deletes data, opens access, or ends a protection.
 pub fn cautions(entry: &EntryDifference) -> Vec<&'static str> {
+    let mut cautions = section_cautions(entry);
+    if entry.changes("erasure") && !entry.new["erasure"].is_null() {
+        cautions.push("IRREVERSIBLE: no node can go back to a release without erasure coding");
+    }
+    cautions
+}
+
+fn section_cautions(entry: &EntryDifference) -> Vec<&'static str> {
     const WIDER: &str = "OPENS ACCESS: the new rights may allow what the old ones did not";
     let (old, new) = (&entry.old, &entry.new);
     let sets = |field: &str| entry.changes(field) && !new[field].is_null();

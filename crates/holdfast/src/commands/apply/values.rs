@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use holdfast_core::types::erasure::Code;
 use holdfast_s3::configuration::ConfigurationKind;
 use holdfast_s3::configuration::tags::BUCKET_TAGS;
 use holdfast_s3::encoding::json::check_names;
@@ -26,12 +27,31 @@ pub fn is_off(given: &Value) -> bool {
     *given == false || given.as_str().is_some_and(|text| text.eq_ignore_ascii_case("off"))
 }
 
+/// `auto` is no value, because its choice changes with the members, and a file must always mean the same.
+fn code(given: &Value) -> Option<Value> {
+    if is_off(given) {
+        return Some(json!("off"));
+    }
+    let text = given.as_str()?.trim();
+    if text.eq_ignore_ascii_case("default") {
+        return Some(Value::Null);
+    }
+    let (k, m) = text.split_once(['+', ':'])?;
+    let code = Code::new(k.trim().parse().ok()?, m.trim().parse().ok()?)?;
+    Some(json!(code.to_string()))
+}
+
 /// The value to compare. It is null if the setting is off.
 pub fn parse(kind: FieldKind, given: &Value) -> Result<Value, Wrong> {
     let is_name = matches!(kind, FieldKind::Text | FieldKind::User);
     let needs_value = matches!(
         kind,
-        FieldKind::Copies | FieldKind::Word(_) | FieldKind::Label | FieldKind::KeyId | FieldKind::ShortForm
+        FieldKind::Copies
+            | FieldKind::Code
+            | FieldKind::Word(_)
+            | FieldKind::Label
+            | FieldKind::KeyId
+            | FieldKind::ShortForm
     );
     if !needs_value && (*given == false || (is_off(given) && !is_name)) {
         return Ok(Value::Null);
@@ -52,6 +72,10 @@ pub fn parse(kind: FieldKind, given: &Value) -> Result<Value, Wrong> {
             let copies = whole_number(given).filter(|copies| (1..=254).contains(copies));
             or(copies.map(Value::from), "write a number from 1 to 254")
         }
+        FieldKind::Code => or(
+            code(given),
+            "write a code such as \"4+2\", or \"off\"; for a bucket also \"default\"",
+        ),
         FieldKind::Duration => {
             let seconds = text
                 .and_then(duration_s)
@@ -117,6 +141,7 @@ pub fn written(kind: FieldKind, value: &Value) -> Value {
         exact.map_or(json!(number), |(name, unit)| json!(format!("{}{name}", number / unit)))
     };
     match (kind, value.as_u64()) {
+        (FieldKind::Code, _) if value.is_null() => json!("default"),
         _ if value.is_null() => json!(false),
         (FieldKind::Size, Some(bytes)) => in_units(
             bytes,

@@ -204,6 +204,7 @@ async fn info(uri: &HfUri, rest: &RestArgs, json: bool) -> Result<(), Failure> {
         "copies   {} (a write waits for {}, a read asks {})",
         bucket.n, bucket.w, bucket.r
     ));
+    lines.extend(bucket.erasure.as_deref().map(rules::erasure));
     for (label, value) in [
         ("owner", Some(bucket.owner.as_str())),
         ("user", owners.user.as_deref()),

@@ -72,6 +72,10 @@ pub fn in_words(
 }
 
 /// The line on unsigned writes.
+pub fn erasure(code: &str) -> String {
+    format!("erasure  {} for large objects", escape_control(code))
+}
+
 pub fn unsigned_writes(is_on: bool) -> String {
     let state = if is_on {
         "writes are ON, where the policy or the ACL allows them"

@@ -1,5 +1,6 @@
 //! `bucket set`: short forms for what a bucket keeps: versions, locks, expiry, quota, encryption, tags,
-//! events and replication. It also turns unsigned writes on and off.
+//! events and replication. It also turns unsigned writes on and off, and hands `--erasure` to the commands
+//! that change the layout.
 //!
 //! **Invariant**: a short form changes only its own rule. The bucket's other rules stay.
 //!
@@ -28,8 +29,9 @@ use crate::commands::buckets::expiring::Forecast;
 use crate::commands::buckets::rule_templates::{
     abort_uploads_rule, default_encryption, event_rule, expiry_rule, replication_rule,
 };
-use crate::commands::buckets::rules::in_words;
+use crate::commands::buckets::rules::{self, in_words};
 use crate::commands::buckets::versioning::{self, VersioningArgs};
+use crate::commands::cluster::layout::{ChangeArgs, set_bucket_code};
 use crate::commands::connection::RestArgs;
 use crate::failure::{Changes, Failure};
 use crate::terminal::confirm::confirm;
@@ -38,7 +40,7 @@ use crate::terminal::print::{Printer, print_warnings};
 /// Lifecycle comes last, so that nothing is deleted if another change is refused.
 const KINDS: [&ConfigurationKind; 6] = [ENCRYPTION, NOTIFICATION, REPLICATION, QUOTA, BUCKET_TAGS, LIFECYCLE];
 
-/// Show or change what a bucket keeps: versions, locks, expiry, quota, encryption, tags, events, replication and unsigned writes
+/// Show or change what a bucket keeps: versions, locks, expiry, quota, encryption, tags, events, replication, unsigned writes and its erasure code
 #[derive(Args, Debug)]
 pub struct BucketSetArgs {
     /// The bucket, as BUCKET or hf://BUCKET
@@ -88,10 +90,20 @@ pub struct BucketSetArgs {
     /// Let requests without a signature write where the bucket's policy or ACL allows it
     #[arg(long, value_name = "STATE", value_parser = PossibleValuesParser::new(["on", OFF]).map(|state| state != OFF))]
     unsigned_writes: Option<bool>,
+    /// Convert large objects to data and parity fragments, such as 4+2; or auto, which suits the members; or off, for
+    /// copies; or default, to follow `holdfast cluster erasure`
+    #[arg(long, value_name = "CODE")]
+    erasure: Option<String>,
+    /// With --erasure: return before the objects are converted
+    #[arg(long, requires = "erasure")]
+    no_wait: bool,
+    /// With --erasure: go on although the data seem not to fit on the disks
+    #[arg(long, requires = "erasure")]
+    ignore_space: bool,
     /// Change nothing; show the result, and what would expire
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask, even if objects expire at once, a lock cannot be lifted, or anybody can then write
+    /// Do not ask, even if objects expire at once, a lock cannot be lifted, anybody can then write, or objects convert
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -132,6 +144,39 @@ pub async fn run(args: BucketSetArgs, json: bool) -> Result<(), Failure> {
             "leave it out: versioning, locks, a quota, encryption and tags are for the whole bucket",
         ));
     }
+    match args.erasure.clone() {
+        Some(code) => convert(args, code, json).await,
+        None => configure(args, json).await,
+    }
+}
+
+/// A conversion has a preview of its own and may take weeks, so a command that also set something else could end
+/// half done.
+async fn convert(args: BucketSetArgs, code: String, json: bool) -> Result<(), Failure> {
+    if KINDS.iter().any(|kind| args.is_about(kind)) || args.versions.is_given() || args.unsigned_writes.is_some() {
+        return Err(Failure::usage(
+            "--erasure changes the cluster's layout, and cannot be combined with other settings",
+            "run `holdfast bucket set` twice: first with the other flags, then with --erasure",
+        ));
+    }
+    let how = ChangeArgs {
+        yes: args.yes,
+        dry_run: args.dry_run,
+        no_wait: args.no_wait,
+        ignore_space: args.ignore_space,
+        rest: args.rest,
+    };
+    set_bucket_code(args.bucket, code, &how, json).await
+}
+
+/// `None` also at a gateway, which does not know the layout.
+async fn code_of(rest: &RestClient, bucket: &str) -> Option<String> {
+    let buckets = rest.layout_status().await.ok()?.into_typed().buckets;
+    let code = buckets.into_iter().find(|other| other.name == bucket)?.erasure;
+    (!code.is_empty() && code != OFF).then_some(code)
+}
+
+async fn configure(args: BucketSetArgs, json: bool) -> Result<(), Failure> {
     let rest = args.rest.client()?;
     let (mut all, mut changes, mut forecast, mut denied) = (json!({}), Vec::new(), None, Vec::new());
     for kind in KINDS {
@@ -196,8 +241,13 @@ pub async fn run(args: BucketSetArgs, json: bool) -> Result<(), Failure> {
     if !args.dry_run {
         store(&rest, &args.bucket, changes).await?;
     }
+    let mut text = in_words(&all, &denied, versions, unsigned_writes);
+    if let Some(code) = code_of(&rest, &args.bucket).await {
+        text = format!("{text}\n{}", rules::erasure(&code));
+        all["erasure"] = json!(code);
+    }
     let mut out = Printer::new(json);
-    out.lines(in_words(&all, &denied, versions, unsigned_writes), || all.clone())?;
+    out.lines(text, || all.clone())?;
     if let Some(forecast) = forecast {
         out.lines(format!("\n{forecast}"), || forecast.json())?;
     }

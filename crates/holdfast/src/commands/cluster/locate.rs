@@ -3,6 +3,7 @@
 use clap::Args;
 use holdfast_client::HfUri;
 use holdfast_client::rest::RestClient;
+use holdfast_client::types::cluster::NodeJson;
 use serde_json::json;
 
 use crate::byte_size::show_bytes;
@@ -35,9 +36,19 @@ pub async fn run(args: LocateArgs, json: bool) -> Result<(), Failure> {
         let role = if at < location.homes.into() { "home" } else { "stand-in" };
         lines.push(format!("{role:9}  {}", escape_control(&node.name)));
     }
+    let is_coded = !location.codes.is_empty();
+    if is_coded {
+        let codes = location.codes.join(", ");
+        lines.push(format!(
+            "erasure    {}: --chunks shows the fragments of a large object",
+            escape_control(&codes)
+        ));
+    }
     let mut out = Printer::new(json);
     out.lines(lines.join("\n"), || location.into_json())?;
-    if args.chunks {
+    if args.chunks && is_coded {
+        fragments(&rest, &args.uri, &mut out).await?;
+    } else if args.chunks {
         chunks(&rest, &args.uri, &mut out).await?;
     }
     out.finish()
@@ -58,6 +69,36 @@ async fn chunks(rest: &RestClient, uri: &HfUri, out: &mut Printer) -> Result<(),
                 let text = format!("chunk at {offset:>14}  {:>10}  {}", show_bytes(bytes), homes.join(" "));
                 out.line(text, || json!({ "offset": offset, "bytes": bytes, "homes": homes }))?;
             }
+        }
+        match page.next.filter(|next| *next > from) {
+            Some(next) => from = next,
+            None => return Ok(()),
+        }
+    }
+}
+
+/// Like [`chunks`] for a coded bucket, whose read plans name only the members that a reader should ask.
+async fn fragments(rest: &RestClient, uri: &HfUri, out: &mut Printer) -> Result<(), Failure> {
+    let name = |node: &NodeJson| node.name.clone();
+    let (mut from, mut offset) = (0, 0_u64);
+    loop {
+        let page = rest.chunk_locations(uri, from).await?;
+        for chunk in &page.chunks {
+            let homes = Vec::from_iter(chunk.homes.iter().flatten().map(name));
+            let slots = Vec::from_iter(chunk.fragments.iter().flatten().map(|home| home.as_ref().map(name)));
+            let places = match &chunk.erasure {
+                Some(code) => {
+                    let slots = Vec::from_iter(slots.iter().map(|home| home.as_deref().unwrap_or("(empty)")));
+                    format!("{code:6}  {}", slots.join(" "))
+                }
+                None => format!("copies  {}", homes.join(" ")),
+            };
+            let (bytes, places) = (chunk.bytes, escape_control(&places));
+            let text = format!("chunk at {offset:>14}  {:>10}  {places}", show_bytes(bytes));
+            out.line(text, || {
+                json!({ "offset": offset, "bytes": bytes, "homes": homes, "erasure": chunk.erasure, "fragments": slots })
+            })?;
+            offset = offset.saturating_add(bytes);
         }
         match page.next.filter(|next| *next > from) {
             Some(next) => from = next,

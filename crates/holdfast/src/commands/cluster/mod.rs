@@ -3,7 +3,7 @@
 mod disk_table;
 mod free_space;
 mod join_token;
-mod layout;
+pub mod layout;
 pub mod locate;
 mod member_endpoints;
 pub mod repair;

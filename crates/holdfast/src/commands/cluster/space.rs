@@ -24,9 +24,16 @@ pub async fn run(rest: &RestArgs, json: bool) -> Result<(), Failure> {
     }
     lines.push(escape_control(&overview.forecast.message).into_owned());
     if !overview.largest.is_empty() {
-        let mut rows = table(&["largest buckets", "size", "objects"]);
+        let has_codes = overview.largest.iter().any(|bucket| bucket.erasure.is_some());
+        let mut rows = if has_codes {
+            table(&["largest buckets", "size", "objects", "erasure"])
+        } else {
+            table(&["largest buckets", "size", "objects"])
+        };
         for bucket in &overview.largest {
-            rows.add([bucket.name.clone(), show_bytes(bucket.bytes), grouped(bucket.objects)]);
+            let code = has_codes.then(|| bucket.erasure.as_deref().unwrap_or("off").to_owned());
+            let cells = [bucket.name.clone(), show_bytes(bucket.bytes), grouped(bucket.objects)];
+            rows.add(cells.into_iter().chain(code));
         }
         lines.push(format!("\n{rows}"));
     }

@@ -9,6 +9,7 @@ mod layout;
 mod merge;
 mod orphans;
 mod page;
+mod pieces;
 mod process;
 mod replication;
 mod store;
@@ -141,7 +142,7 @@ async fn anonymous_page(app: &RestState) -> MetricsPage {
     write_health(&mut page, &view, &health);
     write_members(&mut page, &view, &health);
     disks::write(&mut page, &health);
-    if let Some(room) = app.watch.state().room(&health) {
+    if let Some(room) = app.watch.state().room(&health, &[]) {
         page.single(
             "holdfast_room_bytes",
             "Estimate of the bytes of objects that still fit into the cluster.",
@@ -161,6 +162,7 @@ async fn anonymous_page(app: &RestState) -> MetricsPage {
             late.map_or(0, |late| late.count),
         );
         layout::write(&mut page, node);
+        pieces::write(&mut page, node, &health);
         imports::write(&mut page, &app.backend);
         replication::write(&mut page, &app.backend);
         if let Some(running) = node.running() {

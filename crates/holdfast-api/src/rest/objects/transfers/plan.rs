@@ -10,7 +10,7 @@ use axum::extract::State;
 use holdfast_client::types::status::Success;
 use holdfast_client::types::transfers::{PartToRead, PartToSend, ReadPlan, TransferNode, WritePlan};
 use holdfast_core::types::bucket::Bucket;
-use holdfast_core::types::content::{Manifest, ManifestPart};
+use holdfast_core::types::content::{CHUNK_BYTES, Manifest, ManifestPart};
 use holdfast_core::types::ids::{ChunkId, NodeId, PartId, UploadId};
 use holdfast_core::wire::request::WantedBodies;
 use holdfast_node::clock::unix_ms;
@@ -248,7 +248,7 @@ fn page(
         let homes: Vec<Vec<usize>> = (0..u32::try_from(count).unwrap_or(u32::MAX))
             .map(|index| {
                 let chunk = ChunkId { part: part.id, index };
-                let homes = node.chunk_homes(granting.bucket, chunk);
+                let homes = node.chunk_homes(granting.bucket, chunk, part.chunk_length(index.into()));
                 homes.into_iter().map(|home| nodes.at(home)).collect()
             })
             .collect();
@@ -356,7 +356,7 @@ fn receiver(node: &dyn NodeControl, bucket: &Bucket, view: &ClusterView, taken: 
     let is_up = |node: &NodeId| view.members.iter().any(|member| member.id == *node && member.up);
     let drawn = (0..RECEIVER_DRAWS).find_map(|_| {
         let part = PartId(random_u128());
-        let homes = node.chunk_homes(bucket, ChunkId { part, index: 0 });
+        let homes = node.chunk_homes(bucket, ChunkId { part, index: 0 }, CHUNK_BYTES);
         let up = homes.into_iter().filter(is_up);
         up.min_by_key(|home| taken.get(home).copied().unwrap_or(0))
     });

@@ -10,10 +10,12 @@
 //! out.
 //!
 //! The other files here hold the fields of messages, by subject: `request`, `upload`, `answer` and `fault`
-//! for clients; `replica`, `multipart` and `walk` for homes; `announce`, `find` and `gc` for the rest.
+//! for clients; `replica`, `multipart` and `walk` for homes; `chunk` for large bodies; `announce`, `find` and
+//! `gc` for the rest.
 
 pub(crate) mod announce;
 pub(crate) mod answer;
+mod chunk;
 pub(crate) mod fault;
 pub(crate) mod find;
 pub(crate) mod gc;
@@ -33,6 +35,8 @@ use crate::wire::format::limit::{PAYLOAD_BYTES_MAX, ROW_KEY_BYTES_MAX};
 use crate::wire::format::message::header::{HEADER_BYTES, read_header, write_header};
 use crate::wire::message::{Envelope, Message, WalkKind};
 use crate::wire::request::{Answer, Request};
+
+pub use chunk::piece_to_store;
 
 /// First byte of every head. Later format levels only add tags, so it stays 1.
 pub const FORMAT_LEVEL: u8 = 1;
@@ -65,7 +69,8 @@ pub fn decode(head: Bytes, payload: Bytes) -> Result<Envelope, DecodeError> {
     let mut payload = Payload(payload);
     let tag = reader.u8()?;
     let message = match tag {
-        WRITE..=READ_CHUNK_REPLY | ROUND..=LAYOUT_REPLY => read_object_message(tag, &mut reader, &mut payload)?,
+        WRITE_CHUNK..=READ_CHUNK_REPLY | PIECE | PIECE_REPLY => chunk::read_message(tag, &mut reader, &mut payload)?,
+        WRITE..=FORWARD_REPLY | ROUND..=LAYOUT_REPLY => read_object_message(tag, &mut reader, &mut payload)?,
         _ => read_range_message(tag, &mut reader)?,
     };
     reader.finish()?;
@@ -134,6 +139,8 @@ const LAYOUT: u8 = 31;
 const LAYOUT_REPLY: u8 = 32;
 const LIST_CURRENT: u8 = 33;
 const LIST_VERSIONS: u8 = 34;
+const PIECE: u8 = 35;
+const PIECE_REPLY: u8 = 36;
 
 /// The tags of a listing, in the order of [`WalkKind`].
 const LIST_OF_KIND: [u8; 3] = [LIST, LIST_CURRENT, LIST_VERSIONS];
@@ -172,14 +179,15 @@ const fn tag_of(message: &Message) -> u8 {
         Message::RoundReply { .. } => ROUND_REPLY,
         Message::Layout { .. } => LAYOUT,
         Message::LayoutReply { .. } => LAYOUT_REPLY,
+        Message::Piece { .. } => PIECE,
+        Message::PieceReply { .. } => PIECE_REPLY,
     }
 }
 
-/// The one big body of a message: a chunk or a range of one, also within a forwarded request or its
-/// answer.
+/// The one big body of a message: a chunk, a fragment or a range of one, also within a forwarded request
+/// or its answer.
 fn payload_of(message: &Message) -> Bytes {
     match message {
-        Message::WriteChunk { body, .. } | Message::ReadChunkReply { result: Ok(body), .. } => body.clone(),
         Message::Forward { request, .. } => match &request.what {
             Request::WriteChunk(chunk) => chunk.body.clone(),
             _ => Bytes::new(),
@@ -188,7 +196,7 @@ fn payload_of(message: &Message) -> Bytes {
             answer: Answer::ChunkRead(body),
             ..
         } => body.clone(),
-        _ => Bytes::new(),
+        _ => chunk::body_of(message).cloned().unwrap_or_default(),
     }
 }
 
@@ -260,7 +268,9 @@ fn write_message(to: &mut Encoder, message: &Message) {
         Message::WriteChunk { .. }
         | Message::WriteChunkReply { .. }
         | Message::ReadChunk { .. }
-        | Message::ReadChunkReply { .. } => write_chunk_message(to, message),
+        | Message::ReadChunkReply { .. }
+        | Message::Piece { .. }
+        | Message::PieceReply { .. } => chunk::write_message(to, message),
         Message::List { op, walk, shards } => {
             op.write(to);
             walk.write(to);
@@ -314,42 +324,6 @@ fn write_message(to: &mut Encoder, message: &Message) {
     }
 }
 
-/// Messages with chunks.
-fn write_chunk_message(to: &mut Encoder, message: &Message) {
-    match message {
-        Message::WriteChunk {
-            op,
-            header,
-            body,
-            stands_for,
-        } => {
-            op.write(to);
-            header.write(to);
-            stands_for.write(to);
-            Payload::write_length(to, body);
-        }
-        Message::WriteChunkReply { op, result } => write_reply(to, op, result),
-        Message::ReadChunk {
-            op,
-            partition,
-            id,
-            from,
-            length,
-        } => {
-            op.write(to);
-            partition.write(to);
-            id.write(to);
-            to.u32(*from);
-            to.u32(*length);
-        }
-        Message::ReadChunkReply { op, result } => {
-            op.write(to);
-            fault::write_refusable(to, result, Payload::write_length);
-        }
-        _ => unreachable!("written by the caller"),
-    }
-}
-
 /// Messages that belong to no client's request.
 fn write_message_between_members(to: &mut Encoder, message: &Message) {
     match message {
@@ -389,7 +363,7 @@ fn write_message_between_members(to: &mut Encoder, message: &Message) {
     }
 }
 
-/// Messages about one key or one chunk.
+/// Messages about one key.
 fn read_object_message(tag: u8, from: &mut Decoder<'_>, payload: &mut Payload) -> Result<Message, DecodeError> {
     if tag == WRITE {
         return Field::read(from).map(Message::Write);
@@ -421,23 +395,6 @@ fn read_object_message(tag: u8, from: &mut Decoder<'_>, payload: &mut Payload) -
             op,
             answer: answer::read_answer(from, payload)?,
         },
-        WRITE_CHUNK => Message::WriteChunk {
-            op,
-            header: Field::read(from)?,
-            stands_for: Field::read(from)?,
-            body: payload.take(from)?,
-        },
-        WRITE_CHUNK_REPLY => Message::WriteChunkReply {
-            op,
-            result: Field::read(from)?,
-        },
-        READ_CHUNK => Message::ReadChunk {
-            op,
-            partition: Field::read(from)?,
-            id: Field::read(from)?,
-            from: from.u32()?,
-            length: from.u32()?,
-        },
         LAYOUT => Message::Layout {
             op,
             ask: Field::read(from)?,
@@ -453,10 +410,6 @@ fn read_object_message(tag: u8, from: &mut Decoder<'_>, payload: &mut Payload) -
         ROUND_REPLY => Message::RoundReply {
             op,
             result: Field::read(from)?,
-        },
-        READ_CHUNK_REPLY => Message::ReadChunkReply {
-            op,
-            result: fault::read_refusable(from, |from| payload.take(from))?,
         },
         tag => return Err(DecodeError::BadTag { what: "message", tag }),
     })

@@ -8,6 +8,7 @@ use crate::wire::format::content::{read_headers, write_headers};
 use crate::wire::format::field::{Field, read_added, write_added};
 use crate::wire::format::limit::{BODY_ROW_BYTES_MAX, ETAG_BYTES_MAX, SEARCH_BYTES_MAX};
 use crate::wire::format::message::Payload;
+use crate::wire::format::message::chunk::read_chunk_length;
 use crate::wire::request::{ClientRequest, Get, List, Listed, Put, PutValue, ReadChunk, Request, WriteChunk};
 
 /// Writes a request. The body of a chunk travels as the payload.
@@ -39,7 +40,8 @@ pub fn write_client_request(to: &mut Encoder, request: &ClientRequest) {
             write_chunk(to, chunk);
         }
         Request::ReadChunk(chunk) => {
-            to.u8(4);
+            to.u8(if chunk.chunk_length.is_some() { 11 } else { 4 });
+            chunk.chunk_length.iter().for_each(|length| to.u32(*length));
             chunk.write(to);
         }
         Request::Upload(upload) => {
@@ -94,6 +96,10 @@ pub fn read_client_request(from: &mut Decoder<'_>, payload: &mut Payload) -> Res
             9 => Request::WholeGet(Field::read(from)?),
             10 => Request::WholeList(List {
                 what: Option::read(from)?.map_or(Listed::Objects, |below| Listed::Versions { below }),
+                ..Field::read(from)?
+            }),
+            11 => Request::ReadChunk(ReadChunk {
+                chunk_length: Some(read_chunk_length(from)?),
                 ..Field::read(from)?
             }),
             tag => return Err(DecodeError::BadTag { what: "request", tag }),
@@ -329,6 +335,7 @@ impl Field for ReadChunk {
             id: Field::read(from)?,
             from: from.u32()?,
             length: from.u32()?,
+            chunk_length: None,
         })
     }
 }

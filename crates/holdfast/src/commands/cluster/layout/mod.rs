@@ -1,5 +1,6 @@
 //! The commands that change the layout: each shows a preview, asks, applies, and waits.
 
+mod erasure;
 mod member_rows;
 mod output;
 mod wait;
@@ -8,7 +9,8 @@ use clap::{Args, Subcommand};
 use holdfast_client::field;
 use holdfast_client::rest::{RestAnswer, RestClient};
 use holdfast_client::types::layout::{
-    ChangeRequest, LayoutStatus, MemberReplacement, MemberShare, MemberUpdate, PreviewedBucket, PreviewedMember,
+    ChangePhase, ChangePreview, ChangeRequest, LayoutStatus, MemberReplacement, MemberShare, MemberUpdate,
+    PreviewedBucket, PreviewedMember,
 };
 
 use crate::byte_size::ByteSize;
@@ -96,7 +98,15 @@ pub enum LayoutCommand {
         #[command(flatten)]
         how: ChangeArgs,
     },
-    /// Undo a change that is still in its first step
+    /// Show the erasure codes of all buckets, or set the code of those that name none
+    Erasure {
+        /// Data and parity fragments, such as 4+2; or auto, which suits the members; or off, for copies
+        #[arg(value_name = "CODE")]
+        code: Option<String>,
+        #[command(flatten)]
+        how: ChangeArgs,
+    },
+    /// Undo a change that is still in its first step, or a conversion to another erasure code
     Cancel {
         #[command(flatten)]
         how: ChangeArgs,
@@ -119,18 +129,18 @@ pub enum LayoutCommand {
 pub struct ChangeArgs {
     /// Do not ask
     #[arg(long)]
-    yes: bool,
+    pub yes: bool,
     /// Only show what would happen
     #[arg(long)]
-    dry_run: bool,
+    pub dry_run: bool,
     /// Return before the data have moved
     #[arg(long)]
-    no_wait: bool,
+    pub no_wait: bool,
     /// Go on although the data seem not to fit on the disks
     #[arg(long)]
-    ignore_space: bool,
+    pub ignore_space: bool,
     #[command(flatten)]
-    rest: RestArgs,
+    pub rest: RestArgs,
 }
 
 #[derive(Args, Debug)]
@@ -223,6 +233,11 @@ pub async fn run(command: LayoutCommand, json: bool) -> Result<(), Failure> {
             request.copies.insert(bucket, copies);
             how
         }
+        LayoutCommand::Erasure { code: None, how } => return erasure::show(&how.rest, json).await,
+        LayoutCommand::Erasure { code, how } => {
+            request.default_erasure = code;
+            how
+        }
         LayoutCommand::Cancel { how } => {
             request.cancel = true;
             how
@@ -236,8 +251,16 @@ pub async fn run(command: LayoutCommand, json: bool) -> Result<(), Failure> {
             how
         }
     };
-    request.ignore_space = how.ignore_space;
-    change(&request, &how, json).await
+    change(request, &how, json).await
+}
+
+/// Runs `bucket set --erasure`.
+pub async fn set_bucket_code(bucket: String, code: String, how: &ChangeArgs, json: bool) -> Result<(), Failure> {
+    let request = ChangeRequest {
+        erasure: [(bucket, code)].into(),
+        ..ChangeRequest::default()
+    };
+    change(request, how, json).await
 }
 
 async fn read_status(rest: &RestClient) -> Result<RestAnswer<LayoutStatus>, Failure> {
@@ -255,28 +278,39 @@ async fn read_status(rest: &RestClient) -> Result<RestAnswer<LayoutStatus>, Fail
 async fn show(args: &RestArgs, waits: bool, json: bool) -> Result<(), Failure> {
     let mut status = read_status(&args.client()?).await?;
     if waits {
-        status = wait::until_moved(args, &status, status.epoch, json).await?;
+        status = wait::until(&[ChangePhase::Idle], args, &status, status.epoch, json).await?;
     }
     let mut out = Printer::new(json);
     out.lines(output::status_text(&status), || status.into_json())?;
     out.finish()
 }
 
-async fn change(request: &ChangeRequest, how: &ChangeArgs, json: bool) -> Result<(), Failure> {
+async fn change(mut request: ChangeRequest, how: &ChangeArgs, json: bool) -> Result<(), Failure> {
+    request.ignore_space = how.ignore_space;
     let (rest, mut out) = (how.rest.client()?, Printer::for_changes(json));
     let before = read_status(&rest).await?;
+    if request.default_erasure.is_some() || !request.erasure.is_empty() {
+        erasure::require_support(&before)?;
+    }
     let mut previews = 0;
     let (previewed, applied) = loop {
         previews += 1;
         let previewed = rest
-            .preview_layout_change(request)
+            .preview_layout_change(&request)
             .await
             .map_err(|error| Failure::from(error).changes(Changes::None))?;
         out.lines(output::preview_text(&field!(previewed.preview)), || {
             previewed.json().clone()
         })?;
         out.flush()?;
-        if how.dry_run {
+        let codes = previewed.preview.erasure.as_ref();
+        let is_repeated = codes.is_some_and(|codes| codes.changes_nothing);
+        if is_repeated && !how.dry_run && !how.no_wait && erasure::is_converting(&request, &before) {
+            let status = wait::until(&[ChangePhase::Idle], &how.rest, &before, before.epoch, json).await?;
+            out.line("The conversion has ended.", || status.into_json())?;
+            return out.finish();
+        }
+        if how.dry_run || is_repeated {
             return Ok(());
         }
         if !how.yes {
@@ -293,15 +327,14 @@ async fn change(request: &ChangeRequest, how: &ChangeArgs, json: bool) -> Result
             Err(refused) => return Err(refused.into()),
         }
     };
-    let edited: Vec<&PreviewedMember> = previewed
-        .preview
-        .members
-        .iter()
-        .filter(|member| member.edited)
-        .collect();
-    let buckets = &previewed.preview.buckets;
-    if edited.is_empty() && buckets.is_empty() {
+    let preview = &previewed.preview;
+    if !preview.members.iter().any(|member| member.edited) && preview.buckets.is_empty() && preview.erasure.is_none() {
         out.line("Done.", || applied.into_json())?;
+    } else if request.cancel && preview.erasure.is_some() {
+        out.line(
+            "Cancelled. What was already converted goes back. Follow it with `holdfast cluster layout --wait`.",
+            || applied.into_json(),
+        )?;
     } else if request.cancel {
         // We do not wait: surplus copies are dropped only when all replicas are up, and a dead one is the usual
         // reason to cancel.
@@ -315,24 +348,40 @@ async fn change(request: &ChangeRequest, how: &ChangeArgs, json: bool) -> Result
             || applied.into_json(),
         )?;
     } else {
-        let status = wait::until_moved(&how.rest, &before, applied.epoch, json).await?;
-        if !edited.iter().all(|wanted| is_as_wanted(wanted, &status))
-            || !buckets.iter().all(|wanted| has_its_copies(wanted, &status))
-        {
-            let failure = Failure::new("the change was cancelled or overruled", "see `holdfast cluster layout`");
-            return Err(failure.changes(Changes::Partial("a later change holds".to_owned())));
-        }
-        let is_absent = |member: &MemberShare| member.role == "serving" && !member.up;
-        let sentence = if status.members.iter().any(is_absent) {
-            "Done on the members that are up. The others catch up when they return."
-        } else if edited.is_empty() {
-            "Done. The bucket has its new number of copies."
-        } else {
-            "Done. All data have moved."
+        // A change of members does not wait for the conversion that it has interrupted, which may take weeks.
+        let ends: &[_] = match preview.erasure {
+            Some(_) => &[ChangePhase::Idle],
+            None => &[ChangePhase::Idle, ChangePhase::Converting],
         };
-        out.line(sentence, || status.into_json())?;
+        let status = wait::until(ends, &how.rest, &before, applied.epoch, json).await?;
+        out.line(closing_sentence(preview, &status)?, || status.into_json())?;
     }
     out.finish()
+}
+
+/// Fails unless the layout has ended as the preview showed it.
+fn closing_sentence(preview: &ChangePreview, status: &LayoutStatus) -> Result<&'static str, Failure> {
+    let edited: Vec<&PreviewedMember> = preview.members.iter().filter(|member| member.edited).collect();
+    if !edited.iter().all(|wanted| is_as_wanted(wanted, status))
+        || !preview.buckets.iter().all(|wanted| has_its_copies(wanted, status))
+        || !preview
+            .erasure
+            .iter()
+            .all(|wanted| erasure::has_its_codes(wanted, status))
+    {
+        let failure = Failure::new("the change was cancelled or overruled", "see `holdfast cluster layout`");
+        return Err(failure.changes(Changes::Partial("a later change holds".to_owned())));
+    }
+    let is_absent = |member: &MemberShare| member.role == "serving" && !member.up;
+    Ok(match &preview.erasure {
+        Some(codes) if codes.buckets.is_empty() => "Done.",
+        Some(_) => "Done. All objects are converted. The disks free the old space in the background.",
+        None if status.members.iter().any(is_absent) => {
+            "Done on the members that are up. The others catch up when they return."
+        }
+        None if edited.is_empty() => "Done. The bucket has its new number of copies.",
+        None => "Done. All data have moved.",
+    })
 }
 
 fn has_its_copies(wanted: &PreviewedBucket, status: &LayoutStatus) -> bool {

@@ -2,7 +2,9 @@
 
 use holdfast_client::field;
 use holdfast_client::rest::AnswerField;
-use holdfast_client::types::layout::{ChangePreview, ChangeProgress, LayoutStatus, MemberShare, PreviewedMember};
+use holdfast_client::types::layout::{
+    ChangePhase, ChangePreview, ChangeProgress, LayoutStatus, MemberShare, PreviewedMember,
+};
 
 use super::member_rows::{member_rows, name_cells, name_titles};
 use crate::byte_size::show_bytes;
@@ -33,9 +35,14 @@ pub fn status_text(status: &LayoutStatus) -> String {
 }
 
 pub fn progress_lines(progress: &ChangeProgress) -> Vec<String> {
+    let waiting = progress
+        .conversion
+        .iter()
+        .filter(|_| progress.phase != ChangePhase::Converting);
     let lines = [progress.sentence.as_str()]
         .into_iter()
-        .chain(progress.stuck.as_deref());
+        .chain(progress.stuck.as_deref())
+        .chain(waiting.map(|conversion| conversion.sentence.as_str()));
     lines.map(escaped).collect()
 }
 

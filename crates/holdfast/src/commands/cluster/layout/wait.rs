@@ -22,8 +22,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 
-/// Returns the first status from `epoch` on in which nothing moves. `known` is an earlier status.
-pub async fn until_moved(
+/// Returns the first status from `epoch` on whose phase is one of `ends`. `known` is an earlier status.
+pub async fn until(
+    ends: &[ChangePhase],
     args: &RestArgs,
     known: &LayoutStatus,
     epoch: u64,
@@ -35,7 +36,7 @@ pub async fn until_moved(
     endpoints.extend(advertised.filter(|endpoint| !needs_tls || endpoint.scheme() == "https"));
     let board = StatusBoard::new("layout", json);
     let outcome = tokio::select! {
-        outcome = poll(args, endpoints, epoch, &board, json) => outcome,
+        outcome = poll(ends, args, endpoints, epoch, &board, json) => outcome,
         _ = tokio::signal::ctrl_c() => Err(Failure::new("interrupted", "").exit(Exit::Interrupted)),
     };
     board.finish();
@@ -47,6 +48,7 @@ pub async fn until_moved(
 }
 
 async fn poll(
+    ends: &[ChangePhase],
     args: &RestArgs,
     mut endpoints: Vec<Url>,
     epoch: u64,
@@ -59,7 +61,7 @@ async fn poll(
         let silent = |_| Err(Failure::new("no member answers", "").exit(Exit::Unavailable));
         match timeout(ANSWER_WITHIN, read_status(&rest)).await.unwrap_or_else(silent) {
             Ok(status) if status.epoch < epoch => {}
-            Ok(status) if status.progress.phase == ChangePhase::Idle => return Ok(status),
+            Ok(status) if ends.contains(&status.progress.phase) => return Ok(status),
             Ok(status) => {
                 let (progress, lines) = (&status.progress, progress_lines(&status.progress));
                 heard_at = Instant::now();
@@ -83,10 +85,10 @@ async fn poll(
 fn bar_percent(status: &LayoutStatus) -> f64 {
     let percent = status.progress.percent.unwrap_or_default() as f64;
     let moves_chunks = status.members.iter().any(|member| member.bytes_left > Some(0));
-    if status.progress.phase == ChangePhase::Filling && !moves_chunks {
-        percent / 10.0
-    } else {
-        10.0 + percent * 0.9
+    match status.progress.phase {
+        ChangePhase::Converting => percent,
+        ChangePhase::Filling if !moves_chunks => percent / 10.0,
+        _ => 10.0 + percent * 0.9,
     }
 }
 

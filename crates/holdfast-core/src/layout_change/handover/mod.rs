@@ -5,30 +5,33 @@
 //! where each chunk belongs and who sends it. The sender first asks the receiver for a turn, so that
 //! many senders together keep to the receiver's throttle.
 //!
+//! `page.rs` reads the pages. Their coded chunks go to `bodies/piece_handover` first (rule E8).
+//!
 //! **Invariant**: a former home drops a row or chunk only when every present home has synced it.
 
+mod page;
+
 use alloc::boxed::Box;
-use alloc::collections::{BTreeSet, VecDeque};
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-use crate::bodies::handover::{ChunkPage, has_other_sender};
-use crate::bodies::hints::redirect_chunk_hint;
+use crate::bodies::handover::has_other_sender;
+use crate::bodies::piece_handover::PieceHandover;
 use crate::bodies::push::PushChunk;
+use crate::layout_change::handover::page::place_of;
 use crate::layout_change::{LayoutLayer, LayoutStep};
-use crate::replica::buckets::BucketHomes;
 use crate::replica::chunks::ChunkWaiter;
 use crate::replica::chunks::keys::parse_chunk_key;
-use crate::replica::fingerprints::COMPARED_SPACES;
 use crate::replica::layouts::HandoverStage;
 use crate::replica::parts::Parts;
 use crate::replica::rows::held::Held;
-use crate::replica::rows::moved::{PAGE_ROWS_MAX, UNREADABLE, load_for_moved_row, load_page};
+use crate::replica::rows::moved::load_for_moved_row;
 use crate::replica::serve::layout::ask_about_layout;
 use crate::replica::step::Step;
+use crate::types::erasure::PieceId;
 use crate::types::fingerprint::Digest;
-use crate::types::ids::{BucketId, NodeId, Partition};
-use crate::types::place::{Place, bucket_of_row};
+use crate::types::ids::NodeId;
 use crate::types::planted::Planted;
 use crate::types::storage::{ChunkWriteError, ReadError, Space};
 use crate::wire::layout_message::{LayoutReply, LayoutRequest};
@@ -81,14 +84,6 @@ impl Offer {
     }
 }
 
-/// Which buckets a walk looks at in which partitions. A joint layout drops no rows, because it may be cancelled.
-fn wanted_rows(homes: BucketHomes, me: NodeId, is_hint: bool) -> impl Fn(Partition, BucketId) -> bool {
-    move |partition, id| {
-        let layout = &homes.layout;
-        is_hint || !layout.is_joint() && homes.known_n(id).is_none_or(|n| !layout.is_home(me, partition, n))
-    }
-}
-
 #[derive(Clone, Copy)]
 enum PageTask {
     Offer(NodeId),
@@ -127,6 +122,8 @@ pub(super) struct HandoverOp {
     offers: Vec<Offer>,
     tasks: VecDeque<PageTask>,
     chunk: Option<PushChunk>,
+    /// The coded chunks of the present page, until they are finished.
+    coded: Option<PieceHandover>,
     attempts: u32,
     wake_us: u64,
 }
@@ -213,118 +210,6 @@ impl HandoverOp {
         self.begin_walk(step, now_us + waiting_us.max(500_000 << self.idle_walks))
     }
 
-    fn next_page(&mut self, step: &mut LayoutStep<'_>) -> Progress {
-        let Some(from) = self.walk.from.take() else {
-            return self.next_space(step);
-        };
-        match self.what() {
-            ComparisonSubject::Rows(space) => self.read_rows(step, space, &from),
-            ComparisonSubject::Chunks => self.read_chunks(step, &from),
-        }
-        if !self.offers.is_empty() {
-            let homes: BTreeSet<NodeId> = self
-                .offers
-                .iter()
-                .flat_map(|offer| &offer.homes)
-                .map(|(home, _)| *home)
-                .collect();
-            self.tasks
-                .extend(homes.into_iter().filter(|home| *home != step.me()).map(PageTask::Offer));
-            self.tasks.push_back(PageTask::PlanSends);
-        }
-        self.wait_until(step.now().after_ms(1))
-    }
-
-    /// What [`Self::next_page`] reads. Hints are redirected at once, and rows wait for their homes' answers.
-    fn load_for_page(&self, step: &LayoutStep<'_>, from: &[u8]) -> Load {
-        let ComparisonSubject::Rows(space) = self.what() else {
-            return ChunkPage::load(step.replica(), from, PAGE_ROWS_MAX);
-        };
-        let is_hint = WALK[self.walk.at].0 == HandoverStage::Hints;
-        let (is_wanted, from) = (wanted_rows(step.buckets().homes(), step.me(), is_hint), from.to_vec());
-        Load::scan(move |loader| {
-            let keys = load_page(loader, space, &from, &is_wanted);
-            if space == Space::Hints {
-                for held in [Held::AsHome, Held::AsStandIn] {
-                    Load::indexes_for_changes(held, keys.iter().filter_map(|key| place_of(key))).run(loader);
-                }
-            }
-            for key in keys {
-                match (space, parse_chunk_key(&key)) {
-                    (Space::Hints, _) => load_for_moved_row(space, &key, KeyRows::ALL).run(loader),
-                    (Space::ChunkHints, Some((partition, id))) => Load::chunk(partition, id).run(loader),
-                    _ => {}
-                }
-            }
-        })
-    }
-
-    fn read_rows(&mut self, step: &mut LayoutStep<'_>, space: Space, from: &[u8]) {
-        let is_hint = WALK[self.walk.at].0 == HandoverStage::Hints;
-        let is_wanted = wanted_rows(step.buckets().homes(), step.me(), is_hint);
-        // Rows that damage hides can neither be handed over nor bring anything back.
-        let Ok((page, _)) = step.rows().page_of_rows(space, from, is_wanted) else {
-            self.walk.left += 1;
-            return;
-        };
-        self.walk.from = Some(page.to).filter(|to| !to.is_empty());
-        for (key, digest) in page.rows {
-            let Some((partition, bucket)) = bucket_of_row(&key) else {
-                continue;
-            };
-            if !is_hint && COMPARED_SPACES.contains(&space) && digest != UNREADABLE {
-                let homes = step
-                    .buckets()
-                    .known_n(bucket)
-                    .map(|n| step.layout().new_homes(partition, n));
-                self.offer(step, homes, (key, digest), 0);
-                continue;
-            }
-            let is_finished = if is_hint {
-                digest == UNREADABLE || Self::redirect_hint(step, space, &key).is_some()
-            } else {
-                // The new homes have copied the acceptor states, and an unreadable row has nothing to give.
-                step.buckets().known_n(bucket).is_some() && step.replica_mut().drop_moved(space, &key).is_ok()
-            };
-            if !is_finished {
-                self.walk.left += 1;
-            }
-        }
-    }
-
-    /// Owes a hint to the homes of the present layout (rule H2). `None`: that is not possible yet.
-    fn redirect_hint(step: &mut LayoutStep<'_>, space: Space, key: &[u8]) -> Option<()> {
-        match space {
-            _ if step.is_planted(Planted::HintsNotRedirected) => Some(()),
-            Space::ChunkHints => redirect_chunk_hint(step.replica_mut(), key),
-            _ => step.hints_mut().redirect(key),
-        }
-    }
-
-    fn read_chunks(&mut self, step: &LayoutStep<'_>, from: &[u8]) {
-        let page = ChunkPage::read(step.replica(), from, PAGE_ROWS_MAX);
-        self.walk.left += page.incomplete_partitions;
-        self.walk.from = page.next;
-        for chunk in page.chunks {
-            self.offer(step, chunk.homes, (chunk.key, Digest::default()), chunk.bytes);
-        }
-    }
-
-    /// Adds a row or chunk to the page. Without `homes` its bucket is unknown, and it waits for the next walk.
-    fn offer(&mut self, step: &LayoutStep<'_>, homes: Option<&[NodeId]>, (key, digest): (Vec<u8>, Digest), bytes: u64) {
-        let Some(homes) = homes else {
-            self.walk.left += 1;
-            return;
-        };
-        let homes = homes.iter().map(|home| (*home, (*home == step.me()).then_some(true)));
-        self.offers.push(Offer {
-            key,
-            digest,
-            bytes,
-            homes: homes.collect(),
-        });
-    }
-
     fn plan_sends(&mut self, step: &LayoutStep<'_>) {
         let is_row = self.what() != ComparisonSubject::Chunks;
         let needs_turns = !is_row && step.layout().settings().move_bytes_per_s > 0;
@@ -383,13 +268,13 @@ impl HandoverOp {
                     self.walk.left += 1;
                 }
             } else if !is_own {
-                chunks.extend(parse_chunk_key(&offer.key));
+                chunks.extend(parse_chunk_key(&offer.key).map(|(partition, id)| PieceId::of_copy(partition, id)));
             }
         }
         if chunks.is_empty() {
             return self.next_task(step);
         }
-        step.chunks_mut().remove(ChunkWaiter::Own(self.id), chunks);
+        step.chunks_mut().remove_pieces(ChunkWaiter::Own(self.id), chunks);
         self.wait_until(step.now().after_ms(CHUNK_WAIT_MS))
     }
 
@@ -430,7 +315,7 @@ impl Operation<LayoutLayer> for HandoverOp {
 
     fn load(&self, step: &LayoutStep<'_>, event: &OperationEvent) -> Load {
         match (self.tasks.front(), self.what()) {
-            _ if !matches!(event, OperationEvent::Timer) => Load::NONE,
+            _ if self.coded.is_some() || !matches!(event, OperationEvent::Timer) => Load::NONE,
             (None, _) => self
                 .walk
                 .from
@@ -460,6 +345,9 @@ impl Operation<LayoutLayer> for HandoverOp {
         // What an old copy of a disk holds must not reach the other homes (rule S1).
         if !step.disk().trust().is_confirmed() {
             return Self::finish(step);
+        }
+        if self.coded.is_some() {
+            return self.advance_coded(step, OperationEvent::Timer);
         }
         let Some(task) = self.tasks.front().copied() else {
             return self.next_page(step);
@@ -506,6 +394,7 @@ impl Operation<LayoutLayer> for HandoverOp {
 
     fn reply(&mut self, step: &mut LayoutStep<'_>, from: NodeId, message: Message) -> Progress {
         match (self.tasks.front().copied(), message) {
+            (_, message) if self.coded.is_some() => self.advance_coded(step, OperationEvent::Reply(from, message)),
             (
                 _,
                 Message::LayoutReply {
@@ -558,21 +447,23 @@ impl Operation<LayoutLayer> for HandoverOp {
     }
 
     fn own_chunks_removed(&mut self, step: &mut LayoutStep<'_>, result: Result<(), ChunkWriteError>) -> Progress {
+        if self.coded.is_some() {
+            return self.advance_coded(step, OperationEvent::OwnChunksRemoved(result));
+        }
         if result.is_err() {
             self.walk.left += 1;
         }
         self.next_task(step)
     }
 
-    fn peer_down(&mut self, _: &mut LayoutStep<'_>, _: NodeId) -> Progress {
+    fn peer_down(&mut self, step: &mut LayoutStep<'_>, node: NodeId) -> Progress {
+        if self.coded.is_some() {
+            return self.advance_coded(step, OperationEvent::PeerDown(node));
+        }
         Progress::Until(self.wake_us)
     }
 
     fn layout_changed(&mut self, step: &mut LayoutStep<'_>) -> Option<Progress> {
         Some(Self::finish(step))
     }
-}
-
-fn place_of(row: &[u8]) -> Option<Place> {
-    Place::parse(row).map(|(place, _)| place)
 }

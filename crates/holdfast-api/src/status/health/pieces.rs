@@ -1,0 +1,165 @@
+//! Findings about coded chunks: how many fragments of a stripe are in reach, and what the members know to be wrong
+//! with their pieces. `conversion.rs` reports conversions.
+//!
+//! **Weak**: during a conversion, the old and the new code count in every partition.
+
+use holdfast_core::layout::CodeFacts;
+use holdfast_core::types::erasure::Code;
+use holdfast_core::types::member::facts::PieceFacts;
+use holdfast_objects::server::MemberStatus;
+
+use super::{ClusterHealth, FindingKind, HealthFinding, PieceReport};
+use crate::status::layout_change::bucket_codes;
+use crate::status::wording::{counted, duration_text, join_names};
+
+/// A holder of strays retries about once a minute, so they are stuck if none has gone for this long.
+const STAY_AFTER_S: u64 = 600;
+
+/// What a member has last gossiped about its pieces.
+pub(crate) fn piece_facts(member: &MemberStatus) -> PieceFacts {
+    member.facts.as_ref().map(|facts| facts.pieces).unwrap_or_default()
+}
+
+impl ClusterHealth<'_> {
+    pub(super) fn piece_findings(&self) -> Vec<HealthFinding> {
+        let (codes, mut findings) = (bucket_codes(self.layout, self.buckets), Vec::new());
+        for code in self.layout.codes_in_use().filter(|code| codes.contains_key(code)) {
+            findings.extend(self.judge_stripes(code));
+            findings.extend(self.empty_slots(code));
+        }
+        // While a member copies its records back, `refill.rs` reports it.
+        for name in self.names_up(|member| piece_facts(member).is_refilling && !self.is_refilling(member)) {
+            findings.push(FindingKind::Refilling.says(format!(
+                "{name} lost its disk and rebuilds its fragments from those of the other {}.",
+                self.members_noun()
+            )));
+        }
+        findings.extend(self.unmade_pieces());
+        findings.extend(self.strays());
+        findings.extend(self.failed_checks());
+        findings
+    }
+
+    /// Whether a member has lost its disk, and has not made all its fragments again.
+    pub(super) fn lacks_fragments(&self, member: &MemberStatus) -> bool {
+        self.is_refilling(member) || piece_facts(member).is_refilling
+    }
+
+    /// What the core knows, beyond the layout, when it judges a removal (rule E8).
+    pub(super) fn code_facts(&self) -> CodeFacts {
+        let those = |is_meant: &dyn Fn(&MemberStatus) -> bool| {
+            let meant = self.view.members.iter().filter(|member| is_meant(member));
+            meant.map(|member| member.id).collect()
+        };
+        let is_unknown = |member: &MemberStatus| member.facts.is_none() && self.layout.is_serving(member.id);
+        CodeFacts {
+            buckets: self.buckets.iter().map(|(_, row)| *row).collect(),
+            refilling: those(&|member| self.lacks_fragments(member)),
+            stray_holders: those(&|member| piece_facts(member).holds_strays || is_unknown(member)),
+            ..CodeFacts::default()
+        }
+    }
+
+    fn judge_stripes(&self, code: Code) -> Option<HealthFinding> {
+        let sound = self.ids_up(|member| !self.lacks_fragments(member));
+        let in_reach = Vec::from_iter(self.layout.partitions().map(|partition| {
+            let homes = self.layout.slots(partition, code).iter().flatten();
+            homes.filter(|home| sound.contains(*home)).count()
+        }));
+        let (fewest, k, width) = (
+            *in_reach.iter().min()?,
+            usize::from(code.k()),
+            usize::from(code.width()),
+        );
+        let Some(margin) = fewest.checked_sub(k) else {
+            let percent = (in_reach.iter().filter(|count| **count < k).count() * 100).div_ceil(in_reach.len());
+            return Some(HealthFinding {
+                kind: FindingKind::Unavailable,
+                text: format!(
+                    "{percent} % of the chunks with the code {code} may be unreadable: a read needs {k} fragments, and \
+                     they have as few as {fewest}."
+                ),
+                advice: self.advice_on_failing_requests(),
+            });
+        };
+        let margin = match margin {
+            0 => "the next failure makes them unreadable".to_owned(),
+            margin => format!("they can lose {margin} more"),
+        };
+        let text = format!("Chunks with the code {code} have as few as {fewest} of their {width} fragments: {margin}.");
+        let mut finding = FindingKind::FragmentsMissing.says(text);
+        if fewest == self.layout.serving().count() {
+            "stop no member until the code fits again".clone_into(&mut finding.advice);
+        }
+        (fewest < width).then_some(finding)
+    }
+
+    fn empty_slots(&self, code: Code) -> Option<HealthFinding> {
+        let (width, serving) = (usize::from(code.width()), self.layout.serving().count());
+        (serving < width).then(|| {
+            FindingKind::EmptySlots.says(format!(
+                "The code {code} needs {width} {}, and only {serving} serve: {} of each chunk cannot be stored.",
+                self.members_noun(),
+                counted((width - serving) as u64, "fragment", "fragments")
+            ))
+        })
+    }
+
+    /// The reports that meet a condition, and the names of their members. `None` if there are none.
+    fn piece_reports(&self, is_meant: fn(&PieceReport) -> bool) -> Option<(Vec<PieceReport>, String)> {
+        let meant = self
+            .reporting()
+            .filter_map(|(member, report)| Some((report.pieces.filter(is_meant)?, member.name.as_str())));
+        let (reports, names): (Vec<_>, Vec<_>) = meant.unzip();
+        (!reports.is_empty()).then(|| (reports, join_names(&names)))
+    }
+
+    fn unmade_pieces(&self) -> Option<HealthFinding> {
+        let (reports, names) = self.piece_reports(|report| report.missing > 0)?;
+        let count = reports.iter().map(|report| report.missing).fold(0, u64::saturating_add);
+        Some(FindingKind::FragmentsMissing.says(format!(
+            "{} missing or damaged on {names}, and not rebuilt yet.",
+            counted(count, "fragment is", "fragments are")
+        )))
+    }
+
+    /// A write that falls back leaves strays on several members, so the members' counts are not added up.
+    fn strays(&self) -> Option<HealthFinding> {
+        let (reports, names) = self.piece_reports(|report| report.strays > 0)?;
+        let most = reports.iter().map(|report| report.strays).max()?;
+        let stay_s = reports.iter().map(|report| report.stay_s).max()?;
+        let chunks = counted(most, "chunk", "chunks");
+        let text = format!("Strays of at least {chunks} wait on {names} until their fragments are in place");
+        Some(if stay_s < STAY_AFTER_S {
+            FindingKind::Strays.says(format!("{text}."))
+        } else {
+            let stay = duration_text(stay_s.saturating_mul(1_000));
+            FindingKind::StraysStay.says(format!("{text}, without progress for {stay}."))
+        })
+    }
+
+    fn failed_checks(&self) -> impl Iterator<Item = HealthFinding> {
+        let found = |kind: FindingKind, is_meant: fn(&PieceReport) -> bool, what: &str| {
+            let (_, names) = self.piece_reports(is_meant)?;
+            Some(kind.says(format!("In the last hour, {names} found {what}.")))
+        };
+        let findings = [
+            found(
+                FindingKind::ChunkShort,
+                |report| report.short,
+                "objects with too few fragments on all members: they cannot be read",
+            ),
+            found(
+                FindingKind::ChecksumsDiffer,
+                |report| report.conflict,
+                "pieces of one chunk with different checksums: they are not combined, and none is dropped",
+            ),
+            found(
+                FindingKind::CodingMismatch,
+                |report| report.mismatch,
+                "rebuilt blocks or new parity that failed their check: those bytes were neither served nor stored",
+            ),
+        ];
+        findings.into_iter().flatten()
+    }
+}

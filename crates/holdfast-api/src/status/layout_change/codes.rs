@@ -1,0 +1,163 @@
+//! Reads the erasure codes in an operator's request, and names codes in answers.
+
+use holdfast_client::types::layout::ChangeRequest;
+use holdfast_core::layout::{CodeChoice, Layout, LayoutEdit};
+use holdfast_core::registry::{N_DEFAULT, system_settings};
+use holdfast_core::types::bucket::BucketSettings;
+use holdfast_core::types::erasure::Code;
+
+use super::refusal::no_such_bucket;
+use super::{NamedBucket, settings_in};
+use crate::problem::{ApiResult, Problem};
+use crate::status::wording::{bounded_text, copies_text};
+
+/// An error quotes at most this much of what was typed.
+const QUOTED_BYTES_MAX: usize = 40;
+
+/// What an operator asks for.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum WantedCode {
+    Auto,
+    Exactly(CodeChoice),
+}
+
+impl WantedCode {
+    /// Also takes the separators of other stores, and the space that a form makes of a plus sign. The preview
+    /// shows how the text was understood.
+    pub(super) fn parse(text: &str) -> ApiResult<Self> {
+        let (word, quoted) = (text.trim().to_ascii_lowercase(), bounded_text(text, QUOTED_BYTES_MAX));
+        match word.as_str() {
+            "auto" => return Ok(Self::Auto),
+            "off" | "none" => return Ok(Self::Exactly(CodeChoice::Off)),
+            "default" => return Ok(Self::Exactly(CodeChoice::Default)),
+            _ => {}
+        }
+        let count = |digits: &str| digits.trim().parse::<u64>().ok();
+        let halves = word.split_once(['+', ':', '-']).or_else(|| word.split_once(' '));
+        let Some((k, m)) = halves.and_then(|(k, m)| count(k).zip(count(m))) else {
+            let what = if word.strip_prefix("ec:").and_then(count).is_some() {
+                "names only the parity, as MinIO does"
+            } else {
+                "is no erasure code"
+            };
+            return Err(Problem::bad_request(
+                format!("`{quoted}` {what}"),
+                "write the numbers of data and parity fragments, such as 4+2; or `auto`; or `off` for copies",
+            ));
+        };
+        let code = u8::try_from(k).ok().zip(u8::try_from(m).ok());
+        let code = code.and_then(|(k, m)| Code::new(k, m)).ok_or_else(|| {
+            Problem::bad_request(
+                format!(
+                    "a code has {} to {} data fragments and 1 to {} parity fragments, not {k}+{m}",
+                    Code::K_MIN,
+                    Code::K_MAX,
+                    Code::M_MAX
+                ),
+                "give a code such as 4+2, or `auto`; or `off` for copies",
+            )
+        })?;
+        Ok(Self::Exactly(CodeChoice::Code(code)))
+    }
+}
+
+/// The settings by which `auto` chooses for a bucket, or without one for the cluster's default.
+pub(super) fn settings_for_auto(layout: &Layout, bucket: Option<BucketSettings>) -> BucketSettings {
+    bucket.map_or_else(|| system_settings(N_DEFAULT.into()), |row| settings_in(layout, row)[1])
+}
+
+pub(super) fn code_edits(
+    request: &ChangeRequest,
+    layout: &Layout,
+    buckets: &[NamedBucket<'_>],
+) -> ApiResult<Vec<LayoutEdit>> {
+    let auto = |bucket| {
+        let settings = settings_for_auto(layout, bucket);
+        layout.auto_code(settings.n, settings.w)
+    };
+    let mut edits = Vec::new();
+    if let Some(text) = &request.default_erasure {
+        let choice = match WantedCode::parse(text)? {
+            WantedCode::Auto => auto(None).into(),
+            WantedCode::Exactly(CodeChoice::Default) => {
+                return Err(Problem::bad_request(
+                    "only a bucket can follow the default",
+                    "give the cluster a code such as 4+2, `auto`, or `off`",
+                ));
+            }
+            WantedCode::Exactly(choice) => choice,
+        };
+        edits.push(LayoutEdit::Code { bucket: None, choice });
+    }
+    for (name, text) in &request.erasure {
+        let wanted = WantedCode::parse(text)?;
+        let bucket = buckets.iter().find(|(known, _)| known == name);
+        let (_, row) = bucket.ok_or_else(|| no_such_bucket(name))?;
+        let choice = match wanted {
+            WantedCode::Exactly(choice) => choice,
+            WantedCode::Auto => match auto(Some(*row)) {
+                // An entry in the layout would shut older releases out, and gain nothing.
+                None if layout.target_code(row.copies()).is_none() => layout.code_choice(row.id),
+                code => code.into(),
+            },
+        };
+        let bucket = Some(row.id);
+        edits.push(LayoutEdit::Code { bucket, choice });
+    }
+    Ok(edits)
+}
+
+pub(super) const fn is_about_codes(edit: &LayoutEdit) -> bool {
+    matches!(edit, LayoutEdit::Code { .. } | LayoutEdit::CancelConversion)
+}
+
+/// The code from which a bucket converts. If it does not convert, that is its present code.
+pub(crate) fn former_code(layout: &Layout, row: BucketSettings) -> Option<Code> {
+    let target = layout.target_code(row.copies());
+    let mut codes = layout.codes_of(row.copies()).into_iter();
+    codes.find(|code| *code != target).unwrap_or(target)
+}
+
+/// A code as requests and the fields of answers have it.
+pub(crate) fn code_name(code: Option<Code>) -> String {
+    code.map_or_else(|| "off".to_owned(), |code| code.to_string())
+}
+
+/// `the code 4+2`, or `3 copies`.
+pub(crate) fn code_text(code: Option<Code>, n: u8) -> String {
+    code.map_or_else(|| copies_text(n.into()), |code| format!("the code {code}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_code_may_be_typed_in_several_ways() {
+        let code = WantedCode::Exactly(Code::new(4, 2).into());
+        for text in ["4+2", " 4 + 2 ", "4:2", "4-2", "4 2"] {
+            assert_eq!(WantedCode::parse(text).ok(), Some(code), "{text}");
+        }
+        assert_eq!(WantedCode::parse("AUTO").ok(), Some(WantedCode::Auto));
+        assert_eq!(
+            WantedCode::parse("None").ok(),
+            Some(WantedCode::Exactly(CodeChoice::Off))
+        );
+    }
+
+    #[test]
+    fn a_refusal_names_what_is_wrong_with_the_text() {
+        for (text, cause) in [
+            ("EC:2", "only the parity"),
+            ("4", "no erasure code"),
+            ("", "no erasure code"),
+            ("4+2+1", "no erasure code"),
+            ("4+0", "not 4+0"),
+            ("1+2", "2 to 12 data fragments"),
+            ("260+2", "not 260+2"),
+        ] {
+            let message = WantedCode::parse(text).unwrap_err().message;
+            assert!(message.contains(cause), "{text}: {message}");
+        }
+    }
+}

@@ -1,0 +1,106 @@
+//! How the bytes of objects spread over the members, as copies or as fragments. All functions here are pure.
+//!
+//! **Weak**: buckets count their bytes, but not the sizes of their objects. A bucket whose mean object is too small for
+//! its code counts as copies, and any other as wholly coded.
+
+use std::collections::BTreeMap;
+
+use holdfast_core::layout::Layout;
+use holdfast_core::registry::N_DEFAULT;
+use holdfast_core::types::bucket::Copies;
+use holdfast_core::types::erasure::{BLOCK_BYTES, Code};
+use holdfast_core::types::ids::{NodeId, Partition};
+use holdfast_core::wire::request::ObjectCount;
+
+use super::layout_change::{NamedBucket, bucket_codes};
+use super::wording::copies_text;
+
+/// The bytes that each member stores for one byte of objects. Members that store none are absent.
+pub(crate) type MemberShares = BTreeMap<NodeId, f64>;
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(crate) enum StorageForm {
+    Copies(u8),
+    Coded(Code),
+}
+
+impl StorageForm {
+    /// How a bucket's large objects are stored once the layout is settled and converted.
+    pub(crate) fn target(layout: &Layout, copies: Copies) -> Self {
+        let n = layout.homes_count(copies) as u8;
+        layout.target_code(copies).map_or(Self::Copies(n), Self::Coded)
+    }
+
+    /// How a bucket's large objects are stored in a partition now.
+    pub(crate) fn present(layout: &Layout, partition: Partition, copies: Copies) -> Self {
+        let n = layout.homes_count(copies) as u8;
+        layout.code_of(partition, copies).map_or(Self::Copies(n), Self::Coded)
+    }
+
+    /// A guess at the form of most bytes, for callers that have no counts. Large buckets are the first to get a code.
+    pub(crate) fn usual(layout: &Layout, buckets: &[NamedBucket<'_>]) -> Self {
+        let code = bucket_codes(layout, buckets).into_keys().next_back();
+        code.map_or(Self::Copies(N_DEFAULT), Self::Coded)
+    }
+
+    /// The form of the mean object of a bucket with `n` copies. Chunks of fewer than k blocks keep their copies.
+    pub(crate) fn for_objects(self, count: ObjectCount, n: u8) -> Self {
+        match self {
+            Self::Coded(code) if count.bytes / count.objects.max(1) < coded_bytes_min(code) => Self::Copies(n),
+            form => form,
+        }
+    }
+
+    /// The bytes on all disks for one byte of objects.
+    pub(crate) fn overhead(self) -> f64 {
+        match self {
+            Self::Copies(n) => f64::from(n),
+            Self::Coded(code) => f64::from(code.width()) / f64::from(code.k()),
+        }
+    }
+
+    /// `3 copies`, `the code 4+2`.
+    pub(crate) fn text(self) -> String {
+        match self {
+            Self::Copies(n) => copies_text(n.into()),
+            Self::Coded(code) => format!("the code {code}"),
+        }
+    }
+
+    /// The shares once the layout is settled.
+    pub(crate) fn shares(self, layout: &Layout) -> MemberShares {
+        self.shares_in(layout, layout.partitions())
+    }
+
+    /// The part of [`Self::shares`] that lies in these partitions.
+    pub(crate) fn shares_in(self, layout: &Layout, partitions: impl Iterator<Item = Partition>) -> MemberShares {
+        let mut pieces = BTreeMap::<NodeId, u32>::new();
+        let count = |home: &NodeId| *pieces.entry(*home).or_default() += 1;
+        let pieces_of_a_copy = match self {
+            Self::Copies(n) => {
+                partitions.flat_map(|at| layout.new_homes(at, n)).for_each(count);
+                1
+            }
+            Self::Coded(code) => {
+                let slots = layout.planned_slots(code);
+                partitions.flat_map(|at| slots.of(at)).flatten().for_each(count);
+                usize::from(code.k())
+            }
+        };
+        let all = (layout.partition_count() * pieces_of_a_copy) as f64;
+        let shares = pieces.into_iter().map(|(home, count)| (home, f64::from(count) / all));
+        shares.collect()
+    }
+}
+
+/// The length of the shortest chunk that a code applies to.
+pub(crate) fn coded_bytes_min(code: Code) -> u64 {
+    u64::from(code.k()) * u64::from(BLOCK_BYTES)
+}
+
+/// Adds `factor` times the shares to a sum.
+pub(crate) fn add_shares(sum: &mut MemberShares, shares: &MemberShares, factor: f64) {
+    for (member, share) in shares {
+        *sum.entry(*member).or_default() += share * factor;
+    }
+}

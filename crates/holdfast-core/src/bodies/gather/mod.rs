@@ -1,0 +1,482 @@
+//! Gathers a range of a chunk from whichever pieces exist (rules E4, E7). Clients' reads use it, and so do
+//! homes that make their piece.
+//!
+//! After every event the best plan is made anew (`plan.rs`), and what it lacks is asked for. So a range comes
+//! from its data fragments while they answer, and is rebuilt as soon as one does not. If the known pieces are
+//! not enough, `survey.rs` finds others.
+//!
+//! **Invariant**: every byte has passed a checksum of the first write, on its disk or after it was rebuilt.
+//!
+//! **Weak**: a piece with a damaged block is of no use for the whole range. So more than m damaged fragments
+//! make a range unreadable even if the damage lies in different blocks.
+
+mod plan;
+mod survey;
+
+use alloc::vec::Vec;
+use bytes::Bytes;
+use core::ops::Range;
+
+use crate::bodies::gather::plan::{Fetch, Plan, Planner};
+use crate::bodies::gather::survey::Survey;
+use crate::bodies::placement::are_pieces_moving;
+use crate::replica::parts::{Parts, ReplicaStep};
+use crate::replica::step::Step;
+use crate::types::coding::{CodingResult, CodingTask, FragmentSlice};
+use crate::types::erasure::{ChecksumsDigest, Piece, PieceChecksums, PieceId, PieceRange};
+use crate::types::event::ClusterEvent;
+use crate::types::ids::{BucketId, ChunkId, NodeId, Partition};
+use crate::types::planted::Planted;
+use crate::types::storage::{ChunkHeader, PieceSlice, StoredPiece};
+use crate::wire::message::{Message, OpId, Refusal};
+use crate::wire::operation::OperationEvent;
+use crate::wire::piece_message::{HeldPieces, PieceReply, PieceRequest};
+
+pub(super) use plan::Source;
+pub(super) use survey::GatherFault;
+
+/// Another node is asked for a client's range after this long (rule Q2), in milliseconds, and each further one after
+/// twice as long as the one before. If all disks are busy, asking every node at once would only add to the
+/// load.
+pub(super) const HEDGE_MS: u64 = 400;
+
+/// A read is sent again after so many times that long.
+const RESEND_AFTER_HEDGES: u64 = 6;
+
+/// A plan with several reads waits this long for a survey to find a better one, in microseconds.
+const PATIENCE_US: u64 = 100_000;
+
+/// What is to be gathered.
+pub(super) struct Wanted {
+    pub(super) partition: Partition,
+    pub(super) chunk: ChunkId,
+    pub(super) bucket: BucketId,
+    /// `None`: a survey tells it.
+    pub(super) chunk_length: Option<u32>,
+    /// Cut short at the end of the chunk.
+    pub(super) range: Range<u32>,
+    /// A parity fragment that would do instead of the range.
+    pub(super) or_parity: Option<Piece>,
+    pub(super) with_checksums: bool,
+    /// How long a read may take before others are tried, in milliseconds.
+    pub(super) hedge_ms: u64,
+}
+
+pub(super) struct Gathered {
+    pub(super) bytes: Bytes,
+    /// The bytes are [`Wanted::or_parity`], and not the range.
+    pub(super) is_parity: bool,
+    pub(super) was_rebuilt: bool,
+    /// Present if [`Wanted::with_checksums`] is set.
+    pub(super) record: Option<(ChunkHeader, PieceChecksums)>,
+}
+
+/// A read that was sent.
+struct SentRead {
+    fetch: Fetch,
+    sent_us: u64,
+    answer: Option<PieceSlice>,
+}
+
+pub(super) struct Gather {
+    op: OpId,
+    wanted: Wanted,
+    sources: Vec<Source>,
+    /// Pieces that are damaged, or cannot be read.
+    unusable: Vec<(NodeId, Piece)>,
+    /// Some of them may be sound.
+    has_doubts: bool,
+    has_met_conflict: bool,
+    /// Members that are avoided as long as others will do.
+    slow: Vec<NodeId>,
+    hedges: u32,
+    reads: Vec<SentRead>,
+    survey: Survey,
+    /// The plan whose bytes are being put together.
+    assembling: Option<Plan>,
+    mismatched: Vec<Vec<(NodeId, Piece)>>,
+}
+
+type Outcome = Option<Result<Gathered, GatherFault>>;
+
+impl Gather {
+    /// Nothing is sent before [`OperationEvent::Start`].
+    pub(super) fn new(step: &ReplicaStep<'_>, op: OpId, wanted: Wanted, mut sources: Vec<Source>) -> Self {
+        sources.sort_by_key(|source| source.node != step.me());
+        let is_disk_slow = step.chunks().longest_read_wait_us() >= wanted.hedge_ms * 1_000;
+        let is_slow = |node: &NodeId| step.is_unresponsive(*node) || *node == step.me() && is_disk_slow;
+        Self {
+            op,
+            wanted,
+            slow: sources.iter().map(|source| source.node).filter(is_slow).collect(),
+            sources,
+            unusable: Vec::new(),
+            has_doubts: false,
+            has_met_conflict: false,
+            hedges: 0,
+            reads: Vec::new(),
+            survey: Survey::default(),
+            assembling: None,
+            mismatched: Vec::new(),
+        }
+    }
+
+    /// Does without a piece, also if a survey finds it.
+    pub(super) fn exclude(&mut self, node: NodeId, piece: Piece) {
+        self.unusable.push((node, piece));
+        self.forget(node, piece);
+    }
+
+    fn forget(&mut self, node: NodeId, piece: Piece) {
+        self.sources
+            .retain(|source| (source.node, source.piece) != (node, piece));
+        self.reads
+            .retain(|read| (read.fetch.node, read.fetch.piece) != (node, piece));
+    }
+
+    const fn name(&self) -> (Partition, ChunkId) {
+        (self.wanted.partition, self.wanted.chunk)
+    }
+
+    const fn piece_id(&self, piece: Piece) -> PieceId {
+        PieceId {
+            partition: self.wanted.partition,
+            chunk: self.wanted.chunk,
+            piece,
+        }
+    }
+
+    /// When a read counts as slow, or is sent again if it does already.
+    fn due_us(&self, read: &SentRead) -> u64 {
+        let hedge_us = (self.wanted.hedge_ms * 1_000) << self.hedges.min(3);
+        let is_slow = self.slow.contains(&read.fetch.node);
+        read.sent_us + hedge_us * if is_slow { RESEND_AFTER_HEDGES } else { 1 }
+    }
+
+    /// When [`OperationEvent::Timer`] is due, in monotonic microseconds.
+    pub(super) fn wake_us(&self, now_us: u64) -> u64 {
+        let unanswered = self.reads.iter().filter(|read| read.answer.is_none());
+        let patience_us = Some(self.survey.begun_us + PATIENCE_US).filter(|_| self.is_patient(now_us));
+        let times = unanswered.map(|read| self.due_us(read)).chain(patience_us);
+        times.chain(self.survey.wake_us).min().unwrap_or(u64::MAX)
+    }
+
+    fn is_patient(&self, now_us: u64) -> bool {
+        self.survey.is_running() && now_us < self.survey.begun_us + PATIENCE_US
+    }
+
+    /// Returns the result once there is one.
+    pub(super) fn handle(&mut self, step: &mut ReplicaStep<'_>, event: OperationEvent) -> Outcome {
+        let (op, name) = (self.op, self.name());
+        match event {
+            OperationEvent::Reply(from, Message::PieceReply { reply, .. }) => self.take_reply(step, from, *reply),
+            OperationEvent::Timer => {
+                self.survey.timer(step, op, name);
+                self.note_overdue_reads(step);
+            }
+            OperationEvent::PeerDown(node) => {
+                self.survey.note_away(node);
+                self.reads
+                    .retain(|read| read.fetch.node != node || read.answer.is_some());
+            }
+            OperationEvent::LayoutChanged => self.survey.layout_changed(step, op, name),
+            OperationEvent::Coded(result) => match (self.assembling.take(), result) {
+                (Some(plan), CodingResult::Assembled(bytes)) => return Some(Ok(self.finish(step, &plan, bytes))),
+                (Some(plan), _) => {
+                    note_mismatch(step, self.wanted.bucket, self.wanted.chunk);
+                    self.has_doubts = true;
+                    if plan.parity().is_empty() {
+                        return Some(Err(GatherFault::Unreadable));
+                    }
+                    self.mismatched.push(plan.parity());
+                }
+                (None, _) => {}
+            },
+            _ => {}
+        }
+        self.advance(step)
+    }
+
+    fn note_overdue_reads(&mut self, step: &mut ReplicaStep<'_>) {
+        let is_overdue = |read: &&SentRead| read.answer.is_none() && self.due_us(read) <= step.now().mono_us;
+        let overdue = self.reads.iter().filter(is_overdue);
+        let overdue: Vec<_> = overdue.map(|read| (read.fetch.clone(), read.sent_us)).collect();
+        self.hedges += u32::from(!overdue.is_empty());
+        for (fetch, sent_us) in overdue {
+            step.note_unanswered(&[fetch.node], sent_us);
+            if self.slow.contains(&fetch.node) {
+                self.reads.retain(|read| read.fetch != fetch);
+            } else {
+                self.slow.push(fetch.node);
+            }
+        }
+    }
+
+    fn take_reply(&mut self, step: &mut ReplicaStep<'_>, node: NodeId, reply: PieceReply) {
+        match reply {
+            PieceReply::Read {
+                piece,
+                from,
+                length,
+                result,
+            } => {
+                let range = from..from.saturating_add(length);
+                self.take_read(step, &Fetch { node, piece, range }, result);
+            }
+            PieceReply::Survey { pass, result } if self.survey.note_answer(node, pass) => match result {
+                Ok(held) => self.take_held(step, node, held),
+                Err(Refusal::Damaged) => {}
+                Err(Refusal::Overloaded) => self.survey.note_disturbance(),
+                Err(_) => self.has_doubts = true,
+            },
+            _ => {}
+        }
+    }
+
+    fn take_read(&mut self, step: &mut ReplicaStep<'_>, fetch: &Fetch, result: Result<PieceSlice, Refusal>) {
+        let is_awaited = |read: &SentRead| read.fetch == *fetch && read.answer.is_none();
+        let Some(at) = self.reads.iter().position(is_awaited) else {
+            return;
+        };
+        let Fetch { node, piece, .. } = *fetch;
+        match result {
+            Ok(slice)
+                if Some(slice.chunk_length) == self.wanted.chunk_length && slice.bytes.len() == fetch.range.len() =>
+            {
+                let digest = slice.digest;
+                self.slow.retain(|slow| *slow != node);
+                self.reads[at].answer = Some(slice);
+                self.add_source(step, node, StoredPiece { piece, digest });
+            }
+            Err(Refusal::Absent | Refusal::Overloaded) => {
+                self.forget(node, piece);
+                self.survey.note_disturbance();
+                // While pieces move, the other homes probably lack theirs, too.
+                if !self.survey.has_begun() && are_pieces_moving(step.layout(), self.wanted.partition) {
+                    self.survey.begin(step, self.op, self.name());
+                }
+            }
+            other => {
+                self.has_doubts |= other != Err(Refusal::Damaged);
+                self.exclude(node, piece);
+            }
+        }
+    }
+
+    /// Pieces of earlier passes stay. If they are gone, reading them shows that pieces are moving.
+    fn take_held(&mut self, step: &mut ReplicaStep<'_>, node: NodeId, held: HeldPieces) {
+        if held.is_busy {
+            self.survey.note_disturbance();
+        }
+        self.sources
+            .retain(|source| source.node != node || source.digest.is_some());
+        let Some(chunk) = held.chunk else { return };
+        if *self.wanted.chunk_length.get_or_insert(chunk.header.length) != chunk.header.length {
+            self.has_doubts = true;
+            return self.note_conflict(step);
+        }
+        for stored in chunk.pieces {
+            self.add_source(step, node, stored);
+        }
+    }
+
+    fn add_source(&mut self, step: &mut ReplicaStep<'_>, node: NodeId, StoredPiece { piece, digest }: StoredPiece) {
+        if self.unusable.contains(&(node, piece)) {
+            return;
+        }
+        let digest = Some(if step.is_planted(Planted::ListsCombined) {
+            ChecksumsDigest::default()
+        } else {
+            digest
+        });
+        let differs = |source: &Source| source.digest.is_some() && source.digest != digest;
+        if self.sources.iter().any(differs) {
+            self.note_conflict(step);
+        }
+        let source = Source { node, piece, digest };
+        match self
+            .sources
+            .iter()
+            .position(|old| (old.node, old.piece) == (node, piece))
+        {
+            // The piece was replaced, so what was read of it belongs to other bytes.
+            Some(at) if differs(&self.sources[at]) => self.exclude(node, piece),
+            Some(at) => self.sources[at] = source,
+            None if node == step.me() => self.sources.insert(0, source),
+            None => self.sources.push(source),
+        }
+    }
+
+    fn note_conflict(&mut self, step: &mut ReplicaStep<'_>) {
+        if !core::mem::replace(&mut self.has_met_conflict, true) {
+            note_conflict(step, self.wanted.bucket, self.wanted.chunk);
+        }
+    }
+
+    /// An empty range asks whether the chunk exists. So no byte is read of the pieces that would give all of it.
+    fn is_probe(&self) -> bool {
+        self.wanted.range.start >= self.wanted.range.end.min(self.wanted.chunk_length.unwrap_or(0))
+    }
+
+    /// The range within the chunk for which pieces are needed.
+    fn range(&self, chunk_length: u32) -> Range<u32> {
+        if self.is_probe() {
+            return 0..chunk_length;
+        }
+        self.wanted.range.start..self.wanted.range.end.min(chunk_length)
+    }
+
+    fn plan(&self, step: &ReplicaStep<'_>, avoided: &[NodeId]) -> Option<Plan> {
+        let chunk_length = self.wanted.chunk_length?;
+        let planner = Planner {
+            range: self.range(chunk_length),
+            or_parity: self.wanted.or_parity,
+            chunk_length,
+            block_bytes: step.config().block_bytes,
+            mismatched: &self.mismatched,
+        };
+        let is_usable = |source: &&Source| step.is_up(source.node) && !avoided.contains(&source.node);
+        let mut plan = planner.plan(&self.sources.iter().filter(is_usable).copied().collect::<Vec<_>>())?;
+        if self.is_probe() {
+            plan.stripe = None;
+            plan.fetches.iter_mut().for_each(|fetch| fetch.range = 0..0);
+        }
+        Some(plan)
+    }
+
+    /// The read that covers a fetch, an answered one if there is any.
+    fn read_for(&self, fetch: &Fetch) -> Option<&SentRead> {
+        let covers = |read: &&SentRead| {
+            let Fetch { node, piece, range } = &read.fetch;
+            (*node, *piece) == (fetch.node, fetch.piece)
+                && range.start <= fetch.range.start
+                && fetch.range.end <= range.end
+        };
+        self.reads
+            .iter()
+            .filter(covers)
+            .min_by_key(|read| read.answer.is_none())
+    }
+
+    fn advance(&mut self, step: &mut ReplicaStep<'_>) -> Outcome {
+        if self.assembling.is_some() {
+            return None;
+        }
+        let (op, name) = (self.op, self.name());
+        let quick = self.plan(step, &self.slow);
+        if quick.is_none() && !self.survey.has_begun() {
+            self.survey.begin(step, op, name);
+        }
+        let Some(plan) = quick.or_else(|| self.plan(step, &[])) else {
+            return Some(Err(match self.survey.search(step, op, name)? {
+                GatherFault::Short => self.explain_shortage(step),
+                fault => fault,
+            }));
+        };
+        if plan.stripe.is_some() && self.is_patient(step.now().mono_us) {
+            return None;
+        }
+        for fetch in &plan.fetches {
+            if self.read_for(fetch).is_none() {
+                self.send(step, fetch);
+            }
+        }
+        self.assemble(step, plan)
+    }
+
+    /// A chunk is short only if nothing else explains why there is no plan.
+    fn explain_shortage(&self, step: &ReplicaStep<'_>) -> GatherFault {
+        let holders = self.sources.iter().map(|source| source.node);
+        let away: Vec<NodeId> = holders.filter(|node| !step.is_up(*node)).collect();
+        if !away.is_empty() {
+            GatherFault::Away(away)
+        } else if self.has_doubts {
+            GatherFault::Unreadable
+        } else {
+            GatherFault::Short
+        }
+    }
+
+    fn send(&mut self, step: &mut ReplicaStep<'_>, fetch: &Fetch) {
+        let range = PieceRange {
+            id: self.piece_id(fetch.piece),
+            from: fetch.range.start,
+            length: fetch.range.end - fetch.range.start,
+            // Whatever is rebuilt comes partly from parity, so healthy reads need no list.
+            with_checksums: self.wanted.with_checksums || fetch.piece.is_parity() && !self.is_probe(),
+        };
+        step.ask_about_piece(fetch.node, self.op, PieceRequest::Read(range));
+        self.reads.push(SentRead {
+            fetch: fetch.clone(),
+            sent_us: step.now().mono_us,
+            answer: None,
+        });
+    }
+
+    /// Ends, or has the bytes put together, once all reads of a plan are answered.
+    fn assemble(&mut self, step: &mut ReplicaStep<'_>, plan: Plan) -> Outcome {
+        let slice_of = |fetch: &Fetch| {
+            let read = self.read_for(fetch)?;
+            let skipped = (fetch.range.start - read.fetch.range.start) as usize;
+            Some(FragmentSlice {
+                index: fetch.piece.index(),
+                from: fetch.range.start,
+                bytes: read.answer.as_ref()?.bytes.slice(skipped..skipped + fetch.range.len()),
+            })
+        };
+        let mut slices: Vec<FragmentSlice> = plan.fetches.iter().map(slice_of).collect::<Option<_>>()?;
+        let Some(stripe) = plan.stripe else {
+            return Some(Ok(self.finish(step, &plan, slices.pop()?.bytes)));
+        };
+        let task = CodingTask::Assemble {
+            range: self.range(stripe.chunk_length),
+            slices,
+            checksums: self.record(&plan).map(|(_, checksums)| checksums.of_chunk.clone()),
+        };
+        step.code(self.op, stripe, task);
+        self.assembling = Some(plan);
+        None
+    }
+
+    fn record(&self, plan: &Plan) -> Option<&(ChunkHeader, PieceChecksums)> {
+        let mut answers = plan
+            .fetches
+            .iter()
+            .filter_map(|fetch| self.read_for(fetch)?.answer.as_ref());
+        answers.find_map(|slice| slice.record.as_ref())
+    }
+
+    /// Has the parity made again that gave wrong bytes where other parity gave the right ones (rule E4).
+    fn finish(&self, step: &mut ReplicaStep<'_>, plan: &Plan, bytes: Bytes) -> Gathered {
+        let sound = plan.parity();
+        let mut suspects: Vec<_> = self
+            .mismatched
+            .iter()
+            .flatten()
+            .filter(|parity| !sound.contains(parity))
+            .collect();
+        suspects.sort_unstable();
+        suspects.dedup();
+        for (node, piece) in suspects {
+            step.ask_about_piece(*node, self.op, PieceRequest::Suspect(self.piece_id(*piece)));
+        }
+        Gathered {
+            bytes,
+            is_parity: plan.stripe.is_none() && plan.fetches.iter().any(|fetch| fetch.piece.is_parity()),
+            was_rebuilt: !sound.is_empty(),
+            record: self.record(plan).filter(|_| self.wanted.with_checksums).cloned(),
+        }
+    }
+}
+
+/// Reports bytes that have failed their check (rule E4).
+pub(super) fn note_mismatch(step: &mut ReplicaStep<'_>, bucket: BucketId, chunk: ChunkId) {
+    step.chunks_mut().pieces_mut().stats.mismatches += 1;
+    step.tell(ClusterEvent::CodingMismatch { bucket, chunk });
+}
+
+/// Reports pieces of one chunk that have different checksums (rule E4).
+pub(super) fn note_conflict(step: &mut ReplicaStep<'_>, bucket: BucketId, chunk: ChunkId) {
+    step.chunks_mut().pieces_mut().stats.conflicts += 1;
+    step.tell(ClusterEvent::PiecesDiffer { bucket, chunk });
+}

@@ -1,0 +1,159 @@
+//! Asks all members which pieces of a chunk they hold, and says when the chunk is short (rule E7).
+//!
+//! One pass proves nothing: a home may answer before it makes its piece, and the holder of a stray after it has
+//! dropped that. In the second pass under the same stamp, the home has its piece.
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use crate::bodies::placement::possible_holders;
+use crate::replica::parts::ReplicaStep;
+use crate::replica::step::Step;
+use crate::types::ids::{ChunkId, NodeId, Partition};
+use crate::types::planted::Planted;
+use crate::wire::message::OpId;
+use crate::wire::operation::RESEND_MS;
+use crate::wire::piece_message::PieceRequest;
+
+/// A member counts as away after so many questions without an answer.
+const QUESTIONS_MAX: u32 = 4;
+
+/// The pause after a pass in which pieces were changing, in milliseconds. It doubles each time.
+const PAUSE_MS: u64 = 25;
+
+/// The search ends after so many such passes.
+const DISTURBED_PASSES_MAX: u32 = 8;
+
+/// Why a range cannot be gathered.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) enum GatherFault {
+    /// All members have answered, and together they hold no intact copy and too few intact fragments.
+    Short,
+    /// These members may hold what is missing.
+    Away(Vec<NodeId>),
+    /// Some pieces cannot be read or do not fit together, and may yet be sound.
+    Unreadable,
+    /// The pieces kept changing, or their disks were overloaded.
+    Busy,
+}
+
+#[derive(Default)]
+pub(super) struct Survey {
+    /// 0: none has begun.
+    pass: u32,
+    /// Empty between two passes.
+    awaited: BTreeSet<NodeId>,
+    questions: u32,
+    away: Vec<NodeId>,
+    /// A piece has changed during this pass, or since it.
+    is_disturbed: bool,
+    /// The last pass has ended, and is not judged yet.
+    is_over: bool,
+    disturbed_passes: u32,
+    /// Undisturbed passes in a row, and those of them that every member has answered.
+    calm_passes: u32,
+    complete_passes: u32,
+    pub(super) begun_us: u64,
+    /// When to ask again, or to begin the next pass, in monotonic microseconds.
+    pub(super) wake_us: Option<u64>,
+}
+
+impl Survey {
+    pub(super) const fn has_begun(&self) -> bool {
+        self.pass > 0
+    }
+
+    pub(super) fn is_running(&self) -> bool {
+        !self.awaited.is_empty()
+    }
+
+    pub(super) fn begin(&mut self, step: &mut ReplicaStep<'_>, op: OpId, chunk: (Partition, ChunkId)) {
+        let (up, away): (Vec<_>, _) = possible_holders(step.layout()).partition(|node| step.is_up(*node));
+        (self.awaited, self.away) = (up.into_iter().collect(), away);
+        (self.is_disturbed, self.is_over, self.questions) = (false, self.awaited.is_empty(), 0);
+        (self.pass, self.begun_us) = (self.pass + 1, step.now().mono_us);
+        self.ask(step, op, chunk);
+    }
+
+    fn ask(&mut self, step: &mut ReplicaStep<'_>, op: OpId, (partition, chunk): (Partition, ChunkId)) {
+        (self.questions, self.wake_us) = (self.questions + 1, Some(step.now().after_ms(RESEND_MS)));
+        let pass = self.pass;
+        for node in &self.awaited {
+            step.ask_about_piece(*node, op, PieceRequest::Survey { partition, chunk, pass });
+        }
+    }
+
+    /// Repeats the unanswered questions, or ends a pause.
+    pub(super) fn timer(&mut self, step: &mut ReplicaStep<'_>, op: OpId, chunk: (Partition, ChunkId)) {
+        if self.wake_us.take_if(|wake_us| *wake_us <= step.now().mono_us).is_none() || !self.is_running() {
+            return;
+        }
+        if self.questions < QUESTIONS_MAX {
+            return self.ask(step, op, chunk);
+        }
+        for node in self.awaited.clone() {
+            self.note_away(node);
+        }
+    }
+
+    /// Returns whether the answer was awaited.
+    pub(super) fn note_answer(&mut self, node: NodeId, pass: u32) -> bool {
+        let is_awaited = pass == self.pass && self.awaited.remove(&node);
+        if is_awaited && self.awaited.is_empty() {
+            (self.is_over, self.wake_us) = (true, None);
+        }
+        is_awaited
+    }
+
+    pub(super) fn note_away(&mut self, node: NodeId) {
+        if self.note_answer(node, self.pass) {
+            self.away.push(node);
+        }
+    }
+
+    /// A piece was changing, or was not there when it was read. The answers so far prove nothing.
+    pub(super) const fn note_disturbance(&mut self) {
+        self.is_disturbed = true;
+    }
+
+    /// Answers of two layouts prove nothing together, and a member drops a question with an older stamp.
+    pub(super) fn layout_changed(&mut self, step: &mut ReplicaStep<'_>, op: OpId, chunk: (Partition, ChunkId)) {
+        if self.has_begun() && !step.is_planted(Planted::SurveyAcrossLayouts) {
+            (self.calm_passes, self.complete_passes) = (0, 0);
+            self.begin(step, op, chunk);
+        }
+    }
+
+    /// Goes on searching, because the pieces that are known are not enough. Returns the fault once that is futile.
+    pub(super) fn search(
+        &mut self,
+        step: &mut ReplicaStep<'_>,
+        op: OpId,
+        chunk: (Partition, ChunkId),
+    ) -> Option<GatherFault> {
+        if core::mem::take(&mut self.is_over)
+            && let Some(fault) = self.judge(step)
+        {
+            return Some(fault);
+        }
+        if !self.is_running() && self.wake_us.is_none() {
+            self.begin(step, op, chunk);
+        }
+        None
+    }
+
+    fn judge(&mut self, step: &ReplicaStep<'_>) -> Option<GatherFault> {
+        if self.is_disturbed {
+            self.wake_us = Some(step.now().after_ms(PAUSE_MS << self.disturbed_passes));
+            (self.disturbed_passes, self.calm_passes, self.complete_passes) = (self.disturbed_passes + 1, 0, 0);
+            return (self.disturbed_passes >= DISTURBED_PASSES_MAX).then_some(GatherFault::Busy);
+        }
+        self.calm_passes += 1;
+        if !self.away.is_empty() {
+            self.complete_passes = 0;
+            return (self.calm_passes >= 2).then(|| GatherFault::Away(self.away.clone()));
+        }
+        self.complete_passes += 1;
+        (self.complete_passes >= 2 || step.is_planted(Planted::OneSurvey)).then_some(GatherFault::Short)
+    }
+}

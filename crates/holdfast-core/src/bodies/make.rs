@@ -1,0 +1,360 @@
+//! A home confirms its piece of a chunk, or makes it first (rules E5, E6). That one step repairs, moves and
+//! converts.
+//!
+//! The home fetches the piece if a member has it. Otherwise it gathers the chunk, or the run that its data
+//! fragment holds, and cuts or encodes that. A new piece keeps the header and the checksums of its sources.
+//!
+//! **Invariants.** A home confirms only the piece that its own layout wants on it, and only while it has the
+//! asker's stamp. Few pieces are made at once, because each holds up to a chunk in memory (promise P8).
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use crate::bodies::gather::{Gather, GatherFault, Gathered, Source, Wanted, note_mismatch};
+use crate::bodies::placement::{Placement, are_pieces_moving};
+use crate::bodies::strays::note_if_stray;
+use crate::bodies::write::write_refusal;
+use crate::replica::ReplicaLayer;
+use crate::replica::chunks::ChunkWaiter;
+use crate::replica::chunks::pieces::Making;
+use crate::replica::parts::{Parts, ReplicaStep};
+use crate::replica::step::Step;
+use crate::types::coding::{CodingResult, CodingTask};
+use crate::types::erasure::{Checksums, ChecksumsDigest, Piece, PieceBody, PieceChecksums, PieceId, Stripe};
+use crate::types::ids::NodeId;
+use crate::types::planted::Planted;
+use crate::types::storage::{ChunkHeader, ChunkWriteError, StoredPiece};
+use crate::wire::message::{Message, OpId, Refusal};
+use crate::wire::operation::{Operation, OperationEvent, Progress};
+use crate::wire::piece_message::{MakeOutcome, PieceReply, WantedPiece};
+
+/// Pieces that are made at once under the throttle, and as many for repairs, which must not wait behind those.
+const MAKING_MAX: usize = 4;
+
+/// No client waits, so a slow source gets longer before k others are read instead. In milliseconds.
+const HEDGE_MS: u64 = 2_000;
+
+/// Gathering is given up after this long, in milliseconds.
+const GATHER_MS: u64 = 60_000;
+
+fn is_own(step: &ReplicaStep<'_>, wanted: &WantedPiece) -> bool {
+    let placement = Placement::in_bucket(step.buckets(), wanted.id.partition, wanted.bucket, wanted.chunk_length);
+    placement.and_then(|placement| placement.piece_of(step.me())) == Some(wanted.id.piece)
+}
+
+/// The digest of a piece that is synced, is not being removed, and is not known to be damaged.
+fn safe_digest(step: &ReplicaStep<'_>, id: PieceId) -> Option<ChecksumsDigest> {
+    let chunks = step.chunks();
+    if chunks.is_being_written(id) {
+        return step.is_planted(Planted::ConfirmUnsynced).then(ChecksumsDigest::default);
+    }
+    if chunks.pieces().is_damaged(id) || chunks.is_being_removed(id) && !step.is_planted(Planted::ConfirmWhileDropping)
+    {
+        return None;
+    }
+    let stored = chunks.stored(id.partition, id.chunk).ok()??;
+    let any = stored
+        .pieces
+        .first()
+        .filter(|_| step.is_planted(Planted::ConfirmAnyPiece));
+    stored.digest_of(id.piece).or(any.map(|any| any.digest))
+}
+
+/// The digest of a piece, if this node can confirm it (rule E6).
+pub(super) fn confirm(step: &ReplicaStep<'_>, wanted: &WantedPiece) -> Option<ChecksumsDigest> {
+    let may_confirm = is_own(step, wanted) || step.is_planted(Planted::CodeOutsideLayout);
+    safe_digest(step, wanted.id).filter(|_| may_confirm && !step.disk().abstains())
+}
+
+fn made(step: &ReplicaStep<'_>, digest: ChecksumsDigest) -> MakeOutcome {
+    if step.disk().abstains() {
+        MakeOutcome::Unconfirmed
+    } else {
+        MakeOutcome::Confirmed(digest)
+    }
+}
+
+/// Why a piece is asked for.
+#[derive(Clone, Copy)]
+pub(super) enum MakeCause<'a> {
+    /// A member that holds these pieces wants this node to have its own.
+    Named(&'a [StoredPiece]),
+    /// This node holds the piece, and has found it damaged.
+    Damaged,
+}
+
+/// Answers a request to make a piece: at once, or when it is made.
+pub(super) fn serve_make(step: &mut ReplicaStep<'_>, asker: (NodeId, OpId), wanted: WantedPiece, cause: MakeCause<'_>) {
+    let (id, is_named) = (wanted.id, matches!(cause, MakeCause::Named(_)));
+    let is_throttled = is_named && are_pieces_moving(step.layout(), id.partition);
+    let making = step.chunks().pieces().making.values();
+    let has_room = making.filter(|making| making.is_throttled == is_throttled).count() < MAKING_MAX;
+    let outcome = if is_named && !is_own(step, &wanted) {
+        MakeOutcome::Refused(Refusal::NotHome)
+    } else if let Some(making) = step.chunks_mut().pieces_mut().making.get_mut(&id) {
+        making.waiters.insert(asker);
+        MakeOutcome::Pending
+    } else if let Some(digest) = safe_digest(step, id) {
+        made(step, digest)
+    } else if let Some(refusal) = write_refusal(step) {
+        step.chunks_mut().pieces_mut().note_unmade(id);
+        MakeOutcome::Refused(refusal)
+    } else if !has_room || step.chunks().is_being_written(id) || step.chunks().is_being_removed(id) {
+        MakeOutcome::Refused(Refusal::Overloaded)
+    } else {
+        let waiters = BTreeSet::from([asker]);
+        let making = Making { waiters, is_throttled };
+        step.chunks_mut().pieces_mut().making.insert(id, making);
+        return MakePieceOp::spawn(step, wanted, (asker.0, cause), is_throttled);
+    };
+    step.reply_about_piece(asker.0, asker.1, PieceReply::Made(id.chunk, outcome));
+}
+
+/// The pieces of this disk and of the asker. Where nothing moves, the other homes probably have their fragments, so
+/// that a refill needs no survey of all members for each piece.
+fn known_sources(step: &ReplicaStep<'_>, wanted: &WantedPiece, asker: NodeId, cause: MakeCause<'_>) -> Vec<Source> {
+    let PieceId { partition, chunk, .. } = wanted.id;
+    let own = step.chunks().stored(partition, chunk).ok().flatten();
+    let own = own.iter().flat_map(|own| &own.pieces).map(|stored| (step.me(), stored));
+    let theirs = match cause {
+        MakeCause::Named(held) if asker != step.me() => held,
+        _ => &[],
+    };
+    let source = |(node, stored): (NodeId, &StoredPiece)| Source {
+        node,
+        piece: stored.piece,
+        digest: Some(stored.digest),
+    };
+    let held = own.chain(theirs.iter().map(|stored| (asker, stored)));
+    let mut sources: Vec<Source> = held.map(source).collect();
+    let placement = Placement::in_bucket(step.buckets(), partition, wanted.bucket, wanted.chunk_length);
+    if let Some(placement) = placement.filter(|placement| placement.code().is_some())
+        && !are_pieces_moving(step.layout(), partition)
+        && sources
+            .iter()
+            .all(|source| placement.piece_of(source.node) == Some(source.piece))
+    {
+        let others = placement.pieces().filter_map(|(piece, home)| {
+            let (node, digest) = (home.filter(|home| ![step.me(), asker].contains(home))?, None);
+            Some(Source { node, piece, digest })
+        });
+        sources.extend(others);
+    }
+    sources
+}
+
+/// About how many bytes cross the network for a piece, given these sources.
+fn incoming_bytes(step: &ReplicaStep<'_>, wanted: &WantedPiece, sources: &[Source]) -> u32 {
+    let piece = wanted.id.piece;
+    let length = piece.length(wanted.chunk_length, step.config().block_bytes);
+    let cost = |source: &Source| match source.piece {
+        Piece::Copy if source.node == step.me() => 0,
+        Piece::Copy if !piece.is_parity() => length,
+        other if other == piece => length,
+        _ => wanted.chunk_length,
+    };
+    sources.iter().map(cost).min().unwrap_or(wanted.chunk_length)
+}
+
+enum Stage {
+    /// Waiting for the throttle, until this monotonic time in microseconds.
+    Waiting(u64),
+    /// Until this time.
+    Gathering(u64),
+    /// With the checksums that the parity must carry.
+    Encoding(ChunkHeader, Checksums),
+    Writing(ChecksumsDigest),
+}
+
+struct MakePieceOp {
+    id: OpId,
+    wanted: WantedPiece,
+    gather: Gather,
+    stage: Stage,
+}
+
+impl MakePieceOp {
+    fn spawn(
+        step: &mut ReplicaStep<'_>,
+        wanted: WantedPiece,
+        (asker, cause): (NodeId, MakeCause<'_>),
+        is_throttled: bool,
+    ) {
+        let PieceId {
+            partition,
+            chunk,
+            piece,
+        } = wanted.id;
+        let sources = known_sources(step, &wanted, asker, cause);
+        let bytes = incoming_bytes(step, &wanted, &sources);
+        let wait_us = if is_throttled {
+            step.layouts_mut().book_turn(bytes.into())
+        } else {
+            0
+        };
+        let range = if piece.is_parity() {
+            0..wanted.chunk_length
+        } else {
+            piece.run(wanted.chunk_length, step.config().block_bytes)
+        };
+        // Wrong parity may have come from a member that still holds it, so it is encoded anew.
+        let may_fetch = piece.is_parity() && !step.chunks().pieces().is_damaged(wanted.id);
+        let to_gather = Wanted {
+            partition,
+            chunk,
+            bucket: wanted.bucket,
+            chunk_length: Some(wanted.chunk_length),
+            range,
+            or_parity: may_fetch.then_some(piece),
+            with_checksums: true,
+            hedge_ms: HEDGE_MS,
+        };
+        let id = step.new_op();
+        let mut gather = Gather::new(step, id, to_gather, sources);
+        gather.exclude(step.me(), piece);
+        let stage = Stage::Waiting(step.now().after_us(wait_us));
+        let op = Self {
+            id,
+            wanted,
+            gather,
+            stage,
+        };
+        step.io_mut().spawned.push(Box::new(op));
+    }
+
+    fn advance(&mut self, step: &mut ReplicaStep<'_>, event: OperationEvent) -> Progress {
+        let now_us = step.now().mono_us;
+        match self.stage {
+            Stage::Waiting(turn_us) if now_us < turn_us => Progress::Until(turn_us),
+            Stage::Waiting(_) => {
+                self.stage = Stage::Gathering(step.now().after_ms(GATHER_MS));
+                self.advance(step, OperationEvent::Start)
+            }
+            Stage::Gathering(deadline_us) => match self.gather.handle(step, event) {
+                Some(Ok(gathered)) => self.take(step, gathered),
+                Some(Err(GatherFault::Short)) => self.finish(step, MakeOutcome::Short),
+                Some(Err(GatherFault::Unreadable)) => self.fail(step, Refusal::Damaged),
+                Some(Err(GatherFault::Away(_) | GatherFault::Busy)) => self.fail(step, Refusal::Absent),
+                None if now_us >= deadline_us => self.fail(step, Refusal::Absent),
+                None => Progress::Until(self.gather.wake_us(now_us).min(deadline_us)),
+            },
+            Stage::Encoding(..) | Stage::Writing(_) => Self::await_runtime(step),
+        }
+    }
+
+    /// The codec and the disk always answer, so this timer has nothing to do.
+    fn await_runtime(step: &ReplicaStep<'_>) -> Progress {
+        Progress::Until(step.now().after_ms(GATHER_MS))
+    }
+
+    fn take(&mut self, step: &mut ReplicaStep<'_>, gathered: Gathered) -> Progress {
+        let (piece, bytes) = (self.wanted.id.piece, gathered.bytes);
+        let Some((header, PieceChecksums { of_chunk, of_parity })) = gathered.record else {
+            return self.fail(step, Refusal::Malformed);
+        };
+        match piece {
+            Piece::Fragment(fragment) if fragment.is_parity() && !gathered.is_parity => {
+                let stripe = Stripe {
+                    code: fragment.code(),
+                    chunk_length: header.length,
+                    block_bytes: step.config().block_bytes,
+                };
+                let indexes = fragment.index()..fragment.index() + 1;
+                step.code(self.id, stripe, CodingTask::Encode { chunk: bytes, indexes });
+                self.stage = Stage::Encoding(header, of_chunk);
+                Self::await_runtime(step)
+            }
+            _ => {
+                let of_parity = if gathered.is_parity { of_parity } else { Vec::new() };
+                let checksums = PieceChecksums { of_chunk, of_parity };
+                self.write(
+                    step,
+                    header,
+                    PieceBody {
+                        piece,
+                        checksums,
+                        bytes,
+                    },
+                )
+            }
+        }
+    }
+
+    fn write(&mut self, step: &mut ReplicaStep<'_>, header: ChunkHeader, body: PieceBody) -> Progress {
+        self.stage = Stage::Writing(body.checksums.of_chunk.digest());
+        note_if_stray(step, &header, body.piece);
+        step.chunks_mut().write_piece(ChunkWaiter::Own(self.id), header, body);
+        Self::await_runtime(step)
+    }
+
+    fn fail(&self, step: &mut ReplicaStep<'_>, refusal: Refusal) -> Progress {
+        step.chunks_mut().pieces_mut().note_unmade(self.wanted.id);
+        self.finish(step, MakeOutcome::Refused(refusal))
+    }
+
+    fn finish(&self, step: &mut ReplicaStep<'_>, outcome: MakeOutcome) -> Progress {
+        let making = step.chunks_mut().pieces_mut().making.remove(&self.wanted.id);
+        for (node, op) in making.into_iter().flat_map(|making| making.waiters) {
+            step.reply_about_piece(node, op, PieceReply::Made(self.wanted.id.chunk, outcome));
+        }
+        Progress::Done
+    }
+}
+
+impl Operation<ReplicaLayer> for MakePieceOp {
+    fn id(&self) -> OpId {
+        self.id
+    }
+
+    fn start(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
+        self.advance(step, OperationEvent::Start)
+    }
+
+    fn reply(&mut self, step: &mut ReplicaStep<'_>, from: NodeId, message: Message) -> Progress {
+        self.advance(step, OperationEvent::Reply(from, message))
+    }
+
+    fn timer(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
+        self.advance(step, OperationEvent::Timer)
+    }
+
+    fn peer_down(&mut self, step: &mut ReplicaStep<'_>, node: NodeId) -> Progress {
+        self.advance(step, OperationEvent::PeerDown(node))
+    }
+
+    fn coded(&mut self, step: &mut ReplicaStep<'_>, result: CodingResult) -> Progress {
+        let Stage::Encoding(header, checksums) = &self.stage else {
+            return self.advance(step, OperationEvent::Coded(result));
+        };
+        // The bytes that were encoded must be those of the first write (rule E4).
+        if let CodingResult::Encoded(mut fragments) = result
+            && let Some(parity) = fragments.pop_if(|parity| parity.checksums.of_chunk == *checksums)
+        {
+            return self.write(step, header.clone(), parity);
+        }
+        note_mismatch(step, self.wanted.bucket, self.wanted.id.chunk);
+        self.fail(step, Refusal::Malformed)
+    }
+
+    fn own_chunk_written(&mut self, step: &mut ReplicaStep<'_>, result: Result<(), ChunkWriteError>) -> Progress {
+        match (result, &self.stage) {
+            (Ok(()), &Stage::Writing(digest)) => {
+                let bytes = self
+                    .wanted
+                    .id
+                    .piece
+                    .length(self.wanted.chunk_length, step.config().block_bytes);
+                let stats = &mut step.chunks_mut().pieces_mut().stats;
+                (stats.pieces_made, stats.bytes_made) = (stats.pieces_made + 1, stats.bytes_made + u64::from(bytes));
+                self.finish(step, made(step, digest))
+            }
+            (result, _) => self.fail(step, result.err().map_or(Refusal::Malformed, Refusal::from)),
+        }
+    }
+
+    /// The piece may no longer belong here, and must not be confirmed under the old stamp.
+    fn layout_changed(&mut self, step: &mut ReplicaStep<'_>) -> Option<Progress> {
+        Some(self.finish(step, MakeOutcome::Refused(Refusal::Overloaded)))
+    }
+}

@@ -1,0 +1,410 @@
+//! Sees to it that the homes of some chunks on this disk have their pieces, and then drops this disk's
+//! strays (rules E5 to E8). The handover, the worklist of strays and comparisons use it, a page at a time.
+//!
+//! 1. Each home is asked which pieces it can confirm.
+//! 2. It is asked to make the others, a few at a time.
+//! 3. If a chunk turns out to be short, the homes of its key are asked whether they name it.
+//! 4. The strays that all homes have confirmed are dropped. `offer.rs` decides that.
+//!
+//! **Invariant**: all confirmations are given under one stamp. So the owner must drop this when the layout changes.
+
+mod offer;
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+use crate::bodies::gather::note_conflict;
+use crate::bodies::piece_handover::offer::{HomeState, Offer, Shortage};
+use crate::bodies::placement::Placement;
+use crate::replica::chunks::ChunkWaiter;
+use crate::replica::parts::{Parts, ReplicaStep};
+use crate::replica::step::{About, Step};
+use crate::types::erasure::{ChecksumsDigest, Piece};
+use crate::types::event::ClusterEvent;
+use crate::types::garbage::{GcReply, GcRequest};
+use crate::types::ids::{ChunkId, NodeId, PartId, Partition};
+use crate::types::place::Place;
+use crate::types::storage::StoredChunk;
+use crate::wire::message::{Message, OpId, Refusal};
+use crate::wire::operation::{OperationEvent, RESEND_MS};
+use crate::wire::piece_message::{MakeOutcome, PieceReply, PieceRequest, WantedPiece};
+
+/// The chunks of one page.
+pub(crate) const CHUNKS_MAX: usize = 128;
+
+/// A question is asked this often before its member is left to the next page.
+const QUESTIONS_MAX: u32 = 4;
+
+/// Pieces that a home is asked to make at once, so that it fetches one while it syncs another.
+const MAKING_PER_HOME: usize = 2;
+
+/// A home that is making a piece is asked again after this long, in milliseconds.
+const MAKE_WAIT_MS: u64 = 3_000;
+
+/// The pause after a home has said that it is busy, in milliseconds. It doubles up to 64 times that.
+const BUSY_PAUSE_MS: u64 = 20;
+
+/// A home that is busy this often in a row is left to the next page.
+const REFUSALS_MAX: u32 = 30;
+
+/// Whether a chunk has nothing to do with codes: it belongs on its homes as copies, and this disk has only that.
+pub(crate) fn is_plain_copy(placement: Placement<'_>, chunk: &StoredChunk) -> bool {
+    placement.code().is_none() && chunk.pieces.iter().all(|stored| stored.piece == Piece::Copy)
+}
+
+/// How far to go.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Scope {
+    /// All homes make their pieces, and strays are dropped.
+    Everything,
+    /// No piece is made, but their bytes are counted.
+    Count,
+    /// This home makes its pieces, and nothing is dropped.
+    Home(NodeId),
+}
+
+/// What has become of a page.
+#[derive(Default)]
+pub(crate) struct PageOutcome {
+    /// Chunks that must be offered again.
+    pub(crate) left: u64,
+    /// A home that holds up some of them.
+    pub(crate) waits_for: Option<NodeId>,
+    /// Bytes of the pieces that homes still lack.
+    pub(crate) lacking_bytes: u64,
+    pub(crate) made: u64,
+    pub(crate) made_bytes: u64,
+    pub(crate) dropped: u64,
+    /// Short chunks that nothing names. The sweep collects them (rule D10).
+    pub(crate) abandoned: Vec<(Partition, ChunkId)>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Confirm,
+    Make,
+    Explain,
+    Drop,
+}
+
+/// How a home has lately answered requests to make pieces.
+#[derive(Default)]
+struct Pace {
+    silences: u32,
+    refusals: u32,
+    not_before_us: u64,
+}
+
+pub(crate) struct PieceHandover {
+    op: OpId,
+    scope: Scope,
+    offers: Vec<Offer>,
+    stage: Stage,
+    /// The members that owe an answer to the question of this stage, and how often they were asked.
+    awaited: BTreeSet<NodeId>,
+    questions: u32,
+    /// The members that were asked and will not answer.
+    silent: BTreeSet<NodeId>,
+    paces: BTreeMap<NodeId, Pace>,
+    outcome: PageOutcome,
+    /// When [`OperationEvent::Timer`] is due, in monotonic microseconds.
+    pub(crate) wake_us: u64,
+}
+
+impl PieceHandover {
+    /// Nothing is sent before the first event, whichever that is. The id must be a new one.
+    pub(crate) fn new(step: &ReplicaStep<'_>, op: OpId, chunks: Vec<StoredChunk>, scope: Scope) -> Self {
+        let (count, mut offers) = (chunks.len(), Vec::new());
+        for chunk in chunks {
+            let placement = Placement::of_header(step.buckets(), &chunk.header);
+            offers.extend(placement.map(|placement| Offer::new(step.me(), placement, chunk)));
+        }
+        if let Scope::Home(only) = scope {
+            offers
+                .iter_mut()
+                .for_each(|offer| offer.homes.retain(|home| home.node == only));
+        }
+        Self {
+            op,
+            scope,
+            outcome: PageOutcome {
+                left: (count - offers.len()) as u64,
+                ..PageOutcome::default()
+            },
+            awaited: offers
+                .iter()
+                .flat_map(|offer| &offer.homes)
+                .map(|home| home.node)
+                .collect(),
+            offers,
+            stage: Stage::Confirm,
+            questions: 0,
+            silent: BTreeSet::new(),
+            paces: BTreeMap::new(),
+            wake_us: 0,
+        }
+    }
+
+    /// Returns the outcome once the page is finished.
+    pub(crate) fn handle(&mut self, step: &mut ReplicaStep<'_>, event: OperationEvent) -> Option<PageOutcome> {
+        match (self.stage, event) {
+            (Stage::Drop, OperationEvent::OwnChunksRemoved(result)) => {
+                if result.is_ok() {
+                    step.chunks_mut().pieces_mut().stats.strays_dropped += self.outcome.dropped;
+                } else {
+                    self.outcome.left += core::mem::take(&mut self.outcome.dropped);
+                }
+                return Some(core::mem::take(&mut self.outcome));
+            }
+            (Stage::Drop, _) => {
+                self.wake_us = step.now().after_ms(MAKE_WAIT_MS);
+                return None;
+            }
+            (_, OperationEvent::Reply(from, Message::PieceReply { reply, .. })) => match *reply {
+                PieceReply::Confirmed(digests) => self.take_confirmations(from, digests),
+                PieceReply::Made(chunk, outcome) => self.take_made(step, from, chunk, outcome),
+                _ => {}
+            },
+            (Stage::Explain, OperationEvent::Reply(from, Message::GcReply { result, .. })) => {
+                self.take_names(from, result)
+            }
+            (_, OperationEvent::PeerDown(node)) => self.give_up(node),
+            _ => {}
+        }
+        self.advance(step)
+    }
+
+    fn advance(&mut self, step: &mut ReplicaStep<'_>) -> Option<PageOutcome> {
+        if self.stage == Stage::Confirm && self.has_asked_all(step) {
+            self.stage = Stage::Make;
+        }
+        if self.stage == Stage::Make && (self.scope == Scope::Count || self.has_made_all(step)) {
+            let asked = self.short_parts(step).into_iter();
+            self.awaited = asked.flat_map(|(place, _)| key_homes(step, &place)).collect();
+            (self.stage, self.questions, self.silent) = (Stage::Explain, 0, BTreeSet::new());
+        }
+        if self.stage == Stage::Explain && self.has_asked_all(step) {
+            self.explain_shortages(step);
+            return self.conclude(step);
+        }
+        None
+    }
+
+    /// Asks the question of this stage when that is due. Returns whether no further answer is awaited.
+    fn has_asked_all(&mut self, step: &mut ReplicaStep<'_>) -> bool {
+        if self.questions == 0 || self.wake_us <= step.now().mono_us {
+            (self.questions, self.wake_us) = (self.questions + 1, step.now().after_ms(RESEND_MS << self.questions));
+            for node in self.awaited.clone() {
+                if self.questions > QUESTIONS_MAX || !step.is_up(node) {
+                    self.give_up(node);
+                } else {
+                    self.ask(step, node);
+                }
+            }
+        }
+        self.awaited.is_empty()
+    }
+
+    fn ask(&self, step: &mut ReplicaStep<'_>, node: NodeId) {
+        if self.stage == Stage::Confirm {
+            let wanted = |offer: &Offer| Some(WantedPiece::of(&offer.chunk.header, offer.home(node)?.piece));
+            let pieces = self.offers.iter().filter_map(wanted).collect();
+            return step.ask_about_piece(node, self.op, PieceRequest::Confirm(pieces));
+        }
+        let mut parts = self.short_parts(step);
+        parts.retain(|(place, _)| key_homes(step, place).contains(&node));
+        let (op, ask) = (self.op, GcRequest::Named(parts));
+        step.send(node, Message::GcRequest { op, ask }, About::default());
+    }
+
+    /// Leaves the rest of this page for a member to the next time.
+    fn give_up(&mut self, node: NodeId) {
+        self.awaited.remove(&node);
+        self.silent.insert(node);
+        for home in self.offers.iter_mut().filter_map(|offer| offer.home_mut(node)) {
+            if matches!(home.state, HomeState::Lacks | HomeState::Making(_)) {
+                home.state = HomeState::Unknown;
+            }
+        }
+    }
+
+    fn take_confirmations(&mut self, from: NodeId, digests: Vec<Option<ChecksumsDigest>>) {
+        if self.stage == Stage::Confirm && self.awaited.remove(&from) {
+            let homes = self.offers.iter_mut().filter_map(|offer| offer.home_mut(from));
+            for (home, digest) in homes.zip(digests) {
+                home.state = digest.map_or(HomeState::Lacks, HomeState::Confirmed);
+            }
+        }
+    }
+
+    /// Keeps every home at work. Returns whether none has anything left to make.
+    fn has_made_all(&mut self, step: &mut ReplicaStep<'_>) -> bool {
+        let is_open = |state| matches!(state, HomeState::Lacks | HomeState::Making(_));
+        let open = self.offers.iter().filter(|offer| offer.shortage.is_none());
+        let open = open.flat_map(|offer| &offer.homes).filter(|home| is_open(home.state));
+        let homes: BTreeSet<NodeId> = open.map(|home| home.node).collect();
+        let due = homes.into_iter().filter_map(|node| self.ask_to_make(step, node)).min();
+        self.wake_us = due.unwrap_or(0);
+        due.is_none()
+    }
+
+    /// Returns when this home needs attention again. `None`: it is given up.
+    fn ask_to_make(&mut self, step: &mut ReplicaStep<'_>, node: NodeId) -> Option<u64> {
+        let (now_us, pace) = (step.now().mono_us, self.paces.entry(node).or_default());
+        if pace.silences >= QUESTIONS_MAX || pace.refusals >= REFUSALS_MAX || !step.is_up(node) {
+            self.give_up(node);
+            return None;
+        }
+        let mut wake_us = if now_us < pace.not_before_us {
+            pace.not_before_us
+        } else {
+            u64::MAX
+        };
+        let mut open = self.offers.iter_mut().filter(|offer| offer.shortage.is_none());
+        let mut making = 0;
+        while making < MAKING_PER_HOME
+            && let Some(offer) = open.next()
+        {
+            let Some(home) = offer.homes.iter_mut().find(|home| home.node == node) else {
+                continue;
+            };
+            let due_us = match home.state {
+                HomeState::Making(asked_us) => asked_us + MAKE_WAIT_MS * 1_000,
+                HomeState::Lacks => pace.not_before_us,
+                _ => continue,
+            };
+            making += 1;
+            if now_us < due_us {
+                wake_us = wake_us.min(due_us);
+                continue;
+            }
+            pace.silences += u32::from(home.state != HomeState::Lacks);
+            (home.state, wake_us) = (
+                HomeState::Making(now_us),
+                wake_us.min(step.now().after_ms(MAKE_WAIT_MS)),
+            );
+            let wanted = WantedPiece::of(&offer.chunk.header, home.piece);
+            step.ask_about_piece(node, self.op, PieceRequest::Make(wanted, offer.chunk.pieces.clone()));
+        }
+        Some(wake_us)
+    }
+
+    fn take_made(&mut self, step: &ReplicaStep<'_>, from: NodeId, chunk: ChunkId, outcome: MakeOutcome) {
+        let offer = self.offers.iter_mut().find(|offer| offer.chunk.header.id == chunk);
+        let Some(offer) = offer.filter(|_| self.stage == Stage::Make) else {
+            return;
+        };
+        let is_making = |home: &&mut offer::Home| home.node == from && matches!(home.state, HomeState::Making(_));
+        let Some(home) = offer.homes.iter_mut().find(is_making) else {
+            return;
+        };
+        let pace = self.paces.entry(from).or_default();
+        pace.silences = 0;
+        home.state = match outcome {
+            MakeOutcome::Pending => return,
+            MakeOutcome::Confirmed(digest) => HomeState::Confirmed(digest),
+            MakeOutcome::Unconfirmed => HomeState::Holds,
+            MakeOutcome::Refused(Refusal::Overloaded) => {
+                pace.not_before_us = step.now().after_ms(BUSY_PAUSE_MS << pace.refusals.min(6));
+                pace.refusals += 1;
+                HomeState::Lacks
+            }
+            // It would refuse one piece after the other.
+            MakeOutcome::Refused(Refusal::DiskFull | Refusal::Abstains) => return self.give_up(from),
+            MakeOutcome::Short => {
+                offer.shortage = Some(Shortage::Unexplained);
+                HomeState::Unknown
+            }
+            // A member that died during an upload must not keep a refill from ending, which its removal waits for.
+            MakeOutcome::Refused(Refusal::Absent) if matches!(self.scope, Scope::Home(_)) => {
+                (offer.shortage, offer.is_out_of_reach) = (Some(Shortage::Unexplained), true);
+                HomeState::Unknown
+            }
+            MakeOutcome::Refused(_) => HomeState::Unknown,
+        };
+        if matches!(home.state, HomeState::Confirmed(_) | HomeState::Holds) {
+            pace.refusals = 0;
+            self.outcome.made += 1;
+            self.outcome.made_bytes +=
+                u64::from(home.piece.length(offer.chunk.header.length, step.config().block_bytes));
+        }
+    }
+
+    /// The parts of the short chunks. Nothing names those of a bucket that is gone.
+    fn short_parts(&self, step: &ReplicaStep<'_>) -> Vec<(Place, PartId)> {
+        let short = self.offers.iter().filter(|offer| offer.shortage.is_some());
+        let headers = short.map(|offer| &offer.chunk.header);
+        let parts = headers.filter_map(|header| Some((step.buckets().place_of(&header.owner)?, header.id.part)));
+        BTreeSet::from_iter(parts).into_iter().collect()
+    }
+
+    fn take_names(&mut self, from: NodeId, result: Result<GcReply, Refusal>) {
+        let Ok(GcReply::Named(named)) = result else {
+            return self.give_up(from);
+        };
+        self.awaited.remove(&from);
+        for offer in &mut self.offers {
+            if offer.shortage.is_some() && named.contains(&offer.chunk.header.id.part) {
+                offer.shortage = Some(Shortage::Named);
+            }
+        }
+    }
+
+    fn explain_shortages(&mut self, step: &mut ReplicaStep<'_>) {
+        for offer in self.offers.iter_mut().filter(|offer| offer.shortage.is_some()) {
+            let header = &offer.chunk.header;
+            let place = step.buckets().place_of(&header.owner);
+            let asked = place.map_or_else(Vec::new, |place| key_homes(step, &place));
+            let silent_count = asked.iter().filter(|home| self.silent.contains(home)).count();
+            if offer.is_out_of_reach {
+                // Nothing is dropped or abandoned for this, so a majority of the key's homes will do.
+                let is_unnamed = offer.shortage != Some(Shortage::Named) && 2 * silent_count < asked.len().max(1);
+                offer.shortage = is_unnamed.then_some(Shortage::Unnamed);
+            } else if offer.shortage == Some(Shortage::Named) {
+                step.chunks_mut().pieces_mut().stats.short_chunks += 1;
+                let of = header.owner.clone();
+                step.tell(ClusterEvent::ChunkShort { of });
+            } else if silent_count == 0 {
+                offer.shortage = Some(Shortage::Unnamed);
+                self.outcome.abandoned.push((header.partition, header.id));
+            }
+        }
+    }
+
+    fn conclude(&mut self, step: &mut ReplicaStep<'_>) -> Option<PageOutcome> {
+        let (is_for_one, mut strays) = (matches!(self.scope, Scope::Home(_)), Vec::new());
+        for offer in &self.offers {
+            let (header, awaited) = (&offer.chunk.header, offer.awaited_home(!is_for_one));
+            if offer.has_conflict(step) {
+                note_conflict(step, header.owner.bucket, header.id);
+            }
+            let is_left = if is_for_one {
+                awaited.is_some() && offer.shortage.is_none()
+            } else {
+                strays.extend(offer.droppable(step));
+                offer.holds_up_handover(step)
+            };
+            if is_left {
+                let has_none = |home: &&offer::Home| !matches!(home.state, HomeState::Confirmed(_) | HomeState::Holds);
+                let lacking = offer.homes.iter().filter(has_none);
+                let bytes = lacking.map(|home| home.piece.length(header.length, step.config().block_bytes));
+                self.outcome.lacking_bytes += bytes.map(u64::from).sum::<u64>();
+                self.outcome.left += 1;
+                let is_stuck = |node: &NodeId| offer.home(*node).is_some_and(|home| home.state != HomeState::Lacks);
+                self.outcome.waits_for = awaited.filter(is_stuck).or(self.outcome.waits_for);
+            }
+        }
+        if strays.is_empty() {
+            return Some(core::mem::take(&mut self.outcome));
+        }
+        (self.stage, self.outcome.dropped) = (Stage::Drop, strays.len() as u64);
+        self.wake_us = step.now().after_ms(MAKE_WAIT_MS);
+        step.chunks_mut().remove_pieces(ChunkWaiter::Own(self.op), strays);
+        None
+    }
+}
+
+fn key_homes(step: &ReplicaStep<'_>, place: &Place) -> Vec<NodeId> {
+    let copies = step.buckets().copies_of(place.bucket);
+    step.layout().homes(place.partition, copies).collect()
+}

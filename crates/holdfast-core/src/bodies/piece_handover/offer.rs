@@ -1,0 +1,135 @@
+//! One chunk of this disk, what its homes have answered, and what follows from that (rules E6 to E8).
+
+use alloc::vec::Vec;
+
+use crate::bodies::placement::Placement;
+use crate::replica::parts::ReplicaStep;
+use crate::replica::step::Step;
+use crate::types::erasure::{ChecksumsDigest, Piece, PieceId};
+use crate::types::ids::NodeId;
+use crate::types::planted::Planted;
+use crate::types::storage::{StoredChunk, StoredPiece};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum HomeState {
+    /// It has not answered, or cannot make its piece now.
+    Unknown,
+    Lacks,
+    /// It was asked to make its piece at this monotonic time, in microseconds.
+    Making(u64),
+    /// It has its piece, but abstains.
+    Holds,
+    Confirmed(ChecksumsDigest),
+}
+
+pub(super) struct Home {
+    pub(super) node: NodeId,
+    pub(super) piece: Piece,
+    pub(super) state: HomeState,
+}
+
+/// What is known of a chunk that is short (rule E7).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Shortage {
+    /// Not all homes of the key have said whether they name the part.
+    Unexplained,
+    Named,
+    /// It is left over from an upload that failed, or an object that was deleted.
+    Unnamed,
+}
+
+pub(super) struct Offer {
+    pub(super) chunk: StoredChunk,
+    /// Empty slots are left out.
+    pub(super) homes: Vec<Home>,
+    pub(super) shortage: Option<Shortage>,
+    /// The shortage is not certain, because members are away.
+    pub(super) is_out_of_reach: bool,
+    own_piece: Option<Piece>,
+    has_empty_slot: bool,
+    /// So many pieces give the chunk back.
+    k: usize,
+}
+
+impl Offer {
+    pub(super) fn new(me: NodeId, placement: Placement<'_>, chunk: StoredChunk) -> Self {
+        let home = |(piece, node): (Piece, Option<NodeId>)| {
+            let (node, state) = (node?, HomeState::Unknown);
+            Some(Home { node, piece, state })
+        };
+        Self {
+            chunk,
+            homes: placement.pieces().filter_map(home).collect(),
+            shortage: None,
+            is_out_of_reach: false,
+            own_piece: placement.piece_of(me),
+            has_empty_slot: placement.pieces().any(|(_, home)| home.is_none()),
+            k: placement.code().map_or(1, |code| code.k().into()),
+        }
+    }
+
+    pub(super) fn home(&self, node: NodeId) -> Option<&Home> {
+        self.homes.iter().find(|home| home.node == node)
+    }
+
+    pub(super) fn home_mut(&mut self, node: NodeId) -> Option<&mut Home> {
+        self.homes.iter_mut().find(|home| home.node == node)
+    }
+
+    fn strays(&self) -> impl Iterator<Item = &StoredPiece> {
+        let pieces = self.chunk.pieces.iter();
+        pieces.filter(|stored| Some(stored.piece) != self.own_piece)
+    }
+
+    fn confirms(step: &ReplicaStep<'_>, home: &Home, stored: &StoredPiece) -> bool {
+        let ignores_lists = step.is_planted(Planted::ListsCombined) || step.is_planted(Planted::ConfirmUnsynced);
+        matches!(home.state, HomeState::Confirmed(digest) if digest == stored.digest || ignores_lists)
+    }
+
+    /// Whether a home holds a piece with other checksums than one of this disk (rule E4).
+    pub(super) fn has_conflict(&self, step: &ReplicaStep<'_>) -> bool {
+        let is_confirmed = |home: &&Home| matches!(home.state, HomeState::Confirmed(_));
+        let mut confirmed = self.homes.iter().filter(is_confirmed);
+        confirmed.any(|home| self.chunk.pieces.iter().any(|own| !Self::confirms(step, home, own)))
+    }
+
+    /// The strays that all homes have confirmed (rule E6).
+    pub(super) fn droppable(&self, step: &ReplicaStep<'_>) -> Vec<PieceId> {
+        let may_drop = |stray: &&StoredPiece| {
+            let confirming = || self.homes.iter().filter(|home| Self::confirms(step, home, stray));
+            let is_whole = !self.has_empty_slot || step.is_planted(Planted::EmptySlotConfirms);
+            is_whole && confirming().count() == self.homes.len()
+                || step.is_planted(Planted::DropAtWriteQuorum) && confirming().count() > self.k
+                || step.is_planted(Planted::DropWhenOwnPieceMoved) && confirming().any(|home| home.piece == stray.piece)
+        };
+        let strays = self.strays().filter(may_drop);
+        strays.map(|stray| self.chunk.header.piece_id(stray.piece)).collect()
+    }
+
+    /// The first home that has not confirmed, or that does not even hold its piece.
+    pub(super) fn awaited_home(&self, needs_confirmation: bool) -> Option<NodeId> {
+        let is_awaited = |home: &&Home| match home.state {
+            HomeState::Confirmed(_) => false,
+            HomeState::Holds => needs_confirmation,
+            _ => true,
+        };
+        self.homes.iter().find(is_awaited).map(|home| home.node)
+    }
+
+    /// Whether this member must not report its handover yet (rule E8).
+    ///
+    /// Waiting helps no short chunk, no conflict and no empty slot. A serving member keeps its pieces, so
+    /// they hold up only a member that would take them along.
+    pub(super) fn holds_up_handover(&self, step: &ReplicaStep<'_>) -> bool {
+        let is_leaving = !step.layout().is_serving(step.me());
+        match self.shortage {
+            Some(Shortage::Unnamed) => step.is_planted(Planted::ShortStripeAwaited),
+            Some(Shortage::Named | Shortage::Unexplained) => is_leaving,
+            None if step.is_planted(Planted::ReportWithoutOtherHomes) && self.strays().next().is_none() => false,
+            None => {
+                self.awaited_home(true).is_some()
+                    || is_leaving && (self.has_conflict(step) || self.homes.len() < self.k)
+            }
+        }
+    }
+}

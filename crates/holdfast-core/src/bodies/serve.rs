@@ -1,0 +1,107 @@
+//! Answers members' requests about pieces, and tells them by gossip what the layout cannot (rule E8).
+
+use alloc::collections::BTreeSet;
+use bytes::Bytes;
+
+use crate::bodies::make::{MakeCause, confirm, serve_make};
+use crate::bodies::write::write_refusal;
+use crate::replica::chunks::ChunkWaiter;
+use crate::replica::chunks::pieces::REFILLING_KEY;
+use crate::replica::parts::{Parts, ReplicaStep};
+use crate::replica::step::Step;
+use crate::types::ids::NodeId;
+use crate::types::planted::Planted;
+use crate::types::storage::{Batch, Space, WriteSeq};
+use crate::wire::load::Load;
+use crate::wire::message::{Message, OpId, Refusal};
+use crate::wire::piece_message::{HeldPieces, PieceReply, PieceRequest};
+
+/// What [`serve_piece`] reads.
+pub(crate) fn load_for_piece(ask: &PieceRequest) -> Load {
+    match ask {
+        PieceRequest::Survey { partition, chunk, .. } => Load::chunk(*partition, *chunk),
+        PieceRequest::Confirm(pieces) => {
+            let ids = pieces.iter().map(|wanted| wanted.id);
+            ids.map(|id| Load::chunk(id.partition, id.chunk)).collect()
+        }
+        PieceRequest::Make(wanted, _) | PieceRequest::Remake(wanted) => {
+            Load::chunk(wanted.id.partition, wanted.id.chunk)
+        }
+        PieceRequest::Suspect(id) => Load::chunk(id.partition, id.chunk),
+        PieceRequest::Write(..) | PieceRequest::Read(_) | PieceRequest::Compared => Load::NONE,
+    }
+}
+
+pub(crate) fn serve_piece(step: &mut ReplicaStep<'_>, from: NodeId, op: OpId, ask: PieceRequest) {
+    match ask {
+        PieceRequest::Write(header, body) => match write_refusal(step) {
+            Some(refusal) => step.reply(
+                from,
+                Message::WriteChunkReply {
+                    op,
+                    result: Err(refusal),
+                },
+            ),
+            None => {
+                let waiter = ChunkWaiter::Member(from, op, WriteSeq(0));
+                step.chunks_mut().write_piece(waiter, header, body);
+            }
+        },
+        PieceRequest::Read(range) => {
+            let waiter = ChunkWaiter::Member(from, op, WriteSeq(0));
+            step.chunks_mut().read_piece(waiter, range);
+        }
+        PieceRequest::Survey { partition, chunk, pass } => {
+            let is_busy = step.chunks().is_changing(chunk) && !step.is_planted(Planted::SurveyIgnoresArrivals);
+            let stored = step.chunks().stored(partition, chunk).map_err(Refusal::from);
+            let result = stored.map(|chunk| HeldPieces { chunk, is_busy });
+            step.reply_about_piece(from, op, PieceReply::Survey { pass, result });
+        }
+        PieceRequest::Confirm(pieces) => {
+            let digests = pieces.iter().map(|wanted| confirm(step, wanted)).collect();
+            step.reply_about_piece(from, op, PieceReply::Confirmed(digests));
+        }
+        PieceRequest::Make(wanted, held) => serve_make(step, (from, op), wanted, MakeCause::Named(&held)),
+        PieceRequest::Remake(wanted) => serve_make(step, (from, op), wanted, MakeCause::Damaged),
+        PieceRequest::Compared => {
+            if let Some(members) = &mut step.chunks_mut().pieces_mut().refilled_by {
+                members.insert(from);
+            }
+        }
+        // Anti-entropy decides when damage is repaired.
+        PieceRequest::Suspect(_) => {}
+    }
+}
+
+/// Notes the beginning and the end of a refill, and gossips that and whether this node holds strays.
+///
+/// A lost disk answers for its rows again long before it has its fragments. It has them once the members that
+/// are up have compared their chunks with it, since any home of a stripe names it.
+pub(crate) fn update_piece_facts(step: &mut ReplicaStep<'_>) {
+    if !step.layout().has_codes() {
+        return;
+    }
+    let (refilled_by, mut batch) = (&step.chunks().pieces().refilled_by, Batch::default());
+    match (refilled_by, step.disk().trust().is_filling()) {
+        (None, true) => {
+            batch.put(Space::Meta, REFILLING_KEY.to_vec(), Bytes::new());
+            step.chunks_mut().pieces_mut().refilled_by = Some(BTreeSet::new());
+        }
+        (Some(members), false) if are_enough(step, members) => {
+            batch.remove(Space::Meta, REFILLING_KEY.to_vec());
+            step.chunks_mut().pieces_mut().refilled_by = None;
+        }
+        _ => {}
+    }
+    step.disk_mut().write_changes(batch);
+    let facts = step.chunks().pieces().facts();
+    step.io_mut().membership.gossip.set_piece_facts(facts);
+}
+
+/// Whether all serving members that are up are among these, and with this node they are a majority.
+fn are_enough(step: &ReplicaStep<'_>, members: &BTreeSet<NodeId>) -> bool {
+    let serving = || step.layout().serving().map(|member| member.id);
+    let is_done = |node: &NodeId| *node == step.me() || members.contains(node);
+    serving().all(|node| is_done(&node) || !step.is_up(node))
+        && 2 * serving().filter(is_done).count() > serving().count()
+}

@@ -1,0 +1,202 @@
+//! Applies an operator's choice of a code, and refuses what would break a promise (rules E1, E8).
+//!
+//! **Weak**: a bucket's row and the layout change independently. A bucket that gets a higher W or object lock at
+//! the moment at which its code changes can pass both checks.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+use crate::layout::codes::{CodeChoice, Codes, N_OF_DEFAULT_CODE, Recoding, Scope};
+use crate::layout::{Layout, LayoutRefusal, MemberRole};
+use crate::types::bucket::{BucketSettings, Copies, Versioning};
+use crate::types::erasure::Code;
+use crate::types::ids::{BucketId, NodeId, Partition, SYSTEM_BUCKET};
+use crate::types::planted::Planted;
+use crate::types::quorum::majority;
+
+/// What the rules for codes need to know from the registry and from gossip.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct CodeFacts {
+    /// The rows of the buckets that exist.
+    pub buckets: Vec<BucketSettings>,
+    /// Buckets that are known to be deleted.
+    pub deleted: BTreeSet<BucketId>,
+    /// Members that have lost a disk, and have not made all their fragments again.
+    pub refilling: BTreeSet<NodeId>,
+    /// Members that may hold the only copies of a write that fell back, in any partition.
+    pub stray_holders: BTreeSet<NodeId>,
+    pub planted: Option<Planted>,
+}
+
+/// Why a code does not fit a bucket (rule E1).
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CodeMisfit {
+    /// m is below W - 1, so a write would survive fewer lost disks than this W promises.
+    TooLittleParity { w: u8 },
+    /// m is above N - 1, so the records would be lost before the bodies.
+    TooMuchParity { n: u8 },
+    /// The bucket has object lock, and m is 1 (rule V8).
+    Locked,
+}
+
+fn check_fit(bucket: Scope, code: Code, (n, w): (u8, u8), is_locked: bool) -> Result<(), LayoutRefusal> {
+    let cause = if code.m() >= n {
+        CodeMisfit::TooMuchParity { n }
+    } else if code.m() + 1 < w {
+        CodeMisfit::TooLittleParity { w }
+    } else if is_locked && code.m() == 1 {
+        CodeMisfit::Locked
+    } else {
+        return Ok(());
+    };
+    Err(LayoutRefusal::CodeMisfit { bucket, code, cause })
+}
+
+impl Codes {
+    /// Gives a bucket the codes that it has through the default as its own. `n` is the N that it has now.
+    fn pin(&mut self, bucket: BucketId, n: u8) {
+        let scope = Some(bucket);
+        let pinned = |own: CodeChoice, default: CodeChoice| CodeChoice::from(own.resolve(n, default));
+        let (own, default) = (self.recodings.get(&scope), self.recodings.get(&None));
+        let origin = |scope, recoding: Option<&Recoding>| recoding.map_or(self.target(scope), |recoding| recoding.from);
+        let recoding = Recoding {
+            from: pinned(origin(scope, own), origin(None, default)),
+            is_cancelled: own.or(default).is_some_and(|recoding| recoding.is_cancelled),
+            runs: Recoding::runs_of(self.starts_of(scope), |start| {
+                pinned(self.choice_in(scope, start), self.choice_in(None, start))
+            }),
+        };
+        let target = pinned(self.target(scope), self.target(None));
+        if own.is_some() || recoding.runs != [(0, target)] {
+            self.recodings.insert(scope, recoding);
+        }
+        self.set_target(scope, target);
+    }
+
+    /// Converts the orphans of deleted buckets to copies if nothing else needs their code. That code would
+    /// otherwise forbid drains for ever.
+    fn release_codes_of(&mut self, deleted: &BTreeSet<BucketId>) {
+        let coded = self
+            .targets
+            .iter()
+            .filter_map(|(scope, choice)| Some((*scope, choice.code()?)));
+        let (orphaned, live): (Vec<_>, Vec<_>) =
+            coded.partition(|(scope, _)| scope.is_some_and(|id| deleted.contains(&id)));
+        let needed: BTreeSet<Code> = live.into_iter().map(|(_, code)| code).collect();
+        for (scope, _) in orphaned.into_iter().filter(|(_, code)| !needed.contains(code)) {
+            self.request(scope, CodeChoice::Off);
+        }
+    }
+}
+
+impl Layout {
+    /// Whether a bucket may have these settings under all codes that it has now or will get. Creating a bucket and
+    /// changing its W or its object lock must ask this.
+    ///
+    /// # Errors
+    ///
+    /// [`LayoutRefusal::CodeMisfit`].
+    pub fn check_bucket(&self, row: &BucketSettings) -> Result<(), LayoutRefusal> {
+        let mut codes = self.codes_of(row.copies()).into_iter().flatten();
+        codes.try_for_each(|code| self.check_code_of(row, code))
+    }
+
+    fn check_code_of(&self, row: &BucketSettings, code: Code) -> Result<(), LayoutRefusal> {
+        let row = self.settled_settings(*row);
+        check_fit(Some(row.id), code, (row.n, row.w), row.versioning == Versioning::Locked)
+    }
+
+    pub(super) fn check_default(code: Code) -> Result<(), LayoutRefusal> {
+        check_fit(None, code, (N_OF_DEFAULT_CODE, 1), false)
+    }
+
+    pub(super) fn check_width(&self, code: Code) -> Result<(), LayoutRefusal> {
+        let serving = self.members.len() - self.roles.len();
+        if serving < usize::from(code.width()) {
+            return Err(LayoutRefusal::TooFewMembers { code, serving });
+        }
+        Ok(())
+    }
+
+    pub(super) fn choose_code(&mut self, scope: Scope, choice: CodeChoice, facts: &CodeFacts) {
+        let choice = if scope.is_none() { choice.code().into() } else { choice };
+        if scope == Some(SYSTEM_BUCKET) || (!self.has_codes() && choice == Codes::unset(scope)) {
+            return;
+        }
+        let row = facts.buckets.iter().find(|row| Some(row.id) == scope);
+        let keeps_code = row.is_some_and(|row| {
+            self.target_code(row.copies()) == self.resolve_choice(choice, self.n_of(row.copies())[0])
+        });
+        let codes = self.codes.get_or_insert_default();
+        if keeps_code && !codes.recodings.contains_key(&scope) && !codes.recodings.contains_key(&None) {
+            // No chunk changes, so no member has to walk its disk.
+            codes.set_target(scope, choice);
+        } else {
+            codes.request(scope, choice);
+        }
+        codes.release_codes_of(&facts.deleted);
+    }
+
+    /// Checks and completes the codes, once all edits of a change are applied and the lists are computed.
+    pub(super) fn finish_codes(&mut self, before: &Self, facts: &CodeFacts) -> Result<(), LayoutRefusal> {
+        let Some(codes) = &self.codes else { return Ok(()) };
+        for scope in codes.recodings.keys() {
+            let code = self
+                .target_of(*scope)
+                .filter(|code| before.target_of(*scope) != Some(*code));
+            code.map_or(Ok(()), |code| self.check_width(code))?;
+        }
+        self.default_code().map_or(Ok(()), Self::check_default)?;
+        self.pin_changing_buckets();
+        for row in &facts.buckets {
+            let code = self.target_code(row.copies());
+            let code = code.filter(|code| before.target_code(row.copies()) != Some(*code));
+            code.map_or(Ok(()), |code| self.check_code_of(row, code))?;
+        }
+        for (bucket, [old, new]) in self.changing_copies() {
+            for code in self.codes_of(Copies::of(bucket, old)).into_iter().flatten() {
+                check_fit(Some(bucket), code, (new, majority(new.into()) as u8), false)?;
+            }
+        }
+        self.retarget_step();
+        self.codes.iter_mut().for_each(Codes::drop_finished);
+        self.check_drains(before)
+    }
+
+    /// A change of N to or from 3 would otherwise convert all partitions of a bucket at once, without steps.
+    fn pin_changing_buckets(&mut self) {
+        let crosses = |[old, new]: &[u8; 2]| (*old == N_OF_DEFAULT_CODE) != (*new == N_OF_DEFAULT_CODE);
+        let changing: BTreeMap<_, _> = self.changing_copies().filter(|(_, n)| crosses(n)).collect();
+        let has_default = |codes: &&mut Codes| codes.targets.contains_key(&None) || codes.recodings.contains_key(&None);
+        if let Some(codes) = self.codes.as_mut().filter(has_default) {
+            for (bucket, [old, _]) in changing {
+                codes.pin(bucket, old);
+            }
+        }
+    }
+
+    /// A member could never hand over its fragments while a slot is empty (rule E6).
+    fn check_drains(&self, before: &Self) -> Result<(), LayoutRefusal> {
+        let drains = self
+            .with_role(MemberRole::Leaving)
+            .into_iter()
+            .any(|node| before.is_serving(node));
+        let widest = self.needed_codes().into_iter().max_by_key(|code| code.width());
+        let left = self.serving().count();
+        match widest.filter(|code| drains && left < usize::from(code.width())) {
+            Some(code) => Err(LayoutRefusal::DrainBelowCode { code, left }),
+            None => Ok(()),
+        }
+    }
+
+    /// The bytes that the slots of codes that are not in use yet will add to the encoding.
+    pub(super) fn coming_slots_bytes(&self) -> usize {
+        let coming = self
+            .needed_codes()
+            .into_iter()
+            .filter(|code| self.slots(Partition(0), *code).is_empty());
+        coming
+            .map(|code| usize::from(code.width()) * self.partition_count())
+            .sum()
+    }
+}

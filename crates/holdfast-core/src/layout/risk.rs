@@ -1,0 +1,95 @@
+//! Finds the partitions in which removing members could lose an acknowledged write (rules G4, E8).
+//!
+//! A write survives W - 1 losses, as W copies or as k + W - 1 fragments. During a conversion a chunk is complete in
+//! its old form until it is complete in the new one, so each form is counted by itself.
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use crate::layout::{CodeFacts, Layout, N_ALL, QuorumsInUse};
+use crate::types::erasure::Code;
+use crate::types::ids::{NodeId, Partition};
+use crate::types::planted::Planted;
+use crate::types::quorum::majority;
+
+/// The fewest lost members that can take a write of this code along. The quorums do not name their buckets, so the
+/// lowest W counts among those that could have the code.
+fn fatal_losses(code: Code, quorums: &QuorumsInUse) -> usize {
+    let fitting = quorums.iter().filter(|(n, _)| *n != N_ALL && *n > code.m());
+    let acknowledged = fitting.map(|(n, w)| usize::from(*w).clamp(1, majority(usize::from(*n))));
+    acknowledged.fold(usize::from(code.m()) + 1, usize::min)
+}
+
+impl Layout {
+    /// The partitions in which these members may hold the only copies of a write, or too many of its fragments.
+    #[must_use]
+    pub fn at_risk(&self, gone: &[NodeId], quorums: &QuorumsInUse) -> Vec<Partition> {
+        self.at_risk_with(gone, quorums, &CodeFacts::default())
+    }
+
+    /// As [`Layout::at_risk`], and counts refilling members and the holders of strays as well.
+    #[must_use]
+    pub fn at_risk_with(&self, gone: &[NodeId], quorums: &QuorumsInUse, facts: &CodeFacts) -> Vec<Partition> {
+        let loses_copies = self.loses_copies(gone, quorums);
+        let counts_slots = !Planted::RemovalCountsNHomes.is(facts.planted);
+        let steady = self
+            .codes
+            .as_ref()
+            .map(|codes| codes.steady_codes())
+            .unwrap_or_default();
+        let loses_fragments = |partition: Partition| {
+            self.codes_in_use().any(|code| {
+                self.lost_fragments(partition, code, gone, facts) >= fatal_losses(code, quorums)
+                    && (steady.contains(&code) || self.is_converting_with(partition, code))
+            })
+        };
+        let is_at_risk = |at: &Partition| loses_copies(*at) || (counts_slots && loses_fragments(*at));
+        self.partitions().filter(is_at_risk).collect()
+    }
+
+    /// Whether these members may hold the only copies of a change of the registry.
+    #[must_use]
+    pub fn is_registry_at_risk(&self, gone: &[NodeId]) -> bool {
+        self.partitions().any(self.loses_copies(gone, &[(N_ALL, N_ALL)].into()))
+    }
+
+    fn loses_copies(&self, gone: &[NodeId], quorums: &QuorumsInUse) -> impl Fn(Partition) -> bool {
+        // While chunks move, each of these may hold chunks of any partition, as did those removed before.
+        let holders = self.chunk_holders().filter(|node| gone.contains(node)).count();
+        let moving = self.moving.filter(|_| holders > 0);
+        let lost_anywhere = moving.map(|moving| holders + usize::from(moving.removed));
+        move |partition: Partition| {
+            quorums.iter().any(|(n, w)| {
+                let homes = self.old_list(partition, *n);
+                let lost = lost_anywhere.unwrap_or_else(|| homes.iter().filter(|home| gone.contains(home)).count());
+                lost >= usize::from(*w).clamp(1, majority(homes.len()))
+            })
+        }
+    }
+
+    /// Whether a conversion may have fragments of a code in a partition.
+    fn is_converting_with(&self, partition: Partition, code: Code) -> bool {
+        let mut recodings = self.codes.iter().flat_map(|codes| codes.recodings.values());
+        self.is_converting_in(partition)
+            || recodings.any(|recoding| recoding.choice_in(partition.0.into()).code() == Some(code))
+    }
+
+    /// How many pieces a chunk of this code may lack without the gone members. It is 0 if they hold none, because
+    /// their removal then loses nothing more.
+    fn lost_fragments(&self, partition: Partition, code: Code, gone: &[NodeId], facts: &CodeFacts) -> usize {
+        let slots = self.slots(partition, code);
+        let may_hold = |node: &NodeId| {
+            slots.contains(&Some(*node))
+                || (self.is_moving_chunks() && self.chunk_holders().any(|holder| holder == *node))
+        };
+        let is_holder = |node: &&NodeId| may_hold(node) || facts.stray_holders.contains(node);
+        let mut lost: BTreeSet<&NodeId> = gone.iter().filter(is_holder).collect();
+        if lost.is_empty() {
+            return 0;
+        }
+        lost.extend(facts.refilling.iter().filter(|node| may_hold(node)));
+        // An empty slot is that of a removed member, so the two numbers overlap.
+        let removed = self.moving.map_or(0, |moving| usize::from(moving.removed));
+        lost.len() + removed.max(self.empty_slots_count(code))
+    }
+}

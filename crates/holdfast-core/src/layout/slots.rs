@@ -1,0 +1,113 @@
+//! The homes of a code's fragments in each partition (rule E2).
+//!
+//! The first k + m members of a preference list hold the slots. Their order is stored, because a fragment that
+//! followed its rank would move whenever a member above it came or went.
+//!
+//! **Invariant**: while some partition has a code, its slots change only when a layout settles, and a member keeps
+//! its slot as long as it stays among the first k + m. A slot is empty only if fewer members serve.
+
+use alloc::vec::Vec;
+
+use crate::layout::{Layout, N_ALL};
+use crate::types::erasure::Code;
+use crate::types::ids::{NodeId, Partition};
+
+/// The home of each fragment of one code, in all partitions. `None` is an empty slot.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Slots {
+    pub(super) width: usize,
+    /// Partition after partition.
+    pub(super) homes: Vec<Option<NodeId>>,
+}
+
+impl Slots {
+    /// The slots of a new code: fragment i lies on the member of rank i.
+    pub(super) fn by_rank(code: Code, lists: &[Vec<NodeId>]) -> Self {
+        let width = usize::from(code.width());
+        let homes = lists
+            .iter()
+            .flat_map(|list| (0..width).map(|rank| list.get(rank).copied()));
+        Self {
+            width,
+            homes: homes.collect(),
+        }
+    }
+
+    /// Gives the vacated slots to the newcomers among the first k + m of these lists.
+    pub(super) fn follow(&mut self, lists: &[Vec<NodeId>]) {
+        for (slots, list) in self.homes.chunks_mut(self.width).zip(lists) {
+            let first = &list[..self.width.min(list.len())];
+            let newcomers: Vec<NodeId> = first
+                .iter()
+                .copied()
+                .filter(|node| !slots.contains(&Some(*node)))
+                .collect();
+            let mut newcomers = newcomers.into_iter();
+            for slot in slots
+                .iter_mut()
+                .filter(|slot| slot.is_none_or(|home| !first.contains(&home)))
+            {
+                *slot = newcomers.next();
+            }
+        }
+    }
+
+    /// The homes of a partition's fragments, by fragment number.
+    #[must_use]
+    pub fn of(&self, partition: Partition) -> &[Option<NodeId>] {
+        let start = usize::from(partition.0) * self.width % self.homes.len();
+        &self.homes[start..start + self.width]
+    }
+
+    /// The number of partitions in which a member has a slot.
+    #[must_use]
+    pub fn count_of(&self, node: NodeId) -> usize {
+        self.homes.iter().filter(|home| **home == Some(node)).count()
+    }
+}
+
+impl Layout {
+    /// The homes of a code's fragments, by fragment number. A joint layout has the old ones. The slice is empty if
+    /// the code is not in use.
+    #[must_use]
+    pub fn slots(&self, partition: Partition, code: Code) -> &[Option<NodeId>] {
+        self.stored_slots(code).map_or(&[], |slots| slots.of(partition))
+    }
+
+    fn stored_slots(&self, code: Code) -> Option<&Slots> {
+        self.codes.as_ref()?.slots.get(&code)
+    }
+
+    /// The slots once this layout is settled. A code that is not in use gets those that it would begin with.
+    #[must_use]
+    pub fn planned_slots(&self, code: Code) -> Slots {
+        let Some(mut slots) = self.stored_slots(code).cloned() else {
+            return Slots::by_rank(code, &self.lists);
+        };
+        slots.follow(&self.lists);
+        slots
+    }
+
+    /// How many slots of a code get another member when this layout settles. Each stands for one k-th of a
+    /// partition's bytes in that code.
+    #[must_use]
+    pub fn moving_slots_count(&self, code: Code) -> usize {
+        let Some(now) = self.stored_slots(code) else { return 0 };
+        let planned = self.planned_slots(code);
+        let pairs = now.homes.iter().zip(&planned.homes);
+        pairs.filter(|(now, then)| then.is_some() && now != then).count()
+    }
+
+    /// How many slots of a code have no member now. The number is the same in every partition.
+    #[must_use]
+    pub fn empty_slots_count(&self, code: Code) -> usize {
+        usize::from(code.width()).saturating_sub(self.old_list(Partition(0), N_ALL).len())
+    }
+
+    /// The planted fault `SlotsByRank`.
+    pub(crate) fn order_slots_by_rank(&mut self) {
+        for (code, slots) in self.codes.iter_mut().flat_map(|codes| &mut codes.slots) {
+            *slots = Slots::by_rank(*code, &self.lists);
+        }
+    }
+}

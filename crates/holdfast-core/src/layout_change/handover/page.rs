@@ -1,0 +1,177 @@
+//! Reads the next page of a handover's walk, and plans what is offered to whom.
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use crate::bodies::handover::ChunkPage;
+use crate::bodies::hints::redirect_chunk_hint;
+use crate::bodies::piece_handover::{PieceHandover, Scope};
+use crate::layout_change::LayoutStep;
+use crate::layout_change::handover::{HandoverOp, Offer, PageTask, WALK};
+use crate::replica::buckets::BucketHomes;
+use crate::replica::chunks::keys::parse_chunk_key;
+use crate::replica::fingerprints::COMPARED_SPACES;
+use crate::replica::layouts::HandoverStage;
+use crate::replica::parts::Parts;
+use crate::replica::rows::held::Held;
+use crate::replica::rows::moved::{PAGE_ROWS_MAX, UNREADABLE, load_for_moved_row, load_page};
+use crate::replica::step::Step;
+use crate::types::fingerprint::Digest;
+use crate::types::ids::{BucketId, NodeId, Partition};
+use crate::types::place::{Place, bucket_of_row};
+use crate::types::planted::Planted;
+use crate::types::storage::Space;
+use crate::wire::load::{KeyRows, Load};
+use crate::wire::message::ComparisonSubject;
+use crate::wire::operation::{OperationEvent, Progress};
+
+/// Which buckets a walk looks at in which partitions. A joint layout drops no rows, because it may be cancelled.
+fn wanted_rows(homes: BucketHomes, me: NodeId, is_hint: bool) -> impl Fn(Partition, BucketId) -> bool {
+    move |partition, id| {
+        let layout = &homes.layout;
+        is_hint || !layout.is_joint() && homes.known_n(id).is_none_or(|n| !layout.is_home(me, partition, n))
+    }
+}
+
+impl HandoverOp {
+    pub(super) fn next_page(&mut self, step: &mut LayoutStep<'_>) -> Progress {
+        let Some(from) = self.walk.from.take() else {
+            return self.next_space(step);
+        };
+        match self.what() {
+            ComparisonSubject::Rows(space) => self.read_rows(step, space, &from),
+            ComparisonSubject::Chunks => self.read_chunks(step, &from),
+        }
+        if !self.offers.is_empty() {
+            let homes: BTreeSet<NodeId> = self
+                .offers
+                .iter()
+                .flat_map(|offer| &offer.homes)
+                .map(|(home, _)| *home)
+                .collect();
+            self.tasks
+                .extend(homes.into_iter().filter(|home| *home != step.me()).map(PageTask::Offer));
+            self.tasks.push_back(PageTask::PlanSends);
+        }
+        self.wait_until(step.now().after_ms(1))
+    }
+
+    /// What [`Self::next_page`] reads. Hints are redirected at once, and rows wait for their homes' answers.
+    pub(super) fn load_for_page(&self, step: &LayoutStep<'_>, from: &[u8]) -> Load {
+        let ComparisonSubject::Rows(space) = self.what() else {
+            return ChunkPage::load(step.replica(), from, PAGE_ROWS_MAX);
+        };
+        let is_hint = WALK[self.walk.at].0 == HandoverStage::Hints;
+        let (is_wanted, from) = (wanted_rows(step.buckets().homes(), step.me(), is_hint), from.to_vec());
+        Load::scan(move |loader| {
+            let keys = load_page(loader, space, &from, &is_wanted);
+            if space == Space::Hints {
+                for held in [Held::AsHome, Held::AsStandIn] {
+                    Load::indexes_for_changes(held, keys.iter().filter_map(|key| place_of(key))).run(loader);
+                }
+            }
+            for key in keys {
+                match (space, parse_chunk_key(&key)) {
+                    (Space::Hints, _) => load_for_moved_row(space, &key, KeyRows::ALL).run(loader),
+                    (Space::ChunkHints, Some((partition, id))) => Load::chunk(partition, id).run(loader),
+                    _ => {}
+                }
+            }
+        })
+    }
+
+    fn read_rows(&mut self, step: &mut LayoutStep<'_>, space: Space, from: &[u8]) {
+        let is_hint = WALK[self.walk.at].0 == HandoverStage::Hints;
+        let is_wanted = wanted_rows(step.buckets().homes(), step.me(), is_hint);
+        // Rows that damage hides can neither be handed over nor bring anything back.
+        let Ok((page, _)) = step.rows().page_of_rows(space, from, is_wanted) else {
+            self.walk.left += 1;
+            return;
+        };
+        self.walk.from = Some(page.to).filter(|to| !to.is_empty());
+        for (key, digest) in page.rows {
+            let Some((partition, bucket)) = bucket_of_row(&key) else {
+                continue;
+            };
+            if !is_hint && COMPARED_SPACES.contains(&space) && digest != UNREADABLE {
+                let homes = step
+                    .buckets()
+                    .known_n(bucket)
+                    .map(|n| step.layout().new_homes(partition, n));
+                self.offer(step, homes, (key, digest), 0);
+                continue;
+            }
+            let is_finished = if is_hint {
+                digest == UNREADABLE || Self::redirect_hint(step, space, &key).is_some()
+            } else {
+                // The new homes have copied the acceptor states, and an unreadable row has nothing to give.
+                step.buckets().known_n(bucket).is_some() && step.replica_mut().drop_moved(space, &key).is_ok()
+            };
+            if !is_finished {
+                self.walk.left += 1;
+            }
+        }
+    }
+
+    /// Owes a hint to the homes of the present layout (rule H2). `None`: that is not possible yet.
+    fn redirect_hint(step: &mut LayoutStep<'_>, space: Space, key: &[u8]) -> Option<()> {
+        match space {
+            _ if step.is_planted(Planted::HintsNotRedirected) => Some(()),
+            Space::ChunkHints => redirect_chunk_hint(step.replica_mut(), key),
+            _ => step.hints_mut().redirect(key),
+        }
+    }
+
+    fn read_chunks(&mut self, step: &mut LayoutStep<'_>, from: &[u8]) {
+        let page = ChunkPage::read(step.replica(), from, PAGE_ROWS_MAX);
+        self.walk.left += page.incomplete_partitions;
+        self.walk.from = page.next;
+        for chunk in page.chunks {
+            self.offer(step, chunk.homes, (chunk.key, Digest::default()), chunk.bytes);
+        }
+        if !page.coded.is_empty() {
+            let scope = if self.left_before.is_some() {
+                Scope::Everything
+            } else {
+                Scope::Count
+            };
+            self.id = step.new_op();
+            self.coded = Some(PieceHandover::new(step.replica(), self.id, page.coded, scope));
+        }
+    }
+
+    /// Passes an event to the coded chunks of the page. When they are finished, its tasks follow.
+    pub(super) fn advance_coded(&mut self, step: &mut LayoutStep<'_>, event: OperationEvent) -> Progress {
+        if let Some(coded) = &mut self.coded {
+            let Some(outcome) = coded.handle(step.replica_mut(), event) else {
+                return Progress::Until(coded.wake_us);
+            };
+            let (walk, stats) = (&mut self.walk, &mut step.work.stats);
+            (walk.left, walk.unsent_bytes) = (walk.left + outcome.left, walk.unsent_bytes + outcome.lacking_bytes);
+            (walk.has_sent, walk.waits_for) = (walk.has_sent || outcome.made > 0, outcome.waits_for.or(walk.waits_for));
+            stats.bytes_moved += outcome.made_bytes;
+            stats.bytes_left = stats.bytes_left.saturating_sub(outcome.made_bytes);
+        }
+        (self.coded, self.id) = (None, step.new_op());
+        self.wait_until(step.now().mono_us)
+    }
+
+    /// Adds a row or chunk to the page. Without `homes` its bucket is unknown, and it waits for the next walk.
+    fn offer(&mut self, step: &LayoutStep<'_>, homes: Option<&[NodeId]>, (key, digest): (Vec<u8>, Digest), bytes: u64) {
+        let Some(homes) = homes else {
+            self.walk.left += 1;
+            return;
+        };
+        let homes = homes.iter().map(|home| (*home, (*home == step.me()).then_some(true)));
+        self.offers.push(Offer {
+            key,
+            digest,
+            bytes,
+            homes: homes.collect(),
+        });
+    }
+}
+
+pub(super) fn place_of(row: &[u8]) -> Option<Place> {
+    Place::parse(row).map(|(place, _)| place)
+}

@@ -1,0 +1,158 @@
+//! What this node remembers of coded pieces between two inputs: damage, work in flight, and the worklist of
+//! strays. `bodies` decides what follows from it.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+use crate::layout::Layout;
+use crate::replica::chunks::Chunks;
+use crate::replica::scan_skipping_corruption::{END, ScannedRow, scan_skipping_corruption};
+use crate::replica::step::Step;
+use crate::types::erasure::{Piece, PieceId, PieceStats};
+use crate::types::ids::{ChunkId, NodeId};
+use crate::types::member::facts::PieceFacts;
+use crate::types::storage::{ReadError, Space, Storage, Visit};
+use crate::wire::message::OpId;
+
+/// A row of [`Space::Meta`] that exists from the loss of a disk until its fragments are made again.
+pub(crate) const REFILLING_KEY: &[u8] = b"refilling-pieces";
+
+/// Damaged pieces that are remembered, and as many that could not be made. The next read or comparison finds
+/// the others again.
+const REMEMBERED_MAX: usize = 16_384;
+
+/// A piece that this node is making.
+pub(crate) struct Making {
+    /// The operations of members that have asked for it.
+    pub(crate) waiters: BTreeSet<(NodeId, OpId)>,
+    pub(crate) is_throttled: bool,
+}
+
+/// The state of [`Space::Strays`].
+#[derive(Default)]
+pub(crate) struct Worklist {
+    /// Its rows. Rows are written without a look at the disk, so only the end of a pass makes this exact.
+    pub(crate) count: u64,
+    /// Rows that were written in this run.
+    pub(crate) added: u64,
+    /// When the next pass may begin, in monotonic microseconds.
+    pub(crate) next_pass_us: u64,
+    pub(crate) is_passing: bool,
+    /// Passes in a row that have dropped nothing.
+    pub(crate) idle_passes: u32,
+}
+
+#[derive(Default)]
+pub(crate) struct PieceWork {
+    pub(crate) stats: PieceStats,
+    pub(crate) making: BTreeMap<PieceId, Making>,
+    pub(crate) strays: Worklist,
+    /// After a lost disk: the members that have compared their chunks with this node (rule E8).
+    pub(crate) refilled_by: Option<BTreeSet<NodeId>>,
+    damaged: BTreeSet<(ChunkId, Piece)>,
+    unmade: BTreeSet<(ChunkId, Piece)>,
+}
+
+impl PieceWork {
+    pub(super) fn read(layout: &Layout, storage: &dyn Storage) -> Self {
+        let mut work = Self::default();
+        if layout.has_codes() {
+            let mut has_strays = false;
+            let scanned = storage.scan(Space::Strays, &[], &END, &mut |_, _| {
+                has_strays = true;
+                Visit::Stop
+            });
+            work.strays.count = u64::from(has_strays || scanned.is_err());
+            work.refilled_by = (storage.get(Space::Meta, REFILLING_KEY) != Ok(None)).then(BTreeSet::new);
+        }
+        work
+    }
+
+    pub(crate) fn stats(&self) -> PieceStats {
+        PieceStats {
+            strays: self.strays.count,
+            missing: self.damaged.union(&self.unmade).count() as u64,
+            ..self.stats
+        }
+    }
+
+    pub(crate) const fn facts(&self) -> PieceFacts {
+        PieceFacts {
+            holds_strays: self.strays.count > 0,
+            is_refilling: self.refilled_by.is_some(),
+        }
+    }
+
+    /// When the next pass through the worklist is due, in monotonic microseconds.
+    pub(crate) fn next_pass_us(&self) -> Option<u64> {
+        (self.strays.count > 0 && !self.strays.is_passing).then_some(self.strays.next_pass_us)
+    }
+
+    pub(crate) fn is_damaged(&self, id: PieceId) -> bool {
+        self.damaged.contains(&(id.chunk, id.piece))
+    }
+
+    /// A piece of a chunk that is known to be damaged.
+    pub(crate) fn damaged_piece(&self, chunk: ChunkId) -> Option<Piece> {
+        let (of, piece) = self.damaged.range((chunk, Piece::Copy)..).next()?;
+        (*of == chunk).then_some(*piece)
+    }
+
+    pub(crate) fn damaged_pieces(&self) -> impl Iterator<Item = (ChunkId, Piece)> + '_ {
+        self.damaged.iter().copied()
+    }
+
+    pub(crate) fn note_damaged(&mut self, id: PieceId) {
+        remember(&mut self.damaged, id);
+    }
+
+    pub(crate) fn note_unmade(&mut self, id: PieceId) {
+        remember(&mut self.unmade, id);
+    }
+
+    /// A piece was written or removed. `None`: all pieces of the chunk were removed.
+    pub(crate) fn forget(&mut self, chunk: ChunkId, piece: Option<Piece>) {
+        for set in [&mut self.damaged, &mut self.unmade] {
+            let of_chunk = set.range((chunk, Piece::Copy)..).take_while(|(of, _)| *of == chunk);
+            let gone: Vec<_> = of_chunk
+                .filter(|(_, other)| piece.is_none_or(|piece| piece == *other))
+                .copied()
+                .collect();
+            for entry in gone {
+                set.remove(&entry);
+            }
+        }
+    }
+
+    /// In another layout other pieces belong here, and strays may have other homes.
+    pub(super) fn forget_layout(&mut self) {
+        self.unmade.clear();
+        self.strays.hurry();
+    }
+}
+
+impl Worklist {
+    /// Ends the pause before the next pass, because a home may be able to confirm now.
+    pub(crate) const fn hurry(&mut self) {
+        (self.next_pass_us, self.idle_passes) = (0, 0);
+    }
+}
+
+fn remember(set: &mut BTreeSet<(ChunkId, Piece)>, id: PieceId) {
+    if set.len() >= REMEMBERED_MAX {
+        set.pop_first();
+    }
+    set.insert((id.chunk, id.piece));
+}
+
+impl Chunks<'_> {
+    /// Up to `count_max` keys of the worklist, from this one on. Its rows are empty, so a damaged one serves as well.
+    pub(crate) fn stray_keys(&self, from: &[u8], count_max: usize) -> Result<Vec<Vec<u8>>, ReadError> {
+        let mut keys = Vec::new();
+        scan_skipping_corruption(self.io().storage(), Space::Strays, from, &END, &mut |key, row| {
+            keys.extend((row != ScannedRow::Hidden).then(|| key.to_vec()));
+            keys.len() < count_max
+        })?;
+        Ok(keys)
+    }
+}

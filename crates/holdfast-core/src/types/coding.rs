@@ -1,0 +1,53 @@
+//! The arithmetic that the core asks for. It touches every byte of a body, so the runtime does it without
+//! the core's lock, by the crate `holdfast-erasure`.
+
+use alloc::vec::Vec;
+use bytes::Bytes;
+use core::ops::Range;
+
+use crate::types::erasure::{Checksums, PieceBody, Stripe};
+use crate::types::planted::Planted;
+
+/// Some consecutive bytes of a fragment.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct FragmentSlice {
+    pub index: u8,
+    /// The offset of the bytes in the fragment.
+    pub from: u32,
+    pub bytes: Bytes,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CodingJob {
+    pub stripe: Stripe,
+    pub task: CodingTask,
+    /// Ignored without the cargo feature `planted`.
+    pub planted: Option<Planted>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum CodingTask {
+    /// Computes the checksums of a whole chunk, and the fragments with these indexes. Data fragments are
+    /// slices of the chunk. New parity is tested by rebuilding data from it (rule E4).
+    Encode { chunk: Bytes, indexes: Range<u8> },
+    /// Puts a range of the chunk together. There is at most one slice of each fragment.
+    ///
+    /// A data fragment that has a slice is covered as far as the range needs it, and is copied. The blocks of
+    /// all others are rebuilt, and must match `checksums`. In that case there are exactly k slices, and each
+    /// covers the offsets of all those whole blocks, as far as its fragment reaches.
+    Assemble {
+        range: Range<u32>,
+        slices: Vec<FragmentSlice>,
+        checksums: Option<Checksums>,
+    },
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum CodingResult {
+    /// In the order of their indexes.
+    Encoded(Vec<PieceBody>),
+    Assembled(Bytes),
+    /// New parity has failed its test, a rebuilt block does not match its checksum, or the slices are too few or
+    /// too short.
+    Mismatch,
+}

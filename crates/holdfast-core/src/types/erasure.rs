@@ -1,0 +1,348 @@
+//! The nouns of erasure coding (rules E1 to E10): codes, pieces, the shape of a stripe, and checksums.
+//!
+//! One chunk is one *stripe*. Its data fragments are runs of the chunk's blocks, so a healthy read decodes
+//! nothing. The arithmetic is in the crate `holdfast-erasure`, because the core never looks into a body.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use bytes::Bytes;
+use core::fmt;
+use core::ops::Range;
+
+use crate::types::ids::{ChunkId, Partition};
+
+/// Each block of a chunk has a checksum, so that reading a small range is cheap (rule D9).
+pub const BLOCK_BYTES: u32 = 64 << 10;
+
+/// A Reed-Solomon code with k data and m parity fragments, of which any k give the chunk back.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct Code {
+    k: u8,
+    m: u8,
+}
+
+impl Code {
+    pub const K_MIN: u8 = 2;
+    pub const K_MAX: u8 = 12;
+    pub const M_MAX: u8 = 4;
+
+    /// `None`: k is not between 2 and 12, or m not between 1 and 4 (rule E1).
+    #[must_use]
+    pub const fn new(k: u8, m: u8) -> Option<Self> {
+        if k >= Self::K_MIN && k <= Self::K_MAX && m >= 1 && m <= Self::M_MAX {
+            Some(Self { k, m })
+        } else {
+            None
+        }
+    }
+
+    /// The number of data fragments.
+    #[must_use]
+    pub const fn k(self) -> u8 {
+        self.k
+    }
+
+    /// The number of parity fragments.
+    #[must_use]
+    pub const fn m(self) -> u8 {
+        self.m
+    }
+
+    /// The number of all fragments.
+    #[must_use]
+    pub const fn width(self) -> u8 {
+        self.k + self.m
+    }
+
+    /// `None`: the code has fewer fragments.
+    #[must_use]
+    pub const fn fragment(self, index: u8) -> Option<Fragment> {
+        if index < self.width() {
+            Some(Fragment { code: self, index })
+        } else {
+            None
+        }
+    }
+
+    /// All fragments, the data first.
+    pub fn fragments(self) -> impl Iterator<Item = Fragment> + Clone {
+        (0..self.width()).map(move |index| Fragment { code: self, index })
+    }
+}
+
+impl fmt::Display for Code {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}+{}", self.k, self.m)
+    }
+}
+
+/// Names one fragment of a stripe.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct Fragment {
+    code: Code,
+    index: u8,
+}
+
+impl Fragment {
+    #[must_use]
+    pub const fn code(self) -> Code {
+        self.code
+    }
+
+    /// Counted from 0. The data fragments come first.
+    #[must_use]
+    pub const fn index(self) -> u8 {
+        self.index
+    }
+
+    #[must_use]
+    pub const fn is_parity(self) -> bool {
+        self.index >= self.code.k
+    }
+}
+
+/// What a disk can hold of a chunk. Pieces sort as their bytes do.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub enum Piece {
+    Copy,
+    Fragment(Fragment),
+}
+
+impl Piece {
+    /// k, m and the index, or zeros for a copy.
+    #[must_use]
+    pub const fn to_bytes(self) -> [u8; 3] {
+        match self {
+            Self::Copy => [0; 3],
+            Self::Fragment(Fragment { code, index }) => [code.k, code.m, index],
+        }
+    }
+
+    /// Undoes [`Self::to_bytes`].
+    #[must_use]
+    pub fn from_bytes(bytes: [u8; 3]) -> Option<Self> {
+        match bytes {
+            [0, 0, 0] => Some(Self::Copy),
+            [k, m, index] => Code::new(k, m)?.fragment(index).map(Self::Fragment),
+        }
+    }
+
+    /// The index of a fragment, or 0.
+    #[must_use]
+    pub const fn index(self) -> u8 {
+        self.to_bytes()[2]
+    }
+
+    #[must_use]
+    pub const fn is_parity(self) -> bool {
+        matches!(self, Self::Fragment(fragment) if fragment.is_parity())
+    }
+
+    /// The bytes of the chunk that this piece holds. Parity has the length of the first data fragment, and
+    /// gets its range.
+    #[must_use]
+    pub fn run(self, chunk_length: u32, block_bytes: u32) -> Range<u32> {
+        match self {
+            Self::Copy => 0..chunk_length,
+            Self::Fragment(Fragment { code, index }) => Stripe {
+                code,
+                chunk_length,
+                block_bytes,
+            }
+            .run(index),
+        }
+    }
+
+    /// The length of this piece in bytes.
+    #[must_use]
+    pub fn length(self, chunk_length: u32, block_bytes: u32) -> u32 {
+        let run = self.run(chunk_length, block_bytes);
+        run.end - run.start
+    }
+}
+
+/// How one chunk is cut into fragments.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Stripe {
+    pub code: Code,
+    pub chunk_length: u32,
+    /// [`BLOCK_BYTES`], except in tests.
+    pub block_bytes: u32,
+}
+
+impl Stripe {
+    /// The bytes of the chunk that a data fragment holds. The runs have whole blocks and are as equal as
+    /// possible, the longer ones first. Parity is as long as the first run, and gets its range.
+    #[must_use]
+    pub fn run(self, index: u8) -> Range<u32> {
+        let (k, blocks) = (u32::from(self.code.k), self.chunk_length.div_ceil(self.block_bytes));
+        let index = if index < self.code.k { u32::from(index) } else { 0 };
+        let start = |index: u32| {
+            let block = index * (blocks / k) + index.min(blocks % k);
+            block.saturating_mul(self.block_bytes).min(self.chunk_length)
+        };
+        start(index)..start(index + 1)
+    }
+
+    /// The length of a fragment in bytes. In the arithmetic, a shorter run counts as padded with zeros.
+    #[must_use]
+    pub fn fragment_length(self, index: u8) -> u32 {
+        let run = self.run(index);
+        run.end - run.start
+    }
+
+    /// The data fragments that hold a range of the chunk, each with its part of that range as offsets in
+    /// the fragment.
+    pub fn cut(self, range: Range<u32>) -> impl Iterator<Item = (u8, Range<u32>)> {
+        (0..self.code.k).filter_map(move |index| {
+            let run = self.run(index);
+            let (from, to) = (range.start.max(run.start), range.end.min(run.end));
+            (from < to).then(|| (index, from - run.start..to - run.start))
+        })
+    }
+}
+
+/// The CRC-64/NVME of each block of a chunk. Every piece carries this list unchanged (rule E4).
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Checksums(pub Arc<[u64]>);
+
+/// Stands for a list of [`Checksums`]. It is part of the disk format.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
+pub struct ChecksumsDigest(pub u64);
+
+impl ChecksumsDigest {
+    /// The checksums are evenly spread already, so mixing them in order is enough. Each step is a
+    /// bijection, so two lists that differ in one checksum never have the same digest.
+    #[must_use]
+    pub fn of(checksums: impl IntoIterator<Item = u64>) -> Self {
+        const ODD: u64 = 0x9e37_79b9_7f4a_7c15;
+        let mix = |digest: u64, checksum: u64| (digest.rotate_left(23) ^ checksum).wrapping_mul(ODD);
+        Self(checksums.into_iter().fold(ODD, mix))
+    }
+}
+
+impl Checksums {
+    #[must_use]
+    pub fn digest(&self) -> ChecksumsDigest {
+        ChecksumsDigest::of(self.0.iter().copied())
+    }
+}
+
+/// All that is needed to verify a piece.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct PieceChecksums {
+    pub of_chunk: Checksums,
+    /// Of the blocks of a parity fragment. Empty for other pieces, whose blocks are the chunk's.
+    pub of_parity: Vec<u64>,
+}
+
+impl PieceChecksums {
+    /// The checksums that the blocks of a piece must have. `None`: the lists do not fit such a piece.
+    #[must_use]
+    pub fn of_piece(&self, piece: Piece, chunk_length: u32, block_bytes: u32) -> Option<&[u64]> {
+        let run = piece.run(chunk_length, block_bytes);
+        let blocks = run.start.div_ceil(block_bytes) as usize..run.end.div_ceil(block_bytes) as usize;
+        let parity_count = if piece.is_parity() { blocks.len() } else { 0 };
+        if self.of_chunk.0.len() != chunk_length.div_ceil(block_bytes) as usize || self.of_parity.len() != parity_count
+        {
+            return None;
+        }
+        Some(if piece.is_parity() {
+            &self.of_parity
+        } else {
+            &self.of_chunk.0[blocks]
+        })
+    }
+}
+
+/// A whole piece, ready to be stored.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct PieceBody {
+    pub piece: Piece,
+    pub checksums: PieceChecksums,
+    pub bytes: Bytes,
+}
+
+/// Names a piece on a disk.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+pub struct PieceId {
+    pub partition: Partition,
+    pub chunk: ChunkId,
+    pub piece: Piece,
+}
+
+impl PieceId {
+    #[must_use]
+    pub const fn of_copy(partition: Partition, chunk: ChunkId) -> Self {
+        Self {
+            partition,
+            chunk,
+            piece: Piece::Copy,
+        }
+    }
+}
+
+/// A read of a piece.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct PieceRange {
+    pub id: PieceId,
+    /// An offset in the piece, not in the chunk.
+    pub from: u32,
+    /// Cut short at the end of the piece.
+    pub length: u32,
+    /// The header and the checksums are wanted, too. For a fragment that takes a second read of the disk.
+    pub with_checksums: bool,
+}
+
+/// What a node has done with pieces since its start, and what it knows to be wrong.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct PieceStats {
+    /// Chunks that this node has written as fragments.
+    pub coded_writes: u64,
+    /// Chunks that it has written as copies instead, because too many homes were away (rule E3).
+    pub fallback_writes: u64,
+    /// Ranges for which it had to rebuild blocks.
+    pub degraded_reads: u64,
+    /// Pieces that it has made as their home (rule E5), and their bytes.
+    pub pieces_made: u64,
+    pub bytes_made: u64,
+    pub strays_dropped: u64,
+    /// About how many chunks have a stray on this disk now.
+    pub strays: u64,
+    /// Pieces that belong on this disk now, and that it could not make or knows to be damaged.
+    pub missing: u64,
+    /// Rebuilt blocks and new parity that failed their check, and were not used (rule E4).
+    pub mismatches: u64,
+    /// How often it has met pieces of one chunk with different checksums (rule E4).
+    pub conflicts: u64,
+    /// How often it has found a chunk short that an object names (rule E7).
+    pub short_chunks: u64,
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::proptest;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn runs_cover_the_chunk_and_differ_by_one_block_at_most(k in 2..=12_u8, chunk_length in 0..400_u32) {
+            let code = Code::new(k, 2).expect("valid");
+            let stripe = Stripe { code, chunk_length, block_bytes: 8 };
+            let runs: Vec<_> = (0..k).map(|index| stripe.run(index)).collect();
+            assert_eq!((runs[0].start, runs[runs.len() - 1].end), (0, chunk_length));
+            assert!(runs.windows(2).all(|pair| pair[0].end == pair[1].start && pair[0].len() >= pair[1].len()));
+            assert!(runs[0].len().div_ceil(8) <= runs[runs.len() - 1].len().div_ceil(8) + 1);
+            assert_eq!(stripe.run(k + 1), runs[0]);
+        }
+    }
+
+    #[test]
+    fn the_digest_is_part_of_the_format() {
+        assert_eq!(
+            ChecksumsDigest::of([1, 2, u64::MAX]),
+            ChecksumsDigest(0x1f54_c0aa_2029_1b38)
+        );
+    }
+}

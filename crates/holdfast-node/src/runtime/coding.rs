@@ -1,0 +1,50 @@
+//! Encodes and rebuilds for the core, without its lock.
+//!
+//! Each job is a task. On a thread of tokio that task runs next, while the bytes are still in the processor's
+//! cache, and no other thread is woken. A thread of the store only hands it over. A chunk takes about a
+//! millisecond, which is less than hashing it took, so it needs no blocking thread.
+
+use bytes::Bytes;
+use holdfast_core::node::Input;
+use holdfast_core::types::coding::CodingJob;
+use holdfast_core::wire::message::OpId;
+use holdfast_erasure::Buffer;
+use holdfast_store::buffers::BodyBuffer;
+
+use super::Inner;
+
+/// Output from the pools, which is neither zeroed nor faulted in.
+struct PooledOutput {
+    buffer: BodyBuffer,
+    length: usize,
+}
+
+impl Buffer for PooledOutput {
+    fn bytes_mut(&mut self) -> &mut [u8] {
+        self.buffer.spare(self.length)
+    }
+
+    fn into_bytes(mut self: Box<Self>) -> Bytes {
+        self.buffer.spare(self.length);
+        self.buffer.advance(self.length);
+        self.buffer.into_bytes()
+    }
+}
+
+fn pooled_output(length: usize) -> Box<dyn Buffer> {
+    let buffer = BodyBuffer::new(length, 0);
+    Box::new(PooledOutput { buffer, length })
+}
+
+impl Inner {
+    pub(super) fn spawn_coding(&self, op: OpId, job: Box<CodingJob>) {
+        let inner = self.itself.clone();
+        self.runtime.spawn(async move {
+            let result = holdfast_erasure::run_in(&job, &pooled_output);
+            drop(job);
+            if let Some(inner) = inner.upgrade() {
+                inner.feed(Input::Coded(op, result));
+            }
+        });
+    }
+}

@@ -1,0 +1,109 @@
+//! The chunks that clients have written in a run with codes, and the losses that each must survive.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use holdfast_core::bodies::placement::{Placement, chunk_partition};
+use holdfast_core::layout::{Layout, LayoutStamp};
+use holdfast_core::types::bucket::BucketSettings;
+use holdfast_core::types::coding::{CodingJob, CodingResult, CodingTask};
+use holdfast_core::types::erasure::{Code, Piece, PieceBody, PieceId, Stripe};
+use holdfast_core::types::ids::{ChunkId, Partition};
+use holdfast_core::wire::request::WriteChunk;
+
+/// A piece, and the number of the machine that holds it.
+pub type HeldPiece = (usize, Piece);
+
+#[derive(Debug)]
+pub struct ChunkTruth {
+    pub id: ChunkId,
+    pub partition: Partition,
+    pub settings: BucketSettings,
+    pub body: Bytes,
+    pub block_bytes: u32,
+    /// The oldest layout that a member had when the first write began.
+    pub since: LayoutStamp,
+    /// So many lost disks it must survive. `None`: it is not acknowledged.
+    pub losses_owed: Option<usize>,
+    /// A collector has asked for its removal. Another checker judges that.
+    pub is_collected: bool,
+    /// Pieces that were lost with a disk. Such a loss is within the promise, so they still count for it.
+    pub lost: Vec<HeldPiece>,
+    /// The parity fragment that a fault has made wrong.
+    pub wrong_parity: Option<PieceBody>,
+    stripes: BTreeMap<Code, Vec<PieceBody>>,
+}
+
+impl ChunkTruth {
+    #[must_use]
+    pub fn new(write: &WriteChunk, layout: &Layout, since: LayoutStamp, block_bytes: u32) -> Self {
+        Self {
+            id: write.id,
+            partition: chunk_partition(layout, write.id),
+            settings: write.settings,
+            body: write.body.clone(),
+            block_bytes,
+            since,
+            losses_owed: None,
+            is_collected: false,
+            lost: Vec::new(),
+            wrong_parity: None,
+            stripes: BTreeMap::new(),
+        }
+    }
+
+    /// Whether the chunk must be readable.
+    #[must_use]
+    pub const fn is_kept(&self) -> bool {
+        self.losses_owed.is_some() && !self.is_collected
+    }
+
+    #[must_use]
+    pub const fn piece_id(&self, piece: Piece) -> PieceId {
+        PieceId {
+            partition: self.partition,
+            chunk: self.id,
+            piece,
+        }
+    }
+
+    #[must_use]
+    pub fn placement<'a>(&self, layout: &'a Layout) -> Placement<'a> {
+        let copies = Placement::of_chunk(layout, self.id, self.settings.copies());
+        copies.with_length(self.body.len() as u32, self.block_bytes)
+    }
+
+    /// The right fragments of a code.
+    pub fn stripe(&mut self, code: Code) -> &[PieceBody] {
+        let fragments = self.stripes.entry(code);
+        fragments.or_insert_with(|| encode(code, self.body.clone(), self.block_bytes))
+    }
+}
+
+/// All fragments of these bytes.
+fn encode(code: Code, chunk: Bytes, block_bytes: u32) -> Vec<PieceBody> {
+    let job = CodingJob {
+        stripe: Stripe {
+            code,
+            chunk_length: chunk.len() as u32,
+            block_bytes,
+        },
+        task: CodingTask::Encode {
+            chunk,
+            indexes: 0..code.width(),
+        },
+        planted: None,
+    };
+    match holdfast_erasure::run(&job) {
+        CodingResult::Encoded(fragments) => fragments,
+        other => panic!("the codec fails without a fault: {other:?}"),
+    }
+}
+
+/// Empty in a run without codes.
+#[derive(Debug, Default)]
+pub struct ChunksTruth {
+    pub by_id: BTreeMap<ChunkId, ChunkTruth>,
+    /// In the order of their acknowledgement.
+    pub acked: Vec<ChunkId>,
+}

@@ -1,0 +1,82 @@
+//! Chunk operations of disks, and the checks of garbage collection.
+
+use holdfast_core::layout::LayoutStamp;
+use holdfast_core::node::Input;
+use holdfast_core::types::ids::{ChunkId, Partition};
+use holdfast_core::types::storage::ChunkToken;
+use holdfast_store::MemoryStore;
+use holdfast_store::memory::{ChunkFault, StoreEvent};
+
+use super::lifecycle::LIVES_KEPT_FEW;
+use super::{Process, World};
+use crate::checkers::{Promise, forgotten};
+use crate::coverage::Situation;
+use crate::monitor::Monitor;
+use crate::truth::EPOCH_MS;
+
+impl World {
+    /// Checks the chunk operations that a node has begun in a step under this stamp.
+    pub(super) fn check_chunk_operations(&mut self, monitor: &mut Monitor, member: usize, stamp: LayoutStamp) {
+        for mut chunks in self.members[member].disk.take_removals() {
+            chunks.retain(|chunk| !self.is_handed_over(member, *chunk));
+            self.check_removal(monitor, chunks);
+        }
+        self.members[member].disk.stamp = Some(stamp);
+        self.check_new_pieces(monitor, member);
+        self.count_piece_work(monitor, member);
+    }
+
+    /// Checks a removal against all disks, once: every member is asked to remove the same chunks.
+    fn check_removal(&mut self, monitor: &mut Monitor, chunks: Vec<(Partition, ChunkId)>) {
+        if chunks.is_empty() || self.removed_last == chunks {
+            return;
+        }
+        let members = self
+            .members
+            .iter()
+            .enumerate()
+            .filter(|(_, of)| !of.is_old_copy && self.layout.role(of.id).is_some());
+        let disks: Vec<(usize, &MemoryStore)> = members.map(|(member, of)| (member, &of.disk.store)).collect();
+        let found = forgotten::check(&disks, &chunks);
+        monitor.report(self.now_us, Promise::LiveChunksKept, found);
+        self.removed_last = chunks;
+    }
+
+    /// Garbage that should have been collected: a chunk, a tombstone, a closed upload or an old
+    /// life.
+    pub fn dead_chunk(&self) -> Option<String> {
+        let disks: Vec<&MemoryStore> = self.members.iter().map(|of| &of.disk.store).collect();
+        let now_ms = EPOCH_MS + self.now_us / 1_000;
+        // Homes collect no garbage in a deleted bucket whose name was reused.
+        let is_past = |bucket| {
+            let mut members = self.members.iter();
+            members.any(|of| matches!(&of.process, Process::Up(node) if node.registry().is_past(bucket)))
+        };
+        forgotten::check_gone(&disks, self.layout.partition_count(), now_ms)
+            .or_else(|| forgotten::check_no_tombstone(&disks, now_ms, is_past))
+            .or_else(|| forgotten::check_no_closed_upload(&disks, is_past))
+            .or_else(|| forgotten::check_no_old_lives(&disks, LIVES_KEPT_FEW))
+    }
+
+    pub(super) fn chunk_done(&mut self, monitor: &mut Monitor, member: usize, incarnation: u32, token: ChunkToken) {
+        let of = &mut self.members[member];
+        if of.incarnation != incarnation {
+            return;
+        }
+        let fails = self.rng.per_mille(of.chunk_errors) || of.refuses_writes;
+        let fault = if fails { ChunkFault::Io } else { ChunkFault::None };
+        match of.disk.store.complete_chunk_op(token, fault) {
+            Some(StoreEvent::ChunkWritten(token, result)) => {
+                self.feed(monitor, member, Input::ChunkWritten(token, result));
+            }
+            Some(StoreEvent::ChunkRead(token, result)) => self.feed(monitor, member, Input::ChunkRead(token, result)),
+            Some(StoreEvent::PieceRead(token, result)) => self.feed(monitor, member, Input::PieceRead(token, result)),
+            Some(StoreEvent::ChunksRemoved(token, result)) => {
+                self.check_dropped(monitor, member, token, result.is_ok());
+                monitor.coverage.note(Situation::ChunksForgotten);
+                self.feed(monitor, member, Input::ChunksRemoved(token, result));
+            }
+            Some(StoreEvent::Synced(_)) | None => {}
+        }
+    }
+}

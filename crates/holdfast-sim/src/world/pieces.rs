@@ -1,0 +1,249 @@
+//! Shows the checkers of a run with codes what happens to chunks. A chunk is checked only when it can have become
+//! less safe: when it is acknowledged, when a piece is removed, and when a member leaves.
+
+use holdfast_core::layout::{Layout, MemberRole};
+use holdfast_core::types::erasure::PieceBody;
+use holdfast_core::types::ids::ChunkId;
+use holdfast_core::types::storage::ChunkToken;
+use holdfast_core::wire::effect::ClientToken;
+use holdfast_core::wire::request::{Answer, ClientRequest, ReadFault, Request, WriteFault};
+use holdfast_store::memory::MemoryPiece;
+
+use super::{InFlight, SimulatedMachine, World};
+use crate::checkers::{Promise, pieces};
+use crate::coverage::Situation;
+use crate::monitor::Monitor;
+use crate::trace_text;
+use crate::truth::chunks::{ChunkTruth, HeldPiece};
+
+/// With this deadline a write has the time to try the homes of its fragments, those of its copies, and stand-ins.
+pub const PATIENT_DEADLINE_MS: u32 = 10_000;
+
+/// Nodes have noticed the end of a fault after this long.
+const RECOVERED_US: u64 = 10_000_000;
+
+/// A client's request for a chunk.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum ChunkRequest {
+    Write { id: ChunkId, deadline_ms: u32 },
+    Read { id: ChunkId, was_acked: bool },
+}
+
+impl World {
+    pub(super) fn note_chunk_request(&mut self, monitor: &mut Monitor, token: ClientToken, request: &ClientRequest) {
+        let chunk = self.begin_chunk_request(monitor, request);
+        self.in_flight.entry(token).and_modify(|asked| asked.chunk = chunk);
+    }
+
+    fn begin_chunk_request(&self, monitor: &mut Monitor, request: &ClientRequest) -> Option<ChunkRequest> {
+        let block_bytes = self.plan.erasure.as_ref()?.block_bytes;
+        match &request.what {
+            Request::WriteChunk(write) => {
+                let layouts = self.members.iter().filter(|of| of.may_run());
+                let layouts = layouts.filter_map(|of| of.layout.as_ref().or(of.first_layout.as_ref()));
+                let since = layouts.map(|layout| layout.stamp()).min()?;
+                let chunk = monitor.chunks.by_id.entry(write.id);
+                chunk.or_insert_with(|| ChunkTruth::new(write, &self.layout, since, block_bytes));
+                let (id, deadline_ms) = (write.id, request.deadline_ms);
+                Some(ChunkRequest::Write { id, deadline_ms })
+            }
+            Request::ReadChunk(read) => Some(ChunkRequest::Read {
+                id: read.id,
+                was_acked: monitor.chunks.by_id.get(&read.id)?.is_kept(),
+            }),
+            _ => None,
+        }
+    }
+
+    /// Checks the answer to a request for a chunk. Returns whether the request may fail because the chunk is garbage.
+    pub(super) fn check_chunk_answer(&self, monitor: &mut Monitor, asked: &InFlight, answer: &Answer) -> bool {
+        match (asked.chunk, answer) {
+            (Some(ChunkRequest::Write { id, .. }), Answer::ChunkWritten) => self.chunk_acknowledged(monitor, id),
+            (Some(ChunkRequest::Write { id, deadline_ms }), Answer::WriteFailed(error)) => {
+                let chunk = &monitor.chunks.by_id[&id];
+                if deadline_ms >= PATIENT_DEADLINE_MS
+                    && error.fault != WriteFault::CommitDeadlinePassed
+                    && self.has_reached_w_nodes(asked, chunk)
+                {
+                    let (member, chunk) = (asked.member, trace_text::chunk(id));
+                    let what = format!("n{member} reaches W nodes, but fails to write {chunk}: {error:?}");
+                    monitor.violated(self.now_us, Promise::ChunksWritable, what);
+                }
+            }
+            (Some(ChunkRequest::Read { id, was_acked }), Answer::ReadFailed(fault)) => {
+                if monitor.chunks.by_id[&id].is_collected {
+                    return true;
+                }
+                if was_acked && *fault == ReadFault::Lost {
+                    let what = format!("n{} says that {} is lost", asked.member, trace_text::chunk(id));
+                    monitor.violated(self.now_us, Promise::SurvivorsFound, what);
+                }
+            }
+            _ => {}
+        }
+        false
+    }
+
+    /// Whether W nodes that may take a copy were well, and connected to the coordinator, during a whole request.
+    fn has_reached_w_nodes(&self, asked: &InFlight, chunk: &ChunkTruth) -> bool {
+        let is_good = |member: usize| {
+            let of = &self.members[member];
+            let good_since_us = if member == asked.member {
+                of.runs_since(self.now_us)
+            } else {
+                self.pair(asked.member, member).good_since_us
+            };
+            good_since_us.is_some_and(|since_us| since_us.max(of.struck_us) + RECOVERED_US <= asked.arrival_us)
+                && of.has_sound_disk()
+                && of.adopted_us < asked.arrival_us
+                && of.layout.as_ref().is_some_and(|own| own.stamp() == self.layout.stamp())
+        };
+        if self.is_gateway(asked.member) || self.layout.is_joint() || !is_good(asked.member) {
+            return false;
+        }
+        let copies = chunk.settings.copies();
+        let takers = self.layout.serving().filter(|member| {
+            let may_take = chunk.settings.sloppy || self.layout.is_home(member.id, chunk.partition, copies);
+            may_take && self.number_of(member.id).is_some_and(is_good)
+        });
+        let mut hosts: Vec<&String> = takers.map(|member| &member.host).collect();
+        hosts.sort_unstable();
+        hosts.dedup();
+        hosts.len()
+            >= self
+                .layout
+                .settled_settings(chunk.settings)
+                .w
+                .max(chunk.settings.w)
+                .into()
+    }
+
+    fn chunk_acknowledged(&self, monitor: &mut Monitor, id: ChunkId) {
+        let chunk = monitor.chunks.by_id.get_mut(&id).expect("it was requested");
+        if chunk.losses_owed.is_some() || chunk.is_collected {
+            return;
+        }
+        let layouts = || monitor.layouts.since(chunk.since);
+        let losses = layouts().map(|layout| pieces::losses_when_written(chunk, layout)).min();
+        let (losses, held) = (losses.unwrap_or(0), self.counted_pieces(chunk));
+        let code_in = |layout: &Layout| chunk.placement(layout).code();
+        let is_placement_known =
+            !self.plan.changes_members() && layouts().all(|of| code_in(of) == code_in(&self.layout));
+        let found = pieces::check_disks(chunk, &held, losses).or_else(|| {
+            let members = is_placement_known.then(|| self.layout.members())?;
+            pieces::check_sites(chunk, &held, &self.layout, members, !self.plan.hosts.is_empty())
+        });
+        chunk.losses_owed = Some(losses);
+        monitor.chunks.acked.push(id);
+        monitor.report(self.now_us, Promise::ChunksSurvive, found);
+    }
+
+    fn pieces_on(&self, chunk: &ChunkTruth, counts: impl Fn(&SimulatedMachine) -> bool) -> Vec<HeldPiece> {
+        let machines = self.members.iter().enumerate().filter(|(_, of)| counts(of));
+        let held = machines.flat_map(|(machine, of)| {
+            let stored = of.disk.stored((chunk.partition, chunk.id));
+            let pieces = stored.into_iter().flat_map(|stored| stored.pieces);
+            pieces.map(move |stored| (machine, stored.piece))
+        });
+        held.collect()
+    }
+
+    /// The pieces on the members' disks, and those that a fault has taken.
+    fn counted_pieces(&self, chunk: &ChunkTruth) -> Vec<HeldPiece> {
+        let mut held = self.pieces_on(chunk, |of| of.was_removed || self.layout.role(of.id).is_some());
+        held.extend(&chunk.lost);
+        held
+    }
+
+    /// Whether the other members have enough intact pieces of a chunk that must be kept.
+    pub(super) fn survives_without(&self, machine: usize, chunk: &ChunkTruth) -> bool {
+        let others = self.pieces_on(chunk, |of| {
+            of.id != self.ids[machine] && self.layout.role(of.id).is_some()
+        });
+        let wrong = chunk.wrong_parity.as_ref().map(|wrong| wrong.piece);
+        let pieces = others.iter().map(|(_, piece)| *piece);
+        chunk.is_kept() && pieces::is_recoverable(pieces.filter(|piece| Some(*piece) != wrong))
+    }
+
+    /// Checks the pieces that a node has given to its disk in a step.
+    pub(super) fn check_new_pieces(&mut self, monitor: &mut Monitor, member: usize) {
+        for (id, body) in self.members[member].disk.take_new_pieces() {
+            let Some(chunk) = monitor.chunks.by_id.get_mut(&id) else {
+                continue;
+            };
+            let found = pieces::check_new(chunk, &body).map(|what| format!("n{member} {what}"));
+            let is_mended = |wrong: &PieceBody| body != *wrong && body.piece == wrong.piece;
+            let is_mended = chunk.wrong_parity.as_ref().is_some_and(is_mended);
+            monitor.coverage.add(Situation::ParityMended, is_mended.into());
+            monitor.report(self.now_us, Promise::PiecesRight, found);
+        }
+    }
+
+    /// Checks the chunks of which a disk has just removed pieces.
+    pub(super) fn check_dropped(&mut self, monitor: &mut Monitor, member: usize, token: ChunkToken, is_done: bool) {
+        let Some((ids, stamp)) = self.members[member].disk.take_drop(token).filter(|_| is_done) else {
+            return;
+        };
+        for id in ids {
+            let Some(chunk) = monitor.chunks.by_id.get_mut(&id).filter(|chunk| chunk.is_kept()) else {
+                continue;
+            };
+            let layouts = monitor.layouts.since(stamp);
+            chunk.losses_owed = layouts.map(|layout| pieces::losses_when_complete(chunk, layout)).min();
+            let found = pieces::check_disks(chunk, &self.counted_pieces(chunk), chunk.losses_owed.unwrap_or(0));
+            let found = found.map(|what| format!("after a drop by n{member}, {what}"));
+            monitor.report(self.now_us, Promise::ChunksSurvive, found);
+        }
+    }
+
+    /// Follows the newest layout. A member that has left in order takes nothing along that was owed.
+    pub(super) fn check_departures(&mut self, monitor: &mut Monitor, before: &Layout) {
+        for of in &mut self.members {
+            of.was_removed |= self.layout.role(of.id) == Some(MemberRole::Gone);
+        }
+        if before
+            .members()
+            .iter()
+            .all(|member| self.layout.role(member.id).is_some())
+        {
+            return;
+        }
+        let mut kept = monitor.chunks.by_id.values().filter(|chunk| chunk.is_kept());
+        let found = kept.find_map(|chunk| {
+            // A removal may have left a slot empty, and a drain that had begun before does not wait for that (rule E8).
+            let slots = chunk.placement(&self.layout).pieces();
+            let empty_count = slots.filter(|(_, home)| home.is_none()).count();
+            let losses = pieces::losses_when_complete(chunk, &self.layout).saturating_sub(empty_count);
+            let losses = losses.min(chunk.losses_owed?);
+            pieces::check_disks(chunk, &self.counted_pieces(chunk), losses)
+        });
+        let found = found.map(|what| format!("after a member has left, {what}"));
+        monitor.report(self.now_us, Promise::ChunksSurvive, found);
+    }
+
+    /// A fault takes the disk of a machine.
+    pub(super) fn note_lost_pieces(&self, monitor: &mut Monitor, machine: usize) {
+        for id in self.members[machine].disk.store.pieces().map(MemoryPiece::id) {
+            let chunk = monitor.chunks.by_id.entry(id.chunk);
+            chunk.and_modify(|chunk| chunk.lost.push((machine, id.piece)));
+        }
+    }
+
+    /// In a silent cluster each home holds its piece, and nothing else.
+    pub fn check_pieces_at_rest(&self, monitor: &mut Monitor) {
+        let found = monitor.chunks.by_id.values().find_map(|chunk| {
+            let was_hinted = |machine: usize| self.members[machine].disk.was_hinted(chunk.id);
+            // A copy may be synced before its row of the worklist. It was not acknowledged then, and the sweep finds it.
+            let awaits_sweep = |machine: usize| self.members[machine].has_lost_batches && !self.plan.forgets();
+            pieces::check_at_rest(
+                chunk,
+                &self.pieces_on(chunk, |_| true),
+                &self.layout,
+                &self.ids,
+                was_hinted,
+                awaits_sweep,
+            )
+        });
+        monitor.report(self.now_us, Promise::PiecesAtHome, found);
+    }
+}

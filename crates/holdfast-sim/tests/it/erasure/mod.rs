@@ -1,0 +1,12 @@
+//! Stories about coded chunks (rules E1 to E10).
+//!
+//! Most of them follow one chunk, and end by looking at the disks: how many of them could be lost now?
+
+mod conversion;
+mod dropping;
+mod members;
+mod one_chunk;
+mod reads;
+mod repairs;
+mod surveys;
+mod writes;

@@ -1,0 +1,115 @@
+//! A chunk is called short only if it is, and then it holds up a drain only if an object names it (rule E7).
+
+use holdfast_core::layout::LayoutEdit::{CancelConversion, Drain};
+use holdfast_core::types::erasure::Piece;
+use holdfast_core::types::event::ClusterEvent;
+use holdfast_core::types::planted::Planted;
+use holdfast_core::wire::layout_message::LayoutReply;
+use holdfast_core::wire::message::Message;
+use holdfast_core::wire::piece_message::PieceRequest;
+use holdfast_core::wire::request::{Answer, ReadFault, Request};
+
+use super::one_chunk::{
+    blind_read, body, coded, commit, convert, copied, edit, erase, happens, holdings, is_at_rest, is_make, is_write,
+    piece_request, pieces, wait_for, write,
+};
+use crate::planted::holds_only_without;
+use crate::small_cluster::{SmallCluster, key, node_at};
+
+/// Delays the surveys of `reader` to these members. No report arrives either, so the step of a conversion
+/// stays open.
+fn delay_surveys(cluster: &mut SmallCluster, reader: usize, members: [usize; 3], delays_makes: bool) {
+    cluster.delay(move |from, to, message| match message {
+        Message::LayoutReply { result, .. } => matches!(result, Ok(LayoutReply::Report(_))),
+        _ if is_make(message) => delays_makes,
+        _ => {
+            let is_survey = matches!(piece_request(message), Some(PieceRequest::Survey { .. }));
+            is_survey && from == reader && members.contains(&to)
+        }
+    });
+}
+
+/// During a conversion to 4+2, the new homes answer a reader before they make their fragments. The old homes
+/// have not answered yet, but have dropped their copies, and hold only three fragments.
+fn miss_the_pieces_once(cluster: &mut SmallCluster, [a, b, c, .., reader]: [usize; 7]) {
+    write(cluster, a);
+    cluster.delay(|_, _, message| is_make(message));
+    convert(cluster, a, 4, 2);
+    cluster.pass_ms(3_000);
+    delay_surveys(cluster, reader, [a, b, c], true);
+    cluster.begin(1, reader, Request::ReadChunk(blind_read()));
+    delay_surveys(cluster, reader, [a, b, c], false);
+    cluster.deliver_delayed();
+    wait_for(cluster, |cluster| !holdings(cluster).concat().contains(&Piece::Copy));
+}
+
+#[test]
+fn a_reader_finds_a_chunk_that_is_converted_during_its_survey() {
+    holds_only_without(Planted::OneSurvey, copied::<7>, |cluster, roles| {
+        miss_the_pieces_once(cluster, roles);
+        cluster.end_delays();
+        cluster.answer() == Answer::ChunkRead(body())
+    });
+}
+
+/// In the second pass the old homes answer before they make their copies again, and the others after they have
+/// dropped their fragments.
+#[test]
+fn a_reader_finds_a_chunk_that_is_converted_back_during_its_second_survey() {
+    holds_only_without(Planted::SurveyAcrossLayouts, copied::<7>, |cluster, roles| {
+        let [a, _, _, d, e, f, reader] = roles;
+        miss_the_pieces_once(cluster, roles);
+        delay_surveys(cluster, reader, [d, e, f], false);
+        cluster.deliver_delayed();
+        edit(cluster, a, CancelConversion);
+        wait_for(cluster, |cluster| {
+            [d, e, f].iter().all(|home| pieces(cluster, *home).is_empty())
+        });
+        assert_eq!(cluster.answers(), [], "the reader is still waiting");
+        cluster.end_delays();
+        cluster.answer() == Answer::ChunkRead(body())
+    });
+}
+
+#[test]
+fn a_reader_waits_for_a_fragment_that_is_being_written() {
+    let fault = Planted::SurveyIgnoresArrivals;
+    holds_only_without(fault, coded::<2, 2, 4>, |cluster, [a, b, c, d]| {
+        cluster.stall_chunks(d, is_write);
+        write(cluster, a);
+        [b, c].into_iter().for_each(|home| erase(cluster, home));
+        cluster.begin(1, a, Request::ReadChunk(blind_read()));
+        cluster.pass_ms(200);
+        cluster.resume_chunks();
+        cluster.answer() == Answer::ChunkRead(body())
+    });
+}
+
+/// Leaves one fragment of the chunk, and drains its home. Returns whether the drain ends.
+fn is_drained_with_short_chunk(cluster: &mut SmallCluster, [a, b, c, _]: [usize; 4]) -> bool {
+    [b, c].into_iter().for_each(|home| erase(cluster, home));
+    let answer = cluster.ask(b, Request::ReadChunk(blind_read()));
+    assert_eq!(answer, Answer::ReadFailed(ReadFault::Lost));
+    edit(cluster, b, Drain(node_at(a)));
+    happens(cluster, 30_000, |cluster| is_at_rest(cluster.nodes[b].0.layout()))
+}
+
+#[test]
+fn the_rest_of_a_failed_upload_holds_up_no_drain() {
+    holds_only_without(Planted::ShortStripeAwaited, coded::<2, 1, 4>, |cluster, roles| {
+        write(cluster, 0);
+        let is_drained = is_drained_with_short_chunk(cluster, roles);
+        assert!(!cluster.events.contains(&ClusterEvent::ChunkShort { of: key("k") }));
+        is_drained
+    });
+}
+
+#[test]
+fn a_short_chunk_of_an_object_is_reported_and_keeps_its_holder() {
+    let (mut cluster, roles) = coded::<2, 1, 4>(None);
+    write(&mut cluster, 0);
+    commit(&mut cluster, 0);
+    assert!(!is_drained_with_short_chunk(&mut cluster, roles));
+    assert!(cluster.events.contains(&ClusterEvent::ChunkShort { of: key("k") }));
+    assert_eq!(pieces(&cluster, roles[0]).len(), 1);
+}

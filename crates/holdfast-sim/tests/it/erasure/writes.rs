@@ -1,0 +1,136 @@
+//! An acknowledged write survives what W copies survive, as fragments or as copies (rule E3).
+
+use holdfast_core::layout::LayoutEdit::Drain;
+use holdfast_core::types::erasure::Piece;
+use holdfast_core::types::planted::Planted;
+use holdfast_core::wire::layout_message::LayoutRequest;
+use holdfast_core::wire::message::Message;
+use holdfast_core::wire::piece_message::PieceRequest;
+
+use super::one_chunk::{
+    BLOCK_BYTES, body, chunk, coded, destroy, edit, holdings, is_in_place, is_make, is_read, on_hosts, piece_request,
+    pieces, survives, survives_loss_of, wait_for, wait_for_layout, write, write_as,
+};
+use crate::planted::holds_only_without;
+use crate::small_cluster::{SmallCluster, node_at};
+
+fn is_body(message: &Message) -> bool {
+    matches!(message, Message::WriteChunk { .. }) || matches!(piece_request(message), Some(PieceRequest::Write(..)))
+}
+
+#[test]
+fn a_write_gives_each_home_its_fragment_and_nothing_else() {
+    let (mut cluster, [.., outsider]) = coded::<4, 2, 7>(None);
+    write(&mut cluster, outsider);
+    assert!(is_in_place(&cluster, outsider) && survives(&cluster, 2));
+    let stored = cluster.nodes.iter().flat_map(|(_, store)| store.pieces());
+    let bytes: usize = stored.map(|stored| stored.body.bytes.len()).sum();
+    assert_eq!(bytes, body().len() + 4 * BLOCK_BYTES as usize);
+    let stats = cluster.nodes[outsider].0.piece_stats();
+    assert_eq!((stats.coded_writes, stats.fallback_writes), (1, 0));
+}
+
+#[test]
+fn a_chunk_of_fewer_than_k_blocks_keeps_its_copies() {
+    let (mut cluster, [a, b, c, d]) = coded::<2, 2, 4>(None);
+    write_as(&mut cluster, d, chunk(), body().slice(..2 * BLOCK_BYTES as usize - 1));
+    cluster.pass_ms(10_000);
+    assert!([a, b, c].iter().all(|home| pieces(&cluster, *home) == [Piece::Copy]));
+    assert_eq!(pieces(&cluster, d), []);
+    assert_eq!(cluster.nodes[a].0.piece_stats().strays, 0);
+}
+
+#[test]
+fn a_home_that_missed_its_fragment_makes_it_when_it_returns() {
+    let (mut cluster, [a, b, c, d]) = coded::<2, 2, 4>(None);
+    cluster.isolate(b);
+    write(&mut cluster, a);
+    assert!(!holdings(&cluster).concat().contains(&Piece::Copy));
+    cluster.pass_ms(10_000);
+    [a, c, d].into_iter().for_each(|other| cluster.join(b, other));
+    wait_for(&mut cluster, |cluster| is_in_place(cluster, a));
+}
+
+/// The worklist is on disk, so the conversion follows although both holders restart.
+#[test]
+fn a_minority_writes_copies_that_become_fragments_when_the_homes_return() {
+    let (mut cluster, [a, b, c, d, e]) = coded::<3, 2, 5>(None);
+    [a, b, c].into_iter().for_each(|home| cluster.isolate(home));
+    write(&mut cluster, d);
+    assert!(survives(&cluster, 1) && is_read(&mut cluster, e));
+    assert_eq!(cluster.nodes[d].0.piece_stats().fallback_writes, 1);
+    cluster.pass_ms(10_000);
+    for holder in [d, e] {
+        assert!(pieces(&cluster, holder).contains(&Piece::Copy));
+        assert!(cluster.nodes[holder].0.hints().is_empty());
+        assert_eq!(cluster.nodes[holder].0.piece_stats().strays, 1);
+    }
+    [d, e, a, b, c].into_iter().for_each(|node| cluster.restart(node));
+    let has_strays = |cluster: &SmallCluster| cluster.nodes.iter().any(|(node, _)| node.piece_stats().strays > 0);
+    wait_for(&mut cluster, |cluster| is_in_place(cluster, a) && !has_strays(cluster));
+    [d, e].into_iter().for_each(|holder| destroy(&mut cluster, holder));
+    assert!(is_read(&mut cluster, a));
+}
+
+/// Two of four homes hear nothing of the write, so exactly k fragments are synced.
+#[test]
+fn k_fragments_are_no_quorum_and_count_for_no_copies() {
+    for fault in [Planted::AckAtK, Planted::FragmentsCountAsCopies] {
+        holds_only_without(fault, coded::<2, 2, 4>, |cluster, [a, _, c, d]| {
+            cluster.delay(move |_, to, message| [c, d].contains(&to) && is_body(message));
+            write(cluster, a);
+            survives(cluster, 1)
+        });
+    }
+}
+
+/// The stripe survives the loss of either host, but three of its fragments do not.
+#[test]
+fn the_counted_fragments_survive_the_loss_of_a_host() {
+    let fault = Planted::FragmentsCountedWithoutHosts;
+    holds_only_without(fault, on_hosts::<2, 2, 4, 2>, |cluster, [a, .., d]| {
+        cluster.delay(move |_, to, message| to == d && is_body(message));
+        write(cluster, a);
+        (0..2).all(|host| survives_loss_of(cluster, |at| at % 2 == host))
+    });
+}
+
+/// The coordinator is a spare that has missed a drain. It sends a fragment to the leaving member, which has
+/// handed over already and would take the fragment along.
+#[test]
+fn a_coordinator_with_an_older_layout_writes_to_the_new_homes() {
+    holds_only_without(Planted::WriteWithOlderStamp, coded::<2, 1, 4>, |cluster, [a, b, ..]| {
+        let spare = cluster.nodes.len();
+        cluster.add_spare();
+        cluster.pass_ms(5_000);
+        let is_news = move |to, message: &Message| to == spare && matches!(message, Message::Layout { .. });
+        cluster.delay(move |_, to, message| is_news(to, message));
+        edit(cluster, a, Drain(node_at(b)));
+        wait_for_layout(cluster, a, |layout| layout.is_moving_chunks());
+
+        // The layout without the drained member is not chosen before the write has ended.
+        let is_vote = |message: &Message| matches!(message, Message::Layout { ask, .. } if matches!(**ask, LayoutRequest::Prepare(_)));
+        cluster.delay(move |_, to, message| is_vote(message) || is_news(to, message));
+        wait_for(cluster, |cluster| {
+            cluster.delayed.iter().any(|(.., envelope)| is_vote(&envelope.message))
+        });
+        cluster.delay(move |_, _, message| is_vote(message) || is_make(message));
+        write(cluster, spare);
+        cluster.delay(|_, _, message| is_make(message));
+        wait_for_layout(cluster, a, |layout| layout.role(node_at(b)).is_none());
+        destroy(cluster, b);
+        survives(cluster, 1)
+    });
+}
+
+#[test]
+fn parity_that_fails_its_test_is_not_stored() {
+    holds_only_without(Planted::ParityUntested, coded::<2, 2, 4>, |cluster, [a, b, c, _]| {
+        cluster.has_faulty_codec = true;
+        write(cluster, a);
+        cluster.has_faulty_codec = false;
+        wait_for(cluster, |cluster| is_in_place(cluster, a));
+        [a, b].into_iter().for_each(|home| destroy(cluster, home));
+        is_read(cluster, c)
+    });
+}

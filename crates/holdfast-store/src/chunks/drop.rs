@@ -1,0 +1,65 @@
+//! Drops single pieces of chunks that live on (rule E6).
+//!
+//! `remove.rs` may leave an index entry without its record. That is harmless for a deleted chunk, but a node would
+//! confirm a dropped piece by such an entry, and other nodes would then drop theirs. So here the entry goes first:
+//!
+//! 1. One synced batch replaces each entry by a *drop marker* with the same value. From then on the piece is gone.
+//! 2. The records become holes, which are synced. *Crash: a start finds the markers and does this.*
+//! 3. The markers are removed, without a sync.
+
+use bytes::Bytes;
+use holdfast_core::types::storage::{ChunkWriteError, Visit};
+use tracing::warn;
+
+use super::append::ChunkAppender;
+use super::remove::{FoundPiece, Removal, make_holes, sync_holes};
+use super::{ChunkLocation, SegmentFiles, index};
+use crate::completions::StoreFailure;
+use crate::disk::Disk;
+use crate::rows::{Change, KeyspaceId, RowStore};
+
+impl ChunkAppender {
+    /// Steps 1 and 2.
+    pub(super) fn drop_pieces(&self, found: Vec<FoundPiece>) -> Result<Removal, StoreFailure> {
+        let entries = found.iter().map(FoundPiece::entry_removal);
+        let locations: Vec<&ChunkLocation> = found.iter().filter_map(|piece| piece.location.as_ref()).collect();
+        let markers = locations.iter().map(|location| {
+            let value = Bytes::from(index::encode_entry(location));
+            (KeyspaceId::Chunks, index::marker_key(location.id()), Some(value))
+        });
+        self.rows.commit(entries.chain(markers))?;
+        if !self.syncer.sync_and_wait() {
+            return Ok(Removal::Refused(ChunkWriteError::Io));
+        }
+        free_records(&self.disk, &self.files, &locations).map(Removal::Done)
+    }
+}
+
+/// Step 2. Returns the changes of step 3. If the disk refuses, the markers stay for the next start.
+fn free_records(disk: &Disk, files: &SegmentFiles, locations: &[&ChunkLocation]) -> Result<Vec<Change>, StoreFailure> {
+    match make_holes(disk, files, locations.iter().copied()) {
+        Ok(segments) => sync_holes(disk, files, &segments)?,
+        Err(error) => {
+            warn!(%error, "the space of dropped pieces could not be freed, and the next start tries again");
+            return Ok(Vec::new());
+        }
+    }
+    let removal = |location: &&ChunkLocation| (KeyspaceId::Chunks, index::marker_key(location.id()), None);
+    Ok(locations.iter().map(removal).collect())
+}
+
+/// Finishes the drops that a crash has interrupted, before a scan could restore their records. Returns whether there
+/// were any. Then the caller must sync the journal, because the same piece may be written to the same place again.
+pub(crate) fn finish_drops(disk: &Disk, files: &SegmentFiles, rows: &RowStore) -> Result<bool, StoreFailure> {
+    let (mut locations, (from, to)) = (Vec::new(), index::marker_range());
+    // A marker that cannot be read costs only the space of its record.
+    let _ = rows.scan(KeyspaceId::Chunks, &from, &to, &mut |key, value| {
+        locations.extend(index::decode_marker(key, value));
+        Visit::Next
+    });
+    if locations.is_empty() {
+        return Ok(false);
+    }
+    rows.commit(free_records(disk, files, &locations.iter().collect::<Vec<_>>())?)?;
+    Ok(true)
+}

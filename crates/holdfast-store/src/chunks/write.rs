@@ -1,0 +1,72 @@
+//! Decides what a write of a piece has to do: whether its bytes are right, and whether the disk holds it already.
+//!
+//! Wrong parity is removed before its replacement is appended. Its record passes all its own checksums, so a
+//! start would restore it from an unsealed segment once the replacement has been removed. A damaged record
+//! cannot come back, and stays until its replacement is durable.
+
+use holdfast_core::types::erasure::BLOCK_BYTES;
+use holdfast_core::types::storage::{ChunkHeader, ChunkToken, ChunkWriteError};
+use tracing::warn;
+
+use super::append::ChunkAppender;
+use super::remove::{Removal, RemovalTarget};
+use super::{BODY_BYTES_MAX, OWNER_KEY_BYTES_MAX, read};
+use crate::piece::{Comparison, NewBody, VerifiedPiece};
+
+#[derive(Debug)]
+pub(crate) struct WriteJob {
+    pub token: ChunkToken,
+    pub header: ChunkHeader,
+    pub body: NewBody,
+}
+
+impl WriteJob {
+    pub(super) fn verify(self) -> Result<VerifiedPiece, ChunkWriteError> {
+        let id = self.header.id;
+        if self.header.length as usize > BODY_BYTES_MAX || self.header.owner.key.len() > OWNER_KEY_BYTES_MAX {
+            warn!(
+                ?id,
+                "a chunk is refused, because it or the key of its object is too long"
+            );
+            return Err(ChunkWriteError::Io);
+        }
+        self.body.verify(self.header, BLOCK_BYTES).inspect_err(|_| {
+            warn!(
+                ?id,
+                "a chunk is refused, because its bytes do not match its header or its checksums"
+            );
+        })
+    }
+}
+
+/// What is left to do for a write after the stored piece was checked.
+#[derive(Debug)]
+pub(super) enum WriteStep {
+    /// The piece is absent or damaged.
+    Append,
+    /// The record of wrong parity was removed. Its index entry goes next, and then the new one is appended.
+    Replace(Removal),
+    /// The write ends with this result.
+    Report(Result<(), ChunkWriteError>),
+}
+
+impl ChunkAppender {
+    /// Reads and checks the stored piece, on a thread that may wait for the disk. A piece is rarely written
+    /// again, but that is how a damaged one is repaired.
+    pub(super) fn check_stored(&self, new: &VerifiedPiece) -> WriteStep {
+        let id = new.id();
+        let stored = read::locate(&self.rows, id).ok().flatten();
+        let Some(stored) = stored.filter(|stored| read::is_intact(&self.files, stored)) else {
+            return WriteStep::Append;
+        };
+        match new.compare(stored.digest, &stored.blocks) {
+            Comparison::Same => WriteStep::Report(Ok(())),
+            Comparison::OtherList => {
+                warn!(?id, "a piece is refused, because the stored one has other checksums");
+                WriteStep::Report(Err(ChunkWriteError::Mismatch))
+            }
+            Comparison::OtherParity if self.space.is_full() => WriteStep::Report(Err(ChunkWriteError::DiskFull)),
+            Comparison::OtherParity => WriteStep::Replace(self.remove_records(&[RemovalTarget::Piece(id)])),
+        }
+    }
+}
