@@ -6,11 +6,14 @@ gets is not used.
 
 import hashlib
 import json
+import os
 import re
+import signal
 import subprocess
 import sys
 import urllib.error
 import urllib.request
+from contextlib import contextmanager, suppress
 from pathlib import Path
 
 import harness
@@ -46,6 +49,15 @@ class Release:
     def stop(self):
         harness.run(nodes.BINARY, "dev", "stop", "--data", self.data)
 
+    @contextmanager
+    def without_node(self, node):
+        pid = json.loads((self.data / f"node-{node}/process.json").read_text())["pid"]
+        os.kill(pid, signal.SIGTERM)
+        with suppress(FileNotFoundError, ProcessLookupError):
+            until(lambda: nodes.state_of(f"/proc/{pid}") == "Z")
+        yield
+        harness.run(nodes.BINARY, "dev", "start-node", node, "--data", self.data)
+
     def clients(self):
         harness.ACCESS_KEY = self.environment["AWS_ACCESS_KEY_ID"]
         harness.SECRET_KEY = self.environment["AWS_SECRET_ACCESS_KEY"]
@@ -80,7 +92,13 @@ def read_all(release, s3):
     listed = {"plain/" + found["Key"] for page in pages for found in page.get("Contents", [])} - {"plain/" + KEPT, "plain/still-open"}
     plain = {path for path in objects if path.startswith("plain/")}
     assert listed == plain, sorted(listed ^ plain)[:5]
-    for path, (size, digest) in objects.items():
+    read_objects(release, s3)
+
+
+def read_objects(release, s3, prefix=""):
+    for path, (size, digest) in release.expected["objects"].items():
+        if not path.startswith(prefix):
+            continue
         bucket, key = path.split("/", 1)
         body = s3.get_object(Bucket=bucket, Key=key)["Body"].read()
         assert (len(body), hashlib.sha256(body).hexdigest()) == (size, digest), path
@@ -124,6 +142,11 @@ for archive in ARCHIVES:
             release.start()
             read_all(release, s3)
             assert s3.get_object(Bucket="plain", Key=KEPT)["Body"].read() == b"new"
+        if "coded_bucket" in release.expected:
+            with check(f"{archive.name}: the stored parity gives back what a stopped node holds"):
+                for stopped in range(1 if IS_SHORT else len(clients)):
+                    with release.without_node(stopped):
+                        read_objects(release, clients[stopped - 1], release.expected["coded_bucket"] + "/")
         if "steps" in release.expected:
             receiver = Receiver(WEBHOOK_PORT) if "events" in release.expected else None
             with check(f"{archive.name}: keys, settings, versions and encrypted objects answer as they did"):
@@ -143,6 +166,9 @@ for archive in ARCHIVES:
             rest, token = "http://127.0.0.1:8231", release.environment["HOLDFAST_ADMIN_TOKEN"]
             harness.run(nodes.BINARY, "dev", "add-node", "--data", release.data)
             change(rest, "replace", "node-0", "node-3", HOLDFAST_ADMIN_TOKEN=token)
+            if "coded_bucket" in release.expected:
+                words = ("bucket", "set", release.expected["coded_bucket"], "--erasure", "off", "--yes", "--rest-endpoint", rest)
+                harness.run(nodes.BINARY, *words, timeout=300, HOLDFAST_ADMIN_TOKEN=token)
             change(rest, "drain", "node-1", "node-2", HOLDFAST_ADMIN_TOKEN=token)
             assert members_up(rest, HOLDFAST_ADMIN_TOKEN=token) == {"node-3": True}
             read_all(release, harness.s3_client("http://127.0.0.1:8230"))

@@ -622,6 +622,8 @@ LAYOUT_REFUSALS: dict[str, tuple[Json, str]] = {
     ".drain": ({".drain": ["node-0", "node-1", "node-2"]}, "no member would be left"),
     ".remove": ({".remove": ["node-1"]}, "node-1 is up"),
     ".copies": ({".copies": {"nowhere": 5}}, "nowhere does not exist"),
+    ".erasure": ({".erasure": {"nowhere": "4+2"}}, "nowhere does not exist"),
+    ".default_erasure": ({".default_erasure": "4+2"}, "needs 6 nodes"),
     ".cancel": ({".cancel": True}, "nothing_to_cancel"),
     ".give_up": ({".give_up": True}, "only the removal"),
     ".force": ({".force": True, ".remove": ["node-1"]}, "has_majority"),

@@ -84,6 +84,10 @@ class Rig:
 
         self.machine.wait_for(self.machine.status, is_healthy)
 
+    def narrow_the_code(self):
+        """Five disks are founded with 3+2, which needs them all. The autopilot removes a disk only if the code can do without it."""
+        self.machine.holdfast("cluster", "erasure", "2+2", "--yes")
+
     def let_autopilot_remove(self, disk):
         self.machine.holdfast("cluster", "tune", "--autopilot", "5s", "--yes")
         self.machine.wait_until_settled(set(self.ids) - {self.ids[disk]})
@@ -219,6 +223,7 @@ def test_no_cluster_is_founded_while_no_disk_is_mounted(rig):
 
 
 def test_an_empty_disk_is_added_after_the_autopilot_has_removed_the_old_member(rig):
+    rig.narrow_the_code()
     victim = rig.worker(2)
     with rig.under_load() as traffic:
         rig.disks[2].pull()
@@ -234,6 +239,8 @@ def test_an_empty_disk_is_added_after_the_autopilot_has_removed_the_old_member(r
 
 @pytest.mark.parametrize("is_removed", [False, True], ids=["down", "removed"])
 def test_a_disk_is_swapped_while_the_machine_is_off(rig, is_removed):
+    if is_removed:
+        rig.narrow_the_code()
     victim = rig.worker(2)
     with rig.under_load() as traffic:
         rig.disks[2].pull()
@@ -250,6 +257,7 @@ def test_a_disk_is_swapped_while_the_machine_is_off(rig, is_removed):
 
 
 def test_a_removed_disk_that_returns_stays_untouched(rig):
+    rig.narrow_the_code()
     disk, path, victim = rig.disks[2], rig.paths[2], rig.worker(2)
     with rig.under_load() as traffic:
         disk.pull()
@@ -272,6 +280,7 @@ def test_a_removed_disk_that_returns_stays_untouched(rig):
 
 
 def test_three_failures_retire_a_disk(rig):
+    rig.narrow_the_code()
     machine, disk, path = rig.machine, rig.disks[4], rig.paths[4]
     victims = []
     with rig.under_load() as traffic:

@@ -5,10 +5,13 @@
 
 import hashlib
 import json
+import os
 import re
+import signal
 import subprocess
 import sys
 import tempfile
+import time
 import urllib.request
 from datetime import UTC, datetime
 from pathlib import Path
@@ -24,6 +27,12 @@ def rest(environment, method, path, body=None, **headers):
     url = environment["HOLDFAST_REST_ENDPOINTS"].split(",")[0] + path
     headers = {"Authorization": "Bearer " + environment["HOLDFAST_ADMIN_TOKEN"], **headers}
     return urllib.request.urlopen(urllib.request.Request(url, data=body, method=method, headers=headers))
+
+
+def s3_client(environment):
+    return boto3.client("s3", endpoint_url=environment["HOLDFAST_S3_ENDPOINTS"].split(",")[0], region_name="us-east-1",
+                        aws_access_key_id=environment["AWS_ACCESS_KEY_ID"], aws_secret_access_key=environment["AWS_SECRET_ACCESS_KEY"],
+                        config=Config(signature_version="s3v4"))
 
 
 def store_versions(s3, environment):
@@ -92,9 +101,7 @@ def store_versions(s3, environment):
 
 def store(environment):
     """Writes objects of every form, and returns what must be read later."""
-    s3 = boto3.client("s3", endpoint_url=environment["HOLDFAST_S3_ENDPOINTS"].split(",")[0], region_name="us-east-1",
-                      aws_access_key_id=environment["AWS_ACCESS_KEY_ID"], aws_secret_access_key=environment["AWS_SECRET_ACCESS_KEY"],
-                      config=Config(signature_version="s3v4"))
+    s3 = s3_client(environment)
     for bucket in ("plain", "empty"):
         s3.create_bucket(Bucket=bucket)
     objects = {}
@@ -139,6 +146,30 @@ def store(environment):
             "open_upload": {"key": "still-open", "id": upload, "part_etag": part}, **store_versions(s3, environment)}
 
 
+def store_coded(binary, data, environment, expected):
+    """Writes fragments by conversion and directly, and leaves the copies of a write that fell back."""
+    s3, rest_url = s3_client(environment), environment["HOLDFAST_REST_ENDPOINTS"].split(",")[0]
+
+    def put(key, size):
+        # All blocks differ, so that none can stand for another, and still the archive stays small.
+        body = b"".join(f"{key} {number:06}".encode().ljust(1024, b".") for number in range(size // 1024 + 1))[:size]
+        s3.put_object(Bucket="coded", Key=key, Body=body)
+        expected["objects"]["coded/" + key] = [size, hashlib.sha256(body).hexdigest()]
+
+    s3.create_bucket(Bucket="coded")
+    put("converted", 300 * 1024 + 1)
+    words = [binary, "bucket", "set", "coded", "--erasure", "2+1", "--yes", "--rest-endpoint", rest_url]
+    subprocess.run(words, check=True, env=os.environ | environment)
+    for key, size in (("too-short", 128 * 1024 - 1), ("two-blocks", 128 * 1024), ("two-chunks", 4 * MIB + 200_000)):
+        put(key, size)
+    os.kill(json.loads((data / "node-2/process.json").read_text())["pid"], signal.SIGTERM)
+    while all(member["up"] for member in json.load(rest(environment, "GET", "/v1/cluster"))["members"]):
+        time.sleep(0.1)
+    put("fell-back", 200_000)
+    expected["buckets"].append("coded")
+    expected["coded_bucket"] = "coded"
+
+
 def main(binary, archive):
     with tempfile.TemporaryDirectory() as directory:
         directory = Path(directory)
@@ -147,6 +178,7 @@ def main(binary, archive):
         try:
             environment = dict(re.findall(r"export (\w+)=(\S+)", env.read_text()))
             expected = store(environment)
+            store_coded(binary, data, environment, expected)
         finally:
             subprocess.run([binary, "dev", "stop", "--data", data], check=True)
         (directory / "expected.json").write_text(json.dumps(expected, indent=1))

@@ -37,6 +37,7 @@ OLD_BODIES = {"small": b"old", "large": random_bytes(100 * KIB)}
 OF_USER = b'{"user": "alice"}'
 READER = b'{"name": "reader", "rights": ["read"]}'
 PUBLIC = b'{"public_prefix": "", "confirm_public": true}'
+CODED_BODIES = {f"old/{size}": random_bytes(size, size) for size in (128 * KIB, 300 * KIB + 1, 5 * 1024 * KIB)}
 # An old node learns of a change some time after the answer.
 LEARNS_S_MAX = 10
 ENABLED = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
@@ -182,6 +183,28 @@ def versioning_is_refused(upgraded: int) -> None:
     assert store_formats() == ["1"] * NODES
 
 
+def code_is_refused(upgraded: int) -> None:
+    for url in harness.REST_ENDPOINTS[:upgraded]:
+        words = [nodes.BINARY, "bucket", "set", "coded", "--erasure", "2+1", "--yes", "--rest-endpoint", url]
+        refused = subprocess.run(words, capture_output=True, text=True, timeout=60)
+        assert refused.returncode != 0 and "upgrade" in refused.stderr.lower(), refused
+    assert store_formats() == ["1"] * NODES
+
+
+def old_objects_are_converted() -> None:
+    """The old gateway does not name the length of a chunk, and gets each node in turn to rebuild for it."""
+    rest, old = harness.REST_ENDPOINTS[0], Client(LATE_GATEWAY.s3, "coded")
+    harness.run(nodes.BINARY, "bucket", "set", "coded", "--erasure", "2+1", "--yes", "--rest-endpoint", rest, timeout=300)
+    assert store_formats() == ["3"] * NODES
+    bodies = CODED_BODIES | {"new": random_bytes(700 * KIB)}
+    old.put(bodies["new"], key="new")
+    for node in range(NODES):
+        nodes.stop(node)
+        for reader in (old, Client(GATEWAY.s3, "coded"), Client(URLS[(node + 1) % NODES], "coded")):
+            assert [key for key, body in bodies.items() if reader.read(key) != body] == []
+        start_and_await(node)
+
+
 def audit_is_refused(upgraded: int) -> None:
     target = f"<TargetBucket>{BUCKET}</TargetBucket><TargetPrefix/>"
     logging = f"<BucketLoggingStatus><LoggingEnabled>{target}</LoggingEnabled></BucketLoggingStatus>"
@@ -274,6 +297,10 @@ def upgrade(index: int) -> None:
         GATEWAY.start()
         return
     nodes.stop(index)
+    start_and_await(index)
+
+
+def start_and_await(index: int) -> None:
     nodes.start(index)
     deadline = time.monotonic() + 60
     while not all(member["up"] for api in APIS for member in api.json("GET", "/v1/cluster")["members"]):
@@ -298,6 +325,8 @@ def check_stage(upgraded: int) -> None:
     if upgraded < NODES:
         with check(f"{stage}: versioning and object lock are refused with the reason"):
             versioning_is_refused(upgraded)
+        with check(f"{stage}: an erasure code is refused with the reason"):
+            code_is_refused(upgraded)
         with check(f"{stage}: the audit log is refused, and top names the nodes that it lacks"):
             audit_is_refused(upgraded)
             load_leaves_out_old_nodes(upgraded)
@@ -327,6 +356,9 @@ first.ask("PUT", key="").expect("200")
 for endpoint, (size, content) in itertools.product(range(len(URLS)), OLD_BODIES.items()):
     first.put(content, key=f"old/{endpoint}/{size}")
     first.put(b"before versioning", key=f"kept/{endpoint}")
+Client(URLS[0], "coded").ask("PUT", key="").expect("200")
+for name, content in CODED_BODIES.items():
+    Client(URLS[0], "coded").put(content, key=name)
 HAD_ROUNDS = first.ask("PUT", "", {"if-none-match": "*"}, key="conditional").status == 200
 OLD_BINARY = nodes.BINARY
 # Whatever is started from here on runs the new program.
@@ -360,6 +392,11 @@ with check("new nodes admit an old gateway, which refuses a put into a deleted b
 if HAD_ROUNDS:
     with check("an old gateway cannot delete the key of a locked version"):
         old_gateway_cannot_delete_pinned_key()
+
+with check("what the old program stored is converted to 2+1, and old and new gateways read it while any node is down"):
+    nodes.BINARY = sys.argv[1]
+    old_objects_are_converted()
+    nodes.BINARY = OLD_BINARY
 
 with check("the first replacement of the gateway token ends gateways of release 0.1.0, and new ones go on"):
     Client(URLS[0], "without-versions").ask("PUT", key="").expect("200")
