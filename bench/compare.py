@@ -37,7 +37,7 @@ def holdfast(program: str, data: Path, ports: list[int], *flags: str) -> Iterato
 
 
 @contextmanager
-def minio(program: str, data: Path, ports: list[int]) -> Iterator[list[str]]:
+def minio(program: str, data: Path, ports: list[int], **settings: str) -> Iterator[list[str]]:
     """The same for MinIO: one process with a drive for each node of Holdfast.
 
     In a container, MinIO refuses to form a cluster of several processes on loopback.
@@ -45,7 +45,7 @@ def minio(program: str, data: Path, ports: list[int]) -> Iterator[list[str]]:
     secret = secrets.token_hex(16)
     # MINIO_CI_CD is MinIO's setting for tests, whose drives are directories of one disk.
     env = {"MINIO_ROOT_USER": "bench", "MINIO_ROOT_PASSWORD": secret, "MINIO_CI_CD": "1", "HOME": str(data)}
-    env |= {"MINIO_UPDATE": "off", "MINIO_BROWSER": "off"}
+    env |= {"MINIO_UPDATE": "off", "MINIO_BROWSER": "off", **settings}
     command = [program, "server", "--quiet", "--address", f"127.0.0.1:{ports[0]}", *(f"{data}/{port}" for port in ports)]
     with subprocess.Popen(command, env=env, stdout=subprocess.DEVNULL) as server:
         try:

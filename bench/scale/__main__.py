@@ -13,6 +13,7 @@ from scale.audit import audit
 from scale.backups import backups
 from scale.core_lock import core_lock
 from scale.disk_use import disk_use
+from scale.erasure import erasure
 from scale.figures import TABLE_HEAD, Figure, Skipped, publish
 from scale.garbage import garbage
 from scale.imports import imports
@@ -41,9 +42,10 @@ BENCHMARKS: dict[str, Callable[[Options], Iterator[Figure]]] = {
     "many-disks": many_disks.against_minio,
     "disks-and-cores": many_disks.against_cores,
     "idle-disks": many_disks.idle,
+    "erasure": erasure,
 }
 # These take long.
-ONLY_BY_NAME = ("many-objects", "disk-use", "import", "backup", "replication", "many-disks", "disks-and-cores", "idle-disks")
+ONLY_BY_NAME = ("many-objects", "disk-use", "import", "backup", "replication", "many-disks", "disks-and-cores", "idle-disks", "erasure")
 
 
 def sizes(text: str) -> tuple[int, ...]:

@@ -177,12 +177,12 @@ def children(pid: int) -> list[int]:
 
 
 @contextmanager
-def minio(options: Options, data: Path, drives: int = MINIO_DRIVES) -> Iterator[Servers]:
+def minio(options: Options, data: Path, drives: int = MINIO_DRIVES, **settings: str) -> Iterator[Servers]:
     """Starts MinIO on the drives in `data`."""
     assert options.minio
     # `compare.minio` names the drives after the ports.
     ports = sorted(int(drive.name) for drive in data.glob("[0-9]*")) or free_ports(drives)
-    with compare.minio(options.minio, data, ports) as access:
+    with compare.minio(options.minio, data, ports, **settings) as access:
         yield Servers(options, access)
 
 
