@@ -206,6 +206,14 @@ impl WriteChunkOp {
         Progress::Until(check_us.min(self.resend_us).min(self.deadline_us))
     }
 
+    /// A node whose disk is full or fails the write is treated like one that is down: a stand-in takes the chunk.
+    fn take_answer(&mut self, step: &mut ReplicaStep<'_>, from: NodeId, result: Result<(), Refusal>) {
+        self.note(from, result);
+        if matches!(result, Err(Refusal::DiskFull | Refusal::Io)) {
+            self.ask_stand_ins(step, Vote::No);
+        }
+    }
+
     fn note(&mut self, from: NodeId, result: Result<(), Refusal>) {
         match result {
             Ok(()) => self.tally.set(from, Vote::Yes),
@@ -247,11 +255,7 @@ where
     fn reply(&mut self, step: &mut L::Step<'_>, from: NodeId, message: Message) -> Progress {
         let step = step.replica_mut();
         if let Message::WriteChunkReply { result, .. } = message {
-            let is_full = matches!(result, Err(Refusal::DiskFull));
-            self.note(from, result);
-            if is_full {
-                self.ask_stand_ins(step, Vote::No);
-            }
+            self.take_answer(step, from, result);
         }
         self.judge(step)
     }
@@ -264,7 +268,7 @@ where
             step.disk_mut().wait(self.owed, SyncWaiter::OwnCopy(self.id));
             return self.next_wake(step);
         }
-        self.note(me, result.map_err(Refusal::from));
+        self.take_answer(step, me, result.map_err(Refusal::from));
         self.judge(step)
     }
 

@@ -139,6 +139,8 @@ pub(crate) struct SmallCluster {
     pub(crate) delayed: Vec<(usize, usize, Envelope)>,
     /// The node on whose disk some operations on chunks wait. Its rows are synced as usual.
     stalled_chunks: Option<(usize, ChunkOpKind)>,
+    /// The nodes on whose disks every operation on a chunk fails.
+    pub(crate) failing_chunks: Vec<usize>,
     /// Whether the codec gets a bit wrong in all that it computes.
     pub(crate) has_faulty_codec: bool,
     /// The nodes that were sent a request to read a piece.
@@ -195,6 +197,7 @@ impl SmallCluster {
             delays: Box::new(|_, _, _| false),
             delayed: Vec::new(),
             stalled_chunks: None,
+            failing_chunks: Vec::new(),
             has_faulty_codec: false,
             asked_for_pieces: Vec::new(),
             loses_comparisons: false,
@@ -401,6 +404,12 @@ impl SmallCluster {
         let store = &mut self.nodes[at].1;
         if self.stalled == Some(at) {
             return Vec::new();
+        }
+        if self.failing_chunks.contains(&at) {
+            let tokens = Vec::from_iter(store.chunk_ops_pending()).into_iter();
+            let mut events = Vec::from_iter(tokens.filter_map(|token| store.complete_chunk_op(token, ChunkFault::Io)));
+            events.extend(store.take_events());
+            return events;
         }
         let Some((_, waits)) = self.stalled_chunks.filter(|(stalled, _)| *stalled == at) else {
             return store.take_events();

@@ -8,8 +8,8 @@ use holdfast_core::wire::message::Message;
 use holdfast_core::wire::piece_message::PieceRequest;
 
 use super::one_chunk::{
-    BLOCK_BYTES, body, chunk, coded, destroy, edit, holdings, is_in_place, is_make, is_read, on_hosts, piece_request,
-    pieces, survives, survives_loss_of, wait_for, wait_for_layout, write, write_as,
+    BLOCK_BYTES, body, chunk, coded, copied, destroy, edit, holdings, is_in_place, is_make, is_read, on_hosts,
+    piece_request, pieces, survives, survives_loss_of, wait_for, wait_for_layout, write, write_as,
 };
 use crate::planted::holds_only_without;
 use crate::small_cluster::{SmallCluster, node_at};
@@ -49,6 +49,18 @@ fn a_home_that_missed_its_fragment_makes_it_when_it_returns() {
     cluster.pass_ms(10_000);
     [a, c, d].into_iter().for_each(|other| cluster.join(b, other));
     wait_for(&mut cluster, |cluster| is_in_place(cluster, a));
+}
+
+#[test]
+fn stand_ins_take_the_copies_that_the_disks_of_homes_fail_to_write() {
+    for found in [copied::<5>, coded::<3, 2, 5>] {
+        for coordinator_rank in [0, 2, 4] {
+            let (mut cluster, ranks) = found(None);
+            cluster.failing_chunks = ranks[..2].to_vec();
+            write(&mut cluster, ranks[coordinator_rank]);
+            assert!(survives(&cluster, 1));
+        }
+    }
 }
 
 /// The worklist is on disk, so the conversion follows although both holders restart.
