@@ -17,6 +17,7 @@ use holdfast_client::types::repair::{Repair, RepairStatus};
 use holdfast_client::{ErrorKind, field};
 use holdfast_core::wire::SHARING_LEVEL;
 use serde_json::{Value, json};
+use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
 
 use crate::commands::cluster::member_endpoints::{ANSWER_WITHIN, MemberEndpoints};
@@ -79,6 +80,9 @@ pub async fn run(args: RepairArgs, json: bool) -> Result<(), Failure> {
         return lost::list_all(&args.rest, json).await;
     }
     let mut members = find(&args).await?;
+    // The handler comes first, so that a Ctrl-C at any moment after the start says that the repair goes on.
+    let mut interrupts =
+        signal(SignalKind::interrupt()).map_err(|error| Failure::io("signals cannot be received", &error))?;
     start_all(&mut members).await?;
     if args.detach {
         return print_started(&members, json);
@@ -86,7 +90,7 @@ pub async fn run(args: RepairArgs, json: bool) -> Result<(), Failure> {
     let board = StatusBoard::new("repair", json);
     tokio::select! {
         () = poll_all(&mut members, &board) => board.finish(),
-        _ = tokio::signal::ctrl_c() => {
+        _ = interrupts.recv() => {
             board.finish();
             return Err(interrupted(&args));
         }
