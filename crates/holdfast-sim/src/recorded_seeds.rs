@@ -88,7 +88,7 @@ const SEEDS: &[(Planted, u64)] = &[
     (Planted::ParityUntested, 11),
     (Planted::ListsCombined, 8),
     (Planted::DropAtWriteQuorum, 1),
-    (Planted::ConfirmationsKept, 8),
+    (Planted::ConfirmationsKept, 35),
     (Planted::ConfirmAnyPiece, 0),
     (Planted::CursorAdvancesEarly, 5),
     (Planted::CollectsWantedOnly, 1),
