@@ -111,8 +111,7 @@ impl WriteChunkOp {
                 self.tally.set(home, Vote::Down);
             }
         }
-        self.ask_stand_ins(step, Vote::Down);
-        self.ask_stand_ins(step, Vote::No);
+        self.replace_failed(step);
         self.replace_unresponsive(step);
         self.judge(step)
     }
@@ -153,6 +152,12 @@ impl WriteChunkOp {
         }
         let vacant = self.tally.vacant(instead_of);
         self.seat_stand_ins(step, &vacant);
+    }
+
+    /// Finds stand-ins for the homes that are down or have refused, also where an earlier stand-in has failed.
+    fn replace_failed(&mut self, step: &mut ReplicaStep<'_>) {
+        self.ask_stand_ins(step, Vote::Down);
+        self.ask_stand_ins(step, Vote::No);
     }
 
     /// Sends the chunk to stand-ins for unresponsive homes, if the write would have to wait for
@@ -210,7 +215,7 @@ impl WriteChunkOp {
     fn take_answer(&mut self, step: &mut ReplicaStep<'_>, from: NodeId, result: Result<(), Refusal>) {
         self.note(from, result);
         if matches!(result, Err(Refusal::DiskFull | Refusal::Io)) {
-            self.ask_stand_ins(step, Vote::No);
+            self.replace_failed(step);
         }
     }
 
@@ -316,7 +321,7 @@ where
     fn peer_down(&mut self, step: &mut L::Step<'_>, node: NodeId) -> Progress {
         let step = step.replica_mut();
         self.tally.set(node, Vote::Down);
-        self.ask_stand_ins(step, Vote::Down);
+        self.replace_failed(step);
         self.judge(step)
     }
 }

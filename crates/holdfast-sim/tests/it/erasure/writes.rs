@@ -63,6 +63,15 @@ fn stand_ins_take_the_copies_that_the_disks_of_homes_fail_to_write() {
     }
 }
 
+#[test]
+fn a_stand_in_whose_disk_fails_the_write_is_replaced() {
+    let (mut cluster, [a, b, c, d, e, f]) = copied::<6>(None);
+    [b, c].into_iter().for_each(|home| cluster.isolate(home));
+    cluster.failing_chunks = vec![d, e];
+    write(&mut cluster, a);
+    assert_eq!(pieces(&cluster, f), [Piece::Copy]);
+}
+
 /// The worklist is on disk, so the conversion follows although both holders restart.
 #[test]
 fn a_minority_writes_copies_that_become_fragments_when_the_homes_return() {
