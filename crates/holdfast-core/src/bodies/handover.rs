@@ -36,12 +36,15 @@ pub(crate) struct ChunkPage<'a> {
     pub(crate) next: Option<Vec<u8>>,
 }
 
-/// The partitions that a walk visits from a key on. A step of a conversion concerns only its own (rule E9).
-fn walked_partitions<'a>(layout: &'a Layout, from: &[u8]) -> impl Iterator<Item = Partition> + use<'a> {
+/// The partitions that a walk visits from a key on.
+fn walked_partitions<'a>(
+    layout: &'a Layout,
+    is_step_only: bool,
+    from: &[u8],
+) -> impl Iterator<Item = Partition> + use<'a> {
     let first = from.first_chunk().map_or(0, |bytes| u16::from_be_bytes(*bytes));
-    let is_all = layout.is_joint() || layout.is_moving_chunks() || !layout.has_conversion_step();
     let partitions = layout.partitions().skip(first.into());
-    partitions.filter(move |partition| is_all || layout.is_converting_in(*partition))
+    partitions.filter(move |partition| !is_step_only || layout.is_converting_in(*partition))
 }
 
 fn page_length(layout: &Layout, count_max: usize) -> usize {
@@ -56,9 +59,10 @@ impl<'a> ChunkPage<'a> {
     /// What [`Self::read`] reads.
     pub(crate) fn load(step: &ReplicaStep<'_>, from: &[u8], count_max: usize) -> Load {
         let (layout, from) = (step.config().layout.clone(), from.to_vec());
+        let is_step_only = step.layouts().hands_over_step_only();
         Load::scan(move |loader| {
             let mut room = page_length(&layout, count_max);
-            for partition in walked_partitions(&layout, &from) {
+            for partition in walked_partitions(&layout, is_step_only, &from) {
                 room -= loader
                     .chunks(partition, last_chunk_before(partition, &from), room)
                     .len();
@@ -74,7 +78,7 @@ impl<'a> ChunkPage<'a> {
     pub(crate) fn read(step: &ReplicaStep<'a>, from: &[u8], count_max: usize) -> Self {
         let (layout, mut page) = (step.layout(), Self::default());
         let mut room = page_length(layout, count_max);
-        for partition in walked_partitions(layout, from) {
+        for partition in walked_partitions(layout, step.layouts().hands_over_step_only(), from) {
             let chunks = step.chunks().list(partition, last_chunk_before(partition, from), room);
             if chunks.is_err() || may_still_arrive(step, partition) {
                 page.incomplete_partitions += 1;

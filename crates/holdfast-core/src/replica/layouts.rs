@@ -44,6 +44,8 @@ pub(crate) struct LayoutState {
     has_vote_back: bool,
 
     handover: HandoverStage,
+    /// Homes may have changed since the last handover ended. So chunks of any partition may be misplaced.
+    have_homes_changed: bool,
     strays_written: u64,
     /// When the throttle lets the next chunk come in, in monotonic microseconds.
     next_turn_us: u64,
@@ -77,6 +79,7 @@ impl LayoutState {
             } else {
                 HandoverStage::Hints
             },
+            have_homes_changed: !is_done,
             strays_written: 0,
             next_turn_us: 0,
         })
@@ -128,6 +131,14 @@ impl Layouts<'_> {
         self.state.handover
     }
 
+    /// Whether the handover concerns only the partitions of a conversion's step (rule E9). A cancelled change of
+    /// members leaves copies in any partition, although the layout does not say that chunks are moving.
+    pub(crate) fn hands_over_step_only(&self) -> bool {
+        let layout = self.layout();
+        layout.has_conversion_step()
+            && !(layout.is_joint() || layout.is_moving_chunks() || self.state.have_homes_changed)
+    }
+
     /// How often this node has written a row or chunk of which it is no home.
     pub(crate) const fn strays_written(&self) -> u64 {
         self.state.strays_written
@@ -175,6 +186,7 @@ impl Layouts<'_> {
         self.state.next_turn_us = 0;
 
         let stage = if !self.layout().keeps_homes_of(before) {
+            self.state.have_homes_changed = true;
             HandoverStage::Hints
         } else if self.layout().keeps_codes_of(before) {
             self.state.handover
@@ -188,6 +200,7 @@ impl Layouts<'_> {
     pub(crate) fn set_handover(&mut self, stage: HandoverStage) {
         self.state.handover = stage;
         if stage == HandoverStage::Done {
+            self.state.have_homes_changed = false;
             self.write_meta(HANDED_OVER_KEY, &self.layout().stamp());
         }
     }

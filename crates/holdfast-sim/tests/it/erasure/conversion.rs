@@ -1,8 +1,10 @@
 //! A bucket converts while it serves, and a conversion ends only when every piece is in its place (rule E9).
 
-use holdfast_core::layout::LayoutEdit::CancelConversion;
+use holdfast_core::layout::LayoutEdit::{Cancel, CancelConversion, Drain};
 use holdfast_core::types::erasure::Piece;
 use holdfast_core::types::planted::Planted;
+use holdfast_core::wire::layout_message::LayoutRequest;
+use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::{Answer, ReadChunk, Request};
 
 use super::one_chunk::{
@@ -10,7 +12,7 @@ use super::one_chunk::{
     is_make, is_write, keeps_surviving, survives, wait_for_layout, write, write_as,
 };
 use crate::planted::holds_only_without;
-use crate::small_cluster::SmallCluster;
+use crate::small_cluster::{SmallCluster, node_at};
 
 const CHUNKS: u128 = 40;
 
@@ -56,6 +58,24 @@ fn a_conversion_that_a_full_disk_holds_up_is_cancelled() {
     edit(&mut cluster, a, CancelConversion);
     wait_for_layout(&mut cluster, a, is_at_rest);
     assert_eq!(holdings(&cluster).concat(), [Piece::Copy; 3]);
+}
+
+/// Writes in a joint layout reach its new homes, also in partitions that the conversion never comes to.
+#[test]
+fn a_change_of_members_that_is_cancelled_during_a_step_leaves_no_copies_behind() {
+    let (mut cluster, [a, b, ..]) = copied::<5>(None);
+    write(&mut cluster, a);
+    let is_filling = |message: &Message| matches!(message, Message::Layout { ask, .. } if matches!(**ask, LayoutRequest::Digests(..)));
+    cluster.delay(move |_, _, message| is_make(message) || is_filling(message));
+    convert(&mut cluster, a, 2, 2);
+    edit(&mut cluster, a, Drain(node_at(b)));
+    (0..CHUNKS).for_each(|part| write_as(&mut cluster, a, first_chunk_of(1_000 + part), body()));
+    edit(&mut cluster, a, Cancel);
+    edit(&mut cluster, a, CancelConversion);
+    cluster.end_delays();
+    wait_for_layout(&mut cluster, a, is_at_rest);
+    cluster.pass_ms(30_000);
+    assert_eq!(pieces_count(&cluster), 3 * (CHUNKS + 1));
 }
 
 /// Lets a slow member go on after a while. Returns whether the chunk is in its place when the conversion has ended.
