@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use holdfast_core::layout::Layout;
+use holdfast_core::layout::{Layout, LayoutStamp};
 use holdfast_core::node::Node;
 use holdfast_core::types::erasure::PieceStats;
 use holdfast_core::types::ids::NodeId;
@@ -42,6 +42,8 @@ pub struct SimulatedMachine {
     pub is_dead: bool,
     /// The run that a failing disk has ended.
     pub failed_run: Option<u64>,
+    /// The newest layout from which the operator has asked to remove it.
+    pub removal_based_on: Option<LayoutStamp>,
     /// A layout has removed it while it was dead.
     pub was_removed: bool,
     /// It has found itself outside the layout.
@@ -102,6 +104,7 @@ impl SimulatedMachine {
             met_member_us: 0,
             is_dead: false,
             failed_run: None,
+            removal_based_on: None,
             was_removed: false,
             has_left: false,
             process: Process::Down,

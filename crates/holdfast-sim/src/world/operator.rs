@@ -73,6 +73,11 @@ impl World {
             ..LayoutChange::default()
         };
         let preview = based_on.and_then(|_| node.preview(&change).ok());
+        for of in &mut self.members {
+            if change.edits.contains(&LayoutEdit::Remove(of.id)) {
+                of.removal_based_on = of.removal_based_on.max(based_on);
+            }
+        }
         self.next_token += 1;
         let token = ClientToken(self.next_token);
         self.asked_changes.insert(token, AskedChange { kind, preview });

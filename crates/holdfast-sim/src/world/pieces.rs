@@ -199,7 +199,11 @@ impl World {
     /// Follows the newest layout. A member that has left in order takes nothing along that was owed.
     pub(super) fn check_departures(&mut self, monitor: &mut Monitor, before: &Layout) {
         for of in &mut self.members {
-            of.was_removed |= self.layout.role(of.id) == Some(MemberRole::Gone);
+            // A leaving member that is no old home is forgotten by the very layout that removes it.
+            of.was_removed |= match self.layout.role(of.id) {
+                Some(role) => role == MemberRole::Gone,
+                None => of.removal_based_on == Some(before.stamp()),
+            };
         }
         if before
             .members()
@@ -211,10 +215,13 @@ impl World {
         let mut kept = monitor.chunks.by_id.values().filter(|chunk| chunk.is_kept());
         let found = kept.find_map(|chunk| {
             // A removal may have left a slot empty, and a drain that had begun before does not wait for that (rule E8).
-            let slots = chunk.placement(&self.layout).pieces();
-            let empty_count = slots.filter(|(_, home)| home.is_none()).count();
-            let losses = pieces::losses_when_complete(chunk, &self.layout).saturating_sub(empty_count);
-            let losses = losses.min(chunk.losses_owed?);
+            let losses_in = |layout: &Layout| {
+                let slots = chunk.placement(layout).pieces();
+                let empty_count = slots.filter(|(_, home)| home.is_none()).count();
+                pieces::losses_when_complete(chunk, layout).saturating_sub(empty_count)
+            };
+            // The layout that lets the member go may also begin a step, whose pieces nobody has made yet.
+            let losses = losses_in(before).min(losses_in(&self.layout)).min(chunk.losses_owed?);
             pieces::check_disks(chunk, &self.counted_pieces(chunk), losses)
         });
         let found = found.map(|what| format!("after a member has left, {what}"));
