@@ -452,9 +452,8 @@ impl Planted {
     ];
 
     /// The same for runs with erasure coding.
-    pub const OF_ERASURE: [Self; 14] = [
+    pub const OF_ERASURE: [Self; 13] = [
         Self::CodeOutsideLayout,
-        Self::SlotsByRank,
         Self::AckAtK,
         Self::FragmentsCountAsCopies,
         Self::WriteWithOlderStamp,
