@@ -235,8 +235,6 @@ pub enum Situation {
     CodesSet,
     CodesUnset,
     ConversionsCancelled,
-    /// An operator went back to copies, because a removal had left too few members for a code.
-    EmptySlotsGivenUp,
     /// Layouts with a step of a conversion (rule E9), and conversions that ended under load.
     ConversionSteps,
     ConversionsEnded,
@@ -456,7 +454,7 @@ impl Situation {
     ];
 
     /// What runs with erasure coding must meet.
-    pub const OF_ERASURE: [Self; 31] = [
+    pub const OF_ERASURE: [Self; 30] = [
         Self::Operations,
         Self::Faults,
         Self::PowerCuts,
@@ -479,7 +477,6 @@ impl Situation {
         Self::CodesSet,
         Self::CodesUnset,
         Self::ConversionsCancelled,
-        Self::EmptySlotsGivenUp,
         Self::ConversionSteps,
         Self::ConversionsEnded,
         Self::ConversionsInterrupted,

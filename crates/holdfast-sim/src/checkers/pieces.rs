@@ -10,6 +10,7 @@ use std::collections::BTreeMap;
 use holdfast_core::layout::{Layout, Member};
 use holdfast_core::types::erasure::{Code, Piece, PieceBody};
 use holdfast_core::types::ids::NodeId;
+use holdfast_core::types::quorum::majority;
 
 use crate::trace_text;
 use crate::truth::chunks::{ChunkTruth, HeldPiece};
@@ -56,8 +57,12 @@ pub fn losses_when_complete(chunk: &ChunkTruth, layout: &Layout) -> usize {
 /// The lost disks that a write in this layout survives.
 #[must_use]
 pub fn losses_when_written(chunk: &ChunkTruth, layout: &Layout) -> usize {
-    let w = layout.settled_settings(chunk.settings).w.min(chunk.settings.w);
-    losses_when_complete(chunk, layout).min(usize::from(w) - 1)
+    let (copies, mut w) = (chunk.settings.copies(), usize::from(chunk.settings.w));
+    if layout.n_of(copies) != [chunk.settings.n; 2] {
+        // A change of N makes W a majority of the homes.
+        w = w.min(majority(layout.new_homes(chunk.partition, copies).len()));
+    }
+    losses_when_complete(chunk, layout).min(w - 1)
 }
 
 /// Checks that a chunk survives the loss of any so many disks.

@@ -144,7 +144,7 @@ impl World {
         let set = |bucket, choice| LayoutEdit::Code { bucket, choice };
         if self.healed {
             let edits: Vec<_> = too_wide(layout).map(|bucket| set(bucket, CodeChoice::Off)).collect();
-            return (!edits.is_empty()).then_some((Situation::EmptySlotsGivenUp, edits));
+            return (!edits.is_empty()).then_some((Situation::CodesUnset, edits));
         }
         let registry = node.registry();
         let buckets = registry.buckets().map(|bucket| Some(bucket.settings.id));

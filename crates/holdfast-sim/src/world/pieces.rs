@@ -102,8 +102,10 @@ impl World {
             return false;
         }
         let copies = chunk.settings.copies();
+        // A member whose disk hangs looks alive. Each one costs a write five seconds, and as a stand-in it is not replaced.
+        let has_stand_ins = chunk.settings.sloppy && !self.has_hung_disk();
         let takers = self.layout.serving().filter(|member| {
-            let may_take = chunk.settings.sloppy || self.layout.is_home(member.id, chunk.partition, copies);
+            let may_take = has_stand_ins || self.layout.is_home(member.id, chunk.partition, copies);
             may_take && self.number_of(member.id).is_some_and(is_good)
         });
         let mut hosts: Vec<&String> = takers.map(|member| &member.host).collect();
