@@ -62,7 +62,7 @@ impl SharedSlots {
         unsafe { AtomicBool::from_ptr(self.memory.as_mut_ptr().add(slot.into()).cast()) }
     }
 
-    /// Where a payload begins in the file. `None`: it would not lie within a slot.
+    /// The offset of a payload in the shared memory file. `None`: there is no such slot, or the payload is too large.
     fn start(slot: u8, page_offset: usize, bytes: usize) -> Option<usize> {
         let start = PAGE_BYTES + usize::from(slot) * SLOT_BYTES + page_offset % PAGE_BYTES;
         (slot < SLOT_COUNT && bytes <= PAYLOAD_BYTES_MAX).then_some(start)

@@ -31,7 +31,7 @@ impl StorageForm {
         layout.target_code(copies).map_or(Self::Copies(n), Self::Coded)
     }
 
-    /// How a bucket's large objects are stored in a partition now.
+    /// The code or the number of copies that a bucket has in this partition. A conversion may still change it.
     pub(crate) fn present(layout: &Layout, partition: Partition, copies: Copies) -> Self {
         let n = layout.homes_count(copies) as u8;
         layout.code_of(partition, copies).map_or(Self::Copies(n), Self::Coded)

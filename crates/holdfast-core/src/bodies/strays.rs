@@ -47,7 +47,8 @@ fn may_have_strays(step: &ReplicaStep<'_>, chunk: &StoredChunk) -> bool {
     pieces.any(|stored| may_be_stray(step, &chunk.header, stored.piece))
 }
 
-/// Adds a chunk to the worklist if this piece does not belong here. Returns the batch to wait for, or 0.
+/// Adds a chunk to the worklist if this piece is a stray. Returns the batch that must be synced before the write
+/// is acknowledged, or 0 if no row was written.
 pub(crate) fn note_if_stray(step: &mut ReplicaStep<'_>, header: &ChunkHeader, piece: Piece) -> WriteSeq {
     if !step.layout().has_codes() || !may_be_stray(step, header, piece) {
         return WriteSeq(0);
@@ -120,7 +121,8 @@ impl StraysOp {
         let (mut chunks, mut batch) = (Vec::new(), Batch::default());
         for key in keys {
             let name = parse_chunk_key(&key);
-            // The row is written before its piece. If the index is damaged, the sweep adds the row again.
+            // A worklist row is written before its piece, so it stays while a write is pending. If the chunk index
+            // is damaged, the row is removed, and the daily sweep adds it again.
             let is_changing = name.is_some_and(|(_, id)| step.chunks().is_changing(id));
             match name.map_or(Ok(None), |(partition, id)| step.chunks().stored(partition, id)) {
                 _ if is_changing => self.kept += 1,

@@ -88,7 +88,7 @@ impl Layout {
             return 0;
         }
         lost.extend(facts.refilling.iter().filter(|node| may_hold(node)));
-        // An empty slot is that of a removed member, so the two numbers overlap.
+        // Every empty slot was left by a removed member. Adding the two counts would count that member twice.
         let removed = self.moving.map_or(0, |moving| usize::from(moving.removed));
         lost.len() + removed.max(self.empty_slots_count(code))
     }

@@ -44,7 +44,7 @@ pub(super) fn spawn_read(inner: &Weak<Inner>, token: ChunkToken, range: ChunkSli
     true
 }
 
-/// Like [`spawn_read`], for a piece.
+/// Does what [`spawn_read`] does, but for a range of one piece: a copy or a fragment.
 pub(super) fn spawn_piece_read(inner: &Weak<Inner>, token: ChunkToken, range: PieceRange) -> bool {
     let (Ok(runtime), 1..=RANGE_BYTES, false) = (Handle::try_current(), range.length, range.with_checksums) else {
         return false;

@@ -65,7 +65,7 @@ pub fn losses_when_written(chunk: &ChunkTruth, layout: &Layout) -> usize {
     losses_when_complete(chunk, layout).min(w - 1)
 }
 
-/// Checks that a chunk survives the loss of any so many disks.
+/// Checks that a chunk survives the loss of every combination of `losses` disks.
 #[must_use]
 pub fn check_disks(chunk: &ChunkTruth, held: &[HeldPiece], losses: usize) -> Option<String> {
     let machines = held.iter().map(|(machine, _)| machine + 1).max().unwrap_or(0);

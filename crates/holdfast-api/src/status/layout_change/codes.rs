@@ -118,7 +118,7 @@ pub(crate) fn former_code(layout: &Layout, row: BucketSettings) -> Option<Code> 
     codes.find(|code| *code != target).unwrap_or(target)
 }
 
-/// A code as requests and the fields of answers have it.
+/// The name of a code in the REST API, such as `4+2`, or `off` for copies.
 pub(crate) fn code_name(code: Option<Code>) -> String {
     code.map_or_else(|| "off".to_owned(), |code| code.to_string())
 }

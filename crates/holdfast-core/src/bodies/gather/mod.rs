@@ -299,7 +299,7 @@ impl Gather {
             .iter()
             .position(|old| (old.node, old.piece) == (node, piece))
         {
-            // The piece was replaced, so what was read of it belongs to other bytes.
+            // The member has replaced this piece, so the blocks that were read from the old one must not be used.
             Some(at) if differs(&self.sources[at]) => self.exclude(node, piece),
             Some(at) => self.sources[at] = source,
             None if node == step.me() => self.sources.insert(0, source),

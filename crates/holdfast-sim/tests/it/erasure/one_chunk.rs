@@ -250,7 +250,7 @@ pub(super) fn survives_loss_of(cluster: &SmallCluster, is_lost: impl Fn(usize) -
     })
 }
 
-/// Whether the chunk survives the loss of any so many disks.
+/// Whether the chunk survives the loss of every combination of `losses` disks.
 pub(super) fn survives(cluster: &SmallCluster, losses: u32) -> bool {
     let mut choices = (0..1_u32 << cluster.nodes.len()).filter(|lost| lost.count_ones() == losses);
     choices.all(|lost| survives_loss_of(cluster, |at| lost >> at & 1 == 1))
