@@ -20,7 +20,10 @@ pub mod round_message;
 pub mod route_reply;
 
 /// The newest format level that this program understands (rule L8).
-pub const FORMAT_LEVEL: u16 = ERASURE_LEVEL;
+pub const FORMAT_LEVEL: u16 = EVIDENCE_LEVEL;
+
+/// The level of release 0.4.0, which has messages and settings that older members would drop or ignore.
+pub const EVIDENCE_LEVEL: u16 = 7;
 
 /// The first level with versions, locks and amendments (rule V12).
 pub const VERSIONS_LEVEL: u16 = 5;
