@@ -50,6 +50,7 @@ usage: cargo xtask COMMAND
   soak [--only STEP] [--from STEP] [--list] what takes hours and seldom finds anything
   setup                                     checks for the tools that ci needs, installs what is missing
   tidy                                      the house rules that no compiler checks
+  interface                                 prints the public interface of holdfast-client, which a release records
   sim --seeds N [--from S]                  the simulator (also --seed S --trace, --planted)
   pytest [ARGUMENT]... [--binary FILE]      tests on real processes, such as -k boto3; see tests/README.md
   clients [--only NAME]... [--long] [--binary FILE]
@@ -82,6 +83,7 @@ fn main() -> ExitCode {
         "setup" => setup::run(),
         "soak" => soak::run(rest),
         "tidy" => tidy::run(),
+        "interface" => tidy::print_client_interface(),
         "sim" => sim::run(rest),
         "pytest" => pytest::run(rest),
         "clients" => pytest::clients(rest),

@@ -7,6 +7,7 @@
 //! **Weak**: the rules read code as it is written (`source.rs`). A macro that puts names together can
 //! hide a violation.
 
+mod client_interface;
 mod docs;
 mod features;
 mod imports;
@@ -82,6 +83,7 @@ const FILE_RULES: &[Rule] = &[
     log_lines::unknown_log_lines,
     words::forbidden_words,
     type_names::duplicate_type_names,
+    client_interface::broken_promises,
 ];
 
 pub fn run() -> Outcome {
@@ -104,6 +106,14 @@ pub fn run() -> Outcome {
             "each line above says what to change; CONTRIBUTING.md explains the rules",
         ))
     }
+}
+
+/// Prints the public interface of `holdfast-client`, which a release records.
+pub fn print_client_interface() -> Outcome {
+    for fact in client_interface::facts(&SourceTree::read(&process::workspace_root())?) {
+        println!("{fact}");
+    }
+    Ok(())
 }
 
 #[cfg(test)]
