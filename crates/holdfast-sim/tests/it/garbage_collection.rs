@@ -6,6 +6,7 @@
 
 use std::ops::Range;
 
+use bytes::Bytes;
 use holdfast_core::config::LIVES_KEPT;
 use holdfast_core::types::content::{Manifest, ManifestPart, StoredBody};
 use holdfast_core::types::garbage::{GcBlocker, GcRequest};
@@ -14,12 +15,14 @@ use holdfast_core::types::place::Place;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::Space;
 use holdfast_core::wire::message::Message;
-use holdfast_core::wire::request::{Answer, Get, Put, PutValue, Request, WantedBodies};
+use holdfast_core::wire::request::{Answer, Get, Put, PutValue, Request, WantedBodies, WriteChunk};
 
 use crate::members::MINUTE_MS;
-use crate::one_key::{four_nodes_with_bucket, must_put, place, register_bucket, roles, row_of, stored, value};
+use crate::one_key::{
+    chunk, four_nodes_with_bucket, has_chunk, must_put, place, register_bucket, roles, row_of, stored, value,
+};
 use crate::planted::holds_only_without;
-use crate::small_cluster::{SmallCluster, chunked_value, key, node_at, put, settings};
+use crate::small_cluster::{BEGINNING_MS, SmallCluster, chunked_value, key, node_at, put, settings};
 
 /// Longer than the nodes need to remove a tombstone.
 const FORGOTTEN_MS: u64 = 100 * MINUTE_MS;
@@ -384,4 +387,43 @@ fn object_of_parts(name: &str, ids: Range<u64>) -> Put {
         },
         ..value("")
     }
+}
+
+/// Notes of garbage stay on the disk that wrote them, so the space of a deleted object did not return in the usual
+/// time after all homes had lost their disks in turn. The sweep must find such chunks after their commit deadline.
+#[test]
+fn the_sweep_frees_a_chunk_whose_notes_were_lost_with_their_disks() {
+    let mut cluster = with_bucket(3, None);
+    let commit_deadline_ms = BEGINNING_MS + 2 * FORGOTTEN_MS;
+    let write = WriteChunk {
+        settings: settings(3),
+        owner: key("k"),
+        id: chunk(),
+        commit_deadline_ms,
+        body: Bytes::from_static(b"a"),
+    };
+    assert_eq!(cluster.ask(0, Request::WriteChunk(write)), Answer::ChunkWritten);
+    let mut large = Put {
+        value: chunked_value(),
+        ..value("")
+    };
+    if let PutValue::Object {
+        body: StoredBody::Chunked { manifest, .. },
+        ..
+    } = &mut large.value
+    {
+        manifest.parts[0].id = chunk().part;
+    }
+    must_put(&mut cluster, 1, 0, large);
+    delete(&mut cluster, 0, 3);
+    for at in 0..3 {
+        cluster.wipe(at, true);
+        cluster.pass_ms(6 * MINUTE_MS);
+    }
+    cluster.pass_ms(2 * FORGOTTEN_MS);
+    assert!((0..3).all(|at| has_chunk(&cluster, at)), "no note names the chunk");
+    // A restart brings the next sweep forward.
+    (0..3).for_each(|at| cluster.restart(at));
+    cluster.pass_ms(2 * FORGOTTEN_MS);
+    assert!((0..3).all(|at| !has_chunk(&cluster, at)));
 }
