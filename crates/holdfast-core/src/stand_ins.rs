@@ -25,6 +25,7 @@ pub(crate) fn may_stand_in(request: &ClientRequest) -> bool {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StandIns {
     owes: BTreeMap<NodeId, Vec<NodeId>>,
+    excluded: Vec<NodeId>,
 }
 
 impl StandIns {
@@ -70,6 +71,11 @@ impl StandIns {
         self.owes.insert(home, Vec::from([home]));
     }
 
+    /// Keeps a member from being chosen again. The tally forgets its refusal once another has taken its seat.
+    pub(crate) fn exclude(&mut self, node: NodeId) {
+        self.excluded.push(node);
+    }
+
     /// The homes for which a node stands in. Empty if it is a home itself.
     pub(crate) fn owed_by(&self, node: NodeId) -> Vec<NodeId> {
         self.owes.get(&node).cloned().unwrap_or_default()
@@ -86,7 +92,7 @@ impl StandIns {
     ) -> Option<NodeId> {
         let homes: Vec<NodeId> = tally.homes().collect();
         let usable = |node: &NodeId| {
-            let failed = matches!(tally.get(*node), Some(Vote::No | Vote::Down));
+            let failed = matches!(tally.get(*node), Some(Vote::No | Vote::Down)) || self.excluded.contains(node);
             !homes.contains(node) && step.is_up(*node) && !failed && step.layout().is_serving(*node)
         };
         let members = step.layout().preference_list(partition).filter(usable);

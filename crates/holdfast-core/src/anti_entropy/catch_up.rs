@@ -5,7 +5,10 @@
 //! it found to differ is repaired. After a failure, the next regular comparison counts.
 
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
 
+use crate::anti_entropy::AntiEntropyStep;
+use crate::replica::step::Step;
 use crate::types::ids::NodeId;
 use crate::types::place::Place;
 
@@ -15,6 +18,8 @@ pub(super) struct CatchUp(BTreeMap<NodeId, CountedComparison>);
 
 #[derive(Default)]
 struct CountedComparison {
+    /// All records have been compared, and the witness has not been told yet. The chunks that follow can take hours.
+    has_compared_records: bool,
     has_ended: bool,
     /// Repairs outlast the comparison that began them.
     repairing: BTreeSet<Place>,
@@ -38,6 +43,12 @@ impl CatchUp {
         self.0.entry(member).or_default();
     }
 
+    pub(super) fn records_compared(&mut self, member: NodeId) {
+        if let Some(counted) = self.running(member) {
+            counted.has_compared_records = true;
+        }
+    }
+
     pub(super) fn comparison_ended(&mut self, member: NodeId, is_complete: bool) {
         match self.running(member) {
             Some(counted) if is_complete => counted.has_ended = true,
@@ -59,5 +70,18 @@ impl CatchUp {
 
     fn running(&mut self, member: NodeId) -> Option<&mut CountedComparison> {
         self.0.get_mut(&member).filter(|counted| !counted.has_ended)
+    }
+}
+
+impl AntiEntropyStep<'_> {
+    /// Lets this node testify to each member whose records it has compared and repaired (rule Q6).
+    pub(super) fn note_equal_records(&mut self) {
+        let counted = self.anti_entropy.catch_up.0.iter_mut();
+        let equal = counted.filter_map(|(member, counted)| {
+            (counted.repairing.is_empty() && core::mem::take(&mut counted.has_compared_records)).then_some(*member)
+        });
+        for member in equal.collect::<Vec<_>>() {
+            self.io_mut().membership.witness.records_compared(member);
+        }
     }
 }

@@ -209,6 +209,7 @@ impl ReadRepairOp {
         step.anti_entropy.repair.key_repair_ended(&self.place, ended);
         let has_failed = ended == KeyRepairOutcome::Failed;
         step.anti_entropy.catch_up.key_repair_ended(&self.place, has_failed);
+        step.note_equal_records();
         Progress::Done
     }
 }

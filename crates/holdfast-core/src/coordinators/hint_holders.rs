@@ -2,16 +2,17 @@
 //! gossip (rule Q3).
 //!
 //! Hints contain acknowledged writes that the homes may not have yet. Their holders do not count
-//! among the R, and a read waits for them no longer than for a slow home. The answer names those
-//! that stayed silent. Handoff moves hints soon after a home's return, so usually there is none
-//! to ask.
+//! among the R. The answer names those that stayed silent. Gossip reports hints late, so after a home's
+//! return a read also asks the other homes and the likely stand-ins. Usually there is nobody to ask.
 
 use alloc::vec::Vec;
 
 use crate::coordinators::CoordinatorStep;
+use crate::replica::parts::Parts;
 use crate::replica::step::Step;
-use crate::types::bucket::Copies;
+use crate::types::bucket::{BucketSettings, Copies};
 use crate::types::ids::{NodeId, Partition};
+use crate::types::planted::Planted;
 
 /// Holders asked by one read: the first ones of the preference list. The others are reported as
 /// silent.
@@ -31,6 +32,32 @@ pub(crate) fn holders_of(step: &CoordinatorStep<'_>, partition: Partition, n: Co
     beyond.filter(|node| told.contains(node)).collect()
 }
 
+/// The members that are up and may have a write that R homes have missed: all homes, and after a return the members
+/// that usually stand in for them. It is empty unless there are hints, or a home has just returned.
+pub(crate) fn likely_holders(
+    step: &CoordinatorStep<'_>,
+    settings: &BucketSettings,
+    partition: Partition,
+) -> Vec<NodeId> {
+    let (layout, n, members) = (step.layout(), settings.copies(), step.membership());
+    let has_stand_ins = settings.sloppy && layout.members().len() > layout.homes_count(n);
+    let do_quorums_overlap = settings.r.saturating_add(settings.w) > settings.n;
+    if !has_stand_ins || !do_quorums_overlap || step.is_planted(Planted::ReturnedHomesSuffice) {
+        return Vec::new();
+    }
+    let has_returned = (layout.homes(partition, n)).any(|home| members.has_just_returned(step.now(), home));
+    let has_hints = step.hints().index().are_of(partition) || members.gossip.hint_holders(partition).next().is_some();
+    if !has_returned && !has_hints {
+        return Vec::new();
+    }
+    let is_asked = |node: &NodeId| step.is_up(*node) && !members.is_long_silent(step.now(), *node);
+    let others = (layout.preference_list(partition)).filter(|node| !layout.is_home(*node, partition, n));
+    let stand_ins = others
+        .filter(is_asked)
+        .take(if has_returned { settings.w.into() } else { 0 });
+    layout.homes(partition, n).filter(is_asked).chain(stand_ins).collect()
+}
+
 /// The hint holders of one read.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct HintHolders {
@@ -38,6 +65,9 @@ pub(crate) struct HintHolders {
     asked: Vec<NodeId>,
     /// Nodes that cannot be asked or did not answer.
     unheard: Vec<NodeId>,
+    heard: Vec<NodeId>,
+    /// Nodes that are asked although no hints of theirs are known.
+    guessed: Vec<NodeId>,
 }
 
 impl HintHolders {
@@ -54,6 +84,26 @@ impl HintHolders {
         holders
     }
 
+    /// Exactly these holders, which the caller must ask.
+    pub(crate) fn asking(asked: Vec<NodeId>) -> Self {
+        Self {
+            asked,
+            ..Self::default()
+        }
+    }
+
+    /// Adds a node that may hold hints of which gossip has not told yet.
+    pub(crate) fn guess(&mut self, node: NodeId) {
+        if !self.asked.contains(&node) {
+            self.asked.push(node);
+            self.guessed.push(node);
+        }
+    }
+
+    pub(crate) fn heard(&self) -> &[NodeId] {
+        &self.heard
+    }
+
     /// Nodes that have not answered yet.
     pub(crate) fn asked(&self) -> &[NodeId] {
         &self.asked
@@ -63,13 +113,19 @@ impl HintHolders {
     pub(crate) fn note_reply(&mut self, node: NodeId, has_answered: bool) {
         let before = self.asked.len();
         self.asked.retain(|asked| *asked != node);
-        if self.asked.len() < before && !has_answered {
-            self.unheard.push(node);
+        if self.asked.len() < before {
+            let list = if has_answered {
+                &mut self.heard
+            } else {
+                &mut self.unheard
+            };
+            list.push(node);
         }
     }
 
-    /// Nodes that have not told what they hold.
+    /// Known holders that have not told what they hold.
     pub(crate) fn unheard(&self) -> Vec<NodeId> {
-        [&self.unheard[..], &self.asked].concat()
+        let silent = self.unheard.iter().chain(&self.asked).copied();
+        silent.filter(|node| !self.guessed.contains(node)).collect()
     }
 }

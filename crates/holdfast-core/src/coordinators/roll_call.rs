@@ -80,7 +80,7 @@ pub(super) fn require_home(
     })
 }
 
-fn copies_of_write(step: &CoordinatorStep<'_>, settings: &BucketSettings, partition: Partition) -> usize {
+pub(super) fn copies_of_write(step: &CoordinatorStep<'_>, settings: &BucketSettings, partition: Partition) -> usize {
     let tally = step.buckets().tally(partition, settings, settings.w);
     tally.needed_of_old_homes()
 }

@@ -14,7 +14,7 @@ use crate::coordinators::count::CountOp;
 use crate::coordinators::forward::ForwardOp;
 use crate::coordinators::get::GetOp;
 use crate::coordinators::list::ListOp;
-use crate::coordinators::list::whole::HintSurveyOp;
+use crate::coordinators::list::whole::OnGap;
 use crate::coordinators::put::load::Resume;
 use crate::coordinators::put::{IncomingPut, NotBegun, PutOp};
 use crate::coordinators::round::Intent;
@@ -65,11 +65,7 @@ impl CoordinatorStep<'_> {
                 let op = WholeGetOp::new(self, origin, deadline_ms, &get);
                 self.spawned.push(Box::new(op));
             }
-            Request::WholeList(list) => {
-                let list = ListOp::new(self, origin, deadline_ms, list);
-                let op = HintSurveyOp::new(self, deadline_ms, list);
-                self.spawned.push(Box::new(op));
-            }
+            Request::WholeList(list) => ListOp::new(self, origin, deadline_ms, list).begin_whole(self, OnGap::Report),
             Request::WriteChunk(write) => {
                 if let Some(write) = WriteStripeOp::spawn_if_coded(self.replica_mut(), origin, deadline_ms, write) {
                     let op = WriteChunkOp::new(self.replica_mut(), origin, deadline_ms, write);

@@ -110,6 +110,15 @@ impl Gossip {
         self.reschedule();
     }
 
+    /// Whether this process was frozen within that time. The timer that would show it may not have fired yet.
+    pub(crate) fn was_frozen_within(&self, now: Now, within_us: u64) -> bool {
+        let is_overdue = self
+            .timers
+            .next_us
+            .is_some_and(|due_us| now.mono_us > due_us + FROZEN_AFTER_US);
+        is_overdue || self.unreliable_until_us > now.mono_us.saturating_sub(within_us)
+    }
+
     /// Does what is due.
     pub(crate) fn timer(&mut self, now: Now, effects: &mut Vec<Effect>) {
         let Some(due_us) = self.timers.next_us.filter(|due_us| *due_us <= now.mono_us) else {

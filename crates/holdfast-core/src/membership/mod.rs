@@ -6,6 +6,7 @@
 
 pub(crate) mod chord_node;
 pub(crate) mod unresponsive;
+mod witness;
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -19,6 +20,10 @@ use crate::wire::LAYOUTS_LEVEL;
 use crate::wire::effect::Effect;
 use chord_node::ChordNode;
 use unresponsive::UnresponsivePeers;
+use witness::{HINT_NEWS_US, Witness};
+
+/// How long a read that has its quorum waits for members that may hold a newer write, in microseconds (rule Q3).
+pub(crate) const READ_PATIENCE_US: u64 = 2_000_000;
 
 pub(crate) struct Membership {
     me: NodeId,
@@ -27,6 +32,7 @@ pub(crate) struct Membership {
     /// Members that this node has a connection to.
     connected: BTreeSet<NodeId>,
     unresponsive: UnresponsivePeers,
+    pub(crate) witness: Witness,
 }
 
 impl Membership {
@@ -38,6 +44,7 @@ impl Membership {
             chord: ChordNode::new(config.node, members),
             connected: BTreeSet::new(),
             unresponsive: UnresponsivePeers::default(),
+            witness: Witness::default(),
         }
     }
 
@@ -88,6 +95,18 @@ impl Membership {
     /// Whether a member owes an answer and is silent, so that it is asked last.
     pub(crate) fn is_unresponsive(&self, now: Now, node: NodeId) -> bool {
         self.unresponsive.is_unresponsive(node, now.mono_us)
+    }
+
+    /// Whether a member has been silent for so long that no read should wait for it unless its quorum needs it.
+    pub(crate) fn is_long_silent(&self, now: Now, node: NodeId) -> bool {
+        self.unresponsive
+            .is_unresponsive(node, now.mono_us.saturating_sub(READ_PATIENCE_US))
+    }
+
+    /// Whether a member was away or frozen so recently that gossip may not have reported its hints yet. After its own
+    /// start, this node sees all other members return.
+    pub(crate) fn has_just_returned(&self, now: Now, node: NodeId) -> bool {
+        self.witness.has_just_returned(now, node) || self.gossip.was_frozen_within(now, HINT_NEWS_US)
     }
 
     /// Notes that these nodes have not answered a question of that time. This node itself is left

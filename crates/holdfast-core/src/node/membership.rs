@@ -126,7 +126,7 @@ impl Turn<'_> {
         AnnounceOp::spawn(self.step.replica_mut(), node);
         self.step.anti_entropy_mut().gc_mut().member_returned(node);
         if self.step.is_up(node) {
-            self.step.anti_entropy_mut().catch_up_with(node);
+            self.member_returned(node);
         }
         self.apply_gossip_verdicts();
     }
@@ -176,13 +176,20 @@ impl Turn<'_> {
                 self.notify_peer_down(node);
             } else {
                 AnnounceOp::spawn(self.step.replica_mut(), node);
-                self.step.anti_entropy_mut().catch_up_with(node);
+                self.member_returned(node);
             }
         }
     }
 
+    fn member_returned(&mut self, node: NodeId) {
+        let io = self.step.io_mut();
+        io.membership.witness.member_returned(io.now, node);
+        self.step.anti_entropy_mut().catch_up_with(node);
+    }
+
     /// Tells every operation in flight that a member is lost.
     fn notify_peer_down(&mut self, node: NodeId) {
+        self.step.io_mut().membership.witness.member_left(node);
         for id in self.operations.ids() {
             self.wake(id, OperationEvent::PeerDown(node));
         }

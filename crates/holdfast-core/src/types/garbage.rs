@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 use crate::types::content::Manifest;
 use crate::types::fingerprint::Digest;
 use crate::types::ids::{ActorId, Life, NodeId, PartId, Partition, UploadId};
+use crate::types::member::testimony::Testimony;
 use crate::types::place::Place;
 
 /// The number that the parts of a completed upload have in their note. Most of them live on in the object,
@@ -66,6 +67,8 @@ pub enum GcRequest {
     Named(Vec<(Place, PartId)>),
     /// Do you hold hints of these partitions?
     Hints(Vec<Partition>),
+    /// The same question from a read, which also wants your testimony (rule Q6). It needs format level 7.
+    Testimony(Vec<Partition>),
     /// Do you hold exactly these tombstones?
     Tombstones(Vec<Tombstone>),
     Remove(Vec<ChunkRange>),
@@ -81,6 +84,7 @@ pub enum GcReply {
     /// The parts that are named.
     Named(Vec<PartId>),
     Hints(HintsHeld),
+    Testimony(HintsHeld, Testimony),
     /// The tombstones that are different here, by index.
     Otherwise(Vec<u32>),
     Done,

@@ -9,6 +9,12 @@
 pub enum Planted {
     /// Q5: a step reads its rows without loading them first.
     RowsNotLoaded,
+    /// Q6: one home and an empty stand-in answer a read, whatever that home has missed.
+    OutdatedHomeBelieved,
+    /// Q3: R homes answer a read alone, although they have just returned.
+    ReturnedHomesSuffice,
+    /// H4: rounds, completions and puts beside a frozen home leave no hint.
+    MissedWriteNotHinted,
     /// D2: every dot of an actor has the same life, whatever the disk has forgotten.
     LivesLeftOut,
     /// D4: a write without a context is not written again above what the homes showed.

@@ -2,7 +2,8 @@
 
 use holdfast_core::types::fingerprint::Digest;
 use holdfast_core::types::garbage::{ChunkRange, GcReply, GcRequest, HintsHeld, Tombstone, TombstoneKind};
-use holdfast_core::types::ids::{ActorId, PartId, Partition, Tick, UploadId};
+use holdfast_core::types::ids::{ActorId, NodeId, PartId, Partition, Tick, UploadId};
+use holdfast_core::types::member::testimony::Testimony;
 use holdfast_core::wire::message::{Message, OpId};
 
 use crate::samples::place;
@@ -66,6 +67,22 @@ pub fn messages() -> Vec<(&'static str, Message)> {
                 wall_ms: 1_700_000_000_123,
                 partitions: vec![(Partition(1), true, 3), (Partition(513), false, 4)],
             })),
+        ),
+        ("testimony", ask(GcRequest::Testimony(vec![Partition(513)]))),
+        (
+            "testimony-reply",
+            reply(GcReply::Testimony(
+                HintsHeld {
+                    run: 7,
+                    wall_ms: 1_700_000_000_123,
+                    partitions: vec![(Partition(513), true, 4)],
+                },
+                Testimony {
+                    compared: vec![NodeId(1), NodeId(2)],
+                    seen_leaving: vec![NodeId(2)],
+                    owed: vec![NodeId(3)],
+                },
+            )),
         ),
         ("collect-reply-done", reply(GcReply::Done)),
     ]

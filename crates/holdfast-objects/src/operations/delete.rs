@@ -62,7 +62,8 @@ impl ObjectRef<'_> {
     async fn remove(self, name: &VersionName, mut options: WriteOptions) -> BackendResult<DeletedObject> {
         let version = self.version.unwrap_or_default();
         self.events().require_room(EventName::DELETE).await?;
-        let record = self.unjudged().read_for_client(None, WantedBodies::None).await?.record;
+        let read = self.unjudged().read_for_client(None, WantedBodies::None).await;
+        let record = self.unjudged().or_any_copy(read).await?.record;
         options.request = request_id::for_removal(options.request, version);
         let removal = PutValue::Removal {
             version,

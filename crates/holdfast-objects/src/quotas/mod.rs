@@ -242,7 +242,8 @@ impl WriteQuotas<'_> {
             Record::default()
         } else {
             let null = self.0.at(Some(VersionId::NULL));
-            null.read(None, WantedBodies::None).await?.record
+            let read = null.read(None, WantedBodies::None).await;
+            null.or_any_copy(read).await?.record
         };
         let all_siblings = ReplacedData::by_sibling(&record, None, None);
         Ok(match demand {

@@ -16,8 +16,8 @@ use holdfast_core::types::ids::{ObjectKey, RequestId, UploadId, VersionId};
 use holdfast_core::types::record::Record;
 use holdfast_core::types::sealed::plain_bytes;
 use holdfast_core::wire::request::{
-    Get, GetOutcome, Put, PutOutcome, PutValue, ReadGap, Upload, UploadInfo, UploadPart, UploadStep, WantedBodies,
-    WriteError, WriteFault,
+    Get, GetOutcome, Put, PutOutcome, PutValue, ReadFault, ReadGap, Upload, UploadInfo, UploadPart, UploadStep,
+    WantedBodies, WriteError, WriteFault,
 };
 use holdfast_s3::configuration::notification::EventName;
 use holdfast_s3::model::versions::VersionName;
@@ -131,6 +131,17 @@ impl<'a> RecordRef<'a> {
             version: name.map(id_of),
             name,
             ..self
+        }
+    }
+
+    /// Repeats a read that found too few homes with R = 1. A plain write that only counts or describes what it replaces
+    /// must not fail in a minority (promise P2).
+    pub(crate) async fn or_any_copy(self, read: BackendResult<GetOutcome>) -> BackendResult<GetOutcome> {
+        match read {
+            Err(OperationError::Read(ReadFault::Unavailable { .. })) if !self.bucket.settings.has_source() => {
+                Box::pin(self.read(Some(1), WantedBodies::None)).await
+            }
+            read => read,
         }
     }
 

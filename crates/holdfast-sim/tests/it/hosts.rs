@@ -103,16 +103,20 @@ fn a_host_that_is_cut_off_refuses_writes_and_says_why() {
 /// Its own disks must not make up a read quorum either, or it would serve what the other hosts have replaced.
 #[test]
 fn a_host_that_is_cut_off_serves_nothing_stale() {
-    holds_only_without(Planted::StandInOnCountedHost, three_hosts, |cluster, [a, b, _]| {
+    // With fewer than half of the disks, rule Q6 would refuse the reads as well.
+    let setting = |fault| (cluster_of("aaaabbcc", fault), [0, 4]);
+    holds_only_without(Planted::StandInOnCountedHost, setting, |cluster, [a, b]| {
+        cluster.pass_ms(3_000);
         must_put(cluster, 1, a, sloppy_value("old", 3));
-        cut_off(cluster, &[a, beside(a)]);
+        cut_off(cluster, &[0, 1, 2, 3]);
         must_put(cluster, 2, b, sloppy_value("new", 2));
         let mut answers = reads(2).into_iter().map(|request| cluster.ask(a, request));
         answers.all(|answer| matches!(answer, Answer::ReadFailed(ReadFault::Unavailable { .. })))
     });
 }
 
-/// Promise P2, for every group of disks that can be cut off. Reads need a home among them as well.
+/// Promise P2, for every group of disks that can be cut off. Gets need a home among them as well. A listing also
+/// shows what the group has not written, so it may be refused without R homes (rule Q6).
 #[test]
 fn requests_succeed_exactly_if_enough_hosts_can_be_reached() {
     for (hosts, hosts_needed) in [("aabbcde", [2, 3]), ("aabb", [1, 2]), ("aaaa", [1, 1])] {
@@ -121,7 +125,7 @@ fn requests_succeed_exactly_if_enough_hosts_can_be_reached() {
         for group in 1..1_u128 << hosts.len() {
             let inside: Vec<usize> = (0..hosts.len()).filter(|disk| group >> disk & 1 == 1).collect();
             let reached: BTreeSet<u8> = inside.iter().map(|disk| hosts.as_bytes()[*disk]).collect();
-            let has_home = inside.iter().any(|disk| homes.contains(&node_at(*disk)));
+            let home_count = inside.iter().filter(|disk| homes.contains(&node_at(**disk))).count();
             cut_off(&mut cluster, &inside);
             for (w, hosts_needed) in [2, 3].into_iter().zip(hosts_needed) {
                 let is_enough = inside.len() >= w.into() && reached.len() >= hosts_needed;
@@ -132,7 +136,8 @@ fn requests_succeed_exactly_if_enough_hosts_can_be_reached() {
                     answers.extend(
                         reads(w)
                             .into_iter()
-                            .filter(|_| has_home)
+                            .filter(|_| home_count > 0)
+                            .filter(|read| matches!(read, Request::Get(_)) || home_count >= w.into() || !is_enough)
                             .map(|read| cluster.ask(at, read)),
                     );
                     for answer in answers {

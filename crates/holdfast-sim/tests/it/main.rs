@@ -15,6 +15,7 @@ mod lost_disk;
 mod member_races;
 mod members;
 mod one_key;
+mod outdated_homes;
 mod planted;
 mod replication;
 mod slow_disk;

@@ -220,6 +220,10 @@ impl CompareOp {
         let partitions = step.layout().partition_count() as u16;
         if self.what() != Some(ComparisonSubject::Chunks) || self.partition >= partitions || !self.are_chunks_due(step)
         {
+            if !self.is_partial {
+                step.anti_entropy.catch_up.records_compared(self.peer);
+                step.note_equal_records();
+            }
             self.stage += 1;
             if self.what().is_some_and(|what| what != ComparisonSubject::Chunks) {
                 self.pending.push((KeyRange::default(), None));

@@ -8,19 +8,23 @@
 //! The own copy is loaded first. If this node's disk is slow, other homes are asked in its place,
 //! as for any slow home.
 //!
-//! **Invariants.** The answer is *not found* only if a home says so. An error or a damaged copy is
-//! never *not found*.
+//! **Invariants.** Fewer than R homes answer only with a proof that they lack nothing (`proof.rs`). An error or a
+//! damaged copy is never *not found*.
 
 mod own;
+mod proof;
 mod versions;
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::anti_entropy::read_repair::ReadRepairOp;
 use crate::coordinators::get::versions::VersionsAsked;
-use crate::coordinators::hint_holders::HintHolders;
+use crate::coordinators::hint_holders::{HintHolders, likely_holders};
+use crate::coordinators::survey::HintSurvey;
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
+use crate::membership::READ_PATIENCE_US;
 use crate::origin::Origin;
 use crate::replica::parts::Parts;
 use crate::replica::rows::held::Held;
@@ -86,6 +90,12 @@ pub(crate) struct GetOp {
     versions: Option<VersionsAsked>,
     /// The coordinator reads its own copy by a message to itself, so that the read waits for rounds again (rule C5).
     asks_itself: bool,
+    /// R homes may all have missed a write, so the other homes are asked too.
+    asks_all_homes: bool,
+    /// Set if R homes could not be reached (rule Q6).
+    survey: Option<Box<HintSurvey>>,
+    /// The homes are asked only when the surveyed holders of hints have answered.
+    defers_homes: bool,
 }
 
 /// What this node holds of a key.
@@ -126,6 +136,9 @@ impl GetOp {
             asks_others: false,
             versions: seeks_current.then(VersionsAsked::default),
             asks_itself: false,
+            asks_all_homes: false,
+            survey: None,
+            defers_homes: false,
         }
     }
 
@@ -138,6 +151,18 @@ impl GetOp {
     fn begin(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         self.begun_us = step.now().mono_us;
         (self.loading, self.asks_others) = (None, false);
+        if self.survey.is_some() {
+            // The layout may have changed during the survey.
+            self.tally = step
+                .buckets()
+                .tally(self.place.partition, &self.settings, self.settings.r);
+            return self.ask_surveyed_holders(step);
+        }
+        self.read_homes(step)
+    }
+
+    fn read_homes(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        self.defers_homes = false;
         let me = step.me();
         if self.tally.get(me).is_none() {
             if step.hints().index().are_of(self.place.partition) {
@@ -178,11 +203,24 @@ impl GetOp {
 
     fn ask_others(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         (self.asks_others, self.asked_us) = (true, step.now().mono_us);
-        self.holders = HintHolders::of(step, self.place.partition, self.settings.copies());
+        if self.survey.is_none() {
+            self.holders = HintHolders::of(step, self.place.partition, self.settings.copies());
+            let likely = likely_holders(step, &self.settings, self.place.partition);
+            self.asks_all_homes = !likely.is_empty();
+            for node in likely {
+                if node != step.me() && self.tally.get(node).is_none() {
+                    self.holders.guess(node);
+                }
+            }
+            self.ask_holders(step);
+        }
+        self.judge(step)
+    }
+
+    fn ask_holders(&self, step: &mut CoordinatorStep<'_>) {
         for node in self.holders.asked() {
             self.ask(step, *node);
         }
-        self.judge(step)
     }
 
     fn add_copy(&mut self, node: NodeId, record: Option<Record>) {
@@ -278,10 +316,20 @@ impl GetOp {
     }
 
     fn judge(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        if self.defers_homes && self.holders.asked().is_empty() {
+            return self.read_homes(step);
+        }
         if !self.asks_others {
             return self.next_wake(step);
         }
-        self.ask_needed(step, 0);
+        self.ask_needed(
+            step,
+            if self.asks_all_homes {
+                self.tally.homes().len()
+            } else {
+                0
+            },
+        );
         self.ask_stand_ins(step);
         match self.tally.verdict_homes_first() {
             QuorumState::Pending => self.next_wake(step),
@@ -306,16 +354,31 @@ impl GetOp {
         Progress::Until(step.now().after_us(wait_us).min(self.deadline_us))
     }
 
-    /// Whether a node that may hold a hint has not answered yet, and is no later than a slow home
-    /// may be. This node may be one of them.
+    /// Whether a get that has its quorum still waits for members that may have a newer write. It waits as for a slow
+    /// home, and longer if so many are silent that a write could lie on them alone.
     fn waits_for_holders(&self, step: &CoordinatorStep<'_>) -> bool {
-        let is_awaited = !self.holders.asked().is_empty() || self.loading == Some(OwnRead::Hint);
-        is_awaited && step.now().mono_us < self.asked_us + hedge_us(step)
+        let homes = || self.tally.with(Vote::Asked).filter(|_| self.asks_all_homes);
+        let own_hint = (self.loading == Some(OwnRead::Hint)).then(|| step.me());
+        let holders = || self.holders.asked().iter().copied().chain(own_hint);
+        let awaited = || homes().chain(holders());
+        let waited_us = step.now().mono_us.saturating_sub(self.asked_us);
+        if self.asks_all_homes
+            && awaited().count() + self.tally.count(Vote::Down) >= self.settings.w.into()
+            && awaited().any(|node| !step.membership().is_long_silent(step.now(), node))
+        {
+            return waited_us < READ_PATIENCE_US.min(self.deadline_us.saturating_sub(self.asked_us) / 2);
+        }
+        // This node's own disk has had its time before the others were asked.
+        let is_prompt = |home| home != step.me() && !step.is_unresponsive(home);
+        (holders().next().is_some() || homes().any(is_prompt)) && waited_us < hedge_us(step)
     }
 
     /// Merges the records and answers. Asks again if the merged record needs a body that nobody
     /// sent.
     fn finish(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        if self.needs_survey(step) {
+            return self.begin_survey(step);
+        }
         let Some(version) = self.choose_version(step) else {
             self.asks_itself = self.settings.strict;
             return self.begin_again(step);
@@ -324,7 +387,7 @@ impl GetOp {
         for record in self.copies.iter().filter_map(|(_, record)| record.as_ref()) {
             merged.merge(record);
         }
-        if let Some(fault) = self.absence_fault() {
+        if let Some(fault) = self.unproven_fault(step) {
             self.origin.answer(step, Answer::ReadFailed(fault));
             return Progress::Done;
         }
@@ -370,26 +433,6 @@ impl GetOp {
         };
         self.origin.answer(step, Answer::Got(got));
         Progress::Done
-    }
-
-    /// The error to answer if nothing was found and *not found* would be a guess, because no home
-    /// has answered, or one copy is damaged while another home is away. Stand-ins know what they
-    /// were given, but not what was there before. A client that believes a wrong *not found*
-    /// creates the object anew or deletes its other copies.
-    fn absence_fault(&self) -> Option<ReadFault> {
-        if self.copies.iter().any(|(_, record)| record.is_some()) {
-            return None;
-        }
-        let down: Vec<NodeId> = self.tally.with(Vote::Down).collect();
-        let is_home_heard = self.tally.has_home_with(Vote::Yes);
-        if matches!(self.refusal, Some(Refusal::Damaged)) && (!is_home_heard || !down.is_empty()) {
-            return Some(ReadFault::Damaged);
-        }
-        (!is_home_heard).then(|| ReadFault::Unavailable {
-            needed: self.tally.needed() as u8,
-            reached: 0,
-            down,
-        })
     }
 
     /// Whether homes hold different records. What only a hint holds reaches them by handoff.
@@ -482,6 +525,8 @@ impl Operation<CoordinatorLayer> for GetOp {
     }
 
     fn own_loaded(&mut self, step: &mut CoordinatorStep<'_>, result: Result<(), ReadError>) -> Progress {
+        // All scan loads compare equal, so a question to this node would mistake this load for its own.
+        step.forget_loaded();
         match (self.loading.take(), result) {
             (_, Err(error)) => self.note_own(step.me(), Err(error)),
             (Some(OwnRead::Copy), Ok(())) => self.read_own_copy(step),
@@ -502,6 +547,11 @@ impl Operation<CoordinatorLayer> for GetOp {
                 .answer(step, Answer::ReadFailed(ReadFault::TimedOut { needed, answered }));
             return Progress::Done;
         }
+        if self.defers_homes {
+            self.hedges += 1;
+            self.ask_holders(step);
+            return self.next_wake(step);
+        }
         if !self.asks_others {
             // This node's disk is slow, so one more home is asked in its place.
             self.hedges += 1;
@@ -509,9 +559,11 @@ impl Operation<CoordinatorLayer> for GetOp {
             return self.ask_others(step);
         }
         if self.tally.verdict_homes_first() == QuorumState::Met {
-            step.note_unanswered(self.holders.asked(), self.asked_us);
-            // Only nodes that may hold a hint have not answered.
-            return self.finish(step);
+            step.note_unanswered(&[self.holders.asked(), &self.tally.asked()].concat(), self.asked_us);
+            if !self.waits_for_holders(step) {
+                return self.finish(step);
+            }
+            self.ask_holders(step);
         }
         // A home may be slow, or a message lost. So another home is asked, and the same ones once
         // more.

@@ -6,6 +6,7 @@
 //! of its own, so a late reply to an earlier stage finds no operation. In a bucket with versions,
 //! further stages ask about the keys on which the copies differ (`versions.rs`).
 
+mod copies;
 mod versions;
 pub(crate) mod whole;
 
@@ -14,7 +15,6 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::anti_entropy::read_repair::ReadRepairOp;
-use crate::coordinators::hint_holders::{HOLDERS_MAX, holders_of};
 use crate::coordinators::list::versions::{VersionWalks, agreed_walk};
 use crate::coordinators::list::whole::WholeListing;
 use crate::coordinators::page::{CopyWalk, MergedWalk, PageMaker, ShardFeed, first_key, merge_walks};
@@ -24,11 +24,10 @@ use crate::replica::parts::Parts;
 use crate::replica::rows::shard_range::group_of;
 use crate::replica::rows::shard_walk::{Walked, rows_digest};
 use crate::replica::step::{About, Step};
-use crate::stand_ins::{HostRanking, seat_stand_in};
 use crate::types::fingerprint::Digest;
 use crate::types::ids::{NodeId, Partition};
 use crate::types::place::{Place, partition_of, shard_position};
-use crate::types::quorum::{QuorumState, Vote};
+use crate::types::planted::Planted;
 use crate::types::storage::ReadError;
 use crate::wire::fault::{read_fault, timed_out_read};
 use crate::wire::message::{Message, OpId, Refusal, ShardCursor, ShardRows, ShardWalk, WalkEnd, WalkKind};
@@ -192,6 +191,10 @@ impl ListOp {
                 Err(fault) => return self.fail(step, fault),
             }
         }
+        if self.page.by_stand_ins && self.whole.is_none() && !step.is_planted(Planted::OutdatedHomeBelieved) {
+            self.restart_for_proof(step);
+            return Progress::Done;
+        }
         for (at, fetch) in self.fetch.iter().enumerate() {
             self.asked.entry(fetch.copies[0]).or_default().push(at);
         }
@@ -238,6 +241,9 @@ impl ListOp {
             self.send_questions(step);
             return self.next_wake(step);
         }
+        if let Err(fault) = self.note_gaps(step) {
+            return self.fail(step, fault);
+        }
         self.end_fetch(step);
         self.advance(step)
     }
@@ -258,7 +264,6 @@ impl ListOp {
 
     /// All copies have answered: gives each shard its merged rows, and repairs keys that differ.
     fn end_fetch(&mut self, step: &mut CoordinatorStep<'_>) {
-        self.note_gaps(step);
         let walk = self.walk();
         for fetch in core::mem::take(&mut self.fetch) {
             let shard = fetch.shard;
@@ -287,84 +292,6 @@ impl ListOp {
     fn is_home(&self, step: &CoordinatorStep<'_>, at: usize, node: NodeId) -> bool {
         let partition = self.partitions[self.fetch[at].shard];
         step.layout().is_home(node, partition, self.list.settings.copies())
-    }
-
-    /// The nodes to ask about a shard: R homes that are up, and stand-ins if there are too few, and holders of hints.
-    /// Also returns how many of them count among the R.
-    fn copies_of(&mut self, step: &CoordinatorStep<'_>, shard: usize) -> Result<(Vec<NodeId>, usize), ReadFault> {
-        let (settings, partition, layout) = (self.list.settings, self.partitions[shard], step.layout());
-        let mut tally = step.buckets().tally(partition, &settings, settings.r);
-        let rank = |node: &NodeId| {
-            (
-                self.avoid.contains(node) || step.is_unresponsive(*node),
-                *node != step.me(),
-            )
-        };
-        let mut homes: Vec<NodeId> = tally.homes().collect();
-        homes.sort_by_key(rank);
-        for home in homes.iter().copied() {
-            if !self.can_be_asked(step, shard, home) {
-                tally.set(home, Vote::Down);
-            } else if tally.wants(home, 0) {
-                tally.set(home, Vote::Asked);
-            }
-        }
-        let down: Vec<NodeId> = tally.with(Vote::Down).collect();
-        // At least one home must answer. A page without it would lack objects, and a client that
-        // synchronises with that page would delete its copies of them.
-        if settings.sloppy && tally.has_home_with(Vote::Asked) {
-            for home in &down {
-                if !tally.wants_stand_in(*home) {
-                    continue;
-                }
-                let ranking = HostRanking::new(step, &mut tally, *home);
-                let others = layout
-                    .preference_list(partition)
-                    .filter(|node| tally.get(*node).is_none() && self.can_be_asked(step, shard, *node));
-                if let Some(node) = others.min_by_key(|node| ranking.of(*node)) {
-                    seat_stand_in(step, &mut tally, *home, node);
-                }
-            }
-        }
-        if tally.verdict() == QuorumState::Unreachable {
-            let (needed, reached) = (tally.needed() as u8, tally.possible() as u8);
-            return Err(ReadFault::Unavailable { needed, reached, down });
-        }
-        let mut copies = tally.asked();
-        copies.sort_by_key(rank);
-        self.page.by_stand_ins |= tally.stand_ins(Vote::Asked).next().is_some();
-        let counted = copies.len();
-        self.add_holders(step, shard, &mut copies);
-        Ok((copies, counted))
-    }
-
-    /// Whether a node can be asked about a shard.
-    fn can_be_asked(&self, step: &CoordinatorStep<'_>, shard: usize, node: NodeId) -> bool {
-        step.is_up(node) && !self.abstaining.contains(&(self.partitions[shard], node))
-    }
-
-    /// How many copies of a shard are needed.
-    fn needed(&self, step: &CoordinatorStep<'_>) -> usize {
-        step.buckets()
-            .tally(Partition(0), &self.list.settings, self.list.settings.r)
-            .needed()
-    }
-
-    /// Adds the nodes that hold hints for a shard's partition, this node included (rule Q3). They
-    /// do not count among the R.
-    fn add_holders(&self, step: &CoordinatorStep<'_>, shard: usize, copies: &mut Vec<NodeId>) {
-        let (partition, n) = (self.partitions[shard], self.list.settings.copies());
-        let mut holders = holders_of(step, partition, n);
-        holders.truncate(HOLDERS_MAX);
-        let me = step.me();
-        if step.hints().index().are_of(partition) && !step.layout().is_home(me, partition, n) {
-            holders.push(me);
-        }
-        for node in holders {
-            if self.can_be_asked(step, shard, node) && !self.silent_holders.contains(&node) && !copies.contains(&node) {
-                copies.push(node);
-            }
-        }
     }
 
     const fn kind(&self) -> WalkKind {

@@ -1,6 +1,7 @@
 //! What the client of a write is told.
 
 use crate::coordinators::CoordinatorStep;
+use crate::coordinators::leave_hints::MissedHomes;
 use crate::coordinators::put::{Phase, PutOp};
 use crate::replica::step::Step;
 use crate::types::context::Context;
@@ -39,6 +40,7 @@ impl PutOp {
             hinted: self.pass.tally.stand_ins(Vote::Yes).collect(),
             clocks: self.clocks.clone(),
         };
+        self.missed = self.request.settings.sloppy.then(MissedHomes::default);
         self.remember_answer(step);
         self.answer(step, Answer::Put(outcome));
     }

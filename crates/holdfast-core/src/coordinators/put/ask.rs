@@ -4,6 +4,7 @@
 use alloc::vec::Vec;
 
 use crate::coordinators::CoordinatorStep;
+use crate::coordinators::leave_hints::LeaveHintsOp;
 use crate::coordinators::put::PutOp;
 use crate::coordinators::put::begin::seat_nodes;
 use crate::replica::hints::Role;
@@ -98,6 +99,15 @@ impl PutOp {
             } else if !step.is_planted(Planted::HintNamesFirstHomeOnly) {
                 self.owe_more(step);
             }
+        }
+    }
+
+    /// Leaves hints for the homes that have missed this write, once it is acknowledged (rule H4).
+    pub(super) fn leave_hints(&mut self, step: &mut CoordinatorStep<'_>) {
+        if let Some(missed) = &mut self.missed {
+            let tally = &self.pass.tally;
+            let missed = missed.take_new(step, tally, step.now().mono_us >= self.request.deadline_us);
+            LeaveHintsOp::spawn(step, &self.place, &self.copy, tally, &missed, self.request.content_ms);
         }
     }
 

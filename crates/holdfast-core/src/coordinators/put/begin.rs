@@ -206,6 +206,7 @@ impl PutOp {
                 repairing: Vec::new(),
             },
             refusal: None,
+            missed: None,
             above: Tick(0),
         });
         if matches!(put.value, PutValue::Imported(_)) {

@@ -18,6 +18,7 @@ pub(crate) mod version;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
+use crate::coordinators::leave_hints::MissedHomes;
 use crate::coordinators::put::ask::is_sloppy;
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
 use crate::origin::Origin;
@@ -69,6 +70,8 @@ pub(crate) struct PutOp {
     refusal: Option<Refusal>,
     /// The highest tick that homes have seen among the key's other versions (rule V3).
     above: Tick,
+    /// Set once a write in a bucket with stand-ins is acknowledged (rule H4).
+    missed: Option<MissedHomes>,
 }
 
 /// What the client asked for, and until when.
@@ -336,6 +339,7 @@ impl PutOp {
                 }
             }
         }
+        self.leave_hints(step);
         // Slow homes are sent the write again until they have it, or until the deadline.
         if self.is_answered() && self.pass.tally.is_settled() {
             Progress::Done
@@ -458,6 +462,7 @@ impl Operation<CoordinatorLayer> for PutOp {
     fn timer(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         if step.now().mono_us >= self.request.deadline_us {
             if self.is_answered() {
+                self.leave_hints(step);
                 return Progress::Done;
             }
             if self.pass.tally.verdict() == QuorumState::Met
@@ -465,6 +470,7 @@ impl Operation<CoordinatorLayer> for PutOp {
                 && !self.awaits_uncounted_copy(step)
             {
                 self.answer_done(step);
+                self.leave_hints(step);
                 return Progress::Done;
             }
             return self.fail(step, timed_out_write(&self.pass.tally));
@@ -478,6 +484,7 @@ impl Operation<CoordinatorLayer> for PutOp {
             self.ask_stand_ins(step, Vote::Asked);
             self.ask_abstaining(step);
         }
+        self.leave_hints(step);
         self.ask_all(step);
         self.say_still_at_it(step);
         self.next_wake(step)

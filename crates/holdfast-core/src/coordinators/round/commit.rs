@@ -7,6 +7,7 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
+use crate::coordinators::leave_hints::{LeaveHintsOp, MissedHomes};
 use crate::coordinators::round::decide::{Decision, Written};
 use crate::coordinators::round::write::{Intent, RoundWrite};
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
@@ -36,6 +37,9 @@ pub(super) struct CommitOp {
     unanswered: Vec<(RoundWrite, Decision)>,
     tally: Tally,
     refusal: Option<Refusal>,
+    /// Set if the round has written to a bucket with stand-ins (rule H4).
+    missed: Option<MissedHomes>,
+    begun_us: u64,
     until_us: u64,
 }
 
@@ -49,6 +53,9 @@ impl CommitOp {
         content_ms: u64,
     ) {
         let written = decided.iter().filter(|(_, decision)| decision.is_ok());
+        let is_sloppy = written
+            .clone()
+            .any(|(write, _)| write.put.settings.sloppy && !write.put.settings.strict);
         let settings_version = written.filter_map(|(write, _)| write.shown_under()).max().unwrap_or(0);
         let op = Self {
             id: step.new_op(),
@@ -62,6 +69,8 @@ impl CommitOp {
             unanswered: decided,
             tally: step.voters(&round.place, round.n),
             refusal: None,
+            missed: is_sloppy.then(MissedHomes::default),
+            begun_us: step.now().mono_us,
             until_us: step.now().after_ms(STRAGGLE_MS),
             commit: RoundRequest::Commit(round, proposal),
         };
@@ -75,7 +84,20 @@ impl CommitOp {
         }
     }
 
+    /// Leaves the chosen records as hints for the homes that miss the commit.
+    fn leave_hints(&mut self, step: &mut CoordinatorStep<'_>) {
+        if let (Some(missed), RoundRequest::Commit(round, proposal), Some(content_ms)) =
+            (&mut self.missed, &self.commit, self.about.content_ms)
+        {
+            let missed = missed.take_new(step, &self.tally, step.now().mono_us >= self.until_us);
+            for copy in proposal.copies() {
+                LeaveHintsOp::spawn(step, &round.place, copy, &self.tally, &missed, content_ms);
+            }
+        }
+    }
+
     fn judge(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        self.leave_hints(step);
         for (write, decision) in core::mem::take(&mut self.unanswered) {
             match self.answer(step, &write, &decision) {
                 Some(answer) => write.origin.answer(step, answer),
@@ -162,6 +184,9 @@ impl Operation<CoordinatorLayer> for CommitOp {
     }
 
     fn timer(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        if self.missed.is_some() {
+            step.note_unanswered(&self.tally.asked(), self.begun_us);
+        }
         self.send(step);
         self.judge(step)
     }

@@ -50,7 +50,7 @@ pub(super) fn load_for_gc_request(ask: &GcRequest) -> Load {
         GcRequest::Tombstones(tombstones) => tombstones.iter().map(Tombstone::load).collect(),
         GcRequest::Erase(tombstones) => tombstones.iter().map(Tombstone::load_for_erasure).collect(),
         GcRequest::Forget(keys) => load_for_forgetting(keys),
-        GcRequest::Hints(_) | GcRequest::Remove(_) => Load::NONE,
+        GcRequest::Hints(_) | GcRequest::Testimony(_) | GcRequest::Remove(_) => Load::NONE,
     }
 }
 
@@ -99,6 +99,11 @@ fn answer_gc_request(step: &mut ReplicaStep<'_>, ask: &GcRequest) -> Result<(GcR
     Ok(match ask {
         GcRequest::Named(parts) => (GcReply::Named(named_parts(step, parts)), step.io().storage.last_write()),
         GcRequest::Hints(partitions) => (GcReply::Hints(hints_held(step, partitions)), WriteSeq(0)),
+        GcRequest::Testimony(partitions) => {
+            let owed = step.hints().index().all().map(|owed| owed.home);
+            let testimony = step.membership().witness.testimony(owed.collect());
+            (GcReply::Testimony(hints_held(step, partitions), testimony), WriteSeq(0))
+        }
         GcRequest::Tombstones(tombstones) => (
             GcReply::Otherwise(differing_tombstones(step, tombstones)),
             step.io().storage.last_write(),

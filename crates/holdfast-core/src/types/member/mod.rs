@@ -7,3 +7,4 @@ pub mod facts;
 pub mod identity;
 pub mod maintenance;
 pub mod state;
+pub mod testimony;

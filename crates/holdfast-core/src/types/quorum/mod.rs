@@ -229,9 +229,12 @@ impl Tally {
     /// Homes with this vote that have no stand-in.
     #[must_use]
     pub fn vacant(&self, vote: Vote) -> Vec<NodeId> {
-        let stood_in = |seat: &&Seat| matches!(seat.stand_in, Some((_, Vote::Asked | Vote::Yes)));
-        let vacant = self.seats.iter().filter(|seat| seat.vote == vote && !stood_in(seat));
-        vacant.map(|seat| seat.home).collect()
+        self.with(vote).filter(|home| !self.has_stand_in(*home)).collect()
+    }
+
+    pub(crate) fn has_stand_in(&self, home: NodeId) -> bool {
+        let mut seats = self.seats.iter();
+        seats.any(|seat| seat.home == home && matches!(seat.stand_in, Some((_, Vote::Asked | Vote::Yes))))
     }
 
     /// All homes, best first.

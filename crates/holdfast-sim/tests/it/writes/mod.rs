@@ -10,4 +10,4 @@ mod retries;
 mod rounds;
 mod second_pass;
 mod unresponsive;
-mod uploads;
+pub(crate) mod uploads;

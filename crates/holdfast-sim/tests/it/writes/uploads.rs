@@ -24,7 +24,7 @@ fn upload(settings: BucketSettings, step: UploadStep) -> Request {
     Request::Upload(Upload { settings, key, step })
 }
 
-fn create(cluster: &mut SmallCluster, at: usize, settings: BucketSettings) {
+pub(crate) fn create(cluster: &mut SmallCluster, at: usize, settings: BucketSettings) {
     let step = UploadStep::Create {
         id: UPLOAD,
         headers: Vec::new(),
@@ -33,7 +33,7 @@ fn create(cluster: &mut SmallCluster, at: usize, settings: BucketSettings) {
     assert_eq!(cluster.ask(at, upload(settings, step)), Answer::UploadCreated);
 }
 
-fn complete(cluster: &mut SmallCluster, at: usize) {
+pub(crate) fn complete(cluster: &mut SmallCluster, at: usize) {
     let PutValue::Object {
         etag,
         headers,

@@ -6,8 +6,9 @@ use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::types::fingerprint::Digest;
 use crate::types::garbage::{ChunkRange, GcReply, GcRequest, HintsHeld, Tombstone, TombstoneKind};
 use crate::types::ids::{PartId, Partition};
+use crate::types::member::testimony::Testimony;
 use crate::types::place::Place;
-use crate::wire::format::field::{Field, read_all, write_list};
+use crate::wire::format::field::{Field, in_order, read_all, write_list};
 use crate::wire::format::limit::ROW_KEY_BYTES_MAX;
 
 impl Field for TombstoneKind {
@@ -110,6 +111,10 @@ impl Field for HintsHeld {
     }
 }
 
+in_order! {
+    Testimony, 3: compared, seen_leaving, owed;
+}
+
 impl Field for GcRequest {
     const BYTES_MIN: usize = 2;
 
@@ -121,6 +126,10 @@ impl Field for GcRequest {
             }
             Self::Hints(partitions) => {
                 to.u8(1);
+                write_list(to, partitions);
+            }
+            Self::Testimony(partitions) => {
+                to.u8(8);
                 write_list(to, partitions);
             }
             Self::Remove(chunks) => {
@@ -155,6 +164,7 @@ impl Field for GcRequest {
             })?),
             6 => Self::Tombstones(Field::read(from)?),
             7 => Self::Erase(Field::read(from)?),
+            8 => Self::Testimony(Field::read(from)?),
             tag => {
                 return Err(DecodeError::BadTag {
                     what: "question of a collector",
@@ -178,6 +188,11 @@ impl Field for GcReply {
                 to.u8(1);
                 held.write(to);
             }
+            Self::Testimony(held, testimony) => {
+                to.u8(4);
+                held.write(to);
+                testimony.write(to);
+            }
             Self::Done => to.u8(2),
             Self::Otherwise(records) => {
                 to.u8(3);
@@ -192,6 +207,7 @@ impl Field for GcReply {
             0 => Self::Named(Vec::read(from)?),
             1 => Self::Hints(Field::read(from)?),
             2 => Self::Done,
+            4 => Self::Testimony(Field::read(from)?, Field::read(from)?),
             3 => Self::Otherwise(read_all(from, 4, Decoder::u32)?),
             tag => {
                 return Err(DecodeError::BadTag {

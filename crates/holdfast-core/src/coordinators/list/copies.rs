@@ -1,0 +1,102 @@
+//! Chooses the members that a listing asks about a shard (rules Q3, Q4).
+
+use alloc::vec::Vec;
+
+use crate::coordinators::CoordinatorStep;
+use crate::coordinators::hint_holders::{HOLDERS_MAX, holders_of, likely_holders};
+use crate::coordinators::list::ListOp;
+use crate::replica::parts::Parts;
+use crate::replica::step::Step;
+use crate::stand_ins::{HostRanking, seat_stand_in};
+use crate::types::ids::{NodeId, Partition};
+use crate::types::quorum::{QuorumState, Vote};
+use crate::wire::request::ReadFault;
+
+impl ListOp {
+    /// The nodes to ask about a shard: R homes that are up, and stand-ins if there are too few, and holders of hints.
+    /// Also returns how many of them count among the R.
+    pub(super) fn copies_of(
+        &mut self,
+        step: &CoordinatorStep<'_>,
+        shard: usize,
+    ) -> Result<(Vec<NodeId>, usize), ReadFault> {
+        let (settings, partition, layout) = (self.list.settings, self.partitions[shard], step.layout());
+        let mut tally = step.buckets().tally(partition, &settings, settings.r);
+        let rank = |node: &NodeId| (self.is_slow(step, *node), *node != step.me());
+        let mut homes: Vec<NodeId> = tally.homes().collect();
+        homes.sort_by_key(rank);
+        for home in homes.iter().copied() {
+            if !self.can_be_asked(step, shard, home) {
+                tally.set(home, Vote::Down);
+            } else if tally.wants(home, 0) {
+                tally.set(home, Vote::Asked);
+            }
+        }
+        let down: Vec<NodeId> = tally.with(Vote::Down).collect();
+        // At least one home must answer. A page without it would lack objects, and a client that
+        // synchronises with that page would delete its copies of them.
+        if settings.sloppy && tally.has_home_with(Vote::Asked) {
+            for home in &down {
+                if !tally.wants_stand_in(*home) {
+                    continue;
+                }
+                let ranking = HostRanking::new(step, &mut tally, *home);
+                let others = layout
+                    .preference_list(partition)
+                    .filter(|node| tally.get(*node).is_none() && self.can_be_asked(step, shard, *node));
+                if let Some(node) = others.min_by_key(|node| ranking.of(*node)) {
+                    seat_stand_in(step, &mut tally, *home, node);
+                }
+            }
+        }
+        if tally.verdict() == QuorumState::Unreachable {
+            let (needed, reached) = (tally.needed() as u8, tally.possible() as u8);
+            return Err(ReadFault::Unavailable { needed, reached, down });
+        }
+        let mut copies = tally.asked();
+        copies.sort_by_key(rank);
+        self.page.by_stand_ins |= tally.stand_ins(Vote::Asked).next().is_some();
+        let counted = copies.len();
+        self.add_holders(step, shard, &mut copies);
+        Ok((copies, counted))
+    }
+
+    fn is_slow(&self, step: &CoordinatorStep<'_>, node: NodeId) -> bool {
+        self.avoid.contains(&node) || self.silent_holders.contains(&node) || step.is_unresponsive(node)
+    }
+
+    /// Whether a node can be asked about a shard.
+    pub(super) fn can_be_asked(&self, step: &CoordinatorStep<'_>, shard: usize, node: NodeId) -> bool {
+        step.is_up(node) && !self.abstaining.contains(&(self.partitions[shard], node))
+    }
+
+    /// How many copies of a shard are needed.
+    pub(super) fn needed(&self, step: &CoordinatorStep<'_>) -> usize {
+        step.buckets()
+            .tally(Partition(0), &self.list.settings, self.list.settings.r)
+            .needed()
+    }
+
+    /// Adds the nodes that hold hints for a shard's partition, this node included, and those that may have what R homes
+    /// have missed (rule Q3). They do not count among the R.
+    fn add_holders(&self, step: &CoordinatorStep<'_>, shard: usize, copies: &mut Vec<NodeId>) {
+        let (partition, n) = (self.partitions[shard], self.list.settings.copies());
+        let mut holders = holders_of(step, partition, n);
+        holders.truncate(HOLDERS_MAX);
+        let mut likely = likely_holders(step, &self.list.settings, partition);
+        // One silent member cannot hide a write, so the listing need not wait for its timeout.
+        if likely.iter().filter(|node| self.is_slow(step, **node)).count() == 1 {
+            likely.retain(|node| !self.is_slow(step, *node));
+        }
+        holders.extend(likely);
+        let me = step.me();
+        if step.hints().index().are_of(partition) && !step.layout().is_home(me, partition, n) {
+            holders.push(me);
+        }
+        for node in holders {
+            if self.can_be_asked(step, shard, node) && !self.silent_holders.contains(&node) && !copies.contains(&node) {
+                copies.push(node);
+            }
+        }
+    }
+}

@@ -1,0 +1,214 @@
+//! Asks all members about their hints before a read, and judges whether fewer than R homes may answer it (rules Q6,
+//! M11).
+//!
+//! **Weak:** a write that reached W homes and no other member leaves no trace here while those homes stay away.
+
+use alloc::boxed::Box;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+use crate::coordinators::hint_holders::holders_of;
+use crate::coordinators::roll_call::{RollCall, copies_of_write, storing_members};
+use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
+use crate::replica::parts::Parts;
+use crate::replica::step::{About, Step};
+use crate::types::bucket::BucketSettings;
+use crate::types::garbage::{GcReply, GcRequest};
+use crate::types::ids::{NodeId, Partition};
+use crate::types::member::testimony::Testimony;
+use crate::types::quorum::{Vote, majority};
+use crate::wire::EVIDENCE_LEVEL;
+use crate::wire::message::{Message, OpId};
+use crate::wire::operation::{Operation, Progress};
+use crate::wire::request::ReadFault;
+
+/// What the members have answered.
+pub(super) struct HintSurvey {
+    pub(super) roll: RollCall,
+    /// The members that have answered. A member of a release before 0.4.0 gives no testimony.
+    answers: BTreeMap<NodeId, Option<Testimony>>,
+    holders: BTreeSet<(Partition, NodeId)>,
+}
+
+impl HintSurvey {
+    pub(super) fn holds_hints(&self, node: NodeId, partition: Partition) -> bool {
+        self.holders.contains(&(partition, node))
+    }
+
+    pub(super) fn holds_no_hints(&self, node: NodeId, partition: Partition) -> bool {
+        self.answers.contains_key(&node) && !self.holds_hints(node, partition)
+    }
+
+    /// Whether a member may hold hints for this home.
+    pub(super) fn may_owe(&self, node: NodeId, home: NodeId) -> bool {
+        let testimony = self.answers.get(&node).and_then(Option::as_ref);
+        testimony.is_none_or(|testimony| testimony.owed.contains(&home))
+    }
+
+    /// Fails unless the members that a read has `heard` are R homes, or are known to lack no acknowledged write. The
+    /// read must have asked the holders of hints before the homes, or a handoff could pass between their answers.
+    pub(super) fn require_proof(
+        &self,
+        step: &CoordinatorStep<'_>,
+        settings: &BucketSettings,
+        partition: Partition,
+        heard: &[NodeId],
+    ) -> Result<(), ReadFault> {
+        let mut tally = step.buckets().tally(partition, settings, settings.r);
+        heard.iter().for_each(|node| tally.set(*node, Vote::Yes));
+        if tally.is_met_by_homes() || tally.has_home_with(Vote::Yes) && self.proves(step, settings, partition, heard) {
+            return Ok(());
+        }
+        Err(ReadFault::Unavailable {
+            needed: tally.needed() as u8,
+            reached: tally.yes() as u8,
+            down: tally.with(Vote::Spare).collect(),
+        })
+    }
+
+    fn proves(
+        &self,
+        step: &CoordinatorStep<'_>,
+        settings: &BucketSettings,
+        partition: Partition,
+        heard: &[NodeId],
+    ) -> bool {
+        let (layout, n) = (step.layout(), settings.copies());
+        // Every acknowledged write had a quorum of the old homes, also in a joint layout (rule L3).
+        let (heard_homes, silent_homes): (Vec<_>, Vec<_>) =
+            layout.old_homes(partition, n).partition(|home| heard.contains(home));
+        let silent_others: Vec<NodeId> = storing_members(step)
+            .filter(|node| !layout.is_home(*node, partition, n))
+            .filter(|node| !heard.contains(node) && !self.holds_no_hints(*node, partition))
+            .collect();
+        let gossiped = holders_of(step, partition, n);
+        if (silent_others.iter()).any(|node| self.holds_hints(*node, partition) || gossiped.contains(node)) {
+            return false;
+        }
+        // The disks of one machine start and stop together, and no network separates them.
+        let hosts: BTreeSet<&str> = layout.serving().map(|member| member.host.as_str()).collect();
+        if layout.settings().members_are_disks && hosts.len() == 1 {
+            return true;
+        }
+        // A majority on the other side of a partition keeps its hints there.
+        if 2 * self.answers.len() < storing_members(step).count() {
+            return false;
+        }
+        let is_vouched_for = |silent: &NodeId| {
+            self.answers.iter().any(|(node, testimony)| {
+                let is_home = heard_homes.contains(node);
+                testimony.as_ref().map_or(is_home, |testimony| {
+                    let saw_absence = heard_homes.iter().any(|home| testimony.seen_leaving.contains(home));
+                    testimony.compared.contains(silent) && (is_home || saw_absence && silent_others.is_empty())
+                })
+            })
+        };
+        let unknown_count = silent_homes.iter().filter(|home| !is_vouched_for(home)).count();
+        // A round is chosen by a majority, however high W is.
+        let majority = majority(layout.old_list(partition, n).len());
+        unknown_count < copies_of_write(step, settings, partition).min(majority)
+    }
+}
+
+/// Makes the read that follows a survey.
+type NextRead = Box<dyn FnOnce(HintSurvey) -> Box<dyn Operation<CoordinatorLayer>> + Send>;
+
+pub(super) struct HintSurveyOp {
+    id: OpId,
+    partitions: Vec<Partition>,
+    /// `None`: the read has begun.
+    pending: Option<(HintSurvey, NextRead)>,
+}
+
+impl HintSurveyOp {
+    pub(super) fn spawn(
+        step: &mut CoordinatorStep<'_>,
+        settings: &BucketSettings,
+        partitions: Vec<Partition>,
+        deadline_us: u64,
+        next: NextRead,
+    ) {
+        let left_ms = deadline_us.saturating_sub(step.now().mono_us) / 1_000;
+        let mut roll = RollCall::new(step, settings, left_ms as u32);
+        roll.call(step, storing_members(step));
+        let survey = HintSurvey {
+            roll,
+            answers: BTreeMap::new(),
+            holders: BTreeSet::new(),
+        };
+        let (id, pending) = (step.new_op(), Some((survey, next)));
+        step.spawned.push(Box::new(Self {
+            id,
+            partitions,
+            pending,
+        }));
+    }
+
+    fn ask(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        for node in self.pending.iter().flat_map(|(survey, _)| &survey.roll.waiting) {
+            let facts = step.membership().gossip.facts_of(*node);
+            let ask = if facts.is_some_and(|facts| facts.format_level < EVIDENCE_LEVEL) {
+                GcRequest::Hints(self.partitions.clone())
+            } else {
+                GcRequest::Testimony(self.partitions.clone())
+            };
+            step.send(*node, Message::GcRequest { op: self.id, ask }, About::default());
+        }
+        self.advance(step)
+    }
+
+    fn advance(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        let Some((survey, next)) = self.pending.take_if(|(survey, _)| survey.roll.is_over(step)) else {
+            return RollCall::next_wake(step);
+        };
+        step.spawned.push(next(survey));
+        Progress::Done
+    }
+}
+
+impl Operation<CoordinatorLayer> for HintSurveyOp {
+    fn id(&self) -> OpId {
+        self.id
+    }
+
+    fn start(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        self.ask(step)
+    }
+
+    fn reply(&mut self, step: &mut CoordinatorStep<'_>, from: NodeId, message: Message) -> Progress {
+        let (Some((survey, _)), Message::GcReply { result, .. }) = (&mut self.pending, message) else {
+            return self.advance(step);
+        };
+        let answer = match result {
+            Ok(GcReply::Hints(held)) => Some((held, None)),
+            Ok(GcReply::Testimony(held, testimony)) => Some((held, Some(testimony))),
+            _ => None,
+        };
+        if survey.roll.note(from, answer.is_some())
+            && let Some((held, testimony)) = answer
+        {
+            let hinted = held.partitions.into_iter().filter(|(_, holds, _)| *holds);
+            survey.holders.extend(hinted.map(|(partition, ..)| (partition, from)));
+            survey.answers.insert(from, testimony);
+        }
+        self.advance(step)
+    }
+
+    fn timer(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        if let Some((survey, _)) = &mut self.pending {
+            survey.roll.time_out(step);
+        }
+        self.ask(step)
+    }
+
+    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Option<Progress> {
+        Some(self.ask(step))
+    }
+
+    fn peer_down(&mut self, step: &mut CoordinatorStep<'_>, node: NodeId) -> Progress {
+        if let Some((survey, _)) = &mut self.pending {
+            survey.roll.note(node, false);
+        }
+        self.advance(step)
+    }
+}

@@ -1,0 +1,59 @@
+//! What this node has seen of the members' absences since its own start (rule Q6).
+//!
+//! A home that misses a write gets a hint if any other member can be reached (rule H4). So a member that ran
+//! throughout a home's absence can testify that the home and its hints together lack nothing.
+//!
+//! **Weak:** none of this is stored, because a node cannot testify to the time in which it did not run.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+use crate::types::ids::NodeId;
+use crate::types::member::testimony::Testimony;
+use crate::types::time::Now;
+
+/// For this long after an absence, in microseconds, gossip may not have reported the hints that it left. That takes
+/// about 7 s among 255 members.
+pub(super) const HINT_NEWS_US: u64 = 15_000_000;
+
+#[derive(Debug, Default)]
+pub(crate) struct Witness {
+    /// See [`Testimony::compared`].
+    compared: BTreeSet<NodeId>,
+    /// See [`Testimony::seen_leaving`].
+    seen_leaving: BTreeSet<NodeId>,
+    /// The members that are up, and since when, in monotonic microseconds.
+    up_since_us: BTreeMap<NodeId, u64>,
+}
+
+impl Witness {
+    pub(crate) fn member_left(&mut self, member: NodeId) {
+        if self.up_since_us.remove(&member).is_some() && self.compared.contains(&member) {
+            self.seen_leaving.insert(member);
+        }
+    }
+
+    /// A member that was away may have taken writes, so an earlier comparison with it no longer counts.
+    pub(crate) fn member_returned(&mut self, now: Now, member: NodeId) {
+        self.up_since_us.insert(member, now.mono_us);
+        self.compared.remove(&member);
+    }
+
+    pub(crate) fn records_compared(&mut self, member: NodeId) {
+        self.compared.insert(member);
+    }
+
+    /// Whether a member that is up was out of this node's reach so recently that either may still lack writes.
+    pub(super) fn has_just_returned(&self, now: Now, member: NodeId) -> bool {
+        let since_us = self.up_since_us.get(&member);
+        since_us.is_some_and(|since_us| now.mono_us < since_us + HINT_NEWS_US || !self.compared.contains(&member))
+    }
+
+    pub(crate) fn testimony(&self, owed: Vec<NodeId>) -> Testimony {
+        Testimony {
+            compared: self.compared.iter().copied().collect(),
+            seen_leaving: self.seen_leaving.iter().copied().collect(),
+            owed,
+        }
+    }
+}

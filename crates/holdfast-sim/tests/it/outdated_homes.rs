@@ -1,0 +1,320 @@
+//! A home that has missed a write establishes neither *not found* nor an old value (rules Q3, Q6, H4).
+//!
+//! In every story A, B and C are the homes of the key, and D and E are the other members.
+
+use holdfast_core::layout::{Layout, Member};
+use holdfast_core::types::bucket::{BucketSettings, Versioning};
+use holdfast_core::types::condition::WriteCondition;
+use holdfast_core::types::planted::Planted;
+use holdfast_core::types::record::Record;
+use holdfast_core::wire::message::{Message, WritePurpose};
+use holdfast_core::wire::request::{Answer, Get, List, Listed, PageEntry, Put, PutValue, Request, WantedBodies};
+use holdfast_sim::rng::{Rng, Stream};
+
+use crate::one_key::{must_put, place, sloppy_value};
+use crate::planted::holds_only_without;
+use crate::small_cluster::{PARTITION_BITS, SmallCluster, key, member, settings};
+use crate::writes::uploads::{complete, create};
+
+const ABSENT: &str = "not found";
+const UNAVAILABLE: &str = "unavailable";
+
+fn five_nodes(fault: Option<Planted>) -> (SmallCluster, [usize; 5]) {
+    with_roles(SmallCluster::with_fault(5, fault))
+}
+
+/// Lets the start become history, and returns the preference list.
+fn with_roles(mut cluster: SmallCluster) -> (SmallCluster, [usize; 5]) {
+    cluster.pass_ms(20_000);
+    let list = cluster.layout.preference_list(place("k").partition);
+    let roles: Vec<usize> = list.map(|node| node.0 as usize - 1).collect();
+    (cluster, roles.try_into().expect("five members"))
+}
+
+/// Comparisons, repairs and handoffs do not arrive, as if there were many other keys before this one.
+fn stall_catching_up(cluster: &mut SmallCluster) {
+    cluster.delay(|_, _, message| match message {
+        Message::Write(write) => write.purpose != WritePurpose::Commit && write.stands_for.is_empty(),
+        other => matches!(other, Message::Compare { .. } | Message::Read { to_merge: true, .. }),
+    });
+}
+
+/// Starts these nodes beside the running ones, and waits until they no longer abstain (rule S1).
+fn start(cluster: &mut SmallCluster, nodes: &[usize], running: &[usize]) {
+    nodes.iter().for_each(|node| cluster.restart_alone(*node));
+    for (at, node) in nodes.iter().enumerate() {
+        (running.iter().chain(&nodes[..at])).for_each(|other| cluster.join(*node, *other));
+    }
+    if nodes.len() + running.len() < 5 {
+        cluster.pass_ms(6_000);
+    }
+}
+
+fn conditional(text: &str) -> Put {
+    Put {
+        condition: Some(WriteCondition::absent().into()),
+        ..sloppy_value(text, 2)
+    }
+}
+
+fn get(settings: BucketSettings) -> Request {
+    Request::Get(Get {
+        settings,
+        key: key("k"),
+        r: None,
+        bodies: WantedBodies::Newest,
+        version: None,
+    })
+}
+
+fn list(settings: BucketSettings) -> Request {
+    Request::List(List {
+        settings,
+        prefix: String::new(),
+        delimiter: String::new(),
+        after: String::new(),
+        count_max: 10,
+        what: Listed::Objects,
+    })
+}
+
+/// The ETag of `k` in an answer.
+fn shown(answer: Answer) -> String {
+    let record = match answer {
+        Answer::Got(got) => got.record,
+        Answer::Page(page) => match page.entries.first() {
+            Some(PageEntry::Object { record, .. }) => record.decode(),
+            _ => Record::new(),
+        },
+        _ => return UNAVAILABLE.to_owned(),
+    };
+    (record.visible()).map_or(ABSENT.to_owned(), |sibling| sibling.content.etag.clone())
+}
+
+/// Whether a get and a listing through each of these nodes show this.
+fn all_show(cluster: &mut SmallCluster, nodes: &[usize], expected: &str) -> bool {
+    let mut reads = nodes
+        .iter()
+        .flat_map(|at| [(*at, get(settings(2))), (*at, list(settings(2)))]);
+    reads.all(|(at, read)| shown(cluster.ask(at, read)) == expected)
+}
+
+/// B dies, A starts, and C stops before A has caught up. At most two nodes are down.
+fn leave_only_a(cluster: &mut SmallCluster, [a, b, c, d, e]: [usize; 5]) {
+    stall_catching_up(cluster);
+    cluster.isolate(b);
+    start(cluster, &[a], &[c, d, e]);
+    cluster.stop(c);
+}
+
+/// A round left no hint, so A and an empty stand-in answered 404 for an acknowledged object.
+#[test]
+fn a_conditional_put_is_found_beside_the_one_home_that_missed_it() {
+    holds_only_without(Planted::MissedWriteNotHinted, five_nodes, |cluster, roles| {
+        let [a, b, _, d, e] = roles;
+        cluster.isolate(a);
+        must_put(cluster, 1, b, conditional("new"));
+        leave_only_a(cluster, roles);
+        all_show(cluster, &[d, e, a], "new")
+    });
+}
+
+#[test]
+fn a_completed_upload_is_found_beside_the_one_home_that_has_the_old_value() {
+    holds_only_without(Planted::MissedWriteNotHinted, five_nodes, |cluster, roles| {
+        let [a, b, _, d, e] = roles;
+        must_put(cluster, 1, b, sloppy_value("old", 2));
+        cluster.isolate(a);
+        create(cluster, b, settings(2));
+        complete(cluster, b);
+        leave_only_a(cluster, roles);
+        all_show(cluster, &[d, e, a], "large")
+    });
+}
+
+/// Only the coordinator knew what the frozen home lacked, and it died before gossip declared that home down.
+#[test]
+fn a_write_is_found_that_a_briefly_frozen_home_has_missed() {
+    for put in [sloppy_value("new", 2), conditional("new")] {
+        holds_only_without(Planted::MissedWriteNotHinted, five_nodes, |cluster, [a, b, c, d, e]| {
+            stall_catching_up(cluster);
+            cluster.freeze(a);
+            cluster.pass_ms(1);
+            must_put(cluster, 1, b, put.clone());
+            cluster.pass_ms(1_000);
+            cluster.thaw(a);
+            cluster.freeze(b);
+            cluster.isolate(b);
+            cluster.isolate(c);
+            all_show(cluster, &[d, e, a], "new")
+        });
+    }
+}
+
+#[test]
+fn a_home_is_not_believed_if_no_member_ran_during_its_absence() {
+    holds_only_without(Planted::OutdatedHomeBelieved, five_nodes, |cluster, [a, b, c, d, e]| {
+        [a, d, e].into_iter().for_each(|node| cluster.isolate(node));
+        must_put(cluster, 1, b, sloppy_value("new", 2));
+        cluster.isolate(b);
+        start(cluster, &[a, d, e], &[]);
+        // The others see this absence, but not the one that matters.
+        start(cluster, &[a], &[d, e]);
+        let was_refused = all_show(cluster, &[a, d, e], UNAVAILABLE);
+        start(cluster, &[c], &[a, d, e]);
+        cluster.stop(c);
+        was_refused && all_show(cluster, &[a, d, e], "new")
+    });
+}
+
+#[test]
+fn a_minority_reads_only_what_it_has_written() {
+    holds_only_without(Planted::OutdatedHomeBelieved, five_nodes, |cluster, [a, b, c, d, e]| {
+        must_put(cluster, 1, a, sloppy_value("old", 2));
+        for outside in [b, c, e] {
+            cluster.part(a, outside);
+            cluster.part(d, outside);
+        }
+        must_put(cluster, 2, b, sloppy_value("of the majority", 2));
+        let was_refused = all_show(cluster, &[a, d], UNAVAILABLE);
+        must_put(cluster, 3, a, sloppy_value("own", 2));
+        was_refused
+            && [a, d]
+                .iter()
+                .all(|at| shown(cluster.ask(*at, get(settings(2)))) == "own")
+    });
+}
+
+#[test]
+fn a_hint_from_an_earlier_outage_is_not_served_without_a_home() {
+    holds_only_without(Planted::OutdatedHomeBelieved, five_nodes, |cluster, [a, b, c, d, e]| {
+        cluster.isolate(c);
+        must_put(cluster, 1, a, sloppy_value("old", 2));
+        cluster.isolate(d);
+        start(cluster, &[c], &[a, b, e]);
+        must_put(cluster, 2, a, sloppy_value("new", 2));
+        cluster.isolate(e);
+        cluster.join(d, e);
+        all_show(cluster, &[d, e], UNAVAILABLE)
+    });
+}
+
+#[test]
+fn the_last_home_serves_on_while_two_are_dead_also_after_its_restart() {
+    let (mut cluster, [a, b, c, d, e]) = five_nodes(None);
+    must_put(&mut cluster, 1, a, sloppy_value("kept", 2));
+    cluster.isolate(b);
+    cluster.isolate(c);
+    assert!(all_show(&mut cluster, &[a, d, e], "kept"));
+    start(&mut cluster, &[a], &[d, e]);
+    assert!(all_show(&mut cluster, &[a, d, e], "kept"));
+    // After a restart of all three, only a client that asks for one answer gets it.
+    start(&mut cluster, &[a, d, e], &[]);
+    assert!(all_show(&mut cluster, &[a, d, e], UNAVAILABLE));
+    let one_answer = BucketSettings { r: 1, ..settings(2) };
+    assert_eq!(shown(cluster.ask(d, get(one_answer))), "kept");
+}
+
+#[test]
+fn a_machine_that_boots_without_two_disks_serves_its_objects() {
+    let disk = |id| Member {
+        host: "nas".into(),
+        ..member(id)
+    };
+    let layout = Layout::of_disks((1..=5).map(disk).collect(), PARTITION_BITS);
+    let (mut cluster, [a, b, _, d, e]) = with_roles(SmallCluster::founded(layout, None, |_| {}));
+    must_put(&mut cluster, 1, b, sloppy_value("kept", 2));
+    start(&mut cluster, &[a, d, e], &[]);
+    assert!(all_show(&mut cluster, &[a, d, e], "kept"));
+}
+
+/// The two homes formed a quorum before gossip had told them of the hints, or while the holders were slow.
+#[test]
+fn two_homes_that_return_wait_for_those_that_have_the_write() {
+    for read in [get(settings(2)), list(settings(2))] {
+        holds_only_without(Planted::ReturnedHomesSuffice, five_nodes, |cluster, [a, b, c, d, e]| {
+            cluster.isolate(a);
+            cluster.isolate(b);
+            must_put(cluster, 1, c, sloppy_value("new", 2));
+            stall_catching_up(cluster);
+            start(cluster, &[a, b], &[c, d, e]);
+            [c, d, e].into_iter().for_each(|slow| cluster.hold(slow, a));
+            cluster.begin(2, a, read.clone());
+            cluster.pass_ms(500);
+            cluster.release(c, a);
+            cluster.pass_ms(4_000);
+            shown(cluster.answer()) == "new"
+        });
+    }
+}
+
+/// Kills and starts nodes, never more than two at once, and returns how often a read was answered and how often wrongly.
+fn reads_through_outages(seed: u64, fault: Option<Planted>) -> (usize, usize) {
+    let (mut rng, (mut cluster, roles)) = (Rng::new(seed, Stream::Faults), five_nodes(fault));
+    let settings = BucketSettings {
+        versioning: [Versioning::Off, Versioning::Enabled][seed as usize % 2],
+        ..settings(2)
+    };
+    let (mut up, mut latest, mut counts) = (roles.to_vec(), ABSENT.to_owned(), (0, 0));
+    stall_catching_up(&mut cluster);
+    for id in 1..30 {
+        let mut choices = [&roles[..], &roles[..3], &roles[..3]].concat();
+        choices.retain(|node| up.len() > 3 || !up.contains(node));
+        let node = *rng.pick(&choices);
+        if !up.contains(&node) {
+            start(&mut cluster, &[node], &up);
+            up.push(node);
+        } else {
+            cluster.isolate(node);
+            up.retain(|other| *other != node);
+        }
+        cluster.pass_ms(10);
+        if rng.below(6) == 0 {
+            cluster.end_delays();
+            cluster.pass_ms(3_000);
+            stall_catching_up(&mut cluster);
+        }
+        let at = up[rng.below(up.len() as u64) as usize];
+        if rng.below(3) == 0 {
+            let can_vote = roles[..3].iter().filter(|home| up.contains(home)).count() >= 2;
+            let mut text = id.to_string();
+            let mut put = Put {
+                settings,
+                ..sloppy_value(&text, 2)
+            };
+            if latest != ABSENT {
+                (put.value, text) = (PutValue::Deletion, ABSENT.to_owned());
+            }
+            if can_vote && rng.below(4) > 0 {
+                let condition = if latest == ABSENT {
+                    WriteCondition::absent()
+                } else {
+                    WriteCondition::matching(latest.clone())
+                };
+                put.condition = Some(condition.into());
+            }
+            if matches!(cluster.ask_as(id, at, Request::Put(put)), Answer::Put(_)) {
+                latest = text;
+            }
+        }
+        for read in [get(settings), list(settings)] {
+            let answer = shown(cluster.ask(at, read));
+            counts.0 += usize::from(answer != UNAVAILABLE);
+            counts.1 += usize::from(answer != UNAVAILABLE && answer != latest);
+        }
+    }
+    counts
+}
+
+#[test]
+fn no_read_is_outdated_while_at_most_two_of_five_nodes_are_down() {
+    const SEEDS: u64 = 40;
+    let mut answered = 0;
+    for seed in 0..SEEDS {
+        let (count, wrong) = reads_through_outages(seed, None);
+        assert_eq!(wrong, 0, "seed {seed}");
+        answered += count as u64;
+    }
+    assert!(answered > SEEDS * 50, "only {answered} reads were answered");
+    assert!((0..SEEDS).any(|seed| reads_through_outages(seed, Some(Planted::MissedWriteNotHinted)).1 > 0));
+}
