@@ -267,15 +267,16 @@ def test_the_stored_form_of_a_lock_stays_inside(site):
     assert site.root.head_object(Bucket=bucket, Key="raw")["LastModified"] >= site.root.head_object(**locked)["LastModified"]
 
 
-def test_a_null_version_is_locked_by_a_copy(site):
+def test_a_null_version_can_be_locked(site):
     bucket = site.bucket(None)
     null = put(site.root, bucket)
     set_versioning(site.root, bucket, "Enabled")
     site.root.put_object_lock_configuration(Bucket=bucket, ObjectLockConfiguration={"ObjectLockEnabled": "Enabled"})
-    with pytest.raises(ClientError, match="Copy it"):
-        site.root.put_object_legal_hold(**null, LegalHold={"Status": "ON"})
-    copy = site.root.copy_object(Bucket=bucket, Key="k", CopySource=null, ObjectLockLegalHoldStatus="ON")
-    assert refusal(site.root.delete_object, Bucket=bucket, Key="k", VersionId=copy["VersionId"]) == DENIED
+    site.root.put_object_legal_hold(**null, LegalHold={"Status": "ON"})
+    assert refusal(site.root.delete_object, **null) == DENIED
+    site.root.put_object_legal_hold(**null, LegalHold={"Status": "OFF"})
+    site.root.delete_object(**null)
+    assert "Versions" not in site.root.list_object_versions(Bucket=bucket)
 
 
 def test_events_name_their_versions(site):

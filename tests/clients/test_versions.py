@@ -308,10 +308,12 @@ def configurations(half: Half) -> None:
     assert b.get_object_lock_configuration()["ObjectLockConfiguration"] == {"ObjectLockEnabled": "Enabled"}
     assert error_of(b.set_versioning, status="Suspended") == WRONG_STATE
     b.set_versioning("Enabled")
-    # Unlike in AWS, the null version must be copied before it can be locked.
-    assert "copy" in refusal(b.retain, mode="GOVERNANCE", until=TOMORROW)["Message"].lower()
-    version = b.copy_object(CopySource=b.source("null"), **locked("GOVERNANCE"))["VersionId"]
-    assert error_of(b.delete_object, VersionId=version) == DENIED
+    if half.name == "all-up":
+        b.retain(mode="GOVERNANCE", until=TOMORROW)
+        assert error_of(b.delete_object, VersionId="null") == DENIED
+    else:
+        assert error_of(b.retain, mode="GOVERNANCE", until=TOMORROW) == ("ServiceUnavailable", 503)
+    assert b.delete_object(VersionId="null", **BYPASS)["VersionId"] == "null"
     for default in ({"Mode": "GOVERNANCE"}, {"Mode": "other", "Days": 1}, {"Mode": "GOVERNANCE", "Days": 1, "Years": 1}):
         assert error_of(b.set_default, **default) == MALFORMED
     assert error_of(b.set_default, Mode="GOVERNANCE", Days=0) == error_of(b.set_default, Mode="GOVERNANCE", Years=101) == INVALID

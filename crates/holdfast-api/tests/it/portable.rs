@@ -252,6 +252,46 @@ fn versions_keep_their_ids_order_tags_and_locks() {
 }
 
 #[test]
+fn no_received_version_replaces_a_locked_null_version() {
+    for lock in ["legal-hold", "retention"] {
+        let source = &cluster(Versioning::Suspended, ImportState::Never);
+        let target = &cluster(Versioning::Locked, ImportState::Restoring);
+        ok(call("PUT", "/things/a").body("other"), source);
+        let other = bodies(source, &listing(source));
+        ok(call("PUT", "/things/a").body("locked"), source);
+        for (path, setting, document) in [
+            (
+                "/things",
+                "versioning",
+                "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>",
+            ),
+            (
+                "/things",
+                "object-lock",
+                "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>",
+            ),
+            ("/things/a", "legal-hold", "<LegalHold><Status>ON</Status></LegalHold>"),
+            (
+                "/things/a",
+                "retention",
+                "<Retention><Mode>COMPLIANCE</Mode><RetainUntilDate>2999-01-01T00:00:00Z</RetainUntilDate></Retention>",
+            ),
+        ] {
+            if path == "/things" || setting == lock {
+                ok(call("PUT", path).query(setting, "").body(document), source);
+            }
+        }
+        restore(source, target);
+        let receipt = send(target, &other);
+        assert!(matches!(receipt[..], [VersionReceipt::Refused { .. }]), "{receipt:?}");
+        finish_restore(target);
+        let removal = call("DELETE", "/things/a").query("versionId", "null");
+        assert_eq!(removal.s3(target).code(), "AccessDenied");
+        assert_eq!(content(target), content(source));
+    }
+}
+
+#[test]
 fn siblings_and_side_records_return() {
     let source = &cluster(Versioning::Off, ImportState::Never);
     let target = &cluster(Versioning::Off, ImportState::Restoring);

@@ -48,8 +48,6 @@ impl Amendment {
         let (header, value) = match &self.change {
             Change::Tags(tags) => (AmendedHeader::Tags, tags.clone()),
             Change::Acl(acl) => (AmendedHeader::Acl, acl.clone()),
-            // The null version cannot be locked, because a put could overwrite it regardless of the lock.
-            Change::Retention(_) | Change::LegalHold(_) if self.version.is_null() => return Err(Unmet::Locked),
             Change::Retention(new) if !lock.allows_retention(*new, now_ms, self.bypasses_governance) => {
                 return Err(Unmet::Locked);
             }

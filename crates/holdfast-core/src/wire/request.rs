@@ -86,9 +86,7 @@ impl Put {
             // A round would give it another dot, and let it replace what clients have written (rule M1).
             PutValue::Imported(_) => return false,
             PutValue::Amendment(_) => true,
-            PutValue::Removal { version, .. } => {
-                !version.is_null() && matches!(self.settings.versioning, Versioning::Locked)
-            }
+            PutValue::Removal { .. } | PutValue::Expiry => matches!(self.settings.versioning, Versioning::Locked),
             _ => false,
         };
         by_value || self.condition.is_some() || self.settings.strict

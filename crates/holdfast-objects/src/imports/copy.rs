@@ -246,7 +246,9 @@ impl KeyCopy<'_> {
         }
         own.is_outdated = !theirs.has_metadata_of(&sibling.content);
         self.report_lost_lock(&theirs, outcome);
-        for change in amendments(&theirs, &sibling.content, can_lock(self.target.bucket, version)) {
+        outcome.is_conflict |= sibling.content.is_amended_by_client(AmendedHeader::Lock)
+            && is_weaker(sibling.content.lock(), theirs.lock, unix_ms());
+        for change in amendments(&theirs, &sibling.content, can_lock(self.target.bucket)) {
             match self.target.amend_copy(version, sibling, change).await {
                 Err(error) if is_locked(&error) => {
                     outcome.problem = Some(format!("the source has shortened the retention of version {id}"));
@@ -259,8 +261,8 @@ impl KeyCopy<'_> {
 
     /// MinIO's folder objects are null versions that take a bucket's default retention, and have no bytes to protect.
     fn report_lost_lock(self, theirs: &SourceObject, outcome: &mut CopyOutcome) {
-        let SourceVersion { id, summary } = &theirs.version;
-        if theirs.lock.is_active(unix_ms()) && !can_lock(self.target.bucket, summary.version) && summary.size > 0 {
+        let id = &theirs.version.id;
+        if theirs.lock.is_active(unix_ms()) && !can_lock(self.target.bucket) {
             outcome.problem = Some(format!("version {id} is copied, but cannot be locked here"));
         }
     }
@@ -325,7 +327,7 @@ impl KeyCopy<'_> {
             ));
         };
         self.report_lost_lock(&object, outcome);
-        let mut headers = object.stored_headers(can_lock(self.target.bucket, summary.version))?;
+        let mut headers = object.stored_headers(can_lock(self.target.bucket))?;
         if let Some(key) = key {
             key.toggle_checksum(WHOLE, &mut headers);
             headers.extend_from_slice(&key.headers);

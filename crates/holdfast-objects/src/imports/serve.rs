@@ -166,7 +166,7 @@ impl RecordRef<'_> {
         let summary = &theirs.version.summary;
         let is_same = HeldVersion::of(&EncodedRecord::of(own)).is_some_and(|held| held.summary.is_same(summary));
         let same = own.visible().filter(|_| is_same);
-        let can_lock = can_lock(self.bucket, summary.version);
+        let can_lock = can_lock(self.bucket);
         if same.is_some_and(|own| {
             theirs.has_metadata_of(&own.content) && amendments(&theirs, &own.content, can_lock).is_empty()
         }) {

@@ -6,18 +6,20 @@ use holdfast_core::types::bucket::{Bucket, Versioning};
 use holdfast_core::types::condition::Unmet;
 use holdfast_core::types::ids::{Tick, VersionId};
 use holdfast_core::types::import::{ImportState, ImportedValue, ImportedVersion};
+use holdfast_core::types::lock::Lock;
 use holdfast_core::types::record::Sibling;
-use holdfast_core::wire::request::{PutValue, WriteFault};
+use holdfast_core::wire::request::{PutValue, StateChange, WantedBodies, WriteError, WriteFault};
+use holdfast_node::clock::unix_ms;
 use holdfast_s3::model::versions::VersionName;
 
+use crate::attributes::Attributes;
 use crate::audit_record::AuditRecord;
 use crate::error::{BackendResult, OperationError};
 use crate::records::{RecordRef, WriteOptions, is_shown};
 use crate::version_names::{own_name, stored_name};
 
-/// A put can overwrite the null version, so that one cannot be locked (rule V8).
-pub(crate) const fn can_lock(bucket: &Bucket, version: VersionId) -> bool {
-    matches!(bucket.settings.versioning, Versioning::Locked) && !version.is_null()
+pub(crate) const fn can_lock(bucket: &Bucket) -> bool {
+    matches!(bucket.settings.versioning, Versioning::Locked)
 }
 
 pub(crate) fn is_locked(error: &OperationError) -> bool {
@@ -32,6 +34,9 @@ impl RecordRef<'_> {
         date_ms: u64,
         value: ImportedValue,
     ) -> BackendResult<()> {
+        if version.is_null() && self.bucket.settings.versioning == Versioning::Locked {
+            Box::pin(self.release_null(&value)).await?;
+        }
         let (operation, headers) = match &value {
             ImportedValue::Object { headers, .. } => ("PutObject", &headers[..]),
             ImportedValue::Marker { headers } => ("DeleteObject", &headers[..]),
@@ -49,6 +54,33 @@ impl RecordRef<'_> {
         }));
         self.write(imported, WriteOptions::default()).await?;
         self.audit_copy(operation, &name);
+        Ok(())
+    }
+
+    /// A copy replaces the null version without a round, so this must succeed first. It fails as [`is_locked`] if a lock
+    /// protects that version. An empty object may renew another one, because MinIO rewrites its locked folder objects.
+    async fn release_null(self, next: &ImportedValue) -> BackendResult<()> {
+        let got = self.at(Some(VersionId::NULL)).read(None, WantedBodies::None).await?;
+        for own in got.record.siblings() {
+            // Amendments pass on to a copy with the same ETag (rule M2), so they must name the retention of that copy.
+            let (retention, is_renewed) = match next {
+                ImportedValue::Object { etag, headers, body } if *etag == own.content.etag => (
+                    Attributes::new(headers).get::<Lock>().retention,
+                    own.content.size == 0 && body.size() == 0,
+                ),
+                _ => (None, false),
+            };
+            let lock = own.content.lock();
+            if lock.legal_hold == Some(true) || lock.is_active(unix_ms()) && !is_renewed {
+                let (state, fault) = (StateChange::Unchanged, WriteFault::Unmet(Unmet::Locked));
+                return Err(WriteError { state, fault }.into());
+            }
+            if lock.retention.is_some() {
+                // The round judges by the earliest clock of the homes, because ours may be ahead (rule V8).
+                self.amend_copy(VersionId::NULL, own, Change::Retention(retention))
+                    .await?;
+            }
+        }
         Ok(())
     }
 

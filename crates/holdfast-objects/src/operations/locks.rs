@@ -5,12 +5,15 @@
 
 use holdfast_core::types::amendment::Change;
 use holdfast_core::types::bucket::Versioning;
+use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::lock::{Lock, Retention};
+use holdfast_core::types::record::Sibling;
 use holdfast_core::wire::registry_change::CHANGE_ATTEMPTS_MAX;
-use holdfast_core::wire::request::WantedBodies;
+use holdfast_core::wire::request::{ReadFault, StateChange, WantedBodies, WriteError, WriteFault};
 use holdfast_node::clock::unix_ms;
 use holdfast_s3::configuration::notification::EventName;
-use holdfast_s3::error::ErrorCode::InvalidRequest;
+use holdfast_s3::encoding::time::iso_date;
+use holdfast_s3::error::ErrorCode::ServiceUnavailable;
 use holdfast_s3::error::S3Error;
 use holdfast_s3::model::versions::VersionName;
 
@@ -18,7 +21,9 @@ use super::{FoundObject, ObjectRef};
 use crate::access::rights::Ruling;
 use crate::access::{Caller, WantedAction};
 use crate::attributes::{self, Attributes, StoredHeaders, s3_lock};
-use crate::error::BackendResult;
+use crate::audit_record::WITH_BYPASS;
+use crate::buckets::versioning::mode_name;
+use crate::error::{BackendResult, OperationError};
 use crate::records::side_records::CONTENDED;
 use crate::version_names::sibling_name;
 
@@ -110,20 +115,53 @@ impl ObjectRef<'_> {
         let locks = matches!(change, Change::Retention(Some(_)) | Change::LegalHold(true));
         for _ in 0..CHANGE_ATTEMPTS_MAX {
             let found = self.get(WantedBodies::None).await?;
-            if found.version.is_null() && locks {
-                let message = "This object was written while versioning was off, and such a null version cannot be \
-                               locked. Copy it onto itself with the version id null, and lock the copy.";
-                return Err(InvalidRequest.because(message).into());
+            let is_first_of_null = found.version.is_null() && found.sibling.content.lock() == Lock::default();
+            let explain = |error| {
+                if is_first_of_null {
+                    needs_all_nodes(error)
+                } else {
+                    error
+                }
+            };
+            if is_first_of_null {
+                if !locks {
+                    return Ok(found);
+                }
+                if !Box::pin(self.is_null_on_all_homes(&found.sibling))
+                    .await
+                    .map_err(explain)?
+                {
+                    continue;
+                }
             }
             if locks {
                 self.unjudged().keep_key(&found.sibling.content.headers).await?;
             }
             let read = (found.version, &found.sibling);
-            if found.version.is_null() || self.amend(read, change.clone(), bypasses_governance).await? {
+            if self
+                .amend(read, change.clone(), bypasses_governance)
+                .await
+                .map_err(explain)?
+            {
                 return Ok(found);
             }
         }
         Err(CONTENDED)
+    }
+
+    /// A single home may hold a write from before the bucket had object lock. A round could miss that write, and it would
+    /// replace the null version in a later merge, whatever its lock.
+    async fn is_null_on_all_homes(self, sibling: &Sibling) -> BackendResult<bool> {
+        let mut bucket = self.bucket.clone();
+        bucket.settings = bucket.settings.on_all_homes();
+        self.unjudged().at(Some(VersionId::NULL)).copy_first().await?;
+        let null = self
+            .backend
+            .object(&bucket, self.key)
+            .unjudged()
+            .at(Some(VersionId::NULL));
+        let record = null.read(None, WantedBodies::None).await?.record;
+        Ok(record.visible().is_some_and(|held| held.request == sibling.request))
     }
 
     /// Whether the caller may bypass governance retention. A job never may. A request without the right is not refused
@@ -147,5 +185,19 @@ impl ObjectRef<'_> {
             return Ok(());
         }
         Err(S3Error::no_lock_configuration().into())
+    }
+}
+
+/// The usual message counts the replicas of the key, which may all be up.
+fn needs_all_nodes(error: OperationError) -> OperationError {
+    let message = "The first lock of a null version needs all nodes up and caught up; nothing was changed. Try again \
+                   later, or copy the version onto its key and lock the copy.";
+    match error {
+        OperationError::Read(ReadFault::Unavailable { .. })
+        | OperationError::Write(WriteError {
+            state: StateChange::Unchanged,
+            fault: WriteFault::Unavailable { .. },
+        }) => ServiceUnavailable.because(message).into(),
+        other => other,
     }
 }

@@ -91,9 +91,9 @@ pub(super) fn check_version(bucket: &Bucket, offered: PortableVersion) -> S3Resu
     require(size <= BODY_BYTES_MAX * u64::from(PART_NUMBER_MAX), "it is too large")?;
     require(date_ms <= DATE_MS_MAX, "its date lies after the year 9999")?;
     check_headers(&headers)?;
-    if !can_lock(bucket, version) {
+    if !can_lock(bucket) {
         let is_locked = Attributes::new(&headers).get::<Lock>().is_active(unix_ms());
-        require(!is_locked, "it is locked, but the bucket or its id allows no lock")?;
+        require(!is_locked, "it is locked, but the bucket allows no lock")?;
         headers.retain(|(name, _)| name != LOCK_HEADER);
     }
     if offered.id != version.to_string() {

@@ -180,7 +180,7 @@ impl<'a, 'q> KeyWriter<'a, 'q> {
     /// Gives a version that is here already the sender's tags, ACL and lock.
     async fn amend(&self, version: &CheckedVersion, own: &Sibling) -> ReceiveResult<VersionReceipt> {
         let (id, mut outcome) = (version.facts.version, Ok(VersionReceipt::Present));
-        for change in changes(&version.headers, &own.content, can_lock(self.target.bucket, id)) {
+        for change in changes(&version.headers, &own.content, can_lock(self.target.bucket)) {
             match Box::pin(self.target.amend_copy(id, own, change)).await {
                 Ok(true) => {}
                 Ok(false) => return Err(failed("The version has changed while it was amended. Send it again.")),

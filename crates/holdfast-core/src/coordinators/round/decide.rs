@@ -182,6 +182,7 @@ impl Draft {
         }
         self.versions
             .refuse_if_only_hinted(step, write, &self.proposal.copy.record)?;
+        write.refuse_unsafe_null_lock(step, &self.proposal.copy.record)?;
         let highest = self.proposal.copy.record.tick_max().max(self.versions.highest());
         let tick = if write.put.is_by_import() {
             // A removal wins by its class and an amendment by its revision, so any tick below the line will do.
@@ -223,6 +224,7 @@ impl Draft {
         if !write.version.is_null() {
             return Ok(self.versions.put(step, write, dot));
         }
+        self.versions.refuse_if_null_locked(write, &copy.record)?;
         let seen = copy.record.context().clone();
         if step.is_planted(Planted::RoundUsesOwnActor) {
             dot.actor = step.disk().identity().actor;

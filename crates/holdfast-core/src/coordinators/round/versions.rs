@@ -11,9 +11,10 @@ use crate::coordinators::CoordinatorStep;
 use crate::coordinators::current::{Current, VersionAnswers};
 use crate::coordinators::put::version::fixed_dot;
 use crate::coordinators::round::write::{Intent, RoundWrite};
+use crate::layout::MemberRole;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
-use crate::types::amendment::Amendment;
+use crate::types::amendment::{Amender, Amendment, Change};
 use crate::types::condition::Unmet;
 use crate::types::ids::{Dot, RequestId, Tick, VersionId};
 use crate::types::import::{ImportState, LINE};
@@ -21,6 +22,7 @@ use crate::types::paxos::{ROUND_ACTOR, Receipt};
 use crate::types::planted::Planted;
 use crate::types::record::{Record, Sibling};
 use crate::types::version::{VersionQuestion, VersionRank};
+use crate::wire::EVIDENCE_LEVEL;
 use crate::wire::message::{RecordCopy, VersionsHeld};
 use crate::wire::request::{PutValue, WriteFault};
 use crate::wire::round_message::Proposal;
@@ -46,6 +48,39 @@ impl RoundWrite {
     fn depends_on_current(&self) -> bool {
         let is_conditional = self.put.becomes_current() && self.put.condition.is_some();
         is_conditional || matches!(self.put.value, PutValue::ExpiryMarker { .. })
+    }
+
+    /// Whether a stand-in is known to hold writes for the partition of the key.
+    fn may_have_hints(&self, step: &CoordinatorStep<'_>) -> bool {
+        let of = step.buckets().place(&self.put.settings, &self.put.key).partition;
+        self.put.settings.sloppy
+            && (step.hints().index().are_of(of) || step.membership().gossip.hint_holders(of).next().is_some())
+    }
+
+    /// Fails a client's first lock of a null version while a plain write could still replace it (rule V8). A stand-in
+    /// may hold one from before the bucket had object lock, and an older member removes null versions without a round.
+    pub(super) fn refuse_unsafe_null_lock(&self, step: &CoordinatorStep<'_>, null: &Record) -> Result<(), WriteFault> {
+        let is_first_lock = matches!(&self.put.value, PutValue::Amendment(amendment)
+            if amendment.version.is_null()
+                && amendment.by == Amender::Client
+                && matches!(amendment.change, Change::Retention(_) | Change::LegalHold(_))
+                && null.find_request(amendment.sibling).is_some_and(|own| !own.content.has_had_lock()));
+        if !is_first_lock {
+            return Ok(());
+        }
+        let layout = step.layout();
+        let members = layout.members().iter().map(|member| member.id);
+        let members = members.filter(|node| layout.role(*node) != Some(MemberRole::Gone));
+        let (up, down): (Vec<_>, Vec<_>) = members.partition(|node| step.is_up(*node));
+        if !down.is_empty() || self.may_have_hints(step) {
+            let (needed, reached) = (1, 0);
+            return Err(WriteFault::Unavailable { needed, reached, down });
+        }
+        let is_upgraded = |node| step.membership().is_known_to_have(node, EVIDENCE_LEVEL);
+        up.into_iter()
+            .all(is_upgraded)
+            .then_some(())
+            .ok_or(WriteFault::NeedsUpgrade)
     }
 }
 
@@ -164,10 +199,7 @@ impl DraftVersions {
             PutValue::Amendment(_) => record.is_none(),
             _ => false,
         };
-        let partition = || step.buckets().place(&write.put.settings, &write.put.key).partition;
-        let has_hints =
-            |of| step.hints().index().are_of(of) || step.membership().gossip.hint_holders(of).next().is_some();
-        if is_missing && write.put.settings.sloppy && has_hints(partition()) {
+        if is_missing && write.may_have_hints(step) {
             return Err(WriteFault::Unavailable {
                 needed: 1,
                 reached: 0,
@@ -262,6 +294,13 @@ impl DraftVersions {
             }),
         }
         Ok(dot)
+    }
+
+    /// A write of the null version replaces all its siblings, so the lock of each must allow that (rule V8).
+    pub(super) fn refuse_if_null_locked(&self, write: &RoundWrite, null: &Record) -> Result<(), Unmet> {
+        let bypasses = matches!(write.put.value, PutValue::Removal { bypasses_governance, .. } if bypasses_governance);
+        let is_free = |own: &Sibling| own.content.lock().allows_removal(self.earliest_ms, bypasses);
+        null.siblings().iter().all(is_free).then_some(()).ok_or(Unmet::Locked)
     }
 
     /// Amends a sibling of the null version, or another version.

@@ -9,14 +9,14 @@ use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::Space;
 use holdfast_core::wire::registry_change::{BucketDeletion, DeleteBucketFault};
-use holdfast_core::wire::request::{Put, WriteFault};
+use holdfast_core::wire::request::{Put, PutValue, WriteFault};
 
 use crate::members::MINUTE_MS;
 use crate::one_key::{bucket, damage, must_put, place, put_without, roles};
 use crate::planted::holds_only_without;
 use crate::versions::requests::{
     AHEAD_MS, DAY_MS, LostStep, NOTHING, amendment, break_off, by_id, compliance, locked_version, marker, reconnect,
-    refusal, removal, settings_of, under, version, with_lock, with_one_copy, with_versions,
+    refusal, removal, settings_of, under, version, with_lock, with_one_copy, with_versions, write,
 };
 
 const LOCKED: Option<WriteFault> = Some(WriteFault::Unmet(Unmet::Locked));
@@ -51,6 +51,30 @@ fn a_version_goes_only_when_its_retention_has_ended_and_its_hold_is_lifted() {
     assert_eq!(by_id(cluster, c, 2, id), "locked");
     must_put(cluster, 9, other, removal_by_round(id));
     assert_eq!(by_id(cluster, c, 2, id), NOTHING);
+}
+
+#[test]
+fn a_locked_null_version_outlasts_removal_and_expiry() {
+    let (mut cluster, [a, b, c, other]) = with_versions(None);
+    let (cluster, null) = (&mut cluster, VersionId::NULL);
+    must_put(cluster, 1, a, under(Versioning::Suspended, version("old")));
+    cluster.pass_ms(MINUTE_MS);
+    cluster.isolate(other);
+    let unsure = refusal(cluster, 2, a, retention(null, DAY_MS));
+    assert!(matches!(unsure, Some(WriteFault::Unavailable { .. })), "{unsure:?}");
+    reconnect(cluster, other);
+    must_put(cluster, 3, a, retention(null, 2 * MINUTE_MS));
+    put_without(cluster, c, 4, a, retention(null, 4 * MINUTE_MS));
+    cluster.pass_ms(MINUTE_MS);
+    assert_eq!(refusal(cluster, 5, c, removal_by_round(null)), LOCKED);
+    assert_eq!(
+        refusal(cluster, 6, c, under(Versioning::Locked, write(PutValue::Expiry))),
+        LOCKED
+    );
+    assert_eq!(by_id(cluster, b, 3, null), "old");
+    cluster.pass_ms(2 * MINUTE_MS);
+    must_put(cluster, 7, other, removal_by_round(null));
+    assert_eq!(by_id(cluster, b, 3, null), NOTHING);
 }
 
 #[test]
