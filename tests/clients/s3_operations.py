@@ -25,7 +25,7 @@ def read_table() -> dict[str, dict[str, str]]:
     for row in rows[2:]:
         names, *cells = (re.findall("`(.*?)`", cell) for cell in row.split("|")[1:-1])
         columns = zip(cells, (KEPT, WITHOUT_EFFECT, REFUSED), strict=True)
-        table |= dict.fromkeys(names or [EVERY_OPERATION], {item: said for cell, said in columns for item in cell})
+        table |= dict.fromkeys(names or [row.split("|")[1].strip()], {item: said for cell, said in columns for item in cell})
     return table
 
 
@@ -76,7 +76,8 @@ class Operation:
         parent, name = name.rpartition("/")[0], wire_name(name)
         if parent and self.verdict(parent, "") == REFUSED:
             return REFUSED
-        for row in (TABLE[self.name], TABLE[EVERY_OPERATION]):
+        by_method = [row for title, row in TABLE.items() if title.startswith("every ") and self.method in title]
+        for row in (TABLE[self.name], *by_method, TABLE[EVERY_OPERATION]):
             prefixes = [item for item in row if item.endswith("*") and name.startswith(item[:-1])]
             for item in (f"{name}={value}", name, *sorted(prefixes, key=len, reverse=True)):
                 if item in row:

@@ -127,10 +127,11 @@ PROBES: dict[str, list[Probe]] = {
         Probe("COMPOSITE", r"x-amz-checksum-crc32: \S+-1", CRC32, "FULL_OBJECT"),
         Probe("FULL_OBJECT", r"x-amz-checksum-crc32: \S+=\n", CRC32),
     ],
-    "CompleteMultipartUpload x-amz-checksum-type": [
-        Probe("COMPOSITE", "BadDigest", upload_algorithm="CRC64NVME"),
-        Probe("FULL_OBJECT", "BadDigest", upload_algorithm="SHA1"),
-    ],
+    **{
+        f"{step} x-amz-server-side-encryption{suffix}": [Probe(value, r"\A400.*InvalidArgument")]
+        for step in ("UploadPart", "UploadPartCopy", "CompleteMultipartUpload")
+        for suffix, value in (("", "AES256"), ("-aws-kms-key-id", "probe"), ("-context", "e30="))
+    },
     "x-amz-mp-object-size": [Probe("1", "InvalidRequest", instead_of=str(len(PART)))],
     "x-amz-object-attributes": [
         *(Probe(name, f"<{name}>") for name in ("ETag", "Checksum", "ObjectSize")),

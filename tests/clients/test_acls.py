@@ -75,7 +75,7 @@ def _() -> None:
     alice.put_object(Bucket=name, Key="a", GrantRead="id=carol", GrantFullControl="id=alice", ExpectedBucketOwner="alice")
     assert error_of(alice.put_object, Bucket=name, Key="a", ExpectedBucketOwner="bob") == REFUSED
     assert error_of(bob.create_bucket, Bucket=name) == ("BucketAlreadyExists", 409)
-    assert error_of(alice.create_bucket, Bucket=name, ObjectOwnership="BucketOwnerPreferred") == ("BucketAlreadyOwnedByYou", 409)
+    assert error_of(alice.create_bucket, Bucket=name, ObjectOwnership="BucketOwnerEnforced") == ("BucketAlreadyOwnedByYou", 409)
     assert reads(BOB, fresh()) == "NoSuchBucket" and reads(create_key("--user=bob", "--rights=read"), fresh()) == DENIED
     assert Rest(REST_ENDPOINTS[0], ALICE).ask("PUT", f"/v1/buckets/{name}/ownership", b'{"user": "bob"}').verdict == DENIED
     set_policy(name, {"Effect": "Deny", "Action": "s3:Put*", "Resource": "*"})

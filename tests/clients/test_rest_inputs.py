@@ -793,7 +793,7 @@ def _(op: str, name: str) -> None:
     new = new_version(old["key"])
     ok("replace_object_tags", old | {".tags": {"team": "kelp"}})
     assert [ok("object_tags", version)["tags"] for version in (old, new)] == [{"team": "kelp"}, {}]
-    assert call("replace_object_tags", old | {".tags": {"team": "<b>"}}).status_code == 400
+    assert call("replace_object_tags", old | {".tags": {"aws:team": "b"}}).status_code == 400
 
 
 @probe("user_info", "name")

@@ -17,7 +17,7 @@ from halves import holdfast, rest
 from harness import MIB, S3_ENDPOINTS, check
 from probes import fresh
 from receiver import Receiver
-from s3_operations import ALL_INPUTS, EVERY_OPERATION, KEPT, OPERATIONS, REFUSED, TABLE, WITHOUT_EFFECT, Operation, document
+from s3_operations import ALL_INPUTS, KEPT, OPERATIONS, REFUSED, TABLE, WITHOUT_EFFECT, Operation, document
 from s3_probes import BODY, LOCKED, MODEL, PART, PROBES, RETENTION, WITH_ACLS, Inputs, Probe
 from s3_wire import CUSTOMER_KEY, DIGESTS, Client, Response, checksum
 
@@ -247,7 +247,8 @@ scene = Scene()
 
 with check("the table names only operations of S3"):
     # The model lacks browser forms, which test_s3_forms.py covers.
-    assert not (unknown := TABLE.keys() - {*MODEL.operation_names, "PostObject", EVERY_OPERATION}), unknown
+    named = {title for title in TABLE if not title.startswith("every ")}
+    assert not (unknown := named - {*MODEL.operation_names, "PostObject"}), unknown
 
 absent = [operation for operation in OPERATIONS if operation.name not in TABLE]
 with check(f"{len(absent)} operations without a row answer 501 and change nothing"):

@@ -55,7 +55,7 @@ def deletion(key: str) -> str:
     ("DELETE", "partNumber=1", INVALID),
     ("DELETE", "{upload}&partNumber=1", INVALID),
     ("DELETE", "uploadId=", "404 NoSuchUpload"),
-    ("GET", "prefix=a", INVALID),
+    ("DELETE", "prefix=a", INVALID),
     ("PUT", "if-none-match=%2A", NOT_IMPLEMENTED),
     ("GET", "part&{upload}&partNumber=1", NOT_IMPLEMENTED),
     *((method, "annotation", NOT_IMPLEMENTED) for method in ("GET", "PUT", "DELETE")),

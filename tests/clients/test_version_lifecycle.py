@@ -232,9 +232,6 @@ def test_mistaken_rules_for_old_versions_are_refused(cluster, binary):
         return {"NoncurrentVersionExpiration": {"NoncurrentDays": 1, "NewerNoncurrentVersions": count}}
 
     for mistaken, code in (
-        (rule("", keeping(0)), "InvalidArgument"),
-        (rule("", keeping(101)), "InvalidArgument"),
-        ({"Status": "Enabled", "Prefix": "a", **keeping(1)}, "InvalidRequest"),
         (rule("", NoncurrentVersionExpiration={}), "MalformedXML"),
         (rule("", NoncurrentVersionExpiration={"NoncurrentDays": 0}), "InvalidArgument"),
         (rule("", Expiration={"Days": 1, "ExpiredObjectDeleteMarker": True}), "MalformedXML"),

@@ -94,7 +94,7 @@ def test_a_webhook_and_the_rules_of_a_bucket(site, s3, page):
 
     press(page, "Add a tag")
     fill(page, {"Tag": "team", "Value": MARKUP})
-    assert not page.get_by_label("Value", exact=True).evaluate("input => input.validity.valid")
+    assert page.get_by_label("Value", exact=True).evaluate("input => input.validity.valid")
     fill(page, {"Value": "Seetang grün"})
     press(page, "Save the tags")
     notice(page, "Tags: saved")

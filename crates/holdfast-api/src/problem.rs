@@ -364,7 +364,7 @@ impl From<OperationError> for Problem {
                 "precondition_failed",
                 "read the object again",
             ),
-            E::SourceRange { .. } | E::OtherAlgorithm(_) | E::OtherChecksumType(_) => {
+            E::SourceRange { .. } | E::OtherAlgorithm(_) => {
                 (StatusCode::BAD_REQUEST, "bad_request", "correct the request")
             }
             E::NoParts

@@ -35,7 +35,7 @@ error_codes! {
         InvalidDigest InvalidPart InvalidPartOrder InvalidPolicyDocument InvalidRequest InvalidURI KeyTooLongError
         MalformedPolicy MalformedPOSTRequest MalformedTrailerError MalformedXML MaxMessageLengthExceeded MetadataTooLarge
         MissingRequestBodyError RequestHeaderSectionTooLarge RequestTimeout XAmzContentSHA256Mismatch
-        AccessControlListNotSupported InvalidBucketAclWithObjectOwnership MalformedACLError InvalidRedirectLocation
+        AccessControlListNotSupported InvalidBucketAclWithObjectOwnership MalformedACLError
         MissingSecurityHeader UnexpectedContent UnresolvableGrantByEmailAddress InvalidTag
         InvalidEncryptionAlgorithmError KmsNotFound TooManyBuckets IllegalVersioningConfigurationException
         InvalidTargetBucketForLogging;

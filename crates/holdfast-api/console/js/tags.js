@@ -8,12 +8,10 @@ import { problemSheet, say } from "./notice.js";
 
 /** @import { Control } from "./form.js" */
 
-const CHARACTERS = { pattern: "[\\p{L}\\p{N}\\p{M}\\p{Z}_.:\\/=+\\-@]*", title: "Letters, digits, spaces and _ . : / = + - @" };
-
 /** @type {(tags: string[][]) => Control<string[][]>} */
 export function tagRows(tags) {
   const list = rows("tag", tags, ([key, value]) => [
-    text("Tag", { value: key, required: true, maxlength: 128, ...CHARACTERS }), text("Value", { value, maxlength: 256, ...CHARACTERS })]);
+    text("Tag", { value: key, required: true, maxlength: 128 }), text("Value", { value, maxlength: 256 })]);
   const value = () => {
     const pairs = list.value();
     // In a JSON object, the second would silently replace the first.

@@ -12,6 +12,7 @@ use axum::extract::{MatchedPath, Query, Request};
 use holdfast_s3::model::acl::is_acl_header;
 use holdfast_s3::model::checksum::{HEADER_PREFIX, TYPE_HEADER};
 use holdfast_s3::model::object_headers::is_stored;
+use holdfast_s3::operation::table::is_habit;
 use holdfast_s3::request::parameters::defines_parameter;
 use http::Method;
 use utoipa::openapi::RefOr;
@@ -67,8 +68,10 @@ impl RouteInputs {
     /// headers, and one for all digests.
     fn takes_header(&self, name: &str) -> bool {
         let documented = match name {
-            // A read always returns the checksum.
-            "x-amz-checksum-mode" => return self.method.is_safe(),
+            _ if (self.method.is_safe() || self.method == Method::DELETE) && is_habit(self.method.as_str(), name) => {
+                return true;
+            }
+            "x-amz-checksum-mode" => return true,
             TYPE_HEADER => name,
             "x-amz-sdk-checksum-algorithm" => "content-md5",
             _ if name.starts_with(HEADER_PREFIX) => "content-md5",

@@ -68,7 +68,9 @@ impl Call {
 
     async fn list_versions(&self, bucket: &Bucket, query: &ObjectsQuery, marker: &str) -> S3Result<S3Response> {
         let (backend, asked) = (&self.app.backend, &query.page);
-        let marker = Some(marker).filter(|marker| !marker.is_empty());
+        // Without versioning the key marker alone is the position, and earlier releases took any text beside it.
+        let has_versions = bucket.settings.versioning.has_versions();
+        let marker = Some(marker).filter(|marker| has_versions && !marker.is_empty());
         let wanted = VersionQuery {
             prefix: &asked.prefix,
             delimiter: &asked.delimiter,
@@ -91,7 +93,6 @@ impl Call {
         };
         let next_version = found.next.as_ref().and_then(VersionPosition::version_marker);
         // Without versioning each key has only its null version, so the version id marker is simply `null`.
-        let has_versions = bucket.settings.versioning.has_versions();
         let next_version = next_version.map(|marker| if has_versions { marker } else { "null".to_owned() });
         let owner = self.app.owner_of(bucket);
         Ok(listings::objects(

@@ -112,6 +112,7 @@ impl Call {
         self.object(&opened)
             .require_own_upload(&self.caller, wanted, id)
             .await?;
+        self.object(&opened).require_encryption_of_upload(id).await?;
         Ok(opened)
     }
 

@@ -172,7 +172,7 @@ fn a_message_has_the_id_of_its_write_and_the_form_of_its_rule() {
     let (receiver, url) = Receiver::start();
     let minio = "arn:minio:sqs::hook:webhook";
     let server = set_up(&json!({ "url": url }), &[("new", minio), ("old", "arn:aws:sqs:::hook")]);
-    // Release 0.2.0 stored only the rules, and let them overlap.
+    // Release 0.2.0 stored only the rules.
     let client = holdfast_objects::server::Server::client(&server.memory);
     let old = client
         .registry()
@@ -218,7 +218,6 @@ fn bad_rules_and_webhooks_are_refused() {
     for (arn, count, skips_validation, why) in [
         ("arn:aws:sqs:::later", 1, "false", "no webhook later"),
         ("arn:aws:sqs:::no name", 1, "true", "no webhook no name"),
-        ("arn:aws:sqs:::later", 100, "true", "overlap"),
         ("arn:aws:sqs:::later", 1, "perhaps", "unknown value"),
     ] {
         let reply = put_rules(&server, "things", &rules_for(arn, count), skips_validation);
@@ -228,6 +227,8 @@ fn bad_rules_and_webhooks_are_refused() {
             reply.text()
         );
     }
+    let overlapping = rules_for("arn:aws:sqs:::later", 100);
+    assert_eq!(put_rules(&server, "things", &overlapping, "true").status, 200);
     let body = json!({ "configuration": rules_for("arn:aws:sqs:::later", 2) }).to_string();
     let by_rest = request(
         &server,
@@ -237,7 +238,7 @@ fn bad_rules_and_webhooks_are_refused() {
         body.as_bytes(),
     );
     assert!(
-        by_rest.status == 400 && by_rest.text().contains("overlap"),
+        by_rest.status == 400 && by_rest.text().contains("no webhook later"),
         "{}",
         by_rest.text()
     );

@@ -3,8 +3,10 @@
 use holdfast_core::wire::request::ReadFault;
 
 use crate::client::exchange;
+use crate::encryption::{SSE, named, ok};
+use crate::rest::with_bucket;
 use crate::server::Server;
-use crate::sign::call;
+use crate::sign::{Call, call};
 
 fn probe(server: &Server, method: &str, name: &str) -> u16 {
     let request = format!("{method} /minio/health/{name} HTTP/1.1\r\nhost: holdfast.localhost\r\n\r\n");
@@ -51,5 +53,30 @@ fn listening_for_events_is_not_implemented() {
             .query("events", "s3:ObjectCreated:*")
             .query("prefix", "");
         assert_eq!(listen.s3(&server).code(), "NotImplemented");
+    }
+}
+
+/// minio-go repeats the encryption headers, so all parts were stored and the completion was refused.
+#[test]
+fn a_completion_may_repeat_the_encryption_of_its_upload() {
+    let server = &with_bucket("");
+    let post = || call("POST", "/things/k");
+    let kinds = [post().header(SSE, "AES256"), named(post(), "alias/aws/s3"), post()];
+    for (index, kind) in kinds.iter().enumerate() {
+        let id = ok(kind.clone().query("uploads", ""), server)
+            .element("UploadId")
+            .unwrap();
+        let part = call("PUT", "/things/k").query("partNumber", "1").query("uploadId", &id);
+        let part = ok(part.body("kelp"), server);
+        let parts = format!(
+            "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{}</ETag></Part></CompleteMultipartUpload>",
+            part.header("etag").unwrap()
+        );
+        let complete = |with: &Call| with.clone().query("uploadId", &id).body(parts.clone()).s3(server);
+        for other in [&kinds[usize::from(index == 0)], &named(post(), "other")] {
+            assert_eq!(complete(other).code(), "InvalidArgument");
+        }
+        assert_eq!([complete(kind).status, complete(kind).status], [200; 2]);
+        assert_eq!(ok(call("GET", "/things/k"), server).text(), "kelp");
     }
 }

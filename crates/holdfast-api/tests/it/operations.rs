@@ -15,7 +15,6 @@ use holdfast_objects::ingest::IncomingBody;
 use holdfast_objects::server::MemoryNode;
 use holdfast_s3::model::acl::{ObjectOwnership, RequestedAcl};
 use holdfast_s3::model::checksum::Algorithm::{Crc32, Sha1};
-use holdfast_s3::model::checksum::ChecksumType::Composite;
 use holdfast_s3::model::checksum::UploadChecksum;
 use holdfast_s3::model::multipart::{CompletedPart, UploadCompletion, UploadName};
 use holdfast_s3::operation::listings::{PageQuery, UploadsQuery};
@@ -51,7 +50,7 @@ async fn a_completion_must_tell_the_truth() {
         object.complete_upload(UploadId(upload.id), &claims).await
     };
     type Change<'a> = &'a dyn Fn(&mut UploadCompletion);
-    let wrong: [(Change<'_>, E); 9] = [
+    let wrong: [(Change<'_>, E); 8] = [
         (&|c| c.parts.push(part(1)), E::PartOrder),
         (&|c| c.parts.push(part(2)), E::PartTooSmall { number: 1, size: 3 }),
         (&|c| c.parts.push(part(3)), E::InvalidPart { number: 3 }),
@@ -61,7 +60,6 @@ async fn a_completion_must_tell_the_truth() {
             E::InvalidPart { number: 1 },
         ),
         (&|c| c.size = Some(4), E::WrongObjectSize { size: 3 }),
-        (&|c| c.checksum_type = Some(Composite), E::OtherChecksumType(Composite)),
         (&|c| c.checksum = Some(Sha1.of(b"abc")), E::OtherAlgorithm(Sha1)),
         (&|c| c.checksum = Some(Crc32.of(b"x")), E::WrongObjectChecksum(Crc32)),
     ];

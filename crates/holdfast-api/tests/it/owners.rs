@@ -168,7 +168,7 @@ fn an_upload_names_its_user() {
 }
 
 #[test]
-fn a_repeated_creation_refuses_what_it_does_not_apply() {
+fn a_repeated_creation_is_refused_if_the_bucket_is_less_private() {
     let server = with_box("x-amz-acl", "public-read");
     let owned = |name| call("PUT", "/box").header("x-amz-object-ownership", name);
     for (create, status) in [
@@ -176,6 +176,10 @@ fn a_repeated_creation_refuses_what_it_does_not_apply() {
         (owned("ObjectWriter").header("x-amz-grant-read", "id=bob"), 409),
         (owned("BucketOwnerEnforced"), 409),
         (owned("ObjectWriter"), 200),
+        (
+            owned("BucketOwnerPreferred").header("x-amz-acl", "public-read-write"),
+            200,
+        ),
         (owned("ObjectWriter").header("x-amz-acl", "public-read"), 200),
         (call("PUT", "/box"), 200),
     ] {
@@ -212,10 +216,10 @@ fn each_input_of_a_creation_needs_its_right() {
         assert_eq!(create.s3_as(&server, action).code(), "AccessDenied", "{action}");
         assert_eq!(call("HEAD", "/box").s3_as(&server, ROOT).status, 404);
     }
-    assert_eq!(tagged("a,b").s3_as(&server, "alice").code(), "InvalidTag");
+    assert_eq!(tagged("aws:a").s3_as(&server, "alice").code(), "InvalidTag");
     assert_eq!(
-        ["a", "a", "b"].map(|key| tagged(key).s3_as(&server, "alice").status),
-        [200, 200, 409]
+        ["a,b", "a,b", "b"].map(|key| tagged(key).s3_as(&server, "alice").status),
+        [200; 3]
     );
 }
 
@@ -251,7 +255,7 @@ fn the_cluster_can_give_new_buckets_acls() {
 }
 
 #[test]
-fn an_acl_needs_owner_and_list_and_shows_only_grants_in_effect() {
+fn an_acl_may_be_empty_and_shows_only_grants_in_effect() {
     let server = with_box("x-amz-acl", "public-read");
     let publish = call("PUT", "/box/hers")
         .query("acl", "")
@@ -264,17 +268,19 @@ fn an_acl_needs_owner_and_list_and_shows_only_grants_in_effect() {
             .text()
             .contains("AllUsers")
     };
+    assert!(is_public("/box") && is_public("/box/hers"));
+    change_box(&server, |access| access.public_access_block = Some(2));
+    assert!(!is_public("/box") && !is_public("/box/hers"));
+    change_box(&server, |access| access.public_access_block = None);
     for path in ["/box", "/box/hers"] {
         for content in ["", "<Owner><ID>alice</ID></Owner>", "<AccessControlList/>"] {
             let put = call("PUT", path)
                 .query("acl", "")
                 .body(format!("<AccessControlPolicy>{content}</AccessControlPolicy>"));
-            assert_eq!(put.s3_as(&server, "alice").code(), "MalformedACLError");
+            assert_eq!(put.s3_as(&server, "alice").status, 200);
         }
-        assert!(is_public(path));
+        assert!(!is_public(path));
     }
-    change_box(&server, |access| access.public_access_block = Some(2));
-    assert!(!is_public("/box") && !is_public("/box/hers"));
 }
 
 #[test]

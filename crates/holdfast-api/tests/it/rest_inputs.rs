@@ -47,6 +47,12 @@ fn rest_refuses_what_it_does_not_keep() {
     for (name, value, status) in UNKEPT {
         for (method, path) in writes {
             let reply = request(&server, method, path, &[(name, value)], b"");
+            let describes_object = matches!(name, "x-amz-tagging" | "x-amz-storage-class" | "x-amz-checksum-md4");
+            let status = if method == "DELETE" && describes_object {
+                200
+            } else {
+                status
+            };
             assert_eq!(reply.status, status, "{method} {path} {name}");
         }
         let post = |form: String| request(&server, "POST", OBJECT, &[FORM], form.as_bytes()).status;

@@ -1,18 +1,12 @@
-//! Small inputs and answers of S3 in which Holdfast once differed from AWS.
+//! Small inputs and answers of S3 that Holdfast once got wrong.
 
-use bytes::Bytes;
-use futures_util::stream;
-use holdfast_objects::backend::Backend;
-use holdfast_objects::error::BackendResult;
-use holdfast_objects::ingest::IncomingBody;
 use holdfast_s3::model::checksum::Checksum;
-use holdfast_s3::model::digests::DeclaredDigests;
-use holdfast_s3::model::tags::STORED_HEADER;
 use holdfast_s3::operation::objects::ReadOptions;
 use holdfast_s3::response::reads::{ObjectDescription, PartDescription};
 use http::{HeaderMap, Method};
 use serde_json::json;
 
+use crate::encryption::ok;
 use crate::rest::{request, with_bucket};
 use crate::sign::call;
 
@@ -30,40 +24,54 @@ fn a_plus_in_the_source_of_a_copy_is_a_space() {
 }
 
 #[test]
-fn bad_tags_rules_and_redirects_are_refused_at_every_port() {
+fn harmless_requests_of_earlier_releases_work() {
+    let server = &with_bucket("");
+    for (sent, in_xml) in [("R%26D", "R&amp;D"), ("a,b", "a,b"), ("(draft)", "(draft)")] {
+        let tag = format!("<Key>{in_xml}</Key><Value>{in_xml}</Value>");
+        let tag_of = |path| {
+            ok(call("GET", path).query("tagging", ""), server)
+                .element("Tag")
+                .unwrap()
+        };
+        ok(
+            call("PUT", "/things/a").header("x-amz-tagging", &format!("{sent}={sent}")),
+            server,
+        );
+        assert_eq!(tag_of("/things/a"), tag);
+        ok(call("PUT", "/things/a"), server);
+        for path in ["/things", "/things/a"] {
+            let document = format!("<Tagging><TagSet><Tag>{tag}</Tag></TagSet></Tagging>");
+            ok(call("PUT", path).query("tagging", "").body(document), server);
+            assert_eq!(tag_of(path), tag);
+        }
+    }
+    let redirect = "x-amz-website-redirect-location";
+    let put = call("PUT", "/things/a").header(redirect, "about.html");
+    ok(put.header("x-amz-sdk-checksum-algorithm", "CRC32"), server);
+    let get = call("GET", "/things/a").query("id", "7").header("x-amz-meta-a", "b");
+    let got = ok(get.header("x-amz-checksum-mode", "ENABLED"), server);
+    assert_eq!(got.header(redirect), Some("about.html"));
+    assert_eq!(got.header("x-amz-checksum-crc32"), Some("AAAAAA=="));
+    let versions = || {
+        call("GET", "/things")
+            .query("versions", "")
+            .query("version-id-marker", "x")
+    };
+    assert_eq!(ok(versions(), server).element("Key").unwrap(), "a");
+    let list = "<Delete><Object><Key>a</Key></Object></Delete>";
+    ok(call("POST", "/things").query("delete", "").body(list), server);
+    assert_eq!(ok(versions(), server).element("Key"), None);
+}
+
+#[test]
+fn bad_rules_are_refused_at_every_port() {
     let server = with_bucket("");
-    let tagging = "<Tagging><TagSet><Tag><Key>a,b</Key><Value/></Tag></TagSet></Tagging>";
     let rules = "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter><And/></Filter>\
         <Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>";
-    let redirect = ("x-amz-website-redirect-location", "about.html");
-    for (call, code) in [
-        (
-            call("PUT", "/things/a").header("x-amz-tagging", "a=1,b=2"),
-            "InvalidArgument",
-        ),
-        (
-            call("PUT", "/things/a").query("tagging", "").body(tagging),
-            "InvalidTag",
-        ),
-        (call("PUT", "/things").query("tagging", "").body(tagging), "InvalidTag"),
-        (
-            call("PUT", "/things").query("lifecycle", "").body(rules),
-            "MalformedXML",
-        ),
-        (
-            call("PUT", "/things/a").header(redirect.0, redirect.1),
-            "InvalidRedirectLocation",
-        ),
-    ] {
-        assert_eq!(call.s3(&server).code(), code);
-    }
-    assert_eq!(
-        request(&server, "PUT", "/v1/buckets/things/objects/a", &[redirect], b"").status,
-        400
-    );
+    let put = call("PUT", "/things").query("lifecycle", "").body(rules);
+    assert_eq!(put.s3(&server).code(), "MalformedXML");
     let twice = r#"[{"AllowedOrigins": ["https://a"], "AllowedMethods": ["GET"], "AllowedOrigins": ["https://b"]}]"#;
     for (kind, configuration, cause) in [
-        ("tagging", json!(tagging).to_string(), "the character ,"),
         ("lifecycle", json!(rules).to_string(), "empty And"),
         ("cors", json!(twice).to_string(), "AllowedOrigins stands twice"),
         ("cors", twice.to_owned(), "AllowedOrigins stands twice"),
@@ -79,30 +87,6 @@ fn bad_tags_rules_and_redirects_are_refused_at_every_port() {
             refused.text()
         );
     }
-}
-
-#[test]
-fn a_stored_tag_with_other_characters_is_shown_and_copied() {
-    let server = with_bucket("");
-    crate::teams::block_on(async {
-        let backend = Backend::new(server.memory.clone(), &Default::default());
-        let bucket = backend.client.bucket("things").await.unwrap().unwrap();
-        let object = backend.object(&bucket, "old");
-        let body = IncomingBody::new(
-            stream::empty::<BackendResult<Bytes>>(),
-            Some(0),
-            DeclaredDigests::default(),
-        );
-        let headers = vec![(STORED_HEADER.to_owned(), "a%2Cb=50%25".to_owned())];
-        object
-            .put(body, headers, object.write_options("", "put", None))
-            .await
-            .unwrap();
-    });
-    let copy = call("PUT", "/things/new").header("x-amz-copy-source", "things/old");
-    assert_eq!(copy.s3(&server).status, 200);
-    let tags = call("GET", "/things/new").query("tagging", "").s3(&server);
-    assert_eq!(tags.element("Tag").unwrap(), "<Key>a,b</Key><Value>50%</Value>");
 }
 
 #[test]

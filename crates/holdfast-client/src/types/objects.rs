@@ -154,7 +154,7 @@ pub struct KeyInfo {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct NewObjectTags {
-    /// At most 10. Keys and values have letters, digits, spaces and characters of `_.:/=+-@`
+    /// At most 10. Keys and values may have any printable character
     pub tags: BTreeMap<String, String>,
 }
 

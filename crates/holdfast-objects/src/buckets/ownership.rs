@@ -140,16 +140,21 @@ pub async fn create_bucket(
     Ok(outcome)
 }
 
-/// Refuses a creation that names another ownership or ACL than the bucket has. AWS would reset the
+/// Refuses a creation whose client would take the bucket for more private than it is. AWS would reset the
 /// ACL, but then every tool that creates its bucket before an upload would remove the grants.
 fn check_repeated_creation(backend: &Backend, bucket: &Bucket, request: &HeaderMap) -> BackendResult<()> {
     let (access, owner) = (&bucket.access, backend.owner_id(&bucket.access.ownership));
     let acl = RequestedAcl::from_headers(request)?.map(|acl| acl.resolve(Grantee::BucketOwner, owner));
-    if acl.transpose()?.is_some_and(|acl| acl != acl_of(access)) {
-        return Err(exists_with("another ACL", "PutBucketAcl"));
+    if acl
+        .transpose()?
+        .is_some_and(|acl| acl_of(access).grants_more_than(&acl))
+    {
+        return Err(exists_with("more grants", "PutBucketAcl"));
     }
-    if headers::value(request, OWNERSHIP_HEADER).is_some_and(|name| name != ownership_of(access).name()) {
-        return Err(exists_with("another object ownership", "PutBucketOwnershipControls"));
+    if headers::value(request, OWNERSHIP_HEADER).is_some_and(|name| name == "BucketOwnerEnforced")
+        && ownership_of(access).has_acls()
+    {
+        return Err(exists_with("ACLs turned on", "PutBucketOwnershipControls"));
     }
     Ok(())
 }
@@ -180,15 +185,15 @@ pub async fn create_tagged_bucket(
     require_tagging(None)?;
     let outcome = create_bucket(backend, caller, name, new, Some(headers)).await?;
     require_tagging(Some(&outcome.bucket))?;
-    match backend.configuration_document(&outcome.bucket, BUCKET_TAGS).await? {
-        // This also completes a creation that has failed halfway.
-        None => {
-            backend
-                .set_configuration(&outcome.bucket, BUCKET_TAGS, Some(tags))
-                .await?
-        }
-        Some(stored) if *stored == *tags => {}
-        Some(_) => return Err(exists_with("other tags", "PutBucketTagging")),
+    // This also completes a creation that has failed halfway.
+    if backend
+        .configuration_document(&outcome.bucket, BUCKET_TAGS)
+        .await?
+        .is_none()
+    {
+        backend
+            .set_configuration(&outcome.bucket, BUCKET_TAGS, Some(tags))
+            .await?;
     }
     Ok(outcome)
 }

@@ -10,7 +10,7 @@ pub use s3::CONTENDED_MESSAGE;
 use holdfast_core::wire::request::{ReadFault, WriteError};
 use holdfast_s3::error::S3Error;
 use holdfast_s3::limits::{BODY_BYTES_MAX, PART_BYTES_MIN};
-use holdfast_s3::model::checksum::{Algorithm, ChecksumType};
+use holdfast_s3::model::checksum::Algorithm;
 
 pub type BackendResult<T> = Result<T, OperationError>;
 
@@ -87,8 +87,6 @@ pub enum OperationError {
     PartWithoutChecksum { number: u16 },
     #[error("the upload's checksum algorithm is not {}", .0.name())]
     OtherAlgorithm(Algorithm),
-    #[error("the upload's checksum type is not {}", .0.name())]
-    OtherChecksumType(ChecksumType),
     #[error("the {} does not match the parts", .0.name())]
     WrongObjectChecksum(Algorithm),
     #[error("the parts have {size} bytes, not the announced size")]

@@ -58,7 +58,7 @@ impl From<OperationError> for S3Error {
             E::PartOrder => InvalidPartOrder,
             E::InvalidPart { .. } => InvalidPart,
             E::PartTooSmall { .. } => EntityTooSmall,
-            E::OtherChecksumType(_) | E::WrongObjectChecksum(_) => BadDigest,
+            E::WrongObjectChecksum(_) => BadDigest,
             E::SourceTooLarge | E::PartWithoutChecksum { .. } | E::OtherAlgorithm(_) | E::WrongObjectSize { .. } => {
                 InvalidRequest
             }

@@ -33,7 +33,6 @@ pub async fn prepare_event_rules(
     let new = backend.parsed::<NotificationRules>(document.into())?;
     let stored = backend.rules_of::<NotificationRules>(bucket).await?;
     let stored = stored.as_ref().map_or(&[][..], |rules| &rules.0);
-    new.refuse_overlaps(stored)?;
     for NotificationRule { webhook, .. } in &new.0 {
         let may_come = !checks_destinations && is_name(webhook);
         if !may_come && !webhooks::exists(&backend.client, webhook).await? {

@@ -9,6 +9,7 @@ use holdfast_node::random::unique_id;
 use holdfast_s3::configuration::encryption::BucketEncryption;
 use holdfast_s3::error::ErrorCode::{AccessDenied, InvalidArgument, InvalidRequest};
 use holdfast_s3::model::checksum::{HEADER_PREFIX, UploadChecksum};
+use holdfast_s3::model::encryption::{Encryption, key_name};
 use http_body_util::BodyDataStream;
 
 use super::{FoundObject, ObjectRef};
@@ -52,6 +53,31 @@ impl ObjectRef<'_> {
             return Ok(headers.clone());
         }
         Ok(uploads.keep(id, Box::pin(self.unjudged().read_upload(id)).await?.0.headers))
+    }
+
+    /// Refuses a step of an upload that asks for another SSE-S3 or SSE-KMS than the upload has. minio-go repeats those
+    /// headers. A customer's key is checked when it is used.
+    pub async fn require_encryption_of_upload(self, id: UploadId) -> BackendResult<()> {
+        use Encryption::{ClusterKey, NamedKey};
+        let Some(asked @ (ClusterKey | NamedKey { .. })) = self.encryption else {
+            return Ok(());
+        };
+        let agrees = match (asked, Attributes::new(&self.upload_encryption(id).await?).encryption()) {
+            (ClusterKey, Some(ClusterKey)) => true,
+            (
+                NamedKey { id, context },
+                Some(NamedKey {
+                    id: its_id,
+                    context: its_context,
+                }),
+            ) => key_name(id) == key_name(&its_id) && (context.is_empty() || *context == its_context),
+            _ => false,
+        };
+        let other = "The upload was begun with another encryption, or with none. Send the same headers as then, or \
+                     begin a new upload.";
+        agrees
+            .then_some(())
+            .ok_or_else(|| InvalidArgument.because(other).into())
     }
 
     /// The key of an upload. As in AWS, another customer's key is a bad request here, and not a denial.

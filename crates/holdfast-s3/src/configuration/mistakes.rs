@@ -1,10 +1,10 @@
 //! Finds the mistakes in a configuration that its parser must tolerate, because release 0.2.0 has
-//! stored them.
+//! stored them. Only a mistake that destroys data is refused. The others get a warning.
 //!
 //! **Invariant**: a stored mistake keeps its meaning, and never blocks a change of another rule.
 
 use super::ConfigurationKind;
-use crate::configuration::{cors, lifecycle, tags};
+use crate::configuration::{cors, lifecycle};
 use crate::encoding::xml;
 use crate::error::{S3Error, S3Result};
 
@@ -21,22 +21,19 @@ impl ConfigurationKind {
 
     /// What in a stored document probably does not do what its author meant.
     pub fn warnings(&self, stored: &str) -> Vec<String> {
-        if self.name == cors::CORS.name {
-            let root = xml::parse(stored.as_bytes(), self.root);
-            return root
-                .map(|mut root| cors::unmatchable_origins(&mut root))
-                .unwrap_or_default();
+        match xml::parse(stored.as_bytes(), self.root) {
+            Ok(mut root) if self.name == cors::CORS.name => cors::unmatchable_origins(&mut root),
+            Ok(root) if self.name == lifecycle::LIFECYCLE.name => lifecycle::warnings(&root),
+            _ => Vec::new(),
         }
-        self.mistakes(stored).into_iter().map(|error| error.message).collect()
     }
 
     fn mistakes(&self, document: &str) -> Vec<S3Error> {
-        let find = match self.name {
-            name if name == tags::BUCKET_TAGS.name => tags::mistakes,
-            name if name == lifecycle::LIFECYCLE.name => lifecycle::mistakes,
-            _ => return Vec::new(),
-        };
-        xml::parse(document.as_bytes(), self.root).map(find).unwrap_or_default()
+        if self.name != lifecycle::LIFECYCLE.name {
+            return Vec::new();
+        }
+        let root = xml::parse(document.as_bytes(), self.root);
+        root.map(|root| lifecycle::mistakes(&root)).unwrap_or_default()
     }
 }
 
@@ -46,73 +43,55 @@ mod tests {
 
     use crate::configuration::cors::CORS;
     use crate::configuration::lifecycle::LIFECYCLE;
-    use crate::configuration::tags::BUCKET_TAGS;
-    use crate::error::ErrorCode::{InvalidRequest, InvalidTag, MalformedXML};
 
     #[test]
-    fn a_mistake_is_refused_unless_it_is_stored() {
-        let rule =
-            |filter, expiration| json!([{"ID": "a", "Status": "Enabled", "Filter": filter, "Expiration": expiration}]);
-        let (markers, tag) = (
-            json!({"ExpiredObjectDeleteMarker": true}),
-            json!({"Key": "a", "Value": "b"}),
-        );
-        for (kind, given, code) in [
+    fn only_a_new_mistake_that_destroys_data_is_refused() {
+        let (days, markers) = (json!({"Days": 1}), json!({"ExpiredObjectDeleteMarker": true}));
+        let (tag, empty) = (json!({"Key": "a", "Value": "b"}), json!({"And": {}}));
+        let keeping = |count: u32| json!({"NoncurrentDays": 1, "NewerNoncurrentVersions": count});
+        for (mut rule, is_refused, warnings) in [
+            (json!({"Filter": empty, "Expiration": days}), true, 1),
+            (json!({"Filter": {"And": {"Tags": []}}, "Expiration": days}), true, 1),
             (
-                BUCKET_TAGS,
-                json!({"TagSet": [{"Key": "a,b", "Value": ""}]}),
-                Some(InvalidTag),
+                json!({"Filter": empty, "NoncurrentVersionExpiration": keeping(1)}),
+                true,
+                1,
+            ),
+            (json!({"Filter": empty, "Expiration": markers}), false, 0),
+            (json!({"Filter": {"Tag": tag}, "Expiration": markers}), false, 1),
+            (
+                json!({"Filter": {"And": {"Prefix": "a", "Tags": [tag]}}, "Expiration": markers}),
+                false,
+                1,
             ),
             (
-                BUCKET_TAGS,
-                json!({"TagSet": [{"Key": "a", "Value": "b,c"}]}),
-                Some(InvalidTag),
+                json!({"Filter": {"ObjectSizeLessThan": 9}, "Expiration": markers}),
+                false,
+                1,
+            ),
+            (json!({"Filter": {"Prefix": "a"}, "Expiration": markers}), false, 0),
+            (json!({"Filter": {}, "Expiration": days}), false, 0),
+            (
+                json!({"Prefix": "a", "NoncurrentVersionExpiration": keeping(0)}),
+                false,
+                0,
             ),
             (
-                BUCKET_TAGS,
-                json!({"TagSet": [{"Key": "größe 1_.:/=+-@", "Value": "हिन्दी"}]}),
-                None,
+                json!({"Filter": {}, "NoncurrentVersionExpiration": keeping(101)}),
+                false,
+                0,
             ),
             (
-                LIFECYCLE,
-                rule(json!({"And": {}}), json!({"Days": 1})),
-                Some(MalformedXML),
+                json!({"Filter": {}, "NoncurrentVersionExpiration": keeping(1_000)}),
+                false,
+                1,
             ),
-            (
-                LIFECYCLE,
-                rule(json!({"And": {"Tags": []}}), json!({"Days": 1})),
-                Some(MalformedXML),
-            ),
-            (
-                LIFECYCLE,
-                rule(json!({"Tag": tag}), markers.clone()),
-                Some(InvalidRequest),
-            ),
-            (
-                LIFECYCLE,
-                rule(json!({"And": {"Prefix": "a", "Tags": [tag]}}), markers.clone()),
-                Some(InvalidRequest),
-            ),
-            (
-                LIFECYCLE,
-                rule(json!({"ObjectSizeLessThan": 9}), markers.clone()),
-                Some(InvalidRequest),
-            ),
-            (LIFECYCLE, rule(json!({"Prefix": "a"}), markers.clone()), None),
-            (
-                LIFECYCLE,
-                rule(
-                    json!({"Tag": tag}),
-                    json!({"Days": 1, "ExpiredObjectDeleteMarker": false}),
-                ),
-                None,
-            ),
-            (LIFECYCLE, rule(json!({}), json!({"Days": 1})), None),
         ] {
-            let document = kind.document_of(&given.to_string()).unwrap();
-            let refusal = kind.refuse_new_mistakes(&document, None).err();
-            assert_eq!(refusal.map(|error| error.code), code, "{given}");
-            assert_eq!(kind.warnings(&document).len(), usize::from(code.is_some()), "{given}");
+            rule["Status"] = json!("Enabled");
+            let kind = LIFECYCLE;
+            let document = kind.document_of(&json!([rule]).to_string()).unwrap();
+            assert_eq!(kind.refuse_new_mistakes(&document, None).is_err(), is_refused, "{rule}");
+            assert_eq!(kind.warnings(&document).len(), warnings, "{rule}");
             assert!(kind.parse(&document).is_ok() && kind.refuse_new_mistakes(&document, Some(&document)).is_ok());
         }
     }

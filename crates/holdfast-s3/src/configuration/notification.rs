@@ -154,7 +154,7 @@ impl NotificationRules {
         Ok(Self(rules))
     }
 
-    /// The rules that want this event. Identical rules, which release 0.2.0 could store, count once.
+    /// The rules that want this event. Identical rules count once.
     pub fn matching(&self, name: EventName, key: &str) -> Vec<&NotificationRule> {
         let mut matching: Vec<&NotificationRule> = Vec::new();
         for rule in self.0.iter().filter(|rule| rule.applies_to(name, key)) {
@@ -163,29 +163,6 @@ impl NotificationRules {
             }
         }
         matching
-    }
-
-    /// Refuses two rules that would send the same event to the same webhook. Earlier releases stored such
-    /// rules, so a pair that is among the `stored` rules may stay.
-    pub fn refuse_overlaps(&self, stored: &[NotificationRule]) -> S3Result<()> {
-        let mut unmatched: Vec<&NotificationRule> = stored.iter().collect();
-        let mut earlier: Vec<(&NotificationRule, bool)> = Vec::new();
-        for rule in &self.0 {
-            let twin = unmatched.iter().position(|old| old.has_effect_of(rule));
-            let is_stored = twin.map(|at| unmatched.swap_remove(at)).is_some();
-            let overlapping = earlier
-                .iter()
-                .find(|(other, is_stored_too)| !(is_stored && *is_stored_too) && other.overlaps(rule));
-            if let Some((other, _)) = overlapping {
-                return Err(ErrorCode::InvalidArgument.because(format!(
-                    "Configuration is ambiguously defined: the rules \"{}\" and \"{}\" overlap. Give them other \
-                     events, or prefixes or suffixes that no key has in common.",
-                    other.id, rule.id
-                )));
-            }
-            earlier.push((rule, is_stored));
-        }
-        Ok(())
     }
 }
 
@@ -229,13 +206,6 @@ impl NotificationRule {
     fn has_effect_of(&self, other: &Self) -> bool {
         (&self.webhook, &self.events) == (&other.webhook, &other.events)
             && (&self.prefix, &self.suffix) == (&other.prefix, &other.suffix)
-    }
-
-    fn overlaps(&self, other: &Self) -> bool {
-        self.webhook == other.webhook
-            && self.events.iter().any(|event| other.events.contains(event))
-            && (self.prefix.starts_with(&other.prefix) || other.prefix.starts_with(&self.prefix))
-            && (self.suffix.ends_with(&other.suffix) || other.suffix.ends_with(&self.suffix))
     }
 
     /// AWS compares with the key as the message encodes it, and MinIO with the key itself. Both fit here.
@@ -369,32 +339,12 @@ mod tests {
     }
 
     #[test]
-    fn new_rules_must_not_overlap() {
-        let first = ["a", CREATED, "in/", ".jpg"];
-        for (second, overlaps) in [
-            (first, true),
-            (["a", "s3:ObjectCreated:Put", "", ""], true),
-            (["b", "s3:ObjectCreated:Put", "", ""], false),
-            (["a", CREATED, "in/deep/", "pg"], true),
-            (["a", CREATED, "in/", ".png"], false),
-            (["a", CREATED, "out/", ".jpg"], false),
-            (["a", "s3:ObjectRemoved:*", "in/", ".jpg"], false),
-        ] {
-            let verdict = rules(&[first, second]).unwrap().refuse_overlaps(&[]);
-            assert_eq!(verdict.is_err(), overlaps, "{second:?}");
-        }
-    }
-
-    #[test]
-    fn stored_overlaps_stay_and_identical_rules_queue_one_event() {
+    fn identical_rules_queue_one_event() {
         let (a, b) = (["a", CREATED, "", ""], ["b", CREATED, "", ""]);
         let stored = rules(&[a, a, b]).unwrap();
         assert_eq!(stored.matching(EventName::PUT, "k").len(), 2);
         let distinct = rules(&[a, ["a", CREATED, "k", ""]]).unwrap();
         assert_eq!(distinct.matching(EventName::PUT, "k").len(), 2);
-        let with = |added| rules(&[a, a, b, added]).unwrap().refuse_overlaps(&stored.0);
-        assert!(with(["a", "s3:ObjectRemoved:*", "", ""]).is_ok());
-        assert!(with(a).is_err());
     }
 
     #[test]

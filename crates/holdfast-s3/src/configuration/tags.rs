@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::{ConfigurationKind, JsonForm};
 use crate::encoding::xml::{Element, XmlWriter};
 use crate::error::ErrorCode::NoSuchTagSet;
-use crate::error::{S3Error, S3Result};
+use crate::error::S3Result;
 use crate::model::tags::Tags;
 
 const OF_BUCKET_MAX: usize = 50;
@@ -28,18 +28,11 @@ pub const BUCKET_TAGS: &ConfigurationKind = &ConfigurationKind {
 
 /// The document to store for the element `Tags` of CreateBucket.
 pub(crate) fn document_of_new_bucket(parent: &mut Element) -> S3Result<Option<String>> {
-    let tags = Tags::take(parent, OF_BUCKET_MAX)?.with_allowed_characters()?;
+    let tags = Tags::take(parent, OF_BUCKET_MAX)?;
     let document = XmlWriter::document("Tagging", |xml| tags.write(xml));
     (!tags.0.is_empty())
         .then(|| BUCKET_TAGS.document_of(&String::from_utf8_lossy(&document)))
         .transpose()
-}
-
-/// Finds the tags of a valid document that are refused when new, but accepted if the bucket has them
-/// already.
-pub(crate) fn mistakes(root: Element) -> Vec<S3Error> {
-    let tags = Tags::of_root(root, OF_BUCKET_MAX).unwrap_or_default();
-    tags.character_errors().collect()
 }
 
 /// Whether a stored document of a bucket has a tag.

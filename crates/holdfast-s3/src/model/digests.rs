@@ -47,9 +47,6 @@ impl DeclaredDigests {
                 continue;
             };
             let named = Algorithm::from_name(&name)?;
-            if algorithm.is_none() && header != ALGORITHM_HEADER {
-                return Err(InvalidRequest.because(format!("{header} names {name}, but no header or trailer has it.")));
-            }
             if *algorithm.get_or_insert(named) != named {
                 return Err(BadDigest.because(format!("{header} names {name}, but the request has another checksum.")));
             }

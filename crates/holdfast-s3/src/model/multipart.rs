@@ -7,7 +7,7 @@ use holdfast_digest::{Digest, Md5};
 use crate::encoding::binary::{from_hex, hex};
 use crate::error::{S3Error, S3Result};
 use crate::limits::PART_NUMBER_MAX;
-use crate::model::checksum::{Checksum, ChecksumType, UploadChecksum};
+use crate::model::checksum::{Checksum, UploadChecksum};
 use crate::model::write_conditions::WriteConditions;
 
 /// An upload id as S3 clients see it: the cluster's id, followed by the chosen checksum.
@@ -49,7 +49,6 @@ pub struct UploadCompletion {
     pub size: Option<u64>,
     /// A composite value may lack its number of parts.
     pub checksum: Option<Checksum>,
-    pub checksum_type: Option<ChecksumType>,
     /// What must be true of the object that is replaced.
     pub conditions: WriteConditions,
 }

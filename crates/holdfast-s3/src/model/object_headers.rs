@@ -5,7 +5,7 @@
 use http::header::{CONTENT_TYPE, HeaderMap, HeaderName, HeaderValue};
 
 use crate::encoding::headers;
-use crate::error::ErrorCode::{InvalidArgument, InvalidRedirectLocation, MetadataTooLarge};
+use crate::error::ErrorCode::{InvalidArgument, MetadataTooLarge};
 use crate::error::S3Result;
 use crate::limits::{OBJECT_HEADERS_BYTES_MAX, USER_METADATA_BYTES_MAX};
 use crate::model::checksum::{self, ALGORITHM_HEADER, Algorithm, Checksum, TYPE_HEADER, UploadChecksum};
@@ -65,16 +65,6 @@ pub fn from_request(request: &HeaderMap) -> S3Result<Vec<(String, String)>> {
                 .join(",")
                 .trim_matches([' ', ','])
                 .to_owned();
-        }
-        let is_location = || {
-            value.is_empty()
-                || ["/", "http://", "https://"]
-                    .iter()
-                    .any(|start| value.starts_with(start))
-        };
-        if name == WEBSITE_REDIRECT && !is_location() {
-            return Err(InvalidRedirectLocation
-                .because("The website redirect location must begin with /, http:// or https://."));
         }
         if !value.is_empty() || name.as_str().starts_with(USER_METADATA_PREFIX) {
             kept.push((name.as_str().to_owned(), value));
@@ -201,7 +191,6 @@ mod tests {
             ("x-amz-meta-a", vec![b'x'; 2048], MetadataTooLarge),
             ("cache-control", vec![b'x'; 17_000], MetadataTooLarge),
             ("x-amz-meta-a", vec![0xff], InvalidArgument),
-            (WEBSITE_REDIRECT, b"about.html".to_vec(), InvalidRedirectLocation),
         ] {
             let request = HeaderMap::from_iter([(HeaderName::from_static(name), value.try_into().unwrap())]);
             assert_eq!(from_request(&request).unwrap_err().code, code);

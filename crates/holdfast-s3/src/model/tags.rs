@@ -1,6 +1,6 @@
 //! The tags of buckets and objects.
 //!
-//! Only new tags are held to AWS's set of characters. Stored ones may have any printable character.
+//! Unlike in AWS, a tag may have any printable character: release 0.2.0 accepted those, and programs rely on it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -20,7 +20,6 @@ const OF_OBJECT_MAX: usize = 10;
 /// AWS counts in units of UTF-16.
 const KEY_UNITS_MAX: usize = 128;
 const VALUE_UNITS_MAX: usize = 256;
-const ALLOWED_CHARACTERS: &str = "only letters, digits, spaces and _ . : / = + - @";
 
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Tags(pub BTreeMap<String, String>);
@@ -69,25 +68,12 @@ impl Tags {
     }
 
     pub(crate) fn of_object(document: &[u8]) -> S3Result<Self> {
-        Self::of_root(xml::parse(document, "Tagging")?, OF_OBJECT_MAX)?.with_allowed_characters()
+        Self::of_root(xml::parse(document, "Tagging")?, OF_OBJECT_MAX)
     }
 
     /// New tags of an object, if they are valid.
     pub fn for_object(pairs: Vec<(String, String)>) -> S3Result<Self> {
-        Self::checked(pairs, OF_OBJECT_MAX)?.with_allowed_characters()
-    }
-
-    pub(crate) fn with_allowed_characters(self) -> S3Result<Self> {
-        let refusal = self.character_errors().next();
-        refusal.map_or(Ok(self), Err)
-    }
-
-    pub(crate) fn character_errors(&self) -> impl Iterator<Item = S3Error> {
-        self.0.iter().filter_map(|(key, value)| {
-            let wrong = key.chars().chain(value.chars()).find(|one| !is_allowed(*one))?;
-            let message = format!("The tag {key} has the character {wrong}. Use {ALLOWED_CHARACTERS}.");
-            Some(InvalidTag.because(message).with("TagKey", key))
-        })
+        Self::checked(pairs, OF_OBJECT_MAX)
     }
 
     pub fn from_headers(sent: &HeaderMap) -> S3Result<Self> {
@@ -96,13 +82,14 @@ impl Tags {
         };
         let is_valid = |pairs: &Vec<(String, String)>| {
             let mut keys = BTreeSet::new();
-            pairs
-                .iter()
-                .all(|(key, value)| keys.insert(key) && key.chars().chain(value.chars()).all(is_allowed))
+            pairs.iter().all(|(key, _)| keys.insert(key))
         };
         let pairs = decoded_pairs(&text).filter(is_valid).ok_or_else(|| {
-            let rule = format!("must be KEY=VALUE&…, percent-encoded, with each key once and {ALLOWED_CHARACTERS}");
-            S3Error::invalid_argument(REQUEST_HEADER, &text, &rule)
+            S3Error::invalid_argument(
+                REQUEST_HEADER,
+                &text,
+                "must be KEY=VALUE&…, percent-encoded, with each key once",
+            )
         })?;
         Self::checked(pairs, OF_OBJECT_MAX)
     }
@@ -162,14 +149,6 @@ fn decoded_pairs(text: &str) -> Option<Vec<(String, String)>> {
     Some(pairs.iter().map(|(key, value)| (key.into(), value.into())).collect())
 }
 
-/// Marks count as letters, because the scripts of India cannot be written without them.
-fn is_allowed(character: char) -> bool {
-    character.is_alphanumeric()
-        || character.is_whitespace()
-        || "_.:/=+-@".contains(character)
-        || matches!(character, '\u{300}'..='\u{36F}' | '\u{900}'..='\u{EFF}')
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -188,12 +167,13 @@ mod tests {
     }
 
     #[test]
-    fn a_header_with_other_characters_or_a_repeated_key_is_refused() {
+    fn a_header_may_have_any_printable_character_but_no_repeated_key() {
         use crate::error::ErrorCode::InvalidArgument;
         for (text, code) in [
-            ("a=1,b=2", Some(InvalidArgument)),
+            ("a=1,b=2", None),
             ("a=1&a=2", Some(InvalidArgument)),
-            ("a=%25", Some(InvalidArgument)),
+            ("a=R%26D&b=(draft)", None),
+            ("a=%00", Some(InvalidTag)),
             ("aws:a=1", Some(InvalidTag)),
             ("a=1%2B1%3D2&b+c=gr%C3%BCn&d", None),
         ] {

@@ -4,10 +4,9 @@ use super::{MODE_HEADER, S3Operation, Unset, boolean, objects};
 use crate::configuration::tags::document_of_new_bucket;
 use crate::encoding::xml::{Element, malformed};
 use crate::encoding::{headers, xml};
-use crate::error::ErrorCode::InvalidRequest;
 use crate::error::{S3Error, S3Result};
 use crate::limits::PAGE_ENTRIES_MAX;
-use crate::model::checksum::{Algorithm, Checksum, ChecksumType, TYPE_HEADER};
+use crate::model::checksum::{Algorithm, Checksum};
 use crate::model::digests::declared_checksum;
 use crate::model::multipart::{CompletedPart, UploadCompletion, part_number};
 use crate::model::names;
@@ -89,18 +88,7 @@ pub struct DeleteEntry {
     pub error: Option<S3Error>,
 }
 
-pub(crate) fn delete_objects(request: &S3Head, document: &[u8]) -> S3Result<S3Operation> {
-    // A list that was damaged on the way would delete the wrong objects.
-    if request
-        .header("content-md5")
-        .or(request.header("x-amz-trailer"))
-        .is_none()
-        && declared_checksum(&request.head.headers)?.is_none()
-    {
-        return Err(
-            InvalidRequest.because("Missing required header for this request: Content-MD5 or x-amz-checksum-*.")
-        );
-    }
+pub(crate) fn delete_objects(_: &S3Head, document: &[u8]) -> S3Result<S3Operation> {
     let mut root = xml::parse(document, "Delete")?;
     let objects = root.take_all("Object");
     if !(1..=PAGE_ENTRIES_MAX as usize).contains(&objects.len()) {
@@ -160,11 +148,6 @@ pub(crate) fn complete_upload(request: &S3Head, document: &[u8]) -> S3Result<S3O
         size: size.transpose()?,
         conditions: WriteConditions::from_headers(&request.head.headers)?,
         checksum: declared_checksum(&request.head.headers)?,
-        checksum_type: request
-            .header(TYPE_HEADER)
-            .as_deref()
-            .map(ChecksumType::from_name)
-            .transpose()?,
     };
     Ok(S3Operation::CompleteMultipartUpload(
         objects::upload(request)?,

@@ -4,7 +4,6 @@ use super::{S3Operation, boolean, objects};
 use crate::encoding::binary::{base64, from_base64};
 use crate::encoding::headers;
 use crate::encoding::url::Parameters;
-use crate::error::ErrorCode::InvalidArgument;
 use crate::error::{S3Error, S3Result};
 use crate::limits::PAGE_ENTRIES_MAX;
 use crate::model::multipart::UploadName;
@@ -107,12 +106,6 @@ pub(crate) fn continuation_token(key: &str) -> String {
 pub(crate) fn versions(S3Head { query, .. }: &S3Head) -> S3Result<S3Operation> {
     let page = PageQuery::parse(query, "key-marker", "max-keys")?;
     let version_marker = query.text("version-id-marker");
-    if !version_marker.is_empty() && page.after.is_empty() {
-        let error = InvalidArgument.because("A version-id marker cannot be specified without a key marker.");
-        return Err(error
-            .with("ArgumentName", "version-id-marker")
-            .with("ArgumentValue", version_marker));
-    }
     let style = Style::Versions { version_marker };
     Ok(S3Operation::ListObjects(ObjectsQuery { page, style }))
 }

@@ -10,7 +10,7 @@ use holdfast_core::wire::request::{
 };
 use holdfast_s3::configuration::notification::EventName;
 use holdfast_s3::limits::PART_BYTES_MIN;
-use holdfast_s3::model::checksum::{Checksum, ChecksumType, HEADER_PREFIX, UploadChecksum};
+use holdfast_s3::model::checksum::{Checksum, HEADER_PREFIX, UploadChecksum};
 use holdfast_s3::model::multipart::{CompletedPart, UploadCompletion, etag_of_parts};
 use holdfast_s3::model::object_headers;
 
@@ -276,10 +276,6 @@ fn checksum_of(upload: &UploadInfo, parts: &[UploadPart]) -> BackendResult<Optio
 fn check_claims(claims: &UploadCompletion, size: u64, checksum: Option<&Checksum>) -> BackendResult<()> {
     if claims.size.is_some_and(|given| given != size) {
         return Err(OperationError::WrongObjectSize { size });
-    }
-    let kind = checksum.map(|ours| ChecksumType::of(&ours.value));
-    if let Some(given) = claims.checksum_type.filter(|given| Some(*given) != kind) {
-        return Err(OperationError::OtherChecksumType(given));
     }
     let Some(given) = &claims.checksum else { return Ok(()) };
     match checksum.filter(|ours| ours.algorithm == given.algorithm) {

@@ -17,7 +17,7 @@ use crate::encoding::url::encode_component;
 use crate::error::ErrorCode::NoSuchLifecycleConfiguration;
 use crate::model::tags::Tags;
 pub use kept_versions::{keep_versions, kept_versions_days};
-pub(crate) use parse::mistakes;
+pub(crate) use parse::{mistakes, warnings};
 
 pub const DAY_MS: u64 = 86_400_000;
 /// The last day of the year 9999 that every date format here can write.

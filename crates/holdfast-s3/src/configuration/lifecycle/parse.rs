@@ -6,17 +6,16 @@
 use std::collections::BTreeSet;
 
 use super::{DAY_MS, Expires, LifecycleRule, LifecycleRules, NoncurrentExpiry, RuleFilter};
-use crate::encoding::headers::{boolean, number};
+use crate::encoding::headers::number;
 use crate::encoding::time::parse_iso_date;
 use crate::encoding::xml::{Element, malformed};
 use crate::error::ErrorCode::{InvalidArgument, InvalidRequest, MalformedXML};
 use crate::error::{S3Error, S3Result};
+use crate::limits::PAGE_ENTRIES_MAX;
 use crate::model::tags::Tags;
 
 const ID_CHARACTERS_MAX: usize = 255;
 const TAGS_MAX: usize = 10;
-/// AWS's limit on `NewerNoncurrentVersions`.
-const NEWER_KEPT_MAX: u64 = 100;
 
 pub(super) fn rules(mut root: Element) -> S3Result<LifecycleRules> {
     let mut rules: Vec<LifecycleRule> = root.take_all("Rule").into_iter().map(rule).collect::<S3Result<_>>()?;
@@ -40,45 +39,43 @@ pub(super) fn rules(mut root: Element) -> S3Result<LifecycleRules> {
 }
 
 /// The rules of a valid document that are refused unless they are stored already.
-pub(crate) fn mistakes(root: Element) -> Vec<S3Error> {
-    let mistake = |rule: &Element| {
-        let (id, filter) = (&child(rule, "ID")?.text, child(rule, "Filter")?);
-        let several = child(filter, "And");
+pub(crate) fn mistakes(root: &Element) -> Vec<S3Error> {
+    let mistake = |element: &Element| {
         // A template whose conditions came out empty would delete the whole bucket.
-        if several.is_some_and(Element::is_empty) {
-            return Some(MalformedXML.because(format!(
-                "The rule {id:.255} has an empty And, which selects all objects. Add a condition, or use an empty Filter."
-            )));
-        }
-        let markers = child(child(rule, "Expiration")?, "ExpiredObjectDeleteMarker")?;
-        let conditions = &several.unwrap_or(filter).children;
-        (boolean(&markers.text) == Some(true) && conditions.iter().any(|one| one.name != "Prefix")).then(|| {
-            InvalidRequest.because(format!(
-                "The rule {id:.255} limits ExpiredObjectDeleteMarker by tags or by size, but markers have neither. \
-                 Use only a prefix."
+        element.child("Filter")?.child("And").filter(|and| and.is_empty())?;
+        let rule = rule(element.clone()).ok()?;
+        (rule.is_enabled && (rule.expires.is_some() || rule.noncurrent.is_some())).then(|| {
+            MalformedXML.because(format!(
+                "The rule {:.255} has an empty And, which selects all objects. Add a condition, or use an empty Filter.",
+                rule.id
             ))
         })
     };
-    let of_rule = |rule| mistake(rule).into_iter().chain(mistaken_count(rule));
-    root.children.iter().flat_map(of_rule).collect()
+    root.children.iter().filter_map(mistake).collect()
 }
 
-/// Returns AWS's error if the rule's `NewerNoncurrentVersions` is invalid.
-fn mistaken_count(rule: &Element) -> Option<S3Error> {
-    const NAME: &str = "NewerNoncurrentVersions";
-    let id = &child(rule, "ID")?.text;
-    let count = &child(child(rule, "NoncurrentVersionExpiration")?, NAME)?.text;
-    if child(rule, "Filter").is_none() {
-        return Some(InvalidRequest.because(format!(
-            "The rule {id:.255} has {NAME}, which needs a Filter. Move its Prefix into one."
-        )));
+/// The [`mistakes`] of a valid document, and its actions that never remove anything.
+pub(crate) fn warnings(root: &Element) -> Vec<String> {
+    let mut warnings: Vec<String> = mistakes(root).into_iter().map(|error| error.message).collect();
+    for rule in root.children.iter().cloned().flat_map(rule) {
+        let id = &rule.id;
+        if rule.removes_markers && !rule.filter.has_only_prefix() {
+            warnings.push(format!(
+                "The rule {id:.255} limits ExpiredObjectDeleteMarker by tags or by size, but markers have neither. \
+                 Use only a prefix."
+            ));
+        }
+        // An expiry counts the newer versions on one page of a listing.
+        if rule
+            .noncurrent
+            .is_some_and(|expiry| expiry.newer_kept >= u64::from(PAGE_ENTRIES_MAX))
+        {
+            warnings.push(format!(
+                "The rule {id:.255} removes no old version. Set NewerNoncurrentVersions below {PAGE_ENTRIES_MAX}."
+            ));
+        }
     }
-    let is_allowed = number(count.trim()).is_some_and(|count| (1..=NEWER_KEPT_MAX).contains(&count));
-    (!is_allowed).then(|| S3Error::invalid_argument(NAME, count, "must be an integer from 1 to 100"))
-}
-
-fn child<'a>(parent: &'a Element, name: &str) -> Option<&'a Element> {
-    parent.children.iter().find(|child| child.name == name)
+    warnings
 }
 
 fn rule(mut element: Element) -> S3Result<LifecycleRule> {

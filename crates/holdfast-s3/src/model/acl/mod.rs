@@ -179,6 +179,13 @@ pub struct Acl {
 }
 
 impl Acl {
+    /// Whether somebody other than the owner has a grant here that `other` lacks.
+    pub fn grants_more_than(&self, other: &Self) -> bool {
+        self.grants
+            .iter()
+            .any(|grant| grant.1 != self.owner && !other.grants.contains(grant))
+    }
+
     /// `None` is the private ACL. A grant of a newer release grants nothing here.
     pub fn stored(text: Option<&str>) -> Self {
         let mut words = text.unwrap_or("~ FULL_CONTROL=~").split(' ');

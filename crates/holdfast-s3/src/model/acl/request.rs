@@ -181,12 +181,11 @@ impl RequestedAcl {
     }
 }
 
-/// Reads a child that must occur exactly once. A missing list of grants must not be taken for an empty
-/// one.
+/// Takes a child that may occur once. A missing one counts as empty, which grants nothing.
 fn child(parent: &mut Element, name: &str) -> S3Result<Element> {
-    let found = <[_; 1]>::try_from(parent.take_all(name));
-    let [only] = found.map_err(|_| malformed(format!("{} must have one {name}", parent.name)))?;
-    Ok(only)
+    Ok(parent
+        .take_with(name, |found| Ok(std::mem::take(found)))?
+        .unwrap_or_default())
 }
 
 fn grant(mut grant: Element) -> S3Result<(AclPermission, Grantee)> {

@@ -21,7 +21,7 @@ use crate::operation::{S3Operation, Unset};
 use crate::request::S3Head;
 use crate::request::parameters::{PARAMETERS, SUB_RESOURCES};
 pub use rows::{EXPECTED_OWNER, PUT_OBJECT};
-use rows::{HEADERS, MISSING_FEATURES, ROWS, WITHOUT_EFFECT};
+use rows::{HABITS, HEADERS, MISSING_FEATURES, ROWS, WITHOUT_EFFECT};
 
 /// An operation of S3 that Holdfast answers.
 pub struct OperationRow {
@@ -94,6 +94,14 @@ pub fn refuse_unkept(name: &str, value: &str) -> S3Result<()> {
     } else {
         Ok(())
     }
+}
+
+/// Whether an operation with this method may drop this input of other operations.
+#[must_use]
+pub fn is_habit(method: &str, name: &str) -> bool {
+    HABITS
+        .iter()
+        .any(|(methods, inputs)| lists(methods, method, "") && lists(inputs, name, ""))
 }
 
 impl OperationRow {
@@ -170,7 +178,7 @@ impl OperationRow {
 
     fn accepts(&self, name: &str, value: &str) -> bool {
         let mut accepted = self.kept.iter().chain(self.without_effect).chain([&self.selectors]);
-        accepted.any(|list| lists(list, name, value))
+        accepted.any(|list| lists(list, name, value)) || is_habit(self.method, name)
     }
 
     /// Parses a request that has passed [`OperationRow::check`], with its XML document if it has one.

@@ -1,7 +1,7 @@
 //! Makes the table in docs/reference/s3.md, and fails when that page is out of date.
 
 use super::OperationRow;
-use super::rows::{ALGORITHM, CHECKSUMS, EXPECTED_OWNER, MISSING_FEATURES, ROWS, WITHOUT_EFFECT};
+use super::rows::{ALGORITHM, CHECKSUMS, EXPECTED_OWNER, HABITS, MISSING_FEATURES, ROWS, WITHOUT_EFFECT};
 use crate::encoding::name_list::lists;
 use crate::request::parameters::SUB_RESOURCES;
 
@@ -41,6 +41,9 @@ fn the_manual_shows_the_table() {
         cell(&[WITHOUT_EFFECT]),
         cell(&[&MISSING_FEATURES.replace(EXPECTED_OWNER, "")])
     );
+    for (methods, inputs) in HABITS {
+        table += &format!("| every {} |  | {} |  |\n", methods.replace(' ', ", "), cell(&[inputs]));
+    }
     for alike in ROWS.chunk_by(|a, b| cells(a) == cells(b)) {
         let names: Vec<&str> = alike.iter().map(|row| row.name).collect();
         table += &format!("| {} | {} |\n", cell(&names), cells(&alike[0]));

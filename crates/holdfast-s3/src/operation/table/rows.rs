@@ -24,6 +24,19 @@ use crate::request::S3Head;
 pub(super) const WITHOUT_EFFECT: &str = "x-amz-acl= x-amz-acl=private x-amz-acl=bucket-owner-full-control \
     x-amz-acl=bucket-owner-read x-amz-storage-class= x-amz-storage-class=STANDARD x-amz-tagging= \
     x-amz-request-payer x-amz-security-token";
+/// Inputs of other operations that clients send by habit, each with the methods on which it harms nobody to drop them.
+pub(super) const HABITS: [(&str, &str); 3] = [
+    (
+        "GET HEAD DELETE PUT POST",
+        "x-amz-meta-* x-amz-website-redirect-location x-amz-metadata-directive x-amz-tagging-directive \
+         x-amz-checksum-mode response-* encoding-type fetch-owner",
+    ),
+    (
+        "GET HEAD DELETE",
+        "x-amz-acl x-amz-storage-class x-amz-tagging x-amz-checksum-* x-amz-sdk-checksum-algorithm",
+    ),
+    ("GET HEAD", "id prefix delimiter max-keys"),
+];
 /// Headers that ask for features which Holdfast does not have, unless a row keeps them.
 pub(super) const MISSING_FEATURES: &str = "x-amz-acl x-amz-grant-* x-amz-object-ownership x-amz-storage-class \
     x-amz-tagging x-amz-server-side-encryption* x-amz-copy-source-server-side-encryption* x-amz-object-lock-* \
@@ -66,7 +79,10 @@ const READ: &[&str] = &[
 ];
 const PAGE: &str = "prefix delimiter encoding-type";
 /// Some clients send the headers of an object again with each step of its upload.
-const REPEATED: &str = "x-amz-meta-* x-amz-website-redirect-location x-amz-metadata-directive x-amz-checksum-mode";
+const REPEATED: &str = "x-amz-acl x-amz-storage-class x-amz-tagging x-amz-server-side-encryption-bucket-key-enabled";
+/// On a later step of an upload, these must agree with its beginning.
+const UPLOAD_ENCRYPTION: &str = "x-amz-server-side-encryption x-amz-server-side-encryption-aws-kms-key-id \
+    x-amz-server-side-encryption-context x-amz-server-side-encryption-customer-*";
 /// No object is archived, so none has such a status.
 const RESTORE_STATUS: &str = "x-amz-optional-object-attributes=RestoreStatus";
 const NO_ENTRIES: &str = "<IsTruncated>false</IsTruncated>";
@@ -82,10 +98,7 @@ pub const PUT_OBJECT: OperationRow = row("PutObject", ("PUT", Object, ""), objec
         ACL,
         NEW_OBJECT,
     ])
-    .ignores(&[
-        BUCKET_KEY,
-        "x-amz-checksum-type=FULL_OBJECT x-amz-checksum-mode x-amz-metadata-directive",
-    ])
+    .ignores(&[BUCKET_KEY, "x-amz-checksum-type=FULL_OBJECT"])
     .refuses(NOT_ON_WRITES);
 
 /// Of the rows for one method and target, the one without selectors comes last.
@@ -93,25 +106,24 @@ pub const PUT_OBJECT: OperationRow = row("PutObject", ("PUT", Object, ""), objec
 pub(crate) const ROWS: &[OperationRow] = &[
     row("CreateMultipartUpload", ("POST", Object, "uploads"), objects::create_upload)
         .keeps(&[METADATA, "x-amz-checksum-algorithm x-amz-checksum-type", ACL, NEW_OBJECT])
-        .ignores(&["x-amz-metadata-directive x-amz-tagging-directive x-amz-checksum-mode x-amz-sdk-checksum-algorithm",
-            BUCKET_KEY])
+        .ignores(&["x-amz-sdk-checksum-algorithm", BUCKET_KEY])
         .refuses(CONDITIONS),
     row("UploadPartCopy", ("PUT", Object, "uploadId x-amz-copy-source"), objects::copy_part)
-        .keeps(&["partNumber x-amz-copy-source-range", SOURCE, CUSTOMER_KEY]).ignores(&[REPEATED]).refuses(CONDITIONS),
+        .keeps(&["partNumber x-amz-copy-source-range", SOURCE, UPLOAD_ENCRYPTION])
+        .ignores(&[REPEATED]).refuses(CONDITIONS),
     row("UploadPart", ("PUT", Object, "uploadId"), objects::upload_part).with_body(BodyKind::Data)
-        .keeps(&["partNumber content-length", CHECKSUMS, ALGORITHM, CUSTOMER_KEY])
+        .keeps(&["partNumber content-length", CHECKSUMS, ALGORITHM, UPLOAD_ENCRYPTION])
         .ignores(&[REPEATED, "x-amz-checksum-type"]).refuses(CONDITIONS),
     document("CompleteMultipartUpload", ("POST", Object, "uploadId"), documents::complete_upload)
         .with_body(BodyKind::PartList)
-        .keeps(&[CHECKSUMS, "x-amz-checksum-type x-amz-mp-object-size Part PartNumber ETag Checksum*", ETAG_CONDITIONS,
-            CUSTOMER_KEY])
-        .ignores(&[REPEATED, ALGORITHM]).refuses("if-modified-since if-unmodified-since"),
+        .keeps(&[CHECKSUMS, "x-amz-mp-object-size Part PartNumber ETag Checksum*", ETAG_CONDITIONS, UPLOAD_ENCRYPTION])
+        .ignores(&[REPEATED, ALGORITHM, "x-amz-checksum-type"]).refuses("if-modified-since if-unmodified-since"),
     row("AbortMultipartUpload", ("DELETE", Object, "uploadId"), objects::abort_upload)
         .keeps(&["x-amz-if-match-initiated-time"]).refuses(CONDITIONS),
     row("ListParts", ("GET", Object, "uploadId"), listings::parts)
-        .keeps(&["max-parts part-number-marker", CUSTOMER_KEY]).ignores(&["encoding-type"]),
+        .keeps(&["max-parts part-number-marker", CUSTOMER_KEY]),
     row("ListMultipartUploads", ("GET", Bucket, "uploads"), listings::uploads)
-        .keeps(&[PAGE, "max-uploads key-marker upload-id-marker"]).ignores(&["max-keys"]),
+        .keeps(&[PAGE, "max-uploads key-marker upload-id-marker"]),
 
     row("GetObjectAcl", ("GET", Object, "acl"), acls::get).keeps(&["versionId"]),
     document("PutObjectAcl", ("PUT", Object, "acl"), acls::put)
@@ -245,7 +257,7 @@ pub(crate) const ROWS: &[OperationRow] = &[
     row("ListObjectsV2", ("GET", Bucket, "list-type=2"), listings::objects_v2)
         .keeps(&[PAGE, "max-keys continuation-token start-after fetch-owner"]).ignores(&[RESTORE_STATUS]),
     row("ListObjects", ("GET", Bucket, ""), listings::objects)
-        .keeps(&[PAGE, "max-keys marker"]).ignores(&["fetch-owner list-type=1", RESTORE_STATUS]),
+        .keeps(&[PAGE, "max-keys marker"]).ignores(&["list-type=1", RESTORE_STATUS]),
     document("CreateBucket", ("PUT", Bucket, ""), documents::create_bucket)
         .keeps(&["LocationConstraint Key Value x-holdfast-mode x-amz-object-ownership", ACL, CHECKSUMS, ALGORITHM,
             "x-amz-bucket-object-lock-enabled"])
@@ -254,7 +266,7 @@ pub(crate) const ROWS: &[OperationRow] = &[
     row("HeadBucket", ("HEAD", Bucket, ""), |_| Ok(S3Operation::HeadBucket)),
     row("DeleteBucket", ("DELETE", Bucket, ""), |_| Ok(S3Operation::DeleteBucket)),
     row("ListBuckets", ("GET", Service, ""), listings::buckets)
-        .keeps(&["prefix max-buckets continuation-token bucket-region"]).ignores(&["delimiter max-keys"])
+        .keeps(&["prefix max-buckets continuation-token bucket-region"])
         .refuses("max-directory-buckets x-amz-expected-bucket-owner"),
 ];
 

@@ -78,14 +78,8 @@ impl BucketImport {
                 Err(why) => self.omit(NOTIFICATION.name, format!("{name}: {why}")),
             }
         }
-        if kept.is_empty() {
-            return;
-        }
-        let document = document_of(NOTIFICATION, kept);
-        let overlap = |rules: &NotificationRules| rules.refuse_overlaps(&[]).err();
-        match inspect_notifications(document.clone(), overlap) {
-            Ok(Some(error)) => self.omit(NOTIFICATION.name, format!("its events: {}", error.message)),
-            _ => self.configure(NOTIFICATION, document),
+        if !kept.is_empty() {
+            self.configure(NOTIFICATION, document_of(NOTIFICATION, kept));
         }
     }
 }
@@ -182,6 +176,6 @@ mod tests {
         assert!(without.configurations.is_empty());
         assert_eq!(with.words(), ["unsupported-events"]);
         assert!(with.configurations[0].1.contains("ObjectCreated") && !with.configurations[0].1.contains("Accessed"));
-        assert!(plan_with("HOOK", &rule.repeat(2)).words().contains(&"notification"));
+        assert!(!plan_with("HOOK", &rule.repeat(2)).words().contains(&"notification"));
     }
 }
