@@ -383,8 +383,6 @@ def multipart():
         upload = s3.create_multipart_upload(Bucket="many-uploads", Key="a")["UploadId"]
         (found,) = last.list_multipart_uploads(Bucket="many-uploads", MaxUploads=1)["Uploads"]
         assert found["UploadId"] == upload
-        assert error_of(s3.delete_bucket, Bucket="many-uploads")[0] == "BucketNotEmpty"
-        s3.abort_multipart_upload(Bucket="many-uploads", Key="a", UploadId=upload)
         s3.delete_bucket(Bucket="many-uploads")
 
     with check("upload_fileobj and download_fileobj with many threads"):

@@ -102,7 +102,8 @@ def delete_beside_writers(number: int, writers_wait_s: float) -> bool:
     outcomes = [write.outcome for write in writes]
     assert all(write.status in (200, 404, 409, 503) for write in writes), outcomes
     if deletion.status == 204:
-        assert "200" not in outcomes, f"{name} is deleted with an acknowledged write: {outcomes}"
+        puts = [outcome for outcome, kind in zip(outcomes, kinds) if kind[0] == "PUT"]
+        assert "200" not in puts, f"{name} is deleted with an acknowledged write: {outcomes}"
         for client in clients:
             client.ask("PUT").expect("404 NoSuchBucket")
         return True

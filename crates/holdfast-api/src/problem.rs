@@ -274,7 +274,7 @@ impl Problem {
             DeleteBucketFault::NotEmpty => Self::new(
                 StatusCode::CONFLICT,
                 "bucket_not_empty",
-                "the bucket contains objects, versions or open uploads",
+                "the bucket contains objects, versions or delete markers",
                 "delete its objects, remove their versions and abort its uploads, then try again",
             ),
             DeleteBucketFault::Read(fault) => Self::read_failed(fault),

@@ -116,6 +116,18 @@ pub struct VersionQuery<'a> {
     pub count_max: u32,
 }
 
+impl<'a> VersionQuery<'a> {
+    /// Asks whether any version or marker has this prefix.
+    pub(crate) fn first_under(prefix: &'a str) -> Self {
+        Self {
+            prefix,
+            delimiter: "",
+            after: VersionPosition::default(),
+            count_max: 1,
+        }
+    }
+}
+
 /// Versions and markers by key, the newest of a key first.
 #[derive(Default, Debug)]
 pub struct VersionPage {

@@ -71,7 +71,7 @@ impl Buckets for Service {
             .await
             .map_err(status_of)?;
         require_deletable(&self.0, &caller, &bucket).await.map_err(status_of)?;
-        let coordinator = self.0.client.delete_bucket(&bucket).await;
+        let coordinator = self.0.delete_bucket(&bucket).await;
         let coordinator = coordinator.map_err(|error| Problem::delete_bucket_failed(&error))?;
         Ok(Response::new(v1::DeleteBucketResponse {
             node: Some(NodeNames::of(&self.0).node(coordinator)),

@@ -76,7 +76,6 @@ impl Call {
         let (backend, bucket) = (&self.app.backend, self.open(self.wanted()).await?.bucket);
         require_deletable(backend, &self.caller, &bucket).await?;
         backend
-            .client
             .delete_bucket(&bucket)
             .await
             .map_err(errors::bucket_not_deleted)?;

@@ -24,10 +24,8 @@ impl From<BodyError> for S3Error {
 
 pub(super) fn bucket_not_deleted(fault: DeleteBucketFault) -> S3Error {
     match fault {
-        DeleteBucketFault::NotEmpty => BucketNotEmpty.because(
-            "The bucket you tried to delete is not empty: it holds objects, versions, delete markers or open \
-                      multipart uploads.",
-        ),
+        DeleteBucketFault::NotEmpty => BucketNotEmpty
+            .because("The bucket you tried to delete is not empty: it holds objects, versions or delete markers."),
         DeleteBucketFault::Read(fault) => OperationError::Read(fault).into(),
         DeleteBucketFault::Write(error) => OperationError::Write(error).into(),
     }

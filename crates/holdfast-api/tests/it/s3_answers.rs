@@ -127,3 +127,20 @@ fn the_checksum_of_a_part_comes_with_the_type_of_the_object() {
         }
     }
 }
+
+/// Terraform deleted all versions, and then retried the deletion of the bucket for ever.
+#[test]
+fn open_uploads_go_with_their_bucket_and_stay_with_it() {
+    let server = &with_bucket("");
+    let upload = || ok(call("GET", "/things").query("uploads", ""), server).element("Key");
+    ok(call("POST", "/things/open").query("uploads", ""), server);
+    ok(call("PUT", "/things/a"), server);
+    assert_eq!(call("DELETE", "/things").s3(server).code(), "BucketNotEmpty");
+    assert_eq!(upload().unwrap(), "open");
+    ok(call("DELETE", "/things/a"), server);
+    ok(call("DELETE", "/things"), server);
+    ok(call("PUT", "/things"), server);
+    assert_eq!(upload(), None);
+    ok(call("POST", "/things/open").query("uploads", ""), server);
+    assert_eq!(request(server, "DELETE", "/v1/buckets/things", &[], b"").status, 200);
+}

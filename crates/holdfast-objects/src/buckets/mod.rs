@@ -1,7 +1,8 @@
-//! What clients do with a bucket as a whole: create it, hand it over, count it, say who may use it, and
-//! let it keep versions.
+//! What clients do with a bucket as a whole: create it, hand it over, count it, say who may use it,
+//! let it keep versions, and delete it.
 
 pub mod counts;
+mod deletion;
 pub mod ownership;
 pub mod policy;
 pub mod versioning;

@@ -241,7 +241,7 @@ fn commands_for_buckets_and_objects_work() {
     assert_eq!(std::fs::read(back.join("below/c")).expect("there"), b"");
 
     assert_eq!(cluster.try_run("rb hf://verbs").status.code(), Some(1));
-    // A bucket with an open upload cannot be deleted either.
+    // An open upload goes with its bucket.
     let mut cut_off = cluster
         .command("cp - hf://verbs/upload")
         .stdin(Stdio::piped())

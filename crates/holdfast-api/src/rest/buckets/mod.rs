@@ -312,7 +312,7 @@ pub(crate) async fn delete(
         .bucket(&caller, &name, WantedAction::on_bucket("DeleteBucket"))
         .await?;
     require_deletable(&app.backend, &caller, &bucket).await?;
-    let coordinator = app.backend.client.delete_bucket(&bucket).await;
+    let coordinator = app.backend.delete_bucket(&bucket).await;
     let coordinator = coordinator.map_err(|error| Problem::delete_bucket_failed(&error))?;
     Ok(SortedJson(BucketDeleted {
         status: Success::Success,

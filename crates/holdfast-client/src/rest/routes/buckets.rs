@@ -36,7 +36,7 @@ impl RestClient {
             .await
     }
 
-    /// Deletes a bucket that has neither objects, versions nor open uploads.
+    /// Deletes a bucket that has neither objects nor versions, and aborts its open uploads.
     pub async fn delete_bucket(&self, bucket: &str) -> Result<(), Error> {
         self.send(&Call::new(Method::DELETE, &["buckets", bucket]))
             .await

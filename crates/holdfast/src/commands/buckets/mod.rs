@@ -141,7 +141,7 @@ pub async fn remove(rb: RbArgs, json: bool) -> Result<(), Failure> {
         // Deleting its objects would only add delete markers.
         Err(failure) if failure.has_code("BucketNotEmpty") && s3.has_versions(name).await.unwrap_or(false) => {
             return Err(Failure::new(
-                format!("bucket {name} has objects, old versions, delete markers or open uploads"),
+                format!("bucket {name} has objects, old versions or delete markers"),
                 format!("destroy them with the bucket by `holdfast rb --all-versions hf://{name}`"),
             ));
         }
