@@ -158,10 +158,6 @@ PROBES: dict[str, list[Probe]] = {
     "ListBuckets ?prefix": [Probe("model-", without("<Name>model<"))],
     "ListBuckets ?continuation-token": [Probe("{bucket_token}", without("<Name>model<"))],
     "?versionId": [Probe("other", r"\A(40[04]|501)(?!.*InvalidRequest)", instead_of="null")],
-    "/CreateBucketConfiguration/LocationConstraint": [
-        Probe(region, r"\A400.*LocationConstraint", instead_of="us-east-1")
-        for region in MODEL.shape_for("BucketLocationConstraint").enum
-    ],
     "/Policy": [Probe(POLICY.replace("Get", "Put"), r"\A204.*s3:PutObject")],
     "/Delete/Object/VersionId": [Probe("other", "<Error>.*<Contents><Key>key<", instead_of="null")],
     "/Delete/Object/Key": [Probe("absent", "<Contents><Key>key<")],

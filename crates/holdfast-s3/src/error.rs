@@ -108,6 +108,14 @@ impl S3Error {
         ))
     }
 
+    /// Refuses an input that only MinIO defines. `advice` says what to do instead.
+    #[must_use]
+    pub fn minio_extension(name: &str, advice: &str) -> Self {
+        ErrorCode::NotImplemented.because(format!(
+            "MinIO's {name:.64} is not implemented by this server; nothing was changed. {advice}"
+        ))
+    }
+
     #[must_use]
     pub fn no_such_upload() -> Self {
         ErrorCode::NoSuchUpload.because(

@@ -24,6 +24,7 @@ use http_body::Body as _;
 use super::S3App;
 use super::body::{self, DecodedBody};
 use super::memory_budget::Reservation;
+use super::minio::log_replication_attempt;
 use crate::http::{RequestBody, RequestInfo};
 
 /// What is known about a request before it is authenticated.
@@ -61,7 +62,7 @@ impl S3App {
             self.signer(&arrival, &signature).await?
         };
         self.begin(&arrival, &caller, &request).await?;
-        row.check(&request)?;
+        row.check(&request).inspect_err(|_| log_replication_attempt(&request))?;
         let is_document = matches!(row.body, BodyKind::Document | BodyKind::PartList);
         // An object's body is read by its operation, which authorizes first. An anonymous write is
         // authorized here, so that its client gets the denial before any other error.

@@ -1,24 +1,59 @@
 //! The handlers that list objects, versions, uploads and parts.
 
+use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::ids::UploadId;
 use holdfast_core::wire::format::content::ContentView;
 use holdfast_core::wire::request::{List, Listed, PageEntry, UploadInfo};
 use holdfast_objects::access::{OpenObject, WantedAction, ownership_of};
 use holdfast_objects::attributes::Attributes;
-use holdfast_objects::listing::{VersionPosition, VersionQuery};
+use holdfast_objects::listing::{VersionPosition, VersionQuery, visible_in};
 use holdfast_s3::error::S3Result;
 use holdfast_s3::model::checksum::{Algorithm, ChecksumType, UploadChecksum};
 use holdfast_s3::model::multipart::UploadName;
 use holdfast_s3::operation::listings::{ObjectsQuery, PartsQuery, UploadsQuery};
 use holdfast_s3::response::S3Response;
-use holdfast_s3::response::listings::{self, ListingPage, ObjectSummary, UploadSummary, VersionSummary};
+use holdfast_s3::response::listings::{self, ListedDetails, ListingPage, ObjectSummary, UploadSummary, VersionSummary};
 
 use super::dispatch::Call;
 use super::multipart::part_result;
 use super::object_details::add_abort_headers;
 
+/// Concurrent reads for the details of one page: enough to hide the latency of other members.
+const DETAIL_READS_MAX: usize = 16;
+
 impl Call {
+    fn wants_details(&self) -> bool {
+        self.request.parameter("metadata") == Some("true")
+    }
+
+    /// Adds metadata and tags, as MinIO does. `contents` are those of the entries, in their order.
+    async fn add_details(
+        &self,
+        bucket: &Bucket,
+        entries: &mut [ObjectSummary<'_>],
+        contents: Vec<ContentView<'_>>,
+    ) -> S3Result<()> {
+        let mut reads = Vec::new();
+        for (entry, content) in entries.iter_mut().zip(contents) {
+            if entry.version.as_ref().is_some_and(|version| version.is_marker) {
+                continue;
+            }
+            reads.push(async move {
+                let name = entry.version.as_ref().map(|version| &version.name);
+                let object = self.app.backend.object(bucket, entry.key).named(name);
+                entry.details = Box::pin(object.listed_details(&self.caller, &content)).await?;
+                // Most entries need no read, and judging a whole page at once would hold up other requests.
+                tokio::task::yield_now().await;
+                S3Result::Ok(())
+            });
+        }
+        stream::iter(reads)
+            .buffer_unordered(DETAIL_READS_MAX)
+            .try_collect()
+            .await
+    }
+
     async fn open_listing(&self) -> S3Result<OpenObject<'_>> {
         let listing = Some(self.request.listing_scope());
         self.open(WantedAction {
@@ -57,6 +92,10 @@ impl Call {
                 }
             }
         }
+        if self.wants_details() {
+            let contents = visible_in(&found).map(|listed| listed.content).collect();
+            self.add_details(bucket, &mut page.entries, contents).await?;
+        }
         Ok(listings::objects(
             &self.app.owner_of(bucket),
             &bucket.name,
@@ -86,11 +125,15 @@ impl Call {
             }),
             ..object_summary(bucket, listed.key, &listed.content, listed.modified_ms)
         });
-        let page = ListingPage {
+        let mut page = ListingPage {
             entries: entries.collect(),
             prefixes: found.prefixes().collect(),
             next: found.next.as_ref().map(|next| next.key.as_str()),
         };
+        if self.wants_details() {
+            let contents = found.versions().map(|listed| listed.content).collect();
+            self.add_details(bucket, &mut page.entries, contents).await?;
+        }
         let next_version = found.next.as_ref().and_then(VersionPosition::version_marker);
         // Without versioning each key has only its null version, so the version id marker is simply `null`.
         let next_version = next_version.map(|marker| if has_versions { marker } else { "null".to_owned() });
@@ -150,6 +193,7 @@ fn object_summary<'a>(bucket: &Bucket, key: &'a str, content: &ContentView<'a>, 
         modified_ms,
         checksum: content.headers().find_map(checksum),
         version: None,
+        details: ListedDetails::default(),
     }
 }
 

@@ -3,12 +3,16 @@
 //! Their paths are also those of objects in a bucket named `minio`. So a probe counts only without a
 //! signature, and the admin API only from MinIO's admin client or while there is no such bucket.
 
+use std::sync::LazyLock;
+
 use axum::Json;
 use axum::body::Body;
 use axum::response::IntoResponse;
+use holdfast_node::peer::LogLimiter;
 use holdfast_objects::server::NotReady;
 use holdfast_s3::error::ErrorCode::{NotImplemented, ServiceUnavailable};
 use holdfast_s3::error::S3Result;
+use holdfast_s3::operation::minio::{USE_IMPORT, replication_header};
 use holdfast_s3::request::S3Head;
 use http::header::USER_AGENT;
 use http::{Method, Response};
@@ -17,9 +21,12 @@ use super::S3App;
 use crate::http::{ConnectionInfo, RequestInfo};
 
 const BUCKET: &str = "minio";
+const REPLICATE: &str = "holdfast bucket set BUCKET --replicate-to REMOTE/BUCKET";
 
 /// Maps a word in the name of a MinIO admin call to the Holdfast command that does the same.
-const COMMANDS: [(&str, &str); 9] = [
+const COMMANDS: [(&str, &str); 11] = [
+    ("remote-target", REPLICATE),
+    ("replication", REPLICATE),
     ("quota", "holdfast bucket set BUCKET --quota SIZE"),
     ("idp-config", "holdfast oidc"),
     ("polic", "holdfast key rights"),
@@ -89,6 +96,16 @@ impl S3App {
             (_, Ok(())) | ("cluster/read", Err(NotReady::DiskFull)) => Ok(Response::default()),
             (_, Err(reason)) => Err(ServiceUnavailable.because(format!("Not ready: {reason}; {}.", reason.advice()))),
         }
+    }
+}
+
+/// MinIO shows only `FAILED` for a refused replication, and its HEAD gets no message, so the log must give the reason.
+pub(super) fn log_replication_attempt(request: &S3Head) {
+    static LIMITER: LazyLock<LogLimiter> = LazyLock::new(LogLimiter::default);
+    if replication_header(request).is_some()
+        && let Some(left_out) = LIMITER.allow("replication")
+    {
+        tracing::warn!(bucket = request.bucket, left_out, "{USE_IMPORT}");
     }
 }
 

@@ -18,6 +18,7 @@ use holdfast_s3::model::tags::Tags;
 use holdfast_s3::model::versions::{DELETE_MARKER_HEADER, VersionName};
 use holdfast_s3::model::write_conditions::WriteConditions;
 use holdfast_s3::operation::documents::DeleteList;
+use holdfast_s3::operation::minio::{self, FORCE_DELETE_HEADER};
 use holdfast_s3::operation::objects::{AttributesQuery, CopyChanges, CopyFrom, ReadOptions};
 use holdfast_s3::response::reads::{ObjectDescription, PartDescription};
 use holdfast_s3::response::writes::{self, WriteResult};
@@ -148,6 +149,19 @@ impl Call {
             ..self.write_options(object, "DeleteObject", conditions.clone())
         };
         let mut response = empty(StatusCode::NO_CONTENT);
+        if self.version.is_none() && minio::is_on(&self.request, FORCE_DELETE_HEADER) {
+            Box::pin(object.refuse_purge_of_folder()).await?;
+            if object.bucket.settings.versioning.has_versions() {
+                if !conditions.is_empty() {
+                    return Err(S3Error::minio_extension(
+                        "forced deletion with a condition",
+                        "Send one of the two.",
+                    ));
+                }
+                Box::pin(object.purge(&self.caller, self.wanted())).await?;
+                return Ok(response);
+            }
+        }
         let Some(deleted) = deleted(object.delete(options).await, &conditions)? else {
             return Ok(response);
         };

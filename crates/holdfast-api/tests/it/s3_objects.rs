@@ -106,8 +106,10 @@ fn buckets_are_created_named_and_emptied_before_they_go() {
     assert_eq!(call("PUT", "/Bad_Name").s3(&server).code(), "InvalidBucketName");
     let foreign =
         "<CreateBucketConfiguration><LocationConstraint>eu-west-1</LocationConstraint></CreateBucketConfiguration>";
-    let foreign = call("PUT", "/elsewhere").body(foreign).s3(&server);
-    assert_eq!(foreign.code(), "IllegalLocationConstraintException");
+    let foreign = call("PUT", "/elsewhere").body(foreign);
+    assert_eq!(foreign.clone().s3(&server).status, 200);
+    let regional = Server::start_with(|config| config.region = "eu-north-1".to_owned());
+    assert_eq!(foreign.s3(&regional).code(), "IllegalLocationConstraintException");
     let location = call("GET", "/things").query("location", "").s3(&server);
     assert!(location.text().contains("LocationConstraint"), "{}", location.text());
     assert_eq!(

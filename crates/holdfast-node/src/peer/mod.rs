@@ -44,7 +44,7 @@ pub(crate) use gateway_sessions::GATEWAY_CHECK_EVERY;
 pub use handshake::accept as accept_tls;
 pub use handshake::{HandshakeError, TlsConnection, dial as dial_tls};
 pub(crate) use key_offers::KeyHolder;
-pub(crate) use log_limiter::LogLimiter;
+pub use log_limiter::LogLimiter;
 pub use node_connections::{NodeConnections, NodeReceiver};
 pub use outbox::SendOutcome;
 

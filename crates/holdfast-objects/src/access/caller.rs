@@ -66,7 +66,7 @@ pub struct RequestSource {
     /// `None` unless the request may be recorded in the audit log.
     pub(super) trail: Option<Arc<RequestTrail>>,
     content_sha256: Option<HeaderValue>,
-    steps: RequestSteps,
+    pub(crate) steps: RequestSteps,
 }
 
 impl RequestSource {

@@ -4,6 +4,7 @@
 use bytes::Bytes;
 use http::HeaderMap;
 
+use super::minio::FAN_OUT_FIELD;
 use super::{S3Operation, table};
 use crate::body::{BodyDecoder, DeclaredBody};
 use crate::encoding::name_list::lists;
@@ -24,6 +25,9 @@ impl FormFields {
         reader: FormReader,
         now_s: u64,
     ) -> S3Result<(S3Operation, DeclaredBody, Bytes)> {
+        if self.get(FAN_OUT_FIELD).is_some() {
+            return Err(S3Error::minio_extension(FAN_OUT_FIELD, "Put one object, and copy it."));
+        }
         let lengths = self.check_policy(request, now_s)?;
         let (file, first) = reader.into_file(lengths);
         names::check_key(&request.key)?;

@@ -7,6 +7,7 @@ pub mod configurations;
 pub mod documents;
 mod form;
 pub mod listings;
+pub mod minio;
 pub mod objects;
 pub mod table;
 pub mod versions;

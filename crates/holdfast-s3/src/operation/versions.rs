@@ -48,6 +48,10 @@ impl LockOperation {
 pub(crate) fn put_versioning(_: &S3Head, document: &[u8]) -> S3Result<S3Operation> {
     let mut root = xml::parse(document, "VersioningConfiguration")?;
     let (status, mfa_delete) = (word(&mut root, "Status")?, word(&mut root, "MfaDelete")?);
+    if root.child("ExcludedPrefixes").is_some() || root.take_truth("ExcludeFolders")? == Some(true) {
+        let advice = "Give those keys a lifecycle rule with NoncurrentVersionExpiration.";
+        return Err(S3Error::minio_extension("ExcludedPrefixes or ExcludeFolders", advice));
+    }
     root.finish()?;
     match mfa_delete.as_deref() {
         None | Some("Disabled") => {}

@@ -16,7 +16,8 @@ const CLASSIC_REGION: &str = "us-east-1";
 
 /// Refuses to create a bucket in another region.
 pub fn check_region(account: &Account, wanted: Option<&str>) -> S3Result<()> {
-    match wanted.filter(|wanted| *wanted != account.region) {
+    // Like a MinIO without a region, a cluster with the default one serves clients that are set up for any other.
+    match wanted.filter(|wanted| *wanted != account.region && account.region != CLASSIC_REGION) {
         None => Ok(()),
         Some(wanted) => {
             let message = format!(

@@ -5,6 +5,8 @@ use super::{Account, S3Response, document};
 use crate::encoding::xml::XmlWriter;
 use crate::model::checksum::{Algorithm, ChecksumType};
 use crate::model::multipart::UploadName;
+use crate::model::object_headers::{self, CONTENT_TYPE_DEFAULT};
+use crate::model::tags::Tags;
 use crate::model::versions::VersionName;
 use crate::operation::listings::{ObjectsQuery, PageQuery, PartsQuery, Style, UploadsQuery, continuation_token};
 
@@ -26,6 +28,15 @@ pub struct ObjectSummary<'a> {
     pub checksum: Option<(Algorithm, ChecksumType)>,
     /// Only in a listing of versions.
     pub version: Option<VersionSummary>,
+    pub details: ListedDetails,
+}
+
+/// What MinIO's `metadata=true` adds to an entry. Each part is `None` unless the client has asked and may read it.
+#[derive(Default)]
+pub struct ListedDetails {
+    /// The stored headers.
+    pub headers: Option<Vec<(String, String)>>,
+    pub tags: Option<Tags>,
 }
 
 pub struct VersionSummary {
@@ -214,9 +225,46 @@ impl ObjectSummary<'_> {
             }
             if has_body {
                 xml.storage_class();
+                self.details.write(xml);
             }
         });
     }
+}
+
+impl ListedDetails {
+    fn write(&self, xml: &mut XmlWriter) {
+        if let Some(headers) = &self.headers {
+            xml.element("UserMetadata", |xml| {
+                if object_headers::get(headers, "content-type").is_none() {
+                    xml.text("content-type", CONTENT_TYPE_DEFAULT);
+                }
+                for (name, value) in headers.iter().filter(|(name, _)| !object_headers::is_internal(name)) {
+                    if let Some(element) = element_of_header(name) {
+                        xml.text(&element, value);
+                    }
+                }
+            });
+        }
+        if let Some(tags) = self.tags.as_ref().filter(|tags| !tags.0.is_empty()) {
+            xml.text("UserTags", &tags.to_string());
+        }
+    }
+}
+
+/// MinIO's spelling, such as `X-Amz-Meta-City` and `content-type`, which its clients compare exactly. `None` for a name
+/// that XML does not allow: one such object would make the whole page unreadable.
+fn element_of_header(name: &str) -> Option<String> {
+    if !name
+        .bytes()
+        .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
+    {
+        return None;
+    }
+    if !name.starts_with("x-amz-") {
+        return Some(name.to_owned());
+    }
+    let capitalized = |word: &str| word[..1].to_ascii_uppercase() + &word[1..];
+    Some(name.split_inclusive('-').map(capitalized).collect())
 }
 
 impl UploadSummary<'_> {

@@ -103,6 +103,7 @@ fn rule(mut element: Element) -> S3Result<LifecycleRule> {
     if element.children.iter().any(|child| child.name.ends_with("Transition")) {
         return Err(S3Error::not_implemented("A transition to another storage class"));
     }
+    refuse_minio_actions(&element)?;
     let (expires, removes_markers) = element.take_with("Expiration", expiration)?.unwrap_or_default();
     let abort_days = element.take_with("AbortIncompleteMultipartUpload", |abort| {
         days(abort, "DaysAfterInitiation")
@@ -126,6 +127,24 @@ fn rule(mut element: Element) -> S3Result<LifecycleRule> {
         noncurrent,
         abort_days,
     })
+}
+
+fn refuse_minio_actions(rule: &Element) -> S3Result<()> {
+    let expiration = rule.child("Expiration");
+    let flag = expiration.and_then(|action| action.child("ExpiredObjectAllVersions"));
+    if let Some(found) = flag
+        .or(rule.child("DelMarkerExpiration"))
+        .or(rule.child("AllVersionsExpiration"))
+    {
+        let advice = "Remove old versions by NoncurrentVersionExpiration: in mc, --noncurrent-expire-days.";
+        return Err(S3Error::minio_extension(&found.name, advice));
+    }
+    match rule.child("NoncurrentVersionExpiration") {
+        Some(action) if action.child("NoncurrentDays").is_none() => Err(malformed(
+            "NoncurrentVersionExpiration needs NoncurrentDays; in mc, add --noncurrent-expire-days 1",
+        )),
+        _ => Ok(()),
+    }
 }
 
 fn filter(element: &mut Element) -> S3Result<RuleFilter> {

@@ -4,7 +4,7 @@
 //!
 //! **Invariant.** An input that S3 defines passes only if the table lets it. A lock, a condition or
 //! an upload id that is dropped on the way loses data. An input that S3 does not define is ignored,
-//! as AWS does.
+//! as AWS does, unless [`minio`] knows it.
 //!
 //! [`crate::encoding::name_list`] has the syntax of the lists.
 
@@ -17,7 +17,7 @@ use crate::encoding::name_list::lists;
 use crate::error::ErrorCode::{InvalidArgument, MethodNotAllowed};
 use crate::error::{S3Error, S3Result};
 use crate::model::encryption::SSE_HEADER;
-use crate::operation::{S3Operation, Unset};
+use crate::operation::{S3Operation, Unset, minio};
 use crate::request::S3Head;
 use crate::request::parameters::{PARAMETERS, SUB_RESOURCES};
 pub use rows::{EXPECTED_OWNER, PUT_OBJECT};
@@ -107,6 +107,7 @@ pub fn is_habit(method: &str, name: &str) -> bool {
 impl OperationRow {
     /// Refuses parameters and headers that this operation would drop.
     pub fn check(&self, request: &S3Head) -> S3Result<()> {
+        minio::refuse_unserved(self.name, request)?;
         for (name, value) in request.query.iter() {
             self.check_parameter(name, value)?;
             if request.query.get(name) != Some(value) && lists(PARAMETERS, name, value) {

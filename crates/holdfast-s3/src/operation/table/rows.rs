@@ -23,7 +23,7 @@ use crate::request::S3Head;
 /// Headers that ask for nothing but what Holdfast does anyway.
 pub(super) const WITHOUT_EFFECT: &str = "x-amz-acl= x-amz-acl=private x-amz-acl=bucket-owner-full-control \
     x-amz-acl=bucket-owner-read x-amz-storage-class= x-amz-storage-class=STANDARD x-amz-tagging= \
-    x-amz-request-payer x-amz-security-token";
+    x-amz-storage-class=REDUCED_REDUNDANCY x-amz-request-payer x-amz-security-token";
 /// Inputs of other operations that clients send by habit, each with the methods on which it harms nobody to drop them.
 pub(super) const HABITS: [(&str, &str); 3] = [
     (
@@ -259,9 +259,9 @@ pub(crate) const ROWS: &[OperationRow] = &[
     row("ListObjects", ("GET", Bucket, ""), listings::objects)
         .keeps(&[PAGE, "max-keys marker"]).ignores(&["list-type=1", RESTORE_STATUS]),
     document("CreateBucket", ("PUT", Bucket, ""), documents::create_bucket)
-        .keeps(&["LocationConstraint Key Value x-holdfast-mode x-amz-object-ownership", ACL, CHECKSUMS, ALGORITHM,
+        .keeps(&["Key Value x-holdfast-mode x-amz-object-ownership", ACL, CHECKSUMS, ALGORITHM,
             "x-amz-bucket-object-lock-enabled"])
-        .ignores(&["x-amz-bucket-namespace=global"])
+        .ignores(&["x-amz-bucket-namespace=global LocationConstraint"])
         .refuses("Location Bucket x-amz-expected-bucket-owner"),
     row("HeadBucket", ("HEAD", Bucket, ""), |_| Ok(S3Operation::HeadBucket)),
     row("DeleteBucket", ("DELETE", Bucket, ""), |_| Ok(S3Operation::DeleteBucket)),

@@ -1,0 +1,59 @@
+//! The metadata and tags of listed objects, for MinIO's `metadata=true`.
+//!
+//! **Invariant**: the right to list reveals neither. Each is authorized like a request for it.
+
+use holdfast_core::wire::format::content::ContentView;
+use holdfast_core::wire::request::WantedBodies;
+use holdfast_s3::error::S3Error;
+use holdfast_s3::response::listings::ListedDetails;
+use http::StatusCode;
+
+use super::ObjectRef;
+use crate::access::{Caller, WantedAction};
+use crate::attributes::{Attributes, KeySource};
+use crate::error::{BackendResult, OperationError};
+use crate::records::side_records::has_tag_lines;
+
+impl ObjectRef<'_> {
+    /// What the client may read of this object, which a listing has shown with this content.
+    pub async fn listed_details(self, caller: &Caller, listed: &ContentView<'_>) -> BackendResult<ListedDetails> {
+        let open = |action| {
+            let wanted = WantedAction::on_object(action, self.key).at(self.name);
+            self.backend.open_object(caller, &self.bucket.name, wanted)
+        };
+        // The entries that an import lists from its source have no headers.
+        let needs_read = |object: ObjectRef<'_>| object.pending.is_some() || self.bucket.settings.has_source();
+        let headers = async {
+            let opened = open("GetObject").await?;
+            if needs_read(opened.object()) {
+                return Ok(opened.object().get(WantedBodies::None).await?.sibling.content.headers);
+            }
+            Ok(listed
+                .headers()
+                .map(|(name, value)| (name.to_owned(), value.to_owned()))
+                .collect())
+        };
+        let tags = async {
+            let opened = open("GetObjectTagging").await?;
+            if needs_read(opened.object()) || has_tag_lines(self.bucket) {
+                return Ok(opened.object().tags().await?.1);
+            }
+            Ok(Attributes::listed(listed).get())
+        };
+        let headers = if_readable(caller, headers.await)?.filter(|headers| {
+            // An unsigned HEAD is refused under any other key.
+            !caller.principal.is_empty() || Attributes::new(headers).key_source() == KeySource::Cluster
+        });
+        let tags = if_readable(caller, tags.await)?;
+        Ok(ListedDetails { headers, tags })
+    }
+}
+
+/// Any other failure fails the listing, because a client may delete the objects that seem to lack a tag.
+fn if_readable<T>(caller: &Caller, read: BackendResult<T>) -> BackendResult<Option<T>> {
+    match read {
+        Err(OperationError::Denied(_)) if !caller.source.steps.has_denied() => Ok(None),
+        Err(error) if S3Error::from(error.clone()).code.status() == StatusCode::NOT_FOUND => Ok(None),
+        read => read.map(Some),
+    }
+}
