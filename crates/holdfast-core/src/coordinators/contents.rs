@@ -98,9 +98,9 @@ pub(crate) fn version_of(put: &Put, request: RequestId, is_completion: bool) -> 
     match &put.value {
         PutValue::Removal { version, .. } => return *version,
         PutValue::Amendment(amendment) => return amendment.version,
-        PutValue::ExpiryMarker { above, .. } => return above.marker_id(),
+        PutValue::ExpiryMarker { above, .. } if !put.expires_null() => return above.marker_id(),
         PutValue::Imported(imported) => return imported.version,
-        PutValue::Expiry => return VersionId::NULL,
+        PutValue::Expiry | PutValue::ExpiryMarker { .. } => return VersionId::NULL,
         _ if !put.settings.versioning.is_enabled() => return VersionId::NULL,
         PutValue::Deletion => request.write(&mut bytes),
         PutValue::Object { etag, .. } if is_completion => return VersionId::of_upload(UploadId(request.0), etag),

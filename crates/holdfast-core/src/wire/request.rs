@@ -92,6 +92,16 @@ impl Put {
         by_value || self.condition.is_some() || self.settings.strict
     }
 
+    /// Whether this is a job's write that replaces the siblings of the null version which its context covers (rule D6).
+    /// Release 0.3.0 ignores the context of a marker, and keeps the null version below it.
+    pub(crate) const fn expires_null(&self) -> bool {
+        match self.value {
+            PutValue::Expiry => true,
+            PutValue::ExpiryMarker { .. } => self.context.is_some(),
+            _ => false,
+        }
+    }
+
     /// Whether the write must end up above all versions of its key (rule V3).
     pub(crate) const fn becomes_current(&self) -> bool {
         self.settings.versioning.has_versions() && matches!(self.value, PutValue::Object { .. } | PutValue::Deletion)
@@ -131,7 +141,8 @@ pub enum PutValue {
     },
     /// What a copy from the bucket's source writes (rule M1).
     Imported(Box<ImportedVersion>),
-    /// A job's marker, which hides the version that the job has read and no later one (rule V9).
+    /// A job's marker, which hides the version that the job has read and no later one (rule V9). With a context, it
+    /// replaces the null version instead.
     ExpiryMarker {
         above: VersionRank,
         /// Its Last-Modified, in Unix milliseconds.

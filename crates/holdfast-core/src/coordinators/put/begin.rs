@@ -164,8 +164,8 @@ impl PutOp {
                 },
                 settings,
                 is_blind: put.context.is_none() && !put.is_by_import(),
-                is_expiry: put.value == PutValue::Expiry && !step.is_planted(Planted::ExpiryAtPresentTime),
-                fixed_dot: fixed_dot(step, &put.value, *request),
+                is_expiry: put.expires_null() && !step.is_planted(Planted::ExpiryAtPresentTime),
+                fixed_dot: fixed_dot(step, &put.value, *request).filter(|_| !put.expires_null()),
                 marks_removal: settings.has_source()
                     && !put.is_by_import()
                     && !step.is_planted(Planted::RemovalUnmarked),
