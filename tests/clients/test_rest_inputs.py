@@ -735,12 +735,19 @@ def _(op: str, name: str) -> None:
     assert RECEIVER.authorizations == {"Bearer probed"}
 
 
-@probe("set_remote", "name .url .region .access_key_id .secret_access_key .ca")
+@probe("set_remote", "name .url .region .access_key_id .secret_access_key .ca .session_token .proxy")
 def _(op: str, name: str) -> None:
     remote = {"name": "kept", ".url": RECEIVER.url.rpartition("/")[0], ".access_key_id": "id", ".secret_access_key": "secret"}
     if name == "name":
         ok(op, remote)
     assert call(op, remote | {name: "no\tgood"}).status_code == 400
+
+
+@probe("set_remote", ".virtual_hosts .no_tags")
+def _(op: str, name: str) -> None:
+    remote = {"name": "with-option", ".url": "http://localhost:1", ".access_key_id": "id", ".secret_access_key": "secret"}
+    assert ok(op, remote | {name: True})["remotes"][0][name[1:]] is True
+    ok("delete_remote", name="with-option")
 
 
 @probe("remote_key", "name")

@@ -26,7 +26,7 @@ def fill(s3, bucket, has_tags):
     s3.create_bucket(Bucket=bucket)
     for key, body in bodies.items():
         s3.put_object(Bucket=bucket, Key=key, Body=body, **about)
-    parts, at = [noise(5 * MIB), noise(6 * MIB), b"end"], {"Bucket": bucket, "Key": "in-parts"}
+    parts, at = [noise(6 * MIB), noise(6 * MIB)[::-1], b"end"], {"Bucket": bucket, "Key": "in-parts"}
     at["UploadId"] = s3.create_multipart_upload(**at, **about)["UploadId"]
     done = [{"PartNumber": n, "ETag": s3.upload_part(**at, PartNumber=n, Body=part)["ETag"]} for n, part in enumerate(parts, 1)]
     s3.complete_multipart_upload(**at, MultipartUpload={"Parts": done})
@@ -150,6 +150,8 @@ def test_nothing_is_deleted_after_an_incomplete_listing(proxy, holdfast, cluster
         proxy.fault = lambda request, fault=fault: fault(request) if request.is_listing else request.forward()
         assert cause in holdfast("sync", "--delete", "old:photos", "hf://photos", check=False).stderr
         assert keys_of(cluster.s3(), "photos") == {*"abc", "only-here"}
+    proxy.fault = lambda request: hide_last_key(request) if request.is_listing else error(404, "")
+    assert "does not prove" in holdfast("sync", "--delete", "old:photos", "hf://photos", check=False).stderr
     proxy.recover()
     holdfast("sync", "--delete", "old:photos", "hf://photos")
     assert keys_of(cluster.s3(), "photos") == {*"abc"}

@@ -6,20 +6,16 @@ use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_client::connection::error_chain;
 use holdfast_client::s3::{Method, S3Client, S3Request};
 use holdfast_client::{Error, ErrorKind, HfUri};
 
-use crate::error::{damaged, failure, is_transient};
+use crate::error::{damaged, failure};
 
 /// Marks a file of a directory while it is written.
 pub(crate) const PARTIAL_SUFFIX: &str = ".partial";
-/// The S3 client retries for three seconds. With these pauses, a store may be away for a minute.
-const BACKOFF_S: [u64; 6] = [0, 1, 2, 5, 10, 20];
 const IS_MISSING: &str = "is missing";
 
 /// Where an archive is.
@@ -32,23 +28,17 @@ pub struct ArchiveBucket {
     s3: S3Client,
     /// Its key is empty, or ends with a slash.
     root: HfUri,
-    /// Until then a failure is more likely a wrong address than an outage, and is reported without a backoff.
-    has_answered: AtomicBool,
-    on_retry: fn(&Error),
 }
 
 /// A file's name from the root of the archive, and its length.
 pub(crate) type StoredFile = (String, u64);
 
 impl ArchiveStore {
-    /// `on_retry` is told why a backoff begins.
-    pub fn in_bucket(s3: S3Client, bucket: &str, prefix: &str, on_retry: fn(&Error)) -> Self {
+    pub fn in_bucket(s3: S3Client, bucket: &str, prefix: &str) -> Self {
         let folders = prefix.split('/').filter(|folder| !folder.is_empty());
         Self::Bucket(Box::new(ArchiveBucket {
             s3,
             root: HfUri::new(bucket, String::from_iter(folders.flat_map(|folder| [folder, "/"]))),
-            has_answered: AtomicBool::new(false),
-            on_retry,
         }))
     }
 
@@ -77,10 +67,12 @@ impl ArchiveStore {
                 let (root, path) = (root.clone(), root.join(name));
                 blocking(move || write_file(&root, &path, &content).map_err(|error| unwritable(&path, &error))).await
             }
-            Self::Bucket(bucket) => {
-                let put = async || bucket.s3.put_object(&bucket.uri(name), content.clone()).await;
-                bucket.retrying(put).await.map(drop)
-            }
+            Self::Bucket(bucket) => bucket
+                .s3
+                .put_object(&bucket.uri(name), content)
+                .await
+                .map(drop)
+                .map_err(with_own_advice),
         }
     }
 
@@ -98,7 +90,7 @@ impl ArchiveStore {
                     _ => Error::io(format!("{} cannot be read", root.join(name).display()), &error),
                 })
             }
-            Self::Bucket(bucket) => match bucket.retrying(async || bucket.get(name, range.as_ref()).await).await {
+            Self::Bucket(bucket) => match bucket.get(name, range.as_ref()).await.map_err(with_own_advice) {
                 Err(error) if error.has_code("NoSuchKey") => Err(damaged(name, IS_MISSING)),
                 Err(error) if error.has_code("InvalidRange") => Ok(Vec::new()),
                 outcome => outcome,
@@ -133,7 +125,11 @@ impl ArchiveStore {
                 })
                 .await
             }
-            Self::Bucket(bucket) => (bucket.retrying(async || bucket.s3.delete_object(&bucket.uri(name)).await)).await,
+            Self::Bucket(bucket) => bucket
+                .s3
+                .delete_object(&bucket.uri(name))
+                .await
+                .map_err(with_own_advice),
         }
     }
 }
@@ -160,35 +156,16 @@ impl ArchiveBucket {
     async fn list(&self, folder: &str) -> Result<Vec<StoredFile>, Error> {
         let (uri, mut files, mut after) = (self.uri(&format!("{folder}/")), Vec::new(), None::<String>);
         loop {
-            let list = async || self.s3.list_objects(&uri, "", after.as_deref()).await;
-            let page = self.retrying(list).await?;
+            let page = self
+                .s3
+                .list_objects(&uri, "", after.as_deref())
+                .await
+                .map_err(with_own_advice)?;
             let entries = page.entries.into_iter().filter(|entry| !entry.key.ends_with('/'));
             files.extend(entries.map(|entry| (entry.key[self.root.key.len()..].to_owned(), entry.size)));
             after = page.next;
             if after.is_none() {
                 return Ok(files);
-            }
-        }
-    }
-
-    async fn retrying<T>(&self, request: impl AsyncFn() -> Result<T, Error>) -> Result<T, Error> {
-        let mut pauses_s = BACKOFF_S.into_iter();
-        loop {
-            let error = match request().await {
-                Err(error) if is_transient(&error) => error,
-                outcome => {
-                    self.has_answered.store(true, Ordering::Relaxed);
-                    return outcome.map_err(with_own_advice);
-                }
-            };
-            match pauses_s.next() {
-                Some(pause_s) if pause_s == 0 || self.has_answered.load(Ordering::Relaxed) => {
-                    if pause_s > 0 {
-                        (self.on_retry)(&error);
-                    }
-                    tokio::time::sleep(Duration::from_secs(pause_s)).await;
-                }
-                _ => return Err(with_own_advice(error)),
             }
         }
     }
@@ -199,7 +176,10 @@ fn with_own_advice(error: Error) -> Error {
     let advice = match &error.advice {
         advice if advice.starts_with("give the remote the URL") => "give the URL of the archive the store's S3 port",
         advice if !advice.contains("holdfast ") => return error,
-        advice if advice.contains("--region") => "set HOLDFAST_ARCHIVE_REGION to the region of the bucket",
+        advice if advice.contains("--region") => {
+            "set HOLDFAST_ARCHIVE_REGION to the region of the bucket, and use its URL"
+        }
+        advice if advice.contains("--session-token") => "set a new temporary key, with HOLDFAST_ARCHIVE_SESSION_TOKEN",
         advice if advice.contains("--ca") => {
             "check the host name, and set HOLDFAST_ARCHIVE_CA to the store's authority"
         }

@@ -1,5 +1,5 @@
 //! HTTP requests that a server makes itself. They go only to addresses that an operator has configured, so they use
-//! no proxy and follow no redirect.
+//! no proxy of the environment and follow no redirect.
 
 use std::error::Error;
 use std::sync::Arc;

@@ -9,22 +9,28 @@
 
 use std::sync::Arc;
 
+use futures_core::future::BoxFuture;
 use holdfast_core::registry::SETTING_BYTES_MAX;
 use holdfast_core::types::ids::BucketId;
-use holdfast_node::clock::unix_s;
+use holdfast_core::wire::EVIDENCE_LEVEL;
 use holdfast_node::cluster::ClusterClient;
-use holdfast_node::cluster::remotes::{REMOTE_ADDRESSES, REMOTE_SECRETS, ReadSignature, SourceRead};
+use holdfast_node::cluster::remotes::{REMOTE_ADDRESSES, REMOTE_SECRETS};
+use holdfast_remote::{RemoteClient, RemoteConnection, RemoteError, RemoteRequest, RemoteSigner, StoreKey};
 use holdfast_s3::configuration::replication::ReplicationRules;
+use holdfast_s3::encoding::headers;
 use holdfast_s3::error::ErrorCode::{InvalidRequest, ServiceUnavailable};
+use holdfast_s3::signature::SECURITY_TOKEN;
 use http::header::AUTHORIZATION;
+use http::request::Parts;
 use http::{Method, StatusCode};
-use reqwest::{RequestBuilder, Url};
+use reqwest::Url;
 
 use crate::backend::Backend;
 use crate::backend::remote_clients::RemoteClients;
-use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
+use crate::error::{BackendResult, RequestError, RequestResult};
 
 pub use holdfast_node::cluster::remotes::{BucketSource, Remote, RemoteAddress};
+pub use holdfast_s3::remote::RemoteOptions;
 
 const NAME_BYTES_MAX: usize = 64;
 
@@ -52,12 +58,15 @@ pub async fn exists(client: &ClusterClient, remote: &str) -> BackendResult<bool>
     Ok(is_remote_name(remote) && client.remote_address(remote).await?.is_some())
 }
 
-/// A signed request to the source of a bucket. `None`: the bucket has no source, or its remote is gone.
+/// A read, and the client that sends it.
+pub(crate) type SourceRequest = (RemoteClient, RemoteRequest);
+
+/// A request to the source of a bucket. `None`: the bucket has no source, or its remote is gone.
 pub(crate) async fn source_request(
     backend: &Backend,
     bucket: BucketId,
     call: &SourceCall<'_>,
-) -> BackendResult<Option<RequestBuilder>> {
+) -> BackendResult<Option<SourceRequest>> {
     let Some(source) = source_of(&backend.client, bucket).await? else {
         return Ok(None);
     };
@@ -67,10 +76,13 @@ pub(crate) async fn source_request(
     let Some(address) = backend.client.remote_address(&source.remote).await? else {
         return Ok(None);
     };
-    let read = call.to_read()?;
-    let request = unsigned_request(backend, &source, &address, &read)?;
-    let signature = backend.client.ask_for_signature(bucket, read).await?;
-    Ok(signature.map(|signature| signed(request, signature)))
+    let connection = connection(backend, &source.remote, &address)?;
+    let signer = SignedByNode {
+        cluster: backend.client.clone(),
+        bucket,
+        region: address.region,
+    };
+    Ok(Some((RemoteClient::new(connection, signer), call.to_read(&source)?)))
 }
 
 /// Like [`source_request`], for a bucket that need not exist here. Only a node can do this.
@@ -78,60 +90,99 @@ pub(crate) async fn remote_request(
     backend: &Backend,
     source: &BucketSource,
     call: &SourceCall<'_>,
-) -> BackendResult<Option<RequestBuilder>> {
-    if !is_remote_name(&source.remote) {
-        return Ok(None);
+) -> BackendResult<Option<SourceRequest>> {
+    let read = call.to_read(source)?;
+    Ok(client(backend, &source.remote).await?.map(|client| (client, read)))
+}
+
+/// The client of a node for the remote of this name.
+pub(crate) async fn client(backend: &Backend, name: &str) -> BackendResult<Option<RemoteClient>> {
+    if is_remote_name(name)
+        && let Some(remote) = backend.client.remote(name).await?
+    {
+        return Ok(Some(RemoteClient::new(
+            connection(backend, name, &remote.address)?,
+            key_of(remote),
+        )));
     }
-    let Some(remote) = backend.client.remote(&source.remote).await? else {
-        return Ok(None);
-    };
-    let read = call.to_read()?;
-    let request = unsigned_request(backend, source, &remote.address, &read)?;
-    let signature = remote.sign(&source.bucket, &read, unix_s());
-    let signature = signature.ok_or_else(|| InvalidRequest.because("A header cannot be sent to the source."))?;
-    Ok(Some(signed(request, signature)))
+    Ok(None)
+}
+
+/// A client for a command. It is built like those of the nodes, so what works for the command works for them.
+pub fn connect(remote: Remote) -> Result<RemoteClient, RemoteProblem> {
+    let remote = validated(remote)?;
+    let connection = RemoteClients::build(&remote.address).map_err(|error| RemoteProblem {
+        what: format!("the remote is unusable: {error}"),
+        advice: "give the authority of the store's certificate in PEM",
+    })?;
+    Ok(RemoteClient::new(connection, key_of(remote)))
+}
+
+fn connection(backend: &Backend, name: &str, address: &RemoteAddress) -> BackendResult<Arc<RemoteConnection>> {
+    let unusable = |error| ServiceUnavailable.because(format!("The remote {name} is unusable: {error}."));
+    Ok(backend.remote_clients.get(name, address).map_err(unusable)?)
+}
+
+fn key_of(
+    Remote {
+        address,
+        secret,
+        session_token,
+    }: Remote,
+) -> StoreKey {
+    StoreKey {
+        key_id: address.key_id,
+        secret,
+        session_token,
+        region: address.region,
+    }
 }
 
 impl SourceCall<'_> {
-    fn to_read(&self) -> BackendResult<SourceRead> {
+    fn to_read(&self, source: &BucketSource) -> BackendResult<RemoteRequest> {
         if !matches!(self.method, Method::GET | Method::HEAD) {
             return Err(InvalidRequest.because("Holdfast never writes to a source.").into());
         }
         let owned = |(name, value): &(&str, String)| ((*name).to_owned(), value.clone());
-        Ok(SourceRead {
-            is_head: self.method == Method::HEAD,
+        Ok(RemoteRequest {
+            method: self.method.clone(),
+            bucket: source.bucket.clone(),
             key: self.key.unwrap_or_default().to_owned(),
             query: self.query.iter().map(owned).collect(),
             headers: self.headers.iter().map(owned).collect(),
+            body: Vec::new(),
         })
     }
 }
 
-fn unsigned_request(
-    backend: &Backend,
-    source: &BucketSource,
-    address: &RemoteAddress,
-    read: &SourceRead,
-) -> BackendResult<RequestBuilder> {
-    let url = read.url(&address.url, &source.bucket).ok_or_else(|| {
-        InvalidRequest.because("This key is not read from the source, because its `..` could lead to another bucket.")
-    })?;
-    let http = backend.remote_clients.get(&source.remote, address).map_err(|error| {
-        OperationError::from(ServiceUnavailable.because(format!("The remote {} is unusable: {error}.", source.remote)))
-    })?;
-    let headers = read.headers.iter();
-    Ok(
-        headers.fold(http.request(read.method(), url), |request, (name, value)| {
-            request.header(name, value)
-        }),
-    )
+/// Signs the reads of a gateway from the source of one bucket.
+struct SignedByNode {
+    cluster: ClusterClient,
+    bucket: BucketId,
+    region: String,
 }
 
-fn signed(request: RequestBuilder, signature: ReadSignature) -> RequestBuilder {
-    request
-        .header("x-amz-content-sha256", "UNSIGNED-PAYLOAD")
-        .header("x-amz-date", signature.date)
-        .header(AUTHORIZATION, signature.authorization)
+impl RemoteSigner for SignedByNode {
+    fn region(&self) -> &str {
+        &self.region
+    }
+
+    fn sign<'a>(&'a self, request: &'a RemoteRequest, head: &'a mut Parts) -> BoxFuture<'a, Result<(), RemoteError>> {
+        Box::pin(async move {
+            let Ok(Some(signature)) = self.cluster.ask_for_signature(self.bucket, request.to_read()).await else {
+                return Err(RemoteError::no_answer(
+                    "no node has signed this gateway's request to it",
+                ));
+            };
+            headers::set(&mut head.headers, "x-amz-content-sha256", "UNSIGNED-PAYLOAD");
+            headers::set(&mut head.headers, "x-amz-date", signature.date);
+            headers::set(&mut head.headers, AUTHORIZATION, signature.authorization);
+            if let Some(token) = signature.session_token {
+                headers::set(&mut head.headers, SECURITY_TOKEN, token);
+            }
+            Ok(())
+        })
+    }
 }
 
 /// All remotes, sorted by name.
@@ -155,7 +206,7 @@ pub async fn get(backend: &Backend, name: &str) -> RequestResult<Remote> {
 pub async fn set(backend: &Backend, name: &str, remote: Remote) -> RequestResult<RemoteAddress> {
     backend.require_node("keys of remotes")?;
     check_name(name)?;
-    let remote = validated(remote)?;
+    let remote = storable(remote).map_err(|problem| RequestError::bad_request(problem.what, problem.advice))?;
     // An older node would let a gateway redirect a remote, or change the source of a bucket.
     let older: Vec<String> = (backend.server.members_without_versions().into_iter())
         .map(|member| member.name)
@@ -169,6 +220,15 @@ pub async fn set(backend: &Backend, name: &str, remote: Remote) -> RequestResult
                 older.join(", ")
             ),
             "upgrade and start every node, then repeat this",
+        ));
+    }
+    let has_options = remote.session_token.is_some() || remote.address.options != RemoteOptions::default();
+    if has_options && backend.server.view().has_member_below(EVIDENCE_LEVEL) {
+        return Err(RequestError::refused(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "needs_upgrade",
+            "the options and the session token of a remote need release 0.4.0 on every node",
+            "upgrade every node and gateway, then repeat this",
         ));
     }
     for (prefix, value) in [
@@ -249,18 +309,75 @@ fn check_name(name: &str) -> RequestResult<()> {
     ))
 }
 
-/// Checks a new remote, and brings its URL into the form that is signed.
-fn validated(mut remote: Remote) -> RequestResult<Remote> {
-    let refuse = |message: &str, what_to_do| Err(RequestError::bad_request(message, what_to_do));
-    let is_origin = |url: &Url| url.as_str().strip_suffix('/') == Some(&url.origin().ascii_serialization());
-    let url = Url::parse(&remote.address.url).ok();
-    let Some(url) = url.filter(|url| matches!(url.scheme(), "http" | "https") && is_origin(url)) else {
+/// What is wrong with the settings of a remote.
+pub struct RemoteProblem {
+    pub what: String,
+    pub advice: &'static str,
+}
+
+fn refuse(what: &str, advice: &'static str) -> Result<Remote, RemoteProblem> {
+    Err(RemoteProblem {
+        what: what.to_owned(),
+        advice,
+    })
+}
+
+/// Reads an HTTP URL that has nothing after its port.
+fn server_url(text: &str) -> Option<Url> {
+    let url = Url::parse(text).ok()?;
+    let has_more = url.path() != "/" || url.query().is_some() || url.fragment().is_some();
+    (matches!(url.scheme(), "http" | "https") && !has_more).then_some(url)
+}
+
+/// Checks a remote, and brings its URL into the form that is signed.
+fn validated(mut remote: Remote) -> Result<Remote, RemoteProblem> {
+    let Some(url) = server_url(&remote.address.url).filter(|url| !url.authority().contains('@')) else {
         return refuse(
             "the URL of a remote has only http:// or https://, a host and a port",
             "write it like https://minio.example.org:9000, without a bucket, a user or a password",
         );
     };
     remote.address.url = url.origin().ascii_serialization();
+    if remote.address.options.virtual_hosts && url.domain().is_none() {
+        return refuse(
+            "a bucket's name cannot precede an IP address",
+            "use the store's host name, or turn virtual hosts off",
+        );
+    }
+    if let Some(proxy) = &mut remote.address.options.proxy {
+        let Some(url) = server_url(proxy) else {
+            return refuse(
+                "the proxy is no HTTP server's URL",
+                "write it like http://proxy.example.org:3128",
+            );
+        };
+        url.as_str().trim_end_matches('/').clone_into(proxy);
+    }
+    let is_token = |token: &str| !token.is_empty() && token.bytes().all(|byte| byte.is_ascii_graphic());
+    if !remote.session_token.as_deref().is_none_or(is_token) {
+        return refuse(
+            "the session token is empty, or is not ASCII without spaces",
+            "give the token alone",
+        );
+    }
+    Ok(remote)
+}
+
+/// Like [`validated`], for a remote that the cluster shall keep.
+fn storable(remote: Remote) -> Result<Remote, RemoteProblem> {
+    let remote = validated(remote)?;
+    if remote
+        .address
+        .options
+        .proxy
+        .as_ref()
+        .is_some_and(|url| url.contains('@'))
+    {
+        return refuse(
+            "the URL of the proxy must not hold a password, because listings and gateways show it",
+            "let the proxy admit the nodes by their addresses",
+        );
+    }
     // These characters separate the fields of a signature.
     let is_field = |text: &str| {
         !text.is_empty()
@@ -286,13 +403,7 @@ fn validated(mut remote: Remote) -> RequestResult<Remote> {
             "give only the authority that signed the store's certificate",
         );
     }
-    match RemoteClients::build(&remote.address, false) {
-        Ok(_) => Ok(remote),
-        Err(error) => refuse(
-            &format!("the remote is unusable: {error}"),
-            "give the authority of the store's certificate in PEM",
-        ),
-    }
+    connect(remote.clone()).map(|_| remote)
 }
 
 #[cfg(test)]
@@ -305,15 +416,44 @@ mod tests {
             region: "us-east-1".into(),
             key_id: key_id.into(),
             ca: None,
+            options: RemoteOptions::default(),
         };
         let secret = secret.into();
-        Some(validated(Remote { address, secret }).ok()?.address.url)
+        Some(
+            storable(Remote {
+                address,
+                secret,
+                session_token: None,
+            })
+            .ok()?
+            .address
+            .url,
+        )
     }
 
     #[test]
     fn a_url_is_stored_as_it_is_signed() {
         assert_eq!(stored_url("http://Old:80/", "a@b", "a b").unwrap(), "http://old");
         assert_eq!(stored_url("http://[::1]:9", "id", "s").unwrap(), "http://[::1]:9");
+    }
+
+    #[test]
+    fn options_are_stored_before_the_url_and_the_token_with_the_secret() {
+        let stored = "s\ttoken\nvirtual-hosts no-tags proxy=http://proxy:3128 http://old\nr\nid\n";
+        let check = |text: &str| storable(Remote::decode(text).ok()?).ok();
+        let remote = check(stored).unwrap();
+        assert_eq!((&*remote.secret, &*remote.address.url), ("s", "http://old"));
+        assert_eq!(remote.encode(), stored);
+        assert!(!remote.address.encode().contains("token"));
+        for (right, wrong) in [
+            ("//old", "//127.0.0.1"),
+            ("//proxy", "//u:p@proxy"),
+            ("=http", "=ftp"),
+            ("token", "a b"),
+            ("no-tags", "new"),
+        ] {
+            assert!(check(&stored.replace(right, wrong)).is_none(), "{wrong}");
+        }
     }
 
     #[test]

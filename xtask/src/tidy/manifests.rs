@@ -37,11 +37,12 @@ const CRATES: &[Crate] = &[
     Crate::new("holdfast-s3", &["digest"], NO_RUNTIME),
     Crate::new("holdfast-store", &["core"], ANY),
     Crate::new("holdfast-node", &["core", "erasure", "s3", "store"], NO_HTTP),
-    Crate::new("holdfast-client", &["core", "digest", "s3"], ANY),
+    Crate::new("holdfast-remote", &["s3"], NO_FRONT_END),
+    Crate::new("holdfast-client", &["core", "digest", "s3", "remote"], ANY),
     Crate::new("holdfast-backup", &["s3", "client"], ANY),
     Crate::new(
         "holdfast-objects",
-        &["core", "digest", "s3", "store", "node"],
+        &["core", "digest", "s3", "store", "node", "remote"],
         NO_FRONT_END,
     ),
     Crate::new(
@@ -52,7 +53,7 @@ const CRATES: &[Crate] = &[
     Crate::new(
         "holdfast",
         &[
-            "core", "digest", "s3", "store", "node", "client", "backup", "objects", "api",
+            "core", "digest", "s3", "store", "node", "remote", "client", "backup", "objects", "api",
         ],
         ANY,
     ),

@@ -1,9 +1,10 @@
 //! Creates, lists and deletes buckets, and lists their keys.
 
-use rusty_s3::actions::{ListObjectsV2, ListObjectsV2Response};
+use holdfast_s3::encoding::time::iso_date;
+use holdfast_s3::remote::RemotePage;
 
 use crate::error::{Changes, Error};
-use crate::s3::response::{element, elements, not_strict, unreadable};
+use crate::s3::response::{document, not_strict, unreadable};
 use crate::s3::{Method, S3Client, S3Request, remote_errors};
 use crate::uri::HfUri;
 
@@ -74,9 +75,13 @@ impl S3Client {
     /// Whether the bucket's versioning is enabled or suspended.
     pub async fn has_versions(&self, name: &str) -> Result<bool, Error> {
         let call = S3Request::bucket(Method::Get, name).query("versioning", "");
-        let text = self.send(call).await?.text().await;
-        let text = text.map_err(|error| unreadable("the bucket's versioning", error))?;
-        Ok(element(&text, "Status").is_some())
+        let versioning = document(
+            self.send(call).await?,
+            "VersioningConfiguration",
+            "the bucket's versioning",
+        )
+        .await?;
+        Ok(versioning.child("Status").is_some())
     }
 
     /// Deletes a bucket that has neither objects nor open uploads.
@@ -85,16 +90,16 @@ impl S3Client {
     }
 
     pub async fn list_buckets(&self) -> Result<Vec<BucketEntry>, Error> {
-        let text = self.send(S3Request::service(Method::Get)).await?.text().await;
-        let text = text.map_err(|error| unreadable("the list of buckets", error))?;
-        if !text.contains("<ListAllMyBucketsResult") {
-            return Err(match self.remote() {
-                Some(remote) => remote_errors::not_s3(remote),
-                None => unreadable("the list of buckets", "it is not an S3 document"),
-            });
-        }
-        let buckets = elements(&text, "Name").zip(elements(&text, "CreationDate"));
-        Ok(buckets.map(|(name, created)| BucketEntry { name, created }).collect())
+        let answer = self.send(S3Request::service(Method::Get)).await?;
+        let list = document(answer, "ListAllMyBucketsResult", "the list of buckets").await;
+        let list = list.map_err(|error| self.remote().map_or(error, remote_errors::not_s3))?;
+        let buckets = list.child("Buckets").into_iter().flat_map(|all| &all.children);
+        let entries = buckets.map(|bucket| {
+            let [name, created] =
+                ["Name", "CreationDate"].map(|name| bucket.child_text(name).unwrap_or_default().to_owned());
+            BucketEntry { name, created }
+        });
+        Ok(entries.collect())
     }
 
     /// A page of the keys that begin with `uri`. An empty `delimiter` groups nothing. `after` is
@@ -113,9 +118,13 @@ impl S3Client {
             call = call.query("continuation-token", after);
         }
         let refuse = |why: &dyn std::fmt::Display| self.blame(unreadable("the listing", why));
-        let text = self.send(call).await?.text().await;
-        let text = text.map_err(|error| refuse(&error.without_url()))?;
-        let page = from_answer(ListObjectsV2::parse_response(&text).map_err(|error| refuse(&error))?);
+        let listing = document(self.send(call).await?, "ListBucketResult", "the listing").await;
+        let page = RemotePage::read(&listing.map_err(|error| self.blame(error))?);
+        let page = page.map_err(|_| refuse(&"it lacks IsTruncated, a key or a date"))?;
+        if page.is_truncated && page.next.is_none() {
+            return Err(refuse(&"it is truncated, and names no next page"));
+        }
+        let page = from_answer(page);
         if after.is_some() && page.next.as_deref() == after {
             return Err(refuse(&"its next page is the same page"));
         }
@@ -128,38 +137,37 @@ impl S3Client {
     /// Aborts all open uploads of a bucket, because a bucket with uploads cannot be deleted.
     pub async fn abort_uploads(&self, bucket: &str) -> Result<(), Error> {
         loop {
-            let text = self
+            let answer = self
                 .send(S3Request::bucket(Method::Get, bucket).query("uploads", ""))
+                .await?;
+            let uploads = document(answer, "ListMultipartUploadsResult", "the list of uploads")
                 .await?
-                .text()
-                .await;
-            let text = text.map_err(|error| unreadable("the list of uploads", error))?;
-            let uploads: Vec<String> = elements(&text, "Upload").collect();
+                .take_all("Upload");
             if uploads.is_empty() {
                 return Ok(());
             }
             // An aborted upload is not listed again, so the next iteration reads the first page again.
             for upload in uploads {
-                let (Some(key), Some(id)) = (element(&upload, "Key"), element(&upload, "UploadId")) else {
+                let (Some(key), Some(id)) = (upload.child_text("Key"), upload.child_text("UploadId")) else {
                     return Err(unreadable("the list of uploads", "an upload has no key or id"));
                 };
-                self.abort_upload(&HfUri::new(bucket, key), &id).await?;
+                self.abort_upload(&HfUri::new(bucket, key), id).await?;
             }
         }
     }
 }
 
-fn from_answer(answer: ListObjectsV2Response) -> ListPage {
-    let entries = answer.contents.into_iter().map(|content| ObjectEntry {
-        key: content.key,
-        size: content.size.unwrap_or_default(),
-        etag: content.etag.unwrap_or_default().trim_matches('"').to_owned(),
-        modified: content.last_modified.unwrap_or_default(),
+fn from_answer(page: RemotePage) -> ListPage {
+    let entries = page.entries.into_iter().map(|entry| ObjectEntry {
+        key: entry.key,
+        size: entry.size,
+        etag: entry.etag,
+        modified: iso_date(entry.modified_ms),
         version: None,
     });
     ListPage {
         entries: entries.collect(),
-        prefixes: answer.common_prefixes.into_iter().map(|common| common.prefix).collect(),
-        next: answer.next_continuation_token,
+        prefixes: page.prefixes,
+        next: page.next.filter(|_| page.is_truncated),
     }
 }

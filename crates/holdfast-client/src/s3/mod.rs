@@ -3,7 +3,7 @@
 //! rusty-s3 signs the URL, so the body need not be hashed first. A signed header has its CRC64-NVME
 //! instead. Every request may be sent again: a write keeps one invocation id for all attempts, by
 //! which the cluster recognises a repeated write (rule D7). So if a node fails or answers 503, the
-//! client continues with the next one.
+//! client continues with the next one. Requests to another store go to `remote.rs` instead.
 //!
 //! **Weak**: the signature does not cover the body. Over plain HTTP, an attacker in between could
 //! replace the body and its checksum.
@@ -30,13 +30,14 @@ use crate::connection::connect_error::ConnectError;
 use crate::connection::{Credentials, Endpoints};
 use crate::error::Error;
 use crate::random::random_bytes;
-use crate::s3::response::is_retryable;
+use crate::s3::remote::NamedRemote;
+use crate::s3::response::{from_response, is_retryable};
 use crate::uri::HfUri;
 
 pub use buckets::{BucketEntry, ListPage, ObjectEntry};
 pub use objects::ObjectHead;
 pub(crate) use objects::copy_source;
-pub use remote_errors::WRONG_REGION;
+pub use remote_errors::{AMBIGUOUS_KEY, WRONG_REGION};
 pub use response::{S3_ENDPOINT_HEADER, is_bad_request};
 pub use rusty_s3::Method;
 
@@ -44,8 +45,6 @@ pub use rusty_s3::Method;
 const SIGNATURE_SECONDS: u64 = 900;
 /// The least number of attempts. With fewer endpoints than this, some are tried twice.
 const ATTEMPTS_MIN: usize = 3;
-/// Another store has one endpoint, and may throttle us. These attempts span three seconds.
-const REMOTE_ATTEMPTS: usize = 5;
 /// The first pause between attempts. It doubles each time.
 const BACKOFF: Duration = Duration::from_millis(200);
 
@@ -67,8 +66,8 @@ pub struct S3Client {
     credentials: Credentials,
     /// Headers for each request that replaces or deletes an object.
     conditions: Vec<(&'static str, String)>,
-    /// The name of the remote, if the endpoint is another store.
-    remote: Option<String>,
+    /// Set if the endpoint is another store.
+    remote: Option<NamedRemote>,
 }
 
 /// A request before it is signed.
@@ -211,10 +210,10 @@ impl S3Client {
             call.headers.extend_from_slice(&self.conditions);
         }
         call.query.sort();
-        let attempts = match self.remote {
-            Some(_) => REMOTE_ATTEMPTS,
-            None => self.endpoints.len().max(ATTEMPTS_MIN),
-        };
+        if let Some(remote) = &self.remote {
+            return remote.send(&call, more).await;
+        }
+        let attempts = self.endpoints.len().max(ATTEMPTS_MIN);
         let mut backoff = BACKOFF;
         let mut may_have_happened = false;
         // A node that says why it cannot serve explains more than a node that is down.
@@ -226,7 +225,7 @@ impl S3Client {
             match outcome {
                 Ok(response) if response.status().is_success() => return Ok(response),
                 Ok(response) if last || !is_retryable(&response) => {
-                    return Err(self.refusal(response, &call, may_have_happened).await);
+                    return Err(from_response(response, &call, may_have_happened).await);
                 }
                 Ok(response) => {
                     may_have_happened |= call.writes();
@@ -236,8 +235,8 @@ impl S3Client {
                     may_have_happened |= call.writes() && !error.is_unsent();
                     if last {
                         return Err(match answered {
-                            Some(response) => self.refusal(response, &call, may_have_happened).await,
-                            None => self.no_answer(&error, may_have_happened),
+                            Some(response) => from_response(response, &call, may_have_happened).await,
+                            None => error.failure(&self.endpoints, may_have_happened),
                         });
                     }
                 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use reqwest::Response;
 
 use crate::error::{Changes, Error, ErrorKind};
-use crate::s3::response::{body_text, check_document, element, etag_of, header, policy_advice, unreadable};
+use crate::s3::response::{body_text, check_document, document, etag_of, header, policy_advice, unreadable};
 use crate::s3::{Method, S3Client, S3Request};
 use crate::uri::{HfUri, encode_path};
 
@@ -59,6 +59,9 @@ impl S3Client {
 
     /// Deletes up to 1,000 keys with one request, which is S3's limit and the length of a page.
     pub async fn delete_objects(&self, bucket: &str, keys: &[String]) -> Result<(), Error> {
+        for key in keys {
+            self.require_distinct(&HfUri::new(bucket, key)).await?;
+        }
         let objects: String = keys
             .iter()
             .map(|key| format!("<Object><Key>{}</Key></Object>", escape(key)))
@@ -68,24 +71,24 @@ impl S3Client {
         let call = S3Request::bucket(Method::Post, bucket)
             .query("delete", "")
             .header("content-type", "application/xml");
-        let text = self
-            .send(self.with_checked_body(call, body.into()))
-            .await?
-            .text()
-            .await
-            .map_err(|error| unreadable("the deletion", error).changes(Changes::Unknown))?;
+        let answer = self.send(self.with_checked_body(call, body.into())).await?;
+        if answer.content_length() == Some(0) {
+            return Ok(());
+        }
+        let result = document(answer, "DeleteResult", "the deletion").await;
+        let result = result.map_err(|error| self.blame(error).changes(Changes::Unknown))?;
         // With `Quiet`, the answer only lists what failed.
-        match element(&text, "Error") {
+        match result.child("Error") {
             None => Ok(()),
             Some(error) => {
-                let part = |name| element(&error, name).unwrap_or_default();
+                let part = |name| error.child_text(name).unwrap_or_default();
                 let what = format!(
                     "{} cannot be deleted: {}: {}",
                     self.name_of(&HfUri::new(bucket, part("Key"))),
                     part("Code"),
                     part("Message")
                 );
-                if let Some(advice) = policy_advice(&part("Message")) {
+                if let Some(advice) = policy_advice(part("Message")) {
                     return Err(Error::new(what, advice)
                         .kind(ErrorKind::Denied)
                         .changes(Changes::Partial("other objects may have been deleted".into())));

@@ -1,55 +1,155 @@
 //! What differs when the endpoint is a remote, which is another maker's store: names, checksums and errors.
+//! `holdfast-remote` sends the requests.
 
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::sync::Arc;
 use std::sync::atomic::AtomicUsize;
-use std::time::Duration;
 
 use holdfast_digest::{Digest, Md5};
+use holdfast_remote::{KeyOddities, RemoteClient, RemoteConnection, RemoteError, RemoteRequest, StoreKey, probe_name};
 use holdfast_s3::encoding::binary::base64;
+use holdfast_s3::remote::RemoteOptions;
 use reqwest::{ClientBuilder, Response, Url};
+use tokio::sync::Mutex;
 
 use crate::checksum::{CRC_HEADER, crc_text};
-use crate::connection::connect_error::ConnectError;
 use crate::connection::{Credentials, tls_failed};
 use crate::error::Error;
-use crate::s3::response::from_response;
-use crate::s3::{S3Client, S3Request, remote_errors};
+use crate::random::random_bytes;
+use crate::s3::response::from_refusal;
+use crate::s3::{Method, S3Client, S3Request, method, remote_errors};
 use crate::uri::HfUri;
 
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-/// A store may work this long on a listing or a completion before it sends a byte.
-const READ_TIMEOUT: Duration = Duration::from_secs(120);
+#[derive(Clone)]
+pub(super) struct NamedRemote {
+    name: String,
+    client: RemoteClient,
+    on_warning: fn(&str),
+    /// Whether the store keeps such keys apart. The lock is held during a probe, so that other keys wait for its result.
+    probed: Arc<Mutex<HashMap<KeyOddities, bool>>>,
+}
+
+impl NamedRemote {
+    pub(super) async fn send(&self, call: &S3Request<'_>, more: &[(String, String)]) -> Result<Response, Error> {
+        let (bucket, key) = (call.bucket.unwrap_or_default(), call.key.unwrap_or_default());
+        if call.writes() {
+            self.require_distinct(bucket, key).await?;
+        }
+        let owned = |(name, value): (&str, &str)| (name.to_owned(), value.to_owned());
+        let request = RemoteRequest {
+            method: method(call.method),
+            bucket: bucket.to_owned(),
+            key: key.to_owned(),
+            query: call.query.iter().map(|(name, value)| owned((name, value))).collect(),
+            headers: call.sorted_headers(more).into_iter().map(owned).collect(),
+            body: vec![call.body.clone()],
+        };
+        self.client
+            .send(request)
+            .await
+            .map_err(|error| self.explain(error, call))
+    }
+
+    async fn require_distinct(&self, bucket: &str, key: &str) -> Result<(), Error> {
+        let Some(oddities) = KeyOddities::of(key) else {
+            return Ok(());
+        };
+        let is_distinct = match self.probed.lock().await.entry(oddities) {
+            Entry::Occupied(known) => *known.get(),
+            Entry::Vacant(unknown) => {
+                let probe = probe_name(key, u128::from_ne_bytes(random_bytes()));
+                let found = Box::pin(self.client.keeps_apart(bucket, &probe)).await;
+                *unknown
+                    .insert(found.map_err(|error| self.explain(error, &S3Request::object(Method::Head, bucket, key)))?)
+            }
+        };
+        is_distinct
+            .then_some(())
+            .ok_or_else(|| remote_errors::ambiguous_key(&self.name, bucket, key))
+    }
+
+    fn explain(&self, error: RemoteError, call: &S3Request<'_>) -> Error {
+        let origin = &self.client.connection.origin;
+        match error {
+            RemoteError::Unsendable => Error::usage(
+                format!("{}: {error}", call.key.unwrap_or(&self.name)),
+                "check the key, the metadata and the remote's region for unusual characters",
+            ),
+            RemoteError::NoAnswer {
+                cause,
+                may_have_arrived,
+            } => remote_errors::of_connection(&self.name, origin, &cause, may_have_arrived && call.writes()),
+            RemoteError::Refused(refusal) => from_refusal(&refusal, origin, call, Some(&self.name)),
+        }
+    }
+}
 
 impl S3Client {
-    /// A client for another store. The two builders must be alike, and say which certificates to trust.
+    /// A client for another store. The first builder says which certificates to trust; the second is not used.
     pub fn for_remote(
         name: &str,
         url: Url,
         credentials: Credentials,
-        [for_reads, for_long_bodies]: [ClientBuilder; 2],
+        [builder, _]: [ClientBuilder; 2],
     ) -> Result<Self, Error> {
-        let build = |builder: ClientBuilder| {
-            let built = builder.http1_only().connect_timeout(CONNECT_TIMEOUT).build();
-            built.map_err(|error| tls_failed(&error, "install the system's CA certificates, or give the remote a CA"))
+        let connection = RemoteConnection::new(builder, url.as_str(), RemoteOptions::default())
+            .map_err(|error| tls_failed(&error, "install the system's CA certificates, or give the remote a CA"))?;
+        let Credentials {
+            key_id,
+            secret,
+            session_token,
+            region,
+        } = credentials;
+        let session_token = session_token.filter(|token| !token.is_empty());
+        let key = StoreKey {
+            key_id,
+            secret,
+            session_token,
+            region,
         };
-        Ok(Self {
-            http: build(for_reads.read_timeout(READ_TIMEOUT))?,
-            http_without_timeout: build(for_long_bodies)?,
-            endpoints: vec![url],
+        Ok(Self::over(name, RemoteClient::new(connection, key), |_| ()))
+    }
+
+    /// For the command line. `on_warning` is told if a copy is less protected than its source.
+    #[doc(hidden)]
+    pub fn over(name: &str, client: RemoteClient, on_warning: fn(&str)) -> Self {
+        Self {
+            http: client.connection.http.clone(),
+            http_without_timeout: client.connection.http.clone(),
+            endpoints: Vec::new(),
             current: AtomicUsize::new(0),
-            credentials,
+            credentials: Credentials::new("", ""),
             conditions: Vec::new(),
-            remote: Some(name.to_owned()),
-        })
+            remote: Some(NamedRemote {
+                name: name.to_owned(),
+                client,
+                on_warning,
+                probed: Arc::default(),
+            }),
+        }
+    }
+
+    /// Fails with [`AMBIGUOUS_KEY`](super::AMBIGUOUS_KEY) if a remote takes this key for another.
+    pub(crate) async fn require_distinct(&self, uri: &HfUri) -> Result<(), Error> {
+        match &self.remote {
+            Some(remote) => remote.require_distinct(&uri.bucket, &uri.key).await,
+            None => Ok(()),
+        }
+    }
+
+    pub(crate) fn on_warning(&self) -> Option<fn(&str)> {
+        Some(self.remote.as_ref()?.on_warning)
     }
 
     /// The name of the remote. `None` for a client of the cluster.
     pub fn remote(&self) -> Option<&str> {
-        self.remote.as_deref()
+        Some(&self.remote.as_ref()?.name)
     }
 
     /// How a user writes this place: `hf://BUCKET/KEY`, or `REMOTE:BUCKET/KEY`.
     pub fn name_of(&self, uri: &HfUri) -> String {
-        match &self.remote {
+        match self.remote() {
             Some(remote) => uri.to_string().replacen("hf://", &format!("{remote}:"), 1),
             None => uri.to_string(),
         }
@@ -69,21 +169,9 @@ impl S3Client {
         if self.remote.is_some() { "md5" } else { "crc64nvme" }
     }
 
-    pub(super) async fn refusal(&self, response: Response, call: &S3Request<'_>, may_have_happened: bool) -> Error {
-        from_response(response, call, may_have_happened, self.remote()).await
-    }
-
-    pub(super) fn no_answer(&self, error: &ConnectError, may_have_happened: bool) -> Error {
-        let mut failure = error.failure(&self.endpoints, may_have_happened);
-        if let Some(remote) = &self.remote {
-            (failure.message, failure.advice) = remote_errors::of_connection(remote, &self.endpoints[0], error);
-        }
-        failure
-    }
-
     /// Replaces advice about the cluster, if the failure is that of a remote.
     pub(crate) fn blame(&self, failure: Error) -> Error {
-        match &self.remote {
+        match self.remote() {
             Some(remote) => failure.with_advice(format!("check the remote {remote} and its log, and try again")),
             None => failure,
         }

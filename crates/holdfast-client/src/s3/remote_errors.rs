@@ -2,35 +2,25 @@
 //!
 //! The codes and messages are those of AWS, MinIO, Garage and SeaweedFS.
 
-use reqwest::Url;
+use holdfast_remote::StoreRefusal;
 
-use crate::connection::connect_error::{ConnectError, scheme_problem};
-use crate::error::{Error, ErrorKind};
+use crate::connection::connect_error::scheme_problem;
+use crate::error::{Changes, Error, ErrorKind};
 use crate::s3::S3Request;
 
 /// The [`Error::code`] of a remote that refuses the region of a signature.
 pub const WRONG_REGION: &str = "AuthorizationQueryParametersError";
 
+/// The [`Error::code`] of a write that was not sent, because the remote may take its key for another.
+pub const AMBIGUOUS_KEY: &str = "AmbiguousKey";
+
 const USE_S3_PORT: &str = "give `holdfast remote set` the URL of the store's S3 port; MinIO's is 9000 by default";
 
-/// An answer that is no success.
-#[derive(Clone, Copy)]
-pub(super) struct ErrorAnswer<'a> {
-    pub status: u16,
-    pub code: &'a str,
-    /// The store's message after a colon, or nothing.
-    pub reason: &'a str,
-    /// The region that the store expects, if it says so.
-    pub region: Option<&'a str>,
-    pub body: &'a str,
-}
-
 /// Why a remote has not answered.
-pub(super) fn of_connection(remote: &str, url: &Url, error: &ConnectError) -> (String, String) {
-    let cause = error.cause();
+pub(super) fn of_connection(remote: &str, origin: &str, cause: &str, may_have_happened: bool) -> Error {
     let (what, advice) = if cause.contains("InvalidContentType") {
         ("speaks plain HTTP, not TLS", "begin its URL with http://")
-    } else if scheme_problem(&cause).is_some() {
+    } else if scheme_problem(cause).is_some() {
         ("speaks TLS, not plain HTTP", "begin its URL with https://")
     } else if cause.contains("certificate") {
         (
@@ -43,32 +33,37 @@ pub(super) fn of_connection(remote: &str, url: &Url, error: &ConnectError) -> (S
             "check that the store runs, and that this machine reaches its URL",
         )
     };
-    let origin = url.origin().ascii_serialization();
-    (
-        format!("the remote {remote} at {origin} {what} ({cause})"),
-        advice.to_owned(),
+    let changes = if may_have_happened {
+        Changes::Unknown
+    } else {
+        Changes::None
+    };
+    Error::new(format!("the remote {remote} at {origin} {what} ({cause})"), advice)
+        .kind(ErrorKind::Unavailable)
+        .changes(changes)
+}
+
+pub(super) fn ambiguous_key(remote: &str, bucket: &str, key: &str) -> Error {
+    Error::new(
+        format!("{remote}:{bucket} would take `{key}` for another key"),
+        "exclude it, or give it a name without a backslash and without a leading or double slash",
     )
+    .with_code(AMBIGUOUS_KEY)
 }
 
 /// The error code of an answer, in the words of AWS. Garage refuses a wrong key with `AccessDenied`.
-pub(super) fn aws_code<'a>(code: &'a str, body: &str) -> &'a str {
+pub(super) fn aws_code<'a>(code: &'a str, message: &str) -> &'a str {
     match code {
-        "AccessDenied" if body.contains("Forbidden: Invalid signature") => "SignatureDoesNotMatch",
-        "AccessDenied" if body.contains("Forbidden: No such key") => "InvalidAccessKeyId",
+        "AccessDenied" if message.contains("Forbidden: Invalid signature") => "SignatureDoesNotMatch",
+        "AccessDenied" if message.contains("Forbidden: No such key") => "InvalidAccessKeyId",
         "AuthorizationHeaderMalformed" | "InvalidRegion" => WRONG_REGION,
         code => code,
     }
 }
 
-/// Why a remote has refused a request.
-pub(super) fn of_answer(remote: &str, answer: &ErrorAnswer<'_>, call: &S3Request<'_>) -> Error {
-    let ErrorAnswer {
-        status,
-        code,
-        reason,
-        region,
-        body,
-    } = *answer;
+/// Why a remote has refused a request. `reason` is its message after a colon, or nothing.
+pub(super) fn of_answer(remote: &str, refusal: &StoreRefusal, code: &str, reason: &str, call: &S3Request<'_>) -> Error {
+    let (status, body) = (refusal.status.as_u16(), String::from_utf8_lossy(&refusal.body));
     let at = match (call.bucket, call.key) {
         (Some(bucket), Some(key)) => format!("{remote}:{bucket}/{key}"),
         (Some(bucket), None) => format!("{remote}:{bucket}"),
@@ -92,12 +87,20 @@ pub(super) fn of_answer(remote: &str, answer: &ErrorAnswer<'_>, call: &S3Request
             "refuses the signature: the secret is wrong, or a proxy changes the requests",
             "give the right secret with `holdfast remote set --secret-key-file`",
         ),
-        WRONG_REGION | "PermanentRedirect" => Error::usage(
-            format!("the region or the URL is wrong for {at}{reason}"),
-            format!(
-                "set the remote with `holdfast remote set --region {}`",
-                region.filter(|region| !region.is_empty()).unwrap_or("REGION")
-            ),
+        "ExpiredToken" | "InvalidToken" => denied(
+            "refuses the session token, which may have expired",
+            "give a new temporary key with `holdfast remote set --session-token-file`",
+        ),
+        _ if refusal.region.is_some() || matches!(code, WRONG_REGION | "PermanentRedirect") => {
+            wrong_region(&at, refusal.region.as_deref(), reason)
+        }
+        _ if refusal.is_about_tags() && call.writes() => Error::new(
+            format!("the remote {remote} stores no tags{reason}"),
+            "to copy objects without their tags, repeat `holdfast remote set` with --no-tags",
+        ),
+        "InvalidObjectState" => Error::new(
+            format!("{at} is archived{reason}"),
+            "restore it in that store, for example with `aws s3api restore-object`, and try again",
         ),
         "AccessDenied" => Error::new(
             format!("access to {at} was denied{reason}"),
@@ -116,7 +119,7 @@ pub(super) fn of_answer(remote: &str, answer: &ErrorAnswer<'_>, call: &S3Request
         "PreconditionFailed" if !call.writes() => {
             Error::new(format!("{at} has changed while it was read"), "try again")
         }
-        _ if status == 429 || (status >= 500 && status != 501) => Error::new(
+        _ if refusal.class().is_retryable() || (status >= 500 && status != 501) => Error::new(
             format!("{at} cannot be served now: status {status}{reason}"),
             "check the health and the log of that store, and try again",
         )
@@ -126,6 +129,21 @@ pub(super) fn of_answer(remote: &str, answer: &ErrorAnswer<'_>, call: &S3Request
             "see the documentation and the log of that store",
         ),
     }
+}
+
+fn wrong_region(at: &str, region: Option<&str>, reason: &str) -> Error {
+    let reason = region.map_or_else(
+        || reason.to_owned(),
+        |region| format!(", which is in the region {region}"),
+    );
+    Error::usage(
+        format!("the region or the URL is wrong for {at}{reason}"),
+        format!(
+            "set a remote with that region's URL and `holdfast remote set --region {}`; each region needs its own \
+             remote, whose buckets `holdfast import --bucket` chooses",
+            region.unwrap_or("REGION")
+        ),
+    )
 }
 
 pub(super) fn not_s3(remote: &str) -> Error {

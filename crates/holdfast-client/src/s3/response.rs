@@ -1,15 +1,16 @@
 //! Explains S3 errors: what happened, what to do, and whether anything changed.
-//!
-//! It also reads the few XML documents that rusty-s3 does not: errors and the list of buckets. They
-//! are flat, so finding elements by name is enough.
 
+use holdfast_remote::StoreRefusal;
+use holdfast_s3::encoding::headers::value;
 use holdfast_s3::encoding::time::parse_http_date;
+use holdfast_s3::encoding::xml::{self, Element};
+use http::{HeaderMap, StatusCode};
 use jiff::Timestamp;
 use reqwest::Response;
 
 use crate::error::{Changes, Error, ErrorKind};
 use crate::s3::S3Request;
-use crate::s3::remote_errors::{self, ErrorAnswer};
+use crate::s3::remote_errors;
 use crate::shell_quote::quote;
 
 /// The REST port answers a request for S3 with this header, which has the URL of the S3 port.
@@ -29,45 +30,34 @@ pub fn is_retryable(response: &Response) -> bool {
     matches!(response.status().as_u16(), 429 | 500 | 502 | 503 | 504)
 }
 
-/// Explains a response that is not a success.
-pub async fn from_response(
-    response: Response,
-    call: &S3Request<'_>,
-    may_have_happened: bool,
-    remote: Option<&str>,
-) -> Error {
-    if let Some(endpoint) = header(&response, S3_ENDPOINT_HEADER) {
+/// Explains a response of the cluster that is not a success.
+pub async fn from_response(mut response: Response, call: &S3Request<'_>, may_have_happened: bool) -> Error {
+    let body = read_error_body(&mut response).await;
+    let mut refusal = StoreRefusal::new(response.status(), std::mem::take(response.headers_mut()), body.into());
+    refusal.is_of_retry = may_have_happened;
+    from_refusal(&refusal, response.url().authority(), call, None)
+}
+
+pub fn from_refusal(refusal: &StoreRefusal, server: &str, call: &S3Request<'_>, remote: Option<&str>) -> Error {
+    if let Some(endpoint) = value(&refusal.headers, S3_ENDPOINT_HEADER) {
         return Error::usage(
-            format!(
-                "{} is the port for REST and the console, not for S3",
-                response.url().authority()
-            ),
+            format!("{server} is the port for REST and the console, not for S3"),
             match remote {
                 Some(_) => format!("give the remote the URL {endpoint}"),
                 None => format!("set --endpoint or HOLDFAST_ENDPOINT to {endpoint}"),
             },
         );
     }
-    let wrong_clock = wrong_clock(&response);
-    let is_deleted = response.status() == 404 && response.headers().contains_key("x-amz-delete-marker");
-    let status = response.status().as_u16();
-    let body = read_error_body(response).await;
-    let code = element(&body, "Code").unwrap_or_else(|| status_code(status).to_owned());
-    let message = element(&body, "Message").unwrap_or_default();
-    let code = remote.map_or(code.as_str(), |_| remote_errors::aws_code(&code, &body));
+    let wrong_clock = clock_skew(refusal.status, &refusal.headers);
+    let (status, message) = (refusal.status.as_u16(), &refusal.message);
+    let is_deleted = status == 404 && refusal.headers.contains_key("x-amz-delete-marker");
+    let code = match refusal.code.as_str() {
+        "" => status_code(status),
+        code => remote.map_or(code, |_| remote_errors::aws_code(code, message)),
+    };
     let explain = || match remote {
-        Some(remote) => {
-            let (reason, region) = (reason_suffix(&message), element(&body, "Region"));
-            let answer = ErrorAnswer {
-                status,
-                code,
-                reason: &reason,
-                region: region.as_deref(),
-                body: &body,
-            };
-            remote_errors::of_answer(remote, &answer, call)
-        }
-        None => failure_for(code, &message, call),
+        Some(remote) => remote_errors::of_answer(remote, refusal, code, &reason_suffix(message), call),
+        None => failure_for(code, message, call),
     };
     let failure = match wrong_clock {
         // The code of a refusal for clock skew may be `AccessDenied`, which callers take for a missing right.
@@ -80,7 +70,7 @@ pub async fn from_response(
     }
     // With a 5xx, some nodes may have stored the write. A failed condition holds for all attempts.
     let is_unknown = status >= 500 && !message.to_ascii_lowercase().contains("nothing was changed");
-    if call.writes() && (may_have_happened || is_unknown) && code != "NotImplemented" && status != 412 {
+    if call.writes() && (refusal.is_of_retry || is_unknown) && code != "NotImplemented" && status != 412 {
         return failure.changes(Changes::Unknown);
     }
     failure
@@ -89,10 +79,14 @@ pub async fn from_response(
 /// Reports clock skew if that is why a signature was refused. The error code does not show skew: a URL that was
 /// signed in the past has merely expired, and a response to HEAD has no code.
 pub fn wrong_clock(response: &Response) -> Option<Error> {
-    let theirs_s = parse_http_date(header(response, "date")?)?;
+    clock_skew(response.status(), response.headers())
+}
+
+fn clock_skew(status: StatusCode, headers: &HeaderMap) -> Option<Error> {
+    let theirs_s = parse_http_date(&value(headers, "date")?)?;
     let ours_s = u64::try_from(Timestamp::now().as_second()).unwrap_or_default();
     let skew_s = ours_s.abs_diff(theirs_s);
-    (response.status() == 403 && skew_s > SKEW_S_MAX).then(|| {
+    (status == 403 && skew_s > SKEW_S_MAX).then(|| {
         let (minutes, side) = (
             (skew_s + 30) / 60,
             if ours_s < theirs_s { "behind" } else { "ahead of" },
@@ -122,11 +116,13 @@ pub async fn body_text(response: Response, what: &str) -> Result<String, Error> 
 
 /// S3 may answer 200 and put an error into the document.
 pub fn check_document(document: &str, what: &str) -> Result<(), Error> {
-    let Some(code) = element(document, "Code") else {
+    let cut_off = || unreadable("the write", "it is not an S3 document").changes(Changes::Unknown);
+    let document = xml::parse_any(document.as_bytes()).ok_or_else(cut_off)?;
+    let Some(code) = document.child_text("Code") else {
         return Ok(());
     };
-    let message = element(document, "Message").unwrap_or_default();
-    Err(Error::new(format!("{what}: {code}: {message}"), "run the command again").with_code(&code))
+    let message = document.child_text("Message").unwrap_or_default();
+    Err(Error::new(format!("{what}: {code}: {message}"), "run the command again").with_code(code))
 }
 
 pub fn unreadable(what: &str, why: impl std::fmt::Display) -> Error {
@@ -136,38 +132,21 @@ pub fn unreadable(what: &str, why: impl std::fmt::Display) -> Error {
     )
 }
 
-/// The unescaped text of the first element with this name.
-pub fn element(xml: &str, name: &str) -> Option<String> {
-    elements(xml, name).next()
+/// The text of the root's first child with this name.
+pub fn element(document: &str, name: &str) -> Option<String> {
+    xml::parse_any(document.as_bytes())?.child_text(name).map(str::to_owned)
 }
 
-/// The unescaped texts of all elements with this name, which must not be nested.
-pub fn elements<'a>(xml: &'a str, name: &str) -> impl Iterator<Item = String> + 'a {
-    let open = format!("<{name}>");
-    let close = format!("</{name}>");
-    let mut rest = xml;
-    std::iter::from_fn(move || {
-        let from = rest.find(&open)? + open.len();
-        let to = from + rest[from..].find(&close)?;
-        let text = unescape(&rest[from..to]);
-        rest = &rest[to..];
-        Some(text)
-    })
+/// Reads an answer whose root has this name, in any namespace.
+pub async fn document(response: Response, root: &str, what: &str) -> Result<Element, Error> {
+    let body = response
+        .bytes()
+        .await
+        .map_err(|error| unreadable(what, error.without_url()))?;
+    xml::parse(&body, root).map_err(|_| unreadable(what, "it is not an S3 document"))
 }
 
-fn unescape(text: &str) -> String {
-    // `&amp;` comes last. Otherwise `&amp;lt;` would become `<`.
-    text.replace("&lt;", "<")
-        .replace("&gt;", ">")
-        .replace("&quot;", "\"")
-        .replace("&apos;", "'")
-        // Stores that are written in Go escape quotes by number.
-        .replace("&#34;", "\"")
-        .replace("&#39;", "'")
-        .replace("&amp;", "&")
-}
-
-async fn read_error_body(mut response: Response) -> String {
+async fn read_error_body(response: &mut Response) -> Vec<u8> {
     let mut body = Vec::new();
     while let Ok(Some(bytes)) = response.chunk().await {
         body.extend_from_slice(&bytes);
@@ -175,7 +154,7 @@ async fn read_error_body(mut response: Response) -> String {
             break;
         }
     }
-    String::from_utf8_lossy(&body).into_owned()
+    body
 }
 
 /// Whether a HEAD was answered with 400, as it is for an object with a customer's key (SSE-C).
@@ -368,8 +347,8 @@ mod tests {
 
     #[test]
     fn elements_are_found_and_unescaped() {
-        let xml = "<R><Name>a&amp;lt;b</Name><Other/><Name>c</Name><Name>cut off";
-        assert_eq!(elements(xml, "Name").collect::<Vec<_>>(), ["a&lt;b", "c"]);
+        let xml = "<R><Name>a&amp;lt;b</Name><Other/><Name>c</Name></R>";
+        assert_eq!(element(xml, "Name").unwrap(), "a&lt;b");
         assert_eq!(element(xml, "Code"), None);
     }
 

@@ -169,7 +169,12 @@ async fn receive<W: AsyncWrite + Unpin>(
             }
         };
         resumes += 1;
-        let Some(etag) = expected.etag.as_deref().filter(|_| resumes <= RESUMES_MAX) else {
+        // The client of a remote has already resumed as far as it could.
+        let Some(etag) = expected
+            .etag
+            .as_deref()
+            .filter(|_| resumes <= RESUMES_MAX && s3.remote().is_none())
+        else {
             return Err(s3.blame(
                 Error::new(
                     format!("the download of {name} broke off after {written} bytes: {cause}"),

@@ -4,6 +4,7 @@
 
 mod direct;
 mod download;
+mod encryption;
 mod etag_check;
 pub mod mtime;
 mod output_target;

@@ -3,7 +3,8 @@
 //! **Invariant**: the upload is completed only after the whole body has passed its check. So a failed copy leaves
 //! the target as it was.
 //!
-//! The copy has the parts of its source, and so its ETag, unless they are too large for memory.
+//! The copy has the parts of its source, and so its ETag, unless they are too large for memory, or are unequal and go
+//! to a remote.
 
 use std::io;
 use std::pin::Pin;
@@ -12,18 +13,20 @@ use std::task::{Context, Poll};
 
 use holdfast_s3::encoding::url::encode_component;
 use holdfast_s3::limits::PART_BYTES_MIN;
+use holdfast_s3::model::encryption::SSE_HEADER;
 use holdfast_s3::model::tags;
+use holdfast_s3::remote::tags_of;
 use reqwest::Response;
 use tokio::io::{AsyncRead, AsyncReadExt, ReadBuf};
 
 use crate::error::{Error, ErrorKind};
-use crate::s3::response::{element, unreadable};
+use crate::s3::response::unreadable;
 use crate::s3::{Method, S3Client, S3Request};
-use crate::transfer::download;
 use crate::transfer::etag_check::EtagCheck;
 use crate::transfer::progress::Progress;
 use crate::transfer::stats::TransferStats;
-use crate::transfer::upload::{PartLengths, Uploader};
+use crate::transfer::upload::{CreationHeaders, PartLengths, Uploader, part_bytes};
+use crate::transfer::{download, encryption};
 use crate::uri::HfUri;
 
 /// Limits the memory of a request. The parts of the aws cli, mc and rclone are shorter by default.
@@ -46,19 +49,34 @@ pub(super) async fn copy(
     to: &HfUri,
     content_type: Option<&str>,
 ) -> Result<TransferStats, Error> {
+    let target = &uploader.s3;
+    target.require_distinct(to).await?;
     let response = download::open(source, from, None).await?;
     let mut headers = kept_headers(source, from, &response).await?;
     if let Some(content_type) = content_type {
         headers.retain(|(name, _)| name != "content-type");
         headers.push(("content-type".to_owned(), content_type.to_owned()));
     }
+    let is_encrypted = response.headers().contains_key(SSE_HEADER);
+    let encryptions = encryption::choices(&response, target, &to.bucket).await;
+    let about = CreationHeaders {
+        fixed: &headers,
+        encryptions: &encryptions,
+    };
     let size = response.content_length();
     uploader.progress.expect(size);
     let check = EtagCheck::of(source, from, &response).await;
     let parts = check
         .as_ref()
         .zip(size)
-        .and_then(|(check, size)| same_parts(&check.parts, size));
+        .and_then(|(check, size)| same_parts(&check.parts, size))
+        .map(|parts| {
+            if target.remote().is_some() {
+                equal_parts(parts)
+            } else {
+                parts
+            }
+        });
     let lengths = PartLengths {
         size,
         given: parts.unwrap_or_default(),
@@ -74,12 +92,33 @@ pub(super) async fn copy(
     };
     let writing = async move {
         let mut body = reader.chain(EndIfChecked(is_checked));
-        uploader.upload_with(&mut body, &lengths, to, &headers).await
+        uploader.upload_with(&mut body, &lengths, to, about).await
     };
-    match futures_util::future::join(reading, writing).await {
+    let stats = match futures_util::future::join(reading, writing).await {
         (Err(error), _) if error.kind != ErrorKind::OutputClosed => Err(error),
         (read, written) => written.and(read),
+    }?;
+    if is_encrypted {
+        encryption::warn_unless_encrypted(source, from, target, to).await;
     }
+    Ok(stats)
+}
+
+/// R2 completes an upload only if its parts are equal, apart from a shorter last one. Other parts are cut anew, and into
+/// another number, by which `sync` knows that the two ETags cannot be compared.
+fn equal_parts(parts: Vec<u64>) -> Vec<u64> {
+    let [first, middle @ .., last] = &parts[..] else {
+        return parts;
+    };
+    if last <= first && middle.iter().all(|bytes| bytes == first) {
+        return parts;
+    }
+    let size: u64 = parts.iter().sum();
+    let mut bytes = part_bytes(0, Some(size));
+    if size.div_ceil(bytes) == parts.len() as u64 {
+        bytes *= 2;
+    }
+    (0..size.div_ceil(bytes)).map(|_| bytes).collect()
 }
 
 /// The lengths that give a copy the ETag of its source. `None` if they cannot be used.
@@ -116,20 +155,18 @@ pub(super) async fn kept_headers(
         .is_some_and(|count| count != "0")
     {
         let call = S3Request::version(Method::Get, from)?.query("tagging", "");
-        let document = source.send(call).await?.text().await;
-        let document = document.map_err(|error| source.blame(unreadable("the tags", error.without_url())))?;
-        kept.push((tags::REQUEST_HEADER.to_owned(), tags_header(&document)));
+        let document = source.send(call).await?.bytes().await;
+        let header = document.ok().and_then(|document| tags_header(&document));
+        let header = header.ok_or_else(|| source.blame(unreadable("the tags", "it is not an S3 document")))?;
+        kept.push((tags::REQUEST_HEADER.to_owned(), header));
     }
     Ok(kept)
 }
 
 /// Turns the answer to `GetObjectTagging` into the value of `x-amz-tagging`.
-fn tags_header(document: &str) -> String {
-    let pairs = document.split("<Tag>").skip(1).map(|tag| {
-        let field = |name| encode_component(&element(tag, name).unwrap_or_default()).into_owned();
-        format!("{}={}", field("Key"), field("Value"))
-    });
-    pairs.collect::<Vec<_>>().join("&")
+fn tags_header(document: &[u8]) -> Option<String> {
+    let pair = |(name, value): (&String, &String)| format!("{}={}", encode_component(name), encode_component(value));
+    Some(Vec::from_iter(tags_of(document).ok()?.0.iter().map(pair)).join("&"))
 }
 
 /// Follows the body in the pipe. It turns the end of a body that is cut off or damaged into an error.
@@ -162,8 +199,17 @@ mod tests {
     }
 
     #[test]
+    fn unequal_parts_become_another_number_of_equal_ones() {
+        let cut = |mib: &[u64]| equal_parts(mib.iter().map(|mib| mib << 20).collect());
+        assert_eq!(cut(&[5, 5, 1]), [5 << 20, 5 << 20, 1 << 20]);
+        assert_eq!(cut(&[5, 6, 1]), [8 << 20; 2]);
+        assert_eq!(cut(&[5, 6]), [16 << 20]);
+    }
+
+    #[test]
     fn tags_are_unescaped_once_and_may_be_empty() {
-        let document = "<TagSet><Tag><Key>a b</Key><Value/></Tag><Tag><Key>c</Key><Value>&amp;lt;=&#39;</Value></Tag>";
-        assert_eq!(tags_header(document), "a%20b=&c=%26lt%3B%3D%27");
+        let document = b"<Tagging><TagSet><Tag><Key>a b</Key><Value/></Tag>\
+            <Tag><Key>c</Key><Value>&amp;lt;=&#39;</Value></Tag></TagSet></Tagging>";
+        assert_eq!(tags_header(document).unwrap(), "a%20b=&c=%26lt%3B%3D%27");
     }
 }

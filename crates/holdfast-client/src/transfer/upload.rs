@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use holdfast_s3::configuration::quota::SIZE_HEADER;
-use rusty_s3::actions::CreateMultipartUpload;
+use reqwest::Response;
 use tokio::io::{AsyncRead, AsyncReadExt};
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
@@ -18,6 +18,7 @@ use crate::checksum::CRC_HEADER;
 use crate::error::{Changes, Error};
 use crate::s3::response::{body_text, check_document, element, etag_of, unreadable};
 use crate::s3::{Method, S3Client, S3Request};
+use crate::transfer::encryption::{self, EncryptionHeaders};
 use crate::transfer::mtime;
 use crate::transfer::progress::Progress;
 use crate::uri::HfUri;
@@ -47,6 +48,35 @@ impl ObjectMetadata<'_> {
         let headers = [("content-type", self.content_type), (mtime::HEADER, mtime)].into_iter();
         let given = headers.filter_map(|(name, value)| Some((name.to_owned(), value?.to_owned())));
         given.collect()
+    }
+}
+
+/// The headers of the request that creates an object.
+#[derive(Clone, Copy)]
+pub(super) struct CreationHeaders<'a> {
+    pub(super) fixed: &'a [(String, String)],
+    /// These are tried in turn. If the store refuses all, it is asked for none.
+    pub(super) encryptions: &'a [EncryptionHeaders],
+}
+
+impl<'a> CreationHeaders<'a> {
+    const fn only(fixed: &'a [(String, String)]) -> Self {
+        Self {
+            fixed,
+            encryptions: &[],
+        }
+    }
+
+    async fn send<'r>(self, s3: &S3Client, request: impl Fn() -> S3Request<'r>) -> Result<Response, Error> {
+        for headers in self.encryptions {
+            let mut call = request();
+            call.headers.extend_from_slice(headers);
+            match s3.send_with(call, self.fixed).await {
+                Err(error) if encryption::is_refused(&error) => {}
+                outcome => return outcome,
+            }
+        }
+        s3.send_with(request(), self.fixed).await
     }
 }
 
@@ -86,7 +116,8 @@ impl Uploader {
             size,
             given: Vec::new(),
         };
-        self.upload_with(source, &lengths, to, &about.headers()).await
+        self.upload_with(source, &lengths, to, CreationHeaders::only(&about.headers()))
+            .await
     }
 
     /// Like [`Self::upload`], with any headers for the object.
@@ -95,7 +126,7 @@ impl Uploader {
         source: &mut R,
         lengths: &PartLengths,
         to: &HfUri,
-        about: &[(String, String)],
+        about: CreationHeaders<'_>,
     ) -> Result<UploadedObject, Error> {
         let slot = self.acquire_slot().await;
         let first = read_part(source, lengths.of_part(0))
@@ -124,10 +155,14 @@ impl Uploader {
         }
     }
 
-    async fn put_whole(&self, body: Bytes, to: &HfUri, about: &[(String, String)]) -> Result<UploadedObject, Error> {
+    async fn put_whole(&self, body: Bytes, to: &HfUri, about: CreationHeaders<'_>) -> Result<UploadedObject, Error> {
         let bytes = body.len() as u64;
-        let call = S3Request::object(Method::Put, &to.bucket, to.object()?);
-        let response = self.s3.send_with(self.s3.with_checked_body(call, body), about).await?;
+        let key = to.object()?;
+        let call = || {
+            self.s3
+                .with_checked_body(S3Request::object(Method::Put, &to.bucket, key), body.clone())
+        };
+        let response = about.send(&self.s3, call).await?;
         self.progress.advance(bytes);
         Ok(UploadedObject {
             bytes,
@@ -141,10 +176,10 @@ impl Uploader {
         source: &mut R,
         lengths: &PartLengths,
         to: &HfUri,
-        about: &[(String, String)],
+        about: CreationHeaders<'_>,
         slot: tokio::sync::OwnedSemaphorePermit,
     ) -> Result<UploadedObject, Error> {
-        let id = self.begin_with(to, about, lengths.size).await?;
+        let id = self.create_upload(to, about, lengths.size).await?;
         let done = self.send_parts(first, source, lengths, to, &id, slot).await;
         let failure = match done {
             Ok((etags, bytes)) => match self.complete(to, &id, &etags, None).await {
@@ -171,17 +206,24 @@ impl Uploader {
         about: &[(String, String)],
         size: Option<u64>,
     ) -> Result<String, Error> {
-        let mut call = S3Request::object(Method::Post, &to.bucket, to.object()?).query("uploads", "");
-        if self.s3.remote().is_none() {
-            call = call
-                .header("x-amz-checksum-algorithm", "CRC64NVME")
-                .header("x-amz-checksum-type", "FULL_OBJECT");
-            call.headers.extend(size.map(|size| (SIZE_HEADER, size.to_string())));
-        }
-        let text = body_text(self.s3.send_with(call, about).await?, "the beginning of the upload").await?;
-        let created = CreateMultipartUpload::parse_response(&text)
-            .map_err(|error| self.s3.blame(unreadable("the beginning of the upload", error)))?;
-        Ok(created.upload_id().to_owned())
+        self.create_upload(to, CreationHeaders::only(about), size).await
+    }
+
+    async fn create_upload(&self, to: &HfUri, about: CreationHeaders<'_>, size: Option<u64>) -> Result<String, Error> {
+        let key = to.object()?;
+        let call = || {
+            let mut call = S3Request::object(Method::Post, &to.bucket, key).query("uploads", "");
+            if self.s3.remote().is_none() {
+                call = call
+                    .header("x-amz-checksum-algorithm", "CRC64NVME")
+                    .header("x-amz-checksum-type", "FULL_OBJECT");
+                call.headers.extend(size.map(|size| (SIZE_HEADER, size.to_string())));
+            }
+            call
+        };
+        let what = "the beginning of the upload";
+        let text = body_text(about.send(&self.s3, call).await?, what).await?;
+        element(&text, "UploadId").ok_or_else(|| self.s3.blame(unreadable(what, "it has no UploadId")))
     }
 
     async fn send_parts<R: AsyncRead + Unpin>(

@@ -8,6 +8,7 @@
 use holdfast_core::registry::bucket_setting_name;
 use holdfast_core::types::ids::BucketId;
 use holdfast_core::wire::request::ReadFault;
+use holdfast_s3::remote::RemoteOptions;
 use holdfast_s3::signature::sign::RequestSigner;
 
 use super::ClusterClient;
@@ -34,6 +35,7 @@ pub struct RemoteAddress {
     pub key_id: String,
     /// The only authority to trust, in PEM.
     pub ca: Option<String>,
+    pub options: RemoteOptions,
 }
 
 /// Another S3 store and the key to it.
@@ -41,6 +43,8 @@ pub struct RemoteAddress {
 pub struct Remote {
     pub address: RemoteAddress,
     pub secret: String,
+    /// Only a temporary key has one.
+    pub session_token: Option<String>,
 }
 
 /// The bucket of a remote that fills a bucket here.
@@ -51,16 +55,21 @@ pub struct BucketSource {
 }
 
 impl RemoteAddress {
+    /// The options precede the URL. Release 0.3.0 then finds no URL, so it cannot send a request that ignores them.
     #[must_use]
     pub fn encode(&self) -> String {
-        [&self.url, &self.region, &self.key_id, self.ca.as_deref().unwrap_or("")].join("\n")
+        let url = self.options.encode() + &self.url;
+        [&url, &self.region, &self.key_id, self.ca.as_deref().unwrap_or("")].join("\n")
     }
 
     pub fn decode(stored: &str) -> Result<Self, ReadFault> {
         let mut lines = stored.splitn(4, '\n');
         let mut line = || lines.next().map(str::to_owned).ok_or(ReadFault::Damaged);
+        let first = line()?;
+        let (options, url) = first.rsplit_once(' ').unwrap_or(("", &first));
         Ok(Self {
-            url: line()?,
+            options: RemoteOptions::decode(options).ok_or(ReadFault::Damaged)?,
+            url: url.to_owned(),
             region: line()?,
             key_id: line()?,
             ca: Some(line()?).filter(|ca| !ca.is_empty()),
@@ -71,12 +80,17 @@ impl RemoteAddress {
 impl Remote {
     #[must_use]
     pub fn encode(&self) -> String {
-        format!("{}\n{}", self.secret, self.address.encode())
+        let token = String::from_iter(self.session_token.iter().flat_map(|token| ["\t", token]));
+        format!("{}{token}\n{}", self.secret, self.address.encode())
     }
 
     pub fn decode(stored: &str) -> Result<Self, ReadFault> {
         let (secret, address) = stored.split_once('\n').ok_or(ReadFault::Damaged)?;
+        let (secret, token) = secret
+            .split_once('\t')
+            .map_or((secret, None), |(secret, token)| (secret, Some(token)));
         Ok(Self {
+            session_token: token.map(str::to_owned),
             address: RemoteAddress::decode(address)?,
             secret: secret.to_owned(),
         })
@@ -91,7 +105,8 @@ impl Remote {
             region: &self.address.region,
             now_s,
         };
-        signer.sign_read(&self.address.url, bucket, read)
+        let RemoteAddress { url, options, .. } = &self.address;
+        signer.sign_read(url, bucket, options.virtual_hosts, self.session_token.as_deref(), read)
     }
 }
 

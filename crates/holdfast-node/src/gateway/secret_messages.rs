@@ -125,6 +125,9 @@ pub(crate) fn encode_answer(number: u64, answer: &SecretAnswer) -> Vec<u8> {
             out.push(3);
             put_bytes(&mut out, signature.date.as_bytes());
             put_bytes(&mut out, signature.authorization.as_bytes());
+            if let Some(token) = &signature.session_token {
+                put_bytes(&mut out, token.as_bytes());
+            }
         }
     }
     out
@@ -139,7 +142,17 @@ pub(super) fn decode_answer(head: &[u8]) -> Result<(u64, SecretAnswer), Malforme
         2 => Ok((number, SecretAnswer::DayKey(fields.array()?))),
         3 => {
             let (date, authorization) = (fields.text(NAME_BYTES_MAX)?, fields.text(SIGNED_BYTES_MAX)?);
-            Ok((number, SecretAnswer::Signed(ReadSignature { date, authorization })))
+            let session_token = (!fields.0.is_empty())
+                .then(|| fields.text(SIGNED_BYTES_MAX))
+                .transpose()?;
+            Ok((
+                number,
+                SecretAnswer::Signed(ReadSignature {
+                    date,
+                    authorization,
+                    session_token,
+                }),
+            ))
         }
         _ => Err(Malformed),
     }
@@ -199,7 +212,11 @@ mod tests {
         assert_eq!(QuestionMessage::decode(&bytes), Ok(message));
         assert!((0..bytes.len()).all(|length| QuestionMessage::decode(&bytes[..length]).is_err()));
         let (date, authorization) = ("d".into(), "a".into());
-        let answer = SecretAnswer::Signed(ReadSignature { date, authorization });
+        let answer = SecretAnswer::Signed(ReadSignature {
+            date,
+            authorization,
+            session_token: None,
+        });
         let bytes = encode_answer(7, &answer);
         assert_eq!(&bytes[9..], b"\x03\x01\0\0\0d\x01\0\0\0a");
         assert!(decode_answer(&bytes) == Ok((7, answer)));

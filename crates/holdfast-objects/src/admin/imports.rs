@@ -1,7 +1,6 @@
 //! Begins, steers and finishes imports (rules M4, M9). The caller must have checked that the client is an operator.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_core::node::HandoverStage;
@@ -10,6 +9,7 @@ use holdfast_core::types::bucket::{Bucket, Versioning};
 use holdfast_core::types::import::ImportState;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_node::cluster::CreateBucket;
+use holdfast_remote::RetrySchedule;
 use http::StatusCode;
 use tracing::info;
 
@@ -26,7 +26,6 @@ use crate::remotes::{self, BucketSource};
 
 const KEYS_MAX: usize = 1_000;
 const READS_AT_ONCE: usize = 16;
-const PAUSE_MAX: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ImportPhase {
@@ -113,18 +112,17 @@ pub async fn start(
 
 /// Asks for the source's versioning, and checks the rights of the remote's key. It retries for some seconds.
 async fn examine(backend: &Backend, source: &BucketSource) -> Result<Versioning, ImportError> {
-    let mut pause = Duration::from_millis(100);
+    let mut schedule = RetrySchedule::begin();
     loop {
         let examined = async {
             let versioning = versioning_at(backend, source).await?;
             require_rights(backend, source, versioning == Versioning::Locked).await?;
             Ok::<_, ImportError>(versioning)
         };
-        match examined.await {
-            Err(error) if error.is_transient() && pause <= PAUSE_MAX => tokio::time::sleep(pause).await,
-            examined => return examined,
+        match (examined.await, schedule.next_pause(false)) {
+            (Err(error), Some(pause)) if error.is_transient() => tokio::time::sleep(pause).await,
+            (examined, _) => return examined,
         }
-        pause *= 2;
     }
 }
 

@@ -18,6 +18,7 @@ use holdfast_s3::limits::PART_NUMBER_MAX;
 use holdfast_s3::model::digests::DeclaredDigests;
 use holdfast_s3::model::encryption::{Encryption, KMS_KEY_DEFAULT};
 use holdfast_s3::model::multipart::etag_of_parts;
+use holdfast_s3::remote::offset_and_size;
 use http::header::CONTENT_RANGE;
 use reqwest::Response;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -33,8 +34,8 @@ use crate::records::RecordRef;
 /// Longer bodies take turns, so that an import leaves most of the memory for bodies to clients.
 const SMALL_BYTES_MAX: u64 = 1 << 20;
 const PARTS_AT_ONCE: usize = 4;
-/// Longer than the read timeout of the HTTP client, whose error names the source.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Leaves the remote client time to resume a body that stalls. Its error names the source.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(240);
 
 /// A version whose chunks are stored and checked, but not committed.
 pub(super) struct FetchedObject {
@@ -276,15 +277,4 @@ impl BodyCopy<'_> {
 
 fn wrong_length() -> ImportError {
     ImportError::BadAnswer("sends a body of another length than it has announced".into())
-}
-
-/// Reads `bytes FIRST-LAST/SIZE`.
-pub(super) fn offset_and_size(content_range: &str) -> Option<(u64, u64)> {
-    let (first, last) = content_range
-        .strip_prefix("bytes ")?
-        .split_once('/')?
-        .0
-        .split_once('-')?;
-    let (first, last): (u64, u64) = (first.parse().ok()?, last.parse().ok()?);
-    Some((first, last.checked_sub(first)?.checked_add(1)?))
 }

@@ -7,12 +7,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
 
 use holdfast_core::import::HeldVersion;
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::wire::request::ReadFault;
-use holdfast_node::random::random_u128;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use holdfast_s3::remote::RemoteWalk;
 use parking_lot::Mutex;
@@ -35,8 +33,6 @@ const COPIES_AT_ONCE: usize = 32;
 const KEYS_AHEAD_MAX: usize = 4_096;
 /// A key becomes a problem when this many attempts have failed although the source answers other requests.
 const ATTEMPTS_MAX: u32 = 6;
-const BACKOFF_FIRST: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_secs(10);
 
 /// What the tasks of a pass share.
 pub(crate) struct PassContext {
@@ -384,7 +380,7 @@ impl PassContext {
                 ImportError::Cluster(_) | ImportError::NoSource => 0,
                 _ if outcome.copied != copied_before => 0,
                 _ if error.is_throttling() || !self.is_source_up().await => 0,
-                _ if error.status().is_some_and(|status| status.is_client_error()) => ATTEMPTS_MAX / 2,
+                _ if error.is_lasting_refusal() => ATTEMPTS_MAX / 2,
                 _ => 1,
             };
             if own_failures >= ATTEMPTS_MAX {
@@ -430,8 +426,7 @@ impl PassContext {
             let since = failure.as_ref().map_or_else(Instant::now, |(_, since)| *since);
             *failure = Some((why, since));
         }
-        let longest = BACKOFF_FIRST.saturating_mul(1 << (*attempt).min(10)).min(BACKOFF_MAX);
+        sleep(holdfast_remote::backoff(*attempt)).await;
         *attempt = attempt.saturating_add(1);
-        sleep(longest.mul_f64(0.5 + f64::from(random_u128() as u8) / 512.0)).await;
     }
 }

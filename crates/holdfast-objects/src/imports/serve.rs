@@ -26,11 +26,11 @@ use holdfast_s3::encoding::headers::value;
 use holdfast_s3::error::ErrorCode::SlowDown;
 use holdfast_s3::model::encryption::{Encryption, SSE_HEADER};
 use holdfast_s3::model::object_headers;
+use holdfast_s3::remote::offset_and_size;
 use http::header::CONTENT_RANGE;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use super::body::offset_and_size;
 use super::copy::{CopyOutcome, Inspected, KeyCopy, amendments};
 use super::source::{ImportError, ImportResult, Source};
 use super::source_object::{SourceVersion, id_at_source};

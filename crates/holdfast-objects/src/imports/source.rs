@@ -1,26 +1,19 @@
-//! Requests to the source of a bucket, and what its failures mean. Nothing here retries.
+//! Requests to the source of a bucket, and what its failures mean. The pass or the client retries them.
 
-use std::error::Error;
-
-use bytes::{Bytes, BytesMut};
 use holdfast_core::registry::bucket_setting_name;
 use holdfast_core::types::bucket::{Bucket, Versioning};
 use holdfast_core::types::ids::BucketId;
 use holdfast_core::wire::request::{ReadFault, WriteError};
-use holdfast_s3::error::ErrorCode::ServiceUnavailable;
+use holdfast_remote::{FailureClass, RemoteError};
+use holdfast_s3::error::ErrorCode::{InvalidRequest, ServiceUnavailable};
 use holdfast_s3::error::S3Result;
 use holdfast_s3::remote;
 use http::{Method, StatusCode};
-use reqwest::{RequestBuilder, Response};
+use reqwest::Response;
 
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
-use crate::remotes::{self, BucketSource, SourceCall};
-
-/// A page of 1,000 keys of the greatest length, each escaped in full, is shorter.
-const DOCUMENT_BYTES_MAX: usize = 16 << 20;
-/// A source's message is cut to this length before it reaches logs and status.
-const MESSAGE_CHARS_MAX: usize = 200;
+use crate::remotes::{self, BucketSource, SourceCall, SourceRequest};
 
 /// The setting of a bucket that exists if its source has versions. Some stores refuse every request about versions.
 const HAS_VERSIONS_SETTING: &str = "source-has-versions";
@@ -51,24 +44,31 @@ pub(crate) enum ImportError {
 
 fn explanation(code: &str, message: &str) -> String {
     match (code, message) {
-        ("", _) => String::new(),
+        ("", "") => String::new(),
+        ("", _) => format!(": {message}"),
         (_, "") => format!(" {code}"),
         _ => format!(" {code}: {message}"),
     }
 }
 
 impl ImportError {
-    /// Whether the source has proved that a key or a version does not exist (rule M7). A bare 404 proves nothing: it
-    /// may come from a proxy, or mean that the bucket is gone.
+    fn class(&self) -> Option<FailureClass> {
+        match self {
+            Self::Refused { status, code, .. } => Some(FailureClass::of(*status, code)),
+            Self::Unreachable(_) => Some(FailureClass::Unavailable),
+            _ => None,
+        }
+    }
+
+    /// Whether the source has proved that a key or a version does not exist (rule M7).
     pub(super) fn is_absence(&self) -> bool {
-        const CODES: [&str; 4] = [
-            "NoSuchKey",
-            "NoSuchVersion",
-            // MinIO cannot have keys such as `a//b` or `a/../b`.
-            "XMinioInvalidObjectName",
-            "XMinioInvalidResourceName",
-        ];
-        matches!(self, Self::Refused { code, .. } if CODES.contains(&code.as_str()))
+        self.class() == Some(FailureClass::Absent)
+    }
+
+    /// Whether the source has refused this request for a reason that no retry changes.
+    pub(super) fn is_lasting_refusal(&self) -> bool {
+        self.status().is_some_and(|status| status.is_client_error())
+            && !self.class().is_some_and(FailureClass::is_retryable)
     }
 
     pub(super) const fn status(&self) -> Option<StatusCode> {
@@ -79,27 +79,47 @@ impl ImportError {
     }
 
     pub(super) fn is_throttling(&self) -> bool {
-        matches!(self, Self::Refused { status, code, .. }
-            if *status == StatusCode::TOO_MANY_REQUESTS || code == "SlowDown")
+        self.class() == Some(FailureClass::Throttled)
     }
 
     /// Whether the request has probably not reached the store itself, or was throttled.
     pub(crate) fn is_transient(&self) -> bool {
-        matches!(self, Self::Unreachable(_)) || matches!(self.status().map(u16::from), Some(429 | 502..=504))
+        matches!(self.class(), Some(FailureClass::Throttled | FailureClass::Unavailable))
     }
 
     pub(super) fn is_not_implemented(&self) -> bool {
-        matches!(
-            self.status(),
-            Some(StatusCode::NOT_IMPLEMENTED | StatusCode::METHOD_NOT_ALLOWED)
-        )
+        self.class() == Some(FailureClass::Unimplemented)
+    }
+}
+
+impl From<RemoteError> for ImportError {
+    fn from(error: RemoteError) -> Self {
+        match error {
+            RemoteError::Unsendable => {
+                let why = "This key is not read from the source, because its `..` could lead to another bucket.";
+                Self::Cluster(InvalidRequest.because(why).into())
+            }
+            RemoteError::NoAnswer { cause, .. } => Self::Unreachable(cause),
+            // AWS and MinIO have no code of its own for this.
+            RemoteError::Refused(refusal)
+                if refusal
+                    .message
+                    .contains("stored using a form of Server Side Encryption") =>
+            {
+                let why = "the object is encrypted by a customer's key (SSE-C), so only a client that has this key can copy it";
+                Self::Unsupported(why.into())
+            }
+            RemoteError::Refused(refusal) => {
+                let (status, (code, message)) = (refusal.status, refusal.summary());
+                Self::Refused { status, code, message }
+            }
+        }
     }
 }
 
 impl From<reqwest::Error> for ImportError {
     fn from(error: reqwest::Error) -> Self {
-        let cause = std::iter::successors(error.source(), |cause| (*cause).source()).last();
-        Self::Unreachable(cause.map_or_else(|| error.to_string(), ToString::to_string))
+        RemoteError::from(error).into()
     }
 }
 
@@ -237,39 +257,16 @@ pub(super) const fn bucket_call(query: Vec<(&'static str, String)>) -> SourceCal
     }
 }
 
-async fn send(request: Option<RequestBuilder>) -> ImportResult<Response> {
-    let response = request.ok_or(ImportError::NoSource)?.send().await?;
-    let status = response.status();
-    if status.is_success() {
-        return Ok(response);
-    }
-    let (code, message) = remote::error_of(&document(response).await?).unwrap_or_default();
-    let [code, message] = [code, message].map(|text| text.chars().take(MESSAGE_CHARS_MAX).collect::<String>());
-    // AWS and MinIO have no code of its own for this.
-    if message.contains("stored using a form of Server Side Encryption") {
-        let why = "the object is encrypted by a customer's key (SSE-C), so only a client that has this key can copy it";
-        return Err(ImportError::Unsupported(why.into()));
-    }
-    let message = message.trim_end_matches('.').to_owned();
-    Err(ImportError::Refused { status, code, message })
+async fn send(request: Option<SourceRequest>) -> ImportResult<Response> {
+    let (client, request) = request.ok_or(ImportError::NoSource)?;
+    Ok(client.without_retries().send(request).await?)
 }
 
 /// Reads and parses the XML of an answer.
 pub(super) async fn parsed<T>(response: Response, parse: fn(&[u8]) -> S3Result<T>) -> ImportResult<T> {
-    parse(&document(response).await?).map_err(|error| {
+    parse(&response.bytes().await?).map_err(|error| {
         let why = error.message.split_once(": ").map_or(&*error.message, |(_, why)| why);
         let why = why.trim_end_matches("; nothing was changed.");
         ImportError::BadAnswer(format!("sends a document that is not S3's: {why}"))
     })
-}
-
-async fn document(mut response: Response) -> ImportResult<Bytes> {
-    let mut document = BytesMut::new();
-    while let Some(piece) = response.chunk().await? {
-        if document.len() + piece.len() > DOCUMENT_BYTES_MAX {
-            return Err(ImportError::BadAnswer("sends a document of more than 16 MiB".into()));
-        }
-        document.extend_from_slice(&piece);
-    }
-    Ok(document.freeze())
 }

@@ -33,8 +33,8 @@ use crate::server::conditions::REPLICATION_BEHIND;
 const RULES_SPREAD_MS: u64 = 3_000;
 /// An idle job checks its target this often, so that status shows a failure before a write meets it.
 const CONTACT_EVERY: Duration = Duration::from_secs(60);
-const FIRST_RETRY_AFTER: Duration = Duration::from_millis(500);
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(15);
+/// A target may answer the contact and still refuse all writes, so even the first pause lasts about half a second.
+const SKIPPED_BACKOFF_STEPS: u32 = 2;
 const REPORT_EVERY: Duration = Duration::from_secs(1);
 const IDLE_COUNT_EVERY: Duration = Duration::from_secs(15);
 /// Counts and scans walk tombstones, so the next one waits this multiple of their duration.
@@ -177,7 +177,7 @@ impl ReplicationRun {
     }
 
     pub(crate) async fn keep_contact(&self) {
-        let mut pause = FIRST_RETRY_AFTER;
+        let mut retries = SKIPPED_BACKOFF_STEPS;
         loop {
             let error = self.contact().await.err();
             let is_connected = error.is_none();
@@ -187,12 +187,12 @@ impl ReplicationRun {
             self.set_failure(FailedLoop::Contact, error);
             self.is_connected.send_replace(is_connected);
             if is_connected {
-                pause = FIRST_RETRY_AFTER;
+                retries = SKIPPED_BACKOFF_STEPS;
                 let mut changes = self.is_connected.subscribe();
                 let _ = timeout(CONTACT_EVERY, changes.wait_for(|is| !*is)).await.is_ok();
             }
-            sleep(pause).await;
-            pause = (pause * 2).min(RETRY_AFTER_MAX);
+            sleep(holdfast_remote::backoff(retries)).await;
+            retries = retries.saturating_add(1);
         }
     }
 

@@ -1,40 +1,30 @@
-//! Requests to the target of a bucket, and what their failures mean. Nothing here retries.
+//! Requests to the target of a bucket, and what their failures mean. Only the parts and the completion of an upload are
+//! retried here, so that one failure does not restart it. The queue retries everything else.
 //!
 //! **Invariant**: only this module writes to a remote, only on a node, and only within the bucket that the rules name.
 
-use std::error::Error;
 use std::sync::Arc;
-use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures_core::stream::BoxStream;
-use futures_util::StreamExt;
+use futures_util::{StreamExt, TryStreamExt};
 use holdfast_core::types::ids::BucketId;
-use holdfast_node::clock::unix_s;
-use holdfast_node::cluster::remotes::SourceRead;
+use holdfast_remote::{FailureClass, RemoteClient, RemoteError, RemoteRequest, StoreRefusal};
 use holdfast_s3::configuration::replication::ReplicationRules;
 use holdfast_s3::encoding::headers;
 use holdfast_s3::error::S3Error;
 use holdfast_s3::portable::REPLICA_PARAMETER;
-use holdfast_s3::remote;
-use holdfast_s3::signature::sign::RequestSigner;
-use http::{HeaderMap, Method, Request, StatusCode};
+use http::{HeaderMap, Method, StatusCode};
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep_until};
 
 use crate::backend::Backend;
 use crate::error::OperationError;
+use crate::remotes;
 
 /// The header in which a sender names itself to `HeadBucket`. The bucket of that name answers with [`ITSELF`].
 pub const ORIGIN_HEADER: &str = "x-holdfast-origin";
 pub const ITSELF: &str = "itself";
 
-/// A request fails when no byte has moved for this long. It has no total timeout, because a body may have any size.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(90);
-/// The same for a `HEAD`, so that a target that hangs soon shows as a failure.
-const HEAD_TIMEOUT: Duration = Duration::from_secs(15);
-/// A page of 1,000 versions with the longest keys and headers is shorter.
-const ANSWER_BYTES_MAX: usize = 64 << 20;
 /// A message is cut to this length before it reaches logs and status.
 const MESSAGE_CHARS_MAX: usize = 300;
 
@@ -64,11 +54,27 @@ impl From<OperationError> for SendError {
     }
 }
 
-impl From<reqwest::Error> for SendError {
-    fn from(error: reqwest::Error) -> Self {
-        let cause = std::iter::successors(error.source(), |cause| (*cause).source()).last();
-        let cause = cause.map_or_else(|| error.to_string(), ToString::to_string);
-        Self::Target(shortened(&format!("the target does not answer: {cause}")))
+impl From<RemoteError> for SendError {
+    fn from(error: RemoteError) -> Self {
+        let refusal = match error {
+            RemoteError::Unsendable => return Self::Refused(error.to_string()),
+            RemoteError::NoAnswer { cause, .. } => {
+                return Self::Target(shortened(&format!("the target does not answer: {cause}")));
+            }
+            RemoteError::Refused(refusal) => refusal,
+        };
+        let (status, (code, message)) = (refusal.status.as_u16(), refusal.summary());
+        let answer = format!("the target answers {status} {code}");
+        let why = shortened(format!("{}: {message}", answer.trim_end()).trim_end_matches([':', ' ']));
+        match (refusal.class(), status) {
+            (FailureClass::Throttled | FailureClass::Unavailable | FailureClass::Misconfigured, _) | (_, 409) => {
+                Self::Target(why)
+            }
+            // The upload is gone if the answer to its completion was lost.
+            _ if code == "NoSuchUpload" => Self::Retry(why),
+            (FailureClass::Transient, _) | (_, 200) => Self::Retry(why),
+            _ => Self::Refused(why),
+        }
     }
 }
 
@@ -99,6 +105,8 @@ pub(super) struct TargetCall<'a> {
     pub(super) query: Vec<(&'static str, String)>,
     pub(super) headers: Vec<(String, String)>,
     pub(super) body: Option<BoxStream<'static, SendResult<Bytes>>>,
+    /// A body that is in memory, in place of `body`.
+    pub(super) pieces: Vec<Bytes>,
 }
 
 pub(super) struct TargetAnswer {
@@ -117,16 +125,8 @@ impl TargetAnswer {
     }
 
     pub(super) fn error(&self) -> SendError {
-        let (status, (code, message)) = (self.status.as_u16(), remote::error_of(&self.body).unwrap_or_default());
-        let why = shortened(format!("the target answers {status} {code}: {message}").trim_end_matches([':', ' ']));
-        match (status, code.as_str()) {
-            (301 | 307 | 409 | 429 | 502..=504, _)
-            | (_, "NoSuchBucket" | "InvalidAccessKeyId" | "SignatureDoesNotMatch" | "RequestTimeTooSkewed") => {
-                SendError::Target(why)
-            }
-            (200 | 500, _) | (_, "RequestTimeout" | "IncompleteBody" | "BadDigest") => SendError::Retry(why),
-            _ => SendError::Refused(why),
-        }
+        let refusal = StoreRefusal::new(self.status, self.headers.clone(), self.body.clone());
+        RemoteError::Refused(Box::new(refusal)).into()
     }
 }
 
@@ -140,6 +140,10 @@ impl ReplicationTarget {
     /// Returns the answer whatever its status. If the body fails, the request is aborted and its error returned.
     pub(super) async fn send(&self, call: TargetCall<'_>) -> SendResult<TargetAnswer> {
         exchange(&self.backend, &self.rules, call).await
+    }
+
+    pub(super) async fn stores_tags(&self) -> SendResult<bool> {
+        Ok(!client(&self.backend, &self.rules).await?.connection.options.no_tags)
     }
 }
 
@@ -173,83 +177,53 @@ pub(super) async fn target_kind(
     }
 }
 
-async fn signed(
-    backend: &Backend,
-    rules: &ReplicationRules,
-    call: &mut TargetCall<'_>,
-) -> SendResult<reqwest::RequestBuilder> {
-    let name = &rules.remote;
-    let remote = backend.client.remote(name).await.map_err(OperationError::from)?;
-    let remote = remote.ok_or_else(|| SendError::Target(format!("the remote {name} is gone; set it again")))?;
-    let http = backend.remote_clients.for_writes(name, &remote.address);
-    let http = http.map_err(|error| SendError::Target(format!("the remote {name} is unusable: {error}")))?;
-    let address = SourceRead {
-        is_head: false,
-        key: call.key.to_owned(),
-        query: Vec::from_iter(call.query.drain(..).map(|(name, value)| (name.to_owned(), value))),
-        headers: Vec::new(),
-    };
-    let unsendable = || SendError::Refused("the key or its metadata cannot be sent in an HTTP request".into());
-    let url = address
-        .url(&remote.address.url, &rules.target_bucket)
-        .ok_or_else(unsendable)?;
-    let mut request = Request::builder().method(call.method.clone()).uri(&url);
-    for (name, value) in call.headers.drain(..) {
-        request = request.header(name, value);
-    }
-    let (mut head, ()) = request.body(()).map_err(|_| unsendable())?.into_parts();
-    let signer = RequestSigner {
-        key_id: &remote.address.key_id,
-        secret: &remote.secret,
-        region: &remote.address.region,
-        now_s: unix_s(),
-    };
-    signer.sign(&mut head).map_err(|_| unsendable())?;
-    Ok(http.request(head.method, url).headers(head.headers))
+async fn client(backend: &Backend, rules: &ReplicationRules) -> SendResult<RemoteClient> {
+    let client = remotes::client(backend, &rules.remote).await?;
+    client.ok_or_else(|| SendError::Target(format!("the remote {} is gone; set it again", rules.remote)))
 }
 
-async fn exchange(backend: &Backend, rules: &ReplicationRules, mut call: TargetCall<'_>) -> SendResult<TargetAnswer> {
-    let mut request = signed(backend, rules, &mut call).await?;
-    let (moved_at, body_error) = (Arc::new(Mutex::new(Instant::now())), Arc::new(Mutex::new(None)));
-    if let Some(body) = call.body {
-        let (moved_at, body_error) = (Arc::clone(&moved_at), Arc::clone(&body_error));
-        request = request.body(reqwest::Body::wrap_stream(body.inspect(move |piece| {
-            *moved_at.lock() = Instant::now();
-            *body_error.lock() = piece.as_ref().err().cloned();
-        })));
-    }
-    let answer = async {
-        let (mut response, mut body) = (request.send().await?, BytesMut::new());
-        while let Some(piece) = response.chunk().await? {
-            *moved_at.lock() = Instant::now();
-            if body.len() + piece.len() > ANSWER_BYTES_MAX {
-                return Err(SendError::Target(
-                    "the target sends an answer of more than 64 MiB".into(),
-                ));
-            }
-            body.extend_from_slice(&piece);
+async fn exchange(backend: &Backend, rules: &ReplicationRules, call: TargetCall<'_>) -> SendResult<TargetAnswer> {
+    let client = client(backend, rules).await?;
+    let is_of_upload = !call.pieces.is_empty() && call.query.iter().any(|(name, _)| *name == "uploadId");
+    let request = RemoteRequest {
+        method: call.method,
+        bucket: rules.target_bucket.clone(),
+        key: call.key.to_owned(),
+        query: Vec::from_iter(call.query.into_iter().map(|(name, value)| (name.to_owned(), value))),
+        headers: call.headers,
+        body: call.pieces,
+    };
+    let body_error = Arc::new(Mutex::new(None));
+    let outcome = match call.body {
+        Some(body) => {
+            let body_error = Arc::clone(&body_error);
+            let body = body.map_err(move |error| std::io::Error::other(body_error.lock().insert(error).clone()));
+            client.send_stream(request, body.boxed()).await
         }
-        Ok(TargetAnswer {
+        None if is_of_upload => client.send(request).await,
+        None => client.without_retries().send(request).await,
+    };
+    body_error.lock().take().map_or(Ok(()), Err)?;
+    match outcome {
+        Ok(mut response) => Ok(TargetAnswer {
             status: response.status(),
             headers: std::mem::take(response.headers_mut()),
-            body: body.freeze(),
-        })
-    };
-    let limit = if call.method == Method::HEAD {
-        HEAD_TIMEOUT
-    } else {
-        IDLE_TIMEOUT
-    };
-    let deadline = || *moved_at.lock() + limit;
-    let idle = async {
-        while Instant::now() < deadline() {
-            sleep_until(deadline()).await;
+            body: response.bytes().await.map_err(RemoteError::from)?,
+        }),
+        Err(RemoteError::Refused(refusal)) if !refusal.status.is_success() => {
+            let StoreRefusal {
+                status,
+                mut headers,
+                body,
+                region,
+                ..
+            } = *refusal;
+            // Only the client knows whether the region that the store names differs from ours.
+            if region.is_none() {
+                headers.remove("x-amz-bucket-region");
+            }
+            Ok(TargetAnswer { status, headers, body })
         }
-    };
-    let answer = tokio::select! {
-        answer = answer => answer,
-        () = idle => Err(SendError::Target(format!("the target has been silent for {} s", limit.as_secs()))),
-    };
-    let body_error = body_error.lock().take();
-    body_error.map_or(answer, Err)
+        Err(error) => Err(error.into()),
+    }
 }

@@ -7,7 +7,7 @@
 
 use bytes::Bytes;
 use futures_core::stream::BoxStream;
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::TryStreamExt;
 use holdfast_digest::{Digest, Md5};
 use holdfast_s3::encoding::url::encode_component;
 use holdfast_s3::encoding::{binary, headers, xml};
@@ -137,24 +137,22 @@ impl StoreWrites<'_> {
         }
     }
 
-    /// Sends the pieces with their length and their MD5.
+    /// Sends the pieces with their MD5.
     async fn send_body(&self, mut call: TargetCall<'_>, pieces: Vec<Bytes>) -> SendResult<TargetAnswer> {
-        let (mut md5, mut length) = (Md5::default(), 0);
+        let mut md5 = Md5::default();
         for piece in &pieces {
             md5.update(piece);
-            length += piece.len();
             tokio::task::yield_now().await;
         }
         call.headers
             .push(("content-md5".into(), binary::base64(&md5.finalize())));
-        call.headers.push(("content-length".into(), length.to_string()));
-        call.body = Some(stream::iter(pieces).map(Ok).boxed());
+        call.pieces = pieces;
         self.target.send(call).await?.successful()
     }
 
     async fn update_tags(&self, tags: Tags, has_tags: bool) -> SendResult<()> {
         let query = || vec![("tagging", String::new())];
-        if tags.0.is_empty() && !has_tags {
+        if tags.0.is_empty() && !has_tags || !self.target.stores_tags().await? {
             return Ok(());
         }
         let held = self.target.send(self.call(Method::GET, query())).await?.successful()?;

@@ -1,9 +1,11 @@
-//! Reads the answers of other S3 stores, for imports. Unlike the parsers of requests, these ignore elements that they
+//! Reads the answers of other S3 stores. Unlike the parsers of requests, these ignore elements that they
 //! do not know, because every store adds its own.
 
+mod options;
 mod page;
 mod walk;
 
+pub use options::RemoteOptions;
 pub use page::{RemoteEntry, RemotePage};
 pub use walk::{PagingError, RemoteWalk, WholeKeys};
 
@@ -12,12 +14,16 @@ use crate::error::S3Result;
 use crate::model::tags::Tags;
 use page::text;
 
-/// The code and the message of an error document.
+/// Reads `bytes FIRST-LAST/SIZE`.
 #[must_use]
-pub fn error_of(document: &[u8]) -> Option<(String, String)> {
-    let root = xml::parse(document, "Error").ok()?;
-    let message = text(&root, "Message").unwrap_or_default();
-    Some((text(&root, "Code")?.to_owned(), message.to_owned()))
+pub fn offset_and_size(content_range: &str) -> Option<(u64, u64)> {
+    let (first, last) = content_range
+        .strip_prefix("bytes ")?
+        .split_once('/')?
+        .0
+        .split_once('-')?;
+    let (first, last): (u64, u64) = (first.parse().ok()?, last.parse().ok()?);
+    Some((first, last.checked_sub(first)?.checked_add(1)?))
 }
 
 /// The answer to `GetObjectTagging`. Its tags are not held to the rules for new ones.

@@ -4,8 +4,8 @@ use http::Request;
 use http::header::{AUTHORIZATION, HOST};
 use http::request::Parts;
 
-use super::CONTENT_SHA256;
 use super::v4::{ALGORITHM, Scope, SignedHead, UNSIGNED_PAYLOAD};
+use super::{CONTENT_SHA256, SECURITY_TOKEN};
 use crate::encoding::url::Parameters;
 use crate::encoding::{headers, time, url};
 use crate::error::ErrorCode::{InvalidArgument, InvalidURI};
@@ -40,6 +40,14 @@ impl RequestSigner<'_> {
         );
         headers::set(&mut head.headers, AUTHORIZATION, value);
         Ok(())
+    }
+
+    /// Like [`Self::sign`], for a key that may be temporary.
+    pub fn sign_with_token(&self, head: &mut Parts, session_token: Option<&str>) -> S3Result<()> {
+        if let Some(token) = session_token {
+            headers::set(&mut head.headers, SECURITY_TOKEN, token);
+        }
+        self.sign(head)
     }
 
     /// A URL that reads an object for so many seconds. `bucket_url` is `http://host:port/bucket`.

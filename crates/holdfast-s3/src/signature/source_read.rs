@@ -23,6 +23,7 @@ pub struct SourceRead {
 pub struct ReadSignature {
     pub date: String,
     pub authorization: String,
+    pub session_token: Option<String>,
 }
 
 impl SourceRead {
@@ -31,9 +32,10 @@ impl SourceRead {
         if self.is_head { Method::HEAD } else { Method::GET }
     }
 
-    /// The path-style URL. `None` if a store that resolves `..` in paths would leave the bucket.
+    /// `None` if a store that resolves `..` in paths would leave the bucket. With `virtual_hosts`, a bucket whose name
+    /// is one DNS label becomes part of the host; a wildcard certificate would not cover a name with dots.
     #[must_use]
-    pub fn url(&self, origin: &str, bucket: &str) -> Option<String> {
+    pub fn url(&self, origin: &str, bucket: &str, virtual_hosts: bool) -> Option<String> {
         self.key
             .split(['/', '\\'])
             .try_fold(0_usize, |depth, segment| match segment {
@@ -47,7 +49,16 @@ impl SourceRead {
             "." => "%2F",
             _ => "/",
         };
-        let mut url = [origin, "/", &encode_component(bucket), slash, &encode_key(&self.key)].concat();
+        let is_label = bucket.starts_with(|first: char| first.is_ascii_alphanumeric())
+            && bucket
+                .bytes()
+                .all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
+        let mut url = if virtual_hosts && is_label && self.key != "." {
+            let (scheme, host) = origin.split_once("://")?;
+            [scheme, "://", bucket, ".", host, "/", &encode_key(&self.key)].concat()
+        } else {
+            [origin, "/", &encode_component(bucket), slash, &encode_key(&self.key)].concat()
+        };
         for (index, (name, value)) in self.query.iter().enumerate() {
             let separator = if index == 0 { "?" } else { "&" };
             url.extend([separator, &encode_component(name), "=", &encode_component(value)]);
@@ -59,8 +70,17 @@ impl SourceRead {
 impl RequestSigner<'_> {
     /// `None`: the read could address another bucket, or one of its headers is malformed.
     #[must_use]
-    pub fn sign_read(&self, origin: &str, bucket: &str, read: &SourceRead) -> Option<ReadSignature> {
-        let mut request = Request::builder().method(read.method()).uri(read.url(origin, bucket)?);
+    pub fn sign_read(
+        &self,
+        origin: &str,
+        bucket: &str,
+        virtual_hosts: bool,
+        session_token: Option<&str>,
+        read: &SourceRead,
+    ) -> Option<ReadSignature> {
+        let mut request = Request::builder()
+            .method(read.method())
+            .uri(read.url(origin, bucket, virtual_hosts)?);
         for (name, value) in &read.headers {
             request = request.header(name, value);
         }
@@ -69,11 +89,12 @@ impl RequestSigner<'_> {
         if head.headers.contains_key(HOST) {
             return None;
         }
-        self.sign(&mut head).ok()?;
+        self.sign_with_token(&mut head, session_token).ok()?;
         let header = |name: &str| Some(head.headers.get(name)?.to_str().ok()?.to_owned());
         Some(ReadSignature {
             date: header("x-amz-date")?,
             authorization: header(AUTHORIZATION.as_str())?,
+            session_token: session_token.map(str::to_owned),
         })
     }
 }
@@ -93,8 +114,9 @@ mod tests {
 
     #[test]
     fn urls_carry_keys_and_queries_unchanged() {
-        let path =
-            |read: SourceRead| read.url("http://old:9000", "photos").unwrap()["http://old:9000".len()..].to_owned();
+        let path = |read: SourceRead| {
+            read.url("http://old:9000", "photos", false).unwrap()["http://old:9000".len()..].to_owned()
+        };
         assert_eq!(path(read("a b/ü+?#%")), "/photos/a%20b/%C3%BC%2B%3F%23%25");
         assert_eq!(path(read("a/../b")), "/photos/a%2F..%2Fb");
         assert_eq!(path(read(".")), "/photos%2F.");
@@ -113,7 +135,11 @@ mod tests {
             region: "us-east-1",
             now_s: 1_767_355_200,
         };
-        let is_signed = |read: SourceRead| signer.sign_read("http://old:9000", "photos", &read).is_some();
+        let is_signed = |read: SourceRead| {
+            signer
+                .sign_read("http://old:9000", "photos", false, None, &read)
+                .is_some()
+        };
         assert!(is_signed(read("a/../b")));
         for key in ["..", "../other/key", "a/./../../other/key", "//..", "..\\other"] {
             assert!(!is_signed(read(key)), "{key}");

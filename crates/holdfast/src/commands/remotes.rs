@@ -3,20 +3,21 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use clap::Subcommand;
-use holdfast_client::connection::{Credentials, DEFAULT_REGION, parse_endpoint};
+use clap::{Args, Subcommand};
+use holdfast_client::connection::{DEFAULT_REGION, parse_endpoint};
 use holdfast_client::field;
 use holdfast_client::rest::RestClient;
 use holdfast_client::s3::{Method, S3Client, S3Request, WRONG_REGION};
-use holdfast_client::types::imports::RemoteJson;
-use holdfast_objects::http_client;
+use holdfast_client::types::remotes::RemoteDefinition;
+use holdfast_objects::remotes::{self, Remote, RemoteAddress, RemoteOptions};
+use holdfast_remote::RemoteClient;
 use serde_json::{Value, json};
 
 use crate::commands::connection::RestArgs;
 use crate::commands::policy_file;
 use crate::failure::Failure;
 use crate::secret_file::read_argument;
-use crate::terminal::print::{Printer, print_warnings, table};
+use crate::terminal::print::{Printer, note, print_warnings, table};
 
 /// The region is tried on this many buckets, because those of one AWS account may lie in several regions.
 const BUCKETS_TRIED_MAX: usize = 5;
@@ -42,6 +43,8 @@ pub enum RemoteCommand {
         #[arg(long, value_name = "FILE")]
         ca: Option<PathBuf>,
         #[command(flatten)]
+        options: Box<RemoteOptionArgs>,
+        #[command(flatten)]
         rest: RestArgs,
     },
     /// List all remotes, without their secrets
@@ -59,19 +62,55 @@ pub enum RemoteCommand {
     },
 }
 
+#[derive(Args, Debug)]
+pub struct RemoteOptionArgs {
+    /// File with the token of a temporary key. Set the remote again before it expires
+    #[arg(long = "session-token-file", value_name = "FILE", value_parser = read_argument)]
+    session_token: Option<String>,
+    /// Send all requests through this HTTP proxy, from the nodes and from commands
+    #[arg(long, value_name = "URL")]
+    proxy: Option<String>,
+    /// Address buckets as BUCKET.HOST rather than by path
+    #[arg(long)]
+    virtual_hosts: bool,
+    /// Write objects without their tags, for a store that has none, such as R2, B2 or Garage
+    #[arg(long)]
+    no_tags: bool,
+}
+
 /// A remote, ready for requests.
 pub struct RemoteStore {
     pub s3: Arc<S3Client>,
-    pub remote: RemoteJson,
+    pub remote: RemoteDefinition,
 }
 
 /// Gets the key to a remote from the cluster. `rest` must sign as an operator.
 pub async fn open(rest: &RestClient, name: &str) -> Result<RemoteStore, Failure> {
-    RemoteStore::new(name, rest.remote_key(name).await?.into_typed().remote)
+    RemoteStore::new(name, rest.remote_definition(name).await?.into_typed().remote)
+}
+
+/// The client for a remote, or for the store of an archive.
+pub fn connect(given: RemoteDefinition) -> Result<RemoteClient, Failure> {
+    let remote = Remote {
+        address: RemoteAddress {
+            url: given.url,
+            region: given.region.unwrap_or_else(|| DEFAULT_REGION.to_owned()),
+            key_id: given.access_key_id,
+            ca: given.ca,
+            options: RemoteOptions {
+                proxy: given.proxy,
+                virtual_hosts: given.virtual_hosts,
+                no_tags: given.no_tags,
+            },
+        },
+        secret: given.secret_access_key,
+        session_token: given.session_token,
+    };
+    remotes::connect(remote).map_err(|problem| Failure::usage(problem.what, problem.advice))
 }
 
 impl RemoteStore {
-    pub fn new(name: &str, remote: RemoteJson) -> Result<Self, Failure> {
+    pub fn new(name: &str, remote: RemoteDefinition) -> Result<Self, Failure> {
         let url = parse_endpoint(&remote.url)?;
         if url.as_str().strip_suffix('/') != Some(&url.origin().ascii_serialization()) {
             return Err(Failure::usage(
@@ -79,18 +118,9 @@ impl RemoteStore {
                 format!("write {}", url.origin().ascii_serialization()),
             ));
         }
-        let mut credentials = Credentials::new(&remote.access_key_id, &remote.secret_access_key);
-        credentials.region = remote.region.clone().unwrap_or(credentials.region);
-        // The nodes use the same builder, so a certificate that this command accepts is good for them, too.
-        let builder = || {
-            http_client::builder(remote.ca.as_deref(), url.scheme() == "https").map_err(|error| {
-                Failure::usage(
-                    format!("the remote {name} is unusable: {error}"),
-                    "give --ca a file with the authority of the store's certificate, in PEM",
-                )
-            })
-        };
-        let s3 = S3Client::for_remote(name, url.clone(), credentials, [builder()?, builder()?])?;
+        let s3 = S3Client::over(name, connect(remote.clone())?, |warning| {
+            note(format_args!("warning: {warning}"))
+        });
         Ok(Self {
             s3: Arc::new(s3),
             remote,
@@ -131,15 +161,20 @@ pub async fn run(command: RemoteCommand, json: bool) -> Result<(), Failure> {
             secret,
             region,
             ca,
+            options,
             rest,
         } => {
             let client = rest.client()?;
-            let remote = RemoteJson {
+            let remote = RemoteDefinition {
                 url: url.trim().to_owned(),
                 region: Some(region),
                 access_key_id: access_key.trim().to_owned(),
                 secret_access_key: secret,
                 ca: ca.as_deref().map(policy_file::text).transpose()?,
+                session_token: options.session_token,
+                proxy: options.proxy,
+                virtual_hosts: options.virtual_hosts,
+                no_tags: options.no_tags,
             };
             if ["status", "pause", "resume", "finish", "check", "help"].contains(&name.as_str()) {
                 let why = format!("`holdfast import {name}` is a command, so no remote can have this name");
@@ -147,13 +182,13 @@ pub async fn run(command: RemoteCommand, json: bool) -> Result<(), Failure> {
             }
             let store = RemoteStore::new(&name, remote)?;
             print_warnings(store.try_key().await?.as_slice());
-            let answer = client.set_remote(&name, &store.remote).await?;
+            let answer = client.define_remote(&name, &store.remote).await?;
             for remote in field!(answer.remotes).items() {
                 out.line(format!("{name} is {}", remote.url), || remote.json().clone())?;
             }
         }
         RemoteCommand::List { rest } => {
-            let answer = rest.client()?.remotes().await?;
+            let answer = rest.client()?.list_remotes().await?;
             let mut rows = table(&["remote", "url", "region", "access key"]);
             for remote in field!(answer.remotes).items() {
                 if json {

@@ -4,11 +4,12 @@
 import { get, send } from "../api.js";
 import { collectionSheet, itemPath, showSheets } from "../collection.js";
 import { h } from "../dom.js";
-import { fields, lines, moreSettings, secret, text } from "../form.js";
+import { checkbox, fields, lines, moreSettings, secret, text } from "../form.js";
 
 /**
  * @import { Editor } from "../collection.js"
- * @typedef {{ name: string, url: string, region: string, access_key_id: string }} Remote
+ * @typedef {{ name: string, url: string, region: string, access_key_id: string, proxy?: string,
+ *   virtual_hosts?: boolean, no_tags?: boolean }} Remote
  */
 
 /** @type {(remote: Remote | undefined) => Editor} */
@@ -21,11 +22,21 @@ function editor(remote) {
   const key = secret("Secret access key", { required: true });
   const region = text("Region", { value: remote?.region, placeholder: "us-east-1" });
   const ca = lines("Certificate authority", { hint: "In PEM, if a private one has signed the store's certificate" });
+  const token = secret("Session token", { hint: "Only a temporary key has one" });
+  const proxy = text("Proxy", { type: "url", value: remote?.proxy, placeholder: "none" });
+  const hosts = checkbox("Address buckets as BUCKET.HOST", remote?.virtual_hosts);
+  const noTags = checkbox("Write objects without their tags", remote?.no_tags);
   return {
-    content: [remote && h("p", {}, "Enter the secret again, and the certificate authority if there is one."), fields(name, url), fields(id, key), moreSettings(fields(region), ca.node)],
+    content: [
+      remote && h("p", {}, "Enter the secret again, and the session token and the certificate authority if there are any."),
+      fields(name, url), fields(id, key), moreSettings(fields(region, proxy), token.node, ca.node, hosts.node, noTags.node),
+    ],
     name: name.value,
-    save: (name) => send("PUT", itemPath("remotes", name),
-      { url: url.value(), region: region.value() || null, access_key_id: id.value().trim(), secret_access_key: key.value(), ca: ca.value() || null }),
+    save: (name) => send("PUT", itemPath("remotes", name), {
+      url: url.value(), region: region.value() || null, access_key_id: id.value().trim(), secret_access_key: key.value(), ca: ca.value() || null,
+      session_token: token.value().trim() || undefined, proxy: proxy.value() || undefined,
+      virtual_hosts: hosts.value() || undefined, no_tags: noTags.value() || undefined,
+    }),
   };
 }
 

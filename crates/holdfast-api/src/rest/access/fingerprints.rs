@@ -44,6 +44,7 @@ pub(crate) async fn list(State(app): App, caller: By) -> ApiResult<SortedJson<Se
     for (name, _) in remotes::list(client).await? {
         let remote = remotes::get(&app.backend, &name).await?;
         all.add(format!("remotes/{name}/secret"), Some(&remote.secret));
+        all.add(format!("remotes/{name}/session_token"), remote.session_token.as_deref());
     }
     Ok(SortedJson(all))
 }

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 
 use crate::checksum::{CombinedCrc, crc_base64, crc_of_range};
 use crate::error::{Changes, Error, ErrorKind};
-use crate::s3::response::{body_text, element, elements, quota_advice};
+use crate::s3::response::{document, quota_advice};
 use crate::s3::{Method, S3Request};
 use crate::transfer::direct::node_ranking::DataNode;
 use crate::transfer::direct::part::{self, AcceptedPart, PartError, PartSource};
@@ -420,9 +420,9 @@ async fn list_parts(uploader: &Uploader, to: &HfUri, id: &str) -> Result<Option<
             Err(failure) if failure.kind == ErrorKind::NotFound => return Ok(None),
             Err(failure) => return Err(failure),
         };
-        let text = body_text(response, "the list of parts").await?;
-        for part in elements_raw(&text, "Part") {
-            let field = |name| element(part, name);
+        let mut page = document(response, "ListPartsResult", "the list of parts").await?;
+        for part in page.take_all("Part") {
+            let field = |name| part.child_text(name);
             let number = field("PartNumber").and_then(|number| number.parse().ok());
             let size = field("Size").and_then(|size| size.parse().ok());
             let (Some(number), Some(size), Some(etag)) = (number, size, field("ETag")) else {
@@ -432,37 +432,16 @@ async fn list_parts(uploader: &Uploader, to: &HfUri, id: &str) -> Result<Option<
                 number,
                 size,
                 etag: etag.trim_matches('"').to_owned(),
-                crc: field("ChecksumCRC64NVME").unwrap_or_default(),
+                crc: field("ChecksumCRC64NVME").unwrap_or_default().to_owned(),
             });
         }
-        let is_truncated = elements(&text, "IsTruncated").next().is_some_and(|text| text == "true");
-        match element(&text, "NextPartNumberMarker").filter(|next| is_truncated && *next != marker) {
-            Some(next) => marker = next,
+        let is_truncated = page.child_text("IsTruncated") == Some("true");
+        match page
+            .child_text("NextPartNumberMarker")
+            .filter(|next| is_truncated && *next != marker)
+        {
+            Some(next) => next.clone_into(&mut marker),
             None => return Ok(Some(listed)),
         }
-    }
-}
-
-/// The raw content of all elements with this name.
-fn elements_raw<'a>(xml: &'a str, name: &str) -> Vec<&'a str> {
-    let (open, close) = (format!("<{name}>"), format!("</{name}>"));
-    let inside = |piece: &'a str| piece.split_once(close.as_str()).map(|(inside, _)| inside);
-    xml.split(open.as_str()).skip(1).filter_map(inside).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn parts_are_read_one_by_one() {
-        let xml = "<L><Part><PartNumber>1</PartNumber><Size>5</Size></Part><PartNumberMarker>0</PartNumberMarker>\
-                   <Part><PartNumber>2</PartNumber></Part></L>";
-        let parts = elements_raw(xml, "Part");
-        assert_eq!(
-            parts,
-            ["<PartNumber>1</PartNumber><Size>5</Size>", "<PartNumber>2</PartNumber>"]
-        );
-        assert_eq!(element(parts[1], "Size"), None);
     }
 }

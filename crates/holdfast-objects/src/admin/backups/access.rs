@@ -28,7 +28,7 @@ use crate::events::webhooks::{self, WEBHOOKS_SETTING, Webhook};
 use crate::oidc::parse_setting;
 use crate::oidc::providers::{self, ProviderConfig, StoredProvider};
 use crate::quotas::users::{self, UserQuota};
-use crate::remotes::is_remote_name;
+use crate::remotes::{RemoteOptions, is_remote_name};
 
 /// The longest name or secret of a key. A name may have 256 characters of four bytes.
 const KEY_TEXT_BYTES_MAX: usize = 1024;
@@ -120,6 +120,14 @@ pub(super) struct SavedRemote {
     key_id: String,
     secret: String,
     ca: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    session_token: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    proxy: Option<String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    virtual_hosts: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    no_tags: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -399,12 +407,24 @@ impl SavedWebhook {
 }
 
 impl SavedRemote {
-    fn of(Remote { address, secret }: Remote) -> Self {
+    fn of(
+        Remote {
+            address,
+            secret,
+            session_token,
+        }: Remote,
+    ) -> Self {
         let RemoteAddress {
             url,
             region,
             key_id,
             ca,
+            options:
+                RemoteOptions {
+                    virtual_hosts,
+                    no_tags,
+                    proxy,
+                },
         } = address;
         Self {
             url,
@@ -412,6 +432,10 @@ impl SavedRemote {
             key_id,
             secret,
             ca,
+            session_token,
+            proxy,
+            virtual_hosts,
+            no_tags,
         }
     }
 
@@ -422,8 +446,14 @@ impl SavedRemote {
                 region: self.region.clone(),
                 key_id: self.key_id.clone(),
                 ca: self.ca.clone(),
+                options: RemoteOptions {
+                    virtual_hosts: self.virtual_hosts,
+                    no_tags: self.no_tags,
+                    proxy: self.proxy.clone(),
+                },
             },
             secret: self.secret.clone(),
+            session_token: self.session_token.clone(),
         }
     }
 }

@@ -4,5 +4,5 @@ mod read;
 mod write;
 
 pub(crate) use read::malformed;
-pub use read::{Element, parse};
+pub use read::{Element, parse, parse_any};
 pub(crate) use write::{DECLARATION, XmlWriter};

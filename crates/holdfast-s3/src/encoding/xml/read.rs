@@ -30,6 +30,17 @@ pub fn parse(document: &[u8], root: &str) -> S3Result<Element> {
     if document.is_empty() {
         return Err(MissingRequestBodyError.because(format!("The request needs the XML document {root}.")));
     }
+    let element = only_element(document)?.filter(|element| element.name == root);
+    element.ok_or_else(|| malformed(format!("it is not one complete element {root}")))
+}
+
+/// Reads a document whatever its root.
+#[must_use]
+pub fn parse_any(document: &[u8]) -> Option<Element> {
+    only_element(document).ok()?
+}
+
+fn only_element(document: &[u8]) -> S3Result<Option<Element>> {
     let mut reader = Reader::from_str(str::from_utf8(document).map_err(|_| malformed("it is not UTF-8"))?);
     reader.config_mut().expand_empty_elements = true;
     let (mut current, mut parents, mut count) = (Element::default(), Vec::new(), 0);
@@ -67,10 +78,10 @@ pub fn parse(document: &[u8], root: &str) -> S3Result<Element> {
             Event::Comment(_) | Event::Decl(_) | Event::PI(_) | Event::Empty(_) => {}
         }
     }
-    match current.children.pop() {
-        Some(element) if element.name == root && parents.is_empty() && current.is_empty() => Ok(element),
-        _ => Err(malformed(format!("it is not one complete element {root}"))),
-    }
+    Ok(current
+        .children
+        .pop()
+        .filter(|_| parents.is_empty() && current.is_empty()))
 }
 
 impl Element {

@@ -220,7 +220,11 @@ const REMOTE: &[FieldSpec] = &[
     field("region", Kind::Text, Pruned),
     field("id", Kind::KeyId, Kept),
     field("secret", Kind::Secret, Kept),
+    field("session_token", Kind::Secret, Pruned),
     field("ca", Kind::FileText, Pruned),
+    field("proxy", Kind::Origin, Pruned),
+    field("virtual_hosts", Kind::Flag, Pruned),
+    field("no_tags", Kind::Flag, Pruned),
 ];
 
 /// In the order in which previews and exports show them.

@@ -154,9 +154,11 @@ impl LiveReader<'_> {
                 }
             }
             Section::Remotes => {
-                for remote in rest.remotes().await?.into_typed().remotes {
+                for remote in rest.list_remotes().await?.into_typed().remotes {
                     let fields = json!({
                         "url": remote.url, "region": remote.region, "id": remote.access_key_id, "ca": trimmed(remote.ca),
+                        "proxy": remote.proxy, "virtual_hosts": or_null(json!(remote.virtual_hosts)),
+                        "no_tags": or_null(json!(remote.no_tags)),
                     });
                     add(remote.name, fields);
                 }

@@ -11,7 +11,7 @@ use holdfast_client::types::audit::AuditOptions;
 use holdfast_client::types::buckets::{
     NewBucket, NewBucketDefaults, NewBucketPolicy, NewConfiguration, OwnershipChange,
 };
-use holdfast_client::types::imports::RemoteJson;
+use holdfast_client::types::remotes::RemoteDefinition;
 use holdfast_client::types::secrets::NewSecret;
 use holdfast_client::types::versions::{VersioningJson, VersioningState};
 use holdfast_client::types::webhooks::WebhookJson;
@@ -142,14 +142,18 @@ async fn set(rest: &RestClient, entry: &EntryDifference) -> Result<Vec<String>, 
             rest.set_webhook(name, &webhook).await?;
         }
         Section::Remotes => {
-            let remote = RemoteJson {
+            let remote = RemoteDefinition {
                 url: required("url"),
                 region: text(&new["region"]),
                 access_key_id: required("id"),
                 secret_access_key: required("secret"),
                 ca: text(&new["ca"]),
+                session_token: text(&new["session_token"]),
+                proxy: text(&new["proxy"]),
+                virtual_hosts: new["virtual_hosts"] == true,
+                no_tags: new["no_tags"] == true,
             };
-            rest.set_remote(name, &remote).await?;
+            rest.define_remote(name, &remote).await?;
         }
         Section::Oidc => {
             let provider = ProviderJson {

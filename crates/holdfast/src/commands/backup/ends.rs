@@ -7,13 +7,13 @@ use holdfast_backup::archive::BackupArchive;
 use holdfast_backup::nodes::ClusterNodes;
 use holdfast_backup::seal::BackupKey;
 use holdfast_backup::store::ArchiveStore;
-use holdfast_client::connection::{Credentials, parse_endpoint};
+use holdfast_client::connection::parse_endpoint;
 use holdfast_client::s3::S3Client;
-use holdfast_objects::http_client;
+use holdfast_client::types::remotes::RemoteDefinition;
 
 use super::output::note_retry;
 use crate::commands::connection::RestArgs;
-use crate::commands::policy_file;
+use crate::commands::{policy_file, remotes};
 use crate::failure::Failure;
 use crate::secret_file;
 use crate::terminal::print::note;
@@ -94,20 +94,39 @@ fn bucket_store(text: &str) -> Result<ArchiveStore, Failure> {
     let (Some(id), Some(secret)) = (variable("ACCESS_KEY_ID"), variable("SECRET_ACCESS_KEY")) else {
         return Err(Failure::usage("the store of the archive needs an access key", set_key));
     };
-    let mut credentials = Credentials::new(id, secret);
-    credentials.session_token = variable("SESSION_TOKEN");
-    credentials.region = variable("REGION").unwrap_or(credentials.region);
-    let ca = variable("CA")
-        .map(|path| policy_file::text(path.as_ref()))
-        .transpose()?;
-    let builder = || {
-        http_client::builder(ca.as_deref(), url.scheme() == "https").map_err(|error| {
-            let advice = "set it to a file with the authority of the store's certificate, in PEM";
-            Failure::usage(format!("HOLDFAST_ARCHIVE_CA is unusable: {error}"), advice)
-        })
+    let virtual_hosts = match variable("VIRTUAL_HOSTS").as_deref() {
+        None | Some("false" | "0") => false,
+        Some("true" | "1") => true,
+        Some(other) => {
+            return Err(Failure::usage(
+                format!("HOLDFAST_ARCHIVE_VIRTUAL_HOSTS is `{other}`"),
+                "set it to true or false",
+            ));
+        }
     };
-    let s3 = S3Client::for_remote("archive", url.clone(), credentials, [builder()?, builder()?])?;
-    Ok(ArchiveStore::in_bucket(s3, bucket, prefix, note_retry))
+    let client = remotes::connect(RemoteDefinition {
+        url: url.into(),
+        region: variable("REGION"),
+        access_key_id: id,
+        secret_access_key: secret,
+        ca: variable("CA")
+            .map(|path| policy_file::text(path.as_ref()))
+            .transpose()?,
+        session_token: variable("SESSION_TOKEN"),
+        proxy: variable("PROXY"),
+        virtual_hosts,
+        ..RemoteDefinition::default()
+    });
+    let client = client.map_err(|failure| Failure {
+        what: format!("a variable HOLDFAST_ARCHIVE_* is wrong: {}", failure.what),
+        ..failure
+    })?;
+    let client = client.reporting(|error| note_retry(&format!("the store of the archive has failed: {error}")));
+    Ok(ArchiveStore::in_bucket(
+        S3Client::over("archive", client, |_| ()),
+        bucket,
+        prefix,
+    ))
 }
 
 pub fn cluster_nodes(rest: &RestArgs) -> Result<ClusterNodes, Failure> {
@@ -119,5 +138,5 @@ pub fn cluster_nodes(rest: &RestArgs) -> Result<ClusterNodes, Failure> {
     if clients.is_empty() {
         return Err(Failure::usage("no REST endpoint is set", "add --rest-endpoint URL"));
     }
-    Ok(ClusterNodes::new(clients, note_retry))
+    Ok(ClusterNodes::new(clients, |error| note_retry(&error.message)))
 }

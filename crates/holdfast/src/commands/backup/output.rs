@@ -109,12 +109,12 @@ pub fn note_line(kind: &str, text: &str) {
 }
 
 /// Several requests fail at once, so most of their retries are not shown.
-pub fn note_retry(error: &holdfast_client::Error) {
+pub fn note_retry(why: &str) {
     static NOTED_AT: Mutex<Option<Instant>> = Mutex::new(None);
     let mut noted_at = NOTED_AT.lock().unwrap_or_else(PoisonError::into_inner);
     if noted_at.is_none_or(|at| at.elapsed() >= LOG_INTERVAL) {
         *noted_at = Some(Instant::now());
-        note_line("retrying", &error.message);
+        note_line("retrying", why);
     }
 }
 

@@ -6,8 +6,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use holdfast_client::connection::DEFAULT_REGION;
-use holdfast_client::types::imports::RemoteJson;
-use holdfast_objects::http_client;
+use holdfast_client::types::remotes::RemoteDefinition;
 use holdfast_s3::encoding::url::encode_component;
 use holdfast_s3::signature::sign::RequestSigner;
 use jiff::Timestamp;
@@ -18,6 +17,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 use crate::commands::import::source::{SourceError, bounded_body, broken_body, with_retries};
+use crate::commands::remotes::connect;
 use crate::failure::Failure;
 
 /// MinIO answers from stored figures, so a longer silence means that it hangs.
@@ -63,23 +63,12 @@ struct BucketQuota {
 
 pub struct MinioAdmin {
     http: reqwest::Client,
-    remote: RemoteJson,
+    remote: RemoteDefinition,
 }
 
 impl MinioAdmin {
-    pub fn new(remote: RemoteJson) -> Result<Self, Failure> {
-        let builder = http_client::builder(remote.ca.as_deref(), remote.url.starts_with("https:"));
-        let unusable = |why: String| {
-            Failure::new(
-                format!("the remote is unusable: {why}"),
-                "set it again with `holdfast remote set`",
-            )
-        };
-        let builder = builder.map_err(|error| unusable(error.to_string()))?;
-        let http = builder
-            .timeout(TIMEOUT)
-            .build()
-            .map_err(|error| unusable(error.to_string()))?;
+    pub fn new(remote: RemoteDefinition) -> Result<Self, Failure> {
+        let http = connect(remote.clone())?.connection.http.clone();
         Ok(Self { http, remote })
     }
 
@@ -117,7 +106,7 @@ impl MinioAdmin {
         .await
     }
 
-    /// The admin API wants the signature in a header, whereas the S3 client signs URLs.
+    /// The admin API has paths of its own, which name no bucket.
     fn signed(&self, path: &str) -> Result<reqwest::RequestBuilder, SourceError> {
         let url = format!("{}/{path}", self.remote.url.trim_end_matches('/'));
         let url = reqwest::Url::parse(&url).map_err(SourceError::broken)?;
@@ -130,9 +119,9 @@ impl MinioAdmin {
             now_s: Timestamp::now().as_second().unsigned_abs(),
         };
         signer
-            .sign(&mut head)
+            .sign_with_token(&mut head, self.remote.session_token.as_deref())
             .map_err(|error| SourceError::broken(error.message))?;
-        Ok(self.http.get(url).headers(head.headers))
+        Ok(self.http.get(url).timeout(TIMEOUT).headers(head.headers))
     }
 }
 

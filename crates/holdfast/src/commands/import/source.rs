@@ -3,23 +3,17 @@
 //! **Invariant**: a refusal or a server error is never taken for an absent configuration.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use holdfast_client::s3::{Method, S3Client, S3Request};
 use holdfast_client::{Error, ErrorKind};
+use holdfast_remote::{FailureClass, RetrySchedule};
 use holdfast_s3::encoding::xml::{self, Element};
-use reqwest::Response;
+use reqwest::{Response, StatusCode};
 
 use crate::failure::{Exit, Failure};
 
 /// Ten times a page of 1,000 versions with the longest keys, percent-encoded.
 const DOCUMENT_BYTES_MAX: usize = 32 << 20;
-const BACKOFF_FIRST: Duration = Duration::from_millis(250);
-const BACKOFF_MAX: Duration = Duration::from_secs(8);
-/// With the backoff, a store that throttles gets about a minute.
-const THROTTLED_ATTEMPTS_MAX: u32 = 9;
-/// Other failures rarely pass, and the client has retried each attempt already.
-const FAILED_ATTEMPTS_MAX: u32 = 2;
 
 /// Why a request to a store failed.
 #[derive(Debug)]
@@ -29,6 +23,8 @@ pub struct SourceError {
     pub reason: String,
     advice: String,
     exit: Exit,
+    /// The client of a remote has used up its retries.
+    is_final: bool,
 }
 
 impl SourceError {
@@ -38,6 +34,7 @@ impl SourceError {
             reason: format!("its answer cannot be read: {why}"),
             advice: "check the store and any proxy before it, and run the command again".to_owned(),
             exit: Exit::Failed,
+            is_final: false,
         }
     }
 
@@ -66,13 +63,13 @@ impl SourceError {
         self.exit == Exit::Unavailable
     }
 
-    fn attempts_max(&self) -> u32 {
+    fn class(&self) -> FailureClass {
         match self.code.as_deref() {
-            // A 429, 502 or 504 without a body has the code `UnexpectedAnswer`.
-            Some("ServiceUnavailable" | "TooManyRequests" | "UnexpectedAnswer") => THROTTLED_ATTEMPTS_MAX,
-            Some(code) if code.starts_with("SlowDown") => THROTTLED_ATTEMPTS_MAX,
-            None | Some("InternalError" | "RequestTimeout" | "XMinioServerNotInitialized") => FAILED_ATTEMPTS_MAX,
-            Some(_) => 1,
+            _ if self.is_final => FailureClass::Refused,
+            None => FailureClass::Transient,
+            // A 429, 502 or 504 without a body has this code.
+            Some("UnexpectedAnswer") => FailureClass::Unavailable,
+            Some(code) => FailureClass::of(StatusCode::BAD_REQUEST, code),
         }
     }
 }
@@ -90,6 +87,7 @@ impl From<Error> for SourceError {
             reason: error.message,
             advice: error.advice,
             exit,
+            is_final: false,
         }
     }
 }
@@ -117,7 +115,11 @@ impl StoreReader {
 
     /// For callers that retry by themselves.
     pub async fn send_once(&self, request: S3Request<'_>) -> Result<Response, SourceError> {
-        Ok(self.s3.send(request).await?)
+        let is_final = self.s3.remote().is_some();
+        self.s3.send(request).await.map_err(|error| SourceError {
+            is_final,
+            ..error.into()
+        })
     }
 
     pub async fn send<'a>(&self, request: impl Fn() -> S3Request<'a>) -> Result<Response, SourceError> {
@@ -125,7 +127,7 @@ impl StoreReader {
     }
 
     pub async fn body<'a>(&self, request: impl Fn() -> S3Request<'a>) -> Result<Vec<u8>, SourceError> {
-        with_retries(async || bounded_body(self.s3.send(request()).await?).await).await
+        with_retries(async || bounded_body(self.send_once(request()).await?).await).await
     }
 
     pub async fn document<'a>(&self, request: impl Fn() -> S3Request<'a>, root: &str) -> Result<Element, SourceError> {
@@ -207,14 +209,16 @@ pub fn broken_body(error: reqwest::Error) -> SourceError {
     SourceError::broken(error.without_url())
 }
 
+/// Retries what does not pass the client of a remote: requests to this cluster, and to MinIO's admin API.
 pub async fn with_retries<T>(attempt: impl AsyncFn() -> Result<T, SourceError>) -> Result<T, SourceError> {
-    let (mut attempts, mut backoff) = (1, BACKOFF_FIRST);
+    let mut schedule = RetrySchedule::begin();
     loop {
-        match attempt().await {
-            Err(error) if attempts < error.attempts_max() => tokio::time::sleep(backoff).await,
+        let error = match attempt().await {
+            Err(error) if error.class().is_retryable() => error,
             outcome => return outcome,
-        }
-        (attempts, backoff) = (attempts + 1, BACKOFF_MAX.min(backoff * 2));
+        };
+        let pause = schedule.next_pause(error.class() != FailureClass::Transient);
+        tokio::time::sleep(pause.ok_or(error)?).await;
     }
 }
 
@@ -245,8 +249,10 @@ mod tests {
 
     #[test]
     fn throttling_is_retried_longest_and_a_refusal_never() {
-        let attempts =
-            ["SlowDownRead", "InternalError", "AccessDenied"].map(|code| SourceError::refused(code).attempts_max());
-        assert_eq!(attempts, [THROTTLED_ATTEMPTS_MAX, FAILED_ATTEMPTS_MAX, 1]);
+        let classes = ["SlowDownRead", "InternalError", "AccessDenied"].map(|code| SourceError::refused(code).class());
+        assert_eq!(
+            classes,
+            [FailureClass::Throttled, FailureClass::Transient, FailureClass::Refused]
+        );
     }
 }

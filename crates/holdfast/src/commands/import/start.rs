@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use clap::Args;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_client::rest::RestClient;
-use holdfast_client::types::imports::{ImportStage, ImportStatus, RemoteJson};
+use holdfast_client::types::imports::{ImportStage, ImportStatus};
+use holdfast_client::types::remotes::RemoteDefinition;
 use indicatif::ProgressBar;
 use serde_json::json;
 
@@ -167,7 +168,7 @@ fn interrupted(failure: Failure) -> Failure {
 /// Returns the plans, and notes about the source as a whole.
 async fn plan_all(
     source: &StoreReader,
-    remote: RemoteJson,
+    remote: RemoteDefinition,
     cluster: &ClusterInventory,
     buckets: &[String],
 ) -> Result<(Vec<BucketImport>, Vec<String>), Failure> {

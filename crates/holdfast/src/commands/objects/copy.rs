@@ -21,10 +21,10 @@ use crate::commands::objects::conditions::ConditionArgs;
 use crate::commands::objects::ends::{Ends, Stores};
 use crate::commands::objects::file_tree::{NO_FILE, as_folder, file_size, join_key, key_of, path_below, walk};
 use crate::commands::objects::single_copy::{Copied, copy_object_to, download_file, upload_file};
-use crate::commands::objects::transfers::{self, DirectArgs, stats_json, to_stdout};
+use crate::commands::objects::transfers::{self, DirectArgs, SkippedObjects, stats_json, to_stdout};
 use crate::commands::versions::past::Viewpoint;
 use crate::commands::versions::selection::version_id;
-use crate::failure::Failure;
+use crate::failure::{Exit, Failure};
 use crate::terminal::print::Printer;
 use crate::terminal::progress::{ProgressBars, TransferBar};
 
@@ -67,16 +67,26 @@ struct Copier {
     viewpoint: Viewpoint,
     quiet: bool,
     out: Printer,
+    skipped: SkippedObjects,
 }
 
 /// Runs `cp`.
 pub async fn run(cp: CpArgs, json: bool) -> Result<(), Failure> {
+    let is_single = !cp.recursive;
+    match copy(cp, json).await {
+        Err(failure) if is_single && failure.exit == Exit::Partly => Err(failure.exit(Exit::Failed)),
+        outcome => outcome,
+    }
+}
+
+async fn copy(cp: CpArgs, json: bool) -> Result<(), Failure> {
     let ends = Ends::find(cp.from, cp.to, &cp.s3, &cp.direct).await?;
     let mut copier = Copier {
         stores: ends.stores(&cp.s3, &cp.direct, cp.parallel)?,
         viewpoint: Viewpoint::new(cp.at, &cp.direct.rest, &cp.s3)?,
         quiet: cp.quiet,
         out: Printer::for_changes(json),
+        skipped: SkippedObjects::default(),
     };
     copier.stores.transfer.content_type = cp.content_type.map(Arc::from);
     let conditions = cp.conditions.into_headers();
@@ -303,6 +313,7 @@ impl Copier {
                 break;
             }
         }
+        self.skipped.require_none()?;
         if sum.0 == 0 {
             return Err(self.no_such_prefix(&uri));
         }
@@ -369,22 +380,21 @@ impl Copier {
             bars.finish();
             result?;
             after = page.next;
-            if after.is_none()
-                && sum.0 == 0
-                && (self.stores.is_relayed() || matches!(self.viewpoint, Viewpoint::At(..)))
-            {
-                return Err(self.no_such_prefix(&uri));
-            }
             if after.is_none() {
-                return self.print_summary(sum.0, &sum.1);
+                break;
             }
         }
+        self.skipped.require_none()?;
+        if sum.0 == 0 && (self.stores.is_relayed() || matches!(self.viewpoint, Viewpoint::At(..))) {
+            return Err(self.no_such_prefix(&uri));
+        }
+        self.print_summary(sum.0, &sum.1)
     }
 
     async fn run_all<J, F, W>(
         &mut self,
         jobs: Vec<J>,
-        copy_job: F,
+        mut copy_job: F,
         bars: &ProgressBars,
         sum: &mut (u64, TransferStats),
     ) -> Result<(), Failure>
@@ -393,12 +403,21 @@ impl Copier {
         W: Future<Output = Result<Copied, Failure>> + Send + 'static,
     {
         let parallel = self.stores.transfer.parallel;
-        let print_copied = |copied: Copied| {
+        let print_copied = |outcome: Result<Copied, Failure>| {
+            let Ok(copied) = outcome.inspect_err(|failure| bars.suspend(|| self.skipped.report(failure))) else {
+                return Ok(());
+            };
             sum.0 += 1;
             sum.1.add(&copied.moved);
             bars.suspend(|| self.print_copied(&copied))
         };
-        transfers::run_all(jobs, parallel, copy_job, print_copied).await
+        transfers::run_all(
+            jobs,
+            parallel,
+            |job| SkippedObjects::isolate(copy_job(job)),
+            print_copied,
+        )
+        .await
     }
 }
 

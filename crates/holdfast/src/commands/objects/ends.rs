@@ -14,7 +14,7 @@ use holdfast_objects::remotes::is_remote_name;
 
 use crate::commands::arguments::PathOrUri;
 use crate::commands::connection::S3Args;
-use crate::commands::objects::transfers::{DirectArgs, transfer_client};
+use crate::commands::objects::transfers::{DirectArgs, copy_failed, transfer_client};
 use crate::commands::remotes::RemoteStore;
 use crate::failure::{Exit, Failure};
 use crate::terminal::print::note;
@@ -102,7 +102,10 @@ impl Stores {
     }
 
     pub async fn relay(&self, from: &HfUri, to: &HfUri, progress: &Progress) -> Result<TransferStats, Failure> {
-        Ok(self.transfer.relay(self.source(), from, to, progress).await?)
+        self.transfer
+            .relay(self.source(), from, to, progress)
+            .await
+            .map_err(copy_failed)
     }
 }
 
@@ -170,7 +173,7 @@ async fn find_remote(name: &str, s3: &S3Args, direct: &DirectArgs) -> Result<Loo
         Err(failure) if !direct.rest.has_endpoint() => return Ok(Lookup::Absent(failure)),
         rest => rest?,
     };
-    let mut error = match rest.remote_key(name).await {
+    let mut error = match rest.remote_definition(name).await {
         Ok(answer) => return RemoteStore::new(name, answer.into_typed().remote).map(|it| Lookup::Found(it.into())),
         Err(error) => error,
     };

@@ -3,14 +3,15 @@
 use std::sync::Arc;
 
 use clap::Args;
-use holdfast_client::s3::S3Client;
+use holdfast_client::s3::{AMBIGUOUS_KEY, S3Client};
 use holdfast_client::transfer::{Progress, TransferClient, TransferStats, to_writer};
 use holdfast_client::{ErrorKind, HfUri};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
 use crate::commands::connection::{RestUrlArgs, S3Args, parse_endpoints, with_trust};
-use crate::failure::{Changes, Failure};
+use crate::failure::{Changes, Exit, Failure};
+use crate::terminal::print::note;
 
 #[derive(Args, Debug, Clone)]
 pub struct DirectArgs {
@@ -47,7 +48,48 @@ pub fn download_failed(error: holdfast_client::Error) -> Failure {
     if error.kind == ErrorKind::OutputClosed {
         std::process::exit(0);
     }
+    copy_failed(error)
+}
+
+/// Gives [`Exit::Partly`] to a remote's refusal that concerns only one object, so that the others are still copied.
+pub fn copy_failed(error: holdfast_client::Error) -> Failure {
+    let codes = ["InvalidObjectState", "XMinioInvalidObjectName", AMBIGUOUS_KEY];
+    if codes.into_iter().any(|code| error.has_code(code)) {
+        return Failure::from(error).exit(Exit::Partly);
+    }
     error.into()
+}
+
+/// Counts the objects that a copy of many has had to skip.
+#[derive(Default)]
+pub struct SkippedObjects(u64);
+
+impl SkippedObjects {
+    /// Runs one copy. The inner error concerns only its object, and the outer one ends the command.
+    pub async fn isolate<T>(copy: impl Future<Output = Result<T, Failure>>) -> Result<Result<T, Failure>, Failure> {
+        match copy.await {
+            Err(failure) if failure.exit != Exit::Partly => Err(failure),
+            outcome => Ok(outcome),
+        }
+    }
+
+    pub fn report(&mut self, failure: &Failure) {
+        self.0 += 1;
+        note(format_args!("not copied: {}; {}", failure.what, failure.advice));
+    }
+
+    pub fn require_none(&self) -> Result<(), Failure> {
+        if self.0 == 0 {
+            return Ok(());
+        }
+        let failure = Failure::new(
+            format!("{} of the objects could not be copied", self.0),
+            "remove the causes that are named above, and run the command again",
+        );
+        Err(failure.exit(Exit::Partly).changes(Changes::Partial(
+            "all others were copied, and nothing was deleted".into(),
+        )))
+    }
 }
 
 pub fn stats_json(stats: &TransferStats) -> Value {

@@ -23,7 +23,7 @@ use crate::commands::objects::sync::compare::{CompareBy, SyncSide, are_same, is_
 use crate::commands::objects::sync::direction::{Direction, object_at};
 use crate::commands::objects::sync::listing::{DirectoryListing, FileInfo, FileMap};
 use crate::commands::objects::sync::path_filter::PathFilter;
-use crate::commands::objects::transfers::{self, DirectArgs, stats_json};
+use crate::commands::objects::transfers::{self, DirectArgs, SkippedObjects, stats_json};
 use crate::failure::{Changes, Failure};
 use crate::terminal::print::Printer;
 use crate::terminal::progress::ProgressBars;
@@ -265,15 +265,19 @@ impl Syncer {
         let copy = move |(path, entry): (String, FileInfo)| {
             let (stores, direction) = (stores.clone(), direction.clone());
             let bar = shown.file(&path, entry.size);
-            async move {
+            SkippedObjects::isolate(async move {
                 let moved = direction.copy(&stores, &path, &entry, &bar).await;
                 bar.finish();
                 moved.map(|moved| (path, moved))
-            }
+            })
         };
         let mut sum = TransferStats::default();
         let (out, quiet) = (&mut self.out, self.quiet);
-        let on_done = |(path, moved): (String, TransferStats)| {
+        let mut skipped = SkippedObjects::default();
+        let on_done = |outcome: Result<(String, TransferStats), Failure>| {
+            let Ok((path, moved)) = outcome.inspect_err(|failure| bars.suspend(|| skipped.report(failure))) else {
+                return Ok(());
+            };
             sum.add(&moved);
             if quiet {
                 return Ok(());
@@ -290,6 +294,7 @@ impl Syncer {
         let done = transfers::run_all(plan.copy.clone(), self.stores.transfer.parallel, copy, on_done).await;
         bars.finish();
         done?;
+        skipped.require_none()?;
         Ok(sum)
     }
 

@@ -1,0 +1,156 @@
+//! Sends requests to one store, and retries them. `attempt.rs` makes one attempt, and `object_body.rs` reads objects.
+
+mod attempt;
+mod object_body;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::stream::BoxStream;
+use holdfast_s3::remote::RemoteOptions;
+use reqwest::redirect::Policy;
+use reqwest::{Client, ClientBuilder, Proxy, Response};
+use tokio::time::sleep;
+
+use crate::failure::RemoteError;
+use crate::request::{RemoteRequest, RemoteSigner};
+use crate::retry::{OUTAGE_MAX, RetrySchedule};
+use crate::timeouts::IdleTimeouts;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Shorter pauses are routine, and are not reported.
+const REPORTED_PAUSE_MIN: Duration = Duration::from_secs(1);
+
+/// The pool of connections to a store, and what its answers have shown.
+pub struct RemoteConnection {
+    pub http: Client,
+    /// Without a final slash.
+    pub origin: String,
+    pub options: RemoteOptions,
+    timeouts: IdleTimeouts,
+    has_answered: AtomicBool,
+}
+
+impl RemoteConnection {
+    /// `builder` says which certificates to trust.
+    pub fn new(builder: ClientBuilder, origin: &str, options: RemoteOptions) -> reqwest::Result<Arc<Self>> {
+        // An object with a `Content-Encoding` must arrive as it is stored.
+        let builder = builder.no_gzip().no_brotli().no_zstd().no_deflate();
+        let mut builder = builder
+            .http1_only()
+            .redirect(Policy::none())
+            .connect_timeout(CONNECT_TIMEOUT);
+        if let Some(proxy) = &options.proxy {
+            builder = builder.proxy(Proxy::all(proxy)?);
+        }
+        Ok(Arc::new(Self {
+            http: builder.build()?,
+            origin: origin.trim_end_matches('/').to_owned(),
+            options,
+            timeouts: IdleTimeouts::default(),
+            has_answered: AtomicBool::new(false),
+        }))
+    }
+}
+
+/// A store, and a way to sign for it. Clones share the connections.
+#[derive(Clone)]
+pub struct RemoteClient {
+    pub connection: Arc<RemoteConnection>,
+    signer: Arc<dyn RemoteSigner>,
+    retries: bool,
+    on_retry: fn(&RemoteError),
+}
+
+/// Which content codings a request accepts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum AcceptedCoding {
+    Identity,
+    Gzip,
+}
+
+impl RemoteClient {
+    pub fn new(connection: Arc<RemoteConnection>, signer: impl RemoteSigner + 'static) -> Self {
+        Self {
+            connection,
+            signer: Arc::new(signer),
+            retries: true,
+            on_retry: |_| (),
+        }
+    }
+
+    /// For jobs, which show each failure in their status and then retry by themselves. A failure is returned only when
+    /// its `Retry-After` has passed, and bodies are still resumed.
+    #[must_use]
+    pub fn without_retries(self) -> Self {
+        Self { retries: false, ..self }
+    }
+
+    /// `on_retry` is told why a long backoff begins.
+    #[must_use]
+    pub fn reporting(self, on_retry: fn(&RemoteError)) -> Self {
+        Self { on_retry, ..self }
+    }
+
+    /// Returns the answer if it is a success. A document has arrived completely, whereas an object is streamed.
+    pub async fn send(&self, request: RemoteRequest) -> Result<Response, RemoteError> {
+        // The boxes keep the futures of all callers small.
+        if request.reads_object() {
+            return Box::pin(self.read_object(request)).await;
+        }
+        Box::pin(self.retrying(&request, AcceptedCoding::Identity)).await
+    }
+
+    /// Sends a body that can be read only once, so there is no retry.
+    pub async fn send_stream(
+        &self,
+        request: RemoteRequest,
+        body: BoxStream<'static, std::io::Result<Bytes>>,
+    ) -> Result<Response, RemoteError> {
+        let outcome = Box::pin(self.attempt(&request, AcceptedCoding::Identity, Some(body))).await;
+        if let Some(pause) = outcome.as_ref().err().and_then(demanded_pause) {
+            sleep(pause).await;
+        }
+        outcome
+    }
+
+    async fn retrying(&self, request: &RemoteRequest, coding: AcceptedCoding) -> Result<Response, RemoteError> {
+        let (mut schedule, mut has_arrived) = (RetrySchedule::begin(), false);
+        loop {
+            let mut error = match self.attempt(request, coding, None).await {
+                Ok(response) => return Ok(response),
+                Err(error) => error,
+            };
+            match &mut error {
+                RemoteError::Refused(refusal) => refusal.is_of_retry = std::mem::replace(&mut has_arrived, true),
+                RemoteError::NoAnswer { may_have_arrived, .. } => {
+                    has_arrived |= *may_have_arrived;
+                    *may_have_arrived = has_arrived;
+                }
+                RemoteError::Unsendable => {}
+            }
+            let demanded = demanded_pause(&error);
+            if let Some(pause) = demanded.filter(|_| !self.retries) {
+                sleep(pause).await;
+            }
+            let pause = schedule.next_pause(self.connection.has_answered.load(Ordering::Relaxed));
+            let Some(pause) = pause.filter(|_| self.retries && error.is_retryable()) else {
+                return Err(error);
+            };
+            let pause = pause.max(demanded.unwrap_or_default());
+            if pause >= REPORTED_PAUSE_MIN {
+                (self.on_retry)(&error);
+            }
+            sleep(pause).await;
+        }
+    }
+}
+
+fn demanded_pause(error: &RemoteError) -> Option<Duration> {
+    match error {
+        RemoteError::Refused(refusal) if error.is_retryable() => Some(refusal.retry_after()?.min(OUTAGE_MAX)),
+        _ => None,
+    }
+}

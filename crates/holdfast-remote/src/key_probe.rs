@@ -1,0 +1,103 @@
+//! Finds out whether a store keeps an unusual key apart from others (rule M13).
+//!
+//! Stores answer 200 in either case, and a check after the put would come too late. So an empty object with the same
+//! oddities, the *probe*, is written first, examined, and deleted.
+//!
+//! **Weak**: a bucket with versioning keeps the deleted probe. Stores that ignore the case of letters are not detected.
+
+use holdfast_s3::remote::RemotePage;
+use http::Method;
+
+use crate::client::RemoteClient;
+use crate::failure::RemoteError;
+use crate::request::RemoteRequest;
+
+/// MinIO stores the key `a/` under `a` with this suffix, and takes either name for it.
+const MINIO_FOLDER_SUFFIX: &str = "__XLDIR__";
+/// A bucket with object lock takes no put without an MD5.
+const MD5_OF_NOTHING: &str = "1B2M2Y8AsgTpgAmY7PhCfg==";
+
+/// Why a store may take a key for another. The result of a probe holds for all keys with the same oddities.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
+pub struct KeyOddities([bool; 4]);
+
+impl KeyOddities {
+    /// MinIO, Garage and SeaweedFS drop a leading slash. SeaweedFS also joins slashes, and takes a backslash for one.
+    #[must_use]
+    pub fn of(key: &str) -> Option<Self> {
+        let all = [
+            key.starts_with('/'),
+            key.contains("//"),
+            key.contains('\\'),
+            key.ends_with(MINIO_FOLDER_SUFFIX),
+        ];
+        all.contains(&true).then_some(Self(all))
+    }
+}
+
+/// A probe lies in the folder of its key, so that it has the same oddities, and the remote's rights cover it.
+#[must_use]
+pub fn probe_name(key: &str, id: u128) -> String {
+    let folder = key.trim_end_matches(|letter| !matches!(letter, '/' | '\\'));
+    let suffix = if key.ends_with(MINIO_FOLDER_SUFFIX) {
+        MINIO_FOLDER_SUFFIX
+    } else {
+        ""
+    };
+    format!("{folder}holdfast-probe-{id:032x}{suffix}")
+}
+
+fn folded(key: &str) -> String {
+    let segments = key.split(['/', '\\']).filter(|segment| !segment.is_empty());
+    Vec::from_iter(segments).join("/").replace(MINIO_FOLDER_SUFFIX, "/")
+}
+
+impl RemoteClient {
+    /// Writes the probe of this [`probe_name`], and says whether the store has kept its spelling.
+    pub async fn keeps_apart(&self, bucket: &str, probe: &str) -> Result<bool, RemoteError> {
+        let request = |method, key: &str| RemoteRequest {
+            method,
+            bucket: bucket.to_owned(),
+            key: key.to_owned(),
+            ..RemoteRequest::default()
+        };
+        let mut put = request(Method::PUT, probe);
+        put.headers.push(("content-md5".into(), MD5_OF_NOTHING.into()));
+        self.send(put).await?;
+        let examined = async {
+            // The listing alone will not do, because SeaweedFS repeats the prefix in the keys that it lists.
+            match self.send(request(Method::HEAD, &folded(probe))).await {
+                Err(RemoteError::Refused(refusal)) if matches!(refusal.status.as_u16(), 403 | 404) => {}
+                alias => return alias.map(|_| false),
+            }
+            let mut list = request(Method::GET, "");
+            let query = [("list-type", "2"), ("encoding-type", "url"), ("prefix", probe)];
+            list.query
+                .extend(query.map(|(name, value)| (name.into(), value.into())));
+            let page = RemotePage::of_objects(&self.send(list).await?.bytes().await?);
+            let page = page.map_err(|_| RemoteError::no_answer("its listing is not S3's"))?;
+            Ok(page.entries.iter().any(|entry| entry.key == probe))
+        };
+        let is_kept = examined.await;
+        match self.send(request(Method::DELETE, probe)).await {
+            // An access key that may not delete leaves the probe behind.
+            Ok(_) | Err(RemoteError::Refused(_)) => is_kept,
+            Err(error) => Err(error),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_probe_has_the_oddities_of_its_key() {
+        assert_eq!(["a", "a/b", "a/"].map(KeyOddities::of), [None; 3]);
+        for key in ["/a", "d//e", "d//", "f\\g/h", "p__XLDIR__", "//a\\b"] {
+            let probe = probe_name(key, 1);
+            assert_eq!(KeyOddities::of(&probe).unwrap(), KeyOddities::of(key).unwrap(), "{key}");
+            assert_eq!(KeyOddities::of(&folded(&probe)), None, "{key}");
+        }
+    }
+}
