@@ -7,6 +7,7 @@ import random
 import subprocess
 import urllib.request
 from concurrent.futures import ThreadPoolExecutor
+from urllib.parse import quote
 
 import pytest
 
@@ -257,3 +258,25 @@ def test_a_rewind_keeps_encryption_and_goes_on_past_an_object_that_it_cannot_rea
     got = s3.get_object(Bucket="photos", Key="sealed")
     assert (got["Body"].read(), got["ServerSideEncryption"], got["Metadata"], got["TagCount"]) == (b"first", "AES256", {"by": "anna"}, 1)
     assert [one["key"] for one in holdfast.json("rewind", "photos", "--to", then, "--dry-run")[:-1]] == ["customer"]
+
+
+@pytest.mark.soak
+@pytest.mark.cluster(nodes=1)
+def test_times_durations_and_sizes_mean_the_same_everywhere(holdfast, site):
+    s3 = site.cluster.s3()
+    holdfast("bucket", "set", "photos", "--lock", "governance:1 year", "--keep-versions", "1y", "--quota", "1.5GB", "--yes")
+    holdfast("audit", "enable", "--keep", "1y")
+    holdfast("key", "create", "brief", "--rights", "read", "--for", "30 days")
+    [exported] = holdfast.json("export")
+    assert exported["buckets"]["photos"].items() >= {"retention": "governance:1y", "keep_versions": "365d", "quota": "1500MB"}.items()
+    assert exported["audit"]["keep"] == "365d" and "until" in exported["keys"]["brief"]
+    holdfast.put("hf://photos/k", "kept")
+    head = s3.head_object(Bucket="photos", Key="k")
+    for time in (head["LastModified"].isoformat(), head["ResponseMetadata"]["HTTPHeaders"]["last-modified"]):
+        assert "is as it was" in holdfast("rewind", "photos", "--to", time, "--dry-run")
+        assert site.rest("GET", f"/v1/buckets/photos/rewind?to={quote(time)}")["changes"] == []
+        assert len(site.rest("GET", f"/v1/buckets/photos/objects?at={quote(time)}")["objects"]) == 1
+        assert holdfast.json("find", "photos", "--older", time) == []
+    for words in ("lock photos/k --retain compliance:6M --yes", "bucket set photos --lock compliance:6M", "bucket set photos --expire 6M"):
+        assert "6mo or 6m" in holdfast(*words.split(), status=2)
+    assert "needs a unit" in holdfast("bucket", "set", "photos", "--quota", "1.5", status=2)

@@ -262,7 +262,7 @@ def test_a_folder_is_rewound_after_a_preview_and_a_question(cluster, s3, page):
     before = {notes: "old"} | {f"{folder}{name}": name for name in ("kelp.jpg", "same.jpg", "trip/otter.jpg", "trip/seal.jpg")}
     for key, body in (before | {"outside": "old"}).items():
         put(s3, key, body)
-    moment = s3.head_object(Bucket=BUCKET, Key="outside")["LastModified"] + timedelta(seconds=1)
+    moment = s3.head_object(Bucket=BUCKET, Key="outside")["LastModified"]
     until(lambda: datetime.now(UTC) > moment + timedelta(seconds=1))
     for key in (notes, f"{folder}kelp.jpg", f"{folder}ransom.txt", "outside"):
         put(s3, key, "new")

@@ -1,7 +1,5 @@
-//! Sizes in bytes, as people write and read them.
-//!
-//! Fractions such as `1.5GB` are refused rather than rounded, because a node's capacity decides
-//! which data it gets.
+//! Sizes in bytes, as people write and read them. Flags and files share this one parser, and the console's `sizes.js`
+//! follows it.
 
 use std::fmt;
 use std::str::FromStr;
@@ -9,7 +7,7 @@ use std::str::FromStr;
 use serde::de::{self, Deserialize, Deserializer};
 use serde::{Serialize, Serializer};
 
-/// A number of bytes, written with or without a unit: `4096`, `8MiB`, `2TB`.
+/// A number of bytes, written with or without a unit: `4096`, `8MiB`, `1.5TB`. A part of a byte is dropped.
 ///
 /// `K`, `M`, `G`, `T` and `P` are decimal, as on the label of a disk. `Mi` is how Kubernetes writes `MiB`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -19,7 +17,8 @@ pub struct ByteSize(pub u64);
 #[derive(Debug, PartialEq, Eq)]
 pub enum ByteSizeError {
     Unreadable(String),
-    Fraction(String),
+    Separator(String),
+    FractionOfByte(String),
     TooLarge(String),
 }
 
@@ -47,13 +46,15 @@ impl FromStr for ByteSize {
     fn from_str(text: &str) -> Result<Self, ByteSizeError> {
         let text = text.trim();
         let unreadable = || ByteSizeError::Unreadable(text.to_owned());
-        let digits = text.chars().take_while(char::is_ascii_digit).count();
-        let (number, unit) = text.split_at(digits);
-        let number: u64 = number.parse().map_err(|_| unreadable())?;
-        if unit.starts_with(['.', ',']) {
-            return Err(ByteSizeError::Fraction(text.to_owned()));
+        let (whole, rest) = split_digits(text);
+        let (fraction, unit) = split_digits(rest.strip_prefix('.').unwrap_or(rest));
+        let scaled: u128 = [whole, fraction].concat().parse().map_err(|_| unreadable())?;
+        let scale = 10_u128.checked_pow(fraction.len() as u32).ok_or_else(unreadable)?;
+        let may_separate_thousands = fraction.len() == 3 && (1..=3).contains(&whole.len()) && !whole.starts_with('0');
+        if may_separate_thousands || unit.starts_with(['.', ',']) {
+            return Err(ByteSizeError::Separator(text.to_owned()));
         }
-        let factor: u64 = match unit.trim().to_ascii_lowercase().as_str() {
+        let factor: u128 = match unit.trim().to_ascii_lowercase().as_str() {
             "" | "b" => 1,
             "k" | "kb" => 1_000,
             "m" | "mb" => 1_000_000,
@@ -67,18 +68,31 @@ impl FromStr for ByteSize {
             "pi" | "pib" => 1 << 50,
             _ => return Err(unreadable()),
         };
-        let bytes = number.checked_mul(factor);
+        if factor == 1 && !scaled.is_multiple_of(scale) {
+            return Err(ByteSizeError::FractionOfByte(text.to_owned()));
+        }
+        let bytes = scaled
+            .checked_mul(factor)
+            .and_then(|scaled| u64::try_from(scaled / scale).ok());
         bytes.map(Self).ok_or_else(|| ByteSizeError::TooLarge(text.to_owned()))
     }
+}
+
+fn split_digits(text: &str) -> (&str, &str) {
+    text.split_at(text.bytes().take_while(u8::is_ascii_digit).count())
 }
 
 impl fmt::Display for ByteSizeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Unreadable(text) => write!(f, "`{text}` is not a size: write for example 256MiB or 2TB"),
-            Self::Fraction(text) => write!(
+            Self::Separator(text) => write!(
                 f,
-                "`{text}` is not a whole number without separators: for 1.5GiB or 1,536MiB, write 1536MiB"
+                "`{text}` could have a fraction or a separator of thousands: write it like 1.5GB or 1500MB"
+            ),
+            Self::FractionOfByte(text) => write!(
+                f,
+                "`{text}` needs a unit above bytes: write for example 1.5GB or 1.5TiB"
             ),
             Self::TooLarge(text) => write!(f, "`{text}` is too large: it does not fit in 64 bits"),
         }
@@ -118,6 +132,11 @@ mod tests {
             ("2TB", 2_000_000_000_000),
             ("512 GiB", 512 << 30),
             ("10k", 10_000),
+            ("1.5TB", 1_500_000_000_000),
+            (".25 KiB", 256),
+            ("0.125GB", 125_000_000),
+            ("1.1KiB", 1126),
+            ("4096.0", 4096),
             ("256Mi", 256 << 20),
         ] {
             assert_eq!(text.parse(), Ok(ByteSize(bytes)));
@@ -126,7 +145,19 @@ mod tests {
 
     #[test]
     fn what_is_not_a_size_is_refused() {
-        for text in ["", "TB", "1.5GB", "-1", "10 furlongs", "99999999999999P"] {
+        for text in [
+            "",
+            "TB",
+            "1.5",
+            "0.5B",
+            "1.000GB",
+            "1,5TB",
+            "1.2.3",
+            ".",
+            "-1",
+            "10 furlongs",
+            "99999999999999P",
+        ] {
             let error = text.parse::<ByteSize>().expect_err(text);
             assert!(error.to_string().contains(text.trim()), "{error}");
         }
@@ -137,11 +168,7 @@ mod tests {
         let read = |value| toml::from_str::<std::collections::BTreeMap<String, ByteSize>>(&format!("size = {value}"));
         assert_eq!(read("4096").expect("a number")["size"], ByteSize(4096));
         assert_eq!(read("'4KiB'").expect("a text")["size"], ByteSize(4096));
-        for (value, says) in [
-            ("1.5", "not a whole number"),
-            ("-1", "not a size"),
-            ("true", "not a size"),
-        ] {
+        for (value, says) in [("1.5", "needs a unit"), ("-1", "not a size"), ("true", "not a size")] {
             let error = read(value).expect_err(value);
             assert!(error.message().contains(says), "{error}");
         }

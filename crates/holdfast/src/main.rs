@@ -4,10 +4,11 @@
 //! must not know records, quorums or the files of a store.
 #![deny(unsafe_code)]
 
-// Layer: failures, sizes, files and the terminal.
+// Layer: failures, sizes, durations, files and the terminal.
 mod allocator;
 mod byte_size;
 mod ca_bundle;
+mod duration;
 mod failure;
 mod random_text;
 mod runtime;

@@ -12,13 +12,16 @@ const UNITS = [["PiB", 2 ** 50], ["PB", 1e15], ["TiB", 2 ** 40], ["TB", 1e12], [
   ["KiB", 2 ** 10], ["KB", 1e3], ["B", 1]];
 
 /**
- * Undefined unless the text is a number with a unit. A bare number is refused, because nobody means bytes by "10".
+ * Reads a size as the command line does, or returns undefined. Only a bare number differs: nobody means bytes by "10" in a form.
  * @type {(text: string) => number | undefined}
  */
 export function parseSize(text) {
-  const [, number, unit] = /^\s*(\d+(?:\.\d+)?)\s*([a-z]+)\s*$/i.exec(text) ?? [];
+  const [, whole, fraction, unit] = /^\s*(?=\.?\d)(\d*)\.?(\d*)\s*([a-z]+)\s*$/i.exec(text) ?? [];
   const factor = UNITS.find(([name]) => [unit, `${unit}b`].some((written) => written?.toLowerCase() === name.toLowerCase()))?.[1];
-  return factor && Number(number) * factor < 2 ** 63 ? Math.round(Number(number) * factor) : undefined;
+  const maySeparateThousands = /^[1-9]\d{0,2}$/.test(whole) && fraction.length === 3;
+  if (!factor || maySeparateThousands || (factor === 1 && Number(fraction) > 0)) return undefined;
+  const size = Number(BigInt(whole + fraction) * BigInt(factor) / 10n ** BigInt(fraction.length));
+  return size < 2 ** 63 ? size : undefined;
 }
 
 /**

@@ -6,4 +6,5 @@ pub mod json;
 pub(crate) mod name_list;
 pub mod time;
 pub mod url;
+pub mod written_time;
 pub mod xml;

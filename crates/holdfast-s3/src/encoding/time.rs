@@ -32,16 +32,6 @@ pub fn iso_date_us(unix_us: u64) -> String {
     PRINTER.timestamp_to_string(&time.unwrap_or(Timestamp::MAX))
 }
 
-/// Unix microseconds of a time in ISO 8601.
-#[must_use]
-pub fn parse_iso_date_us(text: &str) -> Option<u64> {
-    let exact = text
-        .parse()
-        .ok()
-        .map(|time: Timestamp| time.as_microsecond().max(0).unsigned_abs());
-    exact.or_else(|| Some(parse_iso_date_ms(text)? * 1_000))
-}
-
 /// `02/Jan/2026:03:04:05 +0000`, as in server access logs.
 pub(crate) fn log_date(unix_ms: u64) -> String {
     timestamp(unix_ms).strftime("%d/%b/%Y:%H:%M:%S +0000").to_string()

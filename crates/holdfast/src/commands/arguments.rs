@@ -1,4 +1,4 @@
-//! Reads the arguments that several commands take: names, paths, durations and limits.
+//! Reads the arguments that several commands take: names, paths and limits.
 
 use std::str::FromStr;
 
@@ -8,8 +8,6 @@ use holdfast_s3::model::names::{check_bucket_name, check_user_name};
 
 use crate::byte_size::ByteSize;
 
-pub const DAY_S: u64 = 24 * 3600;
-const UNITS: [(char, u64); 5] = [('s', 1), ('m', 60), ('h', 3600), ('d', DAY_S), ('w', 7 * DAY_S)];
 pub const OFF: &str = "off";
 
 /// One end of a copy.
@@ -56,18 +54,6 @@ pub fn user_name(text: &str) -> Result<String, String> {
     Ok(text.to_owned())
 }
 
-/// Reads a time such as `30d`.
-pub fn duration_s(text: &str) -> Option<u64> {
-    let (count, unit_s) = UNITS
-        .iter()
-        .find_map(|(unit, unit_s)| Some((text.strip_suffix(*unit)?, *unit_s)))?;
-    count
-        .parse::<u64>()
-        .ok()?
-        .checked_mul(unit_s)
-        .filter(|seconds| *seconds > 0)
-}
-
 /// A value, or `off`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct OrOff<T>(pub Option<T>);
@@ -79,17 +65,12 @@ pub fn or_off<T>(text: &str, read: impl Fn(&str) -> Result<T, String>) -> Result
     (!is_off).then(|| read(text.trim())).transpose().map(OrOff)
 }
 
-/// Unlike a capacity, a quota may have a fraction.
+pub fn bytes(text: &str) -> Result<u64, String> {
+    text.parse().map(|ByteSize(bytes)| bytes).map_err(|why| why.to_string())
+}
+
 pub fn size(text: &str) -> Result<OrOff<u64>, String> {
-    or_off(text, |text| {
-        let fraction = text.split_once('.').map_or("", |(_, rest)| rest);
-        let places = fraction.bytes().take_while(u8::is_ascii_digit).count();
-        match text.replacen('.', "", 1).parse::<ByteSize>() {
-            // Three places could be a separator of thousands.
-            Ok(ByteSize(scaled)) if places <= 2 => Ok(scaled / 10_u64.pow(places as u32)),
-            _ => Err("write a size such as 2TB, 1.5TiB or 500GB, or off".to_owned()),
-        }
-    })
+    or_off(text, bytes)
 }
 
 pub fn count(text: &str) -> Result<OrOff<u64>, String> {
@@ -124,7 +105,7 @@ mod tests {
             [1_500_000_000_000, 256, 7].map(Some)
         );
         assert!(
-            ["1.000GB", "1,5TB", "1.2.3", "."]
+            ["1.5", "1.000GB", "1,5TB", "1.2.3", "."]
                 .iter()
                 .all(|text| size(text).is_err())
         );

@@ -1,14 +1,15 @@
-//! Reads points in time as people type them: `2 hours ago`, `yesterday`, `2026-03-01 14:30`, or RFC 3339.
+//! Reads points in time as people type them: `2 hours ago`, `yesterday 14:00`, or a [`WrittenTime`].
 //!
 //! A time without a zone is UTC, because listings print UTC and people copy times from them.
 
 use std::fmt;
 
 use holdfast_s3::encoding::time::iso_date;
-use jiff::civil::DateTime;
+use holdfast_s3::encoding::written_time::WrittenTime;
 use jiff::tz::TimeZone;
 use jiff::{Span, Timestamp};
 
+use crate::duration;
 use crate::terminal::print::short_date;
 
 const FORMS: &str = "write for example \"2 hours ago\", 90m, yesterday, \"2026-03-01 14:30\" (UTC) or \
@@ -39,9 +40,14 @@ impl fmt::Display for Moment {
     }
 }
 
-/// Reads a time that has passed.
+/// Reads the time of a view of the past. A whole second includes its versions.
 pub fn past(text: &str) -> Result<Moment, String> {
-    past_from(text, Timestamp::now())
+    past_from(text, Timestamp::now(), WrittenTime::last_unix_ms)
+}
+
+/// Reads a time that divides the past into before and since. A whole second belongs to the latter.
+pub fn boundary(text: &str) -> Result<Moment, String> {
+    past_from(text, Timestamp::now(), WrittenTime::unix_ms)
 }
 
 /// Reads a time to come: a date, or a duration from now.
@@ -49,39 +55,37 @@ pub fn future(text: &str) -> Result<Moment, String> {
     future_from(text, Timestamp::now())
 }
 
-fn past_from(text: &str, now: Timestamp) -> Result<Moment, String> {
-    let words = text.trim().to_ascii_lowercase();
-    let words = match words.as_str() {
+fn past_from(text: &str, now: Timestamp, unix_ms: fn(WrittenTime) -> u64) -> Result<Moment, String> {
+    let age = match text.trim().to_ascii_lowercase().as_str() {
         "now" => "0s",
         "yesterday" => "1d",
-        words => words,
+        _ => text,
     };
-    if let Some(span) = span(words) {
+    if let Some(span) = duration::span(age)? {
         let time = now.to_zoned(TimeZone::UTC).checked_sub(span.abs());
         return Moment::of(time.map_err(|_| "this time is before 1970")?.timestamp());
     }
-    let (time, has_zone) = absolute(text).map_err(|why| format!("{why}; {FORMS}"))?;
-    let moment = Moment::of(time)?;
-    if time > now {
+    let written = absolute(text, now).map_err(|why| format!("{why}; {FORMS}"))?;
+    let moment = Moment::of(written.time)?;
+    if written.time > now {
         let now = Moment::of(now)?;
         return Err(format!(
             "{moment} is in the future: it is {now} now, and a time without a zone is UTC"
         ));
     }
-    // Listings cut times to seconds. A time that was copied from one must include the version of that line.
-    let is_whole_second = !has_zone && text.matches(':').count() == 2 && !text.contains('.');
-    Ok(Moment(moment.0 + if is_whole_second { 999 } else { 0 }))
+    Ok(Moment(unix_ms(written)))
 }
 
 fn future_from(text: &str, now: Timestamp) -> Result<Moment, String> {
-    let time = match span(&text.trim().to_ascii_lowercase()) {
+    let is_tomorrow = text.trim().eq_ignore_ascii_case("tomorrow");
+    let time = match duration::span(if is_tomorrow { "1d" } else { text })? {
         Some(span) => {
             let time = now.to_zoned(TimeZone::UTC).checked_add(span);
             time.map_err(|_| "this time is too far away")?.timestamp()
         }
         None => {
-            let forms = "write for example 90d, 1y, 2030-01-01 or 2030-01-01T12:00:00Z";
-            absolute(text).map_err(|why| format!("{why}; {forms}"))?.0
+            let forms = "write for example 12h, 30d, 1y, 2030-01-01 or 2030-01-01T12:00:00Z";
+            absolute(text, now).map_err(|why| format!("{why}; {forms}"))?.time
         }
     };
     let moment = Moment::of(time)?;
@@ -91,37 +95,29 @@ fn future_from(text: &str, now: Timestamp) -> Result<Moment, String> {
     Ok(moment)
 }
 
-fn span(words: &str) -> Option<Span> {
-    // Jiff reads `14:30:00` as a duration, but people mean a time of day.
-    if words.contains(':') {
-        return None;
-    }
-    match words.strip_prefix("an ").or_else(|| words.strip_prefix("a ")) {
-        Some(unit) => format!("1 {unit}").parse().ok(),
-        None => words.parse().ok(),
-    }
-}
-
-/// Reads a date with an optional time of day. Also returns whether it has an offset from UTC.
-fn absolute(text: &str) -> Result<(Timestamp, bool), String> {
-    let text = text.trim().trim_end_matches("UTC").trim_end();
-    if let Ok(time) = text.parse() {
-        return Ok((time, true));
-    }
-    let starts_with_year = text
-        .split_once('-')
-        .is_some_and(|(year, _)| year.len() == 4 && year.bytes().all(|byte| byte.is_ascii_digit()));
-    if !starts_with_year || text.contains('[') {
-        let why = match text {
-            _ if !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit()) => "the number has no unit",
-            _ if !starts_with_year && text.contains(':') => "a time of day needs a date before it",
-            _ => "this is neither a date nor a duration",
-        };
-        return Err(why.to_owned());
-    }
-    let civil = text.parse::<DateTime>().and_then(|civil| civil.to_zoned(TimeZone::UTC));
-    let time = civil.map_err(|error| format!("this date is not valid ({error})"))?;
-    Ok((time.timestamp(), false))
+/// Reads a date or the name of a day, with an optional time of day.
+fn absolute(text: &str, now: Timestamp) -> Result<WrittenTime, &'static str> {
+    let text = text.trim();
+    let (first, clock) = text.split_once(' ').unwrap_or((text, ""));
+    let mut days = [("yesterday", -1), ("today", 0), ("tomorrow", 1)].into_iter();
+    let dated = days
+        .find(|(name, _)| name.eq_ignore_ascii_case(first))
+        .map(|(_, days)| {
+            let date = now
+                .to_zoned(TimeZone::UTC)
+                .date()
+                .saturating_add(Span::new().days(days));
+            format!("{date} {}", clock.trim_start_matches("at "))
+        });
+    let text = dated.as_deref().unwrap_or(text);
+    let after_digits = text.trim_start_matches(|c: char| c.is_ascii_digit());
+    WrittenTime::parse(text).ok_or(match (text.len() - after_digits.len(), after_digits.chars().next()) {
+        (1.., None) => "the number has no unit",
+        (1 | 2, Some(':')) => "a time of day needs a date before it",
+        (1 | 2, Some('/' | '-')) => "a date begins with its year",
+        (4, Some('/' | '-')) => "this date is not valid, or its zone is neither UTC nor an offset",
+        _ => "this is neither a date nor a duration",
+    })
 }
 
 #[cfg(test)]
@@ -143,9 +139,27 @@ mod tests {
             ("2026-03-01", "2026-03-01T00:00:00.000Z"),
             ("2026-03-01 14:30", "2026-03-01T14:30:00.000Z"),
             ("2026-03-01 14:30:05 UTC", "2026-03-01T14:30:05.999Z"),
-            ("2026-03-01T14:30:05+01:00", "2026-03-01T13:30:05.000Z"),
+            ("2026-03-01T14:30:05+01:00", "2026-03-01T13:30:05.999Z"),
+            ("2026-03-01T14:30:05.000Z", "2026-03-01T14:30:05.000Z"),
+            ("2026-03-01T14:30+01:00", "2026-03-01T13:30:00.000Z"),
+            ("20260301T143005Z", "2026-03-01T14:30:05.999Z"),
+            ("2026-03-01 UTC", "2026-03-01T00:00:00.000Z"),
+            ("Today", "2026-03-10T00:00:00.000Z"),
+            ("today at 9:30", "2026-03-10T09:30:00.000Z"),
+            ("yesterday 14:00", "2026-03-09T14:00:00.000Z"),
+            ("2026-03-01 9:30", "2026-03-01T09:30:00.000Z"),
+            ("2026/3/1 9:30 gmt", "2026-03-01T09:30:00.000Z"),
+            ("2026-03-01 14:30:00 +0100", "2026-03-01T13:30:00.999Z"),
+            ("2026-03-01 14:30:00.25 -0600 CST", "2026-03-01T20:30:00.250Z"),
+            ("Sun, 01 Mar 2026 14:30:05 GMT", "2026-03-01T14:30:05.999Z"),
+            ("Sun, 1 Mar 2026 14:30:05 +0100", "2026-03-01T13:30:05.999Z"),
+            ("Sun Mar  1 14:30:05 UTC 2026", "2026-03-01T14:30:05.999Z"),
         ] {
-            assert_eq!(past_from(text, now()).unwrap().rfc_3339(), meant, "{text}");
+            assert_eq!(
+                past_from(text, now(), WrittenTime::last_unix_ms).unwrap().rfc_3339(),
+                meant,
+                "{text}"
+            );
         }
     }
 
@@ -157,10 +171,18 @@ mod tests {
             ("2026-02-30", "not valid"),
             ("2026-03-10 13:00", "in the future"),
             ("100 years ago", "before 1970"),
+            ("1969-12-31T00:00:00Z", "before 1970"),
+            ("6M", "months or minutes"),
+            ("20260301", "no unit"),
+            ("01/02/2026", "begins with its year"),
+            ("2026-03-01 14:30 CST", "its zone"),
+            ("2026-03-01 2:30 PM", "not valid"),
+            ("2026-03-01T14:30[Europe/Paris]", "its zone"),
+            ("Sun, 01 Mar 2026 14:30:05 CET", "neither"),
             ("soon", "neither"),
             ("", "neither"),
         ] {
-            let refusal = past_from(text, now()).unwrap_err();
+            let refusal = past_from(text, now(), WrittenTime::last_unix_ms).unwrap_err();
             assert!(refusal.contains(cause), "{text}: {refusal}");
         }
     }
@@ -170,6 +192,9 @@ mod tests {
         let read = |text| future_from(text, now()).map(Moment::rfc_3339);
         assert_eq!(read("1y").unwrap(), "2027-03-10T12:00:00.000Z");
         assert_eq!(read("2030-01-01").unwrap(), "2030-01-01T00:00:00.000Z");
+        assert_eq!(read("6mo").unwrap(), "2026-09-10T12:00:00.000Z");
+        assert_eq!(read("30 days").unwrap(), "2026-04-09T12:00:00.000Z");
+        assert!(read("6M").unwrap_err().contains("6mo or 6m"));
         assert!(read("2 days ago").unwrap_err().contains("has passed"));
     }
 }

@@ -60,6 +60,9 @@ mod tests {
         assert_eq!(settings.capacity, Some(ByteSize(2_000_000_000_000)));
         assert_eq!(settings.bind, Some("::1".parse().expect("an address")));
         assert_eq!(settings.found, Some(3));
+        for text in ["dead_wait_s = 7200", "dead_wait_s = '2h'"] {
+            assert_eq!(parse(text).expect("valid").dead_wait_s, Some(7_200));
+        }
         assert_eq!(parse("capacity = 5").expect("valid").capacity, Some(ByteSize(5)));
         let listed = parse("data = ['/a', '/b']").expect("valid");
         assert_eq!(listed.data, Some(vec!["/a".into(), "/b".into()]));
@@ -73,7 +76,7 @@ mod tests {
             ("data = 'x'\ns3_bind = 'here'\n", "line 2, s3_bind: "),
             ("data = \n", "line 1"),
             ("data = 3\n", "line 1, data: expected a path"),
-            ("capacity = '1.5TB'", "line 1, capacity: "),
+            ("capacity = '1,5TB'", "line 1, capacity: "),
         ] {
             let error = parse(text).expect_err(text).to_string();
             assert!(error.starts_with(start), "{error}");

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::byte_size::ByteSize;
 use crate::config::data_list::one_or_several;
+use crate::duration;
 
 /// What one source sets. `None` leaves the decision to the next source.
 #[derive(Args, Serialize, Deserialize, Debug, Default, Clone, PartialEq, Eq)]
@@ -309,6 +310,8 @@ pub struct NodeSettings {
     /// Seconds for which the data of an overwritten or deleted object stays on disk, for clients
     /// that are still reading it [default: 3600]
     #[arg(long, env = "HOLDFAST_DEAD_WAIT_S", value_name = "SECONDS", help_heading = "Disk")]
+    #[arg(value_parser = duration::setting_s)]
+    #[serde(default, deserialize_with = "duration::deserialize_setting_s")]
     pub dead_wait_s: Option<u64>,
     /// Only for tests: a day of lifecycle rules has this many seconds, so objects are DELETED early
     #[arg(
@@ -334,10 +337,14 @@ pub struct NodeSettings {
         value_name = "SECONDS",
         help_heading = "Disk"
     )]
+    #[arg(value_parser = duration::setting_s)]
+    #[serde(default, deserialize_with = "duration::deserialize_setting_s")]
     pub compare_every_s: Option<u64>,
     /// Seconds between two scrubs, which read the whole disk to find damage [default: 2592000, 30
     /// days]
     #[arg(long, env = "HOLDFAST_SCRUB_EVERY_S", value_name = "SECONDS", help_heading = "Disk")]
+    #[arg(value_parser = duration::setting_s)]
+    #[serde(default, deserialize_with = "duration::deserialize_setting_s")]
     pub scrub_every_s: Option<u64>,
 
     /// Client connections at a time, on both ports together [default: 4096, or what open files and
@@ -370,6 +377,8 @@ pub struct NodeSettings {
         value_name = "SECONDS",
         help_heading = "Limits"
     )]
+    #[arg(value_parser = duration::setting_s)]
+    #[serde(default, deserialize_with = "duration::deserialize_setting_s")]
     pub shutdown_delay_s: Option<u64>,
 
     /// For tests: seconds after which the uploaded body of a plain object can no longer become an

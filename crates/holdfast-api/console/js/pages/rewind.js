@@ -94,6 +94,12 @@ function showPlan(route, plan, place) {
     plan.length > ROWS_MAX && h("p", { class: "dim" }, `And ${count(plan.length - ROWS_MAX)} more.`));
 }
 
+/**
+ * A time without a fraction includes the versions of its whole second, as the history shows them.
+ * @type {(local: string) => string}
+ */
+const wholeSecond = (local) => new Date(local).toISOString().replace(".000Z", "Z");
+
 /** @type {(main: HTMLElement, route: Route) => Promise<void>} */
 export async function show(main, route) {
   const { name, query, signal } = route;
@@ -103,7 +109,7 @@ export async function show(main, route) {
   const time = timeInput(to ?? new Date(Date.now() - 3600_000).toISOString());
   const place = h("section", { class: "sheet", "aria-label": "Plan", hidden: !to });
   put(main, head, h("div", { class: "sheet" }, h("p", {}, "Makes these objects what they were at an earlier time. The preview changes nothing."),
-    formRow(() => go(pagePath(name, "rewind", { prefix, to: new Date(time.value).toISOString() })),
+    formRow(() => go(pagePath(name, "rewind", { prefix, to: wholeSecond(time.value) })),
       field("Back to (local time)", time), h("button", { class: "low" }, "Preview"))), place);
   if (!to) return;
   /** @type {Step[]} */

@@ -9,7 +9,7 @@ use holdfast_client::types::access::{KeyRights, RightName};
 use holdfast_node::clock::unix_ms;
 use holdfast_objects::access::policy_review::require_readable;
 use holdfast_objects::backend::Backend;
-use holdfast_s3::encoding::time::parse_iso_date;
+use holdfast_s3::encoding::written_time::WrittenTime;
 use holdfast_s3::policy::ready_made::{KeyRight, KeyScope};
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 
@@ -69,7 +69,7 @@ pub(crate) fn until_s(text: &str) -> ApiResult<u64> {
 
 /// The time in a field of a request, in Unix seconds.
 pub(crate) fn future_s(field: &str, text: &str) -> ApiResult<u64> {
-    match parse_iso_date(text) {
+    match WrittenTime::parse_with_zone(text).map(|time| time.unix_ms() / 1_000) {
         Some(until_s) if until_s > unix_ms() / 1_000 => Ok(until_s),
         Some(_) => Err(Problem::bad_request(
             format!("`{field}` is in the past"),

@@ -8,7 +8,7 @@ use holdfast_objects::audit::setting::{AuditSetting, AuditTarget, KEEP_DAYS_DEFA
 use holdfast_objects::audit_log::search::{self, AuditQuery};
 use holdfast_objects::audit_log::target::{self, QueuedBatches};
 use holdfast_objects::audit_record::AuditRecord;
-use holdfast_s3::encoding::time::parse_iso_date_us;
+use holdfast_s3::encoding::written_time::WrittenTime;
 
 use crate::http::document;
 use crate::json::{SortedJson, time};
@@ -150,7 +150,9 @@ fn query_of(asked: AuditSearch) -> ApiResult<AuditQuery> {
     let given = |text: Option<String>| text.filter(|text| !text.is_empty());
     let time_us = |text: Option<String>| {
         let bad = || Problem::bad_request("`since` or `until` is no time", "write it as 2026-01-02T03:04:05Z");
-        text.map(|text| parse_iso_date_us(&text).ok_or_else(bad)).transpose()
+        let unix_us = |written: WrittenTime| written.time.as_microsecond().max(0).unsigned_abs();
+        text.map(|text| WrittenTime::parse_with_zone(&text).map(unix_us).ok_or_else(bad))
+            .transpose()
     };
     let count_max = asked.limit.unwrap_or(RECORDS_DEFAULT);
     if !(1..=RECORDS_MAX).contains(&count_max) {

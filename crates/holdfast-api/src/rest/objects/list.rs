@@ -83,7 +83,7 @@ pub(crate) async fn list(
     if let Some(at) = at {
         let keys = key_range(key.as_deref(), &options.prefix, &options.delimiter)?;
         let history = VersionHistory::open(&app.backend, &caller, &bucket, keys, options.count_max()).await?;
-        return page_at(&history, time_of("at", &at)?, &options).await;
+        return page_at(&history, time_of("at", &at)?.last_unix_ms(), &options).await;
     }
     if key.is_some() {
         return Err(Problem::bad_request(

@@ -85,7 +85,10 @@ pub(crate) async fn change(
     let change: LockChange = document(body).await?;
     let retention = change.retention.map(|RetentionJson { mode, until }| {
         let mode = mode_of(mode);
-        time_of("until", &until).map(|until_ms| Retention { mode, until_ms })
+        time_of("until", &until).map(|until| Retention {
+            mode,
+            until_ms: until.unix_ms(),
+        })
     });
     let asked = LockRequest {
         retention: retention.transpose()?,

@@ -1,6 +1,6 @@
 //! The query parameters that name a version, a time, or the bypass of a lock. Many routes share them.
 
-use holdfast_s3::encoding::time::parse_iso_date_ms;
+use holdfast_s3::encoding::written_time::WrittenTime;
 use holdfast_s3::model::versions::VersionName;
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -31,9 +31,9 @@ pub(crate) struct BypassQuery {
     pub(crate) bypass_governance: bool,
 }
 
-/// Reads the time in the input `name`, as Unix milliseconds.
-pub(crate) fn time_of(name: &str, text: &str) -> ApiResult<u64> {
-    parse_iso_date_ms(text).ok_or_else(|| {
+/// Reads the time in the input `name`.
+pub(crate) fn time_of(name: &str, text: &str) -> ApiResult<WrittenTime> {
+    WrittenTime::parse_with_zone(text).ok_or_else(|| {
         Problem::bad_request(
             format!("`{name}` is not a time with a zone"),
             "write it as in RFC 3339, such as 2026-03-01T14:30:00Z; in a query, write + as %2B",

@@ -194,7 +194,7 @@ pub(crate) async fn plan_rewind(
     Query(query): Query<RewindQuery>,
     Query(KeyQuery { key }): Query<KeyQuery>,
 ) -> ApiResult<SortedJson<RewindPlan>> {
-    let (to_ms, count_max) = (time_of("to", &query.to)?, page_entries(query.limit));
+    let (to_ms, count_max) = (time_of("to", &query.to)?.last_unix_ms(), page_entries(query.limit));
     let keys = key_range(key.as_deref(), &query.prefix, "")?;
     let history = VersionHistory::open(&app.backend, &caller, &bucket, keys, count_max).await?;
     let page = history.page_to_rewind(to_ms, &query.after, count_max).await?;

@@ -6,11 +6,11 @@ use clap::builder::NonEmptyStringValueParser;
 use clap::{Args, ValueEnum};
 use holdfast_client::types::access::{KeyRights, RightName};
 use holdfast_s3::policy::PolicyHolder;
-use jiff::Timestamp;
 use serde_json::json;
 
-use crate::commands::arguments::{bucket_name, duration_s};
+use crate::commands::arguments::bucket_name;
 use crate::commands::connection::RestArgs;
+use crate::commands::moment::{self, Moment};
 use crate::commands::policy_file;
 use crate::failure::{Exit, Failure};
 use crate::terminal::print::{Printer, print_warnings};
@@ -56,8 +56,8 @@ pub struct KeyLimitArgs {
     #[arg(long, requires_all = ["rights", "bucket"], value_parser = NonEmptyStringValueParser::new())]
     prefix: Option<String>,
     /// Only for this long from now, for example 12h or 30d
-    #[arg(long = "for", value_name = "TIME", requires = "rights", value_parser = end_after)]
-    until: Option<Timestamp>,
+    #[arg(long = "for", value_name = "TIME", requires = "rights", value_parser = moment::future)]
+    until: Option<Moment>,
     /// A file with a policy in JSON, instead of the flags above; - for standard input
     #[arg(long, value_name = "FILE", conflicts_with_all = ["rights", "bucket", "prefix", "until"])]
     policy: Option<PathBuf>,
@@ -84,16 +84,9 @@ impl KeyLimitArgs {
             ),
             buckets: (!self.bucket.is_empty()).then(|| self.bucket.clone()),
             prefix: self.prefix.clone(),
-            until: self.until.map(|until| until.to_string()),
+            until: self.until.map(Moment::rfc_3339),
         }))
     }
-}
-
-fn end_after(duration: &str) -> Result<Timestamp, &'static str> {
-    duration_s(duration)
-        .and_then(|seconds| Timestamp::now().as_second().checked_add_unsigned(seconds))
-        .and_then(|end_s| Timestamp::from_second(end_s).ok())
-        .ok_or("write for example 30m, 12h, 30d or 52w")
 }
 
 /// Show what a key may do. With flags, replace its policy

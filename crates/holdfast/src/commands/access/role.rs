@@ -6,8 +6,8 @@ use holdfast_client::types::access::NewRole;
 use serde_json::{Value, json};
 
 use crate::commands::access::key_rights::KeyLimitArgs;
-use crate::commands::arguments::duration_s;
 use crate::commands::connection::RestArgs;
+use crate::duration;
 use crate::failure::Failure;
 use crate::terminal::print::{Printer, print_warnings, short_date, table};
 
@@ -24,7 +24,7 @@ pub enum RoleCommand {
         #[command(flatten)]
         limits: KeyLimitArgs,
         /// How long its temporary keys and console sessions last at most, up to 7d. Default: 12h
-        #[arg(long, value_name = "TIME", value_parser = |text: &str| duration_s(text).ok_or("write for example 30m or 12h"))]
+        #[arg(long, value_name = "TIME", value_parser = duration::seconds)]
         max_duration: Option<u64>,
         #[command(flatten)]
         rest: RestArgs,

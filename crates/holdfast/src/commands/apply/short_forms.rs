@@ -6,8 +6,8 @@ use holdfast_s3::configuration::lifecycle::{LIFECYCLE, keep_versions};
 use holdfast_s3::configuration::logging::LOGGING;
 use holdfast_s3::configuration::notification::NOTIFICATION;
 use holdfast_s3::configuration::replication::REPLICATION;
+use holdfast_s3::encoding::written_time::WrittenTime;
 use holdfast_s3::policy::ready_made::{KeyRight, KeyScope, public_read};
-use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use super::grammar::{FieldKind, FieldLife, FieldSpec};
@@ -176,8 +176,8 @@ fn rights_policy(rights: &Value, scope: &Value) -> Result<Value, Wrong> {
         prefix.clone_into(&mut key_scope.prefix);
     }
     if let Some(until) = scope.get("until") {
-        let time = until.as_str().and_then(|text| text.parse::<Timestamp>().ok());
-        let until_s = time.and_then(|time| u64::try_from(time.as_second()).ok());
+        let time = until.as_str().and_then(WrittenTime::parse_with_zone);
+        let until_s = time.and_then(|written| u64::try_from(written.time.as_second()).ok());
         key_scope.until_s = Some(until_s.ok_or_else(|| unusable(until, TIME_FORM))?);
     }
     let text = key_scope.policy().map_err(refused)?;

@@ -8,6 +8,7 @@ use holdfast_core::types::erasure::Code;
 use holdfast_s3::configuration::ConfigurationKind;
 use holdfast_s3::configuration::tags::BUCKET_TAGS;
 use holdfast_s3::encoding::json::check_names;
+use holdfast_s3::encoding::written_time::WrittenTime;
 use holdfast_s3::error::S3Error;
 use holdfast_s3::model::acl::RequestedAcl;
 use holdfast_s3::policy::public_access::SWITCHES;
@@ -17,8 +18,10 @@ use serde_json::{Value, json};
 
 use super::grammar::FieldKind;
 use super::state::{Wrong, or_null, strings, suggestion, wrong};
-use crate::commands::arguments::{DAY_S, duration_s, size, user_name};
+use crate::commands::arguments::{size, user_name};
 use crate::commands::buckets::rule_templates::default_encryption;
+use crate::commands::buckets::versioning::default_retention;
+use crate::duration::{self, DAY_S};
 
 const RETENTION_DAYS_MAX: u64 = 36_500;
 pub const TIME_FORM: &str = "write a time with its zone, such as \"2040-01-31T12:00:00Z\"";
@@ -78,7 +81,7 @@ pub fn parse(kind: FieldKind, given: &Value) -> Result<Value, Wrong> {
         ),
         FieldKind::Duration => {
             let seconds = text
-                .and_then(duration_s)
+                .and_then(|text| duration::seconds(text).ok())
                 .filter(|seconds| u32::try_from(*seconds).is_ok());
             or(
                 seconds.map(Value::from),
@@ -86,8 +89,8 @@ pub fn parse(kind: FieldKind, given: &Value) -> Result<Value, Wrong> {
             )
         }
         FieldKind::Days => or(
-            text.and_then(days).map(Value::from),
-            "write whole days or weeks, such as \"30d\" or \"2w\", or false",
+            text.and_then(|text| duration::days(text).ok()).map(Value::from),
+            "write whole days, such as \"30d\", \"2w\", \"6mo\" or \"1y\", or false",
         ),
         FieldKind::Time => or(text.and_then(time), TIME_FORM),
         FieldKind::Word(words) => word(given, words).map(Value::from),
@@ -203,14 +206,9 @@ fn whole_number(given: &Value) -> Option<u64> {
     (given.as_u64().or_else(of_float)).or_else(|| given.as_str()?.trim().parse().ok())
 }
 
-fn days(text: &str) -> Option<u64> {
-    let seconds = duration_s(&text.to_ascii_lowercase()).filter(|seconds| seconds.is_multiple_of(DAY_S));
-    seconds.map(|seconds| seconds / DAY_S)
-}
-
 /// In UTC and in whole seconds, as the cluster keeps it.
 pub fn time(text: &str) -> Option<Value> {
-    let second = text.parse::<Timestamp>().ok()?.as_second();
+    let second = WrittenTime::parse_with_zone(text)?.time.as_second();
     Some(Timestamp::from_second(second).ok()?.to_string().into())
 }
 
@@ -238,15 +236,13 @@ fn origin(text: &str) -> Option<Value> {
 }
 
 fn retention(text: &str) -> Option<Value> {
-    let text = text.to_ascii_lowercase();
-    let (mode, time) = text
-        .split_once(':')
-        .filter(|(mode, _)| ["governance", "compliance"].contains(mode))?;
-    if let Some(years) = time.strip_suffix('y') {
-        let years = years.parse::<u64>().ok().filter(|years| (1..=100).contains(years))?;
-        return Some(json!({ "mode": mode, "years": years }));
-    }
-    Some(json!({ "mode": mode, "days": days(time).filter(|days| *days <= RETENTION_DAYS_MAX)? }))
+    Some(json!(default_retention(text).ok()?)).filter(|retention| retention_days(retention) <= RETENTION_DAYS_MAX)
+}
+
+/// The length of a default retention, without leap days.
+pub fn retention_days(retention: &Value) -> u64 {
+    let count = |unit: &str| retention[unit].as_u64().unwrap_or(0);
+    count("days") + 365 * count("years")
 }
 
 /// Checks only the syntax. A policy that an earlier release has stored must not fail while it stays the same.

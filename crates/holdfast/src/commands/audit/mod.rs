@@ -5,14 +5,13 @@ mod search;
 use clap::{Args, Subcommand};
 use holdfast_client::types::audit::{AuditOptions, AuditStatus};
 
-use crate::commands::arguments::{bucket_name, duration_s};
+use crate::commands::arguments::bucket_name;
 use crate::commands::connection::RestArgs;
 use crate::commands::wording::amount;
+use crate::duration;
 use crate::failure::Failure;
 use crate::terminal::print::{Printer, short_date};
 use search::AuditSearchArgs;
-
-const DAY_S: u64 = 86_400;
 
 const EXAMPLES: &str = "\
 Examples:
@@ -65,10 +64,10 @@ enum AuditCommand {
     },
 }
 
-fn days(text: &str) -> Result<u32, &'static str> {
-    let with_unit = || duration_s(text).filter(|seconds| seconds % DAY_S == 0);
-    let days = text.parse().ok().or_else(|| u32::try_from(with_unit()? / DAY_S).ok());
-    days.ok_or("write whole days, such as 90d")
+/// The server names the limit of a number that is too large.
+fn days(text: &str) -> Result<u32, String> {
+    let days = text.parse().or_else(|_| duration::days(text))?;
+    Ok(u32::try_from(days).unwrap_or(u32::MAX))
 }
 
 /// Runs `audit …`.

@@ -18,9 +18,10 @@ use holdfast_backup::seal::BackupKey;
 use serde_json::{Value, json};
 
 use crate::byte_size::show_bytes;
-use crate::commands::arguments::{OrOff, bucket_name, duration_s, or_off};
+use crate::commands::arguments::{OrOff, bucket_name, or_off};
 use crate::commands::connection::RestArgs;
 use crate::commands::wording::amount;
+use crate::duration;
 use crate::failure::{Changes, Exit, Failure};
 use crate::terminal::print::{Printer, escape_control, print_warnings};
 use ends::{ArchiveArgs, cluster_nodes};
@@ -71,9 +72,7 @@ pub struct CreateBackupArgs {
 }
 
 fn warning_age_s(text: &str) -> Result<OrOff<u64>, String> {
-    or_off(text, |text| {
-        duration_s(text).ok_or_else(|| "write for example 36h or 8d".to_owned())
-    })
+    or_off(text, duration::seconds)
 }
 
 pub async fn run(command: BackupCommand, json: bool) -> Result<(), Failure> {

@@ -16,14 +16,14 @@ use holdfast_client::types::versions::{VersioningJson, VersioningState, Versioni
 use holdfast_client::{ErrorKind, field};
 use holdfast_s3::configuration::ConfigurationKind;
 use holdfast_s3::configuration::encryption::ENCRYPTION;
-use holdfast_s3::configuration::lifecycle::{DAY_MS, LIFECYCLE, keep_versions};
+use holdfast_s3::configuration::lifecycle::{LIFECYCLE, keep_versions};
 use holdfast_s3::configuration::notification::NOTIFICATION;
 use holdfast_s3::configuration::quota::QUOTA;
 use holdfast_s3::configuration::replication::REPLICATION;
 use holdfast_s3::configuration::tags::BUCKET_TAGS;
 use serde_json::{Value, json};
 
-use crate::commands::arguments::{OFF, OrOff, bucket_name, count, duration_s, or_off, size};
+use crate::commands::arguments::{OFF, OrOff, bucket_name, count, or_off, size};
 use crate::commands::buckets::configuration::{checked_document, list};
 use crate::commands::buckets::expiring::Forecast;
 use crate::commands::buckets::rule_templates::{
@@ -33,6 +33,7 @@ use crate::commands::buckets::rules::{self, in_words};
 use crate::commands::buckets::versioning::{self, VersioningArgs};
 use crate::commands::cluster::layout::{ChangeArgs, set_bucket_code};
 use crate::commands::connection::RestArgs;
+use crate::duration;
 use crate::failure::{Changes, Failure};
 use crate::terminal::confirm::confirm;
 use crate::terminal::print::{Printer, print_warnings};
@@ -111,11 +112,7 @@ pub struct BucketSetArgs {
 }
 
 fn days(text: &str) -> Result<OrOff<u64>, String> {
-    const DAY_S: u64 = DAY_MS / 1_000;
-    or_off(text, |text| {
-        let seconds = duration_s(&text.to_ascii_lowercase()).filter(|seconds| seconds.is_multiple_of(DAY_S));
-        Ok(seconds.ok_or("write whole days or weeks, such as 30d or 2w, or off")? / DAY_S)
-    })
+    or_off(text, duration::days)
 }
 
 fn replication_target(text: &str) -> Result<OrOff<(String, String)>, String> {

@@ -5,9 +5,10 @@ use holdfast_client::types::versions::{
     DefaultRetentionJson, RetentionModeJson, VersioningJson, VersioningState, VersioningUpdate,
 };
 
-use crate::commands::arguments::{DAY_S, OrOff, duration_s, or_off};
+use crate::commands::arguments::{OrOff, or_off};
 use crate::commands::versions::lock::mode_and_time;
 use crate::commands::versions::selection::counted;
+use crate::duration;
 use crate::failure::Failure;
 use crate::terminal::confirm::confirm;
 
@@ -37,19 +38,21 @@ fn state(text: &str) -> Result<VersioningState, &'static str> {
 }
 
 fn lock(text: &str) -> Result<OrOff<LockFlag>, String> {
-    or_off(&text.to_ascii_lowercase(), |text| {
-        if text == "on" {
+    or_off(text, |text| {
+        if text.eq_ignore_ascii_case("on") {
             return Ok(LockFlag::On);
         }
-        let (mode, time) = mode_and_time(text)?;
-        let years = time.strip_suffix('y').and_then(|count| count.parse().ok());
-        let seconds = duration_s(time).filter(|seconds| seconds.is_multiple_of(DAY_S));
-        let days = seconds.and_then(|seconds| u32::try_from(seconds / DAY_S).ok());
-        if days.or(years).is_none_or(|count| count == 0) {
-            return Err("write whole days, weeks or years after the mode, such as 90d, 2w or 1y".to_owned());
-        }
-        Ok(LockFlag::ByDefault(DefaultRetentionJson { mode, days, years }))
+        default_retention(text).map(LockFlag::ByDefault)
     })
+}
+
+/// Reads `compliance:1y`. S3 stores either years or days.
+pub fn default_retention(text: &str) -> Result<DefaultRetentionJson, String> {
+    let (mode, time) = mode_and_time(text)?;
+    let days = u32::try_from(duration::days(time)?).map_err(|_| "write at most 100 years")?;
+    let years = duration::years(time);
+    let days = years.is_none().then_some(days);
+    Ok(DefaultRetentionJson { mode, days, years })
 }
 
 impl VersioningArgs {

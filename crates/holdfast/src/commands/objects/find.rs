@@ -50,16 +50,16 @@ pub struct SearchCriteria {
     #[arg(long, value_name = "PATTERN", value_parser = name_pattern)]
     name: Vec<String>,
     /// The object is larger than this, such as 100MB
-    #[arg(long, value_name = "SIZE", value_parser = size)]
+    #[arg(long, value_name = "SIZE", value_parser = arguments::bytes)]
     larger: Option<u64>,
     /// The object is smaller than this
-    #[arg(long, value_name = "SIZE", value_parser = size)]
+    #[arg(long, value_name = "SIZE", value_parser = arguments::bytes)]
     smaller: Option<u64>,
     /// The object was written after this time, such as 7d, "2 hours ago" or "2026-03-01 14:30" (UTC)
-    #[arg(long, value_name = "TIME", value_parser = moment::past)]
+    #[arg(long, value_name = "TIME", value_parser = moment::boundary)]
     newer: Option<Moment>,
     /// The object was written before this time
-    #[arg(long, value_name = "TIME", value_parser = moment::past)]
+    #[arg(long, value_name = "TIME", value_parser = moment::boundary)]
     older: Option<Moment>,
 }
 
@@ -94,11 +94,6 @@ fn name_pattern(text: &str) -> Result<String, &'static str> {
         return Err("a name has no slash; search in that folder, or use --contains");
     }
     lower_case(text)
-}
-
-fn size(text: &str) -> Result<u64, &'static str> {
-    let bytes = arguments::size(text).ok().and_then(|size| size.0);
-    bytes.ok_or("write a size such as 500kB, 100MiB or 1.5GB")
 }
 
 /// Runs `find`.

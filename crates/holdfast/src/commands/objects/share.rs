@@ -6,9 +6,9 @@ use clap::Args;
 use holdfast_client::HfUri;
 use holdfast_client::rest::{Authentication, RestClient};
 
-use crate::commands::arguments::{DAY_S, duration_s};
 use crate::commands::connection::{RestArgs, RestEndpointArgs, S3Args, with_trust};
 use crate::commands::versions::selection::version_id;
+use crate::duration::{self, DAY_S};
 use crate::failure::Failure;
 use crate::terminal::print::{Printer, note, short_date};
 
@@ -65,7 +65,7 @@ pub async fn run(args: ShareArgs, json: bool) -> Result<(), Failure> {
 }
 
 fn seconds(text: &str) -> Option<u64> {
-    duration_s(text).filter(|seconds| *seconds <= 7 * DAY_S)
+    duration::seconds(text).ok().filter(|seconds| *seconds <= 7 * DAY_S)
 }
 
 #[cfg(test)]

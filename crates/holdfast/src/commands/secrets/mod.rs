@@ -13,9 +13,9 @@ use holdfast_node::random::random_bytes;
 use holdfast_s3::encoding::binary::hex;
 use serde_json::{Value, json};
 
-use crate::commands::arguments::duration_s;
 use crate::commands::connection::RestArgs;
 use crate::commands::secrets::master_key::{MASTER_KEY, confirm_loss};
+use crate::duration;
 use crate::failure::{Changes, Failure};
 use crate::secret_file;
 use crate::terminal::print::{Printer, note, short_date, table};
@@ -44,7 +44,7 @@ pub enum SecretCommand {
         #[arg(long = "from-file", value_name = "FILE", value_parser = secret_file::read_argument)]
         value: Option<String>,
         /// For a planned change of gateway-token: the old one works this much longer, for example 1h
-        #[arg(long = "keep-old", value_name = "DURATION", value_parser = |text: &str| duration_s(text).ok_or("write it like 30m, 1h or 2d"))]
+        #[arg(long = "keep-old", value_name = "DURATION", value_parser = duration::seconds)]
         keep_old_s: Option<u64>,
         /// For master-key: leave out the nodes that are down. Give them the new key before they start
         #[arg(long)]

@@ -20,7 +20,7 @@ use super::grammar::{FieldKind, FieldLife, fields_of, required_fields};
 use super::short_forms::scope_of;
 use super::state::{LiveState, Mistake, OTHER_SECRET, Section, Sections, strings, suggestion};
 use super::values::{refused, written};
-use crate::commands::arguments::DAY_S;
+use crate::duration::DAY_S;
 
 /// A suggestion compares a name with all others, so only the first mistakes get one.
 const SUGGESTIONS_MAX: usize = 20;

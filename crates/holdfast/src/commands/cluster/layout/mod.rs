@@ -14,8 +14,9 @@ use holdfast_client::types::layout::{
 };
 
 use crate::byte_size::ByteSize;
-use crate::commands::arguments::{bucket_name, duration_s};
+use crate::commands::arguments::{bucket_name, or_off};
 use crate::commands::connection::RestArgs;
+use crate::duration;
 use crate::failure::{Changes, Failure};
 use crate::terminal::confirm::confirm;
 use crate::terminal::print::Printer;
@@ -161,11 +162,9 @@ fn throttle(text: &str) -> Result<u64, &'static str> {
     }
 }
 
-fn autopilot(text: &str) -> Result<u32, &'static str> {
-    let seconds = if text == "off" { Some(0) } else { duration_s(text) };
-    seconds
-        .and_then(|seconds| u32::try_from(seconds).ok())
-        .ok_or("write it like 30m, 1h or 2d, or `off`")
+fn autopilot(text: &str) -> Result<u32, String> {
+    let seconds = or_off(text, duration::seconds)?.0.unwrap_or(0);
+    u32::try_from(seconds).map_err(|_| "write at most 365d, or `off`".to_owned())
 }
 
 fn replacements(mut names: impl Iterator<Item = String>) -> Result<Vec<MemberReplacement>, Failure> {
