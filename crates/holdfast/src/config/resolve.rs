@@ -31,6 +31,8 @@ const SHUTDOWN_DELAY: Duration = Duration::from_secs(5);
 const DISK_TIMEOUT_S: u64 = 60;
 
 pub(super) const NAME_BYTES_MAX: usize = 64;
+/// The longest name in DNS, and of a Kubernetes node. The layouts of all releases hold it.
+const HOST_BYTES_MAX: usize = 253;
 
 /// Shorter secrets could be guessed by asking a node.
 pub const SECRET_BYTES_MIN: usize = 16;
@@ -72,12 +74,17 @@ pub fn resolve_in(directories: Vec<PathBuf>, mut settings: NodeSettings) -> Resu
         worker: None,
         allow_shared_disk: settings.allow_shared_disk == Some(true),
         disk_timeout: disk_timeout(&settings),
-        name: name("name", settings.name.clone().unwrap_or_else(|| hostname.clone()))?,
+        name: name(
+            "name",
+            NAME_BYTES_MAX,
+            settings.name.clone().unwrap_or_else(|| hostname.clone()),
+        )?,
         zone: name(
             "zone",
+            NAME_BYTES_MAX,
             non_empty(&settings.zone).unwrap_or_else(|| "default".to_owned()),
         )?,
-        host: name("host", non_empty(&settings.host).unwrap_or(hostname))?,
+        host: name("host", HOST_BYTES_MAX, non_empty(&settings.host).unwrap_or(hostname))?,
         capacity_bytes: settings.capacity.map(|capacity| capacity.0),
         s3_advertise: settings.s3_advertise.clone().unwrap_or_else(|| endpoint(s3_bind)),
         rest_advertise: settings.rest_advertise.clone().unwrap_or_else(|| endpoint(rest_bind)),
@@ -255,11 +262,11 @@ fn non_empty(text: &Option<String>) -> Option<String> {
 }
 
 /// Names appear in logs and lists of all nodes. A line break in one could forge a log line.
-fn name(what: &str, name: String) -> Result<String, Failure> {
-    if name.is_empty() || name.len() > NAME_BYTES_MAX || name.chars().any(|c| c.is_control() || c.is_whitespace()) {
+fn name(what: &str, bytes_max: usize, name: String) -> Result<String, Failure> {
+    if name.is_empty() || name.len() > bytes_max || name.chars().any(|c| c.is_control() || c.is_whitespace()) {
         return Err(Failure::usage(
             format!("`{}` cannot be a {what}", name.escape_debug()),
-            "use 1 to 64 characters without spaces",
+            format!("use 1 to {bytes_max} characters without spaces"),
         ));
     }
     Ok(name)

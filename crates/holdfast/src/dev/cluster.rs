@@ -23,6 +23,7 @@ use crate::dev::node::DevNode;
 use crate::failure::{Exit, Failure};
 use crate::random_text::random_text;
 use crate::secret_file::write_secret;
+use crate::server::data_dir::belongs_to_volume;
 
 /// The ports of each node begin at a multiple of this above the port base.
 const PORT_STEP: usize = 10;
@@ -221,7 +222,7 @@ impl DevCluster {
             .map_err(|error| Failure::io(format!("{} cannot be read", dir.display()), &error))?
             .flatten()
             .map(|entry| entry.file_name())
-            .find(|name| name != "lock");
+            .find(|name| name != "lock" && !belongs_to_volume(&name.to_string_lossy()));
         if let Some(name) = foreign {
             return Err(Failure::new(
                 format!("{} is not empty: it holds {}", dir.display(), name.to_string_lossy()),

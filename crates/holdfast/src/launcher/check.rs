@@ -11,6 +11,7 @@ use holdfast_node::escape::escape_control;
 use crate::config::{ServerConfig, probe};
 use crate::failure::Failure;
 use crate::launcher::directories::{Directory, DiskContent, DiskVerdict, check_start, inspect, judge};
+use crate::launcher::entry::first_entries;
 use crate::launcher::origin::ExpectedOrigin;
 use crate::runtime::client_runtime;
 use crate::server::ports::open_failed;
@@ -58,6 +59,11 @@ pub fn run(config: &ServerConfig, json: bool) -> Result<(), Failure> {
             }
             DiskVerdict::New => {}
         }
+    }
+    if !has_member {
+        found
+            .errors
+            .extend(first_entries(&config.bootstrap, directories.len(), None).err());
     }
     // All members fail alike without the master key.
     found.errors.dedup();

@@ -542,7 +542,9 @@ mod tests {
             std::fs::create_dir_all(path.join(name)).expect("makes");
             inspect(&path).content
         };
-        assert_eq!(with("lost+found"), DiskContent::Empty);
+        for name in ["lost+found", ".snapshot", ".zfs", "@eaDir"] {
+            assert_eq!(with(name), DiskContent::Empty, "{name}");
+        }
         assert_eq!(with("identity.joining"), DiskContent::Founding);
         for (name, error) in [("store", "no identity"), ("identity", "missing"), ("photos", "photos")] {
             assert!(matches!(with(name), DiskContent::Unusable(why) if why.error.contains(error)));

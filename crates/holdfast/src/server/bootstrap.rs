@@ -28,7 +28,7 @@ pub async fn bootstrap(
     listener: NodeListener,
     worker: Option<&Worker>,
 ) -> Result<NodeIdentity, Failure> {
-    let description = describe(config, data_dir);
+    let description = describe(config, data_dir.disk_bytes());
     let data = data_dir.path().to_owned();
     if !matches!(
         config.bootstrap,
@@ -154,7 +154,17 @@ pub fn moved_addresses(identity: &NodeIdentity, config: &ServerConfig) -> Option
     })
 }
 
-fn describe(config: &ServerConfig, data_dir: &DataDir) -> NodeDescription {
+/// Makes the checks of founding and joining that need neither the disk nor another node.
+pub fn check_settings(config: &ServerConfig) -> Result<(), Failure> {
+    let size = match config.bootstrap {
+        BootstrapMode::Found { members, .. } => Founder::check_size(members as usize),
+        _ => Ok(()),
+    };
+    size.and(describe(config, 0).check())
+        .map_err(|error| founding_failure(error.into()))
+}
+
+fn describe(config: &ServerConfig, disk_bytes: u64) -> NodeDescription {
     NodeDescription {
         name: config.name.clone(),
         node_address: config.node_advertise.clone(),
@@ -162,7 +172,7 @@ fn describe(config: &ServerConfig, data_dir: &DataDir) -> NodeDescription {
         rest_address: config.member_rest_advertise().to_owned(),
         zone: config.zone.clone(),
         host: config.host.clone(),
-        capacity_bytes: config.capacity_bytes.unwrap_or_else(|| data_dir.disk_bytes()),
+        capacity_bytes: config.capacity_bytes.unwrap_or(disk_bytes),
     }
 }
 

@@ -25,8 +25,7 @@ use holdfast_node::clock::unix_s;
 use holdfast_node::identity::{StoreHistory, record_store_history};
 use rustix::fs::{Access, access};
 
-/// Also what file systems put into their root directories.
-const KNOWN_NAMES: [&str; 11] = [
+const KNOWN_NAMES: [&str; 10] = [
     "lock",
     "identity",
     "identity.founding",
@@ -37,7 +36,19 @@ const KNOWN_NAMES: [&str; 11] = [
     GATEWAY_TOKEN_FILE,
     JOIN_TOKEN_FILE,
     WRAPPED_KEYS_FILE,
+];
+
+/// What file systems and storage appliances put into the root of a volume, apart from names that begin with a dot.
+const VOLUME_NAMES: [&str; 9] = [
     "lost+found",
+    "aquota.user",
+    "aquota.group",
+    "~snapshot",
+    "#snapshot",
+    "#recycle",
+    "@eaDir",
+    "$RECYCLE.BIN",
+    "System Volume Information",
 ];
 
 const OLD_COPY_PREFIX: &str = "store.old-copy-";
@@ -194,7 +205,15 @@ fn check_content(path: &Path) -> Result<(), Failure> {
 
 /// Whether a data directory may hold an entry with this name.
 pub fn is_known_name(name: &str) -> bool {
-    KNOWN_NAMES.contains(&name) || name.starts_with("identity.") || name.starts_with(SET_ASIDE_PREFIX)
+    KNOWN_NAMES.contains(&name)
+        || name.starts_with("identity.")
+        || name.starts_with(SET_ASIDE_PREFIX)
+        || belongs_to_volume(name)
+}
+
+/// Whether an empty volume may have this entry, such as `.snapshot` or `.zfs`. A drive that MinIO uses is not empty.
+pub fn belongs_to_volume(name: &str) -> bool {
+    VOLUME_NAMES.contains(&name) || (name.starts_with('.') && name != ".minio.sys")
 }
 
 fn not_writable(path: &Path, error: &std::io::Error) -> Failure {

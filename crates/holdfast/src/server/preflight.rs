@@ -3,6 +3,7 @@
 //! An error would end the start, or make it wait until an operator acts. Anything that may come
 //! right by itself, such as a seed that has not started yet, is a warning.
 
+use std::path::Path;
 use std::time::Duration;
 
 use futures_util::future::join_all;
@@ -10,6 +11,7 @@ use holdfast_api::http::TlsReloader;
 use holdfast_node::founding::{CredentialSource, Seeds, SharedSecret, same_address};
 use holdfast_node::identity::NodeIdentity;
 use holdfast_node::identity::keyring::Keyring;
+use rustix::fs::{Access, access};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
@@ -86,6 +88,13 @@ impl Preflight {
     }
 
     fn try_bootstrap(&mut self, config: &ServerConfig) {
+        self.note(bootstrap::check_settings(config));
+        if let BootstrapMode::Found {
+            token_file: Some(path), ..
+        } = &config.bootstrap
+        {
+            self.note(check_token_file(path, config));
+        }
         match &config.bootstrap {
             BootstrapMode::Alone => self.note(bootstrap::check_intended(config)),
             BootstrapMode::Found {
@@ -149,4 +158,18 @@ impl Preflight {
         self.warnings
             .extend(problems.map(|problem| format!("--join: {problem}")));
     }
+}
+
+/// The founder writes its token there. It creates no directory for that, other than its data directory.
+fn check_token_file(path: &Path, config: &ServerConfig) -> Result<(), Failure> {
+    let parent = path.parent().unwrap_or(path);
+    if config.directories.iter().any(|data| data.starts_with(parent)) {
+        return Ok(());
+    }
+    access(parent, Access::WRITE_OK | Access::EXEC_OK).map_err(|error| {
+        Failure::usage(
+            format!("the join token cannot be written to {}: {error}", path.display()),
+            "give --token-file a path in a directory that exists, and that this user may write",
+        )
+    })
 }

@@ -161,6 +161,19 @@ fn an_invalid_join_token_is_refused() {
 }
 
 #[test]
+fn a_node_starts_with_a_long_host_name_on_a_volume_with_snapshots() {
+    let mut node = Process::new("volume");
+    let line = format!("server --host {}", "h".repeat(253));
+    for entry in ["data/.snapshot", "data/.zfs"] {
+        std::fs::create_dir_all(node.scratch.path(entry)).expect("creates");
+        node.start(&line);
+    }
+    node.says(&format!("{line}h --check"), 2, &["1 to 253"]);
+    std::fs::create_dir(node.scratch.path("data/.minio.sys")).expect("creates");
+    node.says("server --check", 2, &["not Holdfast's: .minio.sys"]);
+}
+
+#[test]
 fn check_tries_files_names_and_ports() {
     let mut node = Process::new("check");
     let check = |flags: &str, code, expected: &[&str]| node.says(&format!("server --check {flags}"), code, expected);
@@ -171,6 +184,14 @@ fn check_tries_files_names_and_ports() {
         &["cannot read absent.pem", "absent-secret"],
     );
     check("--log holdfast=loud", 2, &["not a log filter"]);
+    check("--found 256", 2, &["1 to 255 members"]);
+    check("--found 2 --data a b c --allow-shared-disk", 2, &["alone has 3 disks"]);
+    check("--found 3 --token-file absent/token", 2, &["token cannot be written"]);
+    check(
+        &format!("--s3-advertise http://{}", "a".repeat(250)),
+        2,
+        &["longer than 255"],
+    );
     check("--found 2", 0, &["warning: a cluster of 2"]);
     // A name with an empty label fails without a question to a name server.
     node.scratch.write("seeds", "a..b");

@@ -52,18 +52,21 @@ pub struct Founder {
 }
 
 impl Founder {
+    /// Refuses a number of members that no cluster can have.
+    pub fn check_size(nodes: usize) -> Result<(), SettingsError> {
+        if nodes == 0 || nodes > MEMBERS_MAX {
+            return Err(SettingsError::new(
+                format!("a cluster has 1 to {MEMBERS_MAX} members, and cannot be founded by {nodes}"),
+                "choose such a number for --found or --cluster-of; each disk counts as a member",
+            ));
+        }
+        Ok(())
+    }
+
     /// Makes the authority and the token durable, or loads those of an earlier start.
     pub fn open(config: FoundConfig) -> Result<Self, FoundingError> {
         let expected = u32::try_from(config.nodes).unwrap_or(u32::MAX);
-        if config.nodes == 0 || config.nodes > MEMBERS_MAX {
-            return Err(FoundingError::Settings(SettingsError::new(
-                format!(
-                    "a cluster has 1 to {MEMBERS_MAX} members, and cannot be founded by {}",
-                    config.nodes
-                ),
-                "choose such a number for --found or --cluster-of; each disk counts as a member",
-            )));
-        }
+        Self::check_size(config.nodes)?;
         config.description.check()?;
         if NodeIdentity::load(&config.data)?.is_some() {
             let problem = "this node is already a member of a cluster";
