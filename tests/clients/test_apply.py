@@ -339,7 +339,7 @@ def test_existing_entries_change_in_every_direction(site):
 def test_what_other_clients_have_set_survives_an_export(site, new_site, closed_url):
     s3 = site.cluster.s3()
     site.holdfast("webhook", "set", "hook", f"{closed_url}/events")
-    for name in ("twin", "twin", "", "a.b 'c' \"d\" \u00e9"):
+    for name in ("twin", "twin", "", "a.b 'c' \"d\" \u00e9", "a\u2028b"):
         site.rest("POST", "/v1/keys", {"name": name, "user": "alice"})
     site.holdfast("key", "create", "brief", "--bucket", "one", "--rights", "read", "--prefix", "a*", "--for", "30d")
     s3.create_bucket(Bucket="one", ObjectLockEnabledForBucket=True)
@@ -395,7 +395,7 @@ def test_wider_rights_and_another_owner_get_a_caution(site):
 
     def key(**changes):
         scope = {"rights": ["read"], "buckets": ["abc", "def"], "prefix": "a/b/", "until": "2400-01-01T00:00:00Z"}
-        return {"keys": {"app": {"user": "alice"} | scope | changes}}
+        return {"keys": {"app": {"user": "alice"} | {name: value for name, value in (scope | changes).items() if value}}}
 
     apply(site, json.dumps(key() | {"buckets": {"abc": {}, "def": {}}}))
     policy = {"Statement": [{"Effect": "Allow", "Action": "s3:*", "Resource": "*"}]}
@@ -408,6 +408,10 @@ def test_wider_rights_and_another_owner_get_a_caution(site):
         assert cautions(key(**changes)) == [], changes
     assert cautions({"buckets": {"abc": {"owner": "alice"}}}) == ["OPENS ACCESS: the bucket and all its objects pass to another owner"]
     assert cautions({"buckets": {"new": {"owner": "alice"}}}) == []
+    apply(site, '[buckets.abc]\nowner = "alice"\n')
+    for file in ({"buckets": {"abc": {}}}, {"keys": {"other": {"rights": ["write"], "buckets": ["abc"]}}}):
+        [caution] = cautions(file)
+        assert "abc belongs to the user alice" in caution
 
 
 @pytest.mark.soak

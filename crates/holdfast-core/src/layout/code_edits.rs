@@ -39,17 +39,33 @@ pub enum CodeMisfit {
     Locked,
 }
 
-fn check_fit(bucket: Scope, code: Code, (n, w): (u8, u8), is_locked: bool) -> Result<(), LayoutRefusal> {
-    let cause = if code.m() >= n {
-        CodeMisfit::TooMuchParity { n }
-    } else if code.m() + 1 < w {
-        CodeMisfit::TooLittleParity { w }
-    } else if is_locked && code.m() == 1 {
-        CodeMisfit::Locked
-    } else {
-        return Ok(());
-    };
-    Err(LayoutRefusal::CodeMisfit { bucket, code, cause })
+impl CodeMisfit {
+    /// Why a bucket with these N and W cannot have the code, if it cannot.
+    #[must_use]
+    pub fn of(code: Code, (n, w): (u8, u8), is_locked: bool) -> Option<Self> {
+        if code.m() >= n {
+            Some(Self::TooMuchParity { n })
+        } else if code.m() + 1 < w {
+            Some(Self::TooLittleParity { w })
+        } else {
+            (is_locked && code.m() == 1).then_some(Self::Locked)
+        }
+    }
+}
+
+impl core::fmt::Display for CodeMisfit {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        match self {
+            Self::Locked => write!(f, "Object lock needs at least 2 parity fragments"),
+            Self::TooLittleParity { w } => write!(f, "W={w} needs at least {} parity fragments", w - 1),
+            Self::TooMuchParity { n } => write!(f, "N={n} allows at most {} parity fragments", n - 1),
+        }
+    }
+}
+
+fn check_fit(bucket: Scope, code: Code, quorums: (u8, u8), is_locked: bool) -> Result<(), LayoutRefusal> {
+    CodeMisfit::of(code, quorums, is_locked)
+        .map_or(Ok(()), |cause| Err(LayoutRefusal::CodeMisfit { bucket, code, cause }))
 }
 
 impl Codes {

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use holdfast_core::layout::{CodeMisfit, Layout, LayoutRefusal};
+use holdfast_core::layout::{Layout, LayoutRefusal};
 use holdfast_core::registry::bucket_id;
 use holdfast_core::types::bucket::{AttributeStore, Bucket, BucketSettings, BucketState, Conflict, Versioning};
 use holdfast_core::types::import::ImportState;
@@ -136,13 +136,8 @@ fn check_code(layout: Option<&Layout>, settings: &BucketSettings) -> BackendResu
     else {
         return Ok(());
     };
-    let need = match cause {
-        CodeMisfit::Locked => "Object lock needs at least 2 parity fragments".to_owned(),
-        CodeMisfit::TooLittleParity { w } => format!("W={w} needs at least {} parity fragments", w - 1),
-        CodeMisfit::TooMuchParity { n } => format!("N={n} allows at most {} parity fragments", n - 1),
-    };
     Err(wrong_state(format!(
-        "{need}, and the bucket would have the erasure code {code}. Change that first, with `holdfast bucket set \
+        "{cause}, and the bucket would have the erasure code {code}. Change that first, with `holdfast bucket set \
          BUCKET --erasure` or, for a new bucket, `holdfast cluster erasure`."
     )))
 }

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::grammar::{FieldKind, FieldSpec, default_of, fields_of};
 use super::short_forms::{self, both};
 use super::source::Source;
-use super::state::{Entries, Entry, Mistake, Section, Sections, Wrong, suggestion, wrong};
+use super::state::{Entries, Entry, Mistake, Section, Sections, Wrong, null_limit, suggestion, wrong};
 use super::values::{self, unusable};
 use crate::commands::policy_file;
 use crate::secret_file;
@@ -76,6 +76,13 @@ impl EntryReader<'_> {
                 found.push(Mistake::new(section, name, spelling, wrong));
             }
         }
+        // These limits are part of the policy that `rights` replaces, so leaving one out lifts it.
+        if !given["rights"].is_null() && given["rights"] != "all" {
+            let limits = short_forms::limits_of(section)
+                .iter()
+                .filter(|limit| entry.nulls.contains(limit));
+            found.extend(limits.map(|limit| Mistake::new(section, name, limit, null_limit())));
+        }
         if found.is_empty()
             && let Err((field, wrong)) = short_forms::expand(section, name, &mut entry.fields)
         {
@@ -89,6 +96,7 @@ impl EntryReader<'_> {
         let (field, suffix) = find_field(section, spelling, given)?;
         let name = field.name;
         if given.is_null() {
+            entry.nulls.push(name);
             return Ok(());
         }
         if entry.fields.get(name).is_some() || entry.unset.contains_key(name) {

@@ -9,8 +9,9 @@ use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 use serde_json::{Value, json};
 
 use super::grammar::{FieldLife, FieldSpec, NO_ACLS, OPERATOR_FIELDS, default_of, defaults, fields_of, majority};
-use super::short_forms::take;
+use super::short_forms::{ARN, take};
 use super::state::{Entries, Entry, LiveState, Mistake, Section, Sections, strings};
+use super::values::list;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum EntryAction {
@@ -37,6 +38,8 @@ pub struct EntryDifference {
     pub kept_because: Option<String>,
     /// The secrets whose variable is not set, with the words that name it.
     pub unset: BTreeMap<&'static str, String>,
+    /// The buckets that it declares or reaches and whose owner the file does not name, each with that user.
+    pub unnamed_owners: BTreeMap<String, String>,
 }
 
 impl EntryDifference {
@@ -77,13 +80,60 @@ pub fn compare(declared: &Sections, live: &LiveState, prunes: bool) -> Result<Ve
                     mistakes.push(Mistake::new(section, name, field, (why, advice)));
                 }
             }
-            all.push(compare_entry(section, name, entry, old, prunes, live.is_operator));
+            let mut difference = compare_entry(section, name, entry, old, prunes, live.is_operator);
+            difference.unnamed_owners = unnamed_owners(&difference, declared, live);
+            all.push(difference);
         }
         let matched: BTreeSet<&str> = matched.into_values().collect();
         let others = existing.iter().filter(|(name, _)| !matched.contains(name.as_str()));
         all.extend(others.filter_map(|(name, old)| undeclared(section, name, old, prunes)));
     }
     if mistakes.is_empty() { Ok(all) } else { Err(mistakes) }
+}
+
+/// Any user can create a bucket under a name that an operator is about to declare, and then read what is written there.
+fn unnamed_owners(entry: &EntryDifference, declared: &Sections, live: &LiveState) -> BTreeMap<String, String> {
+    let buckets = match entry.section {
+        Section::Buckets if live.is_operator => vec![entry.name.clone()],
+        Section::Keys | Section::Roles if entry.changes("policy") => allowed_buckets(&entry.new["policy"]),
+        _ => Vec::new(),
+    };
+    let with_owner = |bucket: String| {
+        let owner_in = |sections: &Sections| {
+            sections
+                .get(&Section::Buckets)?
+                .get(&bucket)?
+                .fields
+                .get("owner")
+                .cloned()
+        };
+        let owner =
+            owner_in(&live.sections).filter(|owner| *owner != entry.new["user"] && owner_in(declared).is_none())?;
+        Some((bucket, owner.as_str()?.to_owned()))
+    };
+    buckets.into_iter().filter_map(with_owner).collect()
+}
+
+/// The bucket of each resource that a policy allows, with its wildcards.
+pub fn allowed_buckets(policy: &Value) -> Vec<String> {
+    let allowed = statements(policy)
+        .into_iter()
+        .filter(|statement| statement["Effect"] == "Allow");
+    // A statement without `Resource` has `NotResource`.
+    let resources = allowed.flat_map(|statement| list(&statement["Resource"]).unwrap_or_else(|_| vec!["*".to_owned()]));
+    resources
+        .filter_map(|arn| Some(arn.trim_start_matches(ARN).split('/').next()?.to_owned()))
+        .collect()
+}
+
+/// The statements of a policy without their ids, which mean nothing.
+pub fn statements(policy: &Value) -> Vec<Value> {
+    let mut all = match &policy["Statement"] {
+        Value::Array(all) => all.clone(),
+        one => Vec::from_iter(one.is_object().then(|| one.clone())),
+    };
+    all.iter_mut().for_each(|statement| drop(take(statement, "Sid")));
+    all
 }
 
 /// What finds a key without a declared id. Users choose the names of their keys, so a name alone would let any user
@@ -161,6 +211,7 @@ fn compare_entry(
         not_in_file,
         kept_because: None,
         unset: declared.unset.clone(),
+        unnamed_owners: BTreeMap::new(),
     };
     // A user is only a name on keys, so it is not created.
     if live.is_none() && section != Section::Users {
@@ -246,6 +297,7 @@ fn undeclared(section: Section, name: &str, live: &Entry, prunes: bool) -> Optio
         not_in_file: Vec::new(),
         kept_because: live.kept_because.clone().filter(|_| prunes),
         unset: BTreeMap::new(),
+        unnamed_owners: BTreeMap::new(),
     })
 }
 

@@ -66,11 +66,12 @@ impl LiveReader<'_> {
             }
         }
         if self.wants(Section::Buckets) {
-            let entries = self.buckets(buckets, is_operator).await?;
+            let entries = self.buckets(buckets, &mut live).await?;
             live.sections.insert(Section::Buckets, entries);
         } else {
-            // The audit log may name one.
-            let names = buckets.into_iter().map(|bucket| (bucket.name, Entry::default()));
+            let names = buckets
+                .iter()
+                .map(|bucket| (bucket.name.clone(), undeclared_bucket(bucket)));
             live.sections.insert(Section::Buckets, names.collect());
         }
         if !self.wants(Section::Audit) {
@@ -188,14 +189,13 @@ impl LiveReader<'_> {
         }))
     }
 
-    async fn buckets(&self, buckets: Vec<BucketJson>, is_operator: bool) -> Result<Entries, Failure> {
+    async fn buckets(&self, buckets: Vec<BucketJson>, live: &mut LiveState) -> Result<Entries, Failure> {
         let progress = CountProgress::new("reading buckets", buckets.len(), self.json);
         let read = stream::iter(buckets).map(async |bucket| {
             let is_declared = self
                 .declared
                 .is_none_or(|file| file[&Section::Buckets].contains_key(&bucket.name));
-            // The target of an access log must have the owner of its source.
-            let mut entry = Entry::from(json!({ "owner": bucket.ownership.user }));
+            let mut entry = undeclared_bucket(&bucket);
             if is_declared {
                 entry = self.bucket(&bucket).await?;
             } else if self.prunes {
@@ -206,7 +206,11 @@ impl LiveReader<'_> {
         });
         let mut entries: Entries = read.buffer_unordered(BUCKETS_AT_ONCE).try_collect().await?;
         // While copies are made, a bucket still shows its old number. A gateway does not know the layout.
-        if is_operator && let Ok(layout) = self.rest.layout_status().await {
+        if live.is_operator
+            && let Ok(layout) = self.rest.layout_status().await
+        {
+            live.default_erasure = json!(layout.default_erasure);
+            live.serving_members = Some(layout.members.iter().filter(|member| member.role == "serving").count());
             for bucket in &layout.buckets {
                 let Some(Entry { fields, .. }) = entries.get_mut(&bucket.name) else {
                     continue;
@@ -347,6 +351,11 @@ impl LiveReader<'_> {
         }
         Ok(())
     }
+}
+
+/// What the checks need of a bucket that the file only refers to, as the target of a log or in a key's rights.
+fn undeclared_bucket(bucket: &BucketJson) -> Entry {
+    Entry::from(json!({ "owner": bucket.ownership.user, "replica": or_null(json!(bucket.replica)) }))
 }
 
 /// For a file that does not declare the audit log.

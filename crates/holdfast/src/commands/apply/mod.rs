@@ -5,6 +5,7 @@
 //!
 //! **Weak**: a change that somebody else makes between the preview and the last step may be overwritten.
 
+mod cautions;
 mod checks;
 mod declared;
 mod difference;
@@ -120,7 +121,7 @@ pub async fn run(args: ApplyArgs, json: bool) -> Result<(), Failure> {
 
 fn question(all: &[EntryDifference], work: usize) -> String {
     let changes = amount(work as u64, "change");
-    match all.iter().map(|entry| preview::cautions(entry).len()).sum() {
+    match all.iter().map(|entry| cautions::cautions(entry).len()).sum() {
         0 => format!("this makes {changes}"),
         cautions => format!(
             "this makes {changes}, with {} marked by ! above",

@@ -1,13 +1,14 @@
-//! Shows a difference to people and to scripts, and marks the changes that deserve a second look.
+//! Shows a difference to people and to scripts.
 //!
 //! **Invariant**: no secret is shown, only that it changes.
 
 use serde_json::{Value, json};
 
-use super::difference::{EntryAction, EntryDifference, is_public_acl, is_public_policy};
+use super::cautions::cautions;
+use super::difference::{EntryAction, EntryDifference};
 use super::grammar::{FieldKind, FieldSpec};
-use super::short_forms::{scope_of, written};
-use super::state::{Section, strings};
+use super::short_forms::written;
+use super::state::Section;
 use crate::commands::wording::grouped;
 use crate::failure::Failure;
 use crate::terminal::print::{Printer, escape_control};
@@ -38,7 +39,8 @@ pub fn print(all: &[EntryDifference], out: &mut Printer) -> Result<(), Failure> 
     let count = |action: EntryAction| all.iter().filter(|entry| entry.action == action).count();
     let lists_unchanged = out.is_json() || count(EntryAction::Unchanged) <= UNCHANGED_LISTED_MAX;
     for entry in all {
-        if entry.action != EntryAction::Unchanged || lists_unchanged || !entry.not_in_file.is_empty() {
+        let has_remarks = !entry.not_in_file.is_empty() || !entry.unnamed_owners.is_empty();
+        if entry.action != EntryAction::Unchanged || lists_unchanged || has_remarks {
             let lines: Vec<String> = lines(entry)
                 .iter()
                 .map(|line| escape_control(line).into_owned())
@@ -161,134 +163,4 @@ fn changed_lines(old: &[String], new: &[String]) -> Vec<String> {
         marked(' ', &old[old.len() - tail..][..tail.min(CONTEXT_LINES)]),
     ]
     .concat()
-}
-
-/// What cannot be undone, deletes data, opens access, or ends a protection.
-pub fn cautions(entry: &EntryDifference) -> Vec<&'static str> {
-    let mut cautions = section_cautions(entry);
-    if entry.changes("erasure") && !entry.new["erasure"].is_null() {
-        cautions.push("IRREVERSIBLE: no node can go back to a release without erasure coding");
-    }
-    cautions
-}
-
-fn section_cautions(entry: &EntryDifference) -> Vec<&'static str> {
-    const WIDER: &str = "OPENS ACCESS: the new rights may allow what the old ones did not";
-    let (old, new) = (&entry.old, &entry.new);
-    let sets = |field: &str| entry.changes(field) && !new[field].is_null();
-    let drops = |field: &str| entry.changes(field) && new[field].is_null();
-    let all: &[(bool, &str)] = match (entry.section, entry.action) {
-        (Section::Keys, EntryAction::Delete) => &[(true, "IRREVERSIBLE: its id can never be used again")],
-        (Section::Webhooks, EntryAction::Delete) => &[(true, "DELETES DATA: the events that wait for it are dropped")],
-        (Section::Roles | Section::Oidc, EntryAction::Delete) => &[(true, "IRREVERSIBLE: its temporary keys end")],
-        (Section::Audit, EntryAction::Change) if new["enabled"].is_null() => &[(
-            true,
-            "IRREVERSIBLE: what happens while the log is off is never recorded",
-        )],
-        (Section::Audit, EntryAction::Change) => &[(
-            old["enabled"] == true && new["keep"].as_u64() < old["keep"].as_u64(),
-            "DELETES DATA: older records are deleted",
-        )],
-        (Section::Keys, EntryAction::Create | EntryAction::Change) => {
-            let is_unlimited = |key: &Value| ["policy", "user", "boundary"].iter().all(|field| key[field].is_null());
-            let is_new = entry.action == EntryAction::Create;
-            let loses_all_limits = is_unlimited(new) && (is_new || !is_unlimited(old));
-            &[
-                (
-                    loses_all_limits,
-                    "OPENS ACCESS: the key may do everything in every bucket",
-                ),
-                (
-                    !loses_all_limits && may_allow_more(&old["policy"], &new["policy"]),
-                    WIDER,
-                ),
-                (
-                    !is_new && entry.changes("user"),
-                    "OPENS ACCESS: the key's user changes, and with it the buckets that it reaches",
-                ),
-                (drops("disabled"), "OPENS ACCESS: the disabled key works again"),
-                (!is_new && sets("secret"), "IRREVERSIBLE: the old secret stops working"),
-            ]
-        }
-        (Section::Roles, EntryAction::Change) => &[(may_allow_more(&old["policy"], &new["policy"]), WIDER)],
-        (Section::Buckets, EntryAction::Create | EntryAction::Change) => {
-            let rules = new["lifecycle"]["Rules"].as_array().into_iter().flatten();
-            let mut rules = rules.filter(|rule| rule["Status"] == "Enabled");
-            let expires =
-                rules.any(|rule| rule["Expiration"].is_object() || rule["NoncurrentVersionExpiration"].is_object());
-            let switches = strings(&new["block_public_access"]);
-            &[
-                (sets("object_lock"), "IRREVERSIBLE: object lock can never be turned off"),
-                (
-                    sets("retention") && new["retention"]["mode"] == "compliance",
-                    "IRREVERSIBLE: nobody can remove a new version during its retention, not even the root key",
-                ),
-                (
-                    sets("expire") || sets("keep_versions") || (sets("lifecycle") && expires),
-                    "DELETES DATA: what is older than the rules allow is deleted, also if it exists already",
-                ),
-                (
-                    sets("versioning") && old["versioning"] == true,
-                    "DELETES DATA: from now on, new writes replace each other",
-                ),
-                (drops("retention"), "LESS PROTECTION: new versions are no longer locked"),
-                (
-                    drops("encryption"),
-                    "LESS PROTECTION: new objects are no longer encrypted by default",
-                ),
-                (drops("replication"), "LESS PROTECTION: writes are no longer replicated"),
-                (
-                    sets("copies") && new["copies"].as_u64() < old["copies"].as_u64(),
-                    "DELETES DATA: surplus copies are removed, so the bucket survives fewer failures",
-                ),
-                (
-                    (sets("policy") && is_public_policy(&entry.name, &new["policy"]))
-                        || (sets("acl") && is_public_acl(&new["acl"])),
-                    "OPENS ACCESS: the bucket is public",
-                ),
-                (
-                    entry.action == EntryAction::Change && entry.changes("owner"),
-                    "OPENS ACCESS: the bucket and all its objects pass to another owner",
-                ),
-                (
-                    sets("unsigned_writes"),
-                    "OPENS ACCESS: requests without a key may write",
-                ),
-                (
-                    drops("policy") && old["policy"].to_string().contains("\"Deny\""),
-                    "OPENS ACCESS: what the policy denies is no longer denied",
-                ),
-                (
-                    strings(&old["block_public_access"])
-                        .iter()
-                        .any(|switch| !switches.contains(switch)),
-                    "OPENS ACCESS: public access is no longer blocked",
-                ),
-            ]
-        }
-        _ => &[],
-    };
-    all.iter().filter_map(|(holds, text)| holds.then_some(*text)).collect()
-}
-
-/// Only short forms can be shown to be narrower, so any other new policy counts as wider. Null sets no limit.
-fn may_allow_more(old: &Value, new: &Value) -> bool {
-    if old.is_null() || old == new {
-        return false;
-    }
-    let (Some(old), Some(new)) = (scope_of(old), scope_of(new)) else {
-        return true;
-    };
-    let had = |field: &str, item: &str| strings(&old[field]).iter().any(|known| known == item);
-    let had_right = |right: &String| had("rights", right) || (had("rights", "admin") && right != "replicate");
-    let keeps = |limit: &str, is_within: &dyn Fn(&Value) -> bool| {
-        old[limit].is_null() || (!new[limit].is_null() && is_within(&new[limit]))
-    };
-    let old_prefix = old["prefix"].as_str().unwrap_or_default();
-    let is_narrower = strings(&new["rights"]).iter().all(had_right)
-        && keeps("buckets", &|buckets| strings(buckets).iter().all(|name| had("buckets", name)))
-        && keeps("prefix", &|prefix| prefix.as_str().is_some_and(|prefix| prefix.starts_with(old_prefix)))
-        // Both times are in UTC and in whole seconds, so their texts sort as they do.
-        && keeps("until", &|until| until.as_str() <= old["until"].as_str());
-    !is_narrower
 }

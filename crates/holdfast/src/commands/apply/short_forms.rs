@@ -21,7 +21,7 @@ const RIGHTS: [(&str, KeyRight); 4] = [
     ("admin", KeyRight::Admin),
     ("replicate", KeyRight::Replicate),
 ];
-const ARN: &str = "arn:aws:s3:::";
+pub const ARN: &str = "arn:aws:s3:::";
 
 /// The fields for the lifecycle rules of `bucket set`. The field `lifecycle` has all other rules.
 pub const DAY_FIELDS: [&str; 3] = ["expire", "keep_versions", "abort_uploads"];
@@ -52,10 +52,8 @@ pub fn expand(section: Section, name: &str, fields: &mut Value) -> Result<(), (&
             }
         }
         Section::Keys | Section::Roles => {
-            // A role has an end of its own. That of a key is a statement of its policy.
-            let limits = &["buckets", "prefix", "until"][..if section == Section::Keys { 3 } else { 2 }];
             let mut scope = json!({});
-            for limit in limits {
+            for limit in limits_of(section) {
                 let Some(value) = take(fields, limit) else { continue };
                 if fields.get("rights").is_none_or(|rights| rights == "all") {
                     let advice = "add rights = [\"read\", \"write\"] or [\"admin\"], or put the limit into the policy";
@@ -68,6 +66,15 @@ pub fn expand(section: Section, name: &str, fields: &mut Value) -> Result<(), (&
         _ => {}
     }
     Ok(())
+}
+
+/// The fields that narrow `rights`. A role has an end of its own, whereas that of a key is a statement of its policy.
+pub const fn limits_of(section: Section) -> &'static [&'static str] {
+    match section {
+        Section::Keys => &["buckets", "prefix", "until"],
+        Section::Roles => &["buckets", "prefix"],
+        _ => &[],
+    }
 }
 
 pub fn take(fields: &mut Value, field: &str) -> Option<Value> {

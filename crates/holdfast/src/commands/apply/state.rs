@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_node::escape::escape_control_in_json;
 use serde_json::Value;
 
 /// A top-level table of the file.
@@ -71,7 +72,7 @@ pub fn toml_key(name: &str) -> String {
     if !name.is_empty() && name.chars().all(is_bare) {
         return name.to_owned();
     }
-    Value::from(name).to_string()
+    escape_control_in_json(&Value::from(name).to_string()).into_owned()
 }
 
 /// Stands for a secret that the cluster has, unless that equals the declared one.
@@ -84,6 +85,8 @@ pub struct Entry {
     pub fields: Value,
     /// In a file: the secrets whose variable is not set, with the words that name it.
     pub unset: BTreeMap<&'static str, String>,
+    /// In a file: the fields that are written as null.
+    pub nulls: Vec<&'static str>,
     /// In a cluster: the fields that a policy hides from this client.
     pub denied: Vec<&'static str>,
     /// In a cluster: why `--prune` must keep it.
@@ -113,6 +116,9 @@ pub struct LiveState {
     pub is_operator: bool,
     /// The root key is no entry, because nothing of it can be changed.
     pub root_key_id: Option<String>,
+    /// The default erasure code. Only an operator who asks a node learns this and the next field.
+    pub default_erasure: Value,
+    pub serving_members: Option<usize>,
 }
 
 /// Why a file cannot be applied.
@@ -129,6 +135,12 @@ pub type Wrong = (String, String);
 
 pub fn wrong<T>(why: impl Into<String>, advice: impl Into<String>) -> Result<T, Wrong> {
     Err((why.into(), advice.into()))
+}
+
+/// Null is what an empty value in YAML or an unset template variable becomes.
+pub fn null_limit() -> Wrong {
+    let advice = "give it a value, or leave the field out if there shall be no limit";
+    ("it is null, which would set no limit".to_owned(), advice.to_owned())
 }
 
 impl Mistake {

@@ -13,9 +13,9 @@ use holdfast_s3::configuration::tags::BUCKET_TAGS;
 use holdfast_s3::policy::public_access::SWITCHES;
 use serde_json::{Value, json};
 
-use super::difference::{EntryAction, EntryDifference, is_public_acl, is_public_policy};
+use super::difference::{EntryAction, EntryDifference, is_public_acl, is_public_policy, statements};
 use super::grammar::{FieldKind, fields_of};
-use super::short_forms::{DAY_FIELDS, joined_lifecycle, take};
+use super::short_forms::{DAY_FIELDS, joined_lifecycle};
 use super::state::{Section, or_null, strings};
 use super::values::tag_set;
 
@@ -260,15 +260,6 @@ fn deny_all() -> Value {
 
 /// A policy with what both allow, and with what either denies. It is null if no statement is left.
 fn narrower_than_both(old: &Value, new: &Value) -> Value {
-    // The ids of statements must be unique, and mean nothing.
-    let statements = |policy: &Value| {
-        let mut all = match &policy["Statement"] {
-            Value::Array(all) => all.clone(),
-            one => Vec::from_iter(one.is_object().then(|| one.clone())),
-        };
-        all.iter_mut().for_each(|statement| drop(take(statement, "Sid")));
-        all
-    };
     let (of_old, of_new) = (statements(old), statements(new));
     let denies = |statement: &Value| statement["Effect"] != "Allow";
     let mut kept = of_new.clone();

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use holdfast_node::escape::escape_control;
 use serde_json::{Value, json};
 
 use super::difference::{EntryAction, EntryDifference, compare};
@@ -9,7 +10,7 @@ use super::grammar::fields_of;
 use super::source::Source;
 use super::state::{Entry, LiveState, Section, Sections};
 use super::steps::{ChangeStep, phases};
-use super::{checks, declared, export};
+use super::{cautions, checks, declared, export};
 
 const EXAMPLE: &str = include_str!("../../../../../deploy/declared.toml");
 
@@ -69,7 +70,9 @@ fn a_file_and_its_exports_change_nothing_a_second_time() {
         [buckets."a.b.c"]
         quota_objects = "18446744073709551615"
         lifecycle = [{ ID = "''' \u009b \" \\", Status = "Enabled", Prefix = "", Expiration = { Days = 1 } }]
+        expire = "2147483647d"
         [keys]
+        odd = { id = "id-0", name = "a\u2028b\u202e" }
         one = { id = "id-1", name = "twin", rights = ["write"], buckets = "abc", prefix = "a*$" }
         two = { id = "id-2", name = "twin", rights = ["admin", "replicate"] }
     "#;
@@ -81,6 +84,10 @@ fn a_file_and_its_exports_change_nothing_a_second_time() {
         assert!(
             !toml.contains("secret.example.org") && !toml.contains('\u{9b}'),
             "{toml}"
+        );
+        assert!(
+            toml.lines().all(|line| escape_control(line) == line),
+            "printing would change {toml}"
         );
         for again in [text, &toml, &json.to_string()] {
             let all = difference(text, again, true);
@@ -232,4 +239,137 @@ fn a_mistake_in_json_has_its_line() {
     assert_eq!(failure.what, "f, line 3, buckets.abc.qouta: there is no such field");
     assert_eq!(failure.advice, "did you mean quota?");
     assert!(Source::parse("f".to_owned(), r#"{"keys": {}, "keys": {}}"#.to_owned(), Path::new("")).is_err());
+}
+
+fn marks(before: &str, after: &str) -> String {
+    Vec::from_iter(difference(before, after, false).iter().flat_map(cautions::cautions)).join("\n")
+}
+
+/// All that a dry run refuses, a line for each mistake.
+fn refusals(live: &LiveState, text: &str) -> String {
+    let mistakes = declared::read(&source(text), &|_| None).map(|declared| {
+        let all = compare(&declared, live, false).expect("comparable");
+        checks::mistakes(&all, &declared, live, jiff::Timestamp::UNIX_EPOCH)
+    });
+    let (Ok(mistakes) | Err(mistakes)) = mistakes;
+    Vec::from_iter(
+        mistakes
+            .iter()
+            .map(|one| format!("{}: {}", one.path.join("."), one.why)),
+    )
+    .join("\n")
+}
+
+#[test]
+fn a_bucket_of_a_user_is_marked_unless_the_file_names_that_user() {
+    let of_bob = "[buckets.invoices]\nowner = 'bob'\n";
+    let key = "[keys.app]\nrights = ['write']\nbuckets = ['invoices']\n";
+    for text in ["[buckets.invoices]", "[buckets.invoices]\nquota = 5", key] {
+        assert!(
+            marks(of_bob, text).contains("invoices belongs to the user bob"),
+            "{text}"
+        );
+    }
+    assert_eq!(marks(of_bob, &format!("{of_bob}{key}")), "");
+    assert_eq!(marks(of_bob, &format!("{key}user = 'bob'")), "");
+    assert_eq!(marks("[buckets.invoices]", key), "");
+}
+
+#[test]
+fn null_lifts_no_limit() {
+    let (empty, with_key) = (
+        cluster(""),
+        cluster("[keys.k]\nid = 'kkk'\nrights = ['read']\nbuckets = ['abc']"),
+    );
+    let refused = |live, table: &str, field: &str| {
+        let mut fields = json!({ "rights": ["read", "write"] });
+        fields[field] = Value::Null;
+        refusals(live, &json!({ table: { "k": fields } }).to_string())
+    };
+    let null = |table, field| format!("{table}.k.{field}: it is null, which would set no limit");
+    for field in ["buckets", "prefix", "until"] {
+        for (live, table) in [(&empty, "keys"), (&with_key, "keys"), (&empty, "roles")] {
+            assert_eq!(refused(live, table, field), null(table, field));
+        }
+    }
+    for field in ["rights", "user", "boundary", "expires"] {
+        assert_eq!(refused(&empty, "keys", field), null("keys", field));
+        assert_eq!(refused(&with_key, "keys", field), "");
+    }
+    assert_eq!(refused(&empty, "keys", "policy"), "");
+}
+
+#[test]
+fn what_opens_access_or_ends_a_protection_is_marked_and_its_reverse_is_not() {
+    let policy = |effect, actions: &[&str]| {
+        let (who, what) = (json!({ "AWS": "bob" }), "arn:aws:s3:::abc/*");
+        let one = |action| json!({ "Effect": effect, "Principal": who, "Action": action, "Resource": what });
+        format!("'{}'", json!({ "Statement": Vec::from_iter(actions.iter().map(one)) }))
+    };
+    let (get, both) = (["s3:GetObject"], ["s3:GetObject", "s3:PutObject"]);
+    for (field, safe, open, mark) in [
+        ("roles.r.trust", "['user:a']", "['user:a', 'user:b']", "newly trusted"),
+        ("roles.r.max_duration", "'1h'", "'2h'", "last longer"),
+        ("roles.r.until", "2400-01-01T00:00:00Z", "false", "last longer"),
+        (
+            "buckets.abc.policy",
+            &policy("Deny", &both),
+            &policy("Deny", &get),
+            "no longer be denied",
+        ),
+        (
+            "buckets.abc.policy",
+            &policy("Allow", &get),
+            &policy("Allow", &both),
+            "may allow",
+        ),
+        ("buckets.abc.acl", "false", "{ full_control = 'bob' }", "new grant"),
+        ("buckets.abc.retention", "'compliance:1y'", "'governance:1d'", "weaker"),
+        ("buckets.abc.retention", "'compliance:1y'", "'governance:1y'", "weaker"),
+        ("buckets.abc.retention", "'governance:1y'", "'governance:6mo'", "weaker"),
+        (
+            "buckets.abc.object_ownership",
+            "'BucketOwnerEnforced'",
+            "'ObjectWriter'",
+            "ACLs",
+        ),
+        ("buckets.abc.log_to", "'logs/'", "false", "log ends"),
+        ("buckets.abc.replicate_to", "false", "'far/abc'", "another store"),
+        ("buckets.abc.erasure", "'4+2'", "'2+1'", "fewer lost disks"),
+        ("users.bob.quota", "'1TB'", "false", "quota ends"),
+        ("audit.reads", "true", "false", "no longer recorded"),
+        ("oidc.p.trusted_clients", "[]", "['other']", "sign-ins"),
+    ] {
+        let [safe, open] = [safe, open].map(|value| format!("{field} = {value}"));
+        assert!(marks(&safe, &open).contains(mark), "{open}");
+        assert!(!marks(&open, &safe).contains(mark), "{safe}");
+        assert_eq!(marks(&open, &open), "");
+    }
+    assert!(marks("", "keys.k.rights = ['write']").contains("in every bucket"));
+}
+
+#[test]
+fn a_dry_run_refuses_what_the_server_would() {
+    let mut live = cluster("[buckets]\nthin.copies = 2\nof-bob.owner = 'bob'\nmirror.replica = true");
+    (live.default_erasure, live.serving_members) = (json!("2+1"), Some(5));
+    for (text, why) in [
+        ("buckets.new = { copies = 2, object_lock = true }", "at least 3 copies"),
+        ("buckets.thin = { copies = 4, object_lock = true }", "at least 3 copies"),
+        ("buckets.new.object_lock = true", "at least 2 parity"),
+        ("buckets.new = { object_lock = true, erasure = '2+2' }", "the code 2+1"),
+        ("buckets.new = { copies = 2, erasure = '2+2' }", "N=2 allows at most 1"),
+        ("buckets.new.erasure = '4+2'", "needs 6 members"),
+        ("buckets.new.log_to = 'mirror/'", "is a replica"),
+        ("audit.bucket = 'of-bob'", "belongs to bob"),
+        ("audit.bucket = 'new'\nbuckets.new.public = true", "is public"),
+    ] {
+        assert!(refusals(&live, text).contains(why), "{text}: {}", refusals(&live, text));
+    }
+    assert_eq!(
+        refusals(
+            &live,
+            "buckets.new = { copies = 4, object_lock = true, erasure = '3+2' }"
+        ),
+        ""
+    );
 }

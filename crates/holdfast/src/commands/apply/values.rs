@@ -39,9 +39,13 @@ fn code(given: &Value) -> Option<Value> {
     if text.eq_ignore_ascii_case("default") {
         return Some(Value::Null);
     }
-    let (k, m) = text.split_once(['+', ':'])?;
-    let code = Code::new(k.trim().parse().ok()?, m.trim().parse().ok()?)?;
-    Some(json!(code.to_string()))
+    Some(json!(named_code(given)?.to_string()))
+}
+
+/// `None` for `off` and for the default.
+pub fn named_code(value: &Value) -> Option<Code> {
+    let (k, m) = value.as_str()?.split_once(['+', ':'])?;
+    Code::new(k.trim().parse().ok()?, m.trim().parse().ok()?)
 }
 
 /// The value to compare. It is null if the setting is off.

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_core::layout::CodeMisfit;
+use holdfast_node::cluster::LOCKED_COPIES_MIN;
 use holdfast_s3::configuration::KINDS;
 use holdfast_s3::configuration::notification::NotificationRules;
 use holdfast_s3::configuration::replication::ReplicationRules;
@@ -12,7 +14,7 @@ use crate::commands::apply::difference::{EntryAction, grantees, is_public_acl, i
 use crate::commands::apply::grammar::{DEFAULT_COPIES, NO_ACLS, OPERATOR_FIELDS, majority};
 use crate::commands::apply::state::{LiveState, Section, strings};
 use crate::commands::apply::steps::{changed_configurations, switches_in_the_way};
-use crate::commands::apply::values::refused;
+use crate::commands::apply::values::{named_code, refused};
 
 impl EntryCheck<'_> {
     pub(super) fn bucket_references(&mut self, live: &LiveState) {
@@ -42,15 +44,82 @@ impl EntryCheck<'_> {
         }
     }
 
-    /// `owners` has the owner that each bucket will have.
-    pub(super) fn log_target(&mut self, owners: &BTreeMap<&str, &Value>) {
+    /// `buckets` has the fields that each bucket will have.
+    pub(super) fn log_target(&mut self, buckets: &BTreeMap<&str, &Value>) {
         let entry = self.entry;
-        if let Some(target) = entry.new["logging"]["LoggingEnabled"]["TargetBucket"].as_str()
-            && entry.changes("logging")
-            && owners.get(target).is_some_and(|owner| **owner != entry.new["owner"])
-        {
-            let why = format!("the target {target} has another owner than this bucket");
+        let name = entry.new["logging"]["LoggingEnabled"]["TargetBucket"].as_str();
+        let Some((name, target)) = name
+            .filter(|_| entry.changes("logging"))
+            .and_then(|name| buckets.get_key_value(name))
+        else {
+            return;
+        };
+        if target["owner"] != entry.new["owner"] {
+            let why = format!("the target {name} has another owner than this bucket");
             self.refuse("logging", why, "give both the same owner, or choose another target");
+        } else if target["replica"] == true {
+            self.refuse(
+                "logging",
+                format!("the target {name} is a replica"),
+                "choose a bucket that takes writes",
+            );
+        }
+    }
+
+    pub(super) fn audit_target(&mut self, buckets: &BTreeMap<&str, &Value>) {
+        let name = self.entry.new["bucket"].as_str().filter(|_| self.entry.has_work());
+        let Some((name, target)) = name.and_then(|name| buckets.get_key_value(name)) else {
+            return;
+        };
+        // The switches of a public access block may cancel a public grant. We leave that case to the server.
+        let is_public = target["block_public_access"].is_null()
+            && (is_public_policy(name, &target["policy"]) || is_public_acl(&target["acl"]));
+        let why = match target["owner"].as_str() {
+            Some(user) => format!("{name} belongs to {user}"),
+            None if is_public => format!("{name} is public"),
+            None if target["replica"] == true => format!("{name} is a replica"),
+            None => return,
+        };
+        self.refuse(
+            "bucket",
+            why,
+            "choose a private bucket that takes writes and belongs to no user",
+        );
+    }
+
+    /// The layout changes last, so a new bucket or lock must fit the present code as well as the declared one. The
+    /// server previews all other changes of a code. `default` is the cluster's code afterwards.
+    pub(super) fn codes(&mut self, default: &Value, live: &LiveState) {
+        let (entry, old, new) = (self.entry, &self.entry.old, &self.entry.new);
+        let is_new = entry.action == EntryAction::Create;
+        if !is_new && !entry.changes("object_lock") {
+            return;
+        }
+        let misfit = |fields: &Value, own: &Value, default: &Value| {
+            let n = fields["copies"].as_u64().unwrap_or(DEFAULT_COPIES);
+            let w = fields["write_quorum"].as_u64().unwrap_or(majority(&fields["copies"]));
+            let code = named_code(if own.is_null() && n == DEFAULT_COPIES {
+                default
+            } else {
+                own
+            })?;
+            let cause = CodeMisfit::of(
+                code,
+                (n.try_into().ok()?, w.try_into().ok()?),
+                new["object_lock"] == true,
+            )?;
+            Some(format!("{cause}, and the bucket would have the code {code}"))
+        };
+        if let Some(why) = misfit(new, &new["erasure"], default) {
+            self.refuse("erasure", why, "choose another code, or \"off\"");
+        } else if let Some(why) = misfit(if is_new { new } else { old }, &old["erasure"], &live.default_erasure) {
+            self.refuse("erasure", why, "change that code in a run of its own first");
+        } else if let Some((code, serving)) = named_code(&new["erasure"]).zip(live.serving_members)
+            && is_new
+            && serving < code.width().into()
+        {
+            let why = format!("{code} needs {} members, and the cluster has {serving}", code.width());
+            self.refuse("erasure", why, "choose a narrower code, or add members");
         }
     }
 
@@ -145,9 +214,14 @@ impl EntryCheck<'_> {
                 "write versioning = true",
             );
         }
-        if is_locked && (old["copies"] == 1 || new["copies"] == 1) {
+        let has_too_few = |fields: &Value| fields["copies"].as_u64().is_some_and(|n| n < LOCKED_COPIES_MIN.into());
+        if is_locked && (has_too_few(old) || has_too_few(new)) {
             let advice = "give the bucket more copies, and turn the lock on once they are made";
-            self.refuse("object_lock", "it needs at least 2 copies", advice);
+            self.refuse(
+                "object_lock",
+                format!("it needs at least {LOCKED_COPIES_MIN} copies"),
+                advice,
+            );
         }
         if new["conflict"] == "siblings" && !new["versioning"].is_null() {
             self.refuse(

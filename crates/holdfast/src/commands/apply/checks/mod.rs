@@ -17,8 +17,8 @@ use serde_json::Value;
 
 use super::difference::{EntryAction, EntryDifference};
 use super::grammar::{FieldKind, FieldLife, fields_of, required_fields};
-use super::short_forms::scope_of;
-use super::state::{LiveState, Mistake, OTHER_SECRET, Section, Sections, strings, suggestion};
+use super::short_forms::{limits_of, scope_of};
+use super::state::{Entry, LiveState, Mistake, OTHER_SECRET, Section, Sections, null_limit, strings, suggestion};
 use super::values::{refused, written};
 use crate::duration::DAY_S;
 
@@ -27,12 +27,9 @@ const SUGGESTIONS_MAX: usize = 20;
 
 pub fn mistakes(all: &[EntryDifference], declared: &Sections, live: &LiveState, now: Timestamp) -> Vec<Mistake> {
     let (names, mut mistakes) = (names_afterwards(all, live), Vec::new());
-    let buckets = all
-        .iter()
-        .filter(|entry| entry.section == Section::Buckets && entry.action != EntryAction::Delete);
-    let owners = buckets
-        .map(|bucket| (bucket.name.as_str(), &bucket.new["owner"]))
-        .collect();
+    let buckets = buckets_afterwards(all, live);
+    let cluster = all.iter().find(|entry| entry.section == Section::Cluster);
+    let default_erasure = cluster.map_or(&live.default_erasure, |cluster| &cluster.new["erasure"]);
     for entry in all.iter().filter(|entry| entry.action != EntryAction::Delete) {
         let mut check = EntryCheck {
             entry,
@@ -47,17 +44,22 @@ pub fn mistakes(all: &[EntryDifference], declared: &Sections, live: &LiveState, 
         }
         if entry.section == Section::Audit {
             check.audit(live);
+            check.audit_target(&buckets);
         }
         if !entry.has_work() {
             continue;
         }
         check.fields(now);
+        if entry.action == EntryAction::Create && matches!(entry.section, Section::Keys | Section::Roles) {
+            check.null_limits(&declared[&entry.section][&entry.name]);
+        }
         match entry.section {
             Section::Buckets => {
                 check.bucket(live.is_operator);
+                check.codes(default_erasure, live);
                 // A user's new bucket has no owner yet, and all buckets of a user get the same.
                 if live.is_operator {
-                    check.log_target(&owners);
+                    check.log_target(&buckets);
                 }
             }
             Section::Keys => check.key(live),
@@ -113,6 +115,15 @@ pub fn warnings(all: &[EntryDifference], live: &LiveState) -> Vec<String> {
         }
     }
     warnings
+}
+
+/// The fields that each bucket will have.
+fn buckets_afterwards<'a>(all: &'a [EntryDifference], live: &'a LiveState) -> BTreeMap<&'a str, &'a Value> {
+    let existing = live.sections.get(&Section::Buckets).into_iter().flatten();
+    let mut buckets = BTreeMap::from_iter(existing.map(|(name, bucket)| (name.as_str(), &bucket.fields)));
+    let compared = all.iter().filter(|entry| entry.section == Section::Buckets);
+    buckets.extend(compared.map(|bucket| (bucket.name.as_str(), &bucket.new)));
+    buckets
 }
 
 /// The names that exist after the change. A section that this client cannot read is absent.
@@ -230,6 +241,21 @@ impl EntryCheck<'_> {
                 }
                 FieldKind::Policy if !new.is_null() => self.policy(name),
                 _ => {}
+            }
+        }
+    }
+
+    /// Null leaves a field of an existing key or role as it is, but a new one would have no limit.
+    fn null_limits(&mut self, declared: &Entry) {
+        for &field in &declared.nulls {
+            let limit = match field {
+                _ if field == "rights" || limits_of(self.entry.section).contains(&field) => "policy",
+                "policy" | "user" | "boundary" | "expires" | "until" => field,
+                _ => continue,
+            };
+            if declared.fields.get(limit).is_none() {
+                let (why, advice) = null_limit();
+                self.refuse(field, why, advice);
             }
         }
     }

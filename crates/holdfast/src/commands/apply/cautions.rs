@@ -1,0 +1,334 @@
+//! Marks the changes that cannot be undone, delete data, open access, or end a protection.
+//!
+//! **Invariant**: a change of rights is marked unless it can be shown to be narrower.
+
+use serde_json::Value;
+
+use super::difference::{EntryAction, EntryDifference, allowed_buckets, is_public_acl, is_public_policy, statements};
+use super::grammar::{DEFAULT_COPIES, NO_ACLS};
+use super::short_forms::scope_of;
+use super::state::{Section, strings};
+use super::values::{named_code, retention_days};
+
+const WIDER: &str = "OPENS ACCESS: the new rights may allow what the old ones did not";
+const NO_QUOTA: &str = "LESS PROTECTION: a quota ends";
+
+/// Each caution with whether it applies.
+type Candidates = Vec<(bool, &'static str)>;
+
+pub fn cautions(entry: &EntryDifference) -> Vec<String> {
+    let candidates = match (entry.section, entry.action) {
+        (Section::Keys, EntryAction::Delete) => vec![(true, "IRREVERSIBLE: its id can never be used again")],
+        (Section::Webhooks, EntryAction::Delete) => {
+            vec![(true, "DELETES DATA: the events that wait for it are dropped")]
+        }
+        (Section::Roles | Section::Oidc, EntryAction::Delete) => vec![(true, "IRREVERSIBLE: its temporary keys end")],
+        (_, EntryAction::Delete | EntryAction::Unchanged | EntryAction::NotInFile) | (Section::EncryptionKeys, _) => {
+            Vec::new()
+        }
+        (Section::Cluster, _) => {
+            let autopilot = (
+                entry.drops("autopilot"),
+                "LESS PROTECTION: dead members are no longer replaced",
+            );
+            [vec![autopilot], entry.of_code()].concat()
+        }
+        (Section::Audit, _) => entry.of_audit(),
+        (Section::Buckets, _) => [entry.of_bucket_data(), entry.of_bucket_access(), entry.of_code()].concat(),
+        (Section::Keys, _) => entry.of_key(),
+        (Section::Users, _) => vec![(entry.drops("quota") || entry.drops("quota_objects"), NO_QUOTA)],
+        (Section::Roles, _) => entry.of_role(),
+        (Section::Oidc, _) => entry.of_provider(),
+        (Section::Webhooks | Section::Remotes, _) => vec![(
+            ["url", "ca", "proxy"].iter().any(|field| entry.edits(field)),
+            "OPENS ACCESS: what is sent to it may reach another server",
+        )],
+    };
+    let owners = entry.unnamed_owners.iter().map(|(bucket, user)| {
+        format!(
+            "OPENS ACCESS: {bucket} belongs to the user {user}, who can read and delete its objects; \
+             declare the bucket with owner = \"{user}\", or use another one"
+        )
+    });
+    let applying = candidates.into_iter().filter(|(applies, _)| *applies);
+    applying.map(|(_, text)| text.to_owned()).chain(owners).collect()
+}
+
+impl EntryDifference {
+    fn sets(&self, field: &str) -> bool {
+        self.changes(field) && !self.new[field].is_null()
+    }
+
+    fn drops(&self, field: &str) -> bool {
+        self.changes(field) && self.new[field].is_null()
+    }
+
+    /// Whether the field had a value, and gets another or none.
+    fn replaces(&self, field: &str) -> bool {
+        self.changes(field) && !self.old[field].is_null()
+    }
+
+    /// Whether the field changes in an entry that exists already.
+    fn edits(&self, field: &str) -> bool {
+        self.changes(field) && self.action == EntryAction::Change
+    }
+
+    fn extends(&self, list: &str) -> bool {
+        has_more(&self.new[list], &self.old[list])
+    }
+
+    fn of_audit(&self) -> Candidates {
+        let (old, new) = (&self.old, &self.new);
+        if new["enabled"].is_null() {
+            return vec![(
+                true,
+                "IRREVERSIBLE: what happens while the log is off is never recorded",
+            )];
+        }
+        let was_on = old["enabled"] == true;
+        vec![
+            (
+                was_on && new["keep"].as_u64() < old["keep"].as_u64(),
+                "DELETES DATA: older records are deleted",
+            ),
+            (
+                was_on && self.drops("reads"),
+                "LESS PROTECTION: reads are no longer recorded",
+            ),
+            (
+                self.replaces("bucket") || self.replaces("webhook"),
+                "LESS PROTECTION: the old target gets no more records",
+            ),
+            (
+                self.sets("bucket") || self.sets("webhook"),
+                "OPENS ACCESS: the target gets the records of all buckets and keys",
+            ),
+        ]
+    }
+
+    fn of_key(&self) -> Candidates {
+        let (old, new) = (&self.old, &self.new);
+        let lacks = |key: &Value, fields: &[&str]| fields.iter().all(|field| key[field].is_null());
+        let is_unlimited = |key: &Value| lacks(key, &["policy", "user", "boundary"]);
+        let is_new = self.action == EntryAction::Create;
+        let loses_all_limits = is_unlimited(new) && (is_new || !is_unlimited(old));
+        let names_all_buckets = match scope_of(&new["policy"]) {
+            Some(scope) => scope["buckets"].is_null(),
+            None => allowed_buckets(&new["policy"]).iter().any(|name| name == "*"),
+        };
+        vec![
+            (
+                loses_all_limits,
+                "OPENS ACCESS: the key may do everything in every bucket",
+            ),
+            (
+                is_new && names_all_buckets && lacks(new, &["user", "boundary"]),
+                "OPENS ACCESS: the key has rights in every bucket",
+            ),
+            (
+                !loses_all_limits && may_allow_more(&old["policy"], &new["policy"]),
+                WIDER,
+            ),
+            (
+                self.edits("user"),
+                "OPENS ACCESS: the key's user changes, and with it the buckets that it reaches",
+            ),
+            (self.drops("disabled"), "OPENS ACCESS: the disabled key works again"),
+            (
+                !is_new && self.sets("secret"),
+                "IRREVERSIBLE: the old secret stops working",
+            ),
+        ]
+    }
+
+    fn of_role(&self) -> Candidates {
+        let (old, new) = (&self.old, &self.new);
+        let ends_later =
+            self.drops("until") || (self.replaces("until") && new["until"].as_str() > old["until"].as_str());
+        let lasts_longer = self.edits("max_duration") && new["max_duration"].as_u64() > old["max_duration"].as_u64();
+        vec![
+            (may_allow_more(&old["policy"], &new["policy"]), WIDER),
+            (
+                self.extends("trust"),
+                "OPENS ACCESS: whoever is newly trusted gets the rights of the role",
+            ),
+            (
+                ends_later || lasts_longer,
+                "OPENS ACCESS: the role or its temporary keys last longer",
+            ),
+        ]
+    }
+
+    /// A new provider gives no rights until a role trusts it.
+    fn of_provider(&self) -> Candidates {
+        let identity = ["issuer", "client_id", "groups_claim", "keys", "ca"];
+        let accepts_more = identity.iter().any(|field| self.changes(field))
+            || ["trusted_clients", "other_origins"]
+                .iter()
+                .any(|list| self.extends(list))
+            || self.sets("console");
+        vec![(
+            self.action == EntryAction::Change && accepts_more,
+            "OPENS ACCESS: sign-ins that were refused may be accepted",
+        )]
+    }
+
+    fn of_code(&self) -> Candidates {
+        let losses_survived = |fields: &Value| match named_code(&fields["erasure"]) {
+            Some(code) => u64::from(code.m()),
+            None => fields["copies"].as_u64().unwrap_or(DEFAULT_COPIES).saturating_sub(1),
+        };
+        vec![
+            (
+                self.sets("erasure"),
+                "IRREVERSIBLE: no node can go back to a release without erasure coding",
+            ),
+            (
+                self.edits("erasure") && losses_survived(&self.new) < losses_survived(&self.old),
+                "LESS PROTECTION: objects survive fewer lost disks",
+            ),
+        ]
+    }
+
+    fn of_bucket_data(&self) -> Candidates {
+        let (old, new) = (&self.old, &self.new);
+        let rules = new["lifecycle"]["Rules"].as_array().into_iter().flatten();
+        let mut rules = rules.filter(|rule| rule["Status"] == "Enabled");
+        let expires =
+            rules.any(|rule| rule["Expiration"].is_object() || rule["NoncurrentVersionExpiration"].is_object());
+        let is_compliance = |fields: &Value| fields["retention"]["mode"] == "compliance";
+        let is_weaker = retention_days(&new["retention"]) < retention_days(&old["retention"])
+            || (is_compliance(old) && !is_compliance(new));
+        vec![
+            (
+                self.sets("object_lock"),
+                "IRREVERSIBLE: object lock can never be turned off",
+            ),
+            (
+                self.sets("retention") && is_compliance(new),
+                "IRREVERSIBLE: nobody can remove a new version during its retention, not even the root key",
+            ),
+            (
+                self.sets("expire") || self.sets("keep_versions") || (self.sets("lifecycle") && expires),
+                "DELETES DATA: what is older than the rules allow is deleted, also if it exists already",
+            ),
+            (
+                self.sets("versioning") && old["versioning"] == true,
+                "DELETES DATA: from now on, new writes replace each other",
+            ),
+            (
+                self.drops("retention"),
+                "LESS PROTECTION: new versions are no longer locked",
+            ),
+            (
+                self.sets("retention") && is_weaker,
+                "LESS PROTECTION: new versions get a shorter or weaker lock",
+            ),
+            (
+                self.drops("encryption"),
+                "LESS PROTECTION: new objects are no longer encrypted by default",
+            ),
+            (
+                self.sets("encryption") && self.replaces("encryption"),
+                "LESS PROTECTION: the old default key may no longer protect new objects",
+            ),
+            (
+                self.drops("replication"),
+                "LESS PROTECTION: writes are no longer replicated",
+            ),
+            (
+                self.sets("replication") && self.replaces("replication"),
+                "LESS PROTECTION: what the old rules covered may no longer be replicated",
+            ),
+            (self.replaces("logging"), "LESS PROTECTION: the present access log ends"),
+            (self.drops("quota") || self.drops("quota_objects"), NO_QUOTA),
+            (
+                self.sets("copies") && new["copies"].as_u64() < old["copies"].as_u64(),
+                "DELETES DATA: surplus copies are removed, so the bucket survives fewer failures",
+            ),
+        ]
+    }
+
+    fn of_bucket_access(&self) -> Candidates {
+        let (old, new) = (&self.old, &self.new);
+        let publishes_policy = self.sets("policy") && is_public_policy(&self.name, &new["policy"]);
+        let publishes_acl = self.sets("acl") && is_public_acl(&new["acl"]);
+        let with_effect = |fields: &Value, effect: &str| {
+            Value::from_iter(
+                statements(&fields["policy"])
+                    .into_iter()
+                    .filter(|one| one["Effect"] == effect),
+            )
+        };
+        let mut grants = new["acl"].as_object().into_iter().flatten();
+        let grants_more = grants.any(|(permission, grantees)| has_more(grantees, &old["acl"][permission]));
+        vec![
+            (publishes_policy || publishes_acl, "OPENS ACCESS: the bucket is public"),
+            (
+                !publishes_policy && has_more(&with_effect(new, "Allow"), &with_effect(old, "Allow")),
+                "OPENS ACCESS: the policy may allow what was not allowed",
+            ),
+            (
+                has_more(&with_effect(old, "Deny"), &with_effect(new, "Deny")),
+                "OPENS ACCESS: what the policy denies may no longer be denied",
+            ),
+            (!publishes_acl && grants_more, "OPENS ACCESS: the ACL has a new grant"),
+            (
+                self.edits("object_ownership") && old["object_ownership"] == NO_ACLS,
+                "OPENS ACCESS: the ACLs of objects take effect",
+            ),
+            (
+                self.edits("owner"),
+                "OPENS ACCESS: the bucket and all its objects pass to another owner",
+            ),
+            (
+                self.sets("unsigned_writes"),
+                "OPENS ACCESS: requests without a key may write",
+            ),
+            (
+                has_more(&old["block_public_access"], &new["block_public_access"]),
+                "OPENS ACCESS: public access is no longer blocked",
+            ),
+            (
+                self.edits("replication") && self.sets("replication"),
+                "OPENS ACCESS: objects are copied to another store",
+            ),
+            (
+                self.edits("notification") && self.sets("notification"),
+                "OPENS ACCESS: a webhook learns the names of objects",
+            ),
+            (
+                self.edits("cors") && has_more(&new["cors"]["CORSRules"], &old["cors"]["CORSRules"]),
+                "OPENS ACCESS: pages of other origins may read the answers",
+            ),
+        ]
+    }
+}
+
+/// Whether a list has an item that the other lacks. Null is an empty list.
+fn has_more(list: &Value, other: &Value) -> bool {
+    let is_in_other = |item| other.as_array().is_some_and(|other| other.contains(item));
+    !list.as_array().into_iter().flatten().all(is_in_other)
+}
+
+/// Only short forms can be shown to be narrower, so any other new policy counts as wider. Null sets no limit.
+fn may_allow_more(old: &Value, new: &Value) -> bool {
+    if old.is_null() || old == new {
+        return false;
+    }
+    let (Some(old), Some(new)) = (scope_of(old), scope_of(new)) else {
+        return true;
+    };
+    let had = |field: &str, item: &str| strings(&old[field]).iter().any(|known| known == item);
+    let had_right = |right: &String| had("rights", right) || (had("rights", "admin") && right != "replicate");
+    let keeps = |limit: &str, is_within: &dyn Fn(&Value) -> bool| {
+        old[limit].is_null() || (!new[limit].is_null() && is_within(&new[limit]))
+    };
+    let old_prefix = old["prefix"].as_str().unwrap_or_default();
+    let is_narrower = strings(&new["rights"]).iter().all(had_right)
+        && keeps("buckets", &|buckets| strings(buckets).iter().all(|name| had("buckets", name)))
+        && keeps("prefix", &|prefix| prefix.as_str().is_some_and(|prefix| prefix.starts_with(old_prefix)))
+        // Both times are in UTC and in whole seconds, so their texts sort as they do.
+        && keeps("until", &|until| until.as_str() <= old["until"].as_str());
+    !is_narrower
+}
