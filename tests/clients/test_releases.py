@@ -1,7 +1,7 @@
 """What earlier releases stored opens, whole: every archive in tests/releases is started with today's program and read back.
 
 The archives say which ports their nodes had, from 8200 on, so they are opened one after another. The cluster that each script
-gets is not used.
+gets receives the backup.
 """
 
 import hashlib
@@ -63,15 +63,21 @@ class Release:
         harness.SECRET_KEY = self.environment["AWS_SECRET_ACCESS_KEY"]
         return [harness.s3_client(endpoint) for endpoint in self.environment["HOLDFAST_S3_ENDPOINTS"].split(",")]
 
-    def repeat_recorded_calls(self):
+    def repeat_recorded_calls(self, steps="steps"):
         root, admin = {"id": harness.ACCESS_KEY, "secret": harness.SECRET_KEY}, {"token": self.environment["HOLDFAST_ADMIN_TOKEN"]}
         identities = {"root": root, "admin": admin, "nobody": {}, **self.expected["clients"]}
         urls = [self.environment[name].split(",") for name in ("HOLDFAST_S3_ENDPOINTS", "HOLDFAST_REST_ENDPOINTS")]
         through = [RecordedCalls(identities, *of_node) for of_node in zip(*urls)]
-        for step in self.expected["steps"]:
+        for step in self.expected[steps]:
             for turn, node in enumerate(through):
                 if step.get("only", turn) == turn:
                     node.assert_same_answer(step, turn)
+
+    def restore_into_own_cluster(self):
+        """From then on, calls go to that cluster."""
+        harness.run(nodes.BINARY, "restore", self.directory / "backup", "--key-file", self.directory / "backup-key", "--yes")
+        self.environment = os.environ
+        self.clients()
 
     def status_of(self, path):
         bucket, key = path.split("/", 1)
@@ -147,6 +153,9 @@ for archive in ARCHIVES:
                 for stopped in range(1 if IS_SHORT else len(clients)):
                     with release.without_node(stopped):
                         read_objects(release, clients[stopped - 1], release.expected["coded_bucket"] + "/")
+        if json.loads((release.data / "dev.json").read_text()).get("disks", 1) > 1 and not IS_SHORT:
+            with check(f"{archive.name}: the other hosts give back what the disks of a stopped host hold"), release.without_node(0):
+                read_objects(release, clients[1])
         if "steps" in release.expected:
             receiver = Receiver(WEBHOOK_PORT) if "events" in release.expected else None
             with check(f"{archive.name}: keys, settings, versions and encrypted objects answer as they did"):
@@ -159,6 +168,12 @@ for archive in ARCHIVES:
                 assert receiver.authorizations == {authorization}
             receiver.stop()
             # One of its buckets has four copies, so this cluster cannot shrink to one node.
+            continue
+        if "restored" in release.expected:
+            with check(f"{archive.name}: its backup restores versions, locks and keys"):
+                release.restore_into_own_cluster()
+                release.repeat_recorded_calls("restored")
+            # Its code needs more disks than one node has.
             continue
         if IS_SHORT:
             continue

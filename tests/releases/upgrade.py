@@ -1,7 +1,7 @@
 """Upgrades three nodes and a gateway one after the other, under load, as docs/operate/upgrade.md says.
 
-`cargo xtask upgrade --from OLD_BINARY` runs it. The old program must be one without versions, such as
-commit 636796c or a876baf. What it lacks must be refused until the last node is upgraded.
+`cargo xtask upgrade --from OLD_BINARY` runs it. The old program is a release: commit 76c31b5, 636796c or a876baf.
+What it has must work at every stage, and what it lacks must be refused until the last node is upgraded.
 """
 
 import itertools
@@ -38,6 +38,8 @@ OF_USER = b'{"user": "alice"}'
 READER = b'{"name": "reader", "rights": ["read"]}'
 PUBLIC = b'{"public_prefix": "", "confirm_public": true}'
 CODED_BODIES = {f"old/{size}": random_bytes(size, size) for size in (128 * KIB, 300 * KIB + 1, 5 * 1024 * KIB)}
+HELD_BODIES: dict[str, bytes] = {}
+MIXED_BODIES: dict[str, bytes] = {}
 # An old node learns of a change some time after the answer.
 LEARNS_S_MAX = 10
 ENABLED = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>"
@@ -291,6 +293,26 @@ def old_gateway_cannot_delete_pinned_key() -> None:
     assert status == 409 and client.read() == b"secret", (status, body)
 
 
+def locked_and_coded_objects_work(upgraded: int) -> None:
+    """Each endpoint also reads what all endpoints wrote at the earlier stages."""
+    for index, url in enumerate(URLS):
+        body, key = random_bytes(200 * KIB, 10 * upgraded + index), f"mixed/{upgraded}/{index}"
+        s3 = harness.s3_client(url)
+        HELD_BODIES[s3.put_object(Bucket="held", Key="k", Body=body, ObjectLockLegalHoldStatus="ON")["VersionId"]] = body
+        assert Client(URLS[index - 1], "held").read("k") == body
+        s3.delete_object(Bucket="held", Key="k")
+        assert Client(URLS[index - 1], "held").read("k") is None
+        Client(url, "mixed").put(body, key=key)
+        MIXED_BODIES[key] = body
+    for url in (*URLS, EARLY_GATEWAY.s3):
+        s3 = harness.s3_client(url)
+        assert {version["VersionId"] for version in s3.list_object_versions(Bucket="held")["Versions"]} == set(HELD_BODIES)
+        for version, body in HELD_BODIES.items():
+            assert harness.error_of(s3.delete_object, Bucket="held", Key="k", VersionId=version)[1] == 403
+            assert s3.get_object(Bucket="held", Key="k", VersionId=version)["Body"].read() == body
+        assert [key for key, body in MIXED_BODIES.items() if Client(url, "mixed").read(key) != body] == []
+
+
 def upgrade(index: int) -> None:
     if index == NODES:
         GATEWAY.kill()
@@ -322,6 +344,16 @@ def check_stage(upgraded: int) -> None:
             members = api.json("GET", "/v1/cluster")["members"]
             assert all(member["state"] == "up" for member in members), members
             assert sum(member.get("clock_ahead_ms") is not None for member in members) == NODES - 1, members
+    if HAD_VERSIONS:
+        with check(f"{stage}: versions, locks and fragments are written and read through every endpoint"):
+            locked_and_coded_objects_work(upgraded)
+        with check(f"{stage}: policies, conditions and strict buckets work, and at last versioning is enabled under load"):
+            policies_hold(len(URLS))
+            if upgraded < len(URLS):
+                conditions_work(upgraded)
+            else:
+                versions_work()
+        return
     if upgraded < NODES:
         with check(f"{stage}: versioning and object lock are refused with the reason"):
             versioning_is_refused(upgraded)
@@ -360,6 +392,12 @@ Client(URLS[0], "coded").ask("PUT", key="").expect("200")
 for name, content in CODED_BODIES.items():
     Client(URLS[0], "coded").put(content, key=name)
 HAD_ROUNDS = first.ask("PUT", "", {"if-none-match": "*"}, key="conditional").status == 200
+# The audit log came with the same release as versions and erasure codes.
+HAD_VERSIONS = APIS[0].ask("GET", "/v1/audit")[0] == 200
+if HAD_VERSIONS:
+    harness.s3_client().create_bucket(Bucket="held", ObjectLockEnabledForBucket=True)
+    harness.s3_client().create_bucket(Bucket="mixed")
+    harness.run(nodes.BINARY, "bucket", "set", "mixed", "--erasure", "2+1", "--yes", timeout=300)
 OLD_BINARY = nodes.BINARY
 # Whatever is started from here on runs the new program.
 nodes.BINARY = sys.argv[1]
@@ -381,8 +419,9 @@ with check("every write of the load was taken, and every endpoint returns the la
     for reader in (Client(url, BUCKET) for url in URLS):
         assert [key for key, body in expected.items() if reader.read(key) != body] == []
 
-with check("the old program neither starts on a store with versions, nor joins the cluster"):
-    old_nodes_are_refused()
+if not HAD_VERSIONS:
+    with check("the old program neither starts on a store with versions, nor joins the cluster"):
+        old_nodes_are_refused()
 
 nodes.BINARY = OLD_BINARY
 LATE_GATEWAY = Gateway(2)
