@@ -126,7 +126,7 @@ def rebuild(options: Options, data: Path, pids: list[int]) -> Iterator[Figure]:
     until(lambda: allocated_bytes(store, "**/*.seg") >= lost_bytes * 0.999, every_s=0.02)
     seconds, cpu, restored = time.monotonic() - began, cpu_of(pids) - cpu_before, max(lost_bytes - bytes_before, 1)
     measured = f"{restored >> 20} MiB in {seconds:.1f} s; {cpu * GIB / restored:#.3g} s of CPU for each GiB restored"
-    yield Figure("hours to rebuild a TB of one disk", seconds / restored * 1e12 / 3600, measured)
+    yield Figure("hours to rebuild a TB of one disk, without the throttle", seconds / restored * 1e12 / 3600, measured)
 
 
 def erasure(options: Options) -> Iterator[Figure]:

@@ -53,7 +53,7 @@ const STEPS: &[Step] = &[
     },
     Step {
         name: "sim",
-        proves: "750 seeded clusters keep every promise",
+        proves: "over 1,000 seeded clusters keep every promise",
         is_beside: true,
         run: sim::smoke,
     },
