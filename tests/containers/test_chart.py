@@ -17,6 +17,7 @@ VALUES = {
     "defaults": {},
     "manual": example(),
     "one node": {"replicas": 1, "podDisruptionBudget": {"enabled": False}, "podAntiAffinity": "preferred", "resources": None},
+    "s3 only": {"service": {"type": "LoadBalancer", "annotations": {"a": "b"}, "s3Only": True}},
     "gitops": {"existingSecret": "mine", "found": False, "keys": {"app": {"existingSecret": "app", "rights": "all"}}},
     "everything": example() | {
         "image": {"repository": "registry.example.org:5000/holdfast", "tag": "1", "pullSecrets": [{"name": "login"}]},
@@ -90,6 +91,25 @@ def test_the_resources_fit_the_schemas(work, name, package):
 def test_bad_values_are_refused_by_name(work, values, named):
     done = helm(work, "template", CHART, values=values)
     assert done.returncode != 0 and named in done.stderr, done.stderr
+
+
+def test_s3_can_be_published_alone(work):
+    def published(values):
+        services = [one for one in render(work, values).values() if one.get("spec", {}).get("type") == "LoadBalancer"]
+        return [[port["name"] for port in service["spec"]["ports"]] for service in services]
+
+    assert published({"service": {"type": "LoadBalancer"}}) == [["s3", "rest"]]
+    assert published(VALUES["s3 only"]) == [["s3"]]
+    internal = ("Service", "holdfast-client")
+    assert render(work, VALUES["s3 only"])[internal] == render(work, {})[internal]
+
+
+@pytest.mark.parametrize("package", [HELM, HELM_3])
+def test_a_null_limit_reaches_apply_which_refuses_it(work, package):
+    limited = {"app": {"rights": ["read"], "buckets": None}}
+    resources = render(work, {"keys": limited, "apply": {"tables": {"roles": limited}}}, package)
+    declared = json.loads(resources["ConfigMap", "holdfast-declared"]["data"]["declared.json"])
+    assert declared["keys"]["app"]["buckets"] is None and declared["roles"] == limited
 
 
 def test_with_existing_secrets_each_run_renders_the_same(work):

@@ -67,6 +67,8 @@ apply:
 service:
   type: ClusterIP
   annotations: {}
+  # Give `type` and `annotations` to a second service, NAME-s3, which has neither REST, the console nor /metrics.
+  s3Only: false
 
 # An Ingress is made for each host that is set. It needs `trustedProxies`.
 ingress:

@@ -6,7 +6,8 @@
 {{- range $key, $declared := .Values.keys }}
 {{- $secret := $declared.existingSecret | default (printf "%s-key-%s" $name $key) }}
 {{- $variable := printf "KEY_%s" (upper $key | replace "-" "_") }}
-{{- $_ := set $keys $key (merge (dict "id_env" (print $variable "_ID") "secret_env" (print $variable "_SECRET")) (omit $declared "existingSecret")) }}
+{{- /* `merge` drops the nulls of its second argument, and `apply` must see a null limit to refuse it. */}}
+{{- $_ := set $keys $key (merge (omit $declared "existingSecret") (dict "id_env" (print $variable "_ID") "secret_env" (print $variable "_SECRET"))) }}
 {{- range $suffix, $field := dict "_ID" "AWS_ACCESS_KEY_ID" "_SECRET" "AWS_SECRET_ACCESS_KEY" }}
 {{- $env = append $env (dict "name" (print $variable $suffix) "valueFrom" (dict "secretKeyRef" (dict "name" $secret "key" $field))) }}
 {{- end }}

@@ -1,3 +1,4 @@
+{{- $s3Only := .Values.service.s3Only | default false -}}
 # A name for each pod, by which the nodes find each other. The names must resolve before a pod is ready, because no
 # pod is ready before all have joined.
 apiVersion: v1
@@ -16,11 +17,24 @@ spec:
 # For clients. Every pod takes every request.
 apiVersion: v1
 kind: Service
-{{ include "holdfast.metadata" (dict "root" . "suffix" "client" "annotations" .Values.service.annotations) }}
+{{ include "holdfast.metadata" (dict "root" . "suffix" "client" "annotations" (ternary (dict) .Values.service.annotations $s3Only)) }}
+spec:
+  type: {{ ternary "ClusterIP" .Values.service.type $s3Only }}
+  selector:
+    {{- include "holdfast.selector" . | nindent 4 }}
+  ports:
+    - { name: s3, port: 9000, targetPort: s3, protocol: TCP, appProtocol: {{ include "holdfast.scheme" . }} }
+    - { name: rest, port: 9001, targetPort: rest, protocol: TCP, appProtocol: {{ include "holdfast.scheme" . }} }
+{{- if $s3Only }}
+---
+# Publishes S3 without the console and /metrics. The Job and the ingress still need those ports in the service above.
+apiVersion: v1
+kind: Service
+{{ include "holdfast.metadata" (dict "root" . "suffix" "s3" "annotations" .Values.service.annotations) }}
 spec:
   type: {{ .Values.service.type }}
   selector:
     {{- include "holdfast.selector" . | nindent 4 }}
   ports:
     - { name: s3, port: 9000, targetPort: s3, protocol: TCP, appProtocol: {{ include "holdfast.scheme" . }} }
-    - { name: rest, port: 9001, targetPort: rest, protocol: TCP, appProtocol: {{ include "holdfast.scheme" . }} }
+{{- end }}
