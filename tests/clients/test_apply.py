@@ -23,7 +23,7 @@ SECRETS = {
     "OFFSITE_SECRET": "remote-secret-0123456789",
 }
 PLAIN_BUCKET = {"copies": 3, "object_ownership": "BucketOwnerEnforced"}
-PLAIN_BUCKET |= dict.fromkeys(["owner", "versioning", "object_lock", "block_public_access"], False)
+PLAIN_BUCKET |= dict.fromkeys(["owner", "versioning", "object_lock", "block_public_access", "compatibility"], False)
 one_node = pytest.mark.cluster(nodes=1)
 
 

@@ -39,7 +39,8 @@ error_codes! {
         MissingSecurityHeader UnexpectedContent UnresolvableGrantByEmailAddress InvalidTag
         InvalidEncryptionAlgorithmError KmsNotFound TooManyBuckets IllegalVersioningConfigurationException
         InvalidTargetBucketForLogging;
-    FORBIDDEN: AccessDenied AccessForbidden InvalidAccessKeyId RequestTimeTooSkewed SignatureDoesNotMatch QuotaExceeded;
+    FORBIDDEN: AccessDenied AccessForbidden InvalidAccessKeyId RequestTimeTooSkewed SignatureDoesNotMatch QuotaExceeded
+        InvalidObjectState;
     NOT_FOUND: NoSuchBucket NoSuchBucketPolicy NoSuchCORSConfiguration NoSuchKey NoSuchLifecycleConfiguration
         NoSuchPublicAccessBlockConfiguration NoSuchTagSet NoSuchUpload NoSuchVersion NoSuchWebsiteConfiguration
         ObjectLockConfigurationNotFoundError ReplicationConfigurationNotFoundError

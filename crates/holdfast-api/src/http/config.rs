@@ -26,6 +26,8 @@ pub struct ApiConfig {
     pub region: String,
     /// Domains under which `bucket.domain` names a bucket. Empty: path style only.
     pub base_domains: Vec<String>,
+    /// The origins whose pages may use the buckets that have no CORS rules.
+    pub cors_origins: Vec<String>,
     /// The proxies whose `X-Forwarded-` headers are trusted.
     pub trusted_proxies: TrustedProxies,
     /// Token for `Authorization: Bearer`. `None`: only signatures are accepted.
@@ -133,6 +135,7 @@ impl Default for ApiConfig {
             website_hosts: WebsiteHosts::default(),
             region: backend.region,
             base_domains: Vec::new(),
+            cors_origins: Vec::new(),
             trusted_proxies: TrustedProxies::default(),
             s3_advertise: String::new(),
             rest_advertise: String::new(),

@@ -51,7 +51,7 @@ impl S3App {
         &self,
         row: &'static OperationRow,
         arrival: Arrival<'_>,
-        request: S3Head,
+        mut request: S3Head,
         body: RequestBody,
     ) -> S3Result<ParsedRequest> {
         // A bucket needs an owner, so no policy lets an anonymous client create one.
@@ -63,6 +63,7 @@ impl S3App {
         };
         self.begin(&arrival, &caller, &request).await?;
         row.check(&request).inspect_err(|_| log_replication_attempt(&request))?;
+        self.resolve_target(&mut request, arrival.note).await?;
         let is_document = matches!(row.body, BodyKind::Document | BodyKind::PartList);
         // An object's body is read by its operation, which authorizes first. An anonymous write is
         // authorized here, so that its client gets the denial before any other error.
@@ -102,6 +103,7 @@ impl S3App {
         };
         self.begin(&arrival, &caller, &request).await?;
         let (operation, declared, first) = form.fields.into_put(&mut request, form.reader, unix_ms() / 1000)?;
+        self.resolve_target(&mut request, arrival.note).await?;
         Ok(ParsedRequest {
             request,
             caller,

@@ -53,6 +53,6 @@ impl S3App {
     pub(super) async fn cors_headers(&self, head: &Parts, website: Option<&str>) -> S3Result<HeaderMap> {
         let bucket = website.map_or_else(|| self.endpoint.bucket_of(head), str::to_owned);
         let rules = self.backend.configuration::<CorsRules>(&bucket).await?;
-        rules.unwrap_or_default().response_headers(head)
+        rules.as_deref().unwrap_or(&self.default_cors).response_headers(head)
     }
 }

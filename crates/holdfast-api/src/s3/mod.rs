@@ -13,6 +13,7 @@ mod configurations;
 mod data_check;
 mod dispatch;
 mod errors;
+mod leading_slashes;
 mod listings;
 mod long_copy;
 mod memory_budget;
@@ -63,6 +64,8 @@ pub struct S3App {
     authenticator: Authenticator,
     rest_port: OtherPort,
     website_hosts: WebsiteHosts,
+    /// The CORS rules of buckets that have none of their own.
+    default_cors: cors::CorsRules,
     /// The host names that this server advertises.
     own_names: Vec<String>,
     root_key_id: Option<String>,
@@ -92,6 +95,7 @@ impl S3App {
             backend,
             rest_port: OtherPort::rest(config),
             website_hosts: config.website_hosts.clone(),
+            default_cors: cors::CorsRules::for_origins(&config.cors_origins),
             own_names: advertised.into_iter().filter_map(host_of).collect(),
             root_key_id: config.root_key_id.clone(),
             documents: MemoryBudget::default(),
@@ -231,10 +235,11 @@ impl S3App {
         let ParsedRequest {
             request,
             caller,
-            operation,
+            mut operation,
             body,
             memory: _memory,
         } = parsed?;
+        self.resolve_other_keys(&request.bucket, &mut operation).await?;
 
         let encryption = Encryption::from_headers(&request.head.headers)?;
         if matches!(encryption, Some(Encryption::CustomerKey(_))) || operation.has_source_key() {

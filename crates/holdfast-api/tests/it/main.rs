@@ -5,6 +5,7 @@ mod admission;
 mod backup_settings;
 mod bad_input;
 mod client;
+mod compatibility;
 mod conditions;
 mod console;
 mod drop_boxes;

@@ -1,6 +1,7 @@
 //! Stores each configuration of a bucket, such as its CORS rules, as a setting in the registry.
 
 mod features;
+mod leading_slashes;
 
 pub use features::BucketFeature;
 
@@ -10,6 +11,7 @@ use std::time::Duration;
 use holdfast_core::registry::{SETTING_BYTES_MAX, bucket_setting_name};
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::wire::request::ReadFault;
+use holdfast_s3::configuration::compatibility::COMPATIBILITY;
 use holdfast_s3::configuration::encryption::BucketEncryption;
 use holdfast_s3::configuration::lifecycle::LIFECYCLE;
 use holdfast_s3::configuration::logging::LOGGING;
@@ -48,6 +50,9 @@ impl Backend {
     ) -> BackendResult<()> {
         if let Some(document) = document.filter(|document| kind.refuse_new_mistakes(document, None).is_err()) {
             kind.refuse_new_mistakes(document, self.configuration_document(bucket, kind).await?.as_deref())?;
+        }
+        if let Some(document) = document.filter(|_| kind.name == COMPATIBILITY.name) {
+            Box::pin(self.check_compatibility(bucket, document)).await?;
         }
         self.store_configuration(bucket, kind, document).await
     }

@@ -47,6 +47,7 @@ impl ObjectRef<'_> {
             _ => {}
         }
         if let PutValue::Object { headers, .. } = &mut value {
+            self.backend.require_addressable(self.bucket, self.key).await?;
             self.finish_lock(headers).await?;
         }
         record.write(value, options).await

@@ -16,6 +16,8 @@ use crate::error::ErrorCode::{AccessForbidden, BadRequest, InvalidRequest, NoSuc
 use crate::error::S3Result;
 
 pub const METHODS: [&str; 5] = ["GET", "HEAD", "PUT", "POST", "DELETE"];
+/// MinIO lets scripts read every header. Uploads in parts need `ETag`, also in browsers that do not know the wildcard.
+pub const ALL_EXPOSED: [&str; 2] = ["ETag", "*"];
 const RULES_MAX: usize = 100;
 const ID_CHARACTERS_MAX: usize = 255;
 /// Each header that a preflight asks for is compared with each allowed one.
@@ -58,6 +60,7 @@ struct CorsRule {
     headers: Vec<String>,
     exposed: Vec<String>,
     age_s_max: Option<u64>,
+    allows_credentials: bool,
 }
 
 /// Whether the answer to a request depends on CORS rules.
@@ -66,6 +69,20 @@ pub fn applies_to(head: &Parts) -> bool {
 }
 
 impl CorsRules {
+    /// Allows these origins every method and header, as MinIO does. It never allows credentials, because browsers also
+    /// send the console's cookie to the S3 port.
+    #[must_use]
+    pub fn for_origins(origins: &[String]) -> Self {
+        Self(vec![CorsRule {
+            origins: origins.to_vec(),
+            methods: METHODS.map(String::from).into(),
+            headers: vec!["*".to_owned()],
+            exposed: ALL_EXPOSED.map(String::from).into(),
+            age_s_max: None,
+            allows_credentials: false,
+        }])
+    }
+
     fn parse(mut root: Element) -> S3Result<Self> {
         let rules = root.take_all("CORSRule");
         root.finish()?;
@@ -129,6 +146,7 @@ impl CorsRule {
             headers: take_words(&mut element, "AllowedHeader")?,
             exposed: take_words(&mut element, "ExposeHeader")?,
             age_s_max: element.take_text("MaxAgeSeconds")?.map(seconds).transpose()?,
+            allows_credentials: true,
         };
         if element
             .take_text("ID")?
@@ -164,7 +182,12 @@ impl CorsRule {
         {
             return None;
         }
-        let (origin, credentials) = if is_for_all { ("*", "") } else { (origin, "true") };
+        let origin = if is_for_all { "*" } else { origin };
+        let credentials = if self.allows_credentials && !is_for_all {
+            "true"
+        } else {
+            ""
+        };
         let age_s_max = self.age_s_max.map(|seconds| seconds.to_string());
         let vary = "Origin, Access-Control-Request-Headers, Access-Control-Request-Method";
         let lines = [

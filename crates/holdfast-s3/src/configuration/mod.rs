@@ -3,6 +3,7 @@
 //! A new kind needs a parser, a [`ConfigurationKind`] in [`KINDS`], and three rows in the table of
 //! operations. Storing, caching, JSON and REST are the same for all kinds.
 
+pub mod compatibility;
 pub mod cors;
 pub mod encryption;
 mod json;
@@ -25,7 +26,7 @@ use crate::error::{ErrorCode, S3Error, S3Result};
 use crate::limits::CONFIGURATION_BYTES_MAX;
 pub(crate) use json::JsonForm;
 
-pub const KINDS: [&ConfigurationKind; 9] = [
+pub const KINDS: [&ConfigurationKind; 10] = [
     cors::CORS,
     website::WEBSITE,
     tags::BUCKET_TAGS,
@@ -35,6 +36,7 @@ pub const KINDS: [&ConfigurationKind; 9] = [
     quota::QUOTA,
     replication::REPLICATION,
     logging::LOGGING,
+    compatibility::COMPATIBILITY,
 ];
 
 /// The parsed form of one kind of configuration.

@@ -1,7 +1,8 @@
-//! Validates the host names by which the S3 port tells buckets and websites apart.
+//! Validates the host names by which the S3 port tells buckets and websites apart, and the origins that it allows.
 
 use std::net::IpAddr;
 
+use holdfast_s3::configuration::cors::normalized_origin;
 use holdfast_s3::website::WebsiteHosts;
 
 use crate::config::NodeSettings;
@@ -14,6 +15,24 @@ pub(super) fn base_domains(settings: &NodeSettings) -> Result<Vec<String>, Failu
     let domains = settings.base_domains.iter().flatten();
     domains
         .map(|name| dns_name(name, "base domain", "s3.example.org"))
+        .collect()
+}
+
+/// An origin as browsers send it, with at most the one wildcard that CORS rules allow.
+pub(super) fn cors_origin(text: &str) -> Option<String> {
+    normalized_origin(text).filter(|origin| origin.matches('*').count() <= 1)
+}
+
+pub(super) fn cors_origins(settings: &NodeSettings) -> Result<Vec<String>, Failure> {
+    let refusal = |text| {
+        Failure::usage(
+            format!("no browser sends the CORS origin `{text}`"),
+            "write a protocol and a host with at most one *, such as https://app.example.org",
+        )
+    };
+    let origins = settings.cors_origins.iter().flatten();
+    origins
+        .map(|text| cors_origin(text).ok_or_else(|| refusal(text)))
         .collect()
 }
 

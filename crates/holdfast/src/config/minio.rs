@@ -9,6 +9,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use holdfast_core::types::bucket::is_plain_key_id;
 use holdfast_node::cluster::RootKey;
 
+use crate::config::host_names::cors_origin;
 use crate::config::resolve::SECRET_BYTES_MIN;
 use crate::config::{NodeSettings, resolve};
 use crate::secret_file;
@@ -78,6 +79,13 @@ fn translate(name: &str, value: &str, ip: IpAddr, warnings: &mut Vec<String>) ->
         "MINIO_BROWSER_REDIRECT_URL" => settings.rest_advertise = Some(value.to_owned()),
         "MINIO_SITE_REGION" | "MINIO_REGION" | "MINIO_REGION_NAME" => settings.region = Some(value.to_owned()),
         "MINIO_DOMAIN" => settings.base_domains = Some(items.map(str::to_owned).collect()),
+        "MINIO_API_CORS_ALLOW_ORIGIN" => {
+            let unfit = items.clone().filter(|item| cors_origin(item).is_none());
+            warnings.extend(
+                unfit.map(|item| format!("{item} in {name} has no effect: write https://HOST, with at most one *")),
+            );
+            settings.cors_origins = Some(items.filter_map(cors_origin).collect());
+        }
         // Bitnami's image reads this one, as BUCKET[:POLICY].
         "MINIO_DEFAULT_BUCKETS" => {
             if value.contains(':') {
@@ -137,5 +145,15 @@ mod tests {
                 "{line}"
             );
         }
+    }
+
+    #[test]
+    fn the_allowed_origins_come_along() {
+        let line = "ACCESS_KEY=old SECRET_KEY=0123456789abcdef API_CORS_ALLOW_ORIGIN=https://*.A.org/,b.org";
+        let (_, settings, warnings) = applied(line, "");
+        assert_eq!(
+            (settings.cors_origins, warnings),
+            (Some(vec!["https://*.a.org".to_owned()]), 1)
+        );
     }
 }

@@ -85,6 +85,8 @@ pub struct ServerConfig {
     pub region: String,
     /// Domains below which buckets are host names.
     pub base_domains: Vec<String>,
+    /// The origins whose pages may use the buckets that have no CORS rules.
+    pub cors_origins: Vec<String>,
     /// Host names under which the S3 port serves websites.
     pub website_hosts: WebsiteHosts,
     /// `None`: the S3 and REST ports speak plain HTTP.

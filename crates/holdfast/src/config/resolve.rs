@@ -14,7 +14,7 @@ use holdfast_s3::model::names::check_bucket_name;
 
 use crate::config::bootstrap::{bootstrap_mode, check_reachable};
 use crate::config::data_list::data_directories;
-use crate::config::host_names::{base_domains, website_hosts};
+use crate::config::host_names::{base_domains, cors_origins, website_hosts};
 use crate::config::{LogFormat, NodeSettings, ServerConfig, slips, worker};
 use crate::failure::Failure;
 
@@ -94,6 +94,7 @@ pub fn resolve_in(directories: Vec<PathBuf>, mut settings: NodeSettings) -> Resu
         node_bind,
         region: settings.region.clone().unwrap_or_else(|| REGION.to_owned()),
         base_domains: base_domains(&settings)?,
+        cors_origins: cors_origins(&settings)?,
         website_hosts: website_hosts(&settings)?,
         tls,
         tls_auto: settings.tls_auto == Some(true),

@@ -146,6 +146,15 @@ pub struct NodeSettings {
         help_heading = "S3"
     )]
     pub base_domains: Option<Vec<String>>,
+    /// Origin whose web pages may use the buckets that have no CORS rules, may be repeated; * allows all
+    #[arg(
+        long = "cors-origin",
+        env = "HOLDFAST_CORS_ORIGINS",
+        value_name = "ORIGIN",
+        value_delimiter = ',',
+        help_heading = "S3"
+    )]
+    pub cors_origins: Option<Vec<String>>,
     /// Domain for websites, may be repeated: with web.example.org, blog.web.example.org is the website
     /// of the bucket blog [default: s3-website.localhost]
     #[arg(
@@ -446,6 +455,7 @@ impl NodeSettings {
             node_advertise: self.node_advertise.or(other.node_advertise),
             region: self.region.or(other.region),
             base_domains: self.base_domains.or(other.base_domains),
+            cors_origins: self.cors_origins.or(other.cors_origins),
             website_domains: self.website_domains.or(other.website_domains),
             website_hosts: self.website_hosts.or(other.website_hosts),
             tls_cert: self.tls_cert.or(other.tls_cert),

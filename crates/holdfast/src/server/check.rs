@@ -65,6 +65,7 @@ pub fn text(config: &ServerConfig) -> String {
         ("node_advertise", config.node_advertise.clone()),
         ("region", config.region.clone()),
         ("base_domains", config.base_domains.join(", ")),
+        ("cors_origins", config.cors_origins.join(", ")),
         ("website_domains", config.website_hosts.domains.join(", ")),
         ("website_hosts", config.website_hosts.names.join(", ")),
         ("trusted_proxies", config.trusted_proxies.to_string()),

@@ -103,6 +103,7 @@ pub fn api_config(
         region: config.region.clone(),
         website_hosts: config.website_hosts.clone(),
         base_domains: config.base_domains.clone(),
+        cors_origins: config.cors_origins.clone(),
         admin_token,
         secrets_without_tls: config.secrets_without_tls,
         trusted_proxies: config.trusted_proxies.clone(),

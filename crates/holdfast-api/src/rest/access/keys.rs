@@ -334,7 +334,13 @@ fn key_of(new: NewKey, backend: &Backend) -> ApiResult<AccessKey> {
     }
     let id = new.access_key_id.unwrap_or_else(|| key_id(random_u128()));
     let secret = new.secret_access_key.unwrap_or_else(new_secret);
-    check_chosen_key(&id, &secret).map_err(|why| Problem::bad_request(why, "choose another, or omit it"))?;
+    let advice = match id.as_str() {
+        "admin" => {
+            "choose another. Only the root key can have this id: found the cluster with HOLDFAST_ROOT_ACCESS_KEY=admin"
+        }
+        _ => "choose another, or omit it",
+    };
+    check_chosen_key(&id, &secret).map_err(|why| Problem::bad_request(why, advice))?;
     let rights = KeyRights {
         policy: new.policy,
         rights: new.rights,

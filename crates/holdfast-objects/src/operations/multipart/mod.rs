@@ -41,6 +41,7 @@ impl ObjectRef<'_> {
         mut headers: Vec<(String, String)>,
         checksum: Option<UploadChecksum>,
     ) -> BackendResult<UploadName> {
+        self.backend.require_addressable(self.bucket, self.key).await?;
         if let Some(checksum) = checksum {
             checksum.store(&mut headers);
         }

@@ -4,6 +4,7 @@
 
 use holdfast_objects::audit::setting::KEEP_DAYS_DEFAULT;
 use holdfast_s3::configuration::ConfigurationKind;
+use holdfast_s3::configuration::compatibility::COMPATIBILITY;
 use holdfast_s3::configuration::cors::CORS;
 use holdfast_s3::configuration::encryption::ENCRYPTION;
 use holdfast_s3::configuration::lifecycle::LIFECYCLE;
@@ -137,6 +138,7 @@ const BUCKET: &[FieldSpec] = &[
     field("lifecycle", Kind::Configuration(LIFECYCLE), Pruned),
     field("tags", Kind::Tags, Pruned),
     field("cors", Kind::Configuration(CORS), Pruned),
+    field("compatibility", Kind::Configuration(COMPATIBILITY), Kept),
     field("website", Kind::Configuration(WEBSITE), Pruned),
     field("notify", Kind::ShortForm, Kept),
     field("notification", Kind::Configuration(NOTIFICATION), Pruned),

@@ -1,6 +1,7 @@
 //! Says in words what a bucket keeps, from the JSON of its configurations.
 
 use holdfast_client::types::versions::{VersioningJson, VersioningState};
+use holdfast_s3::configuration::compatibility::{COMPATIBILITY, DROP_LEADING_SLASHES};
 use serde_json::Value;
 
 use crate::byte_size::show_bytes;
@@ -67,6 +68,9 @@ pub fn in_words(
     }
     let rules = list(&all["replication"], "Rules").iter();
     lines.extend(rules.map(|rule| format!("sent     {}", escape_control(&replication(&all["replication"], rule)))));
+    if all[COMPATIBILITY.name][DROP_LEADING_SLASHES] == true {
+        lines.push("keys     S3 drops their leading slashes".to_owned());
+    }
     lines.extend(has_unsigned_writes.map(unsigned_writes));
     lines.join("\n")
 }

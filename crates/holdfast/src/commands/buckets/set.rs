@@ -15,6 +15,7 @@ use holdfast_client::types::buckets::{NewConfiguration, OwnershipChange};
 use holdfast_client::types::versions::{VersioningJson, VersioningState, VersioningUpdate};
 use holdfast_client::{ErrorKind, field};
 use holdfast_s3::configuration::ConfigurationKind;
+use holdfast_s3::configuration::compatibility::{COMPATIBILITY, DROP_LEADING_SLASHES};
 use holdfast_s3::configuration::encryption::ENCRYPTION;
 use holdfast_s3::configuration::lifecycle::{LIFECYCLE, keep_versions};
 use holdfast_s3::configuration::notification::NOTIFICATION;
@@ -39,7 +40,15 @@ use crate::terminal::confirm::confirm;
 use crate::terminal::print::{Printer, print_warnings};
 
 /// Lifecycle comes last, so that nothing is deleted if another change is refused.
-const KINDS: [&ConfigurationKind; 6] = [ENCRYPTION, NOTIFICATION, REPLICATION, QUOTA, BUCKET_TAGS, LIFECYCLE];
+const KINDS: [&ConfigurationKind; 7] = [
+    ENCRYPTION,
+    NOTIFICATION,
+    REPLICATION,
+    QUOTA,
+    BUCKET_TAGS,
+    COMPATIBILITY,
+    LIFECYCLE,
+];
 
 /// Show or change what a bucket keeps: versions, locks, expiry, quota, encryption, tags, events, replication, unsigned writes and its erasure code
 #[derive(Args, Debug)]
@@ -91,6 +100,9 @@ pub struct BucketSetArgs {
     /// Let requests without a signature write where the bucket's policy or ACL allows it
     #[arg(long, value_name = "STATE", value_parser = PossibleValuesParser::new(["on", OFF]).map(|state| state != OFF))]
     unsigned_writes: Option<bool>,
+    /// Let S3 read the key /a as a, as MinIO does
+    #[arg(long, value_name = "STATE", value_parser = PossibleValuesParser::new(["on", OFF]).map(|state| state != OFF))]
+    drop_leading_slashes: Option<bool>,
     /// Convert large objects to data and parity fragments, such as 4+2; or auto, which suits the members; or off, for
     /// copies; or default, to follow `holdfast cluster erasure`
     #[arg(long, value_name = "CODE")]
@@ -185,8 +197,8 @@ async fn configure(args: BucketSetArgs, json: bool) -> Result<(), Failure> {
                 denied.push(kind.name);
                 continue;
             }
-            // An earlier release has no replication.
-            Err(_) if kind.name == REPLICATION.name && !args.is_about(kind) => continue,
+            // An earlier release lacks these kinds.
+            Err(_) if [REPLICATION.name, COMPATIBILITY.name].contains(&kind.name) && !args.is_about(kind) => continue,
             answer => answer?,
         };
         let before = answer.configuration.as_ref().unwrap_or(&Value::Null);
@@ -337,6 +349,7 @@ impl BucketSetArgs {
             name if name == REPLICATION.name => self.replicate_to.is_some(),
             name if name == ENCRYPTION.name => self.encrypt.is_some(),
             name if name == QUOTA.name => self.quota.or(self.quota_objects).is_some(),
+            name if name == COMPATIBILITY.name => self.drop_leading_slashes.is_some(),
             _ => !self.tag.is_empty() || !self.untag.is_empty(),
         }
     }
@@ -352,6 +365,11 @@ impl BucketSetArgs {
             name if name == QUOTA.name => {
                 for (field, limit) in [("Bytes", self.quota), ("Objects", self.quota_objects)] {
                     limit.inspect(|limit| set(&mut after, field, json!(limit.0)));
+                }
+            }
+            name if name == COMPATIBILITY.name => {
+                if let Some(is_on) = self.drop_leading_slashes {
+                    set(&mut after, DROP_LEADING_SLASHES, json!(is_on.then_some(true)));
                 }
             }
             _ => self.change_tags(&mut after),

@@ -1,0 +1,94 @@
+//! The settings that let MinIO's clients keep working: dropped leading slashes, and CORS without bucket rules.
+
+use serde_json::json;
+
+use crate::owners::multi_delete;
+use crate::rest::request;
+use crate::server::Server;
+use crate::sign::call;
+use crate::teams::{STRANGER, add_key, for_all};
+
+fn configure(server: &Server, kind: &str, configuration: &serde_json::Value) -> u16 {
+    let body = json!({ "configuration": configuration }).to_string();
+    request(
+        server,
+        "PUT",
+        &format!("/v1/buckets/box/configurations/{kind}"),
+        &[],
+        body.as_bytes(),
+    )
+    .status
+}
+
+fn drop_slashes(server: &Server) -> u16 {
+    configure(server, "compatibility", &json!({ "DropLeadingSlashes": true }))
+}
+
+#[test]
+fn rights_are_judged_on_the_key_without_its_slashes() {
+    let server = Server::start();
+    assert_eq!(
+        (call("PUT", "/box").s3(&server).status, drop_slashes(&server)),
+        (200, 200)
+    );
+    let mut all = for_all("Allow", &["s3:*"]);
+    all.as_object_mut().unwrap().remove("Principal");
+    let deny = json!({ "Effect": "Deny", "Action": "s3:*", "Resource": "arn:aws:s3:::box/secret/*" });
+    add_key(&server, "app", None, Some(json!([all, deny])));
+    for (key, status, after_deletion) in [("open/k", 200, 404), ("secret/k", 403, 200)] {
+        let path = format!("/box///{key}");
+        assert_eq!(call("PUT", &path).body("1").s3(&server).status, 200);
+        let copy = call("PUT", "/box/copy").header("x-amz-copy-source", &path);
+        for request in [call("GET", &path), call("PUT", &path), copy] {
+            assert_eq!(request.s3_as(&server, "app").status, status, "{key}");
+        }
+        multi_delete(&[&format!("/{key}")]).s3_as(&server, "app");
+        assert_eq!(call("GET", &format!("/box/{key}")).s3(&server).status, after_deletion);
+    }
+}
+
+#[test]
+fn a_bucket_never_both_drops_slashes_and_has_keys_with_them() {
+    let server = Server::start();
+    let status = |method, path| call(method, path).s3(&server).status;
+    assert_eq!(
+        [status("PUT", "/box"), status("PUT", "/box//a"), status("GET", "/box/a")],
+        [200, 200, 404]
+    );
+    assert_eq!(
+        [
+            drop_slashes(&server),
+            status("DELETE", "/box//a"),
+            drop_slashes(&server)
+        ],
+        [409, 204, 200]
+    );
+    assert_eq!(status("PUT", "/box//"), 400);
+    assert_eq!(call("POST", "/box//").query("uploads", "").s3(&server).status, 400);
+    assert_eq!(
+        request(&server, "PUT", "/v1/buckets/box/objects/%2Fa", &[], b"1").status,
+        400
+    );
+}
+
+#[test]
+fn default_origins_get_no_credentials_and_give_way_to_the_rules_of_a_bucket() {
+    let server = Server::start_with(|config| config.cors_origins = vec!["https://*.example.org".into()]);
+    assert_eq!(call("PUT", "/box").s3(&server).status, 200);
+    let preflight = |origin| {
+        call("OPTIONS", "/box/k")
+            .header("origin", origin)
+            .header("access-control-request-method", "PUT")
+            .s3_as(&server, STRANGER)
+    };
+    let allowed = preflight("https://app.example.org");
+    assert_eq!(
+        allowed.header("access-control-allow-origin"),
+        Some("https://app.example.org")
+    );
+    assert_eq!(allowed.header("access-control-allow-credentials"), None);
+    assert_eq!(preflight("https://example.com").status, 403);
+    let rules = json!({ "CORSRules": [{ "AllowedOrigins": ["*"], "AllowedMethods": ["GET"] }] });
+    assert_eq!(configure(&server, "cors", &rules), 200);
+    assert_eq!(preflight("https://app.example.org").status, 403);
+}

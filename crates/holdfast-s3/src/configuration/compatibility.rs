@@ -1,0 +1,39 @@
+//! Where a bucket behaves like the store that it was imported from, instead of like AWS. S3 has no operation for this,
+//! but it is stored like S3's configurations.
+
+use std::sync::Arc;
+
+use crate::configuration::{BucketConfiguration, ConfigurationKind, JsonForm};
+
+/// It changes which object a request names, so only those who may change the bucket's policy may change it.
+pub const COMPATIBILITY: &ConfigurationKind = &ConfigurationKind {
+    name: "compatibility",
+    get_action: "ListBucket",
+    put_action: "PutBucketPolicy",
+    delete_action: "PutBucketPolicy",
+    title: "compatibility configuration",
+    missing: None,
+    root: "Compatibility",
+    json: JsonForm {
+        literals: &[DROP_LEADING_SLASHES],
+        objects: &["Compatibility"],
+        ..JsonForm::PLAIN
+    },
+    complete: |_| {},
+    parser: |mut root| {
+        let drops_leading_slashes = root.take_truth(DROP_LEADING_SLASHES)?.unwrap_or(false);
+        root.finish_without_text()?;
+        Ok(Arc::new(BucketCompatibility { drops_leading_slashes }))
+    },
+};
+
+pub const DROP_LEADING_SLASHES: &str = "DropLeadingSlashes";
+
+pub struct BucketCompatibility {
+    /// An S3 request for `/a` or `//a` is about the object `a`, as in MinIO.
+    pub drops_leading_slashes: bool,
+}
+
+impl BucketConfiguration for BucketCompatibility {
+    const KIND: &'static ConfigurationKind = COMPATIBILITY;
+}
