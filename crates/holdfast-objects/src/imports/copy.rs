@@ -4,6 +4,7 @@
 //! of a verification refuses it if it is late (rule M4). Nothing is removed without the source's proof, and no lock is
 //! bypassed (rule M7).
 
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use holdfast_core::import::{CopyStep, HeldVersion, Unwritten, admit_write, plan_copy};
@@ -28,7 +29,6 @@ use super::state::Amount;
 use super::writes::{can_lock, is_locked};
 use crate::attributes::{Attribute, Attributes};
 use crate::encryption::object_key::WHOLE;
-use crate::listing::{SINGLE_KEY_ENTRIES, VersionPosition, VersionQuery, page_of_versions};
 use crate::records::RecordRef;
 
 /// The versions whose metadata, tags and locks are compared, too. That takes a request for each.
@@ -49,7 +49,7 @@ pub(crate) struct CopyOutcome {
     pub(super) unlisted: u64,
     /// Why the key stays different from the source's.
     pub(crate) problem: Option<String>,
-    /// The source has changed the key after a client wrote it here.
+    /// The source has changed the key after a client wrote it here, or has a stronger lock than a client has left here.
     pub(super) is_conflict: bool,
     /// How many versions of the key were found at the source.
     pub(crate) found: u64,
@@ -93,6 +93,10 @@ impl VersionErrors {
             result => result,
         }
     }
+}
+
+fn listing_contradicted() -> ImportError {
+    ImportError::BadAnswer("lists a version that a get does not find, or finds changed".into())
 }
 
 fn plan(theirs: &[SourceVersion], held: &[HeldVersion]) -> Vec<CopyStep> {
@@ -139,10 +143,14 @@ impl KeyCopy<'_> {
         let newest_ms = theirs.last().map_or(0, |newest| newest.summary.date_ms);
         outcome.is_conflict |= last_client_write_ms(&held).is_some_and(|written_ms| written_ms < newest_ms);
         let mut errors = VersionErrors(None);
+        let listed = BTreeMap::from_iter(theirs.iter().map(|one| (one.summary.version, &one.summary)));
         for own in &mut held {
             let is_inspected = [Inspected::All, Inspected::One(own.summary.version)].contains(&self.inspected);
             if is_inspected && (own.dot.is_imported() || own.summary.version.is_null()) {
-                errors.keep(self.inspect(own, outcome).await)?;
+                let is_listed = listed
+                    .get(&own.summary.version)
+                    .is_some_and(|theirs| theirs.is_same(&own.summary));
+                errors.keep(self.inspect(own, is_listed, outcome).await)?;
             }
         }
         for step in plan(theirs, &held) {
@@ -156,7 +164,10 @@ impl KeyCopy<'_> {
                     continue;
                 }
                 CopyStep::OtherContent { index } => (index, "has other content than when it was copied"),
-                CopyStep::Fixed { index } => (index, "has another place or other metadata there, but is locked here"),
+                CopyStep::Fixed { index } => (
+                    index,
+                    "has another place, metadata or encryption there, but is locked here",
+                ),
             };
             outcome.problem = Some(format!("the source's version {} {why}", theirs[index].id));
         }
@@ -175,26 +186,11 @@ impl KeyCopy<'_> {
     }
 
     async fn list_target(self) -> ImportResult<Vec<HeldVersion>> {
-        let RecordRef {
-            backend, bucket, key, ..
-        } = self.target;
-        if !bucket.settings.versioning.has_versions() {
+        if !self.target.bucket.settings.versioning.has_versions() {
             let record = self.record(VersionId::NULL).await?;
             return Ok(Vec::from_iter(HeldVersion::of(&EncodedRecord::of(&record))));
         }
-        let (mut held, mut next) = (Vec::new(), Some(VersionPosition::top_of(key)));
-        while let Some(after) = next {
-            let query = VersionQuery {
-                prefix: key,
-                delimiter: "",
-                after,
-                count_max: SINGLE_KEY_ENTRIES.max(held.len() as u32),
-            };
-            let page = page_of_versions(&backend.client, bucket, query).await?.of_key(key);
-            held.extend(page.encoded().filter_map(|(_, record)| HeldVersion::of(record)));
-            next = page.next;
-        }
-        Ok(held)
+        Ok(self.target.held_versions(HeldVersion::of).await?)
     }
 
     /// MinIO hides `a/b` from listings while `a` exists. Of such a key, only the current version can be found.
@@ -227,7 +223,7 @@ impl KeyCopy<'_> {
     }
 
     /// Compares what listings do not show, and amends tags and locks.
-    async fn inspect(self, own: &mut HeldVersion, outcome: &mut CopyOutcome) -> ImportResult<()> {
+    async fn inspect(self, own: &mut HeldVersion, is_listed: bool, outcome: &mut CopyOutcome) -> ImportResult<()> {
         let version = own.summary.version;
         let record = self.compared_record(version, outcome).await?;
         let Some(sibling) = record.shown().filter(|sibling| sibling.dot.is_imported()) else {
@@ -239,15 +235,19 @@ impl KeyCopy<'_> {
         let id = id_at_source(version, &sibling.content);
         let theirs = self.source.head(self.target.key, Some(&id)).await?;
         let Some(mut theirs) = theirs.filter(|theirs| theirs.version.summary.etag == own.summary.etag) else {
+            // The plan follows the listing, so an outdated listing would let a different object pass as verified.
+            if is_listed {
+                return Err(listing_contradicted());
+            }
             return Ok(());
         };
         if theirs.tags.0.is_empty() && Attributes::of(sibling).has::<Tags>() {
             theirs.tags = self.source.tags(self.target.key, &id).await?;
         }
-        own.is_outdated = !theirs.has_metadata_of(&sibling.content);
+        own.is_outdated = !theirs.is_matched_by(&sibling.content);
         self.report_lost_lock(&theirs, outcome);
         outcome.is_conflict |= sibling.content.is_amended_by_client(AmendedHeader::Lock)
-            && is_weaker(sibling.content.lock(), theirs.lock, unix_ms());
+            && !sibling.content.lock().is_as_strong_as(&theirs.lock, unix_ms());
         for change in amendments(&theirs, &sibling.content, can_lock(self.target.bucket)) {
             match self.target.amend_copy(version, sibling, change).await {
                 Err(error) if is_locked(&error) => {
@@ -259,10 +259,10 @@ impl KeyCopy<'_> {
         Ok(())
     }
 
-    /// MinIO's folder objects are null versions that take a bucket's default retention, and have no bytes to protect.
+    /// The source may have turned on object lock after the import began.
     fn report_lost_lock(self, theirs: &SourceObject, outcome: &mut CopyOutcome) {
-        let id = &theirs.version.id;
-        if theirs.lock.is_active(unix_ms()) && !can_lock(self.target.bucket) {
+        let SourceVersion { id, summary } = &theirs.version;
+        if theirs.lock.is_active(unix_ms()) && !can_lock(self.target.bucket, summary.version) {
             outcome.problem = Some(format!("version {id} is copied, but cannot be locked here"));
         }
     }
@@ -290,10 +290,16 @@ impl KeyCopy<'_> {
             }
         };
         let value = self.fetch(theirs, outcome).await?;
-        outcome.changes += 1;
-        self.target
+        let written = self
+            .target
             .put_copy(summary.version, tick, summary.date_ms, value)
-            .await?;
+            .await;
+        if written.as_ref().is_err_and(is_locked) {
+            outcome.problem = Some(format!("the source has replaced version {id}, which is locked here"));
+            return Ok(());
+        }
+        outcome.changes += 1;
+        written?;
         outcome.copied += Amount {
             versions: 1,
             bytes: summary.size,
@@ -322,9 +328,7 @@ impl KeyCopy<'_> {
         let Some(FetchedObject { object, body, key }) =
             fetched.filter(|it| it.object.version.summary.size == summary.size)
         else {
-            return Err(ImportError::BadAnswer(
-                "lists a version that a get does not find, or finds changed".into(),
-            ));
+            return Err(listing_contradicted());
         };
         self.report_lost_lock(&object, outcome);
         let mut headers = object.stored_headers(can_lock(self.target.bucket))?;
@@ -352,6 +356,11 @@ impl KeyCopy<'_> {
         let id = id_at_source(version, &sibling.content);
         if !self.source.is_absent(self.target.key, Some(&id)).await? {
             outcome.unlisted += 1;
+            // Release 0.3.0 copied `a` as `/a` for a client that asked for it, past any policy that denies `a`.
+            if self.target.key.starts_with('/') {
+                outcome.problem =
+                    Some("the source reads this key as another, without the slash; delete it here".into());
+            }
             return Ok(());
         }
         if sibling.content.lock().is_active(unix_ms()) {

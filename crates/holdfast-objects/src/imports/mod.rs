@@ -5,6 +5,7 @@
 //! | `source.rs`, `source_object.rs`, `source_listing.rs` | ask the source, and read its answers |
 //! | `body.rs`, `part_notes.rs` | store and check a body, and continue a large one after a crash |
 //! | `copy.rs` | makes one key equal to the source's, by the plan of `holdfast_core::import` |
+//! | `held.rs` | lists the versions that are here, and finds the locked ones |
 //! | `writes.rs` | has the writes of a copy, which restores and replicas use, too |
 //! | `pass.rs` | walks both listings, and copies the keys that differ |
 //! | `serve.rs`, `serve_listing.rs` | answer clients from the source, or copy their key first |
@@ -16,6 +17,7 @@
 
 mod body;
 pub(crate) mod copy;
+mod held;
 pub(crate) mod part_notes;
 pub(crate) mod pass;
 pub(crate) mod serve;

@@ -22,8 +22,9 @@ use holdfast_core::types::import::{ImportedValue, ImportedVersion, LINE, importe
 use holdfast_core::types::record::{Record, Sibling};
 use holdfast_core::wire::format::encoded::EncodedRecord;
 use holdfast_core::wire::request::{GetOutcome, ReadFault, WantedBodies};
+use holdfast_node::clock::unix_ms;
 use holdfast_s3::encoding::headers::value;
-use holdfast_s3::error::ErrorCode::SlowDown;
+use holdfast_s3::error::ErrorCode::{InvalidObjectState, SlowDown};
 use holdfast_s3::model::encryption::{Encryption, SSE_HEADER};
 use holdfast_s3::model::object_headers;
 use holdfast_s3::remote::offset_and_size;
@@ -32,6 +33,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::copy::{CopyOutcome, Inspected, KeyCopy, amendments};
+use super::held::is_locked_copy;
 use super::source::{ImportError, ImportResult, Source};
 use super::source_object::{SourceVersion, id_at_source};
 use super::state::{HELD_DELETIONS_MIN, ImportProgress};
@@ -50,9 +52,20 @@ fn being_copied() -> OperationError {
     SlowDown.because(message).into()
 }
 
+/// An archived object stays unreadable until somebody restores it, so a 503 would only make clients retry.
+fn for_client(error: ImportError) -> OperationError {
+    match error {
+        ImportError::Refused { code, .. } if code == InvalidObjectState.name() => {
+            let message = "The bucket is being imported, and its source has archived this object. Restore it there.";
+            InvalidObjectState.because(message).into()
+        }
+        error => error.into(),
+    }
+}
+
 pub(super) async fn in_time<T>(asked: impl Future<Output = ImportResult<T>>) -> BackendResult<T> {
     let late = |_| ImportError::Unreachable(format!("no answer within {} s", WAIT_MAX.as_secs()));
-    Ok(timeout(WAIT_MAX, asked).await.map_err(late)??)
+    timeout(WAIT_MAX, asked).await.map_err(late)?.map_err(for_client)
 }
 
 /// The record that a copy of this version would have, without its body.
@@ -110,18 +123,36 @@ impl RecordRef<'_> {
     async fn read_beside_source(self, r: Option<u8>, bodies: WantedBodies) -> BackendResult<GetOutcome> {
         let mut got = self.read(r, bodies).await?;
         match self.authority(&got.record) {
-            ReadAuthority::Cluster => {}
-            ReadAuthority::ClusterAfterCopy => {
-                self.copy_and_wait(Inspected::None).await?;
-                got = self.read(r, bodies).await?;
-            }
+            ReadAuthority::Cluster => return Ok(got),
+            ReadAuthority::ClusterAfterCopy => {}
             ReadAuthority::Source => {
-                if let Some(record) = in_time(self.differing_record(&got.record)).await? {
-                    (got.record, got.bodies) = (record, Vec::new());
+                let theirs = in_time(self.differing_record(&got.record)).await?;
+                let is_confirmed = theirs.is_none() && got.record.visible().is_some();
+                if is_confirmed || !in_time(self.may_show_locked_copy(&got.record)).await? {
+                    if let Some(record) = theirs {
+                        (got.record, got.bodies) = (record, Vec::new());
+                    }
+                    return Ok(got);
                 }
             }
         }
-        Ok(got)
+        self.copy_and_wait(Inspected::None).await?;
+        self.read(r, bodies).await
+    }
+
+    /// Whether the source has removed the version that is current here, from a key with locked copies. Those stay, so
+    /// neither side alone knows the current version.
+    async fn may_show_locked_copy(self, own: &Record) -> ImportResult<bool> {
+        let (None, Versioning::Locked, Some(shown)) = (self.version, self.bucket.settings.versioning, own.shown())
+        else {
+            return Ok(false);
+        };
+        let (source, id) = (
+            Source::of(self.backend, self.bucket).await?,
+            id_at_source(own.version(), &shown.content),
+        );
+        let locked = |record: &EncodedRecord| is_locked_copy(&record.decode(), unix_ms()).then_some(());
+        Ok(source.is_absent(self.key, Some(&id)).await? && !self.held_versions(locked).await?.is_empty())
     }
 
     fn authority(self, record: &Record) -> ReadAuthority {
@@ -161,6 +192,9 @@ impl RecordRef<'_> {
             theirs => theirs?,
         };
         let Some(theirs) = theirs else {
+            if self.version.is_some() && is_locked_copy(own, unix_ms()) {
+                return Ok(None);
+            }
             return Ok((self.version.is_some() || own.visible().is_some()).then(Record::new));
         };
         let summary = &theirs.version.summary;
@@ -168,7 +202,7 @@ impl RecordRef<'_> {
         let same = own.visible().filter(|_| is_same);
         let can_lock = can_lock(self.bucket);
         if same.is_some_and(|own| {
-            theirs.has_metadata_of(&own.content) && amendments(&theirs, &own.content, can_lock).is_empty()
+            theirs.is_matched_by(&own.content) && amendments(&theirs, &own.content, can_lock).is_empty()
         }) {
             return Ok(None);
         }
@@ -221,7 +255,7 @@ impl RecordRef<'_> {
     async fn copy_and_wait(self, inspected: Inspected) -> BackendResult<CopyOutcome> {
         let copy = self.spawn_copy(inspected, true).ok_or_else(being_copied)?;
         let ended = timeout(WAIT_MAX, copy).await.ok().and_then(Result::ok);
-        Ok(ended.ok_or_else(being_copied)??)
+        ended.ok_or_else(being_copied)?.map_err(for_client)
     }
 
     /// `None`: too many copies for clients are under way. A pass will reach the key.

@@ -4,19 +4,22 @@
 //!
 //! **Weak**: a folder is shown if either side lists it, even after clients have emptied it.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_core::import::{CopyStep, HeldVersion, VersionFacts, plan_copy};
-use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::bucket::{Bucket, Versioning};
 use holdfast_core::types::import::{LINE, tick_of_date};
 use holdfast_core::types::record::Record;
 use holdfast_core::types::version::VersionRank;
 use holdfast_core::wire::format::encoded::EncodedRecord;
 use holdfast_core::wire::request::{List, ListOutcome, Listed, PageEntry, WantedBodies};
+use holdfast_node::clock::unix_ms;
 use holdfast_s3::remote::RemoteWalk;
 
+use super::held::is_locked_copy;
 use super::serve::{in_time, record_at_source};
 use super::source::{ImportResult, Source};
 use super::source_object::SourceVersion;
@@ -36,6 +39,8 @@ struct BothSides {
     theirs: Vec<SourceVersion>,
     /// From new to old.
     own: Vec<EncodedRecord>,
+    /// The page of this cluster has ended among the imported versions of the key.
+    has_more_copies: bool,
 }
 
 /// One page for a client.
@@ -79,6 +84,11 @@ async fn merged_page(backend: &Backend, bucket: &Bucket, list: &List) -> Backend
     };
     if let Some(sides) = unfinished.and_then(|key| names.get_mut(key)) {
         sides.theirs.clear();
+    }
+    if let Some(key) = own.next.as_ref().filter(|_| unfinished.is_none())
+        && matches!(own.entries.last(), Some(PageEntry::Object { key: last, .. }) if last == key)
+    {
+        names.entry(key.clone()).or_default().has_more_copies = true;
     }
     for entry in own.entries {
         match entry {
@@ -179,22 +189,24 @@ async fn current_object(key: RecordRef<'_>, mut sides: BothSides) -> BackendResu
     if own.as_ref().is_some_and(|own| is_by_client(own) || is_copy(own)) {
         return Ok(own);
     }
+    let may_be_locked = own.is_some() && key.bucket.settings.versioning == Versioning::Locked;
     let record = match theirs {
-        Some(theirs) if !is_changed_here(key).await? => {
+        Some(theirs) if !may_be_locked && !is_changed_here(key).await? => {
             record_at_source(&theirs, tick_of_date(theirs.summary.date_ms), Vec::new(), None)
         }
-        // The source's listing may have left out a key that it has.
+        // The source's listing may have left out a key that it has, and a locked copy outlives its original.
         _ => key.read_for_client(None, WantedBodies::None).await?.record,
     };
     Ok(record.visible().map(|_| EncodedRecord::of(&record)))
 }
 
-/// The versions of clients, and below them those of the source that no client has removed.
+/// The versions of clients, and below them those of the source that no client has removed, and the locked copies.
 async fn versions(
     key: RecordRef<'_>,
     sides: BothSides,
     below: Option<VersionRank>,
 ) -> BackendResult<Vec<EncodedRecord>> {
+    let locked = locked_only_here(key, &sides, below).await?;
     let mut records = Vec::from_iter(sides.own.into_iter().filter(is_by_client));
     let is_changed = !sides.theirs.is_empty() && is_changed_here(key).await?;
     // These ranks do not depend on what is copied, so they stay the same from page to page.
@@ -210,7 +222,31 @@ async fn versions(
             records.push(EncodedRecord::of(&record));
         }
     }
+    if !locked.is_empty() {
+        records.extend(locked);
+        records.sort_by_cached_key(|record| Reverse(record.rank()));
+    }
     Ok(records)
+}
+
+/// The locked copies that the source no longer lists.
+async fn locked_only_here(
+    key: RecordRef<'_>,
+    sides: &BothSides,
+    below: Option<VersionRank>,
+) -> BackendResult<Vec<EncodedRecord>> {
+    if key.bucket.settings.versioning != Versioning::Locked {
+        return Ok(Vec::new());
+    }
+    let listed = BTreeSet::from_iter(sides.theirs.iter().map(|theirs| theirs.summary.version));
+    let select = |record: &EncodedRecord| {
+        let is_due = !listed.contains(&record.version()) && below.is_none_or(|below| record.rank() < Some(below));
+        (is_due && is_locked_copy(&record.decode(), unix_ms())).then(|| record.clone())
+    };
+    if sides.has_more_copies {
+        return Ok(key.held_versions(select).await?);
+    }
+    Ok(sides.own.iter().filter_map(select).collect())
 }
 
 async fn is_changed_here(record: RecordRef<'_>) -> BackendResult<bool> {

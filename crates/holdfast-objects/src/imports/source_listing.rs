@@ -10,8 +10,18 @@ use super::source_object::{SourceObject, SourceVersion};
 
 /// Most keys have few versions, and the rest of a page about one key is wasted on others with that prefix.
 const SINGLE_KEY_ENTRIES: u32 = 32;
+/// Asked for a single entry, MinIO does not list. It gets the prefix as a key, and repeats the spelling of the request, so
+/// it would list `a` as `/a`.
+const TRUE_LISTING_ENTRIES_MIN: u32 = 2;
+
+/// Whether a store or its proxy may read this key as another one. MinIO stores the folder `a/` as `a__XLDIR__`, and
+/// SeaweedFS takes a backslash for a slash.
+fn is_ambiguous(key: &str) -> bool {
+    key.ends_with("__XLDIR__") || key.contains('\\') || key.split('/').any(|segment| matches!(segment, "" | "." | ".."))
+}
 
 /// The whole keys of one page, each with its versions from old to new.
+#[derive(Default)]
 pub(super) struct SourcePage {
     pub(super) keys: BTreeMap<String, Vec<SourceVersion>>,
     pub(super) prefixes: Vec<String>,
@@ -20,6 +30,33 @@ pub(super) struct SourcePage {
 impl Source<'_> {
     /// After an error, the same page can be asked for again.
     pub(super) async fn next_page(self, walk: &mut RemoteWalk) -> ImportResult<SourcePage> {
+        if let Some(at) = walk.prefix.find("//")
+            && !self
+                .has_unnamed_folder(&walk.prefix[..=at], walk.lists_versions)
+                .await?
+        {
+            walk.is_over = true;
+            return Ok(SourcePage::default());
+        }
+        self.read_page(walk).await
+    }
+
+    /// Whether some key really has a second slash after this folder. Asked for the prefix `a//`, SeaweedFS lists `a/b` as
+    /// `a//b`, so only the listing of `a/` tells.
+    async fn has_unnamed_folder(self, folder: &str, lists_versions: bool) -> ImportResult<bool> {
+        let (mut walk, wanted) = (RemoteWalk::after("", lists_versions), format!("{folder}/"));
+        (walk.prefix, walk.delimiter) = (folder.to_owned(), "/".to_owned());
+        walk.page_entries = SINGLE_KEY_ENTRIES;
+        loop {
+            let page = self.read_page(&mut walk).await?;
+            if walk.is_over || page.keys.keys().chain(&page.prefixes).any(|name| *name >= wanted) {
+                return Ok(page.prefixes.contains(&wanted));
+            }
+            walk.page_entries = PAGE_ENTRIES_MAX;
+        }
+    }
+
+    async fn read_page(self, walk: &mut RemoteWalk) -> ImportResult<SourcePage> {
         let parse = if walk.lists_versions {
             RemotePage::of_versions
         } else {
@@ -31,9 +68,12 @@ impl Source<'_> {
             Err(error) if error.is_absence() && !walk.prefix.is_empty() => RemotePage::default(),
             Err(error) => return Err(error),
         };
-        let page = walk
+        let mut page = walk
             .advance(page)
             .map_err(|error| ImportError::BadAnswer(error.to_string()))?;
+        // A store that normalizes the prefix lists keys that the client's policy may not cover.
+        page.keys.retain(|key, _| key.starts_with(&walk.prefix));
+        page.prefixes.retain(|prefix| prefix.starts_with(&walk.prefix));
         let versions = |entries: Vec<RemoteEntry>| entries.into_iter().map(SourceVersion::listed).collect();
         Ok(SourcePage {
             keys: page
@@ -49,7 +89,11 @@ impl Source<'_> {
     pub(super) async fn list_key(self, key: &str) -> ImportResult<Vec<SourceVersion>> {
         let mut walk = RemoteWalk::after("", self.has_versions);
         walk.prefix = key.to_owned();
-        walk.page_entries = if self.has_versions { SINGLE_KEY_ENTRIES } else { 1 };
+        walk.page_entries = if self.has_versions {
+            SINGLE_KEY_ENTRIES
+        } else {
+            TRUE_LISTING_ENTRIES_MIN
+        };
         loop {
             let mut page = self.next_page(&mut walk).await?;
             // The key sorts before all others with that prefix.
@@ -61,13 +105,21 @@ impl Source<'_> {
     }
 
     /// Like [`Self::head`], for a key that a client has chosen. A source or its proxy may read `a/../b` or `a//b` as another
-    /// key, which the client's policy may not cover. So such a key counts only if the source lists it.
+    /// key, which the client's policy may not cover. So such a key counts only if the source lists the same object.
     pub(super) async fn head_exact(self, key: &str, version_id: Option<&str>) -> ImportResult<Option<SourceObject>> {
-        let is_ambiguous = key.split(['/', '\\']).any(|segment| matches!(segment, "" | "." | ".."));
-        if is_ambiguous && self.list_key(key).await?.is_empty() {
+        if !is_ambiguous(key) {
+            return self.head(key, version_id).await;
+        }
+        let listed = self.list_key(key).await?;
+        if listed.is_empty() {
             return Ok(None);
         }
-        self.head(key, version_id).await
+        match self.head(key, version_id).await? {
+            Some(object) if !listed.iter().any(|one| one.summary.etag == object.version.summary.etag) => Err(
+                ImportError::BadAnswer("answers with another object than it lists for this key".into()),
+            ),
+            object => Ok(object),
+        }
     }
 
     pub(super) async fn is_empty(self) -> ImportResult<bool> {

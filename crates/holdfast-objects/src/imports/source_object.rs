@@ -8,7 +8,7 @@ use holdfast_core::types::lock::Lock;
 use holdfast_s3::encoding::headers::{number, value};
 use holdfast_s3::encoding::time::parse_http_date;
 use holdfast_s3::error::S3Error;
-use holdfast_s3::model::checksum::{Algorithm, Checksum};
+use holdfast_s3::model::checksum::{Algorithm, Checksum, ChecksumType};
 use holdfast_s3::model::encryption::{Encryption, KMS_KEY_HEADER, SSE_HEADER};
 use holdfast_s3::model::lock::ObjectLock;
 use holdfast_s3::model::object_headers::{self, CONTENT_TYPE_DEFAULT};
@@ -85,12 +85,18 @@ impl SourceObject {
         object_headers::sort_and_check(headers).map_err(unsupported)
     }
 
-    pub(super) fn has_metadata_of(&self, held: &Content) -> bool {
+    /// Whether a copy has the same metadata, and encryption that is at least as strong. No amendment can change these.
+    pub(super) fn is_matched_by(&self, held: &Content) -> bool {
+        let is_protected = match (&self.encryption, held.header(SSE_HEADER)) {
+            (Some(_), None) => false,
+            (Some(Encryption::NamedKey { .. }), Some(own)) => own.starts_with("aws:kms"),
+            _ => true,
+        };
         let is_compared = |(name, value): &&(String, String)| {
             object_headers::is_stored(name) && (name != "content-type" || value != CONTENT_TYPE_DEFAULT)
         };
         let held = held.headers.iter().filter(is_compared);
-        held.eq(self.metadata.iter().filter(is_compared))
+        is_protected && held.eq(self.metadata.iter().filter(is_compared))
     }
 }
 
@@ -194,6 +200,9 @@ impl Source<'_> {
             let value = value(answer, algorithm.header())?.into_owned();
             Some(Checksum { algorithm, value })
         });
+        // MinIO's CopyObject joins the parts but keeps their composite checksum, which nobody can verify any more.
+        let checksum = checksum
+            .filter(|sum| summary.etag.contains('-') || ChecksumType::of(&sum.value) != ChecksumType::Composite);
         Ok(SourceObject {
             version: SourceVersion { id, summary },
             metadata: object_headers::from_request(answer).map_err(unsupported)?,
