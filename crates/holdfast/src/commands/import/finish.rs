@@ -218,7 +218,7 @@ async fn settle(args: &FinishArgs, rest: &RestClient, imports: &[ImportStatus]) 
         note_lines(&conflict_lines(import));
         let (keys, remote) = (amount(import.conflict_count, "key"), &import.remote);
         let warning = format!(
-            "{}: {keys} changed at {remote} after clients wrote them here; the writes here win",
+            "{}: {keys} changed at {remote} after clients wrote them here, or locked more strongly there; the writes here win",
             import.bucket
         );
         ask(

@@ -11,7 +11,7 @@ use holdfast_s3::encoding::url::encode_component;
 use holdfast_s3::signature::sign::RequestSigner;
 use jiff::Timestamp;
 use reqwest::StatusCode;
-use reqwest::header::SERVER;
+use reqwest::header::{ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_REQUEST_METHOD, ORIGIN, SERVER};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -88,6 +88,24 @@ impl MinioAdmin {
         let response = with_retries(async || self.signed("")?.send().await.map_err(broken_body)).await?;
         let server = response.headers().get(SERVER);
         Ok(server.is_some_and(|name| name.as_bytes().starts_with(b"MinIO")))
+    }
+
+    /// Sends a browser's preflight from an origin that no list names, because its domain is reserved (RFC 6761 §6.4).
+    pub async fn allows_all_origins(&self, bucket: &str) -> Result<bool, SourceError> {
+        const STRANGER: &str = "http://holdfast-import.invalid";
+        let url = format!(
+            "{}/{}/holdfast-import-probe",
+            self.remote.url.trim_end_matches('/'),
+            encode_component(bucket)
+        );
+        let preflight = self
+            .http
+            .request(reqwest::Method::OPTIONS, url)
+            .header(ORIGIN, STRANGER)
+            .header(ACCESS_CONTROL_REQUEST_METHOD, "PUT");
+        let response = preflight.send().await.map_err(broken_body)?;
+        let allowed = response.headers().get(ACCESS_CONTROL_ALLOW_ORIGIN);
+        Ok(response.status().is_success() && allowed.is_some_and(|origin| origin == "*" || origin == STRANGER))
     }
 
     pub async fn quota_bytes(&self, bucket: &str) -> Result<Option<u64>, SourceError> {

@@ -17,6 +17,24 @@ const NEVER_IMPORTED: &str = "Never imported: objects under a customer's key (SS
 const LOCKS: &str = "Locks come along. Nobody can delete a version under a compliance lock, or its bucket, before the \
                      lock ends, so rehearse on a cluster that you can throw away.";
 const LIFECYCLE: &str = "Lifecycle rules delete nothing until `holdfast import finish`, which says what will expire.";
+const SLASHES: &str =
+    "The source reads the key /a as a. Buckets with \"compatibility\" do so here, also after the import.";
+const READ_TWICE: &str = "An object whose ETag is no MD5, as under SSE-KMS, may be downloaded twice to verify it. That \
+                          doubles its egress fee.";
+const RENAMED: &str = "The policies of access keys go by a bucket's name, so no Allow or Deny for the old name holds under \
+                       the new one. Review them with `holdfast key rights`.";
+
+/// What an import from MinIO cannot see, and what changes for MinIO's clients.
+pub const MINIO_DIFFERENCES: [&str; 5] = [
+    "MinIO's listings can hide the key a/b while the key a exists. Name such keys with --also FILE.",
+    "Unlike MinIO, Holdfast refuses puts with an ACL such as public-read. \
+     Remove that option from the clients. After `holdfast bucket owner BUCKET --acls on`, ACLs are accepted, \
+     and take effect. REDUCED_REDUNDANCY is stored as STANDARD.",
+    "User metadata outside ASCII is returned in RFC 2047's form, =?UTF-8?B?...?=, as by AWS. Clients must decode it.",
+    "MinIO aborts abandoned uploads after a day. Here that needs `holdfast bucket set BUCKET --abort-uploads 1d`.",
+    "MinIO's root user is not imported. Its clients need `holdfast key create --id ID --secret-file FILE`, or, for the id \
+     admin, a cluster that was founded with HOLDFAST_ROOT_ACCESS_KEY=admin.",
+];
 
 pub struct Preview<'a> {
     pub plans: &'a [BucketImport],
@@ -86,14 +104,15 @@ impl Preview<'_> {
 
     fn general_notes(&self) -> Vec<&str> {
         let has_locks = self.plans.iter().any(|plan| plan.has_object_lock);
-        let has_lifecycle = self
-            .plans
-            .iter()
-            .any(|plan| plan.setting_names().contains(&"lifecycle"));
+        let sets = |name| self.plans.iter().any(|plan| plan.setting_names().contains(&name));
+        let renames = self.plans.iter().any(|plan| plan.bucket != plan.source_bucket);
         let fixed = [
             Some(NEVER_IMPORTED),
             has_locks.then_some(LOCKS),
-            has_lifecycle.then_some(LIFECYCLE),
+            sets("lifecycle").then_some(LIFECYCLE),
+            sets("compatibility").then_some(SLASHES),
+            renames.then_some(RENAMED),
+            Some(READ_TWICE),
         ];
         self.notes
             .iter()
@@ -110,7 +129,12 @@ fn headline(plan: &BucketImport) -> String {
         BucketAction::Finished => return "its import is finished".to_owned(),
         BucketAction::Skip => return "cannot be imported".to_owned(),
     }
-    let size = plan.usage.map_or("all objects".to_owned(), |usage| {
+    let objects = if plan.has_archived {
+        "the objects that are not archived"
+    } else {
+        "all objects"
+    };
+    let size = plan.usage.map_or(objects.to_owned(), |usage| {
         format!(
             "about {} versions, {}",
             grouped(usage.versions()),
@@ -133,6 +157,7 @@ fn headline(plan: &BucketImport) -> String {
 fn plan_json(plan: &BucketImport) -> Value {
     json!({
         "bucket": plan.bucket,
+        "source_bucket": plan.source_bucket,
         "action": plan.action,
         "versions": plan.usage.map(|usage| usage.versions()),
         "bytes": plan.usage.map(|usage| usage.size),

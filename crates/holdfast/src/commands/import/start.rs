@@ -10,12 +10,13 @@ use holdfast_client::types::remotes::RemoteDefinition;
 use indicatif::ProgressBar;
 use serde_json::json;
 
+use crate::commands::arguments::bucket_name;
 use crate::commands::connection::{RestArgs, RestEndpointArgs, S3Args};
 use crate::commands::import::minio_admin::MinioAdmin;
 use crate::commands::import::minio_keys::KeyImport;
 use crate::commands::import::named_keys::NamedKeys;
 use crate::commands::import::plan::{BucketAction, BucketImport, ClusterInventory, Planner};
-use crate::commands::import::preview::Preview;
+use crate::commands::import::preview::{MINIO_DIFFERENCES, Preview};
 use crate::commands::import::source::StoreReader;
 use crate::commands::import::{status, wait};
 use crate::commands::remotes::{self, RemoteStore};
@@ -24,14 +25,23 @@ use crate::failure::{Changes, Failure};
 use crate::terminal::confirm::confirm;
 use crate::terminal::print::{Printer, note};
 
-/// Each bucket takes 15 requests in a row.
+/// Each bucket takes nearly 20 requests in a row.
 const BUCKETS_READ_AT_ONCE: usize = 8;
-const HIDDEN_KEYS: &str =
-    "MinIO's listings can hide the key a/b while the key a exists. Name such keys with --also FILE.";
 
 /// Any name passes, so that the preview can say which ones Holdfast refuses.
-fn source_bucket(text: &str) -> Result<String, std::convert::Infallible> {
+pub(super) fn source_bucket(text: &str) -> Result<String, std::convert::Infallible> {
     Ok(text.trim_end_matches('/').to_owned())
+}
+
+/// Checks that `--as` renames a single bucket.
+pub(super) fn new_name<'a>(name: Option<&'a str>, buckets: &[String]) -> Result<Option<&'a str>, Failure> {
+    if name.is_some() && buckets.len() != 1 {
+        return Err(Failure::usage(
+            "--as names one bucket",
+            "run the command once for each --bucket",
+        ));
+    }
+    Ok(name)
 }
 
 #[derive(Args, Debug)]
@@ -42,6 +52,9 @@ pub struct BeginArgs {
     /// Only this bucket; may be repeated
     #[arg(long = "bucket", value_name = "BUCKET", value_parser = source_bucket)]
     buckets: Vec<String>,
+    /// The name here of the one --bucket, if its own is taken or not valid
+    #[arg(long = "as", value_name = "NEW", value_parser = bucket_name, requires = "buckets")]
+    new_name: Option<String>,
     /// Also import MinIO's users and service accounts, from the file of `mc admin cluster iam export`
     #[arg(long, value_name = "FILE")]
     keys: Option<PathBuf>,
@@ -69,6 +82,7 @@ pub struct BeginArgs {
 /// Runs `import REMOTE`.
 pub async fn run(args: BeginArgs, json: bool) -> Result<(), Failure> {
     let name = args.remote.as_deref().unwrap_or_default();
+    let new_name = new_name(args.new_name.as_deref(), &args.buckets)?;
     let connection = RestArgs {
         to: args.rest.clone(),
         ca_bundle: args.s3.ca_bundle.clone(),
@@ -80,19 +94,22 @@ pub async fn run(args: BeginArgs, json: bool) -> Result<(), Failure> {
     let RemoteStore { s3: source, remote } = remotes::open(&rest, name).await?;
     let source = StoreReader::new(name, source);
     let buckets = source.chosen_buckets(&args.buckets, keys.is_some()).await?;
-    let also = NamedKeys::read(args.also.as_deref(), &buckets)?;
+    let names_here = new_name.map_or_else(|| buckets.clone(), |name| vec![name.to_owned()]);
+    let also = NamedKeys::read(args.also.as_deref(), &names_here)?;
     let cluster = ClusterInventory::read(&rest, s3.is_some()).await?;
     let keys = match keys {
         Some(keys) => {
             // A key may lack the right to list all buckets. Then only the chosen ones count as the source's.
             let mut at_source = source.bucket_names().await.unwrap_or_default();
             at_source.extend_from_slice(&buckets);
-            let closed = cluster.buckets_not_from(name, &at_source);
+            let mut closed = cluster.buckets_not_from(name, &at_source);
+            // A `Deny` in a key's policy names the old bucket, and would not bind under the new name.
+            closed.extend(new_name.filter(|new| names_here != buckets && !closed.contains(new)));
             Some(keys.for_cluster(&remote.access_key_id, &closed))
         }
         None => None,
     };
-    let (plans, mut notes) = plan_all(&source, remote, &cluster, &buckets).await?;
+    let (plans, mut notes) = plan_all(&source, remote, &cluster, &buckets, new_name).await?;
     if let Some(keys) = &keys {
         notes.push(format!("Keys: {}", keys.summary()));
         notes.extend(keys.notes().iter().map(|note| format!("  note: {note}")));
@@ -171,6 +188,7 @@ async fn plan_all(
     remote: RemoteDefinition,
     cluster: &ClusterInventory,
     buckets: &[String],
+    new_name: Option<&str>,
 ) -> Result<(Vec<BucketImport>, Vec<String>), Failure> {
     let key_id = remote.access_key_id.clone();
     let minio = MinioAdmin::new(remote)?;
@@ -186,18 +204,20 @@ async fn plan_all(
             (None, minio.is_minio().await.unwrap_or(false))
         }
     };
-    notes.extend(is_minio.then(|| HIDDEN_KEYS.to_owned()));
+    if is_minio {
+        notes.extend(MINIO_DIFFERENCES.map(String::from));
+    }
     let planner = Planner {
         source,
         key_id: &key_id,
         is_minio,
-        minio: usage.is_some().then_some(&minio),
+        admin: &minio,
         usage: usage.as_ref(),
         cluster,
     };
     let progress = ProgressBar::new(buckets.len() as u64);
     let plans = stream::iter(buckets)
-        .map(|bucket| planner.plan(bucket))
+        .map(|bucket| planner.plan(bucket, new_name.unwrap_or(bucket)))
         .buffered(BUCKETS_READ_AT_ONCE);
     let plans = plans.inspect(|_| progress.inc(1)).try_collect().await;
     progress.finish_and_clear();

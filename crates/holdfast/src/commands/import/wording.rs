@@ -139,7 +139,8 @@ pub fn attention_lines(import: &ImportStatus) -> Vec<String> {
     }
     if import.conflict_count > 0 {
         lines.push(format!(
-            "{} changed at {} after clients wrote them here; the writes here win, so move all clients:",
+            "{} changed at {} after clients wrote them here, or locked more strongly there; the writes here win, \
+             so move all clients:",
             amount(import.conflict_count, "key"),
             import.remote
         ));

@@ -38,6 +38,7 @@ pub struct BucketCheck<'a> {
     pub source: &'a StoreReader,
     pub here: &'a StoreReader,
     pub bucket: &'a str,
+    pub source_bucket: &'a str,
     /// When the bucket was created in this cluster. Versions with an earlier date cannot have been written by its clients.
     pub created_ms: u64,
     pub bodies: bool,
@@ -46,10 +47,11 @@ pub struct BucketCheck<'a> {
 impl BucketCheck<'_> {
     /// Each key with its comparison. `alike` then holds the versions that are equal in everything.
     pub fn comparisons(&self) -> impl Stream<Item = Result<(String, KeyComparison), Failure>> {
-        let sides = [self.source, self.here].map(|store| PeekedListing {
-            listing: VersionListing::new(store, self.bucket, ""),
-            next: None,
-        });
+        let sides =
+            [(self.source, self.source_bucket), (self.here, self.bucket)].map(|(store, bucket)| PeekedListing {
+                listing: VersionListing::new(store, bucket, ""),
+                next: None,
+            });
         let keys = stream::try_unfold(sides, async |mut sides| {
             Ok::<_, Failure>(self.next_key(&mut sides).await?.map(|key| (key, sides)))
         });
@@ -100,13 +102,13 @@ impl BucketCheck<'_> {
         let is_current = |version: &CheckedVersion| [&source, &here].iter().all(|all| all.first() == Some(version));
         let details = stream::iter(std::mem::take(&mut comparison.alike)).map(async |version| {
             let address = SharedVersion {
-                bucket: self.bucket,
+                bucket: self.source_bucket,
                 key: &key,
                 id: Some(version.id.as_str()).filter(|id| *id != NULL_ID || !is_current(&version)),
             };
             let difference = match version.is_marker {
                 true => Ok(None),
-                false => address.compare(self.source, self.here, self.bodies).await,
+                false => address.compare(self.source, self.here, self.bucket, self.bodies).await,
             };
             (version, difference)
         });
@@ -130,10 +132,14 @@ impl BucketCheck<'_> {
     /// Those of the versions here that the source has, although its listing lacks their key at this place.
     /// The source answers a HEAD of a delete marker with 405.
     async fn hidden_versions(&self, key: &str, here: &[CheckedVersion]) -> Result<Vec<CheckedVersion>, Failure> {
+        // The source may answer a HEAD of `/a` with its object `a`, so only its listing counts.
+        if key.starts_with('/') {
+            return Ok(Vec::new());
+        }
         let mut found = Vec::new();
         for version in here {
             let address = SharedVersion {
-                bucket: self.bucket,
+                bucket: self.source_bucket,
                 key,
                 id: Some(version.id.as_str()).filter(|id| *id != NULL_ID || here.len() > 1),
             };

@@ -1,9 +1,11 @@
-//! Compares what listings do not show of a version: its metadata, tags, lock and bytes.
+//! Compares what listings do not show of a version: its metadata, tags, lock, encryption and bytes.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_client::s3::{Method, S3Request};
+use holdfast_s3::encoding::binary::from_base64;
 use holdfast_s3::encoding::time::{iso_date, parse_iso_date_ms};
+use holdfast_s3::model::encryption::SSE_HEADER;
 use holdfast_s3::model::object_headers::{CONTENT_TYPE_DEFAULT, USER_METADATA_PREFIX, is_stored};
 use reqwest::Response;
 use reqwest::header::HeaderMap;
@@ -34,6 +36,7 @@ impl<'a> SharedVersion<'a> {
         self,
         source: &StoreReader,
         here: &StoreReader,
+        bucket_here: &'a str,
         bodies: bool,
     ) -> Result<Option<String>, SourceError> {
         if self.key.split('/').any(|segment| matches!(segment, "." | "..")) {
@@ -41,12 +44,16 @@ impl<'a> SharedVersion<'a> {
                 "this command cannot address a key with . or .. between slashes",
             ));
         }
-        let (original, copy) = tokio::try_join!(self.details(source), self.details(here))?;
+        let own = Self {
+            bucket: bucket_here,
+            ..self
+        };
+        let (original, copy) = tokio::try_join!(self.details(source), own.details(here))?;
         let mut differences = differences(&original, &copy);
         if bodies {
             let offset = with_retries(async || {
-                let get = || self.request(Method::Get);
-                let (original, copy) = tokio::try_join!(source.send_once(get()), here.send_once(get()))?;
+                let [theirs, ours] = [self, own].map(|version| version.request(Method::Get));
+                let (original, copy) = tokio::try_join!(source.send_once(theirs), here.send_once(ours))?;
                 first_difference(original, copy).await
             });
             differences.extend(
@@ -78,11 +85,11 @@ impl<'a> SharedVersion<'a> {
 /// The headers that an import keeps, in a form that does not depend on the store.
 fn kept_headers(headers: &HeaderMap) -> VersionDetails {
     let kept = headers.iter().filter_map(|(name, value)| {
-        let (name, value) = (name.as_str(), String::from_utf8_lossy(value.as_bytes()).into_owned());
+        let (name, value) = (name.as_str(), header_text(value.as_bytes()));
         let value = match name {
             "x-amz-object-lock-retain-until-date" => parse_iso_date_ms(&value).map_or(value, iso_date),
             "x-amz-object-lock-legal-hold" if value == "ON" => value,
-            "x-amz-object-lock-mode" => value,
+            "x-amz-object-lock-mode" | SSE_HEADER => value,
             "content-type" if value == CONTENT_TYPE_DEFAULT => return None,
             _ if name.starts_with(USER_METADATA_PREFIX) || is_stored(name) && !value.is_empty() => value,
             _ => return None,
@@ -92,10 +99,27 @@ fn kept_headers(headers: &HeaderMap) -> VersionDetails {
     kept.collect()
 }
 
+/// Stores return the same text as UTF-8, as Latin-1, or in the encoded words of RFC 2047.
+fn header_text(bytes: &[u8]) -> String {
+    let Ok(text) = str::from_utf8(bytes) else {
+        return bytes.iter().copied().map(char::from).collect();
+    };
+    let decode = |word: &str| from_base64(word.strip_prefix("=?UTF-8?B?")?.strip_suffix("?=")?);
+    let words: Option<Vec<_>> = text.split(' ').map(decode).collect();
+    words
+        .and_then(|words| String::from_utf8(words.concat()).ok())
+        .unwrap_or_else(|| text.to_owned())
+}
+
 fn differences(original: &VersionDetails, copy: &VersionDetails) -> Vec<String> {
     let names: BTreeSet<&String> = original.keys().chain(copy.keys()).collect();
     let shown = |value: Option<&String>| value.map_or("absent".to_owned(), |value| format!("\"{value}\""));
-    let unequal = names.into_iter().filter(|name| original.get(*name) != copy.get(*name));
+    // A bucket's default may encrypt a copy more strongly than its original: none, then SSE-S3, then SSE-KMS.
+    let strength = |details: &VersionDetails| details.get(SSE_HEADER).map(|kind| kind.starts_with("aws:kms"));
+    let unequal = names.into_iter().filter(|name| match name.as_str() {
+        SSE_HEADER => strength(copy) < strength(original),
+        name => original.get(name) != copy.get(name),
+    });
     unequal
         .map(|name| {
             format!(
@@ -173,6 +197,26 @@ mod tests {
         ] {
             let [one, other] = ["abcd", other].map(|body| Response::from(http::Response::new(body)));
             assert_eq!(first_difference(one, other).await.expect("readable"), offset);
+        }
+    }
+
+    #[test]
+    fn metadata_is_compared_decoded() {
+        for spelling in ["Köln".as_bytes(), b"K\xF6ln", b"=?UTF-8?B?S8O2?= =?UTF-8?B?bG4=?="] {
+            assert_eq!(header_text(spelling), "Köln");
+        }
+    }
+
+    #[test]
+    fn only_weaker_encryption_is_a_difference() {
+        let rising = [
+            details(&[]),
+            details(&[(SSE_HEADER, "AES256")]),
+            details(&[(SSE_HEADER, "aws:kms")]),
+        ];
+        for pair in rising.windows(2) {
+            assert!(differences(&pair[0], &pair[1]).is_empty());
+            assert_eq!(differences(&pair[1], &pair[0]).len(), 1);
         }
     }
 }

@@ -20,6 +20,7 @@ use serde_json::{Value, json};
 use crate::commands::arguments::bucket_name;
 use crate::commands::connection::{RestArgs, RestEndpointArgs, S3Args};
 use crate::commands::import::source::StoreReader;
+use crate::commands::import::start::{new_name, source_bucket};
 use crate::commands::import::wait::REPORT_INTERVAL;
 use crate::commands::remotes;
 use crate::commands::wording::{amount, grouped};
@@ -32,7 +33,7 @@ use listing::NULL_ID;
 /// Clients write all the time, and their changes must not bury the faults. JSON has all of them.
 const CHANGES_SHOWN_MAX: u64 = 10;
 
-/// Compare buckets with their source: versions, ids, dates, ETags, metadata, tags and locks
+/// Compare buckets with their source: versions, ids, dates, ETags, metadata, tags, locks and encryption
 ///
 /// It ends with 0 if the only differences are what clients wrote here, and else with 1. Two things look like
 /// faults: a deletion here that left no delete marker, and a conflict that `finish` has accepted.
@@ -41,8 +42,11 @@ pub struct CheckArgs {
     /// The store that the buckets were imported from
     remote: String,
     /// Only this bucket; may be repeated
-    #[arg(long = "bucket", value_name = "BUCKET", value_parser = bucket_name)]
+    #[arg(long = "bucket", value_name = "BUCKET", value_parser = |text: &str| bucket_name(text).or_else(|_| source_bucket(text)))]
     buckets: Vec<String>,
+    /// The name under which the one --bucket was imported
+    #[arg(long = "as", value_name = "NEW", value_parser = bucket_name, requires = "buckets")]
+    new_name: Option<String>,
     /// Also read every version from both stores, and compare the bytes
     #[arg(long)]
     bodies: bool,
@@ -104,6 +108,7 @@ const fn label(kind: DifferenceKind) -> &'static str {
 
 /// Runs `import check`.
 pub async fn run(args: CheckArgs, json: bool) -> Result<(), Failure> {
+    let new_name = new_name(args.new_name.as_deref(), &args.buckets)?;
     let here = StoreReader::new("this cluster", args.s3.client()?.into());
     let connection = RestArgs {
         to: args.rest,
@@ -113,7 +118,8 @@ pub async fn run(args: CheckArgs, json: bool) -> Result<(), Failure> {
     let source = StoreReader::new(&args.remote, remotes::open(&rest, &args.remote).await?.s3);
     let (buckets, imports) = tokio::try_join!(rest.buckets(), rest.imports())?;
     let (mut out, mut faults) = (Printer::for_changes(json), 0);
-    for name in &source.chosen_buckets(&args.buckets, false).await? {
+    for source_bucket in &source.chosen_buckets(&args.buckets, false).await? {
+        let name = new_name.unwrap_or(source_bucket);
         let Some(bucket) = buckets.buckets.iter().find(|bucket| bucket.name == *name) else {
             out.line(
                 format!("{name}: the bucket is missing here"),
@@ -140,6 +146,7 @@ pub async fn run(args: CheckArgs, json: bool) -> Result<(), Failure> {
             source: &source,
             here: &here,
             bucket: name,
+            source_bucket,
             created_ms: parse_iso_date_ms(&bucket.created).unwrap_or(u64::MAX),
             bodies: args.bodies,
         };

@@ -129,6 +129,13 @@ impl KeyPlan {
         if expires.is_some_and(|time| time <= now) {
             return Err("it has expired".to_owned());
         }
+        // MinIO 2023-08 enforces an expiry, but does not export it.
+        if account.expiration.is_none() {
+            self.notes.insert(format!(
+                "the key {id} never expires here, because the export does not say whether it does in MinIO. If `mc admin \
+                 user svcacct info ALIAS {id}` shows an expiry, run `holdfast key disable {id}` by then"
+));
+        }
         let mut rights = if export.users.contains_key(parent) {
             self.rights_of_user(export, parent, account.groups.as_deref().unwrap_or_default())
         } else {

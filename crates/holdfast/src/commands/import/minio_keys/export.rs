@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::{BufReader, Read, Seek};
+use std::io::{self, Cursor, Read, Seek};
 use std::path::Path;
 
 use holdfast_node::text_file;
@@ -13,8 +13,9 @@ use zip::ZipArchive;
 
 use crate::failure::Failure;
 
-/// Limits one unpacked file. It is enough for some 100,000 service accounts with policies.
+/// Limits the archive, and each unpacked file. It is enough for some 100,000 service accounts with policies.
 const FILE_BYTES_MAX: u64 = 256 << 20;
+const DIRECTORY: &str = "iam-assets";
 
 /// The entities by their names. It holds secrets, so it has no `Debug`.
 #[derive(Default)]
@@ -87,38 +88,54 @@ impl ServiceAccount {
 
 impl IamExport {
     pub fn read(path: &Path) -> Result<Self, Failure> {
-        let file =
-            File::open(path).map_err(|error| Failure::io(format!("{} cannot be read", path.display()), &error))?;
-        Self::unpack(BufReader::new(file)).map_err(|why| {
+        let export = if path.is_dir() {
+            let directory = Some(path.join(DIRECTORY))
+                .filter(|inner| inner.is_dir())
+                .unwrap_or_else(|| path.to_owned());
+            Self::from_files(&mut |name| text_file::read(&directory.join(name), FILE_BYTES_MAX))
+        } else {
+            // A zip file is read from its end, which a pipe does not allow.
+            let mut archive = Vec::new();
+            File::open(path)
+                .and_then(|file| file.take(FILE_BYTES_MAX).read_to_end(&mut archive))
+                .map_err(|error| Failure::io(format!("{} cannot be read", path.display()), &error))?;
+            Self::unpack(Cursor::new(archive))
+        };
+        export.map_err(|why| {
             Failure::usage(
                 format!("{} is not an export of MinIO's users: {why}", path.display()),
-                "make one with `mc admin cluster iam export ALIAS`, and pass the zip file as it is",
+                "make one with `mc admin cluster iam export ALIAS`, and pass the zip file or its whole directory",
             )
         })
     }
 
-    /// Every file that can hold a `Deny` or lead to one must be there, or a key would get more rights than it had.
     pub fn unpack(file: impl Read + Seek) -> Result<Self, String> {
-        let archive = &mut ZipArchive::new(file).map_err(|error| error.to_string())?;
+        let mut archive = ZipArchive::new(file).map_err(|error| error.to_string())?;
+        Self::from_files(&mut |name| {
+            text_file::read_from(archive.by_name(&format!("{DIRECTORY}/{name}"))?, FILE_BYTES_MAX)
+        })
+    }
+
+    /// Every file that can hold a `Deny` or lead to one must be there, or a key would get more rights than it had.
+    fn from_files(read: &mut impl FnMut(&str) -> io::Result<String>) -> Result<Self, String> {
         Ok(Self {
-            policies: entities(archive, "policies.json")?,
-            users: entities(archive, "users.json")?,
-            groups: entities(archive, "groups.json")?,
-            service_accounts: entities(archive, "svcaccts.json")?,
-            user_policies: entities(archive, "user_mappings.json")?,
-            group_policies: entities(archive, "group_mappings.json")?,
-            external_policies: entities(archive, "stsuser_mappings.json").unwrap_or_default(),
+            policies: entities(read, "policies.json")?,
+            users: entities(read, "users.json")?,
+            groups: entities(read, "groups.json")?,
+            service_accounts: entities(read, "svcaccts.json")?,
+            user_policies: entities(read, "user_mappings.json")?,
+            group_policies: entities(read, "group_mappings.json")?,
+            external_policies: entities(read, "stsuser_mappings.json").unwrap_or_default(),
         })
     }
 }
 
 fn entities<T: DeserializeOwned>(
-    archive: &mut ZipArchive<impl Read + Seek>,
+    read: &mut impl FnMut(&str) -> io::Result<String>,
     name: &str,
 ) -> Result<BTreeMap<String, T>, String> {
-    let path = format!("iam-assets/{name}");
-    let file = archive.by_name(&path).map_err(|error| format!("{path}: {error}"))?;
-    let text = text_file::read_from(file, FILE_BYTES_MAX).map_err(|error| format!("{path}: {error}"))?;
+    let path = format!("{DIRECTORY}/{name}");
+    let text = read(name).map_err(|error| format!("{path}: {error}"))?;
     // The parser's own message may quote a secret.
     let parsed: Option<_> = serde_json::from_str(&text)
         .map_err(|error| format!("{path} is invalid at line {}, column {}", error.line(), error.column()))?;

@@ -50,7 +50,7 @@ pub struct KeysCreated {
 }
 
 impl KeyImport {
-    /// Reads the zip file of `mc admin cluster iam export`.
+    /// Reads the zip file of `mc admin cluster iam export`, or its unpacked directory.
     pub fn read(path: &Path) -> Result<Self, Failure> {
         let export = IamExport::read(path)?;
         let plan = KeyPlan::of(&export, None, Timestamp::now());

@@ -74,10 +74,31 @@ impl<'a> KeyPolicy<'a> {
             }
             translated.into_iter().for_each(|statement| self.merge(statement));
         }
+        if self.writes_without_tags(policy) {
+            notes.insert(format!(
+                "{label} does not allow puts with tags or copies of tagged objects: unlike in MinIO, they need \
+                 s3:PutObjectTagging, and copies s3:GetObjectTagging, too. Add these with `holdfast key rights`"
+            ));
+        }
         if !dropped.is_empty() {
             let names = Vec::from_iter(dropped).join(", ");
             notes.insert(format!("{label} loses actions that only MinIO has: {names}"));
         }
+    }
+
+    /// MinIO lets every writer tag a new object. The action for that here also changes the tags of existing objects, so
+    /// adding it would let rights grow.
+    fn writes_without_tags(&self, policy: &Value) -> bool {
+        let subject = Subject::User(self.user);
+        let has = |denies, action| {
+            let mut statements = entries(&policy["Statement"])
+                .iter()
+                .map(|json| SourceStatement { json, subject });
+            statements.any(|statement| statement.denies() == denies && statement.has_action(action))
+        };
+        let loses =
+            |action, tagging| has(false, action) && !has(false, tagging) || has(true, tagging) && !has(true, action);
+        loses("PutObject", "PutObjectTagging") || has(false, "PutObject") && loses("GetObject", "GetObjectTagging")
     }
 
     /// Statements that differ only in their resources become one, because the length of a policy is limited.

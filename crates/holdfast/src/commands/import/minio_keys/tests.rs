@@ -313,3 +313,37 @@ fn keys_are_kept_out_of_other_buckets_or_disabled() {
     overlong.close_buckets(&Vec::from_iter(many.iter().map(String::as_str)));
     assert!(overlong.keys.iter().all(|key| key.disabled));
 }
+
+#[test]
+fn an_unknown_expiry_is_named() {
+    let mut files = export_files();
+    files["svcaccts"]["of-ann"]
+        .as_object_mut()
+        .unwrap()
+        .remove("expiration");
+    let export = IamExport::unpack(archive(&files)).unwrap();
+    let notes = KeyPlan::of(&export, None, jiff::Timestamp::UNIX_EPOCH).notes;
+    let named = notes
+        .iter()
+        .filter_map(|note| Some(note.split_once(" never expires")?.0));
+    assert_eq!(Vec::from_iter(named), ["the key of-ann"]);
+}
+
+#[test]
+fn a_writer_that_loses_its_tags_is_named() {
+    for (allowed, denied, is_named) in [
+        ("PutObject", "DeleteObject", true),
+        ("Put*", "DeleteObject", true),
+        ("*", "PutObjectTagging", true),
+        ("*", "Put*", false),
+        ("GetObject", "DeleteObject", false),
+    ] {
+        let actions = [("Allow", "GetObject"), ("Allow", allowed), ("Deny", denied)];
+        let (.., notes) = translated(&actions.map(|(effect, action)| statement(effect, &format!("s3:{action}"), "*")));
+        assert_eq!(
+            notes.iter().any(|note| note.contains("puts with tags")),
+            is_named,
+            "{allowed} without {denied}"
+        );
+    }
+}

@@ -22,7 +22,13 @@ const SWITCHES: [&str; 4] = [
 impl BucketImport {
     /// `is_restricted`: the source's public access block may keep a public policy from having effect.
     pub(super) fn add_policy(&mut self, text: &str, is_restricted: bool, is_minio: bool) {
-        let narrowed = narrow_bucket_policy(text, is_minio);
+        let Some(text) = self.with_name_here(text) else {
+            return self.omit(
+                "policy",
+                "its policy names buckets by a pattern, which may not cover the new name",
+            );
+        };
+        let narrowed = narrow_bucket_policy(&text, is_minio);
         if narrowed.inexpressible_deny {
             let why = narrowed.notes.join("; ");
             return self.omit(
@@ -47,6 +53,25 @@ impl BucketImport {
             self.notes.push("its policy makes it public".to_owned());
         }
         self.policy = Some(text);
+    }
+
+    /// The policy with the bucket's new name in its resources. `None`: a resource does not name the bucket exactly.
+    fn with_name_here(&self, policy: &str) -> Option<String> {
+        const ARN: &str = "\"arn:aws:s3:::";
+        if self.bucket == self.source_bucket {
+            return Some(policy.to_owned());
+        }
+        // Printing the JSON anew removes the escapes that could hide a name.
+        let policy = serde_json::from_str::<serde_json::Value>(policy).ok()?.to_string();
+        let mut pieces = policy.split(ARN);
+        let mut renamed = pieces.next()?.to_owned();
+        for piece in pieces {
+            let rest = piece
+                .strip_prefix(&self.source_bucket)
+                .filter(|rest| rest.starts_with(['/', '"']))?;
+            renamed.extend([ARN, &self.bucket, rest]);
+        }
+        Some(renamed)
     }
 
     /// Garage names no owner, but lists the key that asks. MinIO leaves the ids empty.
@@ -112,6 +137,7 @@ mod tests {
     fn plan() -> BucketImport {
         BucketImport {
             bucket: "photos".to_owned(),
+            source_bucket: "photos".to_owned(),
             ..BucketImport::default()
         }
     }
@@ -146,6 +172,27 @@ mod tests {
             plan.add_policy(policy, is_restricted, true);
             assert_eq!(plan.policy.is_none(), is_restricted);
             assert_eq!(plan.words().contains(&"policy"), is_restricted);
+        }
+    }
+
+    #[test]
+    fn a_deny_follows_a_renamed_bucket_or_stops_the_import() {
+        for (resource, is_kept) in [(r"My_Bucket\/secret/*", true), ("My_*/secret/*", false)] {
+            let mut plan = BucketImport {
+                source_bucket: "My_Bucket".to_owned(),
+                ..plan()
+            };
+            let deny = r#""Effect": "Deny", "Principal": "*", "Action": "s3:GetObject""#;
+            plan.add_policy(
+                &format!(r#"{{"Statement": [{{{deny}, "Resource": "arn:aws:s3:::{resource}"}}]}}"#),
+                false,
+                true,
+            );
+            assert_eq!(plan.words().is_empty(), is_kept);
+            assert_eq!(
+                plan.policy.is_some_and(|policy| policy.contains(":::photos/secret/*")),
+                is_kept
+            );
         }
     }
 }

@@ -8,16 +8,18 @@ use holdfast_client::s3::{Method, S3Client, S3Request};
 use holdfast_client::types::buckets::{NewBucketPolicy, NewConfiguration, OwnershipChange};
 use holdfast_client::types::imports::{ChangeImport, StartImport};
 use holdfast_client::types::versions::VersioningUpdate;
+use holdfast_s3::configuration::compatibility::COMPATIBILITY;
 
 use super::BucketImport;
 use crate::failure::Failure;
+use crate::terminal::print::note;
 
 impl BucketImport {
     pub async fn start(&self, remote: &str, rest: &RestClient, s3: Option<&S3Client>) -> Result<(), Failure> {
         let bucket = &self.bucket;
         let start = StartImport {
             remote: remote.to_owned(),
-            source_bucket: None,
+            source_bucket: Some(self.source_bucket.clone()),
             paused: true,
         };
         rest.start_import(bucket, &start).await?;
@@ -37,8 +39,23 @@ impl BucketImport {
         }
         for (kind, document) in &self.configurations {
             let configuration = document.as_str().into();
-            rest.set_configuration(&self.bucket, kind, &NewConfiguration { configuration })
-                .await?;
+            match rest
+                .set_configuration(&self.bucket, kind, &NewConfiguration { configuration })
+                .await
+            {
+                // Nodes of an earlier release lack this kind, and can import all the same.
+                Err(error)
+                    if *kind == COMPATIBILITY.name
+                        && (error.has_code("bad_request") || error.has_code("needs_upgrade")) =>
+                {
+                    note(format_args!(
+                        "warning: unlike the source, hf://{0} takes /a and a for two keys. Upgrade all nodes, and run \
+                         `holdfast bucket set {0} --drop-leading-slashes on`",
+                        self.bucket
+                    ));
+                }
+                answer => drop(answer?),
+            }
         }
         if self.default_retention.is_some() {
             let update = VersioningUpdate {

@@ -5,6 +5,7 @@
 
 mod access;
 mod apply;
+mod behaviour;
 mod read;
 mod rules;
 
@@ -46,10 +47,13 @@ pub enum BucketAction {
 #[derive(Default, Debug)]
 pub struct BucketImport {
     pub bucket: String,
+    /// It differs from `bucket` only with `--as`.
+    pub source_bucket: String,
     pub action: BucketAction,
     pub usage: Option<BucketUsage>,
     pub versioning: VersioningState,
     pub has_object_lock: bool,
+    pub has_archived: bool,
     pub omissions: Vec<Omission>,
     pub notes: Vec<String>,
     default_retention: Option<DefaultRetentionJson>,

@@ -26,20 +26,21 @@ pub struct Planner<'a> {
     /// The id of the remote's access key.
     pub key_id: &'a str,
     pub is_minio: bool,
+    pub admin: &'a MinioAdmin,
     /// `None`: the store is not MinIO, or its admin API does not answer.
-    pub minio: Option<&'a MinioAdmin>,
     pub usage: Option<&'a StoreUsage>,
     pub cluster: &'a ClusterInventory,
 }
 
 impl Planner<'_> {
-    pub async fn plan(&self, bucket: &str) -> Result<BucketImport, Failure> {
+    pub async fn plan(&self, bucket: &str, name_here: &str) -> Result<BucketImport, Failure> {
         let mut plan = BucketImport {
-            bucket: bucket.to_owned(),
+            bucket: name_here.to_owned(),
+            source_bucket: bucket.to_owned(),
             usage: self.usage.and_then(|usage| usage.of(bucket)),
             ..BucketImport::default()
         };
-        match action_for(bucket, &self.source.name, self.cluster) {
+        match action_for(name_here, &self.source.name, bucket, self.cluster) {
             Ok(action) => plan.action = action,
             Err(why) => {
                 plan.action = BucketAction::Skip;
@@ -52,13 +53,14 @@ impl Planner<'_> {
             self.read_access(&mut plan).await;
             self.read_quota(&mut plan).await;
             self.read_unsupported(&mut plan).await;
+            self.probe_keys(&mut plan).await;
         }
         Ok(plan)
     }
 
     /// No import can start without these two, so they cannot be left out.
     async fn read_versioning(&self, plan: &mut BucketImport) -> Result<(), Failure> {
-        let bucket = plan.bucket.clone();
+        let bucket = plan.source_bucket.clone();
         let read = async |name, root| {
             let document = self.source.configuration(&bucket, name, root).await;
             document.map_err(|error| self.source.failure(&format!("the {name} of bucket {bucket}"), &error))
@@ -73,7 +75,7 @@ impl Planner<'_> {
     }
 
     async fn read(&self, plan: &mut BucketImport, name: &'static str, root: &str) -> Option<Element> {
-        let document = self.source.configuration(&plan.bucket, name, root).await;
+        let document = self.source.configuration(&plan.source_bucket, name, root).await;
         plan.unless_unreadable(name, document)
     }
 
@@ -85,6 +87,8 @@ impl Planner<'_> {
             let document = self.read(plan, kind.name, kind.root).await;
             if let Some(document) = document.filter(|document| !document.children.iter().all(Element::is_empty)) {
                 plan.configure(kind, document);
+            } else if kind.name == CORS.name {
+                self.probe_cors(plan).await;
             }
         }
         if let Some(document) = self.read(plan, LIFECYCLE.name, LIFECYCLE.root).await {
@@ -105,21 +109,23 @@ impl Planner<'_> {
         let name = "publicAccessBlock";
         let block = self
             .source
-            .configuration(&plan.bucket, name, "PublicAccessBlockConfiguration")
+            .configuration(&plan.source_bucket, name, "PublicAccessBlockConfiguration")
             .await;
         let mut is_restricted = block.is_err();
         if let Some(block) = plan.unless_unreadable(name, block) {
             is_restricted = plan.add_public_access_block(&block, self.cluster.has_s3_client);
         }
-        let policy = self.source.subresource(&plan.bucket, "policy").await;
+        let policy = self.source.subresource(&plan.source_bucket, "policy").await;
         if let Some(policy) = plan.unless_unreadable("policy", policy) {
             plan.add_policy(&String::from_utf8_lossy(&policy), is_restricted, self.is_minio);
         }
     }
 
     async fn read_quota(&self, plan: &mut BucketImport) {
-        let Some(minio) = self.minio else { return };
-        let quota = minio.quota_bytes(&plan.bucket).await;
+        if self.usage.is_none() {
+            return;
+        }
+        let quota = self.admin.quota_bytes(&plan.source_bucket).await;
         if let Some(bytes) = plan.unless_unreadable(QUOTA.name, quota) {
             plan.add_quota(bytes);
         }
@@ -133,7 +139,7 @@ impl Planner<'_> {
         {
             plan.omit(
                 "replication",
-                "its replication rules: Holdfast does not replicate to other stores",
+                "its replication rules: after the import, set them with `holdfast bucket set --replicate-to`",
             );
         }
         if self.read(plan, "logging", "BucketLoggingStatus").await.is_some() {
@@ -144,7 +150,7 @@ impl Planner<'_> {
         }
         let uploads = self
             .source
-            .configuration(&plan.bucket, "uploads", "ListMultipartUploadsResult");
+            .configuration(&plan.source_bucket, "uploads", "ListMultipartUploadsResult");
         match uploads.await {
             Ok(Some(list)) if list.child("Upload").is_some() => {
                 let note = "it has open multipart uploads, which are imported only if they are completed there";
@@ -159,22 +165,29 @@ impl Planner<'_> {
 }
 
 /// What to do with a bucket of the source, or why it cannot be imported.
-fn action_for(bucket: &str, remote: &str, cluster: &ClusterInventory) -> Result<BucketAction, String> {
+fn action_for(
+    bucket: &str,
+    remote: &str,
+    source_bucket: &str,
+    cluster: &ClusterInventory,
+) -> Result<BucketAction, String> {
     if check_bucket_name(bucket).is_err() {
-        return Err("a name here has 3 to 63 lower-case letters, digits, dots and hyphens".to_owned());
+        return Err(format!(
+            "a name here has 3 to 63 lower-case letters, digits, dots and hyphens; import it with `--bucket {bucket} --as NEW`"
+        ));
     }
     match cluster.imports.iter().find(|import| import.bucket == bucket) {
         Some(import) if import.stage == ImportStage::Finished => Ok(BucketAction::Finished),
         // The node failed after it had created the bucket.
         Some(import) if import.remote.is_empty() => Ok(BucketAction::Start),
-        Some(import) if import.remote != remote || import.source_bucket != bucket => Err(format!(
+        Some(import) if import.remote != remote || import.source_bucket != source_bucket => Err(format!(
             "hf://{bucket} is being imported from {}:{}",
             import.remote, import.source_bucket
         )),
         Some(import) if has_begun(import) => Ok(BucketAction::Continue),
         None if cluster.buckets.contains(bucket) => Err(format!(
-            "hf://{bucket} exists already, and an import needs a new bucket; delete it with `holdfast rb`, or fill it \
-             with `holdfast sync {remote}:{bucket} hf://{bucket}`"
+            "hf://{bucket} exists already, and an import needs a new bucket; delete it with `holdfast rb`, choose \
+             another name with --as, or fill it with `holdfast sync {remote}:{source_bucket} hf://{bucket}`"
         )),
         _ => Ok(BucketAction::Start),
     }
@@ -301,7 +314,7 @@ mod tests {
             ("taken", None),
             ("Upper_Case", None),
         ] {
-            assert_eq!(action_for(bucket, "old", &cluster).ok(), action, "{bucket}");
+            assert_eq!(action_for(bucket, "old", bucket, &cluster).ok(), action, "{bucket}");
         }
         let cluster = ClusterInventory {
             buckets: ["copying", "finished", "foreign", "taken"].map(String::from).into(),

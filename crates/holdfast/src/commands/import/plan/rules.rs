@@ -39,6 +39,9 @@ impl BucketImport {
                     format!("{name}: it would expire only the current version"),
                 );
             }
+            if add_least_age(&mut rule) {
+                self.notes.push(format!("{name} gets NoncurrentDays 1, because a rule here needs an age; surplus versions go that much later"));
+            }
             let is_action = |part: &Element| !["ID", "Status", "Filter", "Prefix"].contains(&part.name.as_str());
             if !rule.children.iter().any(is_action) {
                 continue;
@@ -101,6 +104,27 @@ fn take_all_versions_flag(rule: &mut Element) -> bool {
     flags.iter().any(|flag| flag.text.trim() != "false")
 }
 
+/// MinIO can limit the number of old versions whatever their age. Gives such a rule the least age that S3 allows, and
+/// returns whether it did.
+fn add_least_age(rule: &mut Element) -> bool {
+    const AGE: &str = "NoncurrentDays";
+    let has = |part: &Element, name| part.child_text(name).is_some_and(|number| number.trim() != "0");
+    let mut expirations = rule
+        .children
+        .iter_mut()
+        .filter(|part| part.name == "NoncurrentVersionExpiration");
+    let Some(part) = expirations.find(|part| has(part, "NewerNoncurrentVersions") && !has(part, AGE)) else {
+        return false;
+    };
+    part.children.retain(|child| child.name != AGE);
+    part.children.push(Element {
+        name: AGE.to_owned(),
+        text: "1".to_owned(),
+        children: Vec::new(),
+    });
+    true
+}
+
 fn is_known_event(event: &Element) -> bool {
     EventName::matching(&event.text).is_ok()
 }
@@ -143,7 +167,7 @@ mod tests {
             "<Transition><Days>1</Days><StorageClass>COLD</StorageClass></Transition>",
             "<Expiration><Days>3</Days><ExpiredObjectAllVersions>true</ExpiredObjectAllVersions></Expiration>",
             "<DelMarkerExpiration><Days>2</Days></DelMarkerExpiration>",
-            "<NoncurrentVersionExpiration><NewerNoncurrentVersions>2</NewerNoncurrentVersions></NoncurrentVersionExpiration>",
+            "<NoncurrentVersionExpiration><NewerNoncurrentVersions>0</NewerNoncurrentVersions></NoncurrentVersionExpiration>",
             "<Expiration><Days>9</Days><ExpiredObjectAllVersions>false</ExpiredObjectAllVersions></Expiration>",
         ]);
         assert_eq!(plan.words(), ["transitions", ALL_VERSIONS, MARKED_KEYS, "lifecycle"]);
@@ -177,5 +201,23 @@ mod tests {
         assert_eq!(with.words(), ["unsupported-events"]);
         assert!(with.configurations[0].1.contains("ObjectCreated") && !with.configurations[0].1.contains("Accessed"));
         assert!(!plan_with("HOOK", &rule.repeat(2)).words().contains(&"notification"));
+    }
+
+    #[test]
+    fn a_limit_on_the_number_of_versions_gets_the_least_age() {
+        for (age, days) in [
+            ("", 1),
+            ("<NoncurrentDays>0</NoncurrentDays>", 1),
+            ("<NoncurrentDays>7</NoncurrentDays>", 7),
+        ] {
+            let (action, newer) = ("NoncurrentVersionExpiration", "NewerNoncurrentVersions");
+            let plan = lifecycle(&[&format!("<{action}>{age}<{newer}>3</{newer}></{action}>")]);
+            let kept = LIFECYCLE.json_of(&plan.configurations[0].1).expect("valid");
+            assert_eq!(
+                kept["Rules"][0][action],
+                serde_json::json!({ newer: 3, "NoncurrentDays": days })
+            );
+            assert_eq!((plan.omissions.len(), plan.notes.len()), (0, usize::from(days == 1)));
+        }
     }
 }
