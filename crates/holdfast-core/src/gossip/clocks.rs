@@ -4,10 +4,14 @@
 //!
 //! A slow datagram makes its sender's clock look behind, never ahead. So the highest of several
 //! readings counts.
+//!
+//! The disks of a machine share its clock. So where members are disks, each host counts once, or one large machine could
+//! outvote two small ones. With fewer than three hosts the members count, so that writes go on; jobs do not (rule J2).
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
+use crate::layout::Layout;
 use crate::types::ids::NodeId;
 use crate::types::time::Now;
 
@@ -33,6 +37,8 @@ const CLOCKS_MIN: usize = 3;
 #[derive(Debug, Default)]
 pub(crate) struct Clocks {
     readings: BTreeMap<NodeId, Reading>,
+    /// The members of each other host. Empty unless members are disks.
+    other_hosts: Vec<Vec<NodeId>>,
     /// How far this node's clock is ahead of the median, when last judged. `None`: it is right.
     off_ms: Option<i64>,
     /// This node's wall clock minus its monotonic clock, when last judged.
@@ -49,6 +55,29 @@ struct Reading {
 }
 
 impl Clocks {
+    pub(super) fn set_hosts(&mut self, me: NodeId, layout: &Layout) {
+        let mut hosts: BTreeMap<&str, Vec<NodeId>> = BTreeMap::new();
+        for member in layout.members().iter().filter(|_| layout.settings().members_are_disks) {
+            hosts.entry(&member.host).or_default().push(member.id);
+        }
+        self.other_hosts = hosts.into_values().filter(|members| !members.contains(&me)).collect();
+    }
+
+    /// The offsets of the other clocks that count.
+    fn others_ms(&self, now: Now) -> Vec<i64> {
+        let fresh = |reading: &Reading| reading.is_fresh(now).then_some(reading.offset_ms);
+        let of_host = |members: &Vec<NodeId>| {
+            let mut offsets = Vec::from_iter(members.iter().filter_map(|node| fresh(self.readings.get(node)?)));
+            offsets.sort_unstable();
+            offsets.get(offsets.len() / 2).copied()
+        };
+        let hosts: Vec<i64> = self.other_hosts.iter().filter_map(of_host).collect();
+        if hosts.len() + 1 >= CLOCKS_MIN {
+            return hosts;
+        }
+        self.readings.values().filter_map(fresh).collect()
+    }
+
     pub(super) fn forget(&mut self, node: NodeId) {
         self.readings.remove(&node);
     }
@@ -103,9 +132,9 @@ impl Clocks {
     /// Whether this node's clock agrees with at least one other, and with most of them.
     pub(super) fn is_confirmed(&self, now: Now) -> bool {
         let own = offset_ms(now.wall_ms, now);
-        let fresh = self.readings.values().filter(|reading| reading.is_fresh(now));
-        let (near, far): (Vec<i64>, Vec<i64>) = fresh
-            .map(|reading| reading.offset_ms)
+        let (near, far): (Vec<i64>, Vec<i64>) = self
+            .others_ms(now)
+            .into_iter()
             .partition(|offset_ms| offset_ms.abs_diff(own) <= CLOCK_OFF_MS);
         !near.is_empty() && near.len() + 1 > far.len()
     }
@@ -134,8 +163,8 @@ impl Clocks {
 
     fn ahead_of_median_ms(&self, now: Now) -> Option<i64> {
         let own = offset_ms(now.wall_ms, now);
-        let fresh = self.readings.values().filter(|reading| reading.is_fresh(now));
-        let mut clocks: Vec<i64> = fresh.map(|reading| reading.offset_ms).chain([own]).collect();
+        let mut clocks = self.others_ms(now);
+        clocks.push(own);
         clocks.sort_unstable();
         if clocks.len() < CLOCKS_MIN {
             return None;
@@ -200,6 +229,20 @@ mod tests {
             (&[10_001, 10_001], Some(-10_001)),
         ] {
             assert_eq!(clocks_after_reading(others_ms).0.off_ms(), off_ms, "{others_ms:?}");
+        }
+    }
+
+    #[test]
+    fn a_host_with_many_disks_has_one_clock() {
+        for (others_ms, hosts, off_ms) in [
+            ([90_000, 90_000, 90_000, 90_000, 0], [0..4, 4..5], None),
+            ([0, 0, 0, -90_000, -90_000], [3..4, 4..5], Some(90_000)),
+        ] {
+            let (mut clocks, now) = clocks_after_reading(&others_ms);
+            assert_ne!(clocks.off_ms(), off_ms, "by members, the large host wins");
+            clocks.other_hosts = hosts.map(|members| members.map(NodeId).collect()).into();
+            clocks.judge(now);
+            assert_eq!(clocks.off_ms(), off_ms);
         }
     }
 

@@ -207,6 +207,8 @@ impl Gossip {
             },
         });
         let peers: BTreeMap<NodeId, Peer> = members.filter(|id| *id != me).map(|id| (id, Peer::unheard())).collect();
+        let mut clocks = Clocks::default();
+        clocks.set_hosts(me, &config.layout);
         Ok(Self {
             me,
             planted: config.planted,
@@ -216,7 +218,7 @@ impl Gossip {
             peers,
             facts,
             marks: MaintenanceMarks::read(storage)?,
-            clocks: Clocks::default(),
+            clocks,
             joined: None,
             last_heard_us: 0,
             unreliable_until_us: 0,

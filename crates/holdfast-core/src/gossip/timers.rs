@@ -73,6 +73,7 @@ impl Gossip {
     pub(crate) fn set_members(&mut self, now: Now, layout: &Layout, effects: &mut Vec<Effect>) {
         self.join(now, effects);
         self.facts.change(self.me, |facts| facts.epoch = layout.epoch());
+        self.clocks.set_hosts(self.me, layout);
         let left: Vec<_> = self
             .peers
             .extract_if(.., |node, _| layout.role(*node).is_none())

@@ -6,7 +6,10 @@
 //! beginning. If a node begins one all the same, the next home that does the write covers it (rule
 //! D7), so no read would show it.
 
+use std::collections::BTreeMap;
+
 use holdfast_core::gossip::{CLOCK_OFF_MS, MemberView};
+use holdfast_core::layout::Layout;
 use holdfast_core::types::ids::NodeId;
 
 /// Another home, as the node that begins a write sees it.
@@ -28,6 +31,23 @@ impl HomeClock {
             ahead_ms: view.clock_ahead_ms,
         }
     }
+}
+
+/// The leads of the clocks that count for a node: one for each other host if members are disks and it has heard two such
+/// hosts, and otherwise one for each member.
+#[must_use]
+pub fn counted_leads(me: NodeId, layout: &Layout, views: &[MemberView]) -> Vec<i64> {
+    let host = |node| layout.member(node).map(|member| member.host.as_str());
+    let mut hosts: BTreeMap<_, Vec<i64>> = BTreeMap::new();
+    for view in views.iter().filter(|view| host(view.node) != host(me)) {
+        hosts.entry(host(view.node)).or_default().extend(view.clock_ahead_ms);
+    }
+    hosts.retain(|_, leads| !leads.is_empty());
+    if !layout.settings().members_are_disks || hosts.len() < 2 {
+        return views.iter().filter_map(|view| view.clock_ahead_ms).collect();
+    }
+    hosts.values_mut().for_each(|leads| leads.sort_unstable());
+    hosts.values().map(|leads| leads[leads.len() / 2]).collect()
 }
 
 /// Lead of a node's clock over the median of all clocks. `others` are the leads of the others over

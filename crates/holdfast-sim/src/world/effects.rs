@@ -134,7 +134,7 @@ impl World {
         };
         let homes = monitor.begun(node.actor(), node.layout(), change)?;
         let views = node.members(of.clock.read(self.now_us));
-        let heard: Vec<i64> = views.iter().filter_map(|view| view.clock_ahead_ms).collect();
+        let heard = clocks::counted_leads(of.id, node.layout(), &views);
         let others = views.iter().filter(|view| view.node != of.id && view.node != by);
         let others: Vec<clocks::HomeClock> = others
             .filter(|view| homes.contains(&view.node))
