@@ -25,7 +25,8 @@ pub mod types;
 // Layer: what clients ask, what nodes say to each other, and the bytes of both.
 pub mod wire;
 
-// Layer: what an import copies.
+// Layer: what jobs copy, and what they may destroy.
+pub mod evidence;
 pub mod import;
 pub mod replication;
 

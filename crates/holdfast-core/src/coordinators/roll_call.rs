@@ -95,6 +95,11 @@ impl ReadGap {
         is_heard: impl Fn(NodeId) -> bool,
     ) {
         let mut silent = possible_holders(step, settings, partition);
+        if step.is_planted(Planted::SloppyQuorumIsEvidence)
+            && silent.iter().filter(|node| is_heard(**node)).count() >= settings.r.into()
+        {
+            return;
+        }
         silent.retain(|node| !is_heard(*node));
         if step.is_planted(Planted::SilentStandInIgnored) {
             silent.retain(|node| step.layout().is_home(*node, partition, settings.copies()));

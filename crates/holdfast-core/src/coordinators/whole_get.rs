@@ -181,7 +181,7 @@ impl Operation<CoordinatorLayer> for WholeGetOp {
 
     fn timer(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         if step.now().mono_us >= self.deadline_us {
-            return self.fail(step, timed_out_read(self.settings.r, 0));
+            return self.fail(step, timed_out_read(self.settings.r.min(self.settings.n), 0));
         }
         self.roll.time_out(step);
         self.ask(step)

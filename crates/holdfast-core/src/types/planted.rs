@@ -140,6 +140,8 @@ pub enum Planted {
     RemountTakenForKill,
     /// D6: an expiry takes the tick after the highest one that its job has read.
     ExpiryAboveReadTick,
+    /// J1: R answers count as evidence, even those of one outdated home and an empty stand-in.
+    SloppyQuorumIsEvidence,
     /// D7: the last home's refusal is reported as *nothing changed*, although an earlier home had the write.
     RefusalHidesEarlierAttempt,
     /// D7: a home does not renew the lease of a write that is still in flight.

@@ -491,7 +491,7 @@ impl Operation<CoordinatorLayer> for ListOp {
 
     fn timer(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         if step.now().mono_us >= self.deadline_us {
-            return self.fail(step, timed_out_read(self.list.settings.r, 0));
+            return self.fail(step, timed_out_read(self.needed(step) as u8, 0));
         }
         match self.asked.pop_first() {
             Some((slow, fetches)) => {
