@@ -40,6 +40,13 @@ groups:
         annotations:
           summary: "{{ $labels.member }} has {{ $value | humanizePercentage }} of its disk left"
           do: "enlarge its file system, or delete objects and run `holdfast cluster free-space`"
+      - alert: HoldfastClockJumped
+        expr: max by (job) (holdfast_health_finding{kind="clock_jumped"}) == 1
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "the clock is far from the last stored time, so nothing expires"
+          do: "set the clock; if it is right, run `holdfast cluster accept-clock`"
       - alert: HoldfastClockOff
         expr: max by (job) (holdfast_health_finding{kind="clock_off"}) == 1
         for: 1m

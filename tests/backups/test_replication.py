@@ -331,6 +331,30 @@ def test_a_long_outage_shows_as_lag_until_the_pass_that_replaces_its_queue_has_e
 
 
 @soak
+@pytest.mark.cluster(nodes=1, settings=["unsafe_lifecycle_day_s=2"])
+def test_versions_and_markers_expire_only_after_the_replica_has_them(site, new_site):
+    """Lifecycle removed them during an outage. The replica never got the version, and kept showing the deleted object."""
+    replica, s3 = new_site(), versioned_bucket(site)
+
+    def ids(client):
+        page = client.list_object_versions(Bucket="photos")
+        return {one["VersionId"] for one in page.get("Versions", []) + page.get("DeleteMarkers", [])}
+
+    put(s3, "photos", "deleted")
+    with proxying(replica.store()) as proxy:
+        replicate(site, replica, "photos", url=proxy.url)
+        wait_for(site, is_sent)
+        proxy.go_away()
+        unsent = [s3.delete_object(Bucket="photos", Key="deleted")["VersionId"], put(s3, "photos", "k"), put(s3, "photos", "k")]
+        site.holdfast("bucket", "set", "photos", "--keep-versions", "1d", "--yes")
+        wait_for(site, lambda status: status["lag_ms"] > 20_000)
+        assert ids(s3) >= set(unsent)
+        proxy.recover()
+        wait_for_status(lambda: ids(s3), lambda left: left == {unsent[-1]})
+        assert ids(replica.s3()) >= set(unsent) and keys_of(replica.s3(), "photos") == ["k"]
+
+
+@soak
 @one_node
 def test_a_new_address_of_the_remote_gets_everything(site, new_site):
     first, second, s3 = new_site(), new_site(), versioned_bucket(site)

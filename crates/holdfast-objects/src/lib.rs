@@ -40,6 +40,7 @@ pub mod audit;
 pub mod configurations;
 pub mod records;
 pub mod remotes;
+mod trusted_time;
 
 // Layer: buckets that are filled from another store.
 pub mod imports;

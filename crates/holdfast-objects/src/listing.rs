@@ -2,6 +2,7 @@
 
 use futures_core::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt, stream};
+use holdfast_core::evidence::Confirmed;
 use holdfast_core::types::bucket::{Bucket, BucketSettings};
 use holdfast_core::types::content::SiblingKind;
 use holdfast_core::types::ids::{ActorId, Dot, NodeId, ObjectKey, Tick, UploadId, VersionId};
@@ -231,6 +232,20 @@ pub async fn whole_page_of_versions(
     let current = |key| async move { Ok(client.whole_get(head_of_current(bucket, key)).await?.0) };
     let page = versions_listed_by(bucket, query, send, current).await?;
     Ok((page, silent))
+}
+
+/// Like [`page_of_versions`], for a job that destroys data by what the page shows or lacks (rule J1).
+pub(crate) async fn confirmed_page_of_versions(
+    client: &ClusterClient,
+    bucket: &Bucket,
+    query: VersionQuery<'_>,
+) -> Result<VersionPage, ReadFault> {
+    let settings = bucket.settings.for_evidence();
+    let send = |list| async move {
+        let answer = client.whole_list(List { settings, ..list }).await?;
+        Ok(ListOutcome::clone(&*Confirmed::page(&settings, answer)?))
+    };
+    versions_listed_by(bucket, query, send, |key| client.get(head_of_current(bucket, key))).await
 }
 
 const fn head_of_current(bucket: &Bucket, key: String) -> Get {

@@ -413,6 +413,7 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
         .routes(routes!(cluster::repair::report, cluster::repair::begin))
         .routes(routes!(cluster::lost_objects::list))
         .routes(routes!(cluster::free_space::begin))
+        .routes(routes!(cluster::clock::accept))
         .routes(routes!(cluster::health::live))
         .routes(routes!(cluster::health::ready))
         .routes(routes!(cluster::metrics::read))

@@ -1,12 +1,18 @@
 //! An extension of `HeadObject`: with the header `x-holdfast-check: data`, the answer says
 //! in `x-holdfast-data` whether the object's chunks exist. Size, time and checksum of a lost object still
 //! match its backup, so `holdfast sync` could not tell otherwise that it must replace the object.
+//!
+//! The same header asks for the checks of `holdfast_s3::model::evidence`.
 
 use std::time::Duration;
 
 use holdfast_core::types::content::BodyForm;
+use holdfast_objects::error::OperationError;
 use holdfast_objects::lost_objects::{CheckDepth, LostKey};
 use holdfast_objects::operations::{FoundObject, ObjectRef};
+use holdfast_objects::request_id::write_name;
+use holdfast_s3::encoding::headers;
+use holdfast_s3::model::evidence::{CHECK_ABSENCE, CHECK_HEADER, CHECK_WRITE, WRITE_HEADER};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method};
 
@@ -15,11 +21,23 @@ use http::{HeaderMap, HeaderValue, Method};
 const CHECKED_WITHIN: Duration = Duration::from_secs(10);
 
 pub(super) fn asks_for_data_check(request: &Parts) -> bool {
-    request.method == Method::HEAD
-        && request
-            .headers
-            .get("x-holdfast-check")
-            .is_some_and(|wanted| wanted == "data")
+    asks_for(request, "data")
+}
+
+fn asks_for(request: &Parts, check: &str) -> bool {
+    request.method == Method::HEAD && request.headers.get(CHECK_HEADER).is_some_and(|wanted| wanted == check)
+}
+
+/// Turns a *not found* that cannot be confirmed into a 503, if the client has asked for that.
+pub(super) async fn check_absence(object: ObjectRef<'_>, request: &Parts, error: OperationError) -> OperationError {
+    let is_absent = matches!(
+        error,
+        OperationError::NoSuchKey(_) | OperationError::NoSuchVersion { .. } | OperationError::DeleteMarker { .. }
+    );
+    if is_absent && asks_for(request, CHECK_ABSENCE) {
+        return Box::pin(object.confirm_absence()).await.err().unwrap_or(error);
+    }
+    error
 }
 
 pub(super) async fn add_data_check_headers(
@@ -28,6 +46,9 @@ pub(super) async fn add_data_check_headers(
     request: &Parts,
     response: &mut HeaderMap,
 ) {
+    if asks_for(request, CHECK_WRITE) {
+        headers::set(response, WRITE_HEADER, write_name(found.sibling.request));
+    }
     if !asks_for_data_check(request) {
         return;
     }

@@ -14,9 +14,10 @@ use holdfast_s3::encoding::headers;
 use holdfast_s3::error::{S3Error, S3Result};
 use holdfast_s3::form::FormSuccess;
 use holdfast_s3::model::checksum::Checksum;
+use holdfast_s3::model::evidence::IF_WRITE_HEADER;
 use holdfast_s3::model::tags::Tags;
 use holdfast_s3::model::versions::{DELETE_MARKER_HEADER, VersionName};
-use holdfast_s3::model::write_conditions::WriteConditions;
+use holdfast_s3::model::write_conditions::{EtagList, WriteConditions};
 use holdfast_s3::operation::documents::DeleteList;
 use holdfast_s3::operation::minio::{self, FORCE_DELETE_HEADER};
 use holdfast_s3::operation::objects::{AttributesQuery, CopyChanges, CopyFrom, ReadOptions};
@@ -26,7 +27,7 @@ use holdfast_s3::response::{S3Response, empty};
 use http::{Response, StatusCode};
 
 use super::body::DecodedBody;
-use super::data_check::add_data_check_headers;
+use super::data_check::{add_data_check_headers, check_absence};
 use super::dispatch::Call;
 use super::errors;
 use super::object_details::{with_source_version, with_uploaded_version, with_version};
@@ -37,7 +38,10 @@ impl Call {
         let object = self.object(&opened);
         let found = match options.part_number {
             Some(_) => object.get_with_parts().await?,
-            None => object.get(wanted(options.with_body)).await?,
+            None => match object.get(wanted(options.with_body)).await {
+                Ok(found) => found,
+                Err(error) => return Err(check_absence(object, &self.request.head, error).await.into()),
+            },
         };
         let found = object
             .unlock_if(found, options.with_body || options.with_checksum)
@@ -141,10 +145,15 @@ impl Call {
         Ok(with_version(object.shown_name(version), empty(status)))
     }
 
-    pub(super) async fn delete_object(&self, conditions: WriteConditions) -> S3Result<S3Response> {
+    pub(super) async fn delete_object(&self, mut conditions: WriteConditions) -> S3Result<S3Response> {
         let opened = self.open(self.wanted()).await?;
         let object = self.object(&opened);
+        let if_write = self.request.head.headers.get(IF_WRITE_HEADER);
+        if if_write.is_some() {
+            conditions.if_match.get_or_insert(EtagList::Any);
+        }
         let options = WriteOptions {
+            if_write: if_write.map(|name| name.to_str().unwrap_or_default().into()),
             asks_bypass: self.deletion_asks_bypass(object.bucket)?,
             ..self.write_options(object, "DeleteObject", conditions.clone())
         };

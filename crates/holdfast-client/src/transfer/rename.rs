@@ -1,9 +1,10 @@
 //! Moves an object within a cluster. S3 has no rename, so the cluster copies the object, and the source is then deleted.
 //!
-//! **Invariant**: the source is deleted only after this move has written the target, and only while it has the ETag and
-//! the date that were copied. So a write during the move is kept, and of two opposite moves only one deletes its source.
+//! **Invariant**: the source is deleted only after this move has written the target, and only while it is the very write
+//! that was copied (rule J4). So a write during the move is kept, and of two opposite moves only one deletes its source.
 //!
 //! **Weak**: the two steps are not atomic. An interrupted move leaves both objects, and a second attempt completes it.
+//! A store that does not name its writes can only compare ETag and date.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +13,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_s3::encoding::time::parse_http_date;
 use holdfast_s3::limits::BODY_BYTES_MAX;
 use holdfast_s3::model::encryption::{KMS_KEY_HEADER, SSE_HEADER};
+use holdfast_s3::model::evidence::{CHECK_HEADER, CHECK_WRITE, IF_WRITE_HEADER, WRITE_HEADER};
 use holdfast_s3::model::object_headers::WEBSITE_REDIRECT;
 use reqwest::Response;
 
@@ -30,6 +32,8 @@ use crate::uri::HfUri;
 const COPIED_PART_BYTES_MIN: u64 = 256 << 20;
 /// The parts of one object that the cluster copies at a time.
 const PARTS_AT_ONCE: usize = 2;
+/// How many seconds a move waits for the store's clock. The clocks of a cluster's nodes may differ by a minute.
+const CLOCK_POLLS_MAX: u32 = 60;
 const CONDITION_FAILED: &str = "PreconditionFailed";
 
 /// Moves objects, with their metadata, tags and encryption.
@@ -64,8 +68,9 @@ impl ObjectMover {
                 "name another target",
             ));
         }
-        let source = self.s3.send(head(from)?).await?;
+        let source = self.s3.send(head(from)?.header(CHECK_HEADER, CHECK_WRITE)).await?;
         let copy = |condition: Option<_>, headers| ObjectCopy {
+            s3: &self.s3,
             from,
             source: &source,
             to,
@@ -98,9 +103,12 @@ impl ObjectMover {
         }
         let ObjectHead { size, etag } = ObjectHead::of(&source);
         let modified = header(&source, "last-modified").unwrap_or_default();
-        let deletion = S3Request::version(Method::Delete, from)?
+        let mut deletion = S3Request::version(Method::Delete, from)?
             .header("if-match", etag)
             .header("x-amz-if-match-last-modified-time", modified);
+        if let Some(write) = header(&source, WRITE_HEADER) {
+            deletion = deletion.header(IF_WRITE_HEADER, write);
+        }
         match self.s3.send(deletion).await {
             Err(error) if error.has_code(CONDITION_FAILED) => Ok(MoveOutcome::SourceChanged),
             Err(error) if error.kind != ErrorKind::NotFound => {
@@ -135,6 +143,7 @@ impl ObjectMover {
 
 /// One attempt to write the target of a move.
 struct ObjectCopy<'a> {
+    s3: &'a S3Client,
     from: &'a HfUri,
     source: &'a Response,
     to: &'a HfUri,
@@ -144,11 +153,20 @@ struct ObjectCopy<'a> {
 }
 
 impl ObjectCopy<'_> {
-    /// Dates have whole seconds. An opposite move notices this write only if it falls into a later one than the source.
+    /// A store that does not name its writes tells them apart by their second. An opposite move may copy our target back,
+    /// and that must not look like our source. So we write only once the store says that the source's second is over.
     async fn replace(self, progress: &Progress) -> Result<(), Error> {
-        let second = |name| header(self.source, name).and_then(parse_http_date);
-        if second("date") <= second("last-modified") {
+        let second = |answer: &Response, name| header(answer, name).and_then(parse_http_date);
+        let (mut now, mut polls) = (second(self.source, "date"), 0..CLOCK_POLLS_MAX);
+        while header(self.source, WRITE_HEADER).is_none() && now <= second(self.source, "last-modified") {
+            if polls.next().is_none() {
+                return Err(Error::new(
+                    format!("{} has a date that the store's clock has not reached", self.from),
+                    "set that clock, or copy the object and delete it",
+                ));
+            }
             tokio::time::sleep(Duration::from_secs(1)).await;
+            now = second(&self.s3.send(head(self.from)?).await?, "date");
         }
         self.write(progress).await
     }

@@ -305,6 +305,15 @@ pub struct JoinInvitation {
     pub expires: String,
 }
 
+/// The cluster trusts its clock
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct AcceptedClock {
+    pub status: Success,
+    /// The time that it has stored, as in RFC 3339
+    pub time: String,
+}
+
 /// The node has begun to free space
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

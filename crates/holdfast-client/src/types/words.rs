@@ -45,6 +45,7 @@ pub fn finding_kinds() -> Object {
         "refilling",
         "empty_slots",
         "clock_off",
+        "clock_jumped",
         "event_queue_full",
         "maintenance",
         "changing",

@@ -7,14 +7,15 @@
 
 use std::sync::Arc;
 
+use holdfast_core::evidence::Confirmed;
 use holdfast_core::registry::N_DEFAULT;
 use holdfast_core::types::bucket::{
     Bucket, BucketAccess, BucketSettings, BucketState, BucketVersions, Conflict, Versioning,
 };
-use holdfast_core::types::condition::{Unmet, WriteCondition};
+use holdfast_core::types::condition::WriteCondition;
 use holdfast_core::types::ids::{BucketId, VersionId};
 use holdfast_core::types::lock::{LOCK_HEADER, Lock};
-use holdfast_core::wire::request::{GetOutcome, PutValue, WantedBodies, WriteError, WriteFault};
+use holdfast_core::wire::request::{GetOutcome, WantedBodies, WriteError, WriteFault};
 use holdfast_node::clock::unix_ms;
 use holdfast_s3::error::ErrorCode::InvalidBucketState;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
@@ -49,7 +50,7 @@ pub fn deleted_bucket(backend: &Backend, id: BucketId) -> Option<Bucket> {
         }
         _ => return None,
     };
-    (bucket.settings.r, bucket.settings.sloppy) = (bucket.settings.n, false);
+    bucket.settings = bucket.settings.on_all_homes();
     Some(bucket)
 }
 
@@ -174,7 +175,7 @@ impl ObjectRef<'_> {
         };
         if into.settings.versioning != Versioning::Locked {
             for entry in history {
-                if self.is_locked(entry).await? {
+                if self.is_locked(&self.read_version(entry).await?).await? {
                     return refusal("--lock on");
                 }
             }
@@ -210,36 +211,31 @@ impl ObjectRef<'_> {
     async fn remove_unlocked(self, history: &[HistoryEntry]) -> BackendResult<u64> {
         let mut locked = 0;
         for entry in history {
-            let removal = PutValue::Removal {
-                version: entry.version,
-                bypasses_governance: false,
-                by_import: false,
-            };
-            let options = WriteOptions {
-                wait_all: true,
-                ..WriteOptions::default()
-            };
             // Markers above a locked version stay, because the deleted object would otherwise reappear.
             if entry.is_marker && locked > 0 {
                 continue;
             }
             // The round checks the lock, too, but it reads only a majority of the homes, which may lack the orphan.
-            if self.is_locked(entry).await? {
-                locked += 1;
-                continue;
-            }
-            match self.unjudged().write(removal, options).await {
-                Err(OperationError::Write(error)) if error.fault == WriteFault::Unmet(Unmet::Locked) => locked += 1,
-                written => written.map(drop)?,
-            }
+            let read = self.read_version(entry).await?;
+            let stays = self.is_locked(&read).await? || !self.unjudged().remove_confirmed(&read).await?;
+            locked += u64::from(stays && read.record.shown().is_some());
         }
         Ok(locked)
     }
 
-    async fn is_locked(self, entry: &HistoryEntry) -> BackendResult<bool> {
-        let got = self.at(Some(entry.version)).record(None, WantedBodies::None).await?;
-        let value = got.record.visible();
-        Ok(value.is_some_and(|value| value.content.lock().is_active(unix_ms())))
+    async fn read_version(self, entry: &HistoryEntry) -> BackendResult<Confirmed<GetOutcome>> {
+        self.unjudged()
+            .at(Some(entry.version))
+            .read_confirmed(WantedBodies::None)
+            .await
+    }
+
+    async fn is_locked(self, read: &Confirmed<GetOutcome>) -> BackendResult<bool> {
+        let now_ms = self.backend.time_before_jump().await?.unwrap_or_else(unix_ms);
+        Ok(read
+            .record
+            .visible()
+            .is_some_and(|value| value.content.lock().is_active(now_ms)))
     }
 
     async fn source_at(&self, version: VersionId) -> BackendResult<SourceObject<'_>> {
@@ -279,8 +275,8 @@ impl ObjectRef<'_> {
         Ok(keys)
     }
 
-    async fn orphan(self, bodies: WantedBodies) -> BackendResult<GetOutcome> {
-        let got = self.record(None, bodies).await?;
+    async fn orphan(self, bodies: WantedBodies) -> BackendResult<Confirmed<GetOutcome>> {
+        let got = self.unjudged().read_confirmed(bodies).await?;
         if got.record.visible().is_none() {
             return Err(OperationError::NoSuchKey(self.key.to_owned()));
         }
@@ -321,16 +317,16 @@ impl ObjectRef<'_> {
         Ok(self.body_hash(&self.unlock(there).await?).await? == original.body_hash(&source.found).await?)
     }
 
-    async fn delete_seen(self, got: &GetOutcome) -> BackendResult<()> {
+    async fn delete_seen(self, got: &Confirmed<GetOutcome>) -> BackendResult<()> {
+        if self.bucket.settings.versioning.has_versions() {
+            // An ordinary deletion would add a delete marker instead of removing the orphan.
+            return self.unjudged().remove_confirmed(got).await.map(drop);
+        }
         let options = WriteOptions {
             context: Some(got.record.context().clone()),
             wait_all: true,
             ..WriteOptions::default()
         };
-        if self.bucket.settings.versioning.has_versions() {
-            // An ordinary deletion would add a delete marker instead of removing the orphan.
-            return self.unjudged().write(PutValue::Expiry, options).await.map(drop);
-        }
         self.delete(options).await.map(drop)
     }
 }

@@ -345,7 +345,8 @@ impl KeyCopy<'_> {
     }
 
     async fn remove(self, version: VersionId, tick: Tick, outcome: &mut CopyOutcome) -> ImportResult<()> {
-        let record = self.record(version).await?;
+        let read = self.target.at(Some(version)).read_confirmed(WantedBodies::None).await?;
+        let record = &read.record;
         // Another copy may have written the null version again, after the source's listing.
         let Some(sibling) = record
             .shown()
@@ -377,11 +378,7 @@ impl KeyCopy<'_> {
             return Ok(());
         }
         outcome.changes += 1;
-        if version.is_null() {
-            return Ok(self.target.put_copy(version, tick, 0, ImportedValue::Deletion).await?);
-        }
         // If a client has locked the version meanwhile, the next pass reports that.
-        self.target.remove_copy(version).await?;
-        Ok(())
+        Ok(self.target.drop_copy(&read, tick).await?)
     }
 }

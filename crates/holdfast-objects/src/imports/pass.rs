@@ -92,7 +92,7 @@ impl Pass {
         let inspects = verifies || progress.verdict == Some(Verdict::Equal);
         let mut bucket = bucket.clone();
         if verifies {
-            (bucket.settings.r, bucket.settings.sloppy) = (bucket.settings.n, false);
+            bucket.settings = bucket.settings.on_all_homes();
         }
         let context = Arc::new(PassContext {
             backend: Arc::clone(backend),

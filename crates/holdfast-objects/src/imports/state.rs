@@ -7,7 +7,7 @@ use holdfast_core::registry::{SETTING_BYTES_MAX, bucket_setting_name};
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::ids::BucketId;
-use holdfast_core::wire::request::{PutValue, WantedBodies};
+use holdfast_core::wire::request::{GetOutcome, PutValue, WantedBodies};
 use holdfast_node::random::unique_id;
 use holdfast_s3::error::ErrorCode::InvalidRequest;
 use serde::de::DeserializeOwned;
@@ -240,9 +240,13 @@ pub(crate) async fn read_entry<T: DeserializeOwned>(
     let got = RecordRef::new(backend, bucket, key)
         .read(None, WantedBodies::Newest)
         .await?;
+    Ok(entry_in(&got))
+}
+
+pub(crate) fn entry_in<T: DeserializeOwned>(got: &GetOutcome) -> Option<T> {
     let dot = got.record.visible().map(|entry| entry.dot);
     let body = got.bodies.iter().find(|(its, _)| Some(*its) == dot);
-    Ok(body.and_then(|(_, json)| serde_json::from_slice(json).ok()))
+    body.and_then(|(_, json)| serde_json::from_slice(json).ok())
 }
 
 pub(crate) async fn write_entry(

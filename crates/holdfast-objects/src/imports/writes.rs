@@ -1,6 +1,7 @@
 //! The writes of a copy: imported versions, their amendments and their removals. Imports, restores and replicas share
 //! them. None bypasses a lock (rule M7).
 
+use holdfast_core::evidence::Confirmed;
 use holdfast_core::types::amendment::{Amender, Amendment, Change};
 use holdfast_core::types::bucket::{Bucket, Versioning};
 use holdfast_core::types::condition::Unmet;
@@ -8,7 +9,7 @@ use holdfast_core::types::ids::{Tick, VersionId};
 use holdfast_core::types::import::{ImportState, ImportedValue, ImportedVersion};
 use holdfast_core::types::lock::Lock;
 use holdfast_core::types::record::Sibling;
-use holdfast_core::wire::request::{PutValue, StateChange, WantedBodies, WriteError, WriteFault};
+use holdfast_core::wire::request::{GetOutcome, PutValue, StateChange, WantedBodies, WriteError, WriteFault};
 use holdfast_node::clock::unix_ms;
 use holdfast_s3::model::versions::VersionName;
 
@@ -60,7 +61,10 @@ impl RecordRef<'_> {
     /// A copy replaces the null version without a round, so this must succeed first. It fails as [`is_locked`] if a lock
     /// protects that version. An empty object may renew another one, because MinIO rewrites its locked folder objects.
     async fn release_null(self, next: &ImportedValue) -> BackendResult<()> {
-        let got = self.at(Some(VersionId::NULL)).read(None, WantedBodies::None).await?;
+        let got = self
+            .at(Some(VersionId::NULL))
+            .read_confirmed(WantedBodies::None)
+            .await?;
         for own in got.record.siblings() {
             // Amendments pass on to a copy with the same ETag (rule M2), so they must name the retention of that copy.
             let (retention, is_renewed) = match next {
@@ -114,6 +118,15 @@ impl RecordRef<'_> {
             by: Amender::Import,
         };
         self.amend(amendment).await
+    }
+
+    /// Removes an imported version that the source no longer has, unless it is locked (rule J1).
+    pub(super) async fn drop_copy(self, read: &Confirmed<GetOutcome>, tick: Tick) -> BackendResult<()> {
+        let version = read.record.version();
+        if version.is_null() {
+            return self.put_copy(version, tick, 0, ImportedValue::Deletion).await;
+        }
+        self.remove_copy(version).await.map(drop)
     }
 
     /// Removes a version that has an id. Returns false if its lock forbids that.

@@ -148,7 +148,7 @@ impl AttributeMove {
         };
         // We read from all N homes, so that we also find a sibling that only one of them has.
         let settings = &mut Arc::make_mut(&mut bucket).settings;
-        (settings.r, settings.sloppy) = (settings.n, false);
+        *settings = settings.on_all_homes();
         let prefix = format!("{}/", bucket.settings.id);
         match (&pass.stage, pass.keys.pop()) {
             (Stage::Delete, Some(line)) => {
@@ -265,7 +265,7 @@ async fn move_key(object: RecordRef<'_>) -> BackendResult<()> {
         .versioning
         .has_versions()
         .then_some(VersionId::NULL);
-    let got = object.at(null).read(None, WantedBodies::None).await?;
+    let got = object.at(null).read_confirmed(WantedBodies::None).await?;
     for sibling in got
         .record
         .siblings()

@@ -42,7 +42,7 @@ const BATCHES_AT_ONCE: usize = 4;
 const HOURS_OF_DAY: u64 = 24;
 const FAILING_PART: &str = "target";
 
-fn setting_in(registry: &Registry) -> AuditSetting {
+pub(super) fn setting_in(registry: &Registry) -> AuditSetting {
     AuditSetting::parse(registry.setting(AUDIT_SETTING)).unwrap_or_default()
 }
 
@@ -170,6 +170,7 @@ async fn deliver(backend: &Backend, target: &AuditTarget, progress: &mut Deliver
 pub(super) struct AuditExpiry(pub(super) Arc<Backend>);
 
 pub(super) struct ExpiryProgress {
+    keep_days: u32,
     before_ms: u64,
     /// The queue comes first, so that no entry outlives its batch.
     is_in_queue: bool,
@@ -184,6 +185,11 @@ impl AuditExpiry {
 
     async fn expire_page(&self, progress: &mut ExpiryProgress) -> BackendResult<ControlFlow<()>> {
         let backend = &*self.0;
+        // This node's copy of the registry may lack a longer retention that an operator has set since.
+        let confirmed = backend.client.confirmed_setting(AUDIT_SETTING).await?;
+        if AuditSetting::parse(confirmed.as_ref()).unwrap_or_default().keep_days != progress.keep_days {
+            return Ok(ControlFlow::Break(()));
+        }
         let store = hidden_bucket(&backend.client, AUDIT_BUCKET).await?;
         let queue = format!("{QUEUE}/");
         let prefix = if progress.is_in_queue { &queue } else { LOG_PREFIX };
@@ -235,11 +241,12 @@ impl Job for AuditExpiry {
     }
 
     fn clock_ms(&self) -> Option<u64> {
-        super::trusted_clock_ms(&self.0)
+        self.0.trusted_clock_ms()
     }
 
     fn begin(&self, _: &str, keep_days: &u32, at_ms: u64) -> ExpiryProgress {
         ExpiryProgress {
+            keep_days: *keep_days,
             before_ms: at_ms.saturating_sub(u64::from(*keep_days) * self.0.lifecycle_day_ms),
             is_in_queue: true,
             after: String::new(),

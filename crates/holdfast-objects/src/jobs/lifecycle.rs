@@ -4,9 +4,8 @@
 //! `version_walk.rs` puts the versions of a key in order.
 //!
 //! **Invariant**: objects are deleted only by rules that a majority has confirmed within the last
-//! second, and by a time that the other members' clocks have had the chance to contradict.
-//!
-//! **Weak**: a single node cannot tell that its clock is wrong.
+//! second, by a trusted time (rule J2), and once the bucket's target has them (rule J3). The listing only proposes
+//! versions; each is judged again by a confirmed read (rule J1).
 
 use std::collections::VecDeque;
 use std::ops::ControlFlow;
@@ -31,10 +30,11 @@ use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
 use crate::listing::{ListedVersion, UploadPosition, VersionQuery, page_of_uploads, page_of_versions};
 use crate::operations::Successor;
+use crate::replication::unsent::UnsentVersions;
 
 /// How often we check which passes are due. Gossip notices a wrong clock sooner (rule S4).
 const POLL_MS: u64 = 30_000;
-/// A pass with failures is retried this many times a day, so hourly.
+/// A pass with failures, or with versions that wait, is retried this many times a day, so hourly.
 const RETRIES_PER_DAY: u64 = 24;
 /// This many deletions run concurrently, so that they share disk syncs.
 const AT_ONCE: usize = 16;
@@ -85,6 +85,10 @@ pub(super) struct Pass {
     due_uploads: VecDeque<UploadInfo>,
     /// Whether the pass has reached the end of the bucket without a change of the rules.
     is_whole: bool,
+    /// `None`: the bucket is not replicated.
+    unsent: Option<UnsentVersions>,
+    /// Versions that are due, but wait for their replication.
+    waiting: u64,
     expired: u64,
     failure: Option<OperationError>,
 }
@@ -127,9 +131,8 @@ impl Job for Lifecycle {
         Duration::from_millis(POLL_MS.min(self.0.lifecycle_day_ms / 10))
     }
 
-    /// The clock counts only while a majority is up and does not contradict it.
     fn clock_ms(&self) -> Option<u64> {
-        super::trusted_clock_ms(&self.0)
+        self.0.trusted_clock_ms()
     }
 
     fn begin(&self, _: &str, plan: &BucketRules, at_ms: u64) -> Pass {
@@ -144,6 +147,8 @@ impl Job for Lifecycle {
             due_keys: VecDeque::new(),
             due_uploads: VecDeque::new(),
             is_whole: false,
+            unsent: None,
+            waiting: 0,
             expired: 0,
             failure: None,
         }
@@ -157,22 +162,30 @@ impl Job for Lifecycle {
     }
 
     async fn finish(&self, pass: Pass) -> u64 {
-        let Pass { expired, is_whole, .. } = pass;
+        let Pass {
+            expired,
+            waiting,
+            is_whole,
+            ..
+        } = pass;
         let (bucket, seconds) = (&pass.plan.bucket.name, pass.begun.elapsed().as_secs());
         match &pass.failure {
             Some(error) => warn!(
                 bucket,
                 expired, "lifecycle rules will be applied again within an hour: {error}"
             ),
-            None => info!(bucket, expired, seconds, is_whole, "lifecycle rules were applied"),
+            None => info!(
+                bucket,
+                expired, waiting, seconds, is_whole, "lifecycle rules were applied"
+            ),
         }
         let day_ms = self.0.lifecycle_day_ms;
-        let is_done = is_whole && pass.failure.is_none();
+        let is_done = is_whole && waiting == 0 && pass.failure.is_none();
         (pass.at_ms + 1).next_multiple_of(if is_done { day_ms } else { day_ms / RETRIES_PER_DAY })
     }
 }
 
-fn setting_of(bucket: &Bucket) -> String {
+pub(super) fn setting_of(bucket: &Bucket) -> String {
     bucket_setting_name(bucket.settings.id, LIFECYCLE.name)
 }
 
@@ -194,7 +207,7 @@ impl Pass {
     /// Breaks at the end of the bucket, and when the rules have changed.
     async fn advance(&mut self, backend: &Backend) -> BackendResult<ControlFlow<()>> {
         let rules = backend.parsed::<LifecycleRules>(self.plan.document.clone())?;
-        if !self.confirm_rules(backend).await? {
+        if !self.confirm_rules(backend).await? || !self.follow_replication(backend).await? {
             return Ok(ControlFlow::Break(()));
         }
         let has_versions = self.plan.bucket.settings.versioning.has_versions();
@@ -203,10 +216,10 @@ impl Pass {
         } else if let Some(prefix) = rules.prefixes(has_versions).get(self.prefixes_done) {
             self.list_keys(backend, &rules, prefix).await?;
         } else if let Some(upload) = self.due_uploads.pop_front() {
-            let aborted = backend
-                .object(&self.plan.bucket, &upload.key)
-                .abort_upload(upload.id)
-                .await;
+            // One outdated home may show an upload as open that a client has completed.
+            let mut on_majority = Bucket::clone(&self.plan.bucket);
+            on_majority.settings = on_majority.settings.on_majority();
+            let aborted = backend.object(&on_majority, &upload.key).abort_upload(upload.id).await;
             if aborted.is_ok() {
                 let audited = AuditedKey {
                     operation: "AbortMultipartUpload",
@@ -250,6 +263,14 @@ impl Pass {
                 let is_needed = version.is_marker && successor.is_none() && versions.len() < older;
                 let earliest = backend.earliest_expiration(bucket, rules, version, successor);
                 if !is_needed && earliest.is_some_and(|earliest| earliest.at_ms <= self.at_ms) {
+                    let is_unsent = |unsent: &UnsentVersions| {
+                        unsent.holds(version.key, version.modified_ms, version.is_marker, successor.is_none())
+                    };
+                    if self.unsent.as_ref().is_some_and(is_unsent) {
+                        // Newer versions wait too, because removing this version's successor would reset its age.
+                        self.waiting += 1;
+                        break;
+                    }
                     versions.push_back((version.rank, successor));
                 }
             }
@@ -288,7 +309,8 @@ impl Pass {
         let object = backend.object(&self.plan.bucket, &due.key);
         match due.versions.front() {
             Some(&(rank, Some(successor))) => object.expire_noncurrent(rules, (rank, successor), self.at_ms).await,
-            _ => object.expire(rules, self.at_ms).await,
+            Some(&(rank, None)) => object.expire(rules, rank, self.at_ms).await,
+            None => Ok(false),
         }
     }
 
@@ -322,6 +344,21 @@ impl Pass {
         let is_same =
             |row: Arc<Bucket>| row.access.features == bucket.access.features && row.versions == bucket.versions;
         Ok(current.as_ref() == Some(document) && client.bucket(&bucket.name).await?.is_some_and(is_same))
+    }
+
+    /// Reads what the bucket's target lacks, once in a pass. Returns false if the keys that are due were chosen by other
+    /// rules of replication than the present ones.
+    async fn follow_replication(&mut self, backend: &Backend) -> BackendResult<bool> {
+        let bucket = &self.plan.bucket;
+        let document = UnsentVersions::document_of(backend, bucket).await?;
+        if document.as_ref() == self.unsent.as_ref().map(|unsent| &unsent.document) {
+            return Ok(true);
+        }
+        self.unsent = match document {
+            Some(document) => Some(UnsentVersions::read(backend, bucket, document, self.at_ms).await?),
+            None => None,
+        };
+        Ok(self.due_keys.is_empty())
     }
 
     fn note(&mut self, is_removed: BackendResult<bool>) {

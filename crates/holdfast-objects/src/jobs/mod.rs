@@ -17,12 +17,12 @@ mod lifecycle;
 mod lost_objects;
 mod replication;
 mod runner;
+mod timekeeper;
 mod version_walk;
 
 use std::sync::Arc;
 
 use holdfast_core::registry::Registry;
-use holdfast_node::clock::unix_ms;
 use tokio::task::JoinSet;
 use tracing::debug;
 
@@ -59,6 +59,7 @@ impl Jobs {
                 message_life_ms: node.message_life_ms(),
             };
             jobs.spawn(backend, attribute_move);
+            jobs.runners.spawn(timekeeper::keep_time(Arc::clone(backend)));
             jobs.runners.spawn(watch_gateways(Arc::clone(backend)));
         }
         jobs.spawn(backend, EventDelivery::new(backend));
@@ -91,13 +92,6 @@ fn is_mine(backend: &Backend, work: &str) -> bool {
     let view = backend.server.view();
     let up = view.members.iter().filter(|member| member.up).map(|member| member.id);
     up.max_by_key(|node| <[u8; 32]>::from(blake3::hash(format!("{node} {work}").as_bytes()))) == Some(view.node)
-}
-
-/// The time in Unix milliseconds, if a majority is up and agrees with it. Jobs that delete by age need that.
-fn trusted_clock_ms(backend: &Backend) -> Option<u64> {
-    let view = backend.server.view();
-    let up = view.members.iter().filter(|member| member.up).count();
-    (view.clock_off_ms.is_none() && 2 * up > view.members.len()).then(unix_ms)
 }
 
 /// Resolves when this node's copy of the registry satisfies the condition.

@@ -3,16 +3,16 @@
 //! In a bucket with versions (rule V9), an expired object gets a marker, and old versions and last markers are
 //! removed.
 //!
-//! **Invariant**: an expiry deletes or hides only the siblings that it has read and judged (rule D6).
+//! **Invariant**: an expiry deletes or hides only the siblings that it has judged by a confirmed read (rules D6, J1).
 //!
 //! **Weak**: a version is still removed if a client makes it current again between our last read and the removal.
 
-use holdfast_core::types::bucket::{Bucket, Conflict};
-use holdfast_core::types::condition::WriteCondition;
-use holdfast_core::types::ids::{Tick, VersionId};
-use holdfast_core::types::record::{Record, Sibling};
+use holdfast_core::evidence::Confirmed;
+use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::ids::Tick;
+use holdfast_core::types::record::Sibling;
 use holdfast_core::types::version::VersionRank;
-use holdfast_core::wire::request::{PutValue, WantedBodies};
+use holdfast_core::wire::request::{GetOutcome, WantedBodies};
 use holdfast_node::clock::unix_ms;
 use holdfast_s3::configuration::lifecycle::{AgingObject, Expiration, LifecycleRules, Noncurrent};
 use holdfast_s3::configuration::notification::EventName;
@@ -25,8 +25,7 @@ use crate::access::audited::AuditedKey;
 use crate::attributes::Attributes;
 use crate::backend::Backend;
 use crate::error::BackendResult;
-use crate::listing::{ListedVersion, VersionPage, VersionPosition, VersionQuery, page_of_versions};
-use crate::records::WriteOptions;
+use crate::listing::{ListedVersion, VersionPosition, VersionQuery, confirmed_page_of_versions, page_of_versions};
 use crate::records::side_records::has_tag_lines;
 use crate::version_names::{own_name, sibling_name};
 
@@ -127,28 +126,22 @@ impl ObjectRef<'_> {
         (expiration.at_ms <= now_ms && modified_ms + day_ms / HOURS_OF_DAY <= now_ms).then_some(expiration)
     }
 
-    /// Deletes or hides the current version if it has expired by this time. Returns whether it has.
-    pub(crate) async fn expire(self, rules: &LifecycleRules, now_ms: u64) -> BackendResult<bool> {
+    /// Deletes or hides a listed version if it is still current, and has expired by this time. Returns whether it has.
+    pub(crate) async fn expire(self, rules: &LifecycleRules, rank: VersionRank, now_ms: u64) -> BackendResult<bool> {
         let changed = self.changed_tags().await?;
-        let record = self.record(None, WantedBodies::None).await?.record;
+        let read = self.unjudged().read_confirmed(WantedBodies::None).await?;
         let has_expired = |sibling: &Sibling| self.due(rules, (sibling, &changed.of(sibling)), None, now_ms).is_some();
-        let is_kept = |sibling: &Sibling| {
-            self.bucket.conflict == Conflict::Siblings && !sibling.content.is_deletion() && !has_expired(sibling)
-        };
-        let Some((sibling, rank)) = record
-            .shown()
-            .filter(|sibling| has_expired(sibling) && !record.siblings().iter().any(is_kept))
-            .zip(record.rank())
-        else {
+        let expired = read.expired(self.bucket.conflict, has_expired);
+        let Some(sibling) = expired.filter(|_| read.has_rank(rank)) else {
             return Ok(false);
         };
         if sibling.content.is_marker() {
-            return Ok(self.is_only_version(rank).await? && self.remove_expired(&record, sibling).await?);
+            return Ok(self.is_only_version(rank).await? && self.remove_expired(&read, sibling).await?);
         }
         if self.bucket.settings.versioning.has_versions() {
-            return self.hide_expired(rank).await;
+            return self.hide_expired(&read, rank).await;
         }
-        self.remove_expired(&record, sibling).await
+        self.remove_expired(&read, sibling).await
     }
 
     /// Removes a listed version if it is still noncurrent, and has expired by this time. Returns whether it has.
@@ -158,10 +151,10 @@ impl ObjectRef<'_> {
         (rank, successor): (VersionRank, Successor),
         now_ms: u64,
     ) -> BackendResult<bool> {
-        let read = async |version| self.at(Some(version)).record(None, WantedBodies::None).await;
+        let confirm = |version| self.unjudged().at(Some(version)).read_confirmed(WantedBodies::None);
         let changed = self.at(Some(rank.version)).changed_tags().await?;
-        let record = read(rank.version).await?.record;
-        let Some(sibling) = record.shown().filter(|_| record.rank() == Some(rank)) else {
+        let read = confirm(rank.version).await?;
+        let Some(sibling) = read.record.shown().filter(|_| read.has_rank(rank)) else {
             return Ok(false);
         };
         let due = self.due(
@@ -176,27 +169,27 @@ impl ObjectRef<'_> {
         };
         // A client may have removed newer versions since the listing. The current one does not count as kept.
         if newer_kept > 0 {
-            let page = self.newest_versions(self.bucket, newer_kept.saturating_add(1)).await?;
+            let newest = self.newest_versions(newer_kept.saturating_add(1));
+            let page = confirmed_page_of_versions(&self.backend.client, self.bucket, newest).await?;
             let newer = page.versions().filter(|one| one.key == self.key && one.rank > rank);
             if newer.count() as u64 <= newer_kept {
                 return Ok(false);
             }
         }
-        if read(successor.rank.version).await?.record.rank() != Some(successor.rank) {
+        if !confirm(successor.rank.version).await?.has_rank(successor.rank) {
             return Ok(false);
         }
-        self.remove_expired(&record, sibling).await
+        self.remove_expired(&read, sibling).await
     }
 
-    /// A page that begins with the versions of this key. Longer keys may follow them.
-    async fn newest_versions(self, bucket: &Bucket, count: u64) -> BackendResult<VersionPage> {
-        let query = VersionQuery {
+    /// Asks for a page that begins with the versions of this key. Longer keys may follow them.
+    fn newest_versions(&self, count: u64) -> VersionQuery<'_> {
+        VersionQuery {
             prefix: self.key,
             delimiter: "",
             after: VersionPosition::default(),
             count_max: u32::try_from(count).unwrap_or(PAGE_ENTRIES_MAX),
-        };
-        Ok(page_of_versions(&self.backend.client, bucket, query).await?)
+        }
     }
 
     /// Whether no node has another version of the key. A version that only one home or a stand-in has would
@@ -214,19 +207,16 @@ impl ObjectRef<'_> {
             return Ok(false);
         }
         let mut on_all_homes = self.bucket.clone();
-        (on_all_homes.settings.r, on_all_homes.settings.sloppy) = (self.bucket.settings.n, false);
-        let page = self.newest_versions(&on_all_homes, 2).await?;
+        on_all_homes.settings = self.bucket.settings.on_all_homes();
+        let page = page_of_versions(&self.backend.client, &on_all_homes, self.newest_versions(2)).await?;
         let ranks = page.versions().filter(|one| one.key == self.key).map(|one| one.rank);
         Ok(ranks.eq([marker]))
     }
 
-    /// Puts a marker right above the version that was read, so a put that came meanwhile stays current.
-    async fn hide_expired(self, above: VersionRank) -> BackendResult<bool> {
+    async fn hide_expired(self, read: &Confirmed<GetOutcome>, above: VersionRank) -> BackendResult<bool> {
         self.announce_expiry(EventName::EXPIRE_MARK, above.dot.tick, &own_name(above.marker_id()))
             .await?;
-        let date_ms = unix_ms();
-        let marker = PutValue::ExpiryMarker { above, date_ms };
-        let is_written = self.unjudged().write_if_met(marker, WriteOptions::default()).await?;
+        let is_written = self.unjudged().hide_confirmed(read, unix_ms()).await?;
         if is_written {
             self.log_expiry(Some(&own_name(above.marker_id())), "S3.CREATE.DELETEMARKER");
         }
@@ -246,50 +236,19 @@ impl ObjectRef<'_> {
         self.events().announce(name, Tick(read.0 + 1), version, None).await
     }
 
-    async fn remove_expired(self, record: &Record, sibling: &Sibling) -> BackendResult<bool> {
+    async fn remove_expired(self, read: &Confirmed<GetOutcome>, sibling: &Sibling) -> BackendResult<bool> {
         let (version, has_versions) = (
-            &sibling_name(record.version(), sibling),
+            &sibling_name(read.record.version(), sibling),
             self.bucket.settings.versioning.has_versions(),
         );
-        let (value, options) = self.removal_of(record, sibling);
-        self.announce_expiry(EventName::EXPIRE, record.tick_max(), version)
+        self.announce_expiry(EventName::EXPIRE, read.record.tick_max(), version)
             .await?;
-        let is_written = self.unjudged().write_if_met(value, options).await?;
+        let is_written = self.unjudged().remove_confirmed(read).await?;
         if is_written {
             let version = has_versions.then_some(version);
             self.named(version).log_expiry(version, "S3.EXPIRE.OBJECT");
         }
         self.unjudged().tidy_side_records().await;
         Ok(is_written)
-    }
-
-    /// A write that removes what was read and nothing else. An id names one version for ever, but a put may replace
-    /// the null version.
-    fn removal_of(self, record: &Record, sibling: &Sibling) -> (PutValue, WriteOptions) {
-        let (settings, mut options) = (self.bucket.settings, WriteOptions::default());
-        let removal = PutValue::Removal {
-            version: record.version(),
-            bypasses_governance: false,
-            by_import: false,
-        };
-        if record.version() != VersionId::NULL {
-            return (removal, options);
-        }
-        if !settings.strict {
-            options.context = Some(record.context().clone());
-            return (PutValue::Expiry, options);
-        }
-        // In a strict bucket a write is a Paxos round, which replaces all siblings, so it needs a condition instead
-        // of a context.
-        options.condition = Some(Box::new(if sibling.content.is_marker() {
-            WriteCondition::absent()
-        } else {
-            WriteCondition {
-                modified_s: Some(sibling.modified_ms() / 1_000),
-                ..WriteCondition::matching(sibling.content.etag.clone())
-            }
-        }));
-        let has_versions = settings.versioning.has_versions();
-        (if has_versions { removal } else { PutValue::Expiry }, options)
     }
 }

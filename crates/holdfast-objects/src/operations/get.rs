@@ -12,6 +12,7 @@ use holdfast_core::types::sealed::plain_bytes;
 use holdfast_core::wire::format::rows::decode_manifest;
 use holdfast_core::wire::request::{GetOutcome, ReadFault, WantedBodies};
 use holdfast_node::cluster::BodyReader;
+use holdfast_s3::error::ErrorCode::ServiceUnavailable;
 use holdfast_s3::model::versions::VersionName;
 
 use super::{ObjectRef, ResponseBody};
@@ -72,6 +73,20 @@ impl ObjectRef<'_> {
         let got = self.judged_record(None, bodies, ShownSiblings::Newest).await?;
         let found = got.record.visible().map(|sibling| FoundObject::new(&got, sibling));
         found.ok_or_else(|| self.absence(&got.record))
+    }
+
+    /// Fails unless a confirmed read lacks the object, too (rule J1). Call it only after [`Self::get`] has found none,
+    /// which authorizes the answer.
+    pub async fn confirm_absence(self) -> BackendResult<()> {
+        let read = self.unjudged().read_confirmed(WantedBodies::None).await?;
+        // During an import, the source's answer overrules a copy (rule M6).
+        let is_overruled = |sibling: &Sibling| self.bucket.settings.is_importing() && sibling.dot.is_imported();
+        if read.record.visible().is_none_or(is_overruled) {
+            return Ok(());
+        }
+        Err(ServiceUnavailable
+            .because("The object exists, but not all of its replicas have it yet. Please try again.")
+            .into())
     }
 
     /// Like [`Self::get`], for a request about the parts of the object. During an import, only a copy has those.

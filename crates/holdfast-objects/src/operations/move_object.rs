@@ -1,17 +1,14 @@
 //! Moves an object to another key or bucket: a faithful copy, and then a conditional deletion of the source.
 //!
-//! **Invariants**: the source is deleted only after its copy is durable, and only if it still has the ETag, size and
-//! time of what was copied. Without `replaces`, a Paxos round decides that the target is free (rule C4).
+//! **Invariants**: the source is deleted only after its copy is durable, and only if it is still the very write that
+//! was copied (rule J4). Without `replaces`, a Paxos round decides that the target is free (rule C4).
 //!
 //! **Weak**: a move is not atomic, so a failure can leave both objects. If the client disconnects while an object of
 //! several parts is copied, the copy's upload stays open.
 
-use std::time::Duration;
-
 use holdfast_core::types::bucket::Conflict;
 use holdfast_core::types::condition::Unmet;
 use holdfast_core::wire::request::{WantedBodies, WriteError, WriteFault};
-use holdfast_node::clock::unix_ms;
 use holdfast_s3::error::ErrorCode::InvalidRequest;
 use holdfast_s3::model::tags::Tags;
 use holdfast_s3::model::write_conditions::{EtagList, WriteConditions};
@@ -23,6 +20,7 @@ use crate::access::{Caller, WantedAction};
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
 use crate::records::WriteOptions;
+use crate::request_id::write_name;
 
 /// One object to move. The front end has validated the keys.
 #[derive(Clone, Copy, Debug)]
@@ -60,9 +58,7 @@ impl Backend {
         let content = &source.found.sibling.content;
         let unchanged = WriteConditions {
             if_match: Some(EtagList::OneOf(vec![content.etag.clone()])),
-            size: Some(content.size),
-            modified_s: Some(source.found.modified_ms() / 1000),
-            if_none_match: None,
+            ..WriteConditions::default()
         };
         let deletion = WantedAction::delete(wanted.key).with_conditions(&unchanged);
         let from_bucket = self.bucket(caller, wanted.bucket, deletion).await?;
@@ -78,11 +74,6 @@ impl Backend {
         if !wanted.replaces && target.has_value().await? {
             return Err(MoveError::TargetExists);
         }
-        // An opposite move may be about to delete the target. Its condition has whole seconds, so it notices our write
-        // only if that falls into a later second than the source.
-        if wanted.replaces && unchanged.modified_s >= Some(unix_ms() / 1000) {
-            tokio::time::sleep(Duration::from_secs(1)).await;
-        }
         self.fairness.costly.pace_write(caller.tenant()).await;
         let options = target.conditional_options(caller, "CopyObject", free.clone());
         match Box::pin(target.copy_faithfully(caller, put, &source, tags, options)).await {
@@ -90,7 +81,10 @@ impl Backend {
             copied => copied?,
         };
         let moved = self.object(&from_bucket, wanted.key).by(caller);
-        let options = moved.conditional_options(caller, "DeleteObject", unchanged);
+        let options = WriteOptions {
+            if_write: Some(write_name(source.found.sibling.request).into()),
+            ..moved.conditional_options(caller, "DeleteObject", unchanged)
+        };
         let Err(error) = moved.delete(options).await else {
             return Ok(());
         };
@@ -149,5 +143,62 @@ const fn unmet(error: &OperationError) -> Option<Unmet> {
         OperationError::PreconditionFailed => Some(Unmet::OtherObject),
         OperationError::NoSuchKey(_) => Some(Unmet::NoObject),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use holdfast_core::types::bucket::Versioning;
+    use holdfast_core::types::condition::WriteCondition;
+    use holdfast_core::types::content::StoredBody;
+    use holdfast_core::wire::request::PutValue;
+    use holdfast_node::cluster::CreateBucket;
+
+    use super::*;
+    use crate::backend::BackendConfig;
+    use crate::server::MemoryNode;
+
+    /// ETag and second did not tell the source from the copy that an opposite move had put in its place.
+    #[tokio::test]
+    async fn a_move_deletes_only_the_write_that_it_has_copied() {
+        let backend = Backend::new(MemoryNode::start("key", "secret"), &BackendConfig::default());
+        let kinds = [
+            Versioning::Off,
+            Versioning::Enabled,
+            Versioning::Suspended,
+            Versioning::Locked,
+        ];
+        for (versioning, strict) in kinds.into_iter().flat_map(|kind| [(kind, false), (kind, true)]) {
+            let new = CreateBucket {
+                versioning,
+                strict,
+                ..CreateBucket::default()
+            };
+            let name = format!("b-{}-{strict}", versioning as u8);
+            let bucket = backend.client.create_bucket(&name, new).await.unwrap().bucket;
+            let (object, mut deletions) = (backend.object(&bucket, "k"), Vec::new());
+            for _ in 0..2 {
+                let value = PutValue::Object {
+                    etag: "same".into(),
+                    headers: Vec::new(),
+                    body: StoredBody::Inline(Bytes::new()),
+                };
+                object.write(value, WriteOptions::default()).await.unwrap();
+                let found = object.get(WantedBodies::None).await.unwrap();
+                deletions.push(WriteOptions {
+                    condition: Some(Box::new(WriteCondition::matching("same".into()))),
+                    if_write: Some(write_name(found.sibling.request).into()),
+                    ..WriteOptions::default()
+                });
+            }
+            let refusal = object.delete(deletions[0].clone()).await.unwrap_err();
+            assert_eq!(unmet(&refusal), Some(Unmet::OtherObject), "{name}");
+            assert_eq!(object.has_value().await, Ok(true), "{name}");
+            for _attempt in 0..2 {
+                object.delete(deletions[1].clone()).await.unwrap();
+                assert_eq!(object.has_value().await, Ok(false), "{name}");
+            }
+        }
     }
 }

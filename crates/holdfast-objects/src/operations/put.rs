@@ -46,6 +46,7 @@ impl ObjectRef<'_> {
         let invocation = invocation.filter(|id| !id.is_empty());
         let derive = |id| request_id::from_invocation(principal, operation, self.bucket.settings.id, self.key, id);
         WriteOptions {
+            if_write: None,
             request: invocation.map_or_else(request_id::random, derive),
             context: None,
             w: None,

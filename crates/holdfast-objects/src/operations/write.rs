@@ -7,9 +7,10 @@ use std::sync::Arc;
 
 use holdfast_core::types::amendment::{Amender, Amendment, Change};
 use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::record::Sibling;
-use holdfast_core::wire::request::{PutOutcome, PutValue, StateChange, WriteError, WriteFault};
+use holdfast_core::wire::request::{PutOutcome, PutValue, StateChange, WantedBodies, WriteError, WriteFault};
 use holdfast_s3::error::ErrorCode::InvalidRequest;
 use holdfast_s3::model::acl::Acl;
 use holdfast_s3::model::object_headers;
@@ -19,6 +20,7 @@ use super::ObjectRef;
 use crate::attributes::Attribute;
 use crate::error::{BackendResult, OperationError};
 use crate::records::WriteOptions;
+use crate::request_id::write_name;
 
 impl ObjectRef<'_> {
     pub(super) async fn write(self, value: PutValue, options: WriteOptions) -> BackendResult<PutOutcome> {
@@ -36,8 +38,11 @@ impl ObjectRef<'_> {
         }
     }
 
-    async fn write_once(self, mut value: PutValue, options: WriteOptions) -> BackendResult<PutOutcome> {
+    async fn write_once(self, mut value: PutValue, mut options: WriteOptions) -> BackendResult<PutOutcome> {
         self.refuse_context(&options)?;
+        if let Some(write) = options.if_write.take() {
+            options.context = Some(Box::pin(self.context_of_write(&write)).await?);
+        }
         // The homes can judge a write only by what they hold (rule M6).
         let record = self.unjudged();
         match &value {
@@ -51,6 +56,25 @@ impl ObjectRef<'_> {
             self.finish_lock(headers).await?;
         }
         record.write(value, options).await
+    }
+
+    /// The context that covers the object if this write has made it, and nothing otherwise. A round refuses to replace
+    /// what its context does not cover. Only the round may refuse, because the request may be a retry (rule C8).
+    async fn context_of_write(self, write: &str) -> BackendResult<Context> {
+        self.unjudged().copy_first().await?;
+        let mut bucket = self.bucket.clone();
+        bucket.settings = bucket.settings.on_majority();
+        let object = ObjectRef {
+            bucket: &bucket,
+            ..self
+        };
+        let record = object.unjudged().read(None, WantedBodies::None).await?.record;
+        let Some(sibling) = record.visible().filter(|sibling| write_name(sibling.request) == write) else {
+            return Ok(Context::new());
+        };
+        let mut context = record.context().clone();
+        context.add(sibling.dot);
+        Ok(context)
     }
 
     /// A context says which siblings a write replaces, and versions are not replaced.

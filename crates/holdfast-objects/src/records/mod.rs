@@ -5,11 +5,12 @@
 //! that do not amend their objects yet. `replication_queue.rs` stands here so that no write can bypass it.
 
 mod body_key;
+mod destruction;
 mod replication_queue;
 pub(crate) mod side_records;
 
 use holdfast_core::types::amendment::Amendment;
-use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::bucket::{Bucket, Versioning};
 use holdfast_core::types::condition::{Unmet, WriteCondition};
 use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::{ObjectKey, RequestId, UploadId, VersionId};
@@ -42,6 +43,8 @@ pub struct WriteOptions {
     pub wait_all: bool,
     /// What must be true of the object that is replaced.
     pub condition: Option<Box<WriteCondition>>,
+    /// The write that must have made that object. It needs a `condition`, which makes this write a round (rule J4).
+    pub if_write: Option<Box<str>>,
     /// The event of a new object.
     pub event: EventName,
     /// The client has asked to bypass governance retention. The removal checks whether it has that right.
@@ -57,6 +60,7 @@ impl Default for WriteOptions {
             w: None,
             wait_all: false,
             condition: None,
+            if_write: None,
             event: EventName::PUT,
             asks_bypass: false,
         }
@@ -89,6 +93,20 @@ pub(crate) fn shown_version(bucket: &Bucket, version: VersionId) -> Option<Versi
 /// Like [`shown_version`], for a name.
 pub(crate) fn is_shown(bucket: &Bucket, name: &VersionName) -> bool {
     bucket.settings.versioning.has_versions() || !name.is_null()
+}
+
+/// Whether the condition of a write has held.
+fn is_met(written: BackendResult<PutOutcome>) -> BackendResult<bool> {
+    match written {
+        Err(
+            OperationError::NoSuchKey(_)
+            | OperationError::Write(WriteError {
+                fault: WriteFault::Unmet(_),
+                ..
+            }),
+        ) => Ok(false),
+        written => written.map(|_| true),
+    }
 }
 
 impl Backend {
@@ -178,7 +196,23 @@ impl<'a> RecordRef<'a> {
         Ok(self.backend.client.whole_get(get).await?)
     }
 
-    pub(crate) async fn write(self, value: PutValue, options: WriteOptions) -> BackendResult<PutOutcome> {
+    /// Writes what a client or a source has asked for. What a job has decided to destroy goes through `destruction.rs`.
+    pub(crate) fn write(
+        self,
+        value: PutValue,
+        options: WriteOptions,
+    ) -> impl Future<Output = BackendResult<PutOutcome>> {
+        debug_assert!(
+            !matches!(value, PutValue::Expiry | PutValue::ExpiryMarker { .. }),
+            "an expiry needs a confirmed read (rule J1)"
+        );
+        self.send(value, options)
+    }
+
+    async fn send(self, value: PutValue, options: WriteOptions) -> BackendResult<PutOutcome> {
+        if self.bucket.settings.versioning == Versioning::Locked {
+            Box::pin(self.refuse_early_unlock(&value)).await?;
+        }
         let operation = match value {
             PutValue::Object { .. } | PutValue::Amendment(_) => SampledOperation::Put,
             _ => SampledOperation::Delete,
@@ -213,16 +247,7 @@ impl<'a> RecordRef<'a> {
 
     /// Returns false if the condition of the write does not hold.
     pub(crate) async fn write_if_met(self, value: PutValue, options: WriteOptions) -> BackendResult<bool> {
-        match self.write(value, options).await {
-            Err(
-                OperationError::NoSuchKey(_)
-                | OperationError::Write(WriteError {
-                    fault: WriteFault::Unmet(_),
-                    ..
-                }),
-            ) => Ok(false),
-            written => written.map(|_| true),
-        }
+        is_met(self.write(value, options).await)
     }
 
     /// Returns false if the sibling is gone.

@@ -266,19 +266,20 @@ impl KeyReader {
         Ok(())
     }
 
-    /// Only a whole read proves that a version is gone here (rule M7).
+    /// Only a confirmed read proves that a version is gone here (rule J1).
     async fn confirmed_surplus(&self, work: &KeyWork, keeps_versions: bool) -> SendResult<KeyState> {
         let mut state = KeyState::default();
         for name in &work.surplus {
             let id = version_id(name);
             // A bucket without versioning would answer with its object for any id.
             let can_exist = id.is_null() || self.bucket.settings.versioning.has_versions();
-            let (record, gap) = self.read(&work.key, keeps_versions.then_some(id)).await?;
-            if !gap.is_empty() {
+            let version = RecordRef::new(&self.backend, &self.bucket, &work.key).at(keeps_versions.then_some(id));
+            let Ok(read) = version.read_confirmed(WantedBodies::None).await else {
                 return Err(SendError::Retry(
                     "it is not pruned, because nodes that may hold it are down".into(),
                 ));
-            }
+            };
+            let record = &read.record;
             let held = if keeps_versions {
                 record.shown()
             } else {

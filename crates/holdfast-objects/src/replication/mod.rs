@@ -28,3 +28,4 @@ pub mod status;
 pub mod target;
 mod to_replica;
 mod to_store;
+pub(crate) mod unsent;

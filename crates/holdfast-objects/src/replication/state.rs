@@ -109,7 +109,7 @@ pub struct PassProgress {
 }
 
 impl ReplicationProgress {
-    fn key(bucket: BucketId) -> String {
+    pub(super) fn key(bucket: BucketId) -> String {
         format!("/progress/{bucket}")
     }
 

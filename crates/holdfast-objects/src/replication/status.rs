@@ -131,7 +131,7 @@ async fn cached_coverage(backend: &Backend, bucket: &Bucket, since_ms: u64) -> A
     coverage
 }
 
-fn coverage_of(progress: &ReplicationProgress, lateness_ms: u64) -> ReplicationCoverage {
+pub(super) fn coverage_of(progress: &ReplicationProgress, lateness_ms: u64) -> ReplicationCoverage {
     // If a pass could not name all keys that it left behind, any older version may be among them.
     let incomplete = (progress.last_pass.iter()).find(|last| last.problems.count > last.problems.first.len() as u64);
     let unsure_until_ms = progress

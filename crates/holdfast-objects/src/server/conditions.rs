@@ -12,6 +12,8 @@ use serde::{Deserialize, Serialize};
 pub const AUDIT_FAILING: &str = "audit_failing";
 /// The condition counts the records that are missing in the audit log or in the access log of a bucket.
 pub const AUDIT_DROPPED: &str = "audit_dropped";
+/// The clock is far from the last stored time. The count is the distance in milliseconds, and the detail its direction.
+pub const CLOCK_JUMPED: &str = "clock_jumped";
 /// Events are late. The condition counts those events.
 pub const EVENTS_WAITING: &str = "events_waiting";
 /// Backlogs are full. The condition counts the buckets that refuse writes, once for each webhook.

@@ -7,6 +7,7 @@
 
 pub mod conditions;
 mod gateway;
+mod host_clocks;
 pub mod load;
 mod memory;
 mod node;
@@ -39,6 +40,7 @@ use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 
 pub use gateway::GatewayServer;
+pub(crate) use host_clocks::HostClocks;
 pub use memory::MemoryNode;
 pub use node::NodeServer;
 pub use readiness::NotReady;

@@ -23,7 +23,12 @@ use holdfast_node::peer::PeerStatus;
 use holdfast_node::runtime::{OlderMember, RunningNode};
 use holdfast_store::DiskGauge;
 
-use super::{ClusterView, EventStream, MemberStatus, NodeControl, NotReady, Server, event_stream, lossy_stream};
+use super::{
+    ClusterView, EventStream, HostClocks, MemberStatus, NodeControl, NotReady, Server, event_stream, lossy_stream,
+};
+
+/// S3 refuses signatures that differ by 15 minutes from the server's clock. One minute is left for the client's own error.
+const SERVING_CLOCK_OFF_MS_MAX: u64 = 14 * 60_000;
 
 /// A member of the cluster.
 pub struct NodeServer {
@@ -107,6 +112,10 @@ impl Server for NodeServer {
         let members = layout.voters().count();
         if reached < members / 2 + 1 {
             return Err(NotReady::Minority { reached, members });
+        }
+        let is_far = |distance_ms| distance_ms > SERVING_CLOCK_OFF_MS_MAX;
+        if node.clock_off_ms().is_some() && HostClocks::of(&self.view(), &layout).most_are(is_far) {
+            return Err(NotReady::ClockOff);
         }
         if node.is_full() {
             return Err(NotReady::DiskFull);

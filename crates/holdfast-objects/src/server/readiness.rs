@@ -34,6 +34,9 @@ pub enum NotReady {
     /// This node has only the reserve of its disk left, and refuses writes.
     #[error("this node has too little free disk space, and refuses writes")]
     DiskFull,
+    /// This node's clock is so far from those of most hosts that signatures seem to be outdated.
+    #[error("this node's clock is so wrong that it refuses signed requests")]
+    ClockOff,
     /// This node lacks the master key, which at least half of the nodes have.
     #[error("this node lacks the master key, and cannot serve encrypted objects")]
     NoMasterKey,
@@ -52,6 +55,7 @@ impl NotReady {
         match self {
             Self::Minority { .. } => "use another node; start the missing nodes or repair the network",
             Self::DiskFull => "use another node; delete objects or give this node a larger disk",
+            Self::ClockOff => "use another node; run `timedatectl set-ntp true` on this one",
             Self::NoMasterKey => "use another node; put the master key into this node's --master-key-file",
             Self::NoNode { .. } => "use another gateway or a node; check this gateway's network to the nodes",
         }

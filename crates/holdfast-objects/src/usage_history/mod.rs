@@ -192,7 +192,7 @@ impl UsageHistory {
         let (client, now_ms) = (&self.backend.client, unix_ms());
         let mut stored: StoredBytes = read_entry(&self.backend, bucket, STORED_KEY).await?.unwrap_or_default();
         let is_recent = |(at_ms, _): &(u64, u64)| at_ms.abs_diff(now_ms) < self.step_ms() * STEPS_PER_HOUR;
-        if stored.samples.last().is_some_and(is_recent) {
+        if stored.samples.last().is_some_and(is_recent) || self.backend.time_before_jump().await?.is_some() {
             return Ok(());
         }
         let yesterday = self.prefix_of((now_ms / self.day_ms()).saturating_sub(1));

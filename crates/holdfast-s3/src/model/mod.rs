@@ -5,6 +5,7 @@ pub mod acl;
 pub mod checksum;
 pub mod digests;
 pub mod encryption;
+pub mod evidence;
 pub mod lock;
 pub mod multipart;
 pub mod names;

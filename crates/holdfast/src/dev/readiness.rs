@@ -53,6 +53,12 @@ impl ReadinessProbe {
             Ok(answer) if answer.status().is_success() => Ok(()),
             Ok(answer) => {
                 let reason = answer.text().await.unwrap_or_default();
+                // Such a node has started, and no wait would set its clock.
+                if serde_json::from_str::<serde_json::Value>(&reason)
+                    .is_ok_and(|problem| problem["error"] == "clock_off")
+                {
+                    return Ok(());
+                }
                 Err(ReadinessError(match reason.trim() {
                     "" => "not ready".to_owned(),
                     reason => reason.to_owned(),

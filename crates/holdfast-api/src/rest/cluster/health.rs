@@ -2,6 +2,7 @@
 
 use axum::extract::{Extension, State};
 use holdfast_client::types::status::{ProblemJson, Success};
+use holdfast_objects::server::NotReady;
 use http::StatusCode;
 use serde::Serialize;
 use utoipa::ToSchema;
@@ -54,7 +55,11 @@ pub(crate) async fn ready(
     app.backend.ready().map_err(|reason| {
         Problem::new(
             StatusCode::SERVICE_UNAVAILABLE,
-            "not_ready",
+            if reason == NotReady::ClockOff {
+                "clock_off"
+            } else {
+                "not_ready"
+            },
             reason.to_string(),
             reason.advice(),
         )

@@ -4,6 +4,7 @@
 
 pub(super) mod audit;
 pub(super) mod chord;
+pub(super) mod clock;
 pub(super) mod events;
 pub(super) mod free_space;
 pub(super) mod health;

@@ -24,6 +24,7 @@ impl ClusterHealth<'_> {
         let mut findings = Vec::new();
         findings.extend(self.loss_findings());
         findings.extend(self.stalled_disks());
+        findings.extend(self.clock_jump());
         findings.extend(self.event_findings());
         findings.extend(self.audit_findings());
         findings.extend(self.master_key_findings());

@@ -2,7 +2,7 @@
 
 use holdfast_client::types::cluster::HealthVerdict;
 use holdfast_objects::server::conditions::{
-    AUDIT_DROPPED, AUDIT_FAILING, EVENT_QUEUE_FULL, EVENTS_WAITING, IMPORT_STALLED, REPLICATION_BEHIND,
+    AUDIT_DROPPED, AUDIT_FAILING, CLOCK_JUMPED, EVENT_QUEUE_FULL, EVENTS_WAITING, IMPORT_STALLED, REPLICATION_BEHIND,
 };
 
 /// The severity, which decides the colour in the console.
@@ -54,6 +54,7 @@ pub(crate) enum FindingKind {
     Refilling,
     EmptySlots,
     ClockOff,
+    ClockJumped,
     EventQueueFull,
     Maintenance,
     Changing,
@@ -102,6 +103,7 @@ impl FindingKind {
         Self::Refilling,
         Self::EmptySlots,
         Self::ClockOff,
+        Self::ClockJumped,
         Self::EventQueueFull,
         Self::Maintenance,
         Self::Changing,
@@ -158,6 +160,7 @@ impl FindingKind {
             Self::Changing => "changing",
             Self::Refilling => "refilling",
             Self::ClockOff => "clock_off",
+            Self::ClockJumped => CLOCK_JUMPED,
             Self::Maintenance => "maintenance",
             Self::CopiesMissing => "copies_missing",
             Self::CatchingUp => "catching_up",
@@ -210,6 +213,7 @@ impl FindingKind {
             Self::ChangeStuck => "A change is stuck.",
             Self::Refilling => "A disk is being refilled.",
             Self::ClockOff => "A clock is wrong.",
+            Self::ClockJumped => "Expiry is paused.",
             Self::EventQueueFull => "An event queue is full.",
             Self::Maintenance => "Maintenance is under way.",
             Self::Changing => "A change is under way.",
@@ -290,6 +294,7 @@ impl FindingKind {
             | Self::EmptySlots
             | Self::ChecksumsDiffer
             | Self::EventQueueFull
+            | Self::ClockJumped
             | Self::ClockOff => HealthVerdict::Degraded,
             _ => HealthVerdict::Ok,
         }
@@ -329,6 +334,7 @@ impl FindingKind {
             }
             Self::Changing => "keep all nodes up; `holdfast cluster layout --wait` shows the progress",
             Self::Refilling => "keep the other nodes up until the data is copied back",
+            Self::ClockJumped => "set the clock; if it is right, run `holdfast cluster accept-clock`",
             Self::ClockOff => "run `timedatectl set-ntp true` on that node; it needs no restart",
             Self::Maintenance => {
                 "start the node when its maintenance is over, and then end the mark with `holdfast cluster \

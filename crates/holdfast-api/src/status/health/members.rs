@@ -197,6 +197,20 @@ impl ClusterHealth<'_> {
         Some(FindingKind::ClockOff.says(format!("The clock of {owner} is {by} {side}.")))
     }
 
+    /// All members that raise this condition agree on the time, so one of them speaks for the cluster.
+    pub(super) fn clock_jump(&self) -> Option<HealthFinding> {
+        let (_, jump) = *self.raised(FindingKind::ClockJumped).first()?;
+        let side = if jump.detail.is_empty() {
+            "away from"
+        } else {
+            &jump.detail
+        };
+        let by = duration_text(jump.count);
+        Some(FindingKind::ClockJumped.says(format!(
+            "The clock is {by} {side} the last time that the cluster has stored, so nothing expires and no lock ends."
+        )))
+    }
+
     /// Nodes often share one certificate, which is then one finding.
     fn certificates(&self) -> Vec<HealthFinding> {
         let mut holders: BTreeMap<CertificateValidity, Vec<&str>> = BTreeMap::new();

@@ -5,7 +5,7 @@ use reqwest::Method;
 use crate::error::Error;
 use crate::rest::answer::field;
 use crate::rest::{Call, EventReader, RestAnswer, RestClient};
-use crate::types::cluster::{ClusterJson, FreeingSpace, JoinInvitation, MaintenanceState};
+use crate::types::cluster::{AcceptedClock, ClusterJson, FreeingSpace, JoinInvitation, MaintenanceState};
 use crate::types::layout::{ChangeApplied, ChangePreviewed, ChangeRequest, LayoutStatus};
 use crate::types::objects::ObjectPage;
 use crate::types::repair::{LostPage, OrphanCounts, OrphanRemoved, RepairStatus};
@@ -36,6 +36,12 @@ impl RestClient {
     /// Creates a token with which new nodes join.
     pub async fn create_join_token(&self) -> Result<RestAnswer<JoinInvitation>, Error> {
         self.ask(Call::new(Method::POST, &["cluster", "join-token"]).empty_json())
+            .await
+    }
+
+    /// Declares that the cluster's clock is right, so that expiry resumes after a jump.
+    pub async fn accept_clock(&self) -> Result<RestAnswer<AcceptedClock>, Error> {
+        self.ask(Call::new(Method::POST, &["cluster", "accept-clock"]).empty_json())
             .await
     }
 

@@ -65,6 +65,12 @@ pub enum ClusterCommand {
         #[command(flatten)]
         rest: RestArgs,
     },
+    /// Declare that the clock is right after a jump or a long shutdown. Objects then expire, and
+    /// locks end, by the present time
+    AcceptClock {
+        #[command(flatten)]
+        rest: RestArgs,
+    },
     #[command(flatten)]
     Layout(LayoutCommand),
     Defaults(ClusterDefaultsArgs),
@@ -89,10 +95,19 @@ pub async fn run(command: ClusterCommand, json: bool) -> Result<(), Failure> {
         ClusterCommand::Token { rest } => join_token::run(&rest, json).await,
         ClusterCommand::Events { rest } => events(&rest, json).await,
         ClusterCommand::FreeSpace { rest } => free_space::run(&rest, json).await,
+        ClusterCommand::AcceptClock { rest } => accept_clock(&rest, json).await,
         ClusterCommand::Layout(command) => layout::run(command, json).await,
         ClusterCommand::Defaults(args) => ownership::cluster_defaults(args, json).await,
         ClusterCommand::Maintenance { node, off, rest } => maintenance(&rest, &node, !off, json).await,
     }
+}
+
+async fn accept_clock(rest: &RestArgs, json: bool) -> Result<(), Failure> {
+    let answer = rest.client()?.accept_clock().await?;
+    let mut out = Printer::for_changes(json);
+    let text = format!("The cluster accepts that it is {}. Expiry resumes.", answer.time);
+    out.line(text, || answer.into_json())?;
+    out.finish()
 }
 
 /// Prints events until the node ends the stream or the reader of the output goes away.

@@ -9,10 +9,11 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::SystemTime;
 
-use holdfast_client::s3::S3Client;
+use holdfast_client::s3::{Method, S3Client, S3Request};
 use holdfast_client::transfer::is_partial_download;
 use holdfast_client::uri::check_key;
 use holdfast_client::{ErrorKind, HfUri};
+use holdfast_s3::model::evidence::{CHECK_ABSENCE, CHECK_HEADER};
 use jiff::Timestamp;
 
 use crate::commands::objects::ends::Stores;
@@ -96,30 +97,15 @@ pub async fn of_prefix(s3: &S3Client, uri: &HfUri, patterns: &PathFilter) -> Res
 }
 
 /// Fails unless the source answers for each path that it does not exist. MinIO, for one, lists no `a/b` while `a`
-/// exists.
+/// exists. Holdfast answers by a confirmed read, because an outdated home may have served the listing.
 pub async fn confirm_absence(stores: &Stores, prefix: &HfUri, paths: &[String]) -> Result<(), Failure> {
     let objects = paths.iter().map(|path| prefix.with_key(join_key(&prefix.key, path)));
     let confirm = |object: HfUri| {
         let stores = stores.clone();
         async move {
             let head = S3Request::version(Method::Head, &object)?.header(CHECK_HEADER, CHECK_ABSENCE);
-            let is_remote = stores.source().remote().is_some();
-            let mut answer = stores.source().send(head).await;
-            if is_remote && answer.as_ref().is_err_and(|error| error.kind == ErrorKind::NotFound) {
-                // A bare 404 may come from a proxy, and only the answer to a GET has an error code (rule M7).
-                answer = stores.source().send(S3Request::version(Method::Get, &object)?).await;
-            }
-            match answer {
-                Err(error) if error.kind == ErrorKind::NotFound && (!is_remote || error.has_code("NoSuchKey")) => {
-                    Ok(())
-                }
-                Err(error) if error.kind == ErrorKind::NotFound => Err(Failure::new(
-                    format!(
-                        "a 404 without NoSuchKey does not prove that {} is gone",
-                        stores.source().name_of(&object)
-                    ),
-                    "check that store and any proxy before it, and run the command again",
-                )),
+            match stores.source().send(head).await {
+                Err(error) if error.kind == ErrorKind::NotFound => Ok(()),
                 Err(error) => Err(error.into()),
                 Ok(_) => Err(Failure::new(
                     format!(

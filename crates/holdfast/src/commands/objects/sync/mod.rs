@@ -169,15 +169,13 @@ impl Syncer {
         }
     }
 
-    /// Has a remote source confirm that it lacks these paths. Its listing alone is no proof (rule M7).
+    /// Has the source confirm that it lacks these paths. Its listing alone is no proof (rules M7, J1).
     async fn confirm_absence(&self, paths: &[String]) -> Result<(), Failure> {
         match &self.direction {
-            Direction::Down { from, .. } | Direction::Within { from, .. }
-                if self.stores.source().remote().is_some() =>
-            {
+            Direction::Down { from, .. } | Direction::Within { from, .. } => {
                 listing::confirm_absence(&self.stores, from, paths).await
             }
-            _ => Ok(()),
+            Direction::Up { .. } => Ok(()),
         }
     }
 

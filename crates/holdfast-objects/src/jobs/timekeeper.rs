@@ -1,0 +1,102 @@
+//! Stores the trusted time once an hour, and reports a clock that has jumped away from it (rule J2).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_core::registry::Registry;
+use holdfast_core::types::bucket::Versioning;
+use holdfast_node::clock::unix_ms;
+use holdfast_s3::encoding::time::iso_date;
+use tracing::{info, warn};
+
+use super::{audit, await_registry, is_mine, lifecycle};
+use crate::audit::setting::AUDIT_SETTING;
+use crate::backend::Backend;
+use crate::error::BackendResult;
+use crate::server::conditions::CLOCK_JUMPED;
+use crate::trusted_time::{TIME_SETTING, TimeVerdict, stored_ms};
+
+/// A poll reads only memory while the stored time is fresh.
+const POLL_EVERY: Duration = Duration::from_secs(10);
+/// Nothing expires while the stored time is missing or far off, so the next poll follows sooner.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+pub(super) async fn keep_time(backend: Arc<Backend>) {
+    await_registry(&backend, |registry| registry.buckets().next().is_some()).await;
+    let mut was_due = false;
+    loop {
+        let stored = stored_ms(backend.client.registry().setting(TIME_SETTING));
+        let verdict = TimeVerdict::of(stored, unix_ms());
+        let is_due = verdict != TimeVerdict::Fresh;
+        // A clock that the other hosts contradict has a finding of its own. A member from before settings stores none.
+        if !is_due || !backend.is_clock_agreed() || backend.server.view().has_outdated_member() {
+            report(&backend, None);
+        } else if (was_due || is_mine(&backend, TIME_SETTING))
+            && let Ok(jumped_from_ms) = advance(&backend).await
+        {
+            report(&backend, jumped_from_ms);
+        }
+        was_due = is_due;
+        tokio::time::sleep(if verdict.is_trusted() { POLL_EVERY } else { RETRY_AFTER }).await;
+    }
+}
+
+/// Stores the present time unless the clock has jumped. If it has, returns the time that stays.
+async fn advance(backend: &Backend) -> BackendResult<Option<u64>> {
+    let client = &backend.client;
+    let before = client.setting(TIME_SETTING).await?;
+    let stored = stored_ms(before.as_ref());
+    match TimeVerdict::of(stored, unix_ms()) {
+        TimeVerdict::Fresh => return Ok(None),
+        TimeVerdict::Behind => return Ok(stored),
+        TimeVerdict::Ahead if depends_on_time(&client.registry()) || is_time_needed_by_majority(backend).await? => {
+            return Ok(stored);
+        }
+        TimeVerdict::Unknown | TimeVerdict::Stale | TimeVerdict::Ahead => {}
+    }
+    let now_unless_changed = |found: Option<&Arc<str>>| match found {
+        Some(other) if found != before.as_ref() => Some(Arc::clone(other)),
+        _ => Some(unix_ms().to_string().into()),
+    };
+    client.change_setting(TIME_SETTING, now_unless_changed).await?;
+    Ok(None)
+}
+
+/// Whether anything ends with time. Otherwise a cluster that was switched off for a week needs no operator.
+fn depends_on_time(registry: &Registry) -> bool {
+    audit::setting_in(registry).keep_days > 0
+        || registry.buckets().any(|bucket| {
+            bucket.settings.versioning == Versioning::Locked
+                || registry.setting(&lifecycle::setting_of(bucket)).is_some()
+        })
+}
+
+/// Like [`depends_on_time`], because this node may have missed the first rule or lock.
+async fn is_time_needed_by_majority(backend: &Backend) -> BackendResult<bool> {
+    let client = &backend.client;
+    for bucket in client.buckets().await? {
+        let rules = client.confirmed_setting(&lifecycle::setting_of(&bucket)).await?;
+        if rules.is_some() || bucket.settings.versioning == Versioning::Locked {
+            return Ok(true);
+        }
+    }
+    Ok(client.confirmed_setting(AUDIT_SETTING).await?.is_some())
+}
+
+fn report(backend: &Backend, jumped_from_ms: Option<u64>) {
+    let Some(stored_ms) = jumped_from_ms else {
+        if backend.conditions.clear(CLOCK_JUMPED) {
+            info!("this node no longer reports a jump of the clock");
+        }
+        return;
+    };
+    let now_ms = unix_ms();
+    let side = if now_ms < stored_ms { "behind" } else { "ahead of" };
+    if backend.conditions.raise(CLOCK_JUMPED, now_ms.abs_diff(stored_ms), side) {
+        warn!(
+            stored = iso_date(stored_ms),
+            "the clock is far from the last stored time, so nothing expires; set the clock, or run `holdfast cluster \
+             accept-clock` if it is right"
+        );
+    }
+}

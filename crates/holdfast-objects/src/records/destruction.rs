@@ -1,0 +1,70 @@
+//! Gathers the evidence that a job needs before it destroys data, and carries the destruction out (rules J1, J2).
+//! `holdfast_core::evidence` decides.
+
+use holdfast_core::evidence::{Confirmed, Destruction};
+use holdfast_core::types::amendment::Change;
+use holdfast_core::types::condition::Unmet;
+use holdfast_core::wire::request::{Get, GetOutcome, PutValue, StateChange, WantedBodies, WriteError, WriteFault};
+
+use super::{RecordRef, WriteOptions, is_met};
+use crate::error::BackendResult;
+
+impl RecordRef<'_> {
+    /// Reads every write that was acknowledged before the call, or fails.
+    pub(crate) async fn read_confirmed(self, bodies: WantedBodies) -> BackendResult<Confirmed<GetOutcome>> {
+        let settings = self.bucket.settings;
+        let get = Get::for_evidence(settings, self.object_key(), self.version, bodies);
+        Ok(Confirmed::record(&settings, self.backend.client.whole_get(get).await?)?)
+    }
+
+    /// Removes what was read. Returns false if that was nothing, or if a round finds it replaced or locked.
+    pub(crate) async fn remove_confirmed(self, read: &Confirmed<GetOutcome>) -> BackendResult<bool> {
+        self.destroy(read.removal(self.bucket.settings, self.object_key()))
+            .await
+    }
+
+    /// Hides what was read behind a marker. Returns false if a round finds another version current.
+    pub(crate) async fn hide_confirmed(self, read: &Confirmed<GetOutcome>, date_ms: u64) -> BackendResult<bool> {
+        self.destroy(read.hiding(self.bucket.settings, self.object_key(), date_ms))
+            .await
+    }
+
+    async fn destroy(self, destruction: Option<Destruction>) -> BackendResult<bool> {
+        let Some(put) = destruction.map(Destruction::into_put) else {
+            return Ok(false);
+        };
+        let options = WriteOptions {
+            context: put.context,
+            condition: put.condition,
+            wait_all: put.wait_all,
+            ..WriteOptions::default()
+        };
+        is_met(self.send(put.value, options).await)
+    }
+
+    /// After the clock has jumped ahead, a retention is judged by the last trusted time. The round would go by the clocks
+    /// of the homes, which may all be disks of this machine.
+    pub(super) async fn refuse_early_unlock(self, value: &PutValue) -> BackendResult<()> {
+        let (version, new, bypasses) = match value {
+            PutValue::Removal {
+                version,
+                bypasses_governance,
+                ..
+            } => (*version, None, *bypasses_governance),
+            PutValue::Amendment(amendment) if let Change::Retention(new) = amendment.change => {
+                (amendment.version, new, amendment.bypasses_governance)
+            }
+            _ => return Ok(()),
+        };
+        let Some(trusted_ms) = self.backend.time_before_jump().await? else {
+            return Ok(());
+        };
+        let read = self.at(Some(version)).read_confirmed(WantedBodies::None).await?;
+        let lock = read.record.shown().map(|sibling| sibling.content.lock());
+        if lock.is_none_or(|lock| lock.allows_retention(new, trusted_ms, bypasses)) {
+            return Ok(());
+        }
+        let (state, fault) = (StateChange::Unchanged, WriteFault::Unmet(Unmet::Locked));
+        Err(WriteError { state, fault }.into())
+    }
+}
