@@ -6,7 +6,7 @@ import random
 import signal
 import subprocess
 from collections import Counter
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack
 from dataclasses import replace
 from itertools import count
 from pathlib import Path
@@ -19,6 +19,7 @@ from fixtures.comparison import assert_holds, inventory, read, refusal
 from fixtures.contents import MIB, put, put_many, tag_set
 from fixtures.faulty_proxy import error, proxying
 from fixtures.site import PROGRESS_S_MAX
+from fixtures.small_disk import small_disk
 from tenants import Tenants
 from writers import Writers
 
@@ -164,17 +165,6 @@ def test_an_archive_in_minio(site, archive, minio, new_site, is_faulty):
         pack = max(stored, key=lambda one: one["Size"])["Key"]
         minio.s3().delete_object(Bucket="safe", Key=pack)
         assert pack.rpartition("/")[2] in archive.said("check", "--quick", status=FAILED)
-
-
-@contextmanager
-def small_disk(directory, size):
-    directory.mkdir()
-    if subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size}", "tmpfs", directory], capture_output=True).returncode != 0:
-        pytest.skip("only root can mount a small disk")
-    try:
-        yield directory
-    finally:
-        subprocess.run(["umount", "--lazy", directory], check=True)
 
 
 @soak

@@ -1,7 +1,7 @@
 //! The storage engine on a real disk: rows in fjall, chunks in segment files, and the threads that
 //! make both durable.
 //!
-//! One thread syncs the journal, one appends chunks, a pool reads chunks, and fjall has one that
+//! One thread syncs the journal, one appends chunks, one reclaims deleted rows, a pool reads chunks, and fjall has one that
 //! flushes and compacts. All of them sleep if there is nothing to do. `Storage` methods run on the
 //! caller's thread. None of them waits for a sync or calls back, but reads of rows wait for the disk.
 //!
@@ -84,6 +84,8 @@ pub struct Statistics {
     pub longest_chunk_wait: Duration,
     pub cache_used_bytes: u64,
     pub cache_size_bytes: u64,
+    /// About how much of the disk deleted rows and small bodies still take. It lags by seconds.
+    pub dead_bytes: u64,
 }
 
 impl Engine {
@@ -117,7 +119,7 @@ impl Engine {
         let space = FreeSpace::new(
             data_dir.segments(),
             options.reserve_bytes,
-            Box::new(move || merging.merge_bytes_max()),
+            Box::new(move |reserve| reserve.max(merging.merge_bytes_max()) + merging.unflushed_bytes()),
         );
         let space = Arc::new(space.with_ballast(ballast));
         let syncer = Arc::new(Syncer::new(
@@ -158,7 +160,7 @@ impl Engine {
             watchdog,
         };
         threads
-            .start(journal, tail)
+            .start(journal, tail, options.on_idle)
             .map_err(|error| OpenError::from_io(directory, error))?;
         Ok(Self {
             threads: Arc::new(threads),
@@ -278,6 +280,7 @@ impl Engine {
             longest_chunk_wait: self.shared.reader.pool.longest_wait(),
             cache_used_bytes: self.shared.rows.cache_bytes().0,
             cache_size_bytes: self.shared.rows.cache_bytes().1,
+            dead_bytes: self.shared.syncer.reclaimer.dead_bytes(),
         }
     }
 
@@ -334,6 +337,19 @@ impl Engine {
         self.shared.loaders.enter_idle();
     }
 
+    /// [`Statistics::dead_bytes`] without its lag. Blocks while it walks the memtables.
+    #[must_use]
+    pub fn measure_dead_bytes(&self) -> u64 {
+        let reclaimer = &self.shared.syncer.reclaimer;
+        reclaimer.measure(&self.shared.rows);
+        reclaimer.dead_bytes()
+    }
+
+    /// Begins to reclaim the space of all rows that are deleted so far, however few they are.
+    pub fn reclaim_space(&self) {
+        self.shared.syncer.reclaimer.request();
+    }
+
     /// How full the disk is. `None`: the system does not say.
     #[must_use]
     pub fn disk_bytes(&self) -> Option<DiskBytes> {
@@ -385,7 +401,11 @@ impl Storage for Engine {
     }
 
     fn is_full(&self) -> bool {
-        self.shared.space.is_full()
+        let is_full = self.shared.space.is_full();
+        if is_full {
+            self.shared.syncer.reclaimer.wake();
+        }
+        is_full
     }
 
     fn is_exhausted(&self) -> bool {
@@ -494,9 +514,13 @@ struct Threads {
 }
 
 impl Threads {
-    fn start(&mut self, journal: Journal, tail: crate::chunks::Tail) -> std::io::Result<()> {
+    fn start(&mut self, journal: Journal, tail: crate::chunks::Tail, on_idle: fn()) -> std::io::Result<()> {
         let (syncer, rows) = (Arc::clone(&self.shared.syncer), Arc::clone(&self.shared.rows));
         self.spawn("store-sync", move || syncer.run(journal, &rows))?;
+        let shared = Arc::clone(&self.shared);
+        self.spawn("store-reclaim", move || {
+            shared.syncer.reclaimer.run(&shared.rows, &shared.space, on_idle);
+        })?;
         let appender = Arc::clone(&self.shared.appender);
         self.spawn("store-append", move || appender.run(tail))
     }

@@ -35,6 +35,7 @@ mod space;
 // Layer: rows, and their group commit.
 mod gauge;
 mod loaded;
+mod reclaim;
 mod row;
 mod rows;
 mod sync;

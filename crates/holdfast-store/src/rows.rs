@@ -13,11 +13,14 @@
 //! wait for each memtable.
 
 mod cache;
+mod dead_bytes;
 mod flush;
 mod hot;
 mod idle;
 mod keyspaces;
+mod merge;
 mod missing;
+mod relocation;
 
 use std::collections::HashSet;
 use std::fs::File;
@@ -39,8 +42,11 @@ use crate::nowait::{has_missed, is_cached_only};
 use crate::open_error::OpenError;
 use crate::options::Options;
 use crate::row;
+use crate::space::DiskBytes;
 use crate::watchdog::{Watchdog, WatchedCall};
+pub(crate) use dead_bytes::KeyspaceUsage;
 use hot::HotRows;
+pub(crate) use merge::{FullMerge, MergeError};
 
 /// A write that takes longer has stalled. Much longer than a sync, and much shorter than fjall's
 /// shortest pause.
@@ -80,7 +86,7 @@ impl KeyspaceId {
     }
 
     /// The keyspace's name, which is part of the disk format.
-    fn name(self) -> &'static str {
+    pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Space(Space::Meta) => "meta",
             Self::Space(Space::Rows) => "rows",
@@ -103,10 +109,12 @@ impl KeyspaceId {
         }
     }
 
-    fn all_sized(options: &Options) -> [u64; Self::COUNT] {
+    fn all_sized(options: &Options, directory: &Path) -> [u64; Self::COUNT] {
+        // A memtable becomes a file, and even a small, full disk must have room to rewrite that file.
+        let bytes_max = DiskBytes::of(directory).map_or(u64::MAX, |disk| (disk.reserve() / 4).max(1 << 20));
         let mut sizes = [0; Self::COUNT];
         for id in Self::all() {
-            sizes[id.index()] = keyspaces::memtable_bytes_max(id, options);
+            sizes[id.index()] = keyspaces::memtable_bytes_max(id, options).min(bytes_max);
         }
         sizes
     }
@@ -175,7 +183,7 @@ impl RowStore {
             }),
             keyspaces,
             hot: HotRows::new(options.cache_bytes / 2),
-            memtable_bytes_max: KeyspaceId::all_sized(options),
+            memtable_bytes_max: KeyspaceId::all_sized(options, directory),
             rotation_due: AtomicBool::new(false),
             journals_seen: AtomicUsize::new(0),
             cached: AtomicBool::new(true),

@@ -31,7 +31,7 @@ pub struct DiskBytes {
 }
 
 impl DiskBytes {
-    fn of(path: &Path) -> Option<Self> {
+    pub(crate) fn of(path: &Path) -> Option<Self> {
         let disk = rustix::fs::statvfs(path).ok()?;
         let total = disk.f_blocks.saturating_mul(disk.f_frsize);
         let used = total.saturating_sub(disk.f_bavail.saturating_mul(disk.f_frsize));
@@ -41,6 +41,10 @@ impl DiskBytes {
     #[must_use]
     pub const fn free(self) -> u64 {
         self.total.saturating_sub(self.used)
+    }
+
+    pub(crate) fn reserve(self) -> u64 {
+        default_reserve_bytes(self.total)
     }
 
     /// The free bytes beyond the reserve.
@@ -56,8 +60,8 @@ impl DiskBytes {
     }
 }
 
-/// Bytes that one merge of tables may need before it frees any.
-type MergeBytesMax = Box<dyn Fn() -> u64 + Send + Sync>;
+/// Given the reserve, returns the free bytes that merges and flushes need clients to leave.
+type Headroom = Box<dyn Fn(u64) -> u64 + Send + Sync>;
 
 /// The free space of a disk. Threads share it without waiting.
 pub(crate) struct FreeSpace {
@@ -66,7 +70,7 @@ pub(crate) struct FreeSpace {
     /// The device of its file system. It is read once, because `stat` may wait for a disk that hangs.
     pub(crate) device: Option<u64>,
     reserve_bytes: Option<u64>,
-    merge_bytes_max: MergeBytesMax,
+    headroom: Headroom,
     started: Instant,
     /// When `statvfs` was last called, in milliseconds since `started` plus one. 0: never.
     asked_ms: AtomicU64,
@@ -78,15 +82,21 @@ pub(crate) struct FreeSpace {
     ballast: Option<Ballast>,
     /// Bytes written since then.
     written: AtomicU64,
+    /// After this many bytes, `statvfs` is called early.
+    written_max: u64,
 }
 
 impl FreeSpace {
-    pub(crate) fn new(path: PathBuf, reserve_bytes: Option<u64>, merge_bytes_max: MergeBytesMax) -> Self {
+    pub(crate) fn new(path: PathBuf, reserve_bytes: Option<u64>, headroom: Headroom) -> Self {
         Self {
             device: std::fs::metadata(&path).ok().map(|directory| directory.dev()),
+            written_max: DiskBytes::of(&path)
+                .map_or(u64::MAX, DiskBytes::reserve)
+                .min(RESERVE_BYTES_MIN)
+                / 8,
             path,
             reserve_bytes,
-            merge_bytes_max,
+            headroom,
             started: Instant::now(),
             asked_ms: AtomicU64::new(0),
             full: AtomicBool::new(false),
@@ -117,7 +127,7 @@ impl FreeSpace {
         let now_ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX - 1) + 1;
         let asked_ms = self.asked_ms.load(Ordering::Relaxed);
         let stale = asked_ms == 0 || now_ms.saturating_sub(asked_ms) >= BELIEVED_MS;
-        let much = self.written.load(Ordering::Relaxed) > RESERVE_BYTES_MIN / 8;
+        let much = self.written.load(Ordering::Relaxed) > self.written_max;
         if (stale || much)
             && self
                 .asked_ms
@@ -157,8 +167,8 @@ impl FreeSpace {
                     .store(free < DELETION_BYTES_MIN, Ordering::Relaxed);
                 // Only clients must leave the room that merges need. Deletes must continue, or
                 // nothing would ever free space.
-                let for_merges = self.reserve_bytes.map_or_else(&self.merge_bytes_max, |_| 0);
-                (free < reserve.max(for_merges), free < reserve / 2)
+                let headroom = self.reserve_bytes.unwrap_or_else(|| (self.headroom)(reserve));
+                (free < headroom, free < reserve / 2)
             }
             Err(error) => {
                 // Unknown is not full. A disk that is full says so itself.
@@ -210,7 +220,7 @@ mod tests {
     #[test]
     fn a_reserve_larger_than_the_disk_means_full() {
         let path = std::env::temp_dir();
-        let space = |path, reserve_bytes| FreeSpace::new(path, reserve_bytes, Box::new(|| 0));
+        let space = |path, reserve_bytes| FreeSpace::new(path, reserve_bytes, Box::new(|_| 0));
         let none_left = space(path.clone(), Some(u64::MAX));
         assert!(none_left.is_full() && none_left.is_exhausted());
         let all_left = space(path.clone(), Some(0));
@@ -221,7 +231,7 @@ mod tests {
         };
         let half_left = space(path.clone(), Some(free + free / 2));
         assert!(half_left.is_full() && !half_left.is_exhausted());
-        let wanted_for_merges = FreeSpace::new(path, None, Box::new(|| u64::MAX));
+        let wanted_for_merges = FreeSpace::new(path, None, Box::new(|_| u64::MAX));
         assert!(wanted_for_merges.is_full());
     }
 }

@@ -22,6 +22,7 @@ use crate::data_dir::{FormatFile, StoreFormat};
 use crate::journal::Journal;
 use crate::loss::LossMarker;
 use crate::options::{Options, RowTest};
+use crate::reclaim::Reclaimer;
 use crate::rows::{KeyspaceId, RowStore};
 use crate::space::FreeSpace;
 use crate::write_queue::{QueuedChange, WriteQueue};
@@ -84,6 +85,7 @@ pub(crate) struct Syncer {
     wait_ended: Condvar,
     pub(crate) queue: WriteQueue,
     pub(crate) format: FormatFile,
+    pub(crate) reclaimer: Reclaimer,
     needs_versions_format: RowTest,
     failed: AtomicBool,
     is_reported: AtomicBool,
@@ -109,6 +111,7 @@ impl Syncer {
             wait_ended: Condvar::new(),
             queue: WriteQueue::default(),
             format,
+            reclaimer: Reclaimer::default(),
             needs_versions_format: options.needs_versions_format,
             failed: AtomicBool::new(false),
             is_reported: AtomicBool::new(false),
@@ -131,6 +134,11 @@ impl Syncer {
             // The batches have left the queue, so after a panic no later one may be reported as written.
             let commit = || {
                 self.raise_format_for(changes)?;
+                let sizes = changes
+                    .iter()
+                    .map(|(_, key, value)| key.len() + value.as_ref().map_or(0, |it| it.len()));
+                // A row is written twice: to the journal, and by its flush.
+                self.space.wrote(2 * sizes.sum::<usize>() as u64);
                 rows.commit(changes.drain(..))
             };
             let committed = catch_unwind(AssertUnwindSafe(commit))
@@ -197,6 +205,7 @@ impl Syncer {
             return;
         }
         error!(%failure, "the store has stopped");
+        self.reclaimer.stop();
         let mut state = self.state.lock();
         state.failure = Some(failure);
         self.wait_ended.notify_all();
@@ -222,6 +231,7 @@ impl Syncer {
 
     /// Lets the thread sync what is written, and end.
     pub(crate) fn stop(&self) {
+        self.reclaimer.stop();
         self.request(self.queue.last());
         let mut state = self.state.lock();
         state.stopping = true;
@@ -287,6 +297,7 @@ impl Syncer {
             self.completions.synced(WriteSeq(up_to));
         }
         rows.rotate_full();
+        self.reclaimer.wake();
         Ok(())
     }
 

@@ -18,6 +18,17 @@ pub(crate) fn counted(count: u64, one: &str, many: &str) -> String {
     format!("{} {}", with_separators(count), if count == 1 { one } else { many })
 }
 
+/// A sentence to append, about the sum of some members' dead bytes. Empty if they have none.
+pub(crate) fn dead_bytes_text(of_members: impl Iterator<Item = u64>) -> String {
+    match of_members.fold(0, u64::saturating_add) {
+        0 => String::new(),
+        bytes => format!(
+            " Deleted small objects still take about {} of disk space.",
+            bytes_text(bytes)
+        ),
+    }
+}
+
 pub(crate) fn copies_text(count: usize) -> String {
     counted(count as u64, "copy", "copies")
 }

@@ -344,7 +344,7 @@ impl RunningNode {
     /// About how much space the deleted and overwritten objects take on this node. Blocks.
     #[must_use]
     pub fn freeable_bytes(&self) -> u64 {
-        let noted = self.garbage().bytes;
+        let noted = self.garbage().bytes + self.inner.engine.measure_dead_bytes();
         // The homes of a key note all its chunks, also those on other members.
         noted.min(self.inner.engine.gauge().stored_bytes().unwrap_or(u64::MAX))
     }

@@ -25,7 +25,7 @@ const IDLE_FLUSH_BYTES_MIN: u64 = 256 << 10;
 const IDLE_FLUSH_TOO_BYTES_MIN: u64 = 4 << 10;
 /// Memtables of a keyspace that may wait for their flush. With more, the next one grows beyond its
 /// size.
-const SEALED_COUNT: usize = 2;
+pub(super) const SEALED_COUNT: usize = 2;
 /// Memtables that may wait for their flush in any case. With one more, fjall blocks writers.
 const SEALED_COUNT_MAX: usize = 3;
 /// Factor by which a memtable may exceed its size while others wait.
@@ -38,7 +38,7 @@ const ROOM_WAIT_MAX: Duration = Duration::from_mins(5);
 const JOURNALS_MAX: usize = if cfg!(test) { 2 } else { 8 };
 /// No row has this key. Keys that begin with a partition are longer, and the others begin
 /// differently.
-const NO_ROW: &[u8] = &[0xff; 3];
+pub(super) const NO_ROW: &[u8] = &[0xff; 3];
 
 impl RowStore {
     fn with_memtable_limits(&self) -> impl Iterator<Item = (&Keyspace, u64)> {

@@ -7,26 +7,11 @@
 //! the callback. After a load of 700,000 objects of 4 KiB, 16 of the 68 MB of an idle node were
 //! that thread's.
 
-use std::sync::Arc;
-
 use fjall::compaction::filter::{CompactionFilter, CompactionFilterResult, Context, Factory, ItemAccessor, Verdict};
-
-use super::KeyspaceId;
 
 /// Runs the callback after a compaction.
 #[derive(Clone, Copy)]
-pub(super) struct IdleCallback(fn());
-
-/// Chooses the filter of a keyspace by its name.
-type Assigner = Arc<dyn Fn(&str) -> Option<Arc<dyn Factory>> + Send + Sync>;
-
-impl IdleCallback {
-    pub(super) fn when_marks_are_compacted(call: fn()) -> Assigner {
-        Arc::new(move |keyspace| {
-            (keyspace == KeyspaceId::Marks.name()).then(|| Arc::new(Self(call)) as Arc<dyn Factory>)
-        })
-    }
-}
+pub(super) struct IdleCallback(pub(super) fn());
 
 impl Factory for IdleCallback {
     fn name(&self) -> &str {

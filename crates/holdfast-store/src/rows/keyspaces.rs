@@ -4,12 +4,14 @@ use std::path::Path;
 use std::sync::{Arc, OnceLock};
 
 use fjall::compaction::Leveled;
+use fjall::compaction::filter::Factory;
 use fjall::config::{CompressionPolicy, PartitioningPolicy, RestartIntervalPolicy};
 use fjall::{CompressionType, Database, Keyspace, KeyspaceCreateOptions, KvSeparationOptions};
 use holdfast_core::types::storage::Space;
 
 use super::KeyspaceId;
 use super::idle::IdleCallback;
+use super::relocation::RelocationFactory;
 use crate::options::Options;
 
 /// Threads of fjall that flush and compact. With two or more, the first reserves itself for flushes
@@ -28,8 +30,8 @@ const SEPARATED_BYTES_MIN: u32 = 1 << 10;
 const JOURNALS_BYTES_MAX: u64 = 192 << 20;
 /// Share of body files that a merge rewrites, oldest first, if a quarter of their contents is dead.
 /// The old files are removed only afterwards. fjall's default, a quarter, needs as much free space
-/// as a fifth of all bodies, and a merge that finds the disk full stops the store. A smaller share
-/// would leave dead bodies in small stores: of ten such files, one is rewritten.
+/// as a fifth of all bodies, and a merge that finds the disk full stops the store. The module
+/// `merge` rewrites the files that this share leaves.
 pub(super) const RENEWED_AT_ONCE: f32 = 0.1;
 
 /// The keyspaces by their index. `Strays` is created with its first row, so that a store without erasure codes has
@@ -37,12 +39,13 @@ pub(super) const RENEWED_AT_ONCE: f32 = 0.1;
 pub(super) type Keyspaces = [OnceLock<Keyspace>; KeyspaceId::COUNT];
 
 pub(super) fn open(directory: &Path, options: &Options) -> fjall::Result<(Database, Keyspaces)> {
+    let on_idle = options.on_idle;
     let database = Database::builder(directory)
         .cache_size(options.cache_bytes / 2)
         .worker_threads(WORKER_THREADS)
         .max_journaling_size(JOURNALS_BYTES_MAX)
         .max_cached_files(Some(options.table_files_max))
-        .with_compaction_filter_factories(IdleCallback::when_marks_are_compacted(options.on_idle))
+        .with_compaction_filter_factories(Arc::new(move |name| Some(compaction_filter(name, on_idle))))
         .open()?;
     let mut keyspaces = Keyspaces::default();
     for id in KeyspaceId::all() {
@@ -51,6 +54,14 @@ pub(super) fn open(directory: &Path, options: &Options) -> fjall::Result<(Databa
         }
     }
     Ok((database, keyspaces))
+}
+
+fn compaction_filter(keyspace: &str, on_idle: fn()) -> Arc<dyn Factory> {
+    if keyspace == KeyspaceId::Marks.name() {
+        Arc::new(IdleCallback(on_idle))
+    } else {
+        Arc::new(RelocationFactory)
+    }
 }
 
 pub(super) fn open_or_create(database: &Database, id: KeyspaceId) -> fjall::Result<Keyspace> {

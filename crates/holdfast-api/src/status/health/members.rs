@@ -10,7 +10,9 @@ use holdfast_objects::server::MemberStatus;
 
 use super::{ClusterHealth, FindingKind, HealthFinding, IdleDiskHealth};
 use crate::status::layout_change::member_names;
-use crate::status::wording::{bytes_text, counted, duration_text, join_names, progress_text, why_name};
+use crate::status::wording::{
+    bytes_text, counted, dead_bytes_text, duration_text, join_names, progress_text, why_name,
+};
 
 /// The grace period for a member's first report. Its front ends, which send reports, start some seconds
 /// after it is up.
@@ -154,6 +156,11 @@ impl ClusterHealth<'_> {
         }
     }
 
+    pub(super) fn dead_bytes(&self, member: &MemberStatus) -> u64 {
+        let report = self.reports.get(&member.id).filter(|_| member.up);
+        report.and_then(|report| report.dead_bytes).unwrap_or(0)
+    }
+
     fn full_disks(&self) -> Option<HealthFinding> {
         let full = Vec::from_iter(self.members_up().filter(|member| self.is_full(member)));
         let (of, places) = (
@@ -165,7 +172,8 @@ impl ClusterHealth<'_> {
             1 => format!("The disk {of}{places} is full: it refuses new data."),
             _ => format!("The disks {of}{places} are full: they refuse new data."),
         };
-        Some(FindingKind::DiskFull.says(text))
+        let dead = dead_bytes_text(full.iter().map(|member| self.dead_bytes(member)));
+        Some(FindingKind::DiskFull.says(text + &dead))
     }
 
     fn low_disks(&self) -> Option<HealthFinding> {

@@ -99,6 +99,7 @@ pub(crate) struct MemberHealth {
     pub(crate) disk: Option<DiskBytes>,
     pub(crate) file_system: Option<u32>,
     pub(crate) is_full: bool,
+    pub(crate) dead_bytes: u64,
     pub(crate) refill: Option<RefillProgress>,
     pub(crate) role: Option<MemberRole>,
     pub(crate) stored_bytes: Option<u64>,
@@ -201,6 +202,7 @@ impl ClusterHealth<'_> {
             disk: self.disk(member),
             file_system: self.reports.get(&member.id).and_then(|report| report.file_system),
             is_full: self.is_full(member),
+            dead_bytes: self.dead_bytes(member),
             refill: self.refill_progress(member),
             role: self.layout.role(member.id),
             stored_bytes: self

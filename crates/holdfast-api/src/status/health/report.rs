@@ -36,6 +36,9 @@ pub(crate) struct MemberReport {
     pub(crate) file_system: Option<u32>,
     /// Whether it refuses new data.
     pub(crate) is_full: bool,
+    /// The space that its deleted small objects still take, if any. Release 0.3.0 does not send it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) dead_bytes: Option<u64>,
     /// The size of its store. Measured only while some member refills its disk, and for a preview.
     pub(crate) stored_bytes: Option<u64>,
     /// The average growth of its store while the size is being measured.

@@ -253,6 +253,8 @@ fn a_full_disk_costs_a_copy() {
         Degraded,
         "The disk of node-2 is full: it refuses new data. New objects have 2 copies instead of 3. All 3 nodes up.",
     );
+    story.report(2).dead_bytes = Some(3 << 30);
+    story.mentions(Warning, Degraded, "Deleted small objects still take about 3.0 GiB");
     story
         .down(3, 5)
         .mentions(Alarm, Degraded, "Writes fail: they need 2 copies, and 1 can be stored.");

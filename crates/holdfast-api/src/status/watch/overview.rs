@@ -27,7 +27,7 @@ use crate::json::NodeNames;
 use crate::status::health::HealthSummary;
 use crate::status::layout_change::{member_names, named_buckets};
 use crate::status::room::{RoomEstimate, estimate_room, forecast};
-use crate::status::wording::counted;
+use crate::status::wording::{counted, dead_bytes_text};
 
 /// Readers share an overview for this long after it was finished, so their number does not decide the cluster's work.
 const REUSED_FOR: Duration = Duration::from_secs(1);
@@ -189,12 +189,13 @@ impl WatchState {
             room.forms_text(),
             member_names(&layout, room.limited_by.iter().copied()),
         );
+        let dead = dead_bytes_text(health.members.values().map(|member| member.dead_bytes));
         Some(RoomLeft {
             bytes: room.bytes,
             copies: room.copies as u64,
             message: match room.limited_by.len() {
-                1 => format!("{forms} The disk of {first} fills first."),
-                _ => format!("{forms} The limit is the file system that {first} share."),
+                1 => format!("{forms} The disk of {first} fills first.{dead}"),
+                _ => format!("{forms} The limit is the file system that {first} share.{dead}"),
             },
             limited_by: names.nodes(&room.limited_by),
         })

@@ -249,6 +249,8 @@ impl WatchState {
                 .map(|disk| (disk.used, disk.total)),
             file_system: node.disk().and_then(|disk| disk.device()).and_then(file_system_id),
             is_full: node.disk().is_some_and(|disk| disk.is_full()),
+            dead_bytes: (node.running().map(|running| running.store_statistics().dead_bytes))
+                .filter(|bytes| *bytes > 0),
             stored_bytes,
             refill_bytes_per_s: refill_bytes_per_s.unwrap_or(0),
             certificate: self.certificate(),

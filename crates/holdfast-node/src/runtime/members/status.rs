@@ -150,6 +150,7 @@ impl RunningNode {
     /// that takes, in milliseconds.
     #[must_use]
     pub fn free_space(&self) -> u64 {
+        self.inner.engine.reclaim_space();
         let wait_ms = self.inner.lock_core().node.free_space(self.inner.now());
         self.inner.feed(Input::Timer);
         wait_ms

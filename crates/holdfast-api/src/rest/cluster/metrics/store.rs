@@ -47,6 +47,11 @@ pub(super) fn write(page: &mut MetricsPage, node: &RunningNode) {
         store.blocking_reads,
     );
     page.single(
+        "holdfast_store_dead_bytes",
+        "Estimated disk space that deleted small objects and metadata still take.",
+        store.dead_bytes,
+    );
+    page.single(
         "holdfast_store_write_stalls_total",
         "Times that writes waited, because flushes or compactions were behind.",
         store.write_stalls,
