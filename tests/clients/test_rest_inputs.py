@@ -342,6 +342,12 @@ def _(op: str, name: str) -> None:
     assert ok(op, report)["last_whole"][name[1:]] == report[name] == ok("last_backup")["last"][name[1:]]
 
 
+@probe("remember_archive", ".archive .dry_run")
+def _(op: str, name: str) -> None:
+    asked = {".archive": fresh(), ".dry_run": name == ".dry_run"}
+    assert [ok(op, asked)["was_known"] for _ in range(2)] == [False, name == ".archive"]
+
+
 @probe("restore_access", ".access .only_encryption_keys .dry_run")
 def _(op: str, name: str) -> None:
     role = fresh()

@@ -465,6 +465,7 @@ fn backup_resources() -> OpenApiRouter<Arc<RestState>> {
     OpenApiRouter::new()
         .routes(routes!(buckets::backups::settings))
         .routes(routes!(buckets::backups::last, buckets::backups::report))
+        .routes(routes!(buckets::backups::remember_archive))
         .routes(routes!(buckets::backups::restore_access))
         .routes(routes!(buckets::backups::start_restore))
         .routes(routes!(buckets::backups::finish_restore))

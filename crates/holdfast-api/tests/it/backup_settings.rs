@@ -286,6 +286,7 @@ fn only_operators_back_up_and_restore() {
         ("GET", "/v1/backup/settings"),
         ("GET", "/v1/backup/last"),
         ("PUT", "/v1/backup/last"),
+        ("POST", "/v1/backup/archives"),
         ("POST", "/v1/restore/access"),
         ("PUT", "/v1/restore/buckets/photos"),
         ("POST", "/v1/restore/buckets/photos/finish"),

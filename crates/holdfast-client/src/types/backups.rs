@@ -64,6 +64,27 @@ pub struct BackupStatus {
     pub last_whole: Option<BackupReport>,
 }
 
+/// A place to which the cluster has been backed up
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct RememberArchive {
+    /// The directory or URL
+    pub archive: String,
+    /// Only asks whether the cluster knows it
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+/// What the cluster knew of an archive
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct RememberedArchive {
+    pub status: Success,
+    /// It was among the last 32 archives of this cluster
+    pub was_known: bool,
+}
+
 /// The last backups, as the status of a cluster shows them
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

@@ -3,8 +3,8 @@
 use axum::body::Body;
 use axum::extract::{Path, State};
 use holdfast_client::types::backups::{
-    BackupBucket, BackupReport, BackupSettings, BackupStatus, FinishRestore, RestoreAccess, RestoredAccess,
-    RestoredBucket, StartRestore,
+    BackupBucket, BackupReport, BackupSettings, BackupStatus, FinishRestore, RememberArchive, RememberedArchive,
+    RestoreAccess, RestoredAccess, RestoredBucket, StartRestore,
 };
 use holdfast_client::types::status::Success;
 use holdfast_node::clock::unix_ms;
@@ -123,6 +123,37 @@ pub(crate) async fn report(State(app): App, caller: By, body: Body) -> ApiResult
     };
     let history = BackupHistory::report(&app.backend, backup, report.age_s_max).await?;
     Ok(backup_status(&history))
+}
+
+/// Remember an archive
+///
+/// A backup asks before it begins a new archive, because a known one that is gone may be a disk that is not mounted.
+/// The archive of a reported backup is remembered, too.
+#[utoipa::path(
+    post, path = "/v1/backup/archives", operation_id = "remember_archive", tag = "backups", request_body = RememberArchive,
+    responses(
+        (status = 200, description = "Whether the cluster knew it", body = RememberedArchive),
+        BadRequest, AnyConflict, NotThisNode, WriteFaults,
+    )
+)]
+pub(crate) async fn remember_archive(
+    State(app): App,
+    caller: By,
+    body: Body,
+) -> ApiResult<SortedJson<RememberedArchive>> {
+    caller.require_operator()?;
+    let asked: RememberArchive = document(body).await?;
+    if asked.archive.is_empty() {
+        return Err(Problem::bad_request("`archive` is empty", "name a directory or a URL"));
+    }
+    let was_known = BackupHistory::read(&app.backend).await?.knows(&asked.archive);
+    if !asked.dry_run {
+        BackupHistory::remember(&app.backend, &asked.archive).await?;
+    }
+    Ok(SortedJson(RememberedArchive {
+        status: Success::Success,
+        was_known,
+    }))
 }
 
 /// Restore keys, roles and other settings

@@ -10,8 +10,8 @@ use reqwest::{Body, Method};
 use crate::error::Error;
 use crate::rest::{Call, RestAnswer, RestClient, VersionStream};
 use crate::types::backups::{
-    BackupReport, BackupSettings, BackupStatus, FinishRestore, RestoreAccess, RestoredAccess, RestoredBucket,
-    StartRestore,
+    BackupReport, BackupSettings, BackupStatus, FinishRestore, RememberArchive, RememberedArchive, RestoreAccess,
+    RestoredAccess, RestoredBucket, StartRestore,
 };
 
 impl RestClient {
@@ -75,6 +75,16 @@ impl RestClient {
     pub async fn report_backup(&self, report: &BackupReport) -> Result<RestAnswer<BackupStatus>, Error> {
         self.ask(Call::new(Method::PUT, &["backup", "last"]).json(report).repeatable())
             .await
+    }
+
+    /// Has the cluster remember an archive, so that a later backup notices if it is gone.
+    pub async fn remember_archive(&self, archive: &RememberArchive) -> Result<RestAnswer<RememberedArchive>, Error> {
+        self.ask(
+            Call::new(Method::POST, &["backup", "archives"])
+                .json(archive)
+                .repeatable(),
+        )
+        .await
     }
 
     /// Adds the keys, roles and the like of a backup. Thousands take minutes: see [`RestClient::without_timeout`].

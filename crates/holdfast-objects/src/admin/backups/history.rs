@@ -13,6 +13,8 @@ use crate::error::RequestResult;
 const SETTING: &str = "backup/last";
 /// Status shows the archive's name in one line.
 const ARCHIVE_BYTES_MAX: usize = 200;
+/// Enough for a directory for each day of the month.
+const ARCHIVES_COUNT_MAX: usize = 32;
 /// With this limit, a daily backup may fail once without a warning.
 const AGE_S_DEFAULT: u64 = 2 * 86_400;
 
@@ -35,6 +37,9 @@ pub struct BackupHistory {
     pub first_ms: Option<u64>,
     /// `None`: no report has named a limit.
     pub age_s_max: Option<u64>,
+    /// The hashes of the last archives' names, newest first. A report through release 0.3.0 drops them.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub archives: Vec<String>,
 }
 
 impl BackupHistory {
@@ -52,13 +57,38 @@ impl BackupHistory {
     /// Adds a backup that has ended, and returns the history afterwards.
     pub async fn report(backend: &Backend, mut backup: ReportedBackup, age_s_max: Option<u64>) -> RequestResult<Self> {
         backend.require_node("backups")?;
+        let full_name = backup.archive.clone();
         let kept_bytes = backup.archive.floor_char_boundary(ARCHIVE_BYTES_MAX);
         backup.archive.truncate(kept_bytes);
         // A date in the future would silence the warning, and no later backup could replace it.
         backup.began_ms = backup.began_ms.min(unix_ms());
+        let edit = |history: &mut Self| {
+            history.add_archive(&full_name);
+            history.add(&backup, age_s_max);
+        };
+        Self::change(backend, edit).await
+    }
+
+    pub async fn remember(backend: &Backend, archive: &str) -> RequestResult<Self> {
+        Self::change(backend, |history| history.add_archive(archive)).await
+    }
+
+    pub fn knows(&self, archive: &str) -> bool {
+        let (hash, mut reported) = (archive_hash(archive), self.last.iter().chain(&self.last_whole));
+        self.archives.contains(&hash) || reported.any(|backup| archive_hash(&backup.archive) == hash)
+    }
+
+    fn add_archive(&mut self, archive: &str) {
+        let hash = archive_hash(archive);
+        self.archives.retain(|known| *known != hash);
+        self.archives.insert(0, hash);
+        self.archives.truncate(ARCHIVES_COUNT_MAX);
+    }
+
+    async fn change(backend: &Backend, edit: impl Fn(&mut Self) + Sync) -> RequestResult<Self> {
         let change = |stored: Option<&Arc<str>>| {
             let mut history = Self::parse(stored);
-            history.add(&backup, age_s_max);
+            edit(&mut history);
             Some(json!(history).to_string().into())
         };
         Ok(Self::parse(
@@ -92,6 +122,12 @@ impl BackupHistory {
         let parsed = stored.and_then(|text| serde_json::from_str(text).ok());
         parsed.unwrap_or_default()
     }
+}
+
+/// Ignores repeated and trailing slashes, as directories and the prefixes of archives do.
+fn archive_hash(name: &str) -> String {
+    let folders = Vec::from_iter(name.split('/').filter(|folder| !folder.is_empty()));
+    blake3::hash(folders.join("/").as_bytes()).to_hex()[..16].to_owned()
 }
 
 #[cfg(test)]
