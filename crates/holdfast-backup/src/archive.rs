@@ -3,7 +3,7 @@
 //! The marker `holdfast-archive` only tells the format and a wrong key. Nothing else depends on it, so an archive whose
 //! marker is damaged still opens, and the next backup writes it anew.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::io::{Read, Write};
 
 use flate2::Compression;
@@ -15,7 +15,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::error::{damaged, failure, split_damage};
-use crate::format::{BACKUPS, BackupSummary, DAMAGE, FOLDERS, RECEIPTS};
+use crate::format::{BACKUPS, BackupReceipt, BackupSummary, DAMAGE, FOLDERS, RECEIPTS};
 use crate::seal::{BackupKey, TAG_BYTES, random_id};
 use crate::store::{ArchiveStore, blocking};
 
@@ -32,24 +32,42 @@ pub struct BackupArchive {
     pub(crate) name: String,
     pub(crate) has_marker: bool,
     is_new: bool,
+    /// The place seems empty, but has summaries below delete markers.
+    pub(crate) has_deleted_backups: bool,
+    /// Is told why a command waits for the lock.
+    pub on_wait: fn(&str),
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ArchivePurpose {
+    /// Accepts a place that has no archive yet.
+    Create,
+    /// Sees only the current files, because a check must not pass an archive that was deleted.
+    Maintain,
+    /// Falls back to deleted versions if the whole archive is gone.
+    Read,
+    /// Reads the first version of every file in a versioned bucket.
+    ReadDeleted,
 }
 
 /// The summaries of an archive.
 #[derive(Default)]
 pub struct BackupCatalog {
-    /// Oldest first.
+    /// In the order in which they were made.
     pub backups: Vec<BackupSummary>,
     /// The ids of those that are damaged or missing.
     pub unreadable: Vec<String>,
+    /// The ids of the readable backups whose receipts are damaged.
+    pub damaged_receipts: Vec<String>,
 }
 
 impl BackupArchive {
-    /// `may_create` accepts a place that has no archive yet. A wrong key is [`ErrorKind::Denied`].
+    /// A wrong key is [`ErrorKind::Denied`].
     pub async fn open(
         store: ArchiveStore,
         name: String,
         (key, key_name): (BackupKey, &str),
-        may_create: bool,
+        purpose: ArchivePurpose,
     ) -> Result<Self, Error> {
         let wrong_key = failure(
             ErrorKind::Denied,
@@ -58,13 +76,19 @@ impl BackupArchive {
         );
         let marker = split_damage(store.get(MARKER, None).await)?.unwrap_or_default();
         let marker = String::from_utf8_lossy(&marker);
-        let archive = Self {
+        let mut archive = Self {
             has_marker: marker == marker_text(FORMAT, &key.fingerprint()),
             is_new: false,
+            has_deleted_backups: false,
+            on_wait: |_| {},
             store,
             key,
             name,
         };
+        // Whoever has overwritten the files may have replaced the marker, too.
+        if purpose == ArchivePurpose::ReadDeleted && archive.store.read_first_versions().await? {
+            return archive.open_without_marker(purpose, wrong_key).await;
+        }
         if archive.has_marker {
             return Ok(archive);
         }
@@ -77,22 +101,68 @@ impl BackupArchive {
                 _ => failure(ErrorKind::Failed, later, UPGRADE),
             });
         }
-        let catalog = archive.catalog().await?;
+        archive.open_without_marker(purpose, wrong_key).await
+    }
+
+    async fn open_without_marker(mut self, purpose: ArchivePurpose, wrong_key: Error) -> Result<Self, Error> {
+        let mut catalog = self.catalog().await?;
+        if catalog.backups.is_empty() && catalog.unreadable.is_empty() {
+            self.has_deleted_backups = match self.store.read_first_versions().await {
+                Err(error) if error.kind == ErrorKind::Unavailable => return Err(error),
+                // Not every store lists versions, and not every key may.
+                found => found.unwrap_or(false),
+            };
+            if self.has_deleted_backups && purpose == ArchivePurpose::Read {
+                catalog = self.catalog().await?;
+            } else if let ArchiveStore::Bucket(bucket) = &mut self.store {
+                bucket.first_versions = None;
+            }
+        }
         match (catalog.backups.is_empty(), catalog.unreadable.is_empty()) {
             (true, false) => Err(wrong_key),
-            (true, true) if !may_create => Err(failure(
-                ErrorKind::NotFound,
-                format!("{} holds no archive", archive.name),
-                "check the path or URL, and that the disk is mounted; `holdfast backup create` begins an archive",
-            )),
-            (true, true) => {
+            (true, true) if purpose == ArchivePurpose::Create => {
                 let is_own = |name: &str| FOLDERS.contains(&name) || name.starts_with(MARKER);
-                archive.store.require_unused(is_own).map(|()| Self {
-                    is_new: true,
-                    ..archive
-                })
+                self.store
+                    .require_unused(is_own)
+                    .map(|()| Self { is_new: true, ..self })
             }
-            (false, _) => Ok(archive),
+            (true, true) => {
+                let advice = match self.store {
+                    ArchiveStore::Directory(_) => "check the path, and that the disk is mounted",
+                    ArchiveStore::Bucket(_) => {
+                        "check the URL; --include-deleted reads a deleted one in a versioned bucket"
+                    }
+                };
+                let advice = format!("{advice}; `holdfast backup create` begins an archive");
+                Err(failure(
+                    ErrorKind::NotFound,
+                    format!("{} holds no archive", self.name),
+                    advice,
+                ))
+            }
+            (false, _) => Ok(self),
+        }
+    }
+
+    /// Whether reads see the first versions of deleted and overwritten files.
+    pub fn includes_deleted(&self) -> bool {
+        matches!(&self.store, ArchiveStore::Bucket(bucket) if bucket.first_versions.is_some())
+    }
+
+    /// Warnings about packs that the store lists, but does not serve.
+    pub async fn storage_warnings(&self) -> Vec<String> {
+        let ArchiveStore::Bucket(bucket) = &self.store else {
+            return Vec::new();
+        };
+        let warning = |(class, count)| {
+            format!(
+                "the storage class {class} holds {count} of the archive's packs, which cannot be read before \
+                 `aws s3api restore-object` has brought each back; exempt the archive from that lifecycle rule"
+            )
+        };
+        match bucket.cold_packs().await {
+            Ok(counts) => counts.into_iter().map(warning).collect(),
+            Err(error) => vec![format!("the storage classes of the packs are unknown: {error}")],
         }
     }
 
@@ -110,24 +180,35 @@ impl BackupArchive {
     }
 
     pub async fn catalog(&self) -> Result<BackupCatalog, Error> {
-        let (mut catalog, mut ids) = (BackupCatalog::default(), BTreeSet::new());
-        for folder in [RECEIPTS, BACKUPS] {
-            ids.extend(
-                self.files(folder)
-                    .await?
-                    .iter()
-                    .map(|file| file[folder.len() + 1..].to_owned()),
-            );
-        }
-        let read = async |id: String| Ok::<_, Error>((split_damage(self.read(&summary_file(&id)).await)?, id));
-        let mut summaries = stream::iter(ids).map(read).buffered(FILES_AT_ONCE);
-        while let Some((summary, id)) = summaries.try_next().await? {
-            match summary {
-                Ok(summary) => catalog.backups.push(summary),
-                Err(_) => catalog.unreadable.push(id),
+        let (mut catalog, mut receipt_lengths) = (BackupCatalog::default(), BTreeMap::new());
+        for folder in [BACKUPS, RECEIPTS] {
+            for (file, length) in self.store.list(folder).await? {
+                let entry = (
+                    file[folder.len() + 1..].to_owned(),
+                    if folder == RECEIPTS { length } else { 0 },
+                );
+                receipt_lengths.extend(is_own_name(&file).then_some(entry));
             }
         }
-        catalog.backups.sort_by_key(|backup| backup.began_ms);
+        let read = async |(id, receipt_length): (String, u64)| {
+            let summary = split_damage(self.read::<BackupSummary>(&summary_file(&id)).await)?;
+            let receipt = match receipt_length {
+                0 => Ok(BackupReceipt::default()),
+                _ => split_damage(self.read(&receipt_file(&id)).await)?,
+            };
+            Ok::<_, Error>((id, summary, receipt))
+        };
+        let mut found = stream::iter(receipt_lengths).map(read).buffered(FILES_AT_ONCE);
+        while let Some((id, summary, receipt)) = found.try_next().await? {
+            let Ok(summary) = summary else {
+                catalog.unreadable.push(id);
+                continue;
+            };
+            catalog.damaged_receipts.extend(receipt.is_err().then_some(id));
+            let receipt = receipt.unwrap_or_default();
+            catalog.backups.push(BackupSummary { receipt, ..summary });
+        }
+        sort_by_creation(&mut catalog.backups);
         Ok(catalog)
     }
 
@@ -180,6 +261,18 @@ impl BackupArchive {
     }
 }
 
+/// Sorts by date, except that each backup comes after those that its receipt names.
+fn sort_by_creation(backups: &mut [BackupSummary]) {
+    backups.sort_by_key(|backup| backup.began_ms);
+    let mut unplaced: HashSet<String> = backups.iter().map(|backup| backup.id.clone()).collect();
+    for first in 0..backups.len() {
+        let is_next = |backup: &BackupSummary| !backup.receipt.follows.iter().any(|id| unplaced.contains(id));
+        let next = first + backups[first..].iter().position(is_next).unwrap_or(0);
+        backups[first..=next].rotate_right(1);
+        unplaced.remove(&backups[first].id);
+    }
+}
+
 pub(crate) fn new_file(folder: &str) -> String {
     format!("{folder}/{}", random_id())
 }
@@ -188,7 +281,7 @@ pub(crate) fn summary_file(id: &str) -> String {
     format!("{BACKUPS}/{id}")
 }
 
-/// An empty file that follows a summary, so that the loss of the summary shows.
+/// A file that follows a summary, so that the loss of the summary shows.
 pub(crate) fn receipt_file(id: &str) -> String {
     format!("{RECEIPTS}/{id}")
 }

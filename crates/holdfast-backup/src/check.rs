@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_client::Error;
 
-use crate::archive::{BackupArchive, FILES_AT_ONCE, MARKER, new_file, summary_file};
+use crate::archive::{BackupArchive, FILES_AT_ONCE, MARKER, new_file, receipt_file, summary_file};
 use crate::error::{damaged, split_damage};
 use crate::format::{BackupSummary, DAMAGE, ListAddress, VersionList, version_name};
 use crate::packs::{BLOCK_BYTES, PackSpan, SEALED_BLOCK_BYTES, blocks_of, pack_file, stored_packs};
@@ -62,6 +62,20 @@ pub async fn check(archive: &BackupArchive, is_quick: bool, progress: &WorkProgr
     let bad_packs = check_packs(archive, needed_blocks, is_quick, progress).await?;
     if has_damaged_list || !bad_packs.is_empty() || !catalog.unreadable.is_empty() {
         outcome.damage = trace_damage(archive, &bad_packs).await?;
+    }
+    outcome
+        .damage
+        .extend(catalog.damaged_receipts.iter().map(|id| DamagedFile {
+            file: receipt_file(id),
+            problem: format!(
+                "{} is damaged, so a restore lacks erasure codes and the audit log",
+                receipt_file(id)
+            ),
+            backups: [id.clone()].into(),
+            ..DamagedFile::default()
+        }));
+    if archive.includes_deleted() {
+        return Ok(outcome);
     }
     if !archive.has_marker {
         outcome.damage.push(DamagedFile {

@@ -3,7 +3,7 @@
 //! **Invariant**: every later release reads what this one writes. An unknown field is refused, because ignoring it could
 //! drop a protection.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use holdfast_s3::model::encryption::KMS_KEY_DEFAULT;
@@ -19,9 +19,11 @@ pub(crate) const NOTES: &str = "notes";
 pub(crate) const DAMAGE: &str = "damage";
 pub(crate) const LOCKS: &str = "locks";
 pub(crate) const FOLDERS: [&str; 7] = [PACKS, LISTS, BACKUPS, RECEIPTS, NOTES, DAMAGE, LOCKS];
+/// How the cluster names copies in place of an erasure code.
+pub(crate) const NO_CODE: &str = "off";
 
 /// One backup. It is written last, so a backup without a summary does not exist.
-#[derive(Clone, Serialize, Deserialize)]
+#[derive(Clone, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct BackupSummary {
     pub id: String,
@@ -36,6 +38,43 @@ pub struct BackupSummary {
     /// Keys, users, roles and the like, as the cluster wrote them.
     pub access: Value,
     pub buckets: Vec<SavedBucket>,
+    /// It has a file of its own, which the catalog reads.
+    #[serde(skip)]
+    pub(crate) receipt: BackupReceipt,
+}
+
+/// What a backup records beyond its summary. Release 0.3.0 never reads a receipt, so it still restores such a backup.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct BackupReceipt {
+    /// The ids of the earlier backups whose dates are not earlier, because some clock was wrong.
+    pub(crate) follows: Vec<String>,
+    /// The lists that no summary named when this backup ended.
+    pub(crate) leftovers: Vec<String>,
+    /// `None`: the log was off.
+    pub(crate) audit: Option<SavedAudit>,
+    pub(crate) default_code: Option<String>,
+    /// By bucket. One that keeps copies by default is left out.
+    pub(crate) codes: BTreeMap<String, SavedCode>,
+}
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct SavedAudit {
+    pub(crate) reads: Option<bool>,
+    pub(crate) keep_days: Option<u32>,
+    pub(crate) bucket: Option<String>,
+    pub(crate) prefix: Option<String>,
+    pub(crate) webhook: Option<String>,
+}
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct SavedCode {
+    /// Such as `4+2`, or `off`.
+    pub(crate) code: String,
+    /// The bucket followed the default of its cluster.
+    pub(crate) is_default: bool,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
@@ -168,5 +207,21 @@ pub(crate) fn version_name(bucket: &str, version: &PortableVersion) -> String {
     match version.id.as_str() {
         "null" => format!("{bucket}/{}", version.key),
         id => format!("{bucket}/{} (version {id})", version.key),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::BackupReceipt;
+
+    #[test]
+    fn a_receipt_keeps_its_format() {
+        let stored = concat!(
+            r#"{"follows":["a"],"leftovers":["lists/b"],"#,
+            r#""audit":{"reads":false,"keep_days":9,"bucket":"c","prefix":"d/","webhook":null},"#,
+            r#""default_code":"4+2","codes":{"e":{"code":"off","is_default":false}}}"#
+        );
+        let receipt: BackupReceipt = serde_json::from_str(stored).unwrap();
+        assert_eq!(serde_json::to_string(&receipt).unwrap(), stored);
     }
 }

@@ -3,21 +3,28 @@
 //! A command adds a lock, and then lists all locks, so of two commands at least one sees the other. A lock is an empty file
 //! whose name says everything, so that `forget` can take one on a full disk.
 //!
-//! **Weak**: the lock of another machine counts as stale by its age, so the clocks must agree within five minutes.
+//! **Invariant**: a command takes over by deleting the other's file, and a holder confirms that its own file exists. So
+//! clocks and timeouts decide only who may work, and never whether a deletion is safe.
+//!
+//! **Weak**: a clock that is ten minutes ahead makes the running command of another machine fail.
 
 use std::time::Duration;
 
 use holdfast_client::{Error, ErrorKind};
 use holdfast_s3::encoding::time::iso_date;
-use parking_lot::Mutex;
 use rustix::process::{Pid, test_kill_process};
+use tokio::sync::RwLock;
+use tokio::time::Instant;
 
 use crate::archive::BackupArchive;
-use crate::error::failure;
+use crate::error::{failure, split_damage};
 use crate::format::LOCKS;
+use crate::store::PARTIAL_SUFFIX;
 
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
-/// A holder stops when its lock is half as old.
+/// A holder does not notify us when it ends, so we poll.
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+/// Must not be shorter, because a holder of release 0.3.0 trusts its lock for half of this time without confirming it.
 const STALE_MS: u64 = 10 * 60_000;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -71,20 +78,22 @@ impl LockHolder {
 
 pub(crate) struct ArchiveLock<'a> {
     archive: &'a BackupArchive,
-    holder: Mutex<LockHolder>,
+    /// Readers keep a renewal from deleting the file that they are confirming.
+    holder: RwLock<LockHolder>,
 }
 
 impl<'a> ArchiveLock<'a> {
     /// Does the work under the lock.
     pub(crate) async fn hold<T>(
         archive: &'a BackupArchive,
-        work: impl AsyncFnOnce(&Self) -> Result<T, Error>,
+        work: impl AsyncFnOnce(&ArchiveLock<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let holder = LockHolder::this_process();
-        archive.store.put(&holder.file(), Vec::new().into()).await?;
-        let holder = Mutex::new(holder);
+        archive.await_other_machines().await?;
+        let own = LockHolder::this_process();
+        archive.store.put(&own.file(), Vec::new().into()).await?;
+        let holder = RwLock::new(own.clone());
         let lock = Self { archive, holder };
-        let outcome = match lock.exclude_others().await {
+        let outcome = match archive.exclude_others(&own).await {
             Ok(()) => tokio::select! {
                 outcome = Box::pin(work(&lock)) => outcome,
                 error = lock.keep_renewing() => Err(error),
@@ -92,63 +101,124 @@ impl<'a> ArchiveLock<'a> {
             Err(error) => Err(error),
         };
         // A lock that cannot be deleted becomes stale.
-        let _ = archive.store.delete(&lock.holder().file()).await;
+        let _ = archive.release_own_locks().await;
         outcome
     }
 
-    /// Fails if another command may have taken over, such as while this machine was suspended.
-    pub(crate) fn confirm(&self) -> Result<(), Error> {
-        if now_ms() < self.holder().renewed_ms + STALE_MS / 2 {
-            return Ok(());
-        }
-        Err(failure(
-            ErrorKind::Failed,
-            format!(
-                "the lock of {} has expired while this command was paused",
-                self.archive.name
-            ),
-            "run the command again, which continues",
-        ))
+    pub(crate) const fn archive(&self) -> &'a BackupArchive {
+        self.archive
     }
 
-    fn holder(&self) -> LockHolder {
-        self.holder.lock().clone()
-    }
-
-    async fn exclude_others(&self) -> Result<(), Error> {
-        let (own, store) = (self.holder(), &self.archive.store);
-        for (file, _) in store.list(LOCKS).await? {
-            let Some(other) = LockHolder::parse(&file).filter(|other| *other != own) else {
-                continue;
-            };
-            if !other.is_stale(&own) {
-                let LockHolder { pid, host, .. } = &other;
-                let (name, since) = (&self.archive.name, iso_date(other.renewed_ms));
-                return Err(failure(
-                    ErrorKind::Failed,
-                    format!("the process {pid} on {host} is working on {name}; it last renewed its lock at {since}"),
-                    "wait until it has ended; the lock of a process that has died expires after ten minutes",
-                ));
-            }
-            store.delete(&file).await?;
-        }
-        Ok(())
+    /// Fails if another command has taken over, such as while this machine was suspended.
+    pub(crate) async fn confirm(&self) -> Result<(), Error> {
+        let holder = self.holder.read().await;
+        let found = split_damage(self.archive.store.get(&holder.file(), None).await)?;
+        found.map(drop).map_err(|_| {
+            failure(
+                ErrorKind::Failed,
+                format!("another command has taken over the lock of {}", self.archive.name),
+                "check the clocks of the machines that use the archive, and run the command again, which continues",
+            )
+        })
     }
 
     async fn keep_renewing(&self) -> Error {
         loop {
             tokio::time::sleep(RENEWAL_INTERVAL).await;
-            let renewed = LockHolder::this_process();
-            let written = self.archive.store.put(&renewed.file(), Vec::new().into()).await;
+            let mut renewed = LockHolder::this_process();
+            // A name that was used before could bring back a lock that has been taken over.
+            renewed.renewed_ms = renewed.renewed_ms.max(self.holder.read().await.renewed_ms + 1);
+            if self
+                .archive
+                .store
+                .put(&renewed.file(), Vec::new().into())
+                .await
+                .is_err()
+            {
+                continue;
+            }
             // The old lock must have lasted until the new one was written.
-            if let Err(error) = self.confirm() {
+            if let Err(error) = self.confirm().await {
                 return error;
             }
-            if written.is_ok() {
-                let old = std::mem::replace(&mut *self.holder.lock(), renewed);
-                let _ = self.archive.store.delete(&old.file()).await;
+            let old = std::mem::replace(&mut *self.holder.write().await, renewed);
+            let _ = self.archive.store.delete(&old.file()).await;
+        }
+    }
+}
+
+impl BackupArchive {
+    /// Call this after dropping the future of a `create` or `forget`.
+    pub async fn release_own_locks(&self) -> Result<(), Error> {
+        for holder in self.lock_holders().await? {
+            if is_own_lock(&holder.file()) {
+                self.store.delete(&holder.file()).await?;
             }
         }
+        Ok(())
+    }
+
+    async fn lock_holders(&self) -> Result<Vec<LockHolder>, Error> {
+        let files = self.store.list(LOCKS).await?;
+        Ok(files.iter().filter_map(|(file, _)| LockHolder::parse(file)).collect())
+    }
+
+    /// Waits until the locks of other machines are gone or stale, and fails as soon as a holder proves to be alive.
+    async fn await_other_machines(&self) -> Result<(), Error> {
+        let (began, first) = (Instant::now(), self.lock_holders().await?);
+        let (mut others, mut is_announced) = (first.clone(), false);
+        loop {
+            let own = LockHolder::this_process();
+            others.retain(|other| !other.is_stale(&own));
+            if let Some(alive) = (others.iter()).find(|other| other.machine == own.machine || !first.contains(other)) {
+                return Err(self.held_by(alive));
+            }
+            // A lock that is dated in the future never becomes stale by its age.
+            let Some(other) = others
+                .first()
+                .filter(|_| began.elapsed().as_millis() <= STALE_MS.into())
+            else {
+                break;
+            };
+            if !std::mem::replace(&mut is_announced, true) {
+                let LockHolder { pid, host, .. } = other;
+                (self.on_wait)(&format!(
+                    "the process {pid} on {host} has the lock; if it has died, that expires within ten minutes"
+                ));
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+            others = self.lock_holders().await?;
+        }
+        for unrenewed in others {
+            self.store.delete(&unrenewed.file()).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes stale locks, and then lists again, because their holders may have renewed them meanwhile.
+    async fn exclude_others(&self, own: &LockHolder) -> Result<(), Error> {
+        let mut ignored = vec![own.clone()];
+        loop {
+            let holders = self.lock_holders().await?;
+            let Some(other) = holders.into_iter().find(|other| !ignored.contains(other)) else {
+                return Ok(());
+            };
+            if !other.is_stale(own) {
+                return Err(self.held_by(&other));
+            }
+            self.store.delete(&other.file()).await?;
+            ignored.push(other);
+        }
+    }
+
+    fn held_by(&self, other: &LockHolder) -> Error {
+        let (pid, host) = (other.pid, other.host.trim_end_matches(PARTIAL_SUFFIX));
+        let (name, since) = (&self.name, iso_date(other.renewed_ms));
+        failure(
+            ErrorKind::Failed,
+            format!("the process {pid} on {host} is working on {name}; it last renewed its lock at {since}"),
+            "wait until it has ended",
+        )
     }
 }
 

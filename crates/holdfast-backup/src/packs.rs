@@ -39,6 +39,24 @@ pub(crate) async fn stored_packs(archive: &BackupArchive) -> Result<HashMap<Stri
     Ok(archive.store.list(PACKS).await?.into_iter().filter_map(by_id).collect())
 }
 
+/// The lengths of the packs that are not known to be damaged.
+pub(crate) struct SoundPacks(HashMap<String, u64>);
+
+impl SoundPacks {
+    pub(crate) async fn list(archive: &BackupArchive) -> Result<Self, Error> {
+        let mut packs = stored_packs(archive).await?;
+        for id in archive.damaged_packs().await? {
+            packs.remove(&id);
+        }
+        Ok(Self(packs))
+    }
+
+    pub(crate) fn hold(&self, extent: &PackExtent) -> bool {
+        let needed_bytes = blocks_of(&extent.range()).end * SEALED_BLOCK_BYTES;
+        self.0.get(&extent.pack).is_some_and(|length| *length >= needed_bytes)
+    }
+}
+
 /// The numbers of the blocks that hold these bytes.
 pub(crate) const fn blocks_of(range: &Range<u64>) -> Range<u64> {
     range.start / BLOCK_BYTES..range.end.div_ceil(BLOCK_BYTES)

@@ -2,6 +2,8 @@
 //!
 //! **Invariant**: a file appears whole or not at all, and is durable when its write returns.
 
+mod versions;
+
 use std::fs::{self, File};
 use std::io::{self, Read, Seek, SeekFrom, Write};
 use std::ops::Range;
@@ -28,6 +30,8 @@ pub struct ArchiveBucket {
     s3: S3Client,
     /// Its key is empty, or ends with a slash.
     root: HfUri,
+    /// If set, reads see these versions instead of the current ones.
+    pub(crate) first_versions: Option<versions::FirstVersions>,
 }
 
 /// A file's name from the root of the archive, and its length.
@@ -38,8 +42,17 @@ impl ArchiveStore {
         let folders = prefix.split('/').filter(|folder| !folder.is_empty());
         Self::Bucket(Box::new(ArchiveBucket {
             s3,
+            first_versions: None,
             root: HfUri::new(bucket, String::from_iter(folders.flat_map(|folder| [folder, "/"]))),
         }))
+    }
+
+    /// See [`ArchiveBucket::read_first_versions`]. A directory has no versions.
+    pub(crate) async fn read_first_versions(&mut self) -> Result<bool, Error> {
+        match self {
+            Self::Directory(_) => Ok(false),
+            Self::Bucket(bucket) => bucket.read_first_versions().await,
+        }
     }
 
     /// Refuses to begin an archive in a directory that has other files, or whose parent is missing.
@@ -142,6 +155,9 @@ impl ArchiveBucket {
     async fn get(&self, name: &str, range: Option<&Range<u64>>) -> Result<Vec<u8>, Error> {
         let uri = self.uri(name);
         let mut request = S3Request::object(Method::Get, &uri.bucket, &uri.key);
+        if let Some((version, _)) = self.first_versions.as_ref().and_then(|files| files.get(name)) {
+            request = request.query("versionId", version);
+        }
         if let Some(range) = range {
             request = request.header("range", format!("bytes={}-{}", range.start, range.end - 1));
         }
@@ -154,6 +170,10 @@ impl ArchiveBucket {
     }
 
     async fn list(&self, folder: &str) -> Result<Vec<StoredFile>, Error> {
+        if let Some(files) = &self.first_versions {
+            let in_folder = files.iter().filter(|(name, _)| name.starts_with(folder));
+            return Ok(in_folder.map(|(name, (_, length))| (name.clone(), *length)).collect());
+        }
         let (uri, mut files, mut after) = (self.uri(&format!("{folder}/")), Vec::new(), None::<String>);
         loop {
             let page = self

@@ -13,26 +13,22 @@ use serde_json::Value;
 use crate::archive::{BackupArchive, FILES_AT_ONCE};
 use crate::error::split_damage;
 use crate::format::{BackupSummary, ListAddress, NOTES, SavedPart, SavedVersion, VersionList, has_encryption_key};
-use crate::packs::{SEALED_BLOCK_BYTES, blocks_of, stored_packs};
+use crate::packs::SoundPacks;
 
 pub(super) struct EarlierBodies<'a> {
     archive: &'a BackupArchive,
     /// The cluster's present keys, roles and the like.
     access: &'a Value,
     /// Oldest first.
-    backups: Vec<BackupSummary>,
+    pub(super) backups: Vec<BackupSummary>,
     /// By bucket.
     notes: HashMap<String, Vec<ListAddress>>,
-    /// The lengths of the packs that are not known to be damaged.
-    packs: HashMap<String, u64>,
+    packs: SoundPacks,
 }
 
 impl<'a> EarlierBodies<'a> {
     pub(super) async fn load(archive: &'a BackupArchive, access: &'a Value) -> Result<Self, Error> {
-        let mut packs = stored_packs(archive).await?;
-        for id in archive.damaged_packs().await? {
-            packs.remove(&id);
-        }
+        let packs = SoundPacks::list(archive).await?;
         let read = async |file: String| Ok::<_, Error>((split_damage(archive.read::<VersionList>(&file).await)?, file));
         let mut files = stream::iter(archive.files(NOTES).await?)
             .map(read)
@@ -50,10 +46,6 @@ impl<'a> EarlierBodies<'a> {
             notes,
             packs,
         })
-    }
-
-    pub(super) fn last_backup(&self) -> Option<&BackupSummary> {
-        self.backups.last()
     }
 
     pub(super) fn of_bucket(&self, name: &str) -> BucketBodies<'_> {
@@ -101,12 +93,7 @@ impl<'a> EarlierBodies<'a> {
         {
             return false;
         }
-        saved.extents().all(|extent| {
-            let needed_bytes = blocks_of(&extent.range()).end * SEALED_BLOCK_BYTES;
-            self.packs
-                .get(&extent.pack)
-                .is_some_and(|length| *length >= needed_bytes)
-        })
+        saved.extents().all(|extent| self.packs.hold(extent))
     }
 }
 

@@ -7,16 +7,18 @@ mod bodies;
 mod bucket;
 mod earlier;
 mod page;
+mod receipt;
+mod retention;
 
 use std::time::Instant;
 
-use holdfast_client::types::backups::{BackupBucket, BackupReport, BackupSettings};
+use holdfast_client::types::backups::{BackupBucket, BackupReport, BackupSettings, RememberArchive};
 use holdfast_client::{Changes, Error, ErrorKind};
 use holdfast_s3::encoding::time::amz_date;
 
-use crate::archive::{BackupArchive, receipt_file, summary_file};
+use crate::archive::{BackupArchive, summary_file};
 use crate::error::failure;
-use crate::format::{BackupSummary, SavedBucket, has_encryption_key};
+use crate::format::{BackupReceipt, BackupSummary, SavedBucket, has_encryption_key};
 use crate::lock::ArchiveLock;
 use crate::nodes::{ANSWER_TIMEOUT, ClusterNodes};
 use crate::progress::WorkProgress;
@@ -30,6 +32,8 @@ pub struct BackupOptions {
     pub buckets: Vec<String>,
     /// Continues an archive whose last backup is of another cluster.
     pub is_new_cluster: bool,
+    /// Begins an archive at a place that had one before.
+    pub is_new_archive: bool,
     /// The age of the last whole backup from which the cluster warns.
     pub age_s_max: Option<u64>,
 }
@@ -51,11 +55,17 @@ pub async fn create(
         counts.expected_versions = buckets.iter().map(|bucket| bucket.versions).sum();
         counts.expected_bytes = buckets.iter().map(|bucket| bucket.bytes).sum();
     });
+    if archive.is_new() && !options.is_new_archive {
+        require_first_use(archive, nodes).await?;
+    }
+    let mut receipt = BackupReceipt::default();
+    let lacks = |error| format!("this backup may lack the erasure codes and the options of the audit log: {error}");
+    let mut warnings = Vec::from_iter(receipt.read_settings(nodes).await.err().map(lacks));
     let summary = ArchiveLock::hold(archive, async |lock| {
         archive.ensure_marker().await?;
         let earlier = EarlierBodies::load(archive, &settings.access).await?;
         if !options.is_new_cluster {
-            require_same_cluster(archive, earlier.last_backup(), &settings)?;
+            require_same_cluster(archive, earlier.backups.last(), &settings)?;
         }
         let mut summary = empty_summary(&settings, options);
         let copier = BodyCopier::new(archive, nodes, progress);
@@ -69,8 +79,7 @@ pub async fn create(
             }
             update_settings(&mut summary, read_settings(nodes).await?);
             summary.ended_ms += began.elapsed().as_millis() as u64;
-            lock.confirm()?;
-            archive.write(&summary_file(&summary.id), &summary).await
+            write_summary(lock, &summary).await
         };
         let written = save_all.await.map_err(|error| Error {
             changes: Changes::Partial(
@@ -79,26 +88,80 @@ pub async fn create(
             ..error
         })?;
         progress.update(|counts| counts.bytes_written += written);
+        (receipt.write(archive, &summary, &earlier.backups).await).map_err(|error| Error {
+            changes: Changes::Partial(format!("the backup {} was added, and can be restored", summary.id)),
+            ..error
+        })?;
         // A note that stays only delays the deletion of its packs until the next backup.
         let is_left_out = |bucket: &String| summary.is_partial && summary.bucket(bucket).is_none();
         let _ = earlier
             .delete_notes(|bucket| is_left_out(bucket) || cut_short.contains(&bucket))
             .await;
-        archive
-            .store
-            .put(&receipt_file(&summary.id), Vec::new().into())
-            .await
-            .map_err(|error| Error {
-                changes: Changes::Partial(format!("the backup {} was added, and can be restored", summary.id)),
-                ..error
-            })?;
+        if let Err(error) = retention::extend_locks(archive, &summary).await {
+            warnings.push(format!(
+                "object lock may not protect all files of this backup: {}; allow the archive's key \
+                 s3:GetObjectRetention and s3:PutObjectRetention, and back up again",
+                error.message
+            ));
+        }
         Ok(summary)
     })
     .await?;
     let reported = report(archive, nodes, &summary, options).await;
     let warning = |error| format!("the cluster's status will not show this backup: {error}");
-    let warnings = Vec::from_iter(reported.err().map(warning));
+    warnings.extend(reported.err().map(warning));
     Ok(CreatedBackup { summary, warnings })
+}
+
+/// Returns the length of the file. If the lock still exists after the write, every later `forget` sees the summary.
+/// Otherwise one may have deleted our packs, and the summary must not stay.
+async fn write_summary(lock: &ArchiveLock<'_>, summary: &BackupSummary) -> Result<u64, Error> {
+    let (archive, file) = (lock.archive(), summary_file(&summary.id));
+    lock.confirm().await?;
+    let length = archive.write(&file, summary).await?;
+    if let Err(error) = lock.confirm().await {
+        archive.store.delete(&file).await?;
+        return Err(error);
+    }
+    Ok(length)
+}
+
+/// An archive that has vanished is more likely a disk that is not mounted, or an attack, than a wish for a new one.
+async fn require_first_use(archive: &BackupArchive, nodes: &ClusterNodes) -> Result<(), Error> {
+    let (why, advice) = if archive.has_deleted_backups {
+        (
+            "its bucket has deleted versions of one",
+            "find out who has deleted it; `holdfast restore` still reads it",
+        )
+    } else if remember(archive, nodes, true).await? {
+        ("this cluster has made a backup there", "check that its disk is mounted")
+    } else {
+        return Ok(());
+    };
+    Err(failure(
+        ErrorKind::Failed,
+        format!("{} holds no archive, but {why}", archive.name),
+        format!("{advice}. To begin a new archive there, add --new-archive"),
+    ))
+}
+
+/// Returns whether the cluster knew the archive before.
+async fn remember(archive: &BackupArchive, nodes: &ClusterNodes, dry_run: bool) -> Result<bool, Error> {
+    let request = RememberArchive {
+        archive: archive.name.clone(),
+        dry_run,
+    };
+    let known = nodes.ask(ANSWER_TIMEOUT, async |node| {
+        match node.remember_archive(&request).await {
+            // Release 0.3.0 knows only its last backups.
+            Err(error) if error.has_code("no_such_resource") => {
+                let status = node.last_backup().await?;
+                Ok((status.last.iter().chain(&status.last_whole)).any(|last| last.archive == archive.name))
+            }
+            answer => Ok(answer?.was_known),
+        }
+    });
+    known.await
 }
 
 async fn read_settings(nodes: &ClusterNodes) -> Result<BackupSettings, Error> {
@@ -140,9 +203,7 @@ fn empty_summary(settings: &BackupSettings, options: &BackupOptions) -> BackupSu
         began_ms: settings.now_ms,
         ended_ms: settings.now_ms,
         is_partial: !options.buckets.is_empty(),
-        gaps: Vec::new(),
-        access: serde_json::Value::Null,
-        buckets: Vec::new(),
+        ..BackupSummary::default()
     }
 }
 
@@ -185,7 +246,7 @@ async fn report(
     options: &BackupOptions,
 ) -> Result<(), Error> {
     if summary.is_partial {
-        return Ok(());
+        return remember(archive, nodes, false).await.map(drop);
     }
     let report = BackupReport {
         archive: archive.name.clone(),

@@ -5,6 +5,7 @@
 
 mod bucket;
 mod request;
+mod settings;
 
 use std::time::Duration;
 
@@ -38,14 +39,14 @@ impl BackupChoice {
                 && self.at_ms.is_none_or(|at_ms| backup.ended_ms <= at_ms)
                 && self.buckets.iter().all(|name| backup.bucket(name).is_some())
         });
-        // A backup of chosen buckets stands for everything only if there is no other.
-        let found = fitting.max_by_key(|backup| (!backup.is_partial || !self.buckets.is_empty(), backup.began_ms));
+        // A backup of chosen buckets stands for everything only if there is no other. Of equals, this takes the last.
+        let found = fitting.max_by_key(|backup| !backup.is_partial || !self.buckets.is_empty());
         found.ok_or_else(|| {
             let mut message = "the archive has no readable backup".to_owned();
             message.extend(self.id.iter().map(|id| format!(" {id}")));
             message.extend((!self.buckets.is_empty()).then(|| format!(" of {}", self.buckets.join(" and "))));
             message.extend(self.at_ms.map(|at_ms| format!(" that ended by {}", iso_date(at_ms))));
-            failure(ErrorKind::NotFound, message, "`holdfast backup list` shows what it has")
+            failure(ErrorKind::NotFound, message, "`holdfast backup list` shows what it has, and with --include-deleted what a versioned bucket still keeps")
         })
     }
 }
@@ -84,7 +85,11 @@ impl BackupRestore<'_> {
         // The long timeout must not be spent on a node that hangs from the start.
         (self.nodes.ask(ANSWER_TIMEOUT, async |node| node.last_backup().await)).await?;
         let answer = (self.nodes).ask(ACCESS_TIMEOUT, async |node| node.restore_access(&request).await);
-        Ok(answer.await?.into_typed())
+        let mut outcome = answer.await?.into_typed();
+        if only_for.is_none() {
+            self.add_cluster_settings(&mut outcome, dry_run).await;
+        }
+        Ok(outcome)
     }
 
     /// Creates the bucket, or finds its restore begun or finished. A finished one gets the configurations in `activate`.

@@ -13,6 +13,7 @@ mod objects;
 mod remote;
 mod remote_errors;
 pub(crate) mod response;
+mod retention;
 
 use std::borrow::Cow;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use holdfast_backup::archive::BackupArchive;
+use holdfast_backup::archive::{ArchivePurpose, BackupArchive};
 use holdfast_backup::nodes::ClusterNodes;
 use holdfast_backup::seal::BackupKey;
 use holdfast_backup::store::ArchiveStore;
@@ -11,7 +11,7 @@ use holdfast_client::connection::parse_endpoint;
 use holdfast_client::s3::S3Client;
 use holdfast_client::types::remotes::RemoteDefinition;
 
-use super::output::note_retry;
+use super::output::{note_line, note_retry};
 use crate::commands::connection::RestArgs;
 use crate::commands::{policy_file, remotes};
 use crate::failure::Failure;
@@ -29,8 +29,25 @@ pub struct ArchiveArgs {
     pub key_file: PathBuf,
 }
 
+#[derive(Args, Clone, Copy, Debug)]
+pub struct DeletedFilesArgs {
+    /// In a versioned bucket, read each file as it was first written, even if it was deleted or overwritten since
+    #[arg(long)]
+    include_deleted: bool,
+}
+
+impl DeletedFilesArgs {
+    pub const fn purpose_or(self, usual: ArchivePurpose) -> ArchivePurpose {
+        if self.include_deleted {
+            ArchivePurpose::ReadDeleted
+        } else {
+            usual
+        }
+    }
+}
+
 impl ArchiveArgs {
-    pub async fn open(&self, may_create: bool) -> Result<BackupArchive, Failure> {
+    pub async fn open(&self, purpose: ArchivePurpose) -> Result<BackupArchive, Failure> {
         let (store, name) = if self.archive.contains("://") {
             (bucket_store(self.archive.trim())?, self.archive.trim().to_owned())
         } else {
@@ -38,7 +55,15 @@ impl ArchiveArgs {
             (ArchiveStore::Directory(path.clone()), path.display().to_string())
         };
         let key = (read_key(&self.key_file)?, &*self.key_file.to_string_lossy());
-        Ok(BackupArchive::open(store, name, key, may_create).await?)
+        let mut archive = BackupArchive::open(store, name, key, purpose).await?;
+        archive.on_wait = |why| note_line("waiting", why);
+        if archive.includes_deleted() && purpose != ArchivePurpose::ReadDeleted {
+            note_line(
+                "warning",
+                "the archive has been deleted; this reads the versions that its bucket still keeps",
+            );
+        }
+        Ok(archive)
     }
 }
 

@@ -1,11 +1,13 @@
 //! `backup forget`: shows which backups would go, asks, and deletes them.
 
 use clap::{ArgGroup, Args};
-use holdfast_backup::forget::{self, KeepPolicy};
+use holdfast_backup::archive::{ArchivePurpose, BackupCatalog};
+use holdfast_backup::forget::{self, ForgetOrder, KeepPolicy};
 use serde_json::{Value, json};
 
 use super::ends::ArchiveArgs;
-use super::output::backup_table;
+use super::output::{backup_table, note_line};
+use super::signals::until_signal;
 use crate::byte_size::show_bytes;
 use crate::commands::wording::amount;
 use crate::failure::{Exit, Failure};
@@ -36,6 +38,9 @@ pub struct ForgetArgs {
     /// Keep the last backup of each of N months
     #[arg(long, value_name = "N", group = "keep", value_parser = kept_count)]
     keep_monthly: Option<usize>,
+    /// Also delete what an interrupted command has left, without waiting for the next backup to confirm it
+    #[arg(long)]
+    leftovers: bool,
     /// Only show what would be deleted
     #[arg(short = 'n', long)]
     dry_run: bool,
@@ -58,40 +63,26 @@ pub async fn run(args: ForgetArgs, json: bool) -> Result<(), Failure> {
         weekly: args.keep_weekly.unwrap_or(0),
         monthly: args.keep_monthly.unwrap_or(0),
     };
-    if args.ids.is_empty() && policy == KeepPolicy::default() {
+    if args.ids.is_empty() && policy == KeepPolicy::default() && !args.leftovers {
         let advice = "name backups by their ids, or add --keep-last, --keep-daily, --keep-weekly or --keep-monthly";
         return Err(Failure::usage("nothing says which backups to forget", advice));
     }
-    let archive = args.archive.open(false).await?;
+    let archive = args.archive.open(ArchivePurpose::Maintain).await?;
     let catalog = archive.catalog().await?;
-    let all = Vec::from_iter(
-        catalog
-            .backups
-            .iter()
-            .map(|backup| &backup.id)
-            .chain(&catalog.unreadable),
-    );
-    if let Some(id) = args.ids.iter().find(|id| !all.contains(id)) {
-        let failure = Failure::new(
-            format!("the archive has no backup {id}"),
-            "`holdfast backup list` shows its backups",
-        );
-        return Err(failure.exit(Exit::NotFound));
-    }
-    let ids = if args.ids.is_empty() {
-        policy.surplus(&catalog.backups)
-    } else {
-        Vec::from_iter(all.iter().filter(|id| args.ids.contains(id)).map(|id| (*id).clone()))
-    };
+    let order = choose(&args, policy, &catalog)?;
+    let ids = &order.ids;
     let mut out = Printer::for_changes(json);
     if !json && !ids.is_empty() {
         let forgotten = catalog.backups.iter().filter(|backup| ids.contains(&backup.id));
         out.lines(backup_table(forgotten), || Value::Null)?;
         out.flush()?;
     }
-    let (forgotten, kept) = (amount(ids.len() as u64, "backup"), all.len() - ids.len());
-    let (verb, freed_bytes) = if args.dry_run {
-        ("would forget", forget::preview(&archive, &ids).await?)
+    let (forgotten, kept) = (
+        amount(ids.len() as u64, "backup"),
+        catalog.backups.len() + catalog.unreadable.len() - ids.len(),
+    );
+    let (verb, outcome) = if args.dry_run {
+        ("would forget", forget::preview(&archive, &order).await?)
     } else {
         if !args.yes && !ids.is_empty() {
             confirm(
@@ -102,8 +93,17 @@ pub async fn run(args: ForgetArgs, json: bool) -> Result<(), Failure> {
         if !json {
             note("reading which files the other backups need");
         }
-        ("forgot", forget::forget(&archive, &ids).await?)
+        (
+            "forgot",
+            until_signal(&archive, forget::forget(&archive, &order)).await?,
+        )
     };
+    if outcome.spared_lists > 0 {
+        let stay =
+            "some files that no listed backup names stay until after the next backup; --leftovers deletes them now";
+        note_line("note", stay);
+    }
+    let freed_bytes = outcome.freed_bytes;
     let text = format!(
         "{verb} {forgotten} and {} of files; {kept} kept",
         show_bytes(freed_bytes)
@@ -113,4 +113,24 @@ pub async fn run(args: ForgetArgs, json: bool) -> Result<(), Failure> {
         || json!({ "forgotten": ids, "kept": kept, "bytes": freed_bytes, "dry_run": args.dry_run }),
     )?;
     out.finish()
+}
+
+fn choose(args: &ForgetArgs, policy: KeepPolicy, catalog: &BackupCatalog) -> Result<ForgetOrder, Failure> {
+    let all = || (catalog.backups.iter().map(|backup| &backup.id)).chain(&catalog.unreadable);
+    if let Some(id) = args.ids.iter().find(|id| !all().any(|known| known == *id)) {
+        let failure = Failure::new(
+            format!("the archive has no backup {id}"),
+            "`holdfast backup list` shows its backups",
+        );
+        return Err(failure.exit(Exit::NotFound));
+    }
+    let policy = Some(policy).filter(|policy| *policy != KeepPolicy::default());
+    Ok(ForgetOrder {
+        ids: match policy {
+            Some(policy) => policy.surplus(&catalog.backups),
+            None => all().filter(|id| args.ids.contains(id)).cloned().collect(),
+        },
+        policy,
+        deletes_leftovers: args.leftovers,
+    })
 }

@@ -4,6 +4,7 @@ mod ends;
 mod forget;
 mod output;
 pub mod restore;
+mod signals;
 
 use std::fs::OpenOptions;
 use std::io::{ErrorKind, Write};
@@ -11,6 +12,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use holdfast_backup::archive::ArchivePurpose;
 use holdfast_backup::check::{self, DamagedFile};
 use holdfast_backup::create::{self, BackupOptions, CreatedBackup};
 use holdfast_backup::progress::WorkProgress;
@@ -24,9 +26,10 @@ use crate::commands::wording::amount;
 use crate::duration;
 use crate::failure::{Changes, Exit, Failure};
 use crate::terminal::print::{Printer, escape_control, print_warnings};
-use ends::{ArchiveArgs, cluster_nodes};
+use ends::{ArchiveArgs, DeletedFilesArgs, cluster_nodes};
 use forget::ForgetArgs;
 use output::{backup_json, backup_table, contents, note_line, warn_of_unreadable, with_progress};
+use signals::until_signal;
 
 #[derive(Subcommand, Debug)]
 pub enum BackupCommand {
@@ -38,7 +41,12 @@ pub enum BackupCommand {
     Create(Box<CreateBackupArgs>),
     /// List the backups of an archive, oldest first
     #[command(visible_alias = "ls")]
-    List(ArchiveArgs),
+    List {
+        #[command(flatten)]
+        archive: ArchiveArgs,
+        #[command(flatten)]
+        deleted: DeletedFilesArgs,
+    },
     /// Read the whole archive, and name what is damaged. It needs no cluster, and ends with 1 after damage
     Check {
         #[command(flatten)]
@@ -46,6 +54,8 @@ pub enum BackupCommand {
         /// Do not read the bodies: find only files that are missing or cut short
         #[arg(long)]
         quick: bool,
+        #[command(flatten)]
+        deleted: DeletedFilesArgs,
     },
     Forget(ForgetArgs),
 }
@@ -64,6 +74,9 @@ pub struct CreateBackupArgs {
     /// Continue an archive whose last backup is of another cluster, such as after a restore
     #[arg(long)]
     new_cluster: bool,
+    /// Begin an archive where an earlier one is gone, such as on a new disk at the same path
+    #[arg(long)]
+    new_archive: bool,
     /// From now on, status warns when the last whole backup is older than this: 36h, 8d or off. At first it is 2d
     #[arg(long, value_name = "TIME", value_parser = warning_age_s, conflicts_with = "buckets")]
     warn_after: Option<OrOff<u64>>,
@@ -79,8 +92,12 @@ pub async fn run(command: BackupCommand, json: bool) -> Result<(), Failure> {
     match command {
         BackupCommand::Key { file } => make_key(&file, json),
         BackupCommand::Create(args) => create(*args, json).await,
-        BackupCommand::List(archive) => list(&archive, json).await,
-        BackupCommand::Check { archive, quick } => check(&archive, quick, json).await,
+        BackupCommand::List { archive, deleted } => list(&archive, deleted, json).await,
+        BackupCommand::Check {
+            archive,
+            quick,
+            deleted,
+        } => check(&archive, deleted, quick, json).await,
         BackupCommand::Forget(args) => forget::run(args, json).await,
     }
 }
@@ -113,18 +130,25 @@ fn make_key(path: &Path, json: bool) -> Result<(), Failure> {
 }
 
 async fn create(args: CreateBackupArgs, json: bool) -> Result<(), Failure> {
-    let (nodes, archive) = (cluster_nodes(&args.rest)?, args.archive.open(true).await?);
-    if archive.is_new() && !json {
-        note_line("note", &format!("{} is a new archive", args.archive.archive));
-    }
+    let (nodes, archive) = (
+        cluster_nodes(&args.rest)?,
+        args.archive.open(ArchivePurpose::Create).await?,
+    );
     let options = BackupOptions {
         buckets: args.buckets,
         is_new_cluster: args.new_cluster,
+        is_new_archive: args.new_archive,
         age_s_max: args.warn_after.map(|OrOff(age_s)| age_s.unwrap_or(0)),
     };
     let progress = WorkProgress::default();
-    let work = create::create(&archive, &nodes, &options, &progress);
+    let work = until_signal(
+        &archive,
+        Box::pin(create::create(&archive, &nodes, &options, &progress)),
+    );
     let CreatedBackup { summary, warnings } = with_progress("backup", &progress, json, work).await?;
+    if archive.is_new() && !json {
+        note_line("note", &format!("{} is a new archive", args.archive.archive));
+    }
     print_warnings(&warnings);
     let (counts, mut out) = (progress.counts(), Printer::for_changes(json));
     let (read, written) = (show_bytes(counts.bytes_read), show_bytes(counts.bytes_written));
@@ -151,9 +175,10 @@ async fn create(args: CreateBackupArgs, json: bool) -> Result<(), Failure> {
     Err(failure.changes(Changes::Partial("it was added, and can be restored".into())))
 }
 
-async fn list(args: &ArchiveArgs, json: bool) -> Result<(), Failure> {
-    let (catalog, mut out) = (args.open(false).await?.catalog().await?, Printer::new(json));
-    warn_of_unreadable(&catalog.unreadable);
+async fn list(args: &ArchiveArgs, deleted: DeletedFilesArgs, json: bool) -> Result<(), Failure> {
+    let archive = args.open(deleted.purpose_or(ArchivePurpose::Read)).await?;
+    let (catalog, mut out) = (archive.catalog().await?, Printer::new(json));
+    warn_of_unreadable(&catalog);
     if json {
         (catalog.backups.iter()).try_for_each(|backup| out.line("", || backup_json(backup)))?;
     } else {
@@ -162,8 +187,10 @@ async fn list(args: &ArchiveArgs, json: bool) -> Result<(), Failure> {
     out.finish()
 }
 
-async fn check(args: &ArchiveArgs, is_quick: bool, json: bool) -> Result<(), Failure> {
-    let (archive, progress) = (args.open(false).await?, WorkProgress::default());
+async fn check(args: &ArchiveArgs, deleted: DeletedFilesArgs, is_quick: bool, json: bool) -> Result<(), Failure> {
+    let archive = args.open(deleted.purpose_or(ArchivePurpose::Maintain)).await?;
+    print_warnings(&archive.storage_warnings().await);
+    let progress = WorkProgress::default();
     let found = with_progress("check", &progress, json, check::check(&archive, is_quick, &progress)).await?;
     print_warnings(&found.warnings);
     if found.backups == 0 {
@@ -195,6 +222,9 @@ async fn check(args: &ArchiveArgs, is_quick: bool, json: bool) -> Result<(), Fai
     let mut advice = "make a new backup, which writes what is damaged anew".to_owned();
     if found.damage.iter().any(|file| !file.backups.is_empty()) {
         advice.push_str("; then forget the backups that are named above by their ids");
+    }
+    if args.archive.contains("://") && !archive.includes_deleted() {
+        advice.push_str(". If the bucket has versions, --include-deleted reads what was deleted or overwritten");
     }
     Err(Failure::new("the archive is damaged", advice))
 }

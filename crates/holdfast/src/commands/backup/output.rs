@@ -5,6 +5,7 @@ use std::pin::pin;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
+use holdfast_backup::archive::BackupCatalog;
 use holdfast_backup::format::BackupSummary;
 use holdfast_backup::progress::{WorkCounts, WorkProgress};
 use holdfast_s3::encoding::time::iso_date;
@@ -118,8 +119,12 @@ pub fn note_retry(why: &str) {
     }
 }
 
-pub fn warn_of_unreadable(ids: &[String]) {
-    for id in ids {
+pub fn warn_of_unreadable(catalog: &BackupCatalog) {
+    for id in &catalog.damaged_receipts {
+        let lost = "has lost its erasure codes and the options of the audit log; run `holdfast backup check`";
+        note_line("warning", &format!("the backup {id} {lost}"));
+    }
+    for id in &catalog.unreadable {
         note_line(
             "warning",
             &format!("the backup {id} is damaged or missing, and is left out; run `holdfast backup check`"),

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
+use holdfast_backup::archive::ArchivePurpose;
 use holdfast_backup::format::BackupSummary;
 use holdfast_backup::nodes::ClusterNodes;
 use holdfast_backup::progress::WorkProgress;
@@ -10,7 +11,7 @@ use holdfast_backup::restore::{self, BackupChoice, BackupRestore, RestoreTarget,
 use holdfast_client::types::backups::RestoredBucket;
 use serde_json::json;
 
-use super::ends::{ArchiveArgs, cluster_nodes};
+use super::ends::{ArchiveArgs, DeletedFilesArgs, cluster_nodes};
 use super::output::{backup_json, contents, note_line, warn_of_unreadable, with_progress};
 use crate::byte_size::show_bytes;
 use crate::commands::arguments::bucket_name;
@@ -53,6 +54,8 @@ pub struct RestoreArgs {
     /// Open buckets although versions are missing. Without ARCHIVE, end the restore of --bucket as it stands
     #[arg(long)]
     abandon: bool,
+    #[command(flatten)]
+    deleted: DeletedFilesArgs,
     /// Only show what would be restored
     #[arg(short = 'n', long)]
     dry_run: bool,
@@ -94,9 +97,11 @@ pub async fn run(args: RestoreArgs, json: bool) -> Result<(), Failure> {
     let (Some(archive), Some(key_file)) = (args.archive.clone(), args.key_file.clone()) else {
         return abandon(&args, &nodes, out).await;
     };
-    let archive = ArchiveArgs { archive, key_file }.open(false).await?;
+    let purpose = args.deleted.purpose_or(ArchivePurpose::Read);
+    let archive = ArchiveArgs { archive, key_file }.open(purpose).await?;
+    print_warnings(&archive.storage_warnings().await);
     let catalog = archive.catalog().await?;
-    warn_of_unreadable(&catalog.unreadable);
+    warn_of_unreadable(&catalog);
     let choice = BackupChoice {
         id: args.backup.clone(),
         at_ms: args.at.map(Moment::unix_ms),
@@ -110,10 +115,8 @@ pub async fn run(args: RestoreArgs, json: bool) -> Result<(), Failure> {
     let gaps = gaps_of(backup, &args.buckets);
     gaps.iter().for_each(|gap| note_line("gap", gap));
     if !gaps.is_empty() && args.backup.is_none() && !args.yes && !args.dry_run {
-        let is_better = |other: &&BackupSummary| {
-            other.is_whole() && other.began_ms < backup.began_ms && other.is_partial == backup.is_partial
-        };
-        let whole = catalog.backups.iter().rfind(is_better);
+        let earlier = catalog.backups.iter().take_while(|other| other.id != backup.id);
+        let whole = (earlier.filter(|other| other.is_whole() && other.is_partial == backup.is_partial)).last();
         let other = whole.map_or("no earlier one is whole".to_owned(), |whole| {
             format!("the last whole one is --backup {}", whole.id)
         });
@@ -352,6 +355,8 @@ impl<'a> RestoreCommand<'a> {
     ) -> Result<Result<RestoredBucket, UnrestoredVersions>, Failure> {
         if !state.is_finished {
             self.add_warnings(target.name, &state.warnings);
+            let of_code = self.restore.add_code(target).await;
+            self.add_warnings(target.name, &of_code);
             let work = self.restore.fill(target, state.is_continued);
             state = match with_progress("restore", self.restore.progress, self.out.is_json(), work).await? {
                 Ok(finished) => finished,
