@@ -124,17 +124,18 @@ def test_an_old_version_ages_from_the_write_of_its_successor(cluster, binary):
 
 @pytest.mark.soak
 @pytest.mark.parametrize("mode", ["available", "strict"])
-def test_a_suspended_bucket_hides_the_null_version_and_removes_a_null_marker(cluster, binary, mode):
+def test_a_suspended_bucket_replaces_the_null_version_and_removes_a_null_marker(cluster, binary, mode):
     bucket = Bucket(cluster, binary, "--mode", mode)
     bucket.set_versioning()
     bucket.put("deleted")
+    older = bucket.put("expired")
     bucket.set_versioning("Suspended")
     assert (bucket.put("expired"), bucket.delete("deleted")) == ("null", "null")
     bucket.set_rules(rule("expired", CURRENT), rule("deleted", NONCURRENT, MARKERS))
     until(lambda: bucket.ids("deleted") == ([], []))
     bucket.await_passes()
-    versions, [marker] = bucket.ids("expired")
-    assert versions == ["null"] and marker != "null"
+    assert bucket.ids("expired") == ([older], ["null"])
+    assert bucket.listed("expired", "DeleteMarkers")[0]["IsLatest"]
 
 
 @pytest.mark.soak

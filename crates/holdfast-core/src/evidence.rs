@@ -11,7 +11,7 @@
 use alloc::boxed::Box;
 use core::ops::Deref;
 
-use crate::types::bucket::{BucketSettings, Conflict};
+use crate::types::bucket::{BucketSettings, Conflict, Versioning};
 use crate::types::condition::WriteCondition;
 use crate::types::ids::{ObjectKey, VersionId};
 use crate::types::quorum::majority;
@@ -23,6 +23,15 @@ use crate::wire::request::{Get, GetOutcome, ListOutcome, Put, PutValue, ReadFaul
 const ALL_HOMES: u8 = u8::MAX;
 
 impl BucketSettings {
+    /// The id of the marker by which a version expires. In a suspended bucket a null marker replaces the null version.
+    #[must_use]
+    pub fn expiry_marker_id(self, expired: VersionRank) -> VersionId {
+        if self.versioning == Versioning::Suspended && expired.version.is_null() {
+            return VersionId::NULL;
+        }
+        expired.marker_id()
+    }
+
     /// Reads with these settings need an answer of every home. Never write `r = n` for that: after a change from three
     /// to five copies, the N of a cached row would make it three of five.
     #[must_use]
@@ -145,11 +154,12 @@ impl Confirmed<GetOutcome> {
     #[must_use]
     pub fn hiding(&self, settings: BucketSettings, key: ObjectKey, date_ms: u64) -> Option<Destruction> {
         let above = self.record.rank()?;
-        Some(Destruction::new(
-            settings,
-            key,
-            PutValue::ExpiryMarker { above, date_ms },
-        ))
+        let mut marker = Destruction::new(settings, key, PutValue::ExpiryMarker { above, date_ms });
+        marker.0.context = settings
+            .expiry_marker_id(above)
+            .is_null()
+            .then(|| self.record.context().clone());
+        Some(marker)
     }
 
     /// Removes what was read and nothing else. `None`: the read has shown nothing.

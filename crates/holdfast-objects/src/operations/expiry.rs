@@ -214,11 +214,12 @@ impl ObjectRef<'_> {
     }
 
     async fn hide_expired(self, read: &Confirmed<GetOutcome>, above: VersionRank) -> BackendResult<bool> {
-        self.announce_expiry(EventName::EXPIRE_MARK, above.dot.tick, &own_name(above.marker_id()))
+        let marker = own_name(self.bucket.settings.expiry_marker_id(above));
+        self.announce_expiry(EventName::EXPIRE_MARK, above.dot.tick, &marker)
             .await?;
         let is_written = self.unjudged().hide_confirmed(read, unix_ms()).await?;
         if is_written {
-            self.log_expiry(Some(&own_name(above.marker_id())), "S3.CREATE.DELETEMARKER");
+            self.log_expiry(Some(&marker), "S3.CREATE.DELETEMARKER");
         }
         Ok(is_written)
     }

@@ -11,7 +11,8 @@ use holdfast_core::types::record::Sibling;
 use holdfast_core::wire::request::{Answer, Get, GetOutcome, Put, ReadFault, Request, WantedBodies};
 
 use super::requests::{
-    NOTHING, amendment, by_id, current, marker, reconnect, refusal, removal, settings_of, version, with_versions,
+    MARKER, NOTHING, amendment, by_id, current, marker, reconnect, refusal, removal, settings_of, under, version,
+    with_versions,
 };
 use crate::members::{BUCKET, MINUTE_MS, cluster, edits};
 use crate::one_key::{four_nodes, must_put, read, value};
@@ -165,5 +166,26 @@ fn all_homes_and_their_majority_are_those_of_the_layout() {
             Answer::ReadFailed(ReadFault::Unavailable { needed, .. }) => assert_eq!(needed, expected),
             other => panic!("{other:?}"),
         }
+    }
+}
+
+#[test]
+fn an_expiry_in_a_suspended_bucket_replaces_only_the_null_version_that_it_has_read() {
+    for (later, expected) in [(None, MARKER), (Some("later"), "later")] {
+        let (mut cluster, [a, b, c, _]) = with_versions(None);
+        let (cluster, suspended) = (&mut cluster, settings_of(Versioning::Suspended));
+        let older = must_put(cluster, 1, a, version("older")).version;
+        must_put(cluster, 2, a, under(Versioning::Suspended, version("expired")));
+        let read = confirm(cluster, b, suspended, None).expect("all homes answer");
+        if let Some(text) = later {
+            must_put(cluster, 3, c, under(Versioning::Suspended, version(text)));
+        }
+        let marker = read
+            .hiding(suspended, key("k"), BEGINNING_MS)
+            .expect("a version is shown");
+        must_put(cluster, 4, b, marker.into_put());
+        assert_eq!(by_id(cluster, a, 3, VersionId::NULL), expected);
+        assert_eq!(current(cluster, a), expected);
+        assert_eq!(by_id(cluster, a, 3, older), "older");
     }
 }
