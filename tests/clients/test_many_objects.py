@@ -3,6 +3,7 @@
 import io
 import json
 import random
+import subprocess
 import zipfile
 from concurrent.futures import ThreadPoolExecutor
 
@@ -65,6 +66,17 @@ def s3(cluster):
     client = cluster.s3()
     client.create_bucket(Bucket="files")
     return client
+
+
+def streamed_by_java(archive, directory):
+    """Java reads a zip from front to back, and checks each entry's sizes and checksum."""
+    (directory / "Unzip.java").write_text("""
+        class Unzip { public static void main(String[] none) throws Exception {
+            var zip = new java.util.zip.ZipInputStream(System.in);
+            for (var entry = zip.getNextEntry(); entry != null; entry = zip.getNextEntry())
+                System.out.println(entry.getName() + " " + zip.readAllBytes().length);
+        } }""")
+    return subprocess.run(["java", directory / "Unzip.java"], input=archive, capture_output=True, check=False, timeout=120)
 
 
 def put(s3, bodies, **arguments):
@@ -186,7 +198,7 @@ def test_two_opposite_moves_that_replace_lose_nothing(s3, rest):
 
 
 @pytest.mark.soak
-def test_a_zip_that_is_cut_off_is_no_zip(s3, rest):
+def test_a_zip_that_is_cut_off_is_no_zip(s3, rest, tmp_path):
     """The key is disabled while the client does not read. Each object is a zip, whose end must not pass for the archive's."""
     inner = io.BytesIO()
     with zipfile.ZipFile(inner, "w") as archive:
@@ -199,6 +211,16 @@ def test_a_zip_that_is_cut_off_is_no_zip(s3, rest):
         for piece in answer.iter_content(4096):
             got.write(piece)
     assert got.tell() > 2 * MIB and not zipfile.is_zipfile(got)
+    assert b"ZipException" in streamed_by_java(got.getvalue(), tmp_path).stderr
+
+
+@pytest.mark.soak
+def test_java_reads_a_zip_as_a_stream(s3, rest, tmp_path):
+    sizes = {"block": 65_535, "empty": 0, "folder/": 0, "large": 5 * MIB, "small": 4}
+    put(s3, {key: random.Random(1).randbytes(size) for key, size in sizes.items()})
+    read = streamed_by_java(rest("GET", "buckets/files/zip").content, tmp_path)
+    assert read.returncode == 0, read.stderr
+    assert read.stdout.decode().splitlines() == [f"{key} {size}" for key, size in sizes.items()]
 
 
 @pytest.mark.soak

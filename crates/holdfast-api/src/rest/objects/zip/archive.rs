@@ -30,7 +30,7 @@ use super::names::EntryNames;
 use crate::problem::{ApiResult, Problem};
 use crate::rest::RestState;
 
-/// Small records and bodies are sent together in pieces of this size.
+/// Records and bodies are sent together in pieces of at least this size.
 const PIECE_BYTES: usize = 64 << 10;
 /// Records that are read at a time, to hide the latency of other members.
 const RECORDS_AHEAD: usize = 16;
@@ -38,6 +38,7 @@ const RECORDS_AHEAD: usize = 16;
 /// that is hours old, and whose chunks are gone.
 const AHEAD_BYTES_MAX: u64 = 16 << 20;
 const LEFT_OUT_NAME: &str = "NOT-IN-THIS-ZIP.txt";
+const CUT_OFF_NAME: &str = "THIS-ZIP-IS-INCOMPLETE";
 /// Limits the text that names the objects that were left out.
 const LEFT_OUT_BYTES_MAX: usize = 64 << 10;
 /// Zeros that follow a failure. Programs look for the end record in the last 64 KiB of a file (APPNOTE §4.3.16), and
@@ -104,6 +105,8 @@ impl<'a> ZipArchive<'a> {
         if self.sent_bytes > 0 {
             let (bucket, cause) = (&self.source.bucket, &problem.message);
             tracing::warn!(bucket, cause, "a zip download was cut off");
+            // A reader of streams would take zeros after an entry for the end. Within an entry they are an invalid block.
+            self.begin_entry(CUT_OFF_NAME, 0, unix_ms());
             // The last object may be a zip itself, whose end record would pass for ours.
             for _ in 0..PADDING_BYTES / PIECE_BYTES {
                 self.pending.put_bytes(0, PIECE_BYTES);
@@ -125,7 +128,7 @@ impl<'a> ZipArchive<'a> {
             let name = names.unused(LEFT_OUT_NAME);
             let mut entry = self.begin_entry(&name, text.len() as u64, unix_ms());
             entry.crc = crc_fast::checksum(CrcAlgorithm::Crc32IsoHdlc, text.as_bytes()) as u32;
-            self.pending.put_slice(text.as_bytes());
+            entry.put_body(0, text.as_bytes(), &mut self.pending);
             self.end_entry(name.into(), entry);
         }
         let (entries, start) = (std::mem::take(&mut self.entries), self.position());
@@ -176,17 +179,15 @@ impl<'a> ZipArchive<'a> {
         let size = found.sibling.content.size;
         let mut body = object.read(found, 0..size).await?;
         let mut entry = self.begin_entry(&name, size, found.modified_ms());
-        let mut crc = Digest::new(CrcAlgorithm::Crc32IsoHdlc);
+        let (mut crc, mut offset) = (Digest::new(CrcAlgorithm::Crc32IsoHdlc), 0);
         while let Some(frame) = body.frame().await {
             let frame = frame.map_err(|interrupted| interrupted.0)?;
             let bytes = frame.into_data().unwrap_or_default();
             crc.update(&bytes);
-            if bytes.len() < PIECE_BYTES {
-                self.pending.put_slice(&bytes);
+            for piece in bytes.chunks(PIECE_BYTES) {
+                entry.put_body(offset, piece, &mut self.pending);
+                offset += piece.len() as u64;
                 self.flush_if_full().await;
-            } else {
-                self.flush().await;
-                self.send_piece(bytes).await;
             }
         }
         entry.crc = crc.finalize() as u32;
@@ -224,14 +225,10 @@ impl<'a> ZipArchive<'a> {
     async fn flush(&mut self) {
         let piece = self.pending.split().freeze();
         if !piece.is_empty() {
-            self.send_piece(piece).await;
+            self.sent_bytes += piece.len() as u64;
+            // The response owns both this future and the receiver, so the channel cannot be closed.
+            let _ = self.pieces.send(Ok(piece)).await;
         }
-    }
-
-    async fn send_piece(&mut self, piece: Bytes) {
-        self.sent_bytes += piece.len() as u64;
-        // The response owns both this future and the receiver, so the channel cannot be closed.
-        let _ = self.pieces.send(Ok(piece)).await;
     }
 }
 

@@ -3,6 +3,9 @@
 //! A checksum is known only after the body, so it follows in a data descriptor. Sizes, offsets and counts that exceed
 //! the classic fields use zip64 (§4.5.3).
 //!
+//! Readers of streams, such as Java's `ZipInputStream`, take a descriptor only after a deflated body, which marks its own
+//! end. So bodies are framed as deflate's non-compressed blocks (RFC 1951, §3.2.4).
+//!
 //! The `zip` crate is not used, because it keeps several hundred bytes for each entry, writes the whole central
 //! directory in one call, and completes the archive when it is dropped after a failure.
 
@@ -13,6 +16,10 @@ use holdfast_s3::encoding::time::amz_date;
 const IN_ZIP64: u64 = u32::MAX as u64;
 /// Bit 3: a data descriptor follows the body. Bit 11: the name is UTF-8.
 const FLAGS: u16 = 1 << 3 | 1 << 11;
+const METHOD_DEFLATE: u16 = 8;
+/// Every block but the last has this size, the largest possible, so an entry's length is known before its body.
+const BLOCK_BYTES: u64 = u16::MAX as u64;
+const BLOCK_HEADER_BYTES: u64 = 5;
 const VERSION_CLASSIC: u16 = 20;
 const VERSION_ZIP64: u16 = 45;
 /// Unix, so that the modes below apply.
@@ -36,34 +43,51 @@ impl ZipEntry {
     pub(super) fn put_local_header(&self, name: &str, out: &mut BytesMut) {
         // Readers take a zip64 field here as the sign that the descriptor has sizes of 8 bytes.
         let (size, zip64) = if self.is_large() {
-            (u32::MAX, &[0, 0][..])
+            (IN_ZIP64, &[0, 0][..])
         } else {
             (0, &[][..])
         };
         let extra = self.extra_fields(zip64);
         out.put_slice(b"PK\x03\x04");
-        self.put_shared_fields(0, size, out);
+        self.put_shared_fields(0, [size; 2], out);
         out.put_u16_le(name.len() as u16);
         out.put_u16_le(extra.len() as u16);
         out.put_slice(name.as_bytes());
         out.put_slice(&extra);
     }
 
+    /// Writes the part of the body that begins at `offset`.
+    pub(super) fn put_body(&self, mut offset: u64, mut bytes: &[u8], out: &mut BytesMut) {
+        while !bytes.is_empty() {
+            let in_block = offset % BLOCK_BYTES;
+            if in_block == 0 {
+                put_block_header(self.size.saturating_sub(offset), out);
+            }
+            let (head, rest) = bytes.split_at(bytes.len().min((BLOCK_BYTES - in_block) as usize));
+            out.put_slice(head);
+            (offset, bytes) = (offset + head.len() as u64, rest);
+        }
+    }
+
     pub(super) fn put_descriptor(&self, out: &mut BytesMut) {
+        // Even an empty body needs a last block.
+        if self.size == 0 {
+            put_block_header(0, out);
+        }
         out.put_slice(b"PK\x07\x08");
         out.put_u32_le(self.crc);
-        for _compressed_and_plain in 0..2 {
-            out.put_uint_le(self.size, if self.is_large() { 8 } else { 4 });
+        for size in [self.deflated_size(), self.size] {
+            out.put_uint_le(size, if self.is_large() { 8 } else { 4 });
         }
     }
 
     pub(super) fn put_central_header(&self, name: &str, out: &mut BytesMut) {
-        let mut zip64 = vec![self.size, self.size, self.offset];
+        let mut zip64 = vec![self.size, self.deflated_size(), self.offset];
         zip64.retain(|value| *value >= IN_ZIP64);
         let extra = self.extra_fields(&zip64);
         out.put_slice(b"PK\x01\x02");
         out.put_u16_le(MADE_BY);
-        self.put_shared_fields(self.crc, self.size.min(IN_ZIP64) as u32, out);
+        self.put_shared_fields(self.crc, [self.deflated_size(), self.size], out);
         out.put_u16_le(name.len() as u16);
         out.put_u16_le(extra.len() as u16);
         // The comment's length, the disk's number and the internal attributes.
@@ -75,20 +99,25 @@ impl ZipEntry {
         out.put_slice(&extra);
     }
 
-    const fn is_large(&self) -> bool {
-        self.size >= IN_ZIP64
+    fn deflated_size(&self) -> u64 {
+        self.size + BLOCK_HEADER_BYTES * self.size.div_ceil(BLOCK_BYTES).max(1)
     }
 
-    fn put_shared_fields(&self, crc: u32, size: u32, out: &mut BytesMut) {
-        let needs_zip64 = self.is_large() || self.offset >= IN_ZIP64;
+    /// Whether the descriptor has sizes of 8 bytes. Java 17 expects those exactly when it has read more than 4 bytes can count.
+    fn is_large(&self) -> bool {
+        self.deflated_size() > IN_ZIP64
+    }
+
+    fn put_shared_fields(&self, crc: u32, sizes: [u64; 2], out: &mut BytesMut) {
+        let needs_zip64 = self.deflated_size().max(self.offset) >= IN_ZIP64;
         out.put_u16_le(if needs_zip64 { VERSION_ZIP64 } else { VERSION_CLASSIC });
         out.put_u16_le(FLAGS);
-        // The method: stored.
-        out.put_u16_le(0);
+        out.put_u16_le(METHOD_DEFLATE);
         out.put_u32_le(dos_time(self.modified_s));
         out.put_u32_le(crc);
-        out.put_u32_le(size);
-        out.put_u32_le(size);
+        for size in sizes {
+            out.put_u32_le(size.min(IN_ZIP64) as u32);
+        }
     }
 
     /// The time of MS-DOS has no zone, so Info-ZIP's field `UT` repeats it in Unix seconds.
@@ -103,6 +132,14 @@ impl ZipEntry {
         extra.put_u32_le(self.modified_s);
         extra
     }
+}
+
+/// Begins the next block of a body that has `left_bytes` to go.
+fn put_block_header(left_bytes: u64, out: &mut BytesMut) {
+    let (is_last, length) = (left_bytes <= BLOCK_BYTES, left_bytes.min(BLOCK_BYTES) as u16);
+    out.put_u8(is_last.into());
+    out.put_u16_le(length);
+    out.put_u16_le(!length);
 }
 
 /// The records after the central directory, which lies at `directory` and has `count` entries.
@@ -163,7 +200,7 @@ mod tests {
         let mut out = BytesMut::new();
         large.put_local_header("large", &mut out);
         file.write_all(&out.split()).unwrap();
-        let hole_end = file.seek(SeekFrom::Current(5 << 30)).unwrap();
+        let hole_end = file.seek(SeekFrom::Current(large.deflated_size() as i64)).unwrap();
         large.put_descriptor(&mut out);
         let small = ZipEntry {
             offset: hole_end + out.len() as u64,
@@ -172,7 +209,7 @@ mod tests {
             ..large
         };
         small.put_local_header("small", &mut out);
-        out.put_slice(b"123456789");
+        small.put_body(0, b"123456789", &mut out);
         small.put_descriptor(&mut out);
         let start = hole_end + out.len() as u64;
         large.put_central_header("large", &mut out);
