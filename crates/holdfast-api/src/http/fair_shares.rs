@@ -57,18 +57,21 @@ pub(crate) async fn answer_costly<E: From<OperationError>>(
                 Err(_) => {}
             }
         };
-        // The body is in memory, so reading it cannot fail. We tie the charge to the bytes, because hyper
-        // drops the body long before it has sent them.
+        // The body is in memory, so reading it cannot fail.
         let bytes = to_bytes(body, usize::MAX).await.unwrap_or_default();
-        let bytes = Bytes::from_owner(ChargedBytes { bytes, _share: share });
-        Ok(Response::from_parts(head, bytes.into()))
+        Ok(Response::from_parts(head, charged_bytes(bytes, Some(share)).into()))
     };
     fairness.costly.run(tenant, charged).await
 }
 
+/// Keeps a share until these bytes have been sent. A body could not hold it, because hyper drops that much earlier.
+pub(crate) fn charged_bytes(bytes: Bytes, share: Option<PoolShare>) -> Bytes {
+    Bytes::from_owner(ChargedBytes { bytes, _share: share })
+}
+
 struct ChargedBytes {
     bytes: Bytes,
-    _share: PoolShare,
+    _share: Option<PoolShare>,
 }
 
 impl AsRef<[u8]> for ChargedBytes {

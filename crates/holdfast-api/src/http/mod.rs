@@ -26,7 +26,7 @@ pub(crate) use access_log::{AccessLogEntry, MeteredBody};
 pub use config::{ApiConfig, ApiLimits, TlsFiles};
 pub(crate) use connection_info::ConnectionInfo;
 pub(crate) use document::{document, large_document};
-pub(crate) use fair_shares::answer_costly;
+pub(crate) use fair_shares::{answer_costly, charged_bytes};
 pub(crate) use grpc_status::status_in_trailers;
 pub use host_disks::{HostDisks, IdleCause, IdleDisk};
 pub(crate) use prometheus::metrics_page;

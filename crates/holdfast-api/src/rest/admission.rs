@@ -42,6 +42,7 @@ pub(super) async fn admit(State(app): App, path: MatchedPath, request: Request, 
             "GET" | "HEAD",
             "/v1/buckets"
                 | "/v1/audit/records"
+                | "/v1/buckets/{bucket}/chunks/{*key}"
                 | "/v1/buckets/{bucket}/objects"
                 | "/v1/buckets/{bucket}/uploads/{*key}"
                 | "/v1/buckets/{bucket}/versions"

@@ -54,7 +54,7 @@ impl Fairness {
     }
 
     /// Waits a few seconds for the tenant to read enough of its earlier answers. A small answer needs no
-    /// share. Call it within [`Pacer::run`], which limits how many answers wait.
+    /// share. Call it before the answer is built, or within [`Pacer::run`], which limits how many answers wait.
     pub async fn reserve_answer(&self, tenant: Tenant, bytes: usize) -> Result<Option<PoolShare>, ReadFault> {
         if bytes <= SMALL_ANSWER_BYTES_MAX {
             return Ok(None);

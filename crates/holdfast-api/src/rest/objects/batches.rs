@@ -18,11 +18,12 @@ use holdfast_objects::access::{Caller, RightsDependOn, WantedAction};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::operations::{MoveError, ObjectMove};
 use holdfast_objects::version_names::is_possible;
+use holdfast_s3::model::names::check_bucket_name;
 use holdfast_s3::model::write_conditions::WriteConditions;
 use http::{StatusCode, header};
 use tokio::time::timeout;
 
-use crate::http::document;
+use crate::http::{charged_bytes, document};
 use crate::json::SortedJson;
 use crate::problem::{ApiResult, Problem};
 use crate::rest::buckets::InBucket;
@@ -34,6 +35,8 @@ use crate::validation::object::{validate_key, version_of};
 const OBJECTS_MAX: usize = 1_000;
 /// Enough concurrent moves to share disk syncs. Each may hold the buffers of a read and of a write.
 const CONCURRENT_MOVES: usize = 8;
+/// What one failure takes in an answer, apart from its keys.
+const FAILURE_BYTES: usize = 512;
 /// Proxies and browsers give up on a silent request after 30 s or more, and a large copy takes longer.
 const SILENCE_MAX: Duration = Duration::from_secs(5);
 
@@ -116,16 +119,30 @@ pub(crate) async fn move_objects(
     check_moves(&bucket, &batch)?;
     let deletion = WantedAction::delete("");
     (app.backend.admit(&caller, &bucket, deletion, RightsDependOn::Body)).await?;
+    // A move may take hours, so it must not occupy its tenant's queue of costly requests. It reserves the memory for its
+    // answer beforehand instead, while a refusal still loses no outcome.
+    let share = app
+        .backend
+        .fairness
+        .reserve_answer(caller.tenant(), answer_bytes_max(&batch))
+        .await?;
     let mut work = async move {
         let results = move_each(&app.backend, &caller, &bucket, &batch).await;
         let keys = batch.objects.into_iter().map(|object| object.key);
-        outcome(bucket, keys.zip(results))
+        let answer = serde_json::json!(outcome(bucket, keys.zip(results)));
+        charged_bytes(answer.to_string().into(), share)
     }
     .boxed();
-    Ok(match timeout(SILENCE_MAX, &mut work).await {
-        Ok(outcome) => SortedJson(outcome).into_response(),
-        Err(_) => ([(header::CONTENT_TYPE, "application/json")], spaces_until(work)).into_response(),
-    })
+    let body = match timeout(SILENCE_MAX, &mut work).await {
+        Ok(answer) => Body::from(answer),
+        Err(_) => spaces_until(work),
+    };
+    Ok(([(header::CONTENT_TYPE, "application/json")], body).into_response())
+}
+
+/// The size of the answer if every move fails. A failure has its key in a field, and may repeat it in its message.
+fn answer_bytes_max(batch: &MoveBatch) -> usize {
+    batch.objects.len() * FAILURE_BYTES + 2 * serde_json::json!(batch.objects).to_string().len()
 }
 
 async fn move_each(backend: &Backend, caller: &Caller, bucket: &str, batch: &MoveBatch) -> Vec<ApiResult<()>> {
@@ -192,6 +209,13 @@ fn check_count(count: usize) -> ApiResult<()> {
 fn check_moves(bucket: &str, batch: &MoveBatch) -> ApiResult<()> {
     check_count(batch.objects.len())?;
     let to_bucket = batch.to_bucket.as_deref().unwrap_or(bucket);
+    // Each failure would repeat the name, however long it is.
+    if check_bucket_name(bucket).and(check_bucket_name(to_bucket)).is_err() {
+        return Err(Problem::bad_request(
+            "the bucket or `to_bucket` is no valid name of a bucket",
+            "use 3 to 63 lower-case letters, digits, dots and hyphens",
+        ));
+    }
     let mut used = HashSet::new();
     for object in &batch.objects {
         for place in [(bucket, &object.key), (to_bucket, &object.to_key)] {
@@ -228,11 +252,11 @@ fn outcome(bucket: String, results: impl Iterator<Item = (String, ApiResult<()>)
 }
 
 /// JSON allows white space before a document, so it keeps the connection alive until the outcome is known.
-fn spaces_until(work: BoxFuture<'static, BatchOutcome>) -> Body {
+fn spaces_until(work: BoxFuture<'static, Bytes>) -> Body {
     let rest = stream::unfold(Some(work), |work| async {
         let mut work = work?;
         Some(match timeout(SILENCE_MAX, &mut work).await {
-            Ok(outcome) => (Bytes::from(serde_json::json!(outcome).to_string()), None),
+            Ok(answer) => (answer, None),
             Err(_) => (Bytes::from(" "), Some(work)),
         })
     });
@@ -247,7 +271,8 @@ mod tests {
     async fn a_long_move_sends_spaces_and_then_its_outcome() {
         let work = async {
             tokio::time::sleep(Duration::from_secs(12)).await;
-            outcome("photos".to_owned(), [("a".to_owned(), Ok(()))].into_iter())
+            let outcome = outcome("photos".to_owned(), [("a".to_owned(), Ok(()))].into_iter());
+            Bytes::from(serde_json::json!(outcome).to_string())
         };
         let text = axum::body::to_bytes(spaces_until(work.boxed()), usize::MAX).await;
         let text = text.unwrap();
