@@ -196,3 +196,21 @@ def test_an_object_above_the_limit_of_one_copy_moves_in_parts(site):
     assert keys(s3, "large") == ["moved"]
     for name in ("ContentLength", "ContentType", "Metadata", "ChecksumCRC64NVME"):
         assert target[name] == source[name]
+
+
+@pytest.mark.soak
+def test_delete_markers_are_shown(site):
+    s3 = site.s3()
+    s3.create_bucket(Bucket="marked")
+    s3.put_bucket_versioning(Bucket="marked", VersioningConfiguration={"Status": "Enabled"})
+    site.holdfast("key", "create", "--user", "ada")
+    site.holdfast("bucket", "owner", "marked", "ada")
+    for key in ("in/a", "in/b"):
+        s3.delete_object(Bucket="marked", Key=key)
+    for command, text in [
+        (["du", "hf://marked/in/", "--versions"], "(and 2 delete markers)"),
+        (["bucket", "info", "hf://marked"], "markers  2\n"),
+        (["user", "set", "ada"], "delete markers: 2\n"),
+    ]:
+        assert text in site.holdfast(*command).stdout
+        assert site.result(*command)["delete_markers"] == 2

@@ -9,6 +9,7 @@ use serde_json::Value;
 use crate::byte_size::show_bytes;
 use crate::commands::arguments::{OrOff, count, size, user_name};
 use crate::commands::connection::RestArgs;
+use crate::commands::versions::markers::ListedMarkers;
 use crate::failure::Failure;
 use crate::terminal::print::{Printer, table};
 
@@ -56,21 +57,35 @@ fn count_or_default(text: &str) -> Result<OrOff<u64>, &'static str> {
 
 /// Runs `user …`.
 pub async fn run(command: UserCommand, json: bool) -> Result<(), Failure> {
-    let answer = match command {
-        UserCommand::List { rest } => rest.client()?.users().await?,
-        UserCommand::Set(args) => set(&args).await?,
+    let (answer, markers) = match command {
+        UserCommand::List { rest } => (rest.client()?.users().await?, None),
+        UserCommand::Set(args) => (set(&args).await?, markers_of(&args).await),
     };
     let (mut out, mut rows) = (Printer::new(json), table(&["user", "buckets", "objects", "size"]));
     for user in field!(answer.users).items() {
         if json {
-            out.line("", || user.json().clone())?;
+            out.line("", || ListedMarkers::add_to(markers.as_ref(), user.json().clone()))?;
         }
         rows.add(row(&user));
     }
     if !json {
         out.lines(rows, || Value::Null)?;
+        if let Some(markers) = markers {
+            out.line(format!("delete markers: {markers}"), || Value::Null)?;
+        }
     }
     out.finish()
+}
+
+/// The quota is stored by now, so a failure only costs this figure.
+async fn markers_of(args: &UserSetArgs) -> Option<ListedMarkers> {
+    let rest = args.rest.client().ok()?;
+    let all = rest.buckets().await.ok()?;
+    let own = all
+        .buckets
+        .iter()
+        .filter(|bucket| bucket.ownership.user.as_ref() == Some(&args.name));
+    ListedMarkers::of(&rest, own.collect()).await
 }
 
 /// Limits that no flag names stay as they are.

@@ -28,6 +28,7 @@ use crate::commands::buckets::set::BucketSetArgs;
 use crate::commands::buckets::website::BucketWebsiteArgs;
 use crate::commands::connection::{RestArgs, RestUrlArgs, S3Args};
 use crate::commands::objects::remove::remove_all;
+use crate::commands::versions::markers::ListedMarkers;
 use crate::commands::versions::purge::Purge;
 use crate::commands::versions::selection::counted;
 use crate::failure::Failure;
@@ -184,7 +185,9 @@ pub async fn run(command: BucketCommand, json: bool) -> Result<(), Failure> {
 
 async fn info(uri: &HfUri, rest: &RestArgs, json: bool) -> Result<(), Failure> {
     let name = uri.whole_bucket()?;
-    let info = rest.client()?.bucket(name).await?;
+    let rest = rest.client()?;
+    let info = rest.bucket(name).await?;
+    let markers = ListedMarkers::of(&rest, vec![&info.bucket]).await;
     let bucket = info.as_field().flattened(|info| &info.bucket);
     let owners = bucket.flattened(|bucket| &bucket.ownership);
     let mut lines = vec![
@@ -192,6 +195,7 @@ async fn info(uri: &HfUri, rest: &RestArgs, json: bool) -> Result<(), Failure> {
         format!("objects  {}", info.objects),
         format!("bytes    {} ({})", info.bytes, show_bytes(info.bytes)),
     ];
+    lines.extend(markers.iter().map(|markers| format!("markers  {markers}")));
     // An earlier release does not count them.
     if let Some(uploads) = field!(info.open_uploads).if_sent() {
         let bytes = show_bytes(info.open_upload_bytes.unwrap_or_default());
@@ -235,6 +239,8 @@ async fn info(uri: &HfUri, rest: &RestArgs, json: bool) -> Result<(), Failure> {
     lines.extend(state.map(|(_, state)| format!("state    {state}")));
     let lines: Vec<_> = lines.iter().map(|line| escape_control(line)).collect();
     let mut out = Printer::new(json);
-    out.lines(lines.join("\n"), || info.into_json())?;
+    out.lines(lines.join("\n"), || {
+        ListedMarkers::add_to(markers.as_ref(), info.into_json())
+    })?;
     out.finish()
 }

@@ -29,7 +29,7 @@ pub struct DuArgs {
     /// Show folders down to this many levels; 0 shows only the total [default: 1, or 0 for all buckets]
     #[arg(short, long, value_name = "LEVELS")]
     pub depth: Option<usize>,
-    /// Count old versions, too
+    /// Count old versions and delete markers, too
     #[arg(long)]
     pub versions: bool,
     /// Show sizes in bytes
@@ -45,12 +45,28 @@ pub struct DuArgs {
 struct Sum {
     objects: u64,
     bytes: u64,
+    markers: u64,
 }
 
 impl Sum {
+    const MARKER: Self = Self {
+        objects: 0,
+        bytes: 0,
+        markers: 1,
+    };
+
+    const fn object(bytes: u64) -> Self {
+        Self {
+            objects: 1,
+            bytes,
+            markers: 0,
+        }
+    }
+
     const fn add(&mut self, other: Self) {
         self.objects += other.objects;
         self.bytes += other.bytes;
+        self.markers += other.markers;
     }
 }
 
@@ -76,14 +92,14 @@ impl FolderSums {
         }
     }
 
-    fn add(&mut self, key: &str, bytes: u64) {
+    fn add(&mut self, key: &str, added: Sum) {
         self.leave_folders_without(key);
         let slashes = key.match_indices('/').filter(|(at, _)| *at >= self.root_bytes);
         for (at, _) in slashes.take(self.depth).skip(self.open.len()) {
             self.open.push((key[..=at].to_owned(), Sum::default()));
         }
         for sum in self.open.iter_mut().map(|(_, sum)| sum).chain([&mut self.total]) {
-            sum.add(Sum { objects: 1, bytes });
+            sum.add(added);
         }
     }
 
@@ -127,8 +143,13 @@ impl UsageReport<'_> {
             for keys in KeyTree::of(&rest, root).await.selections() {
                 let mut pages = VersionPages::new(&rest, &root.bucket, keys);
                 while let Some(page) = pages.next().await? {
-                    for version in page.versions.iter().filter(|version| !version.delete_marker) {
-                        sums.add(&version.key, version.size);
+                    for version in &page.versions {
+                        let added = if version.delete_marker {
+                            Sum::MARKER
+                        } else {
+                            Sum::object(version.size)
+                        };
+                        sums.add(&version.key, added);
                     }
                     self.print_complete(root, &mut sums)?;
                 }
@@ -137,12 +158,12 @@ impl UsageReport<'_> {
             let mut walk = ObjectWalk::new(s3, root);
             while let Some(page) = walk.next().await? {
                 for object in page {
-                    sums.add(&object.key, object.size);
+                    sums.add(&object.key, Sum::object(object.size));
                 }
                 self.print_complete(root, &mut sums)?;
             }
         }
-        if sums.total.objects == 0 && !root.key.is_empty() {
+        if sums.total == Sum::default() && !root.key.is_empty() {
             return Err(Viewpoint::Now.no_such_prefix(&root.with_key(as_folder(&root.key))));
         }
         sums.leave_folders_without("");
@@ -152,7 +173,7 @@ impl UsageReport<'_> {
     }
 
     fn print_complete(&mut self, root: &HfUri, sums: &mut FolderSums) -> Result<(), Failure> {
-        let Sum { objects, bytes } = sums.total;
+        let Sum { objects, bytes, .. } = sums.total;
         let so_far = format!("{root}: {}, {} so far", amount(objects, "object"), show_bytes(bytes));
         self.spinner.show(&so_far);
         let mut folders = sums.complete.drain(..);
@@ -160,7 +181,15 @@ impl UsageReport<'_> {
     }
 
     /// `None` stands for all buckets.
-    fn print(&mut self, place: Option<&HfUri>, Sum { objects, bytes }: Sum) -> Result<(), Failure> {
+    fn print(
+        &mut self,
+        place: Option<&HfUri>,
+        Sum {
+            objects,
+            bytes,
+            markers,
+        }: Sum,
+    ) -> Result<(), Failure> {
         let size = if self.args.bytes {
             bytes.to_string()
         } else {
@@ -170,9 +199,15 @@ impl UsageReport<'_> {
         let plural = if objects == 1 { " " } else { "s" };
         let place = place.map(HfUri::to_string);
         let name = place.as_deref().unwrap_or("total");
-        let text = format!("{size:>10}  {:>11} {noun}{plural}  {name}", grouped(objects));
-        self.out
-            .line(text, || json!({ "place": place, "objects": objects, "bytes": bytes }))?;
+        let mut text = format!("{size:>10}  {:>11} {noun}{plural}  {name}", grouped(objects));
+        let mut fields = json!({ "place": place, "objects": objects, "bytes": bytes });
+        if self.args.versions {
+            fields["delete_markers"] = markers.into();
+        }
+        if markers > 0 {
+            text = format!("{text}  (and {})", amount(markers, "delete marker"));
+        }
+        self.out.line(text, || fields)?;
         self.spinner.suspend(|| self.out.flush())
     }
 }
@@ -184,7 +219,7 @@ mod tests {
     fn folders(root: &str, depth: usize, keys: &[&str]) -> Vec<(String, u64)> {
         let mut sums = FolderSums::new(root, depth);
         for key in keys {
-            sums.add(key, 1);
+            sums.add(key, Sum::object(1));
         }
         sums.leave_folders_without("");
         assert_eq!(sums.total.objects, keys.len() as u64);

@@ -3,6 +3,7 @@
 
 pub mod history;
 pub mod lock;
+pub mod markers;
 pub mod past;
 pub mod purge;
 pub mod rewind;
