@@ -204,7 +204,8 @@ async fn verified(
     let secret = given.secret_access_key.as_str();
     let has_secret = |key: &_| is_secret_of(key, secret) || is_secret_of(key, secret.trim());
     let key = key.filter(|key| key.is_active(unix_ms() / 1000) && has_secret(key));
-    Ok(key.map(|key| authenticator.verifier.key_holder(key, source)))
+    let Some(key) = key else { return Ok(None) };
+    Ok(Some(authenticator.verifier.key_holder(&key, source).await?))
 }
 
 fn signed_in(authenticator: &RestAuthenticator, head: &Parts, caller: &Caller, session: &Session) -> Response {

@@ -15,6 +15,7 @@ use http::header::AUTHORIZATION;
 use http::request::Parts;
 
 use super::admin_token::{self, admin_key_id, wrong_token};
+use super::key_makers::makers_of;
 use super::tickets::LONG_REQUESTS;
 use super::{Caller, RequestSource, key_signatures, link_keys, sts};
 use crate::backend::{Backend, BackendConfig};
@@ -82,12 +83,15 @@ impl Authenticator {
                 .with("AWSAccessKeyId", &signature.key_id)
         })?;
         let payload = key_signatures::verify(&self.backend.client, &key, signature).await?;
-        Ok((self.key_holder(key, source), payload))
+        Ok((self.key_holder(&key, source).await?, payload))
     }
 
     /// The client that has proved to have this key.
-    pub fn key_holder(&self, key: AccessKey, source: RequestSource) -> Caller {
-        Caller::of_key(&key, self.root_key_id.as_ref() == Some(&key.id), source)
+    pub async fn key_holder(&self, key: &AccessKey, source: RequestSource) -> Result<Caller, ReadFault> {
+        Ok(Caller {
+            makers: makers_of(&self.backend.client, key).await?,
+            ..Caller::of_key(key, self.root_key_id.as_ref() == Some(&key.id), source)
+        })
     }
 
     /// The client with this [`Caller::subject`], with the rights that it has now. `None` if its key is
@@ -102,8 +106,10 @@ impl Authenticator {
             id => id,
         };
         let key = self.backend.client.access_key(id).await?;
-        let key = key.filter(|key| key.is_active(unix_ms() / 1000));
-        Ok(key.map(|key| self.key_holder(key, source)))
+        let Some(key) = key.filter(|key| key.is_active(unix_ms() / 1000)) else {
+            return Ok(None);
+        };
+        self.key_holder(&key, source).await.map(Some)
     }
 
     /// The name of the secret with which a subject authenticates. `None` if the cluster stores none.

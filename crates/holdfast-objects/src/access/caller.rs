@@ -25,6 +25,9 @@ use crate::audit::RequestTrail;
 use crate::error::{BackendResult, OperationError};
 use crate::version_names::is_possible;
 
+/// No bucket has a longer name.
+const BUCKET_NAME_BYTES_MAX: usize = 63;
+
 /// The client of a request.
 #[derive(Clone, Default, Debug)]
 pub struct Caller {
@@ -36,6 +39,8 @@ pub struct Caller {
     pub manages_keys: bool,
     /// The user to whose buckets it is limited.
     pub user: Option<Arc<str>>,
+    /// The principals of the keys that made its key, separated by spaces. `None`: an operator made it.
+    pub makers: Option<Arc<str>>,
     /// The names of the roles that it has assumed.
     pub roles: Vec<Arc<str>>,
     /// Its own policies, of which one must allow a request. `None`: it needs none.
@@ -304,6 +309,12 @@ impl Caller {
         let lock = (wanted.lock.copied()).or_else(|| Some(Attributes::new(upload?).get()));
         PolicyRequest {
             principal: (!self.principal.is_empty()).then_some(&self.principal),
+            // The policies of a key were written for that key, but those of a role also judge its makers.
+            makers: self
+                .makers
+                .as_deref()
+                .filter(|_| !self.roles.is_empty())
+                .unwrap_or_default(),
             user: self.user.as_deref(),
             role: self.roles.first().map(|role| &**role),
             roles: &self.roles,
@@ -352,7 +363,8 @@ impl Caller {
         OperationError::Denied(format!(
             "{who} may not s3:{} on arn:aws:s3:::{}{cause}",
             wanted.judged_action(),
-            wanted.resource(bucket)
+            // A batch repeats this message for each key, and the client chooses the name.
+            wanted.resource(&bucket[..bucket.floor_char_boundary(BUCKET_NAME_BYTES_MAX)])
         ))
     }
 }

@@ -1,8 +1,9 @@
 //! Keeps clients out of the buckets that a restore or another cluster fills, and decides who may fill a replica.
 //!
 //! **Invariant**: only the root key, and a key whose own policy names the replication actions, can write versions with
-//! dates and locks of their choice. Only operators set such policies. A wildcard such as `s3:*`, a missing policy, a
-//! bucket policy and an ACL do not suffice, because applications have those.
+//! dates and locks of their choice. Only operators set such policies, because `admin/own_keys.rs` refuses them to
+//! users. A wildcard such as `s3:*`, a missing policy, a bucket policy and an ACL do not suffice, because applications
+//! have those.
 
 use std::sync::Arc;
 
@@ -60,7 +61,7 @@ impl Backend {
             return Ok(());
         }
         Err(OperationError::Denied(format!(
-            "{}, because its own policy does not name that action; make a key with `holdfast key create NAME --rights \
+            "{}, because its own policy does not name that action; an operator makes a key with `holdfast key create NAME --rights \
              replicate --bucket {name}`",
             caller.denied(name, wanted)
         )))

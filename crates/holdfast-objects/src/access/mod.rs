@@ -11,6 +11,7 @@ pub(crate) mod audited;
 pub mod authentication;
 mod caller;
 mod filled_buckets;
+pub(crate) mod key_makers;
 mod key_signatures;
 pub(crate) mod link_keys;
 pub(crate) mod open_object;

@@ -3,10 +3,11 @@
 
 use std::sync::Arc;
 
-use holdfast_core::types::bucket::{AccessKey, Bucket};
+use holdfast_core::types::bucket::{AccessKey, Bucket, KeyState, is_key_id};
 use holdfast_s3::model::acl::AclPermission;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 
+use super::key_makers::made_by;
 use super::rights::acl_of;
 use super::strangers::unsigned_writes_warning;
 use super::{Caller, RequestSource, WantedAction};
@@ -48,6 +49,22 @@ pub fn role_warnings(policy: &str) -> Vec<String> {
     warnings
 }
 
+/// Whether the key's own policy lets it fill a replica.
+pub(crate) fn could_replicate(backend: &Backend, key: &AccessKey) -> bool {
+    parsed_policy(backend, key.policy.as_ref(), PolicyHolder::AccessKey)
+        .is_some_and(|policy| policy.could_allow_replication())
+}
+
+/// For a key that was just limited or revoked, names the keys that it has made, because they stay as they are.
+pub async fn made_keys_warning(backend: &Backend, key: &AccessKey) -> Option<String> {
+    if key.user.is_none() || (key.state == KeyState::Enabled && key.policy.is_none()) {
+        return None;
+    }
+    // The change is stored by now, so a read that fails only costs a warning.
+    let made = made_by(&backend.client, &key.id).await.ok()?.join(", ");
+    (!made.is_empty()).then(|| format!("the keys that this one has made keep their rights, so check them, too: {made}"))
+}
+
 /// The warnings that need no read, for lists of keys.
 pub fn key_policy_warnings(backend: &Backend, key: &AccessKey) -> Vec<String> {
     let Some(policy) = parsed_policy(backend, key.policy.as_ref(), PolicyHolder::AccessKey) else {
@@ -57,6 +74,11 @@ pub fn key_policy_warnings(backend: &Backend, key: &AccessKey) -> Vec<String> {
     if key.user.is_none() && policy.reads_user_name() {
         let text = "the key has no user, so aws:username matches nothing; give it a user, and allow that user in \
                     the bucket's policy, as \"Home folders\" in docs/use/rights.md shows";
+        warnings.push(text.to_owned());
+    }
+    if key.user.is_some() && is_key_id(&key.id) && policy.could_allow_replication() {
+        let text = "this key of a user can fill replicas; release 0.3.0 let users make such keys themselves, so \
+                    delete it unless an operator gave it that right";
         warnings.push(text.to_owned());
     }
     if policy.reads_claims() {

@@ -317,6 +317,8 @@ impl Backend {
             }
 
             if let Some((policy, bucket)) = of_bucket.zip(bucket) {
+                let makers = caller.makers.as_deref().unwrap_or_default();
+                let request = PolicyRequest { makers, ..request };
                 let as_role = |role: &Arc<str>| {
                     policy.permission(&PolicyRequest {
                         role: Some(role),

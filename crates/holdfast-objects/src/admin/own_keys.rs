@@ -1,10 +1,12 @@
 //! Lets a user list, create and delete its own access keys.
 //!
 //! **Invariant**: rights never grow. Only a key with all rights of its user manages keys. A new key gets that user, so
-//! its policy can only narrow it, and it expires no later than its creator. A key of another user is treated as absent.
+//! its policy can only narrow it, and it expires no later than its creator. Its policy must not allow replication,
+//! which a key without a policy lacks, and the policies of buckets and roles judge it as its creator, too
+//! (`access/key_makers.rs`). A key of another user is treated as absent.
 //!
-//! **Weak**: a new key stays valid when its creator is disabled. Servers do not coordinate, so each can create one key
-//! too many if all do so at the same moment.
+//! **Weak**: a new key keeps its rights when its creator is disabled or gets a policy. Servers do not coordinate, so
+//! each can create one key too many if all do so at the same moment.
 
 use std::sync::Arc;
 
@@ -14,8 +16,9 @@ use http::StatusCode;
 use tracing::info;
 
 use super::keys::{create_key, edit_key};
-use crate::access::Caller;
 use crate::access::authentication::revocation;
+use crate::access::policy_review::could_replicate;
+use crate::access::{Caller, key_makers};
 use crate::backend::Backend;
 use crate::buckets::versioning::require_versions_level;
 use crate::error::{BackendResult, RequestError, RequestResult};
@@ -67,6 +70,12 @@ impl<'a> KeyOwner<'a> {
         if key.user.as_ref().is_some_and(|user| user != self.user) {
             return Err(denied("a user may create only its own keys", "leave out the user"));
         }
+        if could_replicate(self.backend, &key) {
+            return Err(denied(
+                "only an operator may give a key the right to replicate, because the user's own keys lack it",
+                "ask the operator, or leave out that right",
+            ));
+        }
         let turn = self.backend.usage_meters.new_keys.of(self.user.clone());
         let _turn = turn.lock().await;
         let keys_max = self.require_permitted().await?;
@@ -80,6 +89,7 @@ impl<'a> KeyOwner<'a> {
         let creator = stored.iter().find(is_creator).ok_or_else(revocation)?;
         key.expires_s = key.expires_s.into_iter().chain(creator.expires_s).min();
         key.user = Some(self.user.clone());
+        self.store_makers(&key, creator).await?;
         if !create_key(self.backend, &key).await? {
             return Err(RequestError::conflict(
                 "key_exists",
@@ -94,6 +104,20 @@ impl<'a> KeyOwner<'a> {
             "a user created an access key"
         );
         Ok(key)
+    }
+
+    async fn store_makers(&self, key: &AccessKey, creator: &AccessKey) -> RequestResult<()> {
+        require_versions_level(self.backend)?;
+        let earlier = key_makers::makers_of(&self.backend.client, creator).await?;
+        let makers = earlier.map_or_else(|| creator.id.clone(), |earlier| format!("{} {earlier}", creator.id));
+        if !key_makers::can_store(&makers) {
+            return Err(RequestError::conflict(
+                "too_many_keys",
+                "this key descends from over a thousand others, and the cluster remembers each".to_owned(),
+                "ask with a key that the operator has made",
+            ));
+        }
+        Ok(key_makers::store(&self.backend.client, &key.id, &makers).await?)
     }
 
     /// Deletes a key of the user. `None`: the user has no such key.
@@ -145,7 +169,8 @@ impl<'a> KeyOwner<'a> {
         }
     }
 
-    /// A bucket's policy may deny something to one key by its id. A new key would escape that statement.
+    /// A bucket's policy may deny something to one key by its id. On a server of release 0.3.0, a new key would
+    /// escape that statement.
     async fn require_not_singled_out(&self) -> RequestResult<()> {
         let spellings = [format!("/{}\"", self.key_id), format!("\"{}\"", self.key_id)];
         let names_key = |text: &str| spellings.iter().any(|spelling| text.contains(spelling));
@@ -155,7 +180,7 @@ impl<'a> KeyOwner<'a> {
             .filter(|policy| names_key(policy) || policy.contains('\\'));
         if suspects.any(|policy| denials_in(policy).is_some_and(|denials| names_key(&denials))) {
             return Err(denied(
-                "a bucket's policy denies something to this key by its id, and would not bind a new key",
+                "a bucket's policy denies something to this key by its id, so it may create no keys",
                 "use another key of the user, or ask the operator",
             ));
         }

@@ -10,6 +10,7 @@ mod context;
 #[cfg(test)]
 mod context_tests;
 mod keys;
+mod makers;
 mod parse;
 mod pattern;
 mod principal;
@@ -61,6 +62,8 @@ pub enum PolicyHolder<'a> {
 pub struct PolicyRequest<'a> {
     /// The id of the access key. `None`: the request is not signed.
     pub principal: Option<&'a str>,
+    /// The key that made this one, then its maker and so on, separated by spaces. Empty: an operator made it.
+    pub makers: &'a str,
     pub user: Option<&'a str>,
     pub role: Option<&'a str>,
     /// All roles of the client. A bucket's policy is asked for each of them as `role`.
@@ -249,7 +252,7 @@ impl AccessPolicy {
         let applying = self
             .statements
             .iter()
-            .filter(|statement| statement.applies(request, &budget));
+            .filter(|statement| statement.applies_with_makers(request, &budget));
         let greatest = applying.map(|statement| statement.effect).max();
         if let Some(steps) = request.steps {
             steps.charge(&budget);
@@ -264,7 +267,18 @@ impl AccessPolicy {
     /// Whether a statement that names the replication actions allows the request. It ignores every `Deny`.
     pub fn allows_replication(&self, request: &PolicyRequest<'_>) -> bool {
         let budget = Budget::default();
-        (self.allowing(request)).any(|statement| statement.names_replication && statement.applies(request, &budget))
+        (self.allowing(request))
+            .any(|statement| statement.names_replication && statement.applies_with_makers(request, &budget))
+            && !budget.is_spent()
+    }
+
+    /// Whether [`Self::allows_replication`] may hold for any request.
+    pub fn could_allow_replication(&self) -> bool {
+        self.statements.iter().any(|statement| {
+            statement.effect == Permission::Allowed
+                && statement.names_replication
+                && (statement.has_action("ReplicateObject") || statement.has_action("ReplicateDelete"))
+        })
     }
 
     /// Whether the policy allows something to strangers, from almost any address.

@@ -11,7 +11,7 @@ use holdfast_node::cluster::ClusterClient;
 use holdfast_node::random::random_u128;
 use holdfast_objects::access::Caller;
 use holdfast_objects::access::authentication::revocation;
-use holdfast_objects::access::policy_review::{key_policy_warnings, key_warnings};
+use holdfast_objects::access::policy_review::{key_policy_warnings, key_warnings, made_keys_warning};
 use holdfast_objects::access::tickets::LONG_REQUESTS;
 use holdfast_objects::admin::keys::{check_chosen_key, create_key, edit_key, is_user_name, new_secret};
 use holdfast_objects::admin::own_keys::KeyOwner;
@@ -298,10 +298,11 @@ async fn changed(backend: &Backend, id: &str, key: Option<AccessKey>) -> ApiResu
             "list them with GET /v1/keys",
         ));
     };
-
+    let mut warnings = key_warnings(backend, &key).await;
+    warnings.extend(made_keys_warning(backend, &key).await);
     Ok(SortedJson(KeyChanged {
         status: Success::Success,
-        key: key_json(&key, key_warnings(backend, &key).await),
+        key: key_json(&key, warnings),
     }))
 }
 

@@ -151,6 +151,9 @@ impl Authenticator {
                 } else {
                     caller.principal
                 },
+                makers: caller
+                    .makers
+                    .map(|makers| format!("role/{}", makers.replace(' ', " role/")).into()),
                 roles: held,
                 policies: Some(policies),
                 boundary: caller.boundary,

@@ -20,6 +20,7 @@ use serde_json::Value;
 
 use super::definition::SettingValues;
 use super::format::{ClusterIdentity, FORMAT, invalid_document, parse_document};
+use crate::access::key_makers;
 use crate::access::sts::roles::{self, StoredRole};
 use crate::buckets::ownership::DEFAULT_OWNERSHIP_SETTING;
 use crate::encryption::keyring::{DEFAULT_KEY_SIGNED_ONLY, SIGNED_ONLY};
@@ -63,6 +64,9 @@ pub(super) struct SavedKey {
     pub(super) user: Option<String>,
     pub(super) boundary: Option<String>,
     expires_s: Option<u64>,
+    /// Release 0.3.0 refuses a document with this field, and so cannot restore the key without its limits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) makers: Option<String>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -154,7 +158,7 @@ impl SavedAccess {
         let mut saved = Self {
             format: FORMAT,
             origin: origin.clone(),
-            keys: keys.into_iter().map(SavedKey::of).collect(),
+            keys: keys.into_iter().map(|key| SavedKey::of(key, values)).collect(),
             user_quotas: BTreeMap::new(),
             roles: BTreeMap::new(),
             providers: under(values, providers::DELETED_PREFIX)
@@ -221,7 +225,7 @@ impl SavedAccess {
 }
 
 impl SavedKey {
-    fn of(key: AccessKey) -> (String, Option<Self>) {
+    fn of(key: AccessKey, values: &SettingValues) -> (String, Option<Self>) {
         let AccessKey {
             id,
             secret,
@@ -238,6 +242,7 @@ impl SavedKey {
             KeyState::Disabled => false,
             KeyState::Deleted => return (id, None),
         };
+        let makers = values.get(&[key_makers::SETTING_PREFIX, &id].concat());
         let saved = Self {
             secret,
             name,
@@ -247,6 +252,7 @@ impl SavedKey {
             user: user.as_deref().map(str::to_owned),
             boundary: boundary.as_deref().map(str::to_owned),
             expires_s,
+            makers: makers.and_then(Option::as_deref).map(str::to_owned),
         };
         (id, Some(saved))
     }
@@ -255,6 +261,7 @@ impl SavedKey {
     fn is_wrong(&self) -> bool {
         !(1..=KEY_TEXT_BYTES_MAX).contains(&self.secret.len())
             || is_withheld(&self.secret)
+            || !self.makers.as_deref().is_none_or(key_makers::can_store)
             || self.name.len() > KEY_TEXT_BYTES_MAX
             || self.user.as_ref().is_some_and(|user| check_user_name(user).is_err())
     }

@@ -6,6 +6,7 @@ use holdfast_node::cluster::NAMED_KEYS;
 use holdfast_node::cluster::remotes::{REMOTE_ADDRESSES, REMOTE_SECRETS, REPLICATION_ORDERS};
 use holdfast_s3::configuration::KINDS;
 
+use crate::access::key_makers;
 use crate::access::sts::roles;
 use crate::audit::setting::AUDIT_SETTING;
 use crate::buckets::ownership::DEFAULT_OWNERSHIP_SETTING;
@@ -24,6 +25,7 @@ const KEPT: &[&str] = &[
     NAMED_KEYS,
     REMOTE_SECRETS,
     WEBHOOKS_SETTING,
+    key_makers::SETTING_PREFIX,
     providers::DELETED_PREFIX,
     providers::SETTING,
     roles::PREFIX,

@@ -19,6 +19,7 @@ use super::access::{SavedAccess, SavedKey};
 use super::export::RegistryContents;
 use super::format::ClusterIdentity;
 use super::translation::Translation;
+use crate::access::key_makers;
 use crate::access::sts::roles;
 use crate::admin::keys::{create_key, new_secret};
 use crate::backend::Backend;
@@ -259,7 +260,12 @@ impl<'a> AccessRestore<'a> {
                 ));
                 continue;
             }
-            let create = async move { create_key(backend, &saved.restored(id)).await };
+            let create = async move {
+                if let Some(makers) = &saved.makers {
+                    key_makers::store(&backend.client, id, makers).await?;
+                }
+                create_key(backend, &saved.restored(id)).await
+            };
             self.plan(Some(format!("key {id}")), is_known, create);
         }
     }

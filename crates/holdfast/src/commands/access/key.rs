@@ -134,6 +134,8 @@ pub async fn run(command: KeyCommand, json: bool) -> Result<(), Failure> {
                     out.line("", || key.json().clone())?;
                     continue;
                 }
+                let of_key = |warning| format!("{}: {warning}", key.access_key_id);
+                print_warnings(&key.warnings.iter().map(of_key).collect::<Vec<_>>());
                 // The root key is as old as the cluster, and the date of that is not kept.
                 let created = key
                     .created
@@ -156,7 +158,7 @@ pub async fn run(command: KeyCommand, json: bool) -> Result<(), Failure> {
             }
         }
         KeyCommand::Disable { id, rest } => {
-            rest.client()?.disable_key(&id).await?;
+            print_warnings(&rest.client()?.disable_key(&id).await?.key.warnings);
             print_state(&id, "disabled", &mut out)?;
         }
         KeyCommand::Enable { id, rest } => {
@@ -164,7 +166,7 @@ pub async fn run(command: KeyCommand, json: bool) -> Result<(), Failure> {
             print_state(&id, "enabled", &mut out)?;
         }
         KeyCommand::Delete { id, rest } => {
-            rest.client_or_key()?.delete_key(&id).await?;
+            print_warnings(&rest.client_or_key()?.delete_key(&id).await?.key.warnings);
             print_state(&id, "deleted", &mut out)?;
         }
     }
