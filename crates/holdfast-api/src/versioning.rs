@@ -87,6 +87,21 @@ pub(crate) async fn change_settings(
 ) -> ApiResult<VersioningAnswer> {
     let change = row_change(asked)?;
     let changes_lock = change.locks || change.default_retention.is_some();
+    caller
+        .source
+        .audit_as(match (change.enabled, asked.keep_versions_days) {
+            _ if changes_lock => "PutObjectLockConfiguration",
+            (None, Some(_)) => "PutBucketLifecycleConfiguration",
+            _ => "PutBucketVersioning",
+        });
+    caller.source.audit(|record| {
+        let mut parts = change.in_words();
+        parts.extend(asked.keep_versions_days.map(|days| match days {
+            0 => "keep versions for ever".to_owned(),
+            _ => format!("keep versions {days}d"),
+        }));
+        record.detail = parts.join(", ");
+    });
     let mut judged = None;
     for (is_needed, action) in [
         (change.enabled.is_some(), "PutBucketVersioning"),
@@ -235,6 +250,7 @@ impl LockTarget<'_> {
                 ));
             }
         };
+        self.caller.source.audit_as(action);
         if let Some(retention) = asked.retention {
             require_confirmation(retention.mode, asked.confirms_compliance)?;
         }

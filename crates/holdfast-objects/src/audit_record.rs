@@ -10,6 +10,12 @@ pub const JOB: &str = "job";
 pub const RECORDS_DROPPED: &str = "RecordsDropped";
 /// The operation of the record that a copy leaves on the key that it reads.
 pub(crate) const COPY_SOURCE: &str = "CopySource";
+/// The detail of a deletion that can be undone. The record's version is that of the marker.
+pub(crate) const ADDED_MARKER: &str = "added a delete marker";
+/// The detail of a deletion that has removed the record's version for good.
+pub(crate) const DESTROYED_VERSION: &str = "destroyed the version";
+/// Follows the detail of a request that has asked to bypass governance retention, and had the right to.
+pub(crate) const WITH_BYPASS: &str = ", bypassing governance";
 
 /// A field that is empty or zero is not written.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]

@@ -54,7 +54,8 @@ impl Operation {
         }
     }
 
-    /// How the audit log records a call. Where S3 has the same operation, it gets S3's name.
+    /// How the audit log records a call. Where S3 has the same operation, it gets S3's name, and otherwise
+    /// that of REST.
     pub(super) fn audited(self) -> Option<AuditedRequest> {
         let name = match self.name {
             _ if self.is_open => return None,
@@ -65,6 +66,16 @@ impl Operation {
             "Objects.Stat" => "HeadObject",
             "Objects.Delete" => "DeleteObject",
             "Objects.List" => "ListObjects",
+            "Buckets.Get" => "HeadBucket",
+            "Buckets.List" => "ListBuckets",
+            "Versions.GetSettings" => "GetBucketVersioning",
+            "Versions.SetSettings" => "PutBucketVersioning",
+            "Versions.List" => "ListObjectVersions",
+            "Versions.Undelete" => "UndeleteObject",
+            "Versions.Restore" => "RestoreVersion",
+            "Versions.PlanRewind" => "PlanRewind",
+            "Versions.GetLock" => "GetObjectRetention",
+            "Versions.SetLock" => "PutObjectRetention",
             _ => "",
         };
         Some(AuditedRequest::new("grpc", self.writes, name))

@@ -152,7 +152,7 @@ impl RequestAudit {
         let target = cut(&[end.uri.path(), mark, &query].concat(), TARGET_BYTES_MAX);
         // All calls of gRPC are POSTs, so the operation has to name the method.
         let method = match (&*record.front_end, &*record.operation) {
-            ("grpc", "PutObject") => "PUT",
+            ("grpc", operation) if operation.starts_with("Put") => "PUT",
             ("grpc", "DeleteObject") => "DELETE",
             ("grpc", _) if self.kind == AuditedAs::Read => "GET",
             _ => end.method.as_str(),

@@ -26,6 +26,17 @@ const S3_NAMES: &[(&str, &str)] = &[
     ("bucket_policy", "GetBucketPolicy"),
     ("replace_bucket_policy", "PutBucketPolicy"),
     ("remove_bucket_policy", "DeleteBucketPolicy"),
+    ("bucket_info", "HeadBucket"),
+    ("bucket_ownership", "GetBucketOwnershipControls"),
+    ("bucket_versioning", "GetBucketVersioning"),
+    ("object_tags", "GetObjectTagging"),
+    ("replace_object_tags", "PutObjectTagging"),
+    ("upload_info", "ListParts"),
+    ("version_lock", "GetObjectRetention"),
+    // These routes serve several operations. Their handlers correct the name once they know which is meant.
+    ("begin_or_complete_upload", "CreateMultipartUpload"),
+    ("change_bucket_versioning", "PutBucketVersioning"),
+    ("change_version_lock", "PutObjectRetention"),
 ];
 const SENSITIVE_READS: &[&str] = &["backup_settings", "remote_key", "search_audit"];
 

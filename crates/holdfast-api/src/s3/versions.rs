@@ -42,6 +42,9 @@ impl Call {
                 default_retention: Some(default.map(core_default)),
             },
         };
+        self.caller
+            .source
+            .audit(|record| record.detail = change.in_words().join(", "));
         change_versioning(&self.app.backend, &bucket, change).await?;
         Ok(empty(StatusCode::OK))
     }

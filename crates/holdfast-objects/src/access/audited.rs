@@ -7,7 +7,7 @@ use holdfast_s3::error::S3Error;
 use holdfast_s3::model::versions::VersionName;
 
 use super::{Caller, RequestSource};
-use crate::audit_record::AuditRecord;
+use crate::audit_record::{ADDED_MARKER, AuditRecord, DESTROYED_VERSION};
 use crate::backend::Backend;
 use crate::error::OperationError;
 
@@ -21,6 +21,21 @@ impl RequestSource {
         if let Some(trail) = &self.trail {
             trail.edit(change);
         }
+    }
+
+    /// Names the operation as S3 does, for a route that serves several of S3's operations.
+    pub fn audit_as(&self, operation: &str) {
+        self.audit(|record| operation.clone_into(&mut record.operation));
+    }
+
+    /// Records the version that the request is about, unless this is another key than its own, as the source of a copy is.
+    pub(crate) fn audit_version(&self, bucket: &str, key: &str, version: Option<&VersionName>) {
+        let Some(version) = version else { return };
+        self.audit(|record| {
+            if record.version.is_empty() && record.bucket == bucket && record.key == key {
+                record.version = version.to_string();
+            }
+        });
     }
 
     /// Records that this client has sent the request.
@@ -81,12 +96,24 @@ impl<'a> AuditedKey<'a> {
 
     /// `outcome` has the size of a new object.
     pub(crate) fn record(self, backend: &Backend, caller: &Caller, outcome: Result<Option<u64>, &OperationError>) {
+        self.record_with(backend, caller, outcome, "");
+    }
+
+    /// `detail` says what was done, where the operation's name leaves that open.
+    pub(crate) fn record_with(
+        self,
+        backend: &Backend,
+        caller: &Caller,
+        outcome: Result<Option<u64>, &OperationError>,
+        detail: &str,
+    ) {
         let Some(trail) = &caller.source.trail else { return };
         let error = outcome.err().map(|error| S3Error::from(error.clone()).code);
         let record = AuditRecord {
             operation: self.operation.to_owned(),
             key: self.key.to_owned(),
             version: self.version.map(ToString::to_string).unwrap_or_default(),
+            detail: detail.to_owned(),
             size: outcome.ok().flatten(),
             status: error.map_or(200, |code| code.status().as_u16()),
             error: error.map(|code| code.name().to_owned()).unwrap_or_default(),
@@ -97,9 +124,15 @@ impl<'a> AuditedKey<'a> {
 
     /// `logged_as` is the operation in the bucket's server access log, if the job appears there.
     pub(crate) fn record_job(self, backend: &Backend, job: &str, logged_as: Option<&str>) {
+        let detail = match (logged_as, self.version) {
+            (Some("S3.CREATE.DELETEMARKER"), _) => ADDED_MARKER,
+            (_, Some(_)) if self.operation == "DeleteObject" => DESTROYED_VERSION,
+            _ => "",
+        };
         backend.audit_job(Some(self.bucket), logged_as, || AuditRecord {
             key: self.key.to_owned(),
             version: self.version.map(ToString::to_string).unwrap_or_default(),
+            detail: detail.to_owned(),
             ..AuditRecord::of_job(job, self.operation)
         });
     }

@@ -79,6 +79,7 @@ impl Backend {
     ) -> BackendResult<OpenObject<'a>> {
         let bucket = self.unjudged_bucket(caller, name).await?;
         wanted.check_version(bucket.as_deref())?;
+        caller.source.audit_version(name, wanted.key, wanted.version);
         let (version, wanted) = (wanted.version, wanted.in_bucket(bucket.as_deref()));
         let has_acls = bucket
             .as_ref()

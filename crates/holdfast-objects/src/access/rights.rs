@@ -121,6 +121,7 @@ impl Backend {
     pub async fn bucket(&self, caller: &Caller, name: &str, wanted: WantedAction<'_>) -> BackendResult<Arc<Bucket>> {
         let bucket = self.unjudged_bucket(caller, name).await?;
         wanted.check_version(bucket.as_deref())?;
+        caller.source.audit_version(name, wanted.key, wanted.version);
         let facts = self.write_facts(caller, bucket.as_deref(), wanted).await?;
         let ruling = self.authorize(caller, name, bucket.as_deref(), wanted.knowing(facts.as_deref()))?;
         let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;

@@ -55,8 +55,9 @@ impl RequestTrail {
         self.state.lock().signature = signature;
     }
 
-    /// Records what the request has done to a key. `outcome` has operation, key, version, size, status and error. The
-    /// first write to the request's own key completes the request's record, and all else gets a record of its own.
+    /// Records what the request has done to a key. `outcome` has operation, key, version, size, detail, status and
+    /// error. The first write to the request's own key completes the request's record, and all else gets a
+    /// record of its own.
     pub(crate) fn touch(&self, backend: &Backend, bucket: &Bucket, outcome: AuditRecord) {
         let mut state = self.state.lock();
         let is_read = matches!(&*outcome.operation, COPY_SOURCE | "GetObject");
@@ -64,6 +65,7 @@ impl RequestTrail {
         if is_own && !is_read && !state.has_written && outcome.error.is_empty() {
             state.has_written = true;
             (state.record.version, state.record.size) = (outcome.version, outcome.size);
+            state.record.detail += &outcome.detail;
             return;
         }
         let own = &state.record;

@@ -4,7 +4,8 @@
 //! owners, and their names are used again.
 //!
 //! **Weak**: as in AWS, delivery is best effort. Lines that the target refuses are counted and dropped, because keeping
-//! them would let a full bucket take memory or disk space without a limit.
+//! them would let a full bucket take memory or disk space without a limit. The lines of strangers are dropped first
+//! (`quotas/log_room.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,12 +21,17 @@ use holdfast_s3::configuration::logging::{BucketLogging, LOGGING, LogTarget};
 use holdfast_s3::error::ErrorCode::InvalidTargetBucketForLogging;
 use holdfast_s3::model::names::check_bucket_name;
 use holdfast_s3::server_access_log::ServerAccessLine;
+use metrics::counter;
+use tracing::info;
 
-use super::{cause_of, put_log_object, require_writable};
+use super::{SKIPPED_METRIC, cause_of, put_log_object, require_writable};
 use crate::access::{Caller, WantedAction};
+use crate::audit_record::{AuditRecord, JOB};
 use crate::backend::{AuditEntry, Backend};
 use crate::buckets::versioning::require_versions_level;
 use crate::error::{BackendResult, OperationError};
+use crate::quotas::WriteQuotas;
+use crate::records::RecordRef;
 
 const DAY_MS: u64 = 86_400_000;
 const DELIVERIES_AT_ONCE: usize = 8;
@@ -78,7 +84,15 @@ struct LogObject {
     source: Arc<Bucket>,
     event_ms: u64,
     text: String,
-    count: u64,
+    /// The lines of the requests that anybody can send. They follow the others.
+    of_strangers: String,
+}
+
+/// Whether the bucket's owner had no say in this request: it failed, or needed no right that the owner gave to its client.
+fn is_of_stranger(backend: &Backend, source: &Bucket, record: &AuditRecord) -> bool {
+    let owner = source.access.ownership.user.as_deref().unwrap_or_default();
+    let is_own = record.user == owner || record.front_end == JOB;
+    record.principal.is_empty() || (!is_own && (record.status >= 400 || backend.is_public(source)))
 }
 
 impl BucketLogLines {
@@ -92,7 +106,7 @@ impl BucketLogLines {
             source: Arc::clone(source),
             event_ms,
             text: String::new(),
-            count: 0,
+            of_strangers: String::new(),
         });
         let is_whole_read = record.operation == "GetObject" && record.status == 200;
         let line = ServerAccessLine {
@@ -117,11 +131,14 @@ impl BucketLogLines {
             host: &details.host,
             tls_version: details.tls_version,
         };
-        line.write(&mut object.text);
-        object.count += 1;
+        line.write(if is_of_stranger(backend, source, record) {
+            &mut object.of_strangers
+        } else {
+            &mut object.text
+        });
     }
 
-    /// Returns how many lines were dropped, for each cause.
+    /// Returns how many lines were dropped, for each cause that an operator must act on.
     pub(super) async fn deliver(self, backend: &Backend) -> Vec<(u64, String)> {
         let deliveries: Vec<_> = self.0.into_values().map(|object| object.deliver(backend)).collect();
         let outcomes = stream::iter(deliveries).buffer_unordered(DELIVERIES_AT_ONCE);
@@ -131,27 +148,58 @@ impl BucketLogLines {
 
 impl LogObject {
     async fn deliver(mut self, backend: &Backend) -> Option<(u64, String)> {
-        let body = Bytes::from(std::mem::take(&mut self.text));
         let (name, mut pauses) = ((unix_ms(), unique_id() as u64), RETRY_PAUSES.into_iter());
         loop {
-            let error = self.put(backend, name, body.clone()).await.err()?;
-            match (&error, pauses.next()) {
-                (OperationError::Read(_) | OperationError::Write(_), Some(pause)) => tokio::time::sleep(pause).await,
-                _ => {
-                    let why = format!("the access log of {}: {}", self.source.name, cause_of(error));
-                    return Some((self.count, why));
-                }
+            let error = self.put(backend, name).await.err()?;
+            let is_of_cluster = matches!(error, OperationError::Read(_) | OperationError::Write(_));
+            if let Some(pause) = pauses.next().filter(|_| is_of_cluster) {
+                tokio::time::sleep(pause).await;
+                continue;
             }
+            let (count, cause) = (
+                self.text.lines().count() + self.of_strangers.lines().count(),
+                cause_of(error),
+            );
+            if is_of_cluster || self.source.access.ownership.user.is_none() {
+                return Some((count as u64, format!("the access log of {}: {cause}", self.source.name)));
+            }
+            self.count_skipped(count, &cause);
+            return None;
         }
     }
 
-    async fn put(&self, backend: &Backend, (delivery_ms, unique): (u64, u64), body: Bytes) -> BackendResult<()> {
+    fn count_skipped(&self, count: usize, cause: &str) {
+        counter!(SKIPPED_METRIC).increment(count as u64);
+        info!(
+            bucket = self.source.name,
+            count, cause, "lines of an access log were skipped"
+        );
+    }
+
+    async fn put(&mut self, backend: &Backend, (delivery_ms, unique): (u64, u64)) -> BackendResult<()> {
         let logging = backend.rules_of::<BucketLogging>(&self.source).await?;
         let Some(target) = logging.as_ref().and_then(|logging| logging.0.as_ref()) else {
             return Ok(());
         };
         let bucket = target_bucket(backend, &self.source, target).await?;
         let key = target.object_key((&self.source.name, &backend.region), self.event_ms, delivery_ms, unique);
+        if !self.of_strangers.is_empty() {
+            let quotas = WriteQuotas(RecordRef::new(backend, &bucket, &key));
+            let bytes = (self.text.len() + self.of_strangers.len()) as u64;
+            if quotas.have_room_for_strangers(self.source.settings.id, bytes).await? {
+                self.text += &self.of_strangers;
+            } else {
+                self.count_skipped(
+                    self.of_strangers.lines().count(),
+                    "strangers have used up their part of the quota",
+                );
+            }
+            self.of_strangers = String::new();
+        }
+        if self.text.is_empty() {
+            return Ok(());
+        }
+        let body = Bytes::from(self.text.clone());
         put_log_object(backend, &bucket, &key, ("content-type", "text/plain"), body).await
     }
 }

@@ -31,6 +31,8 @@ use crate::server::conditions::AUDIT_FAILING;
 
 /// Records that were lost. An alert watches it.
 pub(crate) const DROPPED_METRIC: &str = "holdfast_audit_dropped_total";
+/// Lines that access logs lack through the doing of users or strangers. No alert watches it, or they could raise one.
+const SKIPPED_METRIC: &str = "holdfast_access_log_skipped_total";
 pub(crate) const FAILURES_METRIC: &str = "holdfast_audit_failures_total";
 
 /// Puts an object as a client would, so that the bucket's quota, encryption, lock and events apply.

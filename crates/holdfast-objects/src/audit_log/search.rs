@@ -19,6 +19,7 @@ use holdfast_s3::encoding::time::iso_date_us;
 
 use super::batch::{BatchName, HAS_DROPS, LOG_PREFIX, NAMES_HEADER, SPAN_US_MAX};
 use super::name_filter::{NameFilter, SearchTerm, TermHash};
+use crate::access::rights::Ruling;
 use crate::access::{Caller, WantedAction};
 use crate::audit::bucket_id_text;
 use crate::audit::setting::AuditSetting;
@@ -89,8 +90,14 @@ pub async fn search(backend: &Backend, caller: &Caller, query: &AuditQuery) -> R
 async fn own_bucket(backend: &Backend, caller: &Caller, name: &str) -> BackendResult<Arc<Bucket>> {
     let wanted = WantedAction::on_bucket(LOGGING.put_action);
     let bucket = backend.bucket(caller, name, wanted).await?;
-    if caller.is_guest_in(&bucket) {
-        return Err(caller.denied(name, wanted));
+    // In a user's bucket, a key without a user is a guest unless it needs no help from the bucket's policy.
+    let is_guest = match (&caller.user, &bucket.access.ownership.user) {
+        (None, Some(_)) => backend.rule(caller, name, None, wanted)? != Ruling::Allowed,
+        _ => caller.is_guest_in(&bucket),
+    };
+    if is_guest {
+        let message = format!("only the owner of {name} may search its records, whatever its policy allows");
+        return Err(OperationError::Denied(message));
     }
     Ok(bucket)
 }

@@ -159,7 +159,7 @@ impl QueuedBatches {
 
 /// A target that is ready to take batches. Its errors are texts for the status.
 pub(crate) enum AuditReceiver {
-    Bucket(Arc<Bucket>, String),
+    Bucket { name: String, id: u64, prefix: String },
     Webhook(Arc<WebhookSender>),
 }
 
@@ -174,13 +174,9 @@ impl AuditReceiver {
     ) -> Result<Self, String> {
         match target {
             AuditTarget::Bucket { name, id, prefix } => {
-                let bucket = backend.client.bucket(name).await;
-                match bucket.map_err(|fault| cause_of(fault.into()))? {
-                    Some(bucket) if bucket.settings.id.0 != *id => Err("it was deleted and created again".to_owned()),
-                    Some(bucket) if backend.is_public(&bucket) => Err("it is public".to_owned()),
-                    Some(bucket) => Ok(Self::Bucket(bucket, prefix.clone())),
-                    None => Err("it was deleted".to_owned()),
-                }
+                private_bucket(backend, name, *id).await?;
+                let (name, prefix) = (name.clone(), prefix.clone());
+                Ok(Self::Bucket { name, id: *id, prefix })
             }
             AuditTarget::Webhook { name } => {
                 let mut all = webhooks::all(&backend.client).await.map_err(cause_of)?;
@@ -197,7 +193,13 @@ impl AuditReceiver {
 
     pub(crate) async fn send(&self, backend: &Backend, name: BatchName, lines: String) -> Result<(), String> {
         match self {
-            Self::Bucket(bucket, prefix) => {
+            Self::Bucket {
+                name: bucket,
+                id,
+                prefix,
+            } => {
+                // A backlog takes long, and the bucket may change hands meanwhile.
+                let bucket = &private_bucket(backend, bucket, *id).await?;
                 let key = [prefix.as_str(), &name.delivered_key()].concat();
                 let put = put_log_object(backend, bucket, &key, ("content-type", JSON_LINES), lines.into());
                 put.await.map_err(cause_of)
@@ -207,5 +209,19 @@ impl AuditReceiver {
                 .await
                 .map_err(|error| error.to_string()),
         }
+    }
+}
+
+/// The target, if it still may hold the log of the whole cluster. The error is a text for the status.
+async fn private_bucket(backend: &Backend, name: &str, id: u64) -> Result<Arc<Bucket>, String> {
+    let bucket = backend.client.bucket(name).await;
+    let bucket = bucket
+        .map_err(|fault| cause_of(fault.into()))?
+        .ok_or("it was deleted")?;
+    match &bucket.access.ownership.user {
+        _ if bucket.settings.id.0 != id => Err("it was deleted and created again".to_owned()),
+        _ if backend.is_public(&bucket) => Err("it is public".to_owned()),
+        Some(user) => Err(format!("it belongs to the user {user}")),
+        None => Ok(bucket),
     }
 }

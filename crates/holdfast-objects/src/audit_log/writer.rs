@@ -18,7 +18,7 @@ use tracing::warn;
 
 use super::batch::SealedBatch;
 use super::bucket_logs::BucketLogLines;
-use super::{DROPPED_METRIC, FAILURES_METRIC, cause_of};
+use super::{DROPPED_METRIC, FAILURES_METRIC, SKIPPED_METRIC, cause_of};
 use crate::audit::setting::AuditSetting;
 use crate::audit_record::{AuditRecord, RECORDS_DROPPED};
 use crate::backend::{AuditCertainty, AuditIntake, Backend};
@@ -55,8 +55,12 @@ impl AuditWriter {
             FAILURES_METRIC,
             "Attempts to store or deliver audit records that failed and will be repeated."
         );
+        describe_counter!(
+            SKIPPED_METRIC,
+            "Lines that access logs lack because of a user's own target, or of requests of strangers."
+        );
         // An alert on the growth of a counter needs its first value.
-        for name in [RECORDS_METRIC, DROPPED_METRIC, FAILURES_METRIC] {
+        for name in [RECORDS_METRIC, DROPPED_METRIC, FAILURES_METRIC, SKIPPED_METRIC] {
             counter!(name).absolute(0);
         }
         let (stop, stopped) = oneshot::channel();
@@ -112,6 +116,7 @@ async fn write(backend: &Backend, intake: AuditIntake) -> Vec<(u64, String)> {
     if intake.is_empty() {
         return Vec::new();
     }
+    counter!(SKIPPED_METRIC).increment(intake.skipped);
     let setting = retried(backend, || AuditSetting::read(backend)).await;
     let AuditIntake {
         entries,

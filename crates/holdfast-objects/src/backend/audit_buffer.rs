@@ -41,6 +41,14 @@ pub(crate) struct AuditEntry {
     pub(crate) access: Option<Box<(Arc<Bucket>, AccessDetails)>>,
 }
 
+impl AuditEntry {
+    fn is_only_for_user(&self) -> bool {
+        let logged = self.access.as_deref().map(|(bucket, _)| bucket);
+        self.certainty == AuditCertainty::Unwanted
+            && logged.is_some_and(|bucket| bucket.access.ownership.user.is_some())
+    }
+}
+
 /// Whether an entry belongs in the audit log.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum AuditCertainty {
@@ -72,6 +80,8 @@ pub(crate) struct AuditIntake {
     pub(crate) shares: Vec<PoolShare>,
     /// How many records of each client were dropped.
     pub(crate) dropped: BTreeMap<String, u64>,
+    /// Dropped records that only the access log of a user's bucket wanted.
+    pub(crate) skipped: u64,
     strangers: usize,
     by_address: HashMap<String, usize>,
 }
@@ -124,6 +134,7 @@ impl AuditBuffer {
                 intake.entries.push(entry);
                 intake.shares.push(share);
             }
+            None if entry.is_only_for_user() => intake.skipped += 1,
             None => intake.count_drop(who),
         }
         if was_empty || intake.entries.len() == CROWDED_FROM {
@@ -152,7 +163,7 @@ impl AuditBuffer {
 
 impl AuditIntake {
     pub(crate) fn is_empty(&self) -> bool {
-        self.entries.is_empty() && self.dropped.is_empty()
+        self.entries.is_empty() && self.dropped.is_empty() && self.skipped == 0
     }
 
     fn admits_stranger(&mut self, address: &str) -> bool {

@@ -5,10 +5,13 @@ use std::hash::Hash;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::ids::BucketId;
 use holdfast_s3::configuration::quota::Usage;
 use parking_lot::Mutex;
 use tokio::sync::watch;
+
+use crate::listing::VersionPosition;
 
 /// After a measurement, the next one waits this multiple of its duration. That bounds their load.
 const REST_FACTOR: u32 = 5;
@@ -122,6 +125,31 @@ pub(crate) struct AdmittedWrite {
 pub(crate) struct UsageMeter {
     pub(crate) state: tokio::sync::Mutex<MeterState>,
     pub(crate) in_flight: watch::Sender<Vec<Arc<AdmittedWrite>>>,
+    pub(crate) markers: Mutex<MarkerMeter>,
+    /// The count of markers that is under way. The deletion that holds the lock continues it.
+    pub(crate) marker_scan: tokio::sync::Mutex<Option<MarkerScan>>,
+}
+
+#[derive(Clone, Copy, Default)]
+pub(crate) struct MarkerCount {
+    pub(crate) markers: u64,
+    pub(crate) versions: u64,
+}
+
+/// What this server knows of the delete markers under one quota. `quotas/markers.rs` updates it.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct MarkerMeter {
+    pub(crate) counted: MarkerCount,
+    pub(crate) counted_at: Option<Instant>,
+    /// The markers that this server has admitted since the last count began.
+    pub(crate) admitted: u64,
+}
+
+pub(crate) struct MarkerScan {
+    /// The buckets that are left. The last one is being listed.
+    pub(crate) buckets: Vec<Arc<Bucket>>,
+    pub(crate) after: VersionPosition,
+    pub(crate) found: MarkerCount,
 }
 
 #[derive(Default)]

@@ -20,6 +20,7 @@ use super::versioning::{check_existing_bucket, check_new_bucket};
 use crate::access::rights::{Ruling, acl_of, ownership_of};
 use crate::access::strangers::log_if_closed;
 use crate::access::{Caller, WantedAction, block_of};
+use crate::audit::setting::{AuditSetting, AuditTarget};
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
 use crate::quotas::users::{create_within_limit, require_room_for_bucket};
@@ -245,10 +246,24 @@ async fn first_ownership(
 pub async fn give_bucket(backend: &Backend, bucket: &Bucket, user: Option<&str>) -> BackendResult<BucketAccess> {
     require_users(backend, user.into_iter().collect()).await?;
     if let Some(user) = user {
+        require_no_audit_target(backend, bucket, user).await?;
         require_room_for_bucket(backend, bucket, user).await?;
     }
     let change = |access: &mut BucketAccess| access.ownership.user = user.map(Arc::from);
     Ok(backend.client.change_bucket_access(bucket, change).await?)
+}
+
+/// Each delivery checks the owner, too, because this change can race with one of the target.
+async fn require_no_audit_target(backend: &Backend, bucket: &Bucket, user: &str) -> BackendResult<()> {
+    let audit = AuditSetting::read(backend).await?;
+    if audit.enabled && matches!(audit.target, Some(AuditTarget::Bucket { id, .. }) if id == bucket.settings.id.0) {
+        let message = format!(
+            "The audit log goes to this bucket, so {user} could read and delete the whole cluster's log. First run \
+             `holdfast audit enable` with another target."
+        );
+        return Err(InvalidArgument.because(message).into());
+    }
+    Ok(())
 }
 
 /// Turns ACLs on or off. They stay on while the bucket's ACL grants something, unless `drops_acl`.

@@ -9,7 +9,7 @@ use holdfast_core::layout::{Layout, LayoutRefusal};
 use holdfast_core::registry::bucket_id;
 use holdfast_core::types::bucket::{AttributeStore, Bucket, BucketSettings, BucketState, Conflict, Versioning};
 use holdfast_core::types::import::ImportState;
-use holdfast_core::types::lock::{DefaultRetention, RetentionPeriod};
+use holdfast_core::types::lock::{DefaultRetention, RetentionMode, RetentionPeriod};
 use holdfast_core::wire::request::{StateChange, WriteError, WriteFault};
 use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::{CreateBucket, LOCKED_COPIES_MIN};
@@ -79,7 +79,30 @@ pub async fn change_versioning(
     Ok(stored)
 }
 
+pub(crate) const fn mode_name(mode: RetentionMode) -> &'static str {
+    match mode {
+        RetentionMode::Governance => "governance",
+        RetentionMode::Compliance => "compliance",
+    }
+}
+
 impl VersioningChange {
+    /// Each part of the change, for the audit log.
+    pub fn in_words(self) -> Vec<String> {
+        let versioning = |is_enabled| format!("versioning {}", if is_enabled { "enabled" } else { "suspended" });
+        let retention = |DefaultRetention { mode, period }| match period {
+            RetentionPeriod::Days(days) => format!("{}:{days}d", mode_name(mode)),
+            RetentionPeriod::Years(years) => format!("{}:{years}y", mode_name(mode)),
+        };
+        let default = |new: Option<_>| format!("default retention {}", new.map_or("off".to_owned(), retention));
+        let parts = [
+            self.enabled.map(versioning),
+            self.locks.then(|| "object lock on".to_owned()),
+            self.default_retention.map(default),
+        ];
+        parts.into_iter().flatten().collect()
+    }
+
     /// The row after this change. `copies` is the fewest that the bucket has or is about to have.
     fn apply(self, old: &Bucket, copies: u8, now_ms: u64) -> BackendResult<Bucket> {
         let was_locked = old.settings.versioning == Versioning::Locked;

@@ -14,7 +14,7 @@ use holdfast_node::clock::unix_ms;
 use holdfast_s3::model::versions::VersionName;
 
 use crate::attributes::Attributes;
-use crate::audit_record::AuditRecord;
+use crate::audit_record::{ADDED_MARKER, AuditRecord, DESTROYED_VERSION};
 use crate::error::{BackendResult, OperationError};
 use crate::records::{RecordRef, WriteOptions, is_shown};
 use crate::version_names::{own_name, stored_name};
@@ -38,10 +38,10 @@ impl RecordRef<'_> {
         if version.is_null() && self.bucket.settings.versioning == Versioning::Locked {
             Box::pin(self.release_null(&value)).await?;
         }
-        let (operation, headers) = match &value {
-            ImportedValue::Object { headers, .. } => ("PutObject", &headers[..]),
-            ImportedValue::Marker { headers } => ("DeleteObject", &headers[..]),
-            ImportedValue::Deletion => ("DeleteObject", &[][..]),
+        let (operation, detail, headers) = match &value {
+            ImportedValue::Object { headers, .. } => ("PutObject", "", &headers[..]),
+            ImportedValue::Marker { headers } => ("DeleteObject", ADDED_MARKER, &headers[..]),
+            ImportedValue::Deletion => ("DeleteObject", "", &[][..]),
         };
         let name = stored_name(
             version,
@@ -54,7 +54,7 @@ impl RecordRef<'_> {
             value,
         }));
         self.write(imported, WriteOptions::default()).await?;
-        self.audit_copy(operation, &name);
+        self.audit_copy(operation, detail, &name);
         Ok(())
     }
 
@@ -88,7 +88,7 @@ impl RecordRef<'_> {
         Ok(())
     }
 
-    fn audit_copy(self, operation: &str, version: &VersionName) {
+    fn audit_copy(self, operation: &str, detail: &str, version: &VersionName) {
         let job = match self.bucket.settings.import {
             ImportState::Restoring => "restore",
             ImportState::Replica | ImportState::Promoted => "replication",
@@ -101,6 +101,7 @@ impl RecordRef<'_> {
             } else {
                 String::new()
             },
+            detail: detail.to_owned(),
             ..AuditRecord::of_job(job, operation)
         });
     }
@@ -140,7 +141,7 @@ impl RecordRef<'_> {
             Err(error) if is_locked(&error) => return Ok(false),
             written => written?,
         };
-        self.audit_copy("DeleteObject", &own_name(version));
+        self.audit_copy("DeleteObject", DESTROYED_VERSION, &own_name(version));
         Ok(true)
     }
 }

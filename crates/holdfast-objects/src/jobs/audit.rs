@@ -138,6 +138,16 @@ impl Job for AuditDelivery {
 
 /// Sends all batches that wait. The error is a cause for the status.
 async fn deliver(backend: &Backend, target: &AuditTarget, progress: &mut DeliveryProgress) -> Result<(), String> {
+    // Once the log is off and delivered, its former target may be deleted or given away.
+    if !setting_in(&backend.client.registry()).enabled
+        && QueuedBatches::oldest(backend)
+            .await
+            .map_err(cause_of)?
+            .batches
+            .is_empty()
+    {
+        return Ok(());
+    }
     let receiver = &AuditReceiver::open(backend, target, &mut progress.sender).await?;
     let store = &*hidden_bucket(&backend.client, AUDIT_BUCKET).await.map_err(cause_of)?;
     if progress.scanned_at.is_none_or(|at| at.elapsed() >= SCAN_EVERY) {

@@ -11,6 +11,7 @@ use super::ObjectRef;
 use crate::access::Caller;
 use crate::access::audited::AuditedKey;
 use crate::access::open_object::checked_version;
+use crate::audit_record::{ADDED_MARKER, DESTROYED_VERSION, WITH_BYPASS};
 use crate::backend::Backend;
 use crate::configurations::BucketFeature;
 use crate::error::BackendResult;
@@ -40,9 +41,13 @@ impl ObjectRef<'_> {
         let event = |is_marker| if is_marker { EventName::MARK } else { EventName::DELETE };
         let has_versions = self.bucket.settings.versioning.has_versions();
         self.events().require_room(event(has_versions)).await?;
+        if has_versions {
+            self.quotas().take_marker().await?;
+        }
         let outcome = self.write(PutValue::Deletion, options).await?;
         let version = self.written_name(&outcome);
-        self.log_deletion(version.as_ref());
+        self.audit_deletion(version.as_ref(), version.as_ref().map_or("", |_| ADDED_MARKER));
+        self.log_deletion();
         self.events()
             .announce(
                 event(version.is_some()),
@@ -65,29 +70,42 @@ impl ObjectRef<'_> {
         let read = self.unjudged().read_for_client(None, WantedBodies::None).await;
         let record = self.unjudged().or_any_copy(read).await?.record;
         options.request = request_id::for_removal(options.request, version);
+        let bypasses_governance = options.asks_bypass && self.may_bypass_governance(None);
         let removal = PutValue::Removal {
             version,
-            bypasses_governance: options.asks_bypass && self.may_bypass_governance(None),
+            bypasses_governance,
             by_import: false,
         };
         let outcome = self.write(removal, options).await?;
-        self.log_deletion(Some(name));
+        let is_marker = record.shown().is_some_and(|sibling| sibling.content.is_marker());
+        let what = if is_marker {
+            "removed the delete marker"
+        } else {
+            DESTROYED_VERSION
+        };
+        let how = if bypasses_governance { WITH_BYPASS } else { "" };
+        self.audit_deletion(Some(name), &[what, how].concat());
+        self.log_deletion();
         self.events()
             .announce(EventName::DELETE, outcome.dot.tick, name, None)
             .await?;
         Ok(DeletedObject {
             outcome,
             version: Some(name.clone()),
-            is_marker: record.shown().is_some_and(|sibling| sibling.content.is_marker()),
+            is_marker,
         })
     }
 
-    /// The access log has one line for a request, which does not name the keys of a batch. An expiry has
-    /// no request at all. `version` is the one that was removed, or the new marker.
-    pub(crate) fn log_deletion(self, version: Option<&VersionName>) {
+    /// `version` is the one that was removed, or the new marker.
+    fn audit_deletion(self, version: Option<&VersionName>, detail: &str) {
         if let Some(caller) = self.caller {
-            AuditedKey::deletion(self.bucket, self.key, version).record(self.backend, caller, Ok(None));
+            AuditedKey::deletion(self.bucket, self.key, version).record_with(self.backend, caller, Ok(None), detail);
         }
+    }
+
+    /// The access log has one line for a request, which does not name the keys of a batch. An expiry has
+    /// no request at all.
+    pub(crate) fn log_deletion(self) {
         let by = match self.caller {
             None => "(cluster)",
             Some(caller) if caller.principal.is_empty() => "-",

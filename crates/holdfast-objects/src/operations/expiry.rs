@@ -226,7 +226,7 @@ impl ObjectRef<'_> {
 
     /// `logged_as` is the operation in the bucket's server access log.
     fn log_expiry(self, version: Option<&VersionName>, logged_as: &str) {
-        self.log_deletion(version);
+        self.log_deletion();
         AuditedKey::deletion(self.bucket, self.key, version).record_job(self.backend, "lifecycle", Some(logged_as));
     }
 

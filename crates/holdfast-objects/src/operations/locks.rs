@@ -13,7 +13,6 @@ use holdfast_core::wire::request::{ReadFault, StateChange, WantedBodies, WriteEr
 use holdfast_node::clock::unix_ms;
 use holdfast_s3::configuration::notification::EventName;
 use holdfast_s3::encoding::time::iso_date;
-use holdfast_s3::error::ErrorCode::ServiceUnavailable;
 use holdfast_s3::error::S3Error;
 use holdfast_s3::model::versions::VersionName;
 
@@ -23,7 +22,7 @@ use crate::access::{Caller, WantedAction};
 use crate::attributes::{self, Attributes, StoredHeaders, s3_lock};
 use crate::audit_record::WITH_BYPASS;
 use crate::buckets::versioning::mode_name;
-use crate::error::{BackendResult, OperationError};
+use crate::error::BackendResult;
 use crate::records::side_records::CONTENDED;
 use crate::version_names::sibling_name;
 
@@ -98,6 +97,12 @@ impl ObjectRef<'_> {
         s3_lock(lock).require_future(unix_ms())?;
         self.events().require_room(EventName::PUT_RETENTION).await?;
         let bypasses = asks_bypass && self.may_bypass_governance(Some(&lock));
+        self.audit_lock(|| {
+            let wanted = retention.map_or("no retention".to_owned(), |retention| {
+                format!("{} until {}", mode_name(retention.mode), iso_date(retention.until_ms))
+            });
+            wanted + if bypasses { WITH_BYPASS } else { "" }
+        });
         let FoundObject { version, sibling, .. } = self.change_lock(Change::Retention(retention), bypasses).await?;
         let events = self.events();
         events
@@ -108,7 +113,15 @@ impl ObjectRef<'_> {
 
     pub async fn set_legal_hold(self, is_on: bool) -> BackendResult<VersionName> {
         self.require_lock_bucket()?;
+        self.audit_lock(|| format!("legal hold {}", if is_on { "on" } else { "off" }));
         Ok(self.change_lock(Change::LegalHold(is_on), false).await?.version_name())
+    }
+
+    /// Records what the client asks for. The record's status tells whether it got that.
+    fn audit_lock(self, detail: impl FnOnce() -> String) {
+        if let Some(caller) = self.caller {
+            caller.source.audit(|record| record.detail = detail());
+        }
     }
 
     async fn change_lock(self, change: Change, bypasses_governance: bool) -> BackendResult<FoundObject> {

@@ -21,6 +21,7 @@ use crate::attributes::Attribute;
 use crate::error::{BackendResult, OperationError};
 use crate::records::WriteOptions;
 use crate::request_id::write_name;
+use crate::version_names::sibling_name;
 
 impl ObjectRef<'_> {
     pub(super) async fn write(self, value: PutValue, options: WriteOptions) -> BackendResult<PutOutcome> {
@@ -104,6 +105,12 @@ impl ObjectRef<'_> {
         change: Change,
         bypasses_governance: bool,
     ) -> BackendResult<bool> {
+        if let Some(caller) = self.caller.filter(|_| self.bucket.settings.versioning.has_versions()) {
+            // A retry may find another current version, so the last attempt counts.
+            caller
+                .source
+                .audit(|record| record.version = sibling_name(version, sibling).to_string());
+        }
         check_size(sibling, &change)?;
         let amendment = Amendment {
             version,

@@ -1,5 +1,6 @@
 //! Admits or refuses each write by the quota of its bucket and by that of the bucket's user. [`usage`] measures
-//! what is stored, and [`users`] has the limits of users.
+//! what is stored, and [`users`] has the limits of users. `markers.rs` bounds delete markers, and `log_room.rs` what
+//! strangers add to access logs.
 //!
 //! **Invariant**: the writes through one server do not exceed a quota, however many run at once. The
 //! exception is an overwrite in parts, which needs room for the old object and the parts together.
@@ -7,6 +8,8 @@
 //! **Weak**: a server does not see what others have admitted since its last measurement (`usage.rs`).
 //! `docs/use/buckets.md` states the bound.
 
+mod log_room;
+mod markers;
 pub mod usage;
 pub mod users;
 
@@ -106,10 +109,7 @@ impl QuotaDemand<'_> {
         key_part_bytes: u64,
         replaced: ReplacedData,
     ) -> S3Result<()> {
-        let whose = match limit.scope {
-            QuotaScope::Bucket(_) => "The bucket's",
-            QuotaScope::User(_) => "The bucket owner's",
-        };
+        let whose = limit.whose();
         let too_many = |what: &str, most: u64| {
             Err(QuotaExceeded.because(format!(
                 "{whose} quota allows {most} {what}. Complete or abort some uploads; `holdfast bucket set BUCKET \
@@ -141,6 +141,22 @@ impl QuotaDemand<'_> {
 struct ScopedQuota {
     scope: QuotaScope,
     quota: Quota,
+}
+
+impl ScopedQuota {
+    const fn whose(&self) -> &'static str {
+        match self.scope {
+            QuotaScope::Bucket(_) => "The bucket's",
+            QuotaScope::User(_) => "The bucket owner's",
+        }
+    }
+
+    fn count_refusal(&self) {
+        count_refusal(match self.scope {
+            QuotaScope::Bucket(_) => "bucket",
+            QuotaScope::User(_) => "user",
+        });
+    }
 }
 
 /// Keeps a write counted as in flight. The caller must hold it until the write has ended.
@@ -228,10 +244,7 @@ impl WriteQuotas<'_> {
             verdict = judge(meter, replaced);
         }
         if verdict.is_err() {
-            count_refusal(match limit.scope {
-                QuotaScope::Bucket(_) => "bucket",
-                QuotaScope::User(_) => "user",
-            });
+            limit.count_refusal();
         }
         Ok(verdict?)
     }

@@ -159,6 +159,12 @@ impl<'a> LockedMeter<'a> {
         })
     }
 
+    /// The objects in the bucket of this write.
+    pub(super) fn used_by_bucket(&self) -> Usage {
+        let bucket = self.state.buckets.get(&self.bucket.settings.id);
+        bucket.map(|(objects, _)| *objects).unwrap_or_default()
+    }
+
     /// The bytes in all open uploads of a key.
     pub(crate) fn part_bytes_of(&self, key: &str) -> u64 {
         let bucket = self.state.buckets.get(&self.bucket.settings.id);

@@ -108,19 +108,30 @@ pub(crate) async fn change(
             give_bucket(backend, &bucket, (!user.is_empty()).then_some(&user)).await?
         }
         (None, None, Some(is_on), None, None) => {
+            let state = if is_on { "on" } else { "off" };
+            caller
+                .source
+                .audit(|record| record.detail = format!("unsigned writes {state}"));
             caller.require_operator()?;
             let bucket = open("PutBucketPolicy").await?;
             backend.set_unsigned_writes(&bucket, is_on).await?
         }
         (None, Some(name), None, None, None) => {
+            caller.source.audit_as("PutBucketOwnershipControls");
             let bucket = open("PutBucketOwnershipControls").await?;
             set_object_ownership(backend, &bucket, ObjectOwnership::from_name(&name)?, true).await?
         }
         (None, None, None, Some(grants), None) => {
+            caller.source.audit_as("PutBucketAcl");
             let acl = RequestedAcl::from_named_grants(&grants)?;
             set_bucket_acl(backend, &*open("PutBucketAcl").await?, &acl).await?
         }
         (None, None, None, None, Some(switches)) => {
+            caller.source.audit_as(if switches.is_empty() {
+                "DeletePublicAccessBlock"
+            } else {
+                "PutPublicAccessBlock"
+            });
             let block = PublicAccessBlock::from_names(&switches).ok_or_else(|| {
                 let message = format!("a public access block has only the switches {}", SWITCHES.join(", "));
                 Problem::bad_request(message, "choose from these")

@@ -242,6 +242,7 @@ pub(crate) async fn begin_or_complete(
     let chosen: Chosen = document(body).await?;
     let conditions = WriteConditions::from_headers(&head.headers)?;
     if let Some(upload) = begun.upload.as_deref() {
+        caller.source.audit_as("CompleteMultipartUpload");
         refuse_unkept(&head.headers, |name| matches!(name, "if-match" | "if-none-match"))?;
         return complete(&app, &caller, target, wanted(Some(upload))?, chosen, conditions).await;
     }

@@ -151,10 +151,25 @@ fn who(record: &AuditRecordJson) -> String {
         .clone()
         .into_iter()
         .chain(roles)
-        .chain(record.session.clone())
+        .chain(record.session.iter().map(|name| format!("session {name}")))
         .collect();
     if names.is_empty() {
         return principal.clone();
     }
     format!("{principal} ({})", names.join(", "))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    /// A client chooses its session's name, and could pass for a user by it.
+    #[test]
+    fn a_session_does_not_look_like_a_user() {
+        for (field, expected) in [("user", "KEY (alice)"), ("session", "KEY (session alice)")] {
+            let mut record = json!({"time": "", "operation": "", "status": 200, "front_end": "s3", "principal": "KEY"});
+            record[field] = "alice".into();
+            assert_eq!(super::who(&serde_json::from_value(record).unwrap()), expected);
+        }
+    }
 }
