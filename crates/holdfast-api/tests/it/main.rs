@@ -2,8 +2,10 @@
 
 mod access_log;
 mod admission;
+mod audit;
 mod backup_settings;
 mod bad_input;
+mod batches;
 mod client;
 mod compatibility;
 mod conditions;
@@ -20,6 +22,7 @@ mod lost_objects;
 mod minio;
 mod operations;
 mod orphans;
+mod own_keys;
 mod owners;
 mod policy_conditions;
 mod portable;

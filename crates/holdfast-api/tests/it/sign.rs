@@ -44,6 +44,7 @@ pub struct Call {
     pub key: String,
     pub secret: String,
     pub region: &'static str,
+    pub service: &'static str,
     /// Seconds by which the client's clock is behind.
     pub late_s: u64,
     /// Overrides the hash of the body.
@@ -64,6 +65,7 @@ pub fn call(method: &'static str, path: &str) -> Call {
         key: KEY.to_owned(),
         secret: SECRET.to_owned(),
         region: "us-east-1",
+        service: "s3",
         late_s: 0,
         claimed_hash: None,
         damage_chunk: None,
@@ -106,7 +108,7 @@ impl Call {
     /// The head and the body as sent.
     pub fn parts(&self) -> (Vec<u8>, Vec<u8>) {
         let date = amz_date(SystemTime::now() - Duration::from_secs(self.late_s));
-        let scope = format!("{}/{}/s3/aws4_request", &date[..8], self.region);
+        let scope = format!("{}/{}/{}/aws4_request", &date[..8], self.region, self.service);
         let payload = match &self.framing {
             Framing::WholeChecksum => hex(&Sha256::digest(&self.body)),
             Framing::Unsigned => "UNSIGNED-PAYLOAD".to_owned(),
@@ -176,7 +178,7 @@ impl Call {
 
     fn signing_key(&self, date: &str) -> Vec<u8> {
         let mut key = format!("AWS4{}", self.secret).into_bytes();
-        for part in [&date[..8], self.region, "s3", "aws4_request"] {
+        for part in [&date[..8], self.region, self.service, "aws4_request"] {
             key = hmac(&key, part.as_bytes());
         }
         key

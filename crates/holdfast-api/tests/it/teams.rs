@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 
 use crate::client::{Reply, exchange};
 use crate::server::{KEY, Server};
-use crate::sign::Call;
+use crate::sign::{Call, call};
 
 pub const ROOT: &str = KEY;
 /// Sends its requests without a signature.
@@ -63,6 +63,26 @@ pub fn change_box(server: &Server, change: impl Fn(&mut BucketAccess) + Sync) {
 
 pub fn set_policy(server: &Server, statements: &Value) {
     change_box(server, |access| access.policy = Some(policy(statements).into()));
+}
+
+/// Sends a REST request that must succeed, and returns its answer.
+#[track_caller]
+pub fn rest_ok(server: &Server, who: &str, method: &'static str, path: &str, body: &Value) -> Value {
+    let body = if body.is_null() {
+        String::new()
+    } else {
+        body.to_string()
+    };
+    let reply = call(method, &format!("/v1/{path}")).body(body).rest_as(server, who);
+    assert!(reply.status < 300, "{method} {path}: {}", reply.text());
+    reply.json()
+}
+
+/// Polls until background work has produced a result.
+#[track_caller]
+pub fn eventually<T>(mut poll: impl FnMut() -> Option<T>) -> T {
+    let mut attempts = (0..1_200).inspect(|_| std::thread::sleep(std::time::Duration::from_millis(50)));
+    attempts.find_map(|_| poll()).expect("no result within a minute")
 }
 
 impl Call {
