@@ -252,8 +252,10 @@ impl Backend {
         {
             return Ok(Ruling::Denied);
         }
-        // A bucket policy must not be able to keep the operator from changing that policy.
-        if caller.manages_keys && wanted.action.ends_with("BucketPolicy") {
+        // A bucket policy must not be able to keep the operator from changing that policy, or a setting that nobody else
+        // may change.
+        let is_about = |setting| wanted.action.ends_with(setting);
+        if caller.manages_keys && (is_about("BucketPolicy") || is_about("ReplicationConfiguration")) {
             return Ok(Ruling::Allowed);
         }
         let ruling = self.rule_by_policies(caller, name, bucket, wanted)?;
