@@ -427,3 +427,86 @@ fn a_receiver_stores_nothing_that_an_export_cannot_produce() {
     assert_eq!(listing(target), []);
     assert_eq!(send(target, &whole(invented("etag", 1))), [VersionReceipt::Stored]);
 }
+
+/// A version of one byte with an id and a lock. Its number is also its date.
+fn locked(number: u8, lock: &str) -> PortableVersion {
+    PortableVersion {
+        id: format!("{number:02x}").repeat(16),
+        date_ms: number.into(),
+        headers: Vec::from_iter((!lock.is_empty()).then(|| ("holdfast-lock".into(), lock.into()))),
+        ..invented("etag", 1)
+    }
+}
+
+fn with_body(version: PortableVersion) -> Vec<VersionFrame> {
+    [heads(&[version]), part(0, true).into()].concat()
+}
+
+/// A receiver took the step from governance to compliance for a shortening, and kept the weaker lock.
+#[test]
+fn a_receiver_takes_a_stronger_lock_and_no_weaker_one() {
+    let target = &cluster(Versioning::Locked, ImportState::Restoring);
+    send(target, &with_body(locked(1, "governance=90000000000005")));
+    for (lock, is_taken) in [
+        ("compliance=90000000000004", false),
+        ("compliance=90000000000005", true),
+        ("governance=90000000000009", false),
+        ("compliance=90000000000006", true),
+    ] {
+        let receipts = send(target, &heads(&[locked(1, lock)]));
+        assert_eq!(receipts == [VersionReceipt::Present], is_taken, "{lock}: {receipts:?}");
+        assert_eq!(listing(target)[0].headers[0].1 == lock, is_taken, "{lock}");
+    }
+}
+
+/// A version that had ever been locked could not be moved, so an older one that arrived later stayed current.
+#[test]
+fn a_locked_version_moves_into_the_senders_order_and_keeps_its_bytes_and_its_lock() {
+    const LONG: &str = "compliance=90000000000000";
+    for (first, offered, kept) in [(LONG, LONG, LONG), (LONG, "", LONG), ("governance=1", "", "")] {
+        let target = &cluster(Versioning::Locked, ImportState::Restoring);
+        send(target, &with_body(locked(1, first)));
+        send(target, &heads(&[locked(1, offered)]));
+        let mut forged = with_body(locked(1, offered));
+        forged[2..].clone_from_slice(&part(7, true)[1..]);
+        let receipts = send(target, &[with_body(locked(2, LONG)), forged].concat());
+        assert_eq!(receipts[1] == VersionReceipt::Stored, offered == kept, "{receipts:?}");
+        let mut versions = listing(target);
+        versions.iter_mut().for_each(|version| version.stamp.clear());
+        assert_eq!(versions, [locked(2, LONG), locked(1, kept)]);
+        finish_restore(target);
+        assert_eq!(ok(call("GET", "/things/k"), target).body, [0]);
+    }
+}
+
+#[test]
+fn a_moved_version_keeps_its_encrypted_parts() {
+    let source = &cluster(Versioning::Locked, ImportState::Never);
+    let target = &cluster(Versioning::Locked, ImportState::Restoring);
+    put_in_parts(source, "/things/k", |call| named(call, "k"), PLAIN);
+    restore(source, target);
+    let versions = listing(source);
+    let predecessor = PortableVersion {
+        date_ms: versions[0].date_ms + 1,
+        ..locked(1, "")
+    };
+    let receipts = send(target, &[with_body(predecessor), heads(&versions)].concat());
+    assert_eq!(receipts, vec![VersionReceipt::Stored; 2]);
+    finish_restore(target);
+    let get = || call("GET", "/things/k").header("x-amz-checksum-mode", "ENABLED");
+    assert_eq!(answer(get(), target), answer(get(), source));
+}
+
+/// Of two concurrent puts, the second pass of one lifted it above the other after both had been sent (rule V3).
+#[test]
+fn a_locked_version_that_has_risen_at_its_origin_becomes_current() {
+    let target = &cluster(Versioning::Locked, ImportState::Restoring);
+    let [mut risen, other] = [1, 2].map(|number| locked(number, "governance=90000000000000"));
+    send(target, &[with_body(risen.clone()), with_body(other.clone())].concat());
+    risen.date_ms = 1_003;
+    let receipts = send(target, &heads(&[other, risen.clone()]));
+    assert_eq!(receipts, [VersionReceipt::Present, VersionReceipt::Stored]);
+    let mut current = listing(target).remove(1);
+    current.stamp.clear();
+    assert_eq!(current, risen);
+}

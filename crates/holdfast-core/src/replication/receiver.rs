@@ -26,8 +26,9 @@ pub enum ReceiveStep {
     },
     /// The id names other content here (rule M5).
     OtherContent,
-    /// The version would have to be written again, higher, but has been locked (rule V8).
-    Fixed,
+    /// The version is here, but ranks too low. Write it again under this tick, with the body and the headers that it has
+    /// here. Nothing proves that an offered body fits the ETag, so that one could replace locked bytes (rule V8).
+    Move(Tick),
     /// The version has been removed here, and a removal beats every write until it is collected.
     Removed,
 }
@@ -65,7 +66,6 @@ impl VersionChain {
         let refusal = match &held {
             Some(own) if is_same && own.dot.tick > self.previous => Some(ReceiveStep::Present),
             Some(_) if !is_same && !is_null => Some(ReceiveStep::OtherContent),
-            Some(own) if own.is_fixed => Some(ReceiveStep::Fixed),
             None if !is_null && record.is_tombstone() => Some(ReceiveStep::Removed),
             _ => self.outdated(record).filter(|_| is_null),
         };
@@ -75,7 +75,11 @@ impl VersionChain {
         }
         let above_hidden = hidden.filter(|tick| *tick >= record.tick_max()).map(Tick::next);
         self.previous = above_hidden.unwrap_or_else(|| self.free_tick(offered, record));
-        ReceiveStep::Write(self.previous)
+        if is_same && !is_null {
+            ReceiveStep::Move(self.previous)
+        } else {
+            ReceiveStep::Write(self.previous)
+        }
     }
 
     /// Like [`Self::offer`], for a concurrent value of the null version that S3 does not show. Offer all of them directly

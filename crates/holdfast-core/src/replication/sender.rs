@@ -47,7 +47,8 @@ pub enum SendStep {
     SendState,
     /// Delete the null version at the target, or remove the version with this id.
     SendDeletion,
-    /// There is nothing to send: the version is deleted, which has an entry of its own, or lost.
+    /// The version is deleted, which has an entry of its own, or lost. If the write has deleted the key or lifted a legal
+    /// hold, that effect must still reach the target.
     Skip,
     /// The read may lack the write. Keep the entry, and read again later.
     Wait,

@@ -9,7 +9,7 @@ use crate::types::condition::Unmet;
 pub use crate::types::content::AmendedHeader;
 use crate::types::content::Content;
 use crate::types::ids::{RequestId, VersionId};
-use crate::types::lock::Retention;
+use crate::types::lock::{Lock, Retention};
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Amendment {
@@ -45,10 +45,15 @@ impl Amendment {
     /// Changes the content of the sibling, unless its lock forbids that at this time.
     pub(crate) fn apply(&self, content: &mut Content, now_ms: u64) -> Result<(), Unmet> {
         let mut lock = content.lock();
+        // A copy never bypasses governance, but follows its source from there to compliance (rule M7).
+        let is_raised_copy =
+            |retention| self.by == Amender::Import && Lock { retention, ..lock }.is_as_strong_as(&lock, now_ms);
         let (header, value) = match &self.change {
             Change::Tags(tags) => (AmendedHeader::Tags, tags.clone()),
             Change::Acl(acl) => (AmendedHeader::Acl, acl.clone()),
-            Change::Retention(new) if !lock.allows_retention(*new, now_ms, self.bypasses_governance) => {
+            Change::Retention(new)
+                if !lock.allows_retention(*new, now_ms, self.bypasses_governance) && !is_raised_copy(*new) =>
+            {
                 return Err(Unmet::Locked);
             }
             Change::Retention(new) => {

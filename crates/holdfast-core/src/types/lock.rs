@@ -132,6 +132,21 @@ impl Lock {
         self.legal_hold != Some(true) && self.allows_retention(None, now_ms, bypasses_governance)
     }
 
+    /// Whether this lock forbids every removal that the other one forbids, from now on.
+    #[must_use]
+    pub fn is_as_strong_as(&self, other: &Self, now_ms: u64) -> bool {
+        let covers = |theirs: Retention| {
+            self.retention.is_some_and(|own| {
+                own.until_ms >= theirs.until_ms && (own.mode == theirs.mode || own.mode == RetentionMode::Compliance)
+            })
+        };
+        (self.legal_hold == Some(true) || other.legal_hold != Some(true))
+            && other
+                .retention
+                .filter(|theirs| theirs.until_ms > now_ms)
+                .is_none_or(covers)
+    }
+
     /// Whether the retention may be replaced. Without a governance bypass, an active one can only be extended, and must
     /// keep its mode.
     #[must_use]

@@ -3,15 +3,18 @@
 //! **Invariant**: no lock is bypassed (rule M7).
 
 use futures_util::StreamExt;
+use holdfast_core::config::MESSAGE_LIFE_MS;
 use holdfast_core::replication::{ReceiveStep, VersionChain};
 use holdfast_core::types::amendment::Change;
-use holdfast_core::types::content::Content;
+use holdfast_core::types::content::{AmendedHeader, BodyForm, Content, StoredBody};
 use holdfast_core::types::ids::{Tick, VersionId};
 use holdfast_core::types::import::ImportedValue;
-use holdfast_core::types::lock::Lock;
+use holdfast_core::types::lock::{LOCK_HEADER, Lock};
 use holdfast_core::types::record::{Record, Sibling};
 use holdfast_core::types::sealed::SEALED_HEADER;
+use holdfast_core::wire::format::rows::decode_manifest;
 use holdfast_core::wire::request::WantedBodies;
+use holdfast_node::clock::unix_ms;
 use holdfast_s3::model::acl::Acl;
 use holdfast_s3::model::object_headers;
 use holdfast_s3::model::tags::Tags;
@@ -30,6 +33,8 @@ use crate::records::RecordRef;
 
 /// The core allows a key as many siblings.
 const HIDDEN_SIBLINGS_MAX: usize = 100;
+/// A move names chunks that it has not written, so it must be committed long before they could be collected (rule D10).
+const MOVE_COMMIT_MS: u64 = 2 * MESSAGE_LIFE_MS;
 
 /// Refuses a write of this key that the sender may not make. The flag marks a deletion or a delete marker.
 pub type WriteRights<'a> = &'a (dyn Fn(&str, bool) -> BackendResult<()> + Sync);
@@ -120,6 +125,9 @@ impl<'a, 'q> KeyWriter<'a, 'q> {
         };
         let tick = match (step, own) {
             (ReceiveStep::Present, Some(own)) => return self.amend(version, own).await,
+            (ReceiveStep::Move(tick), _) if !version.facts.is_marker => {
+                return Box::pin(self.move_up(version, tick)).await;
+            }
             (step, _) => tick_of(step)?,
         };
         if self.awaits_hidden {
@@ -138,6 +146,42 @@ impl<'a, 'q> KeyWriter<'a, 'q> {
         }
         let body = self.store_body(version).await?;
         self.commit(version, tick, body).await
+    }
+
+    /// Gives an object that is here a higher rank. The merge keeps its amendments, even concurrent ones (rule V6).
+    async fn move_up(&self, version: &CheckedVersion, tick: Tick) -> ReceiveResult<VersionReceipt> {
+        let (id, commit_deadline_ms) = (version.facts.version, unix_ms() + MOVE_COMMIT_MS);
+        let changed = || failed("The version has changed while it was moved. Send it again.");
+        let got = self.target.at(Some(id)).read(None, WantedBodies::Newest).await?;
+        let own = got.record.visible().ok_or_else(changed)?;
+        let row = got.bodies.iter().find(|(dot, _)| *dot == own.dot);
+        let body = match (own.content.body, row) {
+            (BodyForm::Empty, _) => StoredBody::Inline(bytes::Bytes::new()),
+            (BodyForm::Inline { .. }, Some((_, row))) => StoredBody::Inline(row.clone()),
+            (BodyForm::Manifest { .. }, Some((_, row))) => StoredBody::Chunked {
+                manifest: decode_manifest(row).map_err(|_| changed())?,
+                commit_deadline_ms,
+            },
+            (_, None) => return Err(changed()),
+        };
+        let (etag, mut headers) = (own.content.etag.clone(), own.content.headers.clone());
+        if own.content.is_amended(AmendedHeader::Lock) && own.content.header(LOCK_HEADER).is_none() {
+            // A version that has had a lock beats every copy without this header (rule V2).
+            let lifted = Lock {
+                legal_hold: Some(false),
+                ..Lock::default()
+            };
+            headers.push((LOCK_HEADER.to_owned(), lifted.encode()));
+            headers.sort_unstable();
+        }
+        // The second pass of its put gives a version a later date at its origin (rule V3).
+        let date_ms = own.modified_ms().max(version.facts.date_ms);
+        let object = ImportedValue::Object { etag, headers, body };
+        self.target.put_copy(id, tick, date_ms, object).await?;
+        let record = self.record(id).await?;
+        let moved = record.visible().filter(|moved| moved.dot.tick >= tick);
+        self.amend(version, moved.ok_or_else(changed)?).await?;
+        Ok(VersionReceipt::Stored)
     }
 
     async fn store_body(&mut self, version: &CheckedVersion) -> ReceiveResult<UncommittedBody> {
@@ -186,8 +230,8 @@ impl<'a, 'q> KeyWriter<'a, 'q> {
                 Ok(false) => return Err(failed("The version has changed while it was amended. Send it again.")),
                 Err(error) if is_locked(&error) => {
                     outcome = Err(refused(
-                        "The sender has shortened the retention. It holds here until its date, unless an operator \
-                         shortens it here, too.",
+                        "The sender has shortened the retention. The former one holds here until its date. Extend it \
+                         again at the sender, or wait.",
                     ));
                 }
                 Err(error) => return Err(error.into()),
@@ -223,11 +267,10 @@ impl<'a, 'q> KeyWriter<'a, 'q> {
 
 fn tick_of(step: ReceiveStep) -> ReceiveResult<Tick> {
     Err(match step {
-        ReceiveStep::Write(tick) => return Ok(tick),
+        ReceiveStep::Write(tick) | ReceiveStep::Move(tick) => return Ok(tick),
         ReceiveStep::Present => Unstored(VersionReceipt::Present),
         ReceiveStep::Outdated { read_ms } => Unstored(VersionReceipt::Outdated { read_ms }),
         ReceiveStep::OtherContent => refused("The version id names other content here, which stays."),
-        ReceiveStep::Fixed => refused("The version is here, but in another order, and its lock forbids moving it."),
         ReceiveStep::Removed => refused(
             "The version was removed here. It can be stored again in about an hour, or after `holdfast cluster \
              free-space`.",

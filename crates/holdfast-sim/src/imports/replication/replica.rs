@@ -86,7 +86,7 @@ impl ReplicaRequest {
                 }
             };
             match step {
-                ReceiveStep::Write(tick) => {
+                ReceiveStep::Write(tick) | ReceiveStep::Move(tick) => {
                     let written = player.ask(Request::Put(put(settings, &key, offer.value(tick)))).await?;
                     matches!(written, Answer::Put(_)).then(|| player.note(Situation::VersionsCopied))?;
                 }
