@@ -396,6 +396,8 @@ def test_a_pass_keeps_what_the_origin_has_lost(site, new_site, flags):
     assert "cat is not sent: the target has a newer object" in site.holdfast("replication", "status").stdout
     assert [read(target.s3(), "photos", key) for key in ("cat", "dog")] == [b"new", b"new"]
     write(b"newest", "cat")
+    assert "dog differs: it is gone here" in site.holdfast("replication", "sync", "photos", check=False).stdout
+    write(b"new", "dog")
     site.holdfast("replication", "sync", "photos")
     assert read(target.s3(), "photos", "cat") == b"newest"
 

@@ -10,7 +10,7 @@ import { problemSheet, say } from "./notice.js";
 
 /**
  * @typedef {{ bucket: string, remote: string, target_bucket: string, is_paused: boolean, lag_ms: number, writes_waiting: number,
- *   has_more_waiting: boolean, failure: string | null, problems: { key: string, why: string }[], last_pass: object | null }} Replicated
+ *   has_more_waiting: boolean, failure: string | null, problems: { key: string, why: string }[], last_pass: { has_gaps: boolean } | null }} Replicated
  * @typedef {{ bucket: string, origin: string | null, last_contact_ms: number | null, is_promoted: boolean }} Replica
  * @typedef {{ ID?: string, Status: string, Priority?: number, Prefix?: string, Filter?: { Prefix?: string }, Destination: { Bucket: string },
  *   DeleteReplication?: { Status: string } }} Rule
@@ -57,6 +57,8 @@ export function replicationRules(now, remotes, form, removal) {
 /** @type {(one: Replicated) => unknown[]} */
 function lagInWords(one) {
   const trouble = one.failure ? [one.failure] : one.problems.slice(0, 3).map(({ key, why }) => `${key}: ${why}`);
+  if (!one.failure && one.problems.length > 3) trouble.push(`holdfast replication status names ${counted(one.problems.length - 3, "further key")}.`);
+  if (one.last_pass?.has_gaps) trouble.push("The last comparison may have missed writes, because nodes were down.");
   const lag = one.lag_ms ? `${span(Math.ceil(one.lag_ms / 1000))} behind, ${one.has_more_waiting ? "over " : ""}${counted(one.writes_waiting, "write")} waiting`
     : trouble.length ? "Not complete" : one.last_pass ? "Up to date" : "Sending what exists";
   return [one.is_paused ? state("away", "Paused") : state(trouble.length || one.lag_ms >= LATE_MS ? "watch" : "good", lag),

@@ -47,7 +47,8 @@ impl S3App {
         let mut replica = ReplicaAccess::open(&self.backend, &caller, &request.bucket).await?;
         if request.head.method == Method::GET {
             let list = async {
-                let page = replica.list(request.parameter("after").unwrap_or_default()).await?;
+                let [prefix, after] = ["prefix", "after"].map(|name| request.parameter(name).unwrap_or_default());
+                let page = replica.list(prefix, after).await?;
                 Ok(answer(page.into_frames()).await)
             };
             return Box::pin(answer_costly(&self.backend.fairness, caller.tenant(), true, list)).await;

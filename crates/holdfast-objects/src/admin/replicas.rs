@@ -182,10 +182,13 @@ impl<'a> ReplicaAccess<'a> {
     }
 
     /// A page of the replica's versions, for a client that may list all of them.
-    pub async fn list(&self, after: &str) -> BackendResult<ExportedPage> {
+    pub async fn list(&self, prefix: &str, after: &str) -> BackendResult<ExportedPage> {
         let (bucket, wanted) = (&*self.bucket, WantedAction::list_versions("", "", 1_000));
         (self.backend).authorize(self.caller, &bucket.name, Some(bucket), wanted)?;
-        export::page(self.backend, bucket, "", after).await
+        match prefix {
+            "" => export::page(self.backend, bucket, "", after).await,
+            _ => export::short_page(self.backend, bucket, prefix, after).await,
+        }
     }
 
     /// Takes a whole stream of writes, and returns one receipt for each version and deletion.

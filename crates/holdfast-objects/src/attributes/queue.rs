@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_s3::model::versions::VersionName;
 use serde::{Deserialize, Serialize};
 
 use super::Attribute;
@@ -22,6 +23,9 @@ pub(crate) struct QueuedKey {
     pub(crate) dot: Option<String>,
     /// The tick of the write, or a lower one if its outcome is unknown.
     pub(crate) tick: u64,
+    /// The write has lifted a legal hold, which no read shows once the version is removed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) lifts_hold: bool,
 }
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -87,6 +91,7 @@ impl Attribute for QueuedKey {
 
     fn decode(text: Option<&str>) -> Self {
         text.and_then(|json| serde_json::from_str(json).ok())
+            .filter(|write: &Self| VersionName::parse(&write.version).is_ok())
             .unwrap_or_default()
     }
 

@@ -48,11 +48,32 @@ impl ExportedPage {
 
 /// A page of the versions whose keys have this prefix. An empty `after` begins the listing.
 pub async fn page(backend: &Backend, bucket: &Bucket, prefix: &str, after: &str) -> BackendResult<ExportedPage> {
+    limited_page(backend, bucket, prefix, after, PAGE_ENTRIES_MAX).await
+}
+
+/// Like [`page`], but short, for whoever wants only the first key with the prefix.
+pub(crate) async fn short_page(
+    backend: &Backend,
+    bucket: &Bucket,
+    prefix: &str,
+    after: &str,
+) -> BackendResult<ExportedPage> {
+    check_address(prefix, "null", "")?;
+    limited_page(backend, bucket, prefix, after, SINGLE_KEY_ENTRIES).await
+}
+
+async fn limited_page(
+    backend: &Backend,
+    bucket: &Bucket,
+    prefix: &str,
+    after: &str,
+    count_max: u32,
+) -> BackendResult<ExportedPage> {
     let query = VersionQuery {
         prefix,
         delimiter: "",
         after: parse_position(after)?,
-        count_max: PAGE_ENTRIES_MAX,
+        count_max,
     };
     let (page, silent) = whole_page_of_versions(&backend.client, bucket, query).await?;
     exported(backend, bucket, page, &silent).await

@@ -8,6 +8,7 @@
 use std::time::Duration;
 
 use holdfast_core::registry::bucket_setting_name;
+use holdfast_core::types::amendment::Change;
 use holdfast_core::types::ids::{BucketId, Dot, Tick, VersionId};
 use holdfast_core::wire::request::{PutOutcome, PutValue, StateChange, WantedBodies};
 use holdfast_node::clock::unix_ms;
@@ -101,7 +102,11 @@ impl RecordRef<'_> {
             PutValue::Removal { version, .. } => (ChangeKind::Removal, *version),
             PutValue::Amendment(amendment) => (ChangeKind::Amendment, amendment.version),
         };
-        Ok(self.unqueued_write(kind, &self.name_of(version).await?))
+        let mut write = self.unqueued_write(kind, &self.name_of(version).await?);
+        if let (PutValue::Amendment(amendment), Some(change)) = (value, &mut write.change) {
+            change.lifts_hold = amendment.change == Change::LegalHold(false);
+        }
+        Ok(write)
     }
 
     pub(crate) fn unqueued_write(self, kind: ChangeKind, version: &VersionName) -> Box<UnqueuedWrite> {
@@ -128,6 +133,7 @@ impl RecordRef<'_> {
             version: version.to_string(),
             dot: dot.map(dot_text),
             tick: dot.map_or(earliest, |dot| dot.tick).0,
+            lifts_hold: false,
         }
     }
 

@@ -13,13 +13,13 @@ use futures_util::{FutureExt, StreamExt};
 use holdfast_node::clock::unix_ms;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::time::sleep;
-use tracing::debug;
+use tracing::{debug, warn};
 
 use super::key_state::KeyWork;
 use super::queue::{DELETIONS_AT_ONCE, QueueEntry, lateness_ms};
 use super::run::{FailedLoop, PAUSE_FACTOR, ReplicationRun};
 use super::sender::SendSlots;
-use super::target::SendResult;
+use super::target::{SendError, SendResult};
 use crate::attributes::ChangeKind;
 use crate::error::BackendResult;
 
@@ -192,7 +192,33 @@ impl QueueDrain<'_> {
         join_all(keys).await;
     }
 
+    /// Succeeds if the entries of a key that has been sent may be deleted.
+    async fn release(&self, work: &KeyWork) -> SendResult<()> {
+        // An entry that cannot be parsed may concern any key, so only a pass can take its place.
+        if work.key.is_empty() {
+            let newest_ms = work.entries.iter().map(|entry| entry.queued_ms).max().unwrap_or(0);
+            if !self
+                .run
+                .progress
+                .lock()
+                .cover_by_pass(newest_ms + lateness_ms(&self.run.backend))
+            {
+                let why = "an entry of the queue cannot be parsed; wait for the pass that compares all keys instead";
+                return Err(SendError::Retry(why.into()));
+            }
+            let (bucket, entries) = (&self.run.name, work.entries.len());
+            warn!(
+                bucket,
+                entries, "a pass has replaced replication entries that cannot be parsed"
+            );
+        }
+        Ok(self.run.save_differences().await?)
+    }
+
     async fn finish(&self, work: KeyWork, mut outcome: SendResult<()>) {
+        if outcome.is_ok() {
+            outcome = self.release(&work).await;
+        }
         if let Err(error) = &outcome {
             self.run.note_error(error);
         } else {

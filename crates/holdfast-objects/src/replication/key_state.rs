@@ -10,8 +10,8 @@ use std::sync::Arc;
 use futures_core::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_core::replication::{QueuedChange, QueuedWrite, SendStep};
-use holdfast_core::types::bucket::Bucket;
-use holdfast_core::types::ids::VersionId;
+use holdfast_core::types::bucket::{Bucket, Versioning};
+use holdfast_core::types::ids::{Tick, VersionId};
 use holdfast_core::types::record::Record;
 use holdfast_core::wire::request::{ReadGap, WantedBodies};
 use holdfast_node::clock::unix_ms;
@@ -19,6 +19,7 @@ use holdfast_s3::configuration::replication::ReplicationRule;
 use holdfast_s3::model::versions::VersionName;
 use holdfast_s3::portable::{PortableVersion, VersionAddress, VersionFrame};
 
+use super::differences::version_lock;
 use super::queue::QueueEntry;
 use super::target::{SendError, SendResult, shortened};
 use crate::attributes::ChangeKind;
@@ -43,6 +44,8 @@ pub(super) struct KeyWork {
     pub(super) held_null_ms: Option<u64>,
     /// The ids of the versions that a pass wants to prune. If there are any, no version is sent.
     pub(super) surplus: Vec<String>,
+    /// A pass only wants to know whether the target serves something else.
+    pub(super) is_check: bool,
 }
 
 #[derive(Default, Debug)]
@@ -55,6 +58,10 @@ pub(super) struct KeyState {
     pub(super) missing_from: u64,
     /// No client's write has asked for this state, so it must not replace a newer object.
     pub(super) is_of_pass: bool,
+    /// The versions whose legal hold a client has lifted, and that are gone since.
+    pub(super) lifted_holds: BTreeSet<String>,
+    /// The target may serve something else even after it has got this state.
+    pub(super) may_differ: bool,
 }
 
 #[derive(Clone)]
@@ -111,6 +118,32 @@ fn step_of(entry: &QueueEntry, records: &NamedRecords) -> SendStep {
     write.next_step(record, gap, unix_ms())
 }
 
+/// Whether the entry proves that its version, which is gone, had no legal hold in the end. A removal that has left no
+/// tombstone proves nothing, because this cluster may have lost a version that was held.
+fn proves_lifted_hold(entry: &QueueEntry, record: &Record, sends_removals: bool) -> bool {
+    match entry.write.kind {
+        ChangeKind::Amendment if entry.write.lifts_hold && entry.write.dot.is_some() => record.shown().is_none(),
+        ChangeKind::Amendment => record.is_tombstone(),
+        ChangeKind::Removal => sends_removals && record.is_tombstone(),
+        ChangeKind::Put | ChangeKind::Marker | ChangeKind::Deletion => false,
+    }
+}
+
+/// Rebuilds an acknowledged marker from its entry, unless the key has since got an object or a later marker.
+fn vanished_marker(entry: &QueueEntry, current: Option<&PortableVersion>) -> Option<PortableVersion> {
+    let write = &entry.write;
+    let is_last = current.is_none_or(|current| current.is_marker && tick_of(current) < write.tick);
+    Some(PortableVersion {
+        stamp: (write.dot.clone()).filter(|_| write.kind == ChangeKind::Marker && is_last)?,
+        key: write.key.clone(),
+        id: write.version.clone(),
+        // Its predecessor is gone too, so only the date ranks it above that version at the replica.
+        date_ms: entry.queued_ms.max(Tick(write.tick).millis() + 1),
+        is_marker: true,
+        ..PortableVersion::default()
+    })
+}
+
 impl KeyReader {
     /// Whether the rule covers a version that no entry names.
     pub(super) const fn is_covered(&self, rule: &ReplicationRule, version: &PortableVersion) -> bool {
@@ -141,8 +174,14 @@ impl KeyReader {
         rule: &ReplicationRule,
         keeps_versions: bool,
     ) -> SendResult<KeyState> {
+        if work.is_check {
+            return Ok(KeyState {
+                may_differ: true,
+                ..KeyState::default()
+            });
+        }
         if !work.surplus.is_empty() {
-            return self.confirmed_surplus(work, keeps_versions).await;
+            return self.confirmed_surplus(&work.key, &work.surplus, keeps_versions).await;
         }
         let named = work
             .entries
@@ -166,20 +205,76 @@ impl KeyReader {
         let is_new = |entry: &&QueueEntry| matches!(entry.write.kind, ChangeKind::Put | ChangeKind::Marker);
         let new_from = work.entries.iter().filter(is_new).map(|entry| entry.write.tick).min();
         state.missing_from = new_from.unwrap_or(if work.is_missing { 0 } else { u64::MAX });
+        let marker = self.follow_vanished(work, rule, &records, &mut state).await?;
         if keeps_versions {
-            let listed_from = if state.is_of_pass { Some(0) } else { new_from };
+            // An amended version that the replica lacks must not become current there, so the current one follows it.
+            let is_amended = work
+                .entries
+                .iter()
+                .any(|entry| entry.write.kind == ChangeKind::Amendment);
+            let listed_from = if state.is_of_pass {
+                Some(0)
+            } else {
+                new_from.or(is_amended.then_some(u64::MAX))
+            };
             state.versions = self.chain(&work.key, records, listed_from).await?;
+            // A write that has come since our read must stay above the marker, and then makes it superfluous.
+            let top = state.versions.last().map(tick_of);
+            state
+                .versions
+                .extend(marker.filter(|marker| top < Some(tick_of(marker))));
             if (state.versions.iter()).any(|version| is_null(version) && Some(version.date_ms) < work.held_null_ms) {
                 return Err(newer_at_target());
             }
         } else {
             self.keep_current(work, rule, records, &mut state).await?;
+            state.may_differ |= state
+                .versions
+                .iter()
+                .any(|version| version_lock(version).is_active(unix_ms()));
         }
         let is_queued = |version: &PortableVersion| {
             new_from.is_some_and(|from| tick_of(version) >= from) && (rule.sends_markers || !version.is_marker)
         };
         (state.versions).retain(|version| is_queued(version) || self.is_covered(rule, version));
         Ok(state)
+    }
+
+    /// Adds what follows from the entries whose versions are gone. Returns the marker that must hide the key at a replica.
+    async fn follow_vanished(
+        &self,
+        work: &KeyWork,
+        rule: &ReplicationRule,
+        records: &NamedRecords,
+        state: &mut KeyState,
+    ) -> SendResult<Option<PortableVersion>> {
+        let versioning = self.bucket.settings.versioning;
+        let entries = (work.entries.iter()).map(|entry| (entry, &records[&version_id(&entry.write.version)].0));
+        let mut vanished = Vec::from_iter(entries.filter(|(_, record)| record.shown().is_none()));
+        if vanished.is_empty() || !versioning.has_versions() {
+            return Ok(None);
+        }
+        vanished.sort_by_key(|(entry, _)| entry.write.tick);
+        let (current, mut marker) = (self.current(&work.key).await?, None);
+        for (entry, record) in vanished {
+            let id = &entry.write.version;
+            // A tombstone keeps the tick of its version (rule V2), so most expired versions need no check.
+            state.may_differ |= !(1..current.as_ref().map_or(0, tick_of)).contains(&record.tick_max().0);
+            if versioning == Versioning::Locked && proves_lifted_hold(entry, record, rule.sends_removals) {
+                state.lifted_holds.insert(id.clone());
+            }
+            let is_removed_there = state.deletions.contains(id) || rule.sends_removals && record.is_tombstone();
+            if !is_removed_there {
+                marker = vanished_marker(entry, current.as_ref()).or(marker);
+            }
+        }
+        Ok(marker)
+    }
+
+    /// The current object or marker.
+    pub(super) async fn current(&self, key: &str) -> SendResult<Option<PortableVersion>> {
+        let (record, _) = self.read_current(key).await?;
+        Ok(self.describe(key, record).await?.into_iter().next())
     }
 
     /// The named versions, and all versions from the predecessor of this tick on, oldest first.
@@ -256,7 +351,7 @@ impl KeyReader {
         // A marker that has been removed since has still deleted the object.
         let has_existed = |entry: &QueueEntry| {
             let read = named.get(&version_id(&entry.write.version));
-            is_hidden || read.is_some_and(|(record, _)| record.is_tombstone())
+            is_hidden || entry.write.dot.is_some() || read.is_some_and(|(record, _)| record.is_tombstone())
         };
         if rule.sends_markers && markers.any(has_existed) {
             state.deletions.insert(VersionName::NULL.to_string());
@@ -267,16 +362,21 @@ impl KeyReader {
     }
 
     /// Only a confirmed read proves that a version is gone here (rule J1).
-    async fn confirmed_surplus(&self, work: &KeyWork, keeps_versions: bool) -> SendResult<KeyState> {
+    pub(super) async fn confirmed_surplus(
+        &self,
+        key: &str,
+        ids: &[String],
+        keeps_versions: bool,
+    ) -> SendResult<KeyState> {
         let mut state = KeyState::default();
-        for name in &work.surplus {
+        for name in ids {
             let id = version_id(name);
             // A bucket without versioning would answer with its object for any id.
             let can_exist = id.is_null() || self.bucket.settings.versioning.has_versions();
-            let version = RecordRef::new(&self.backend, &self.bucket, &work.key).at(keeps_versions.then_some(id));
+            let version = RecordRef::new(&self.backend, &self.bucket, key).at(keeps_versions.then_some(id));
             let Ok(read) = version.read_confirmed(WantedBodies::None).await else {
                 return Err(SendError::Retry(
-                    "it is not pruned, because nodes that may hold it are down".into(),
+                    "it stays at the target, because nodes that may hold it here are down".into(),
                 ));
             };
             let record = &read.record;
@@ -317,5 +417,56 @@ impl KeyReader {
             frame => Ok(frame),
         };
         frames.map(check).boxed()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_core::types::ids::Dot;
+
+    use super::*;
+    use crate::attributes::QueuedKey;
+    use crate::dots::dot_text;
+
+    fn acknowledged(kind: ChangeKind, at_ms: u64) -> QueueEntry {
+        let dot = Dot {
+            tick: Tick::from_millis(at_ms),
+            ..Dot::default()
+        };
+        let write = QueuedKey {
+            kind,
+            dot: Some(dot_text(dot)),
+            tick: dot.tick.0,
+            ..QueuedKey::default()
+        };
+        QueueEntry {
+            name: String::new(),
+            queued_ms: at_ms,
+            write,
+        }
+    }
+
+    #[test]
+    fn a_marker_that_is_gone_is_sent_only_if_it_was_acknowledged_and_the_last_word() {
+        let [mut early, late] = [5, 9].map(|at_ms| acknowledged(ChangeKind::Marker, at_ms));
+        let [first, second] = [&early, &late].map(|entry| vanished_marker(entry, None).unwrap());
+        assert!(first.is_marker && first.date_ms > 5);
+        assert_eq!(vanished_marker(&early, Some(&second)), None);
+        assert_eq!(vanished_marker(&late, Some(&first)), Some(second));
+        assert_eq!(vanished_marker(&late, Some(&PortableVersion::default())), None);
+        assert_eq!(vanished_marker(&acknowledged(ChangeKind::Put, 9), None), None);
+        early.write.dot = None;
+        assert_eq!(vanished_marker(&early, None), None);
+    }
+
+    #[test]
+    fn the_hold_of_a_version_without_a_trace_is_lifted_only_if_a_client_has_lifted_it() {
+        let proves = |entry: &QueueEntry| proves_lifted_hold(entry, &Record::new(), true);
+        let mut amendment = acknowledged(ChangeKind::Amendment, 5);
+        assert!(!proves(&amendment) && !proves(&acknowledged(ChangeKind::Removal, 5)));
+        amendment.write.lifts_hold = true;
+        assert!(proves(&amendment));
+        amendment.write.dot = None;
+        assert!(!proves(&amendment));
     }
 }

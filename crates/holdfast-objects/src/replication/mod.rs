@@ -7,6 +7,9 @@
 //! | `target.rs` | signs and sends requests, and finds out what kind of store the target is |
 //! | `key_state.rs` | reads a key, and decides what the target must get |
 //! | `to_replica.rs`, `to_store.rs` | send that to a Holdfast replica, or to another store |
+//! | `replica_key.rs` | lifts the holds and removes the markers that only a replica still has |
+//! | `store_probes.rs` | finds out whether another store keeps keys apart, and encrypts |
+//! | `differences.rs` | names the keys for which the target serves something else |
 //! | `sender.rs` | batches keys, and keeps large ones apart |
 //! | `run.rs` | holds the state of a running job, and reports it |
 //! | `backlog.rs`, `drain.rs` | take entries from the queue, and delete them when the target has confirmed them |
@@ -16,15 +19,18 @@
 //! `records/replication_queue.rs` fills the queue, and `jobs/replication.rs` runs the job on one node for each bucket.
 
 mod backlog;
+mod differences;
 mod drain;
 mod key_state;
 mod pass;
 pub(crate) mod queue;
+mod replica_key;
 pub mod rules;
 pub(crate) mod run;
 mod sender;
 pub mod state;
 pub mod status;
+mod store_probes;
 pub mod target;
 mod to_replica;
 mod to_store;

@@ -19,6 +19,7 @@ use holdfast_s3::remote::{RemotePage, RemoteWalk};
 use tokio::time::sleep;
 use tracing::info;
 
+use super::differences::{KeyDifference, version_lock};
 use super::key_state::{KeyReader, KeyWork, is_null};
 use super::run::{FailedLoop, ReplicationRun};
 use super::sender::SendSlots;
@@ -50,13 +51,15 @@ fn due_pass(
     }
     let next_ms = progress.last_pass.as_ref().filter(is_current).map_or(0, |last| {
         let ended_ms = last.ended_ms.unwrap_or(last.began_ms);
-        let repeat_ms = (day_ms / REPEATS_PER_DAY).max(ended_ms.saturating_sub(last.began_ms) * REPEAT_PAUSE_FACTOR);
-        ended_ms
-            + if last.has_gaps || last.problems.count > 0 {
-                repeat_ms.min(day_ms)
-            } else {
-                day_ms
-            }
+        let pause_ms = ended_ms.saturating_sub(last.began_ms) * REPEAT_PAUSE_FACTOR;
+        let wait_ms = if progress.differing.forgotten_since_ms().is_some() {
+            pause_ms
+        } else if last.has_gaps || last.problems.count > 0 {
+            pause_ms.max(day_ms / REPEATS_PER_DAY)
+        } else {
+            day_ms
+        };
+        ended_ms + wait_ms.min(day_ms)
     });
     let is_ordered = orders.order > progress.last_pass.as_ref().map_or(0, |last| last.order);
     let replaced = progress.pass.as_ref().filter(|pass| pass.order == orders.order);
@@ -74,10 +77,14 @@ impl ReplicationRun {
     fn begin_pass(&self, pass: &PassProgress) {
         let mut progress = self.progress.lock();
         progress.pass = Some(pass.clone());
+        if pass.after.is_empty() {
+            progress.differing.begin_pass();
+        }
         // An operator who orders a pass has probably removed the cause of failures, and waits for the result.
         if pass.order > progress.last_pass.as_ref().map_or(0, |last| last.order) {
             progress.problems = KeyList::default();
             self.backlog.lock().forget_failures();
+            self.sender.probes.forget();
         }
     }
 
@@ -170,11 +177,14 @@ fn compare(
                 Vec::from_iter(theirs.first().map(|_| VersionName::NULL.to_string())),
             );
         };
-        // The ETag differs for an upload in parts or an encrypted one. The sender then asks for the metadata.
+        // The ETag differs for an upload in parts, and no listing shows encryption. The sender then asks for the metadata.
         let has_it = (theirs.first()).is_some_and(|held| {
             (&held.etag, held.size) == (&current.etag, current.size) && held.date_ms >= current.date_ms
         });
-        return (is_covered(current) && !has_it, Vec::new());
+        return (
+            is_covered(current) && (!has_it || current.encryption.is_some()),
+            Vec::new(),
+        );
     }
     let wanted = Vec::from_iter(ours.iter().filter(|version| is_covered(version)));
     let wanted_ids: HashSet<&String> = wanted.iter().map(|version| &version.id).collect();
@@ -191,6 +201,19 @@ fn compare(
         .collect();
     let differs = wanted.len() != held.len() || !wanted.iter().zip(&held).all(is_equal);
     (differs, surplus.into_iter().cloned().collect())
+}
+
+/// Whether the target may serve something else for a key even after the pass has sent it.
+fn may_differ(
+    (ours, theirs): (&[PortableVersion], &[PortableVersion]),
+    rule: &ReplicationRule,
+    keeps_versions: bool,
+) -> bool {
+    match ours.first().filter(|current| !current.is_marker) {
+        None => rule.sends_markers && theirs.first().is_some_and(|held| !held.is_marker),
+        Some(current) if keeps_versions => KeyDifference::at_replica(Some(current), theirs).is_some(),
+        Some(current) => version_lock(current).is_active(unix_ms()),
+    }
 }
 
 struct Comparison<'a> {
@@ -249,6 +272,7 @@ impl<'a> Comparison<'a> {
         if !self.pass.has_gaps && self.pass.began_ms > progress.unqueued_until_ms {
             (progress.unqueued_until_ms, progress.replaced_since_ms) = (0, None);
         }
+        progress.differing.end_pass();
         progress.pass = None;
         progress.last_pass = Some(PassProgress {
             ended_ms: Some(unix_ms()),
@@ -263,7 +287,7 @@ impl<'a> Comparison<'a> {
         // The target is listed first, so that a version that the queue sends meanwhile is not taken for surplus.
         if let Some(after) = self.theirs.wanted_page() {
             let (versions, next) = match sender.keeps_versions() {
-                true => list_replica(&sender.target, &after).await?,
+                true => list_replica(&sender.target, "", &after).await?,
                 false => self.list_store().await?,
             };
             self.theirs.add_page(versions, next, &self.pass.after);
@@ -299,7 +323,7 @@ impl<'a> Comparison<'a> {
     /// Compares the keys that both listings have passed, sends and prunes them, and publishes the position.
     async fn compare_listed(&mut self) {
         let (run, reader) = (self.run, self.run.sender.reader());
-        let (mut differing, mut surplus) = (Vec::new(), Vec::new());
+        let (mut differing, mut surplus, mut checks) = (Vec::new(), Vec::new(), Vec::new());
         while self.ours.wanted_page().is_none() && self.theirs.wanted_page().is_none() {
             let Some(key) = self
                 .ours
@@ -317,6 +341,13 @@ impl<'a> Comparison<'a> {
                 let (to_send, to_prune) = self.works_of(&key, (&ours, &theirs), &reader, rule);
                 differing.extend(to_send);
                 surplus.extend(to_prune);
+                if may_differ((&ours, &theirs), rule, run.sender.keeps_versions()) {
+                    checks.push(KeyWork {
+                        key: key.clone(),
+                        is_check: true,
+                        ..KeyWork::default()
+                    });
+                }
             }
             self.pass.after = key;
         }
@@ -327,6 +358,7 @@ impl<'a> Comparison<'a> {
         let sent = self.send_all(differing).await;
         self.pass.sent += sent;
         self.prune(surplus).await;
+        self.send_all(checks).await;
         run.progress.lock().pass = Some(self.pass.clone());
     }
 
@@ -349,6 +381,7 @@ impl<'a> Comparison<'a> {
             is_missing: listed.1.is_empty(),
             held_null_ms: (listed.1.iter()).find(|held| is_null(held)).map(|held| held.date_ms),
             surplus,
+            is_check: false,
         };
         (
             differs.then(|| work(Vec::new())),
@@ -481,5 +514,27 @@ mod tests {
         (progress.pass, progress.last_pass) = (None, Some(again));
         assert_eq!(due_pass(&progress, orders, 1_000, 1_000), None);
         assert_eq!(due_pass(&progress, orders, 1_000, 1_021).unwrap().prune_max, 0);
+    }
+
+    #[test]
+    fn an_entry_that_cannot_be_parsed_stays_until_a_later_whole_pass_has_ended() {
+        let mut progress = ReplicationProgress {
+            last_pass: Some(PassProgress {
+                began_ms: 5,
+                ..PassProgress::default()
+            }),
+            ..ReplicationProgress::default()
+        };
+        let due = |progress: &_| due_pass(progress, ReplicationOrders::default(), 1_000, 20);
+        assert_eq!(due(&progress), None);
+        assert!(!progress.cover_by_pass(10) && progress.lag_ms(&Default::default()) > 0);
+        let pass = due(&progress).unwrap();
+        for has_gaps in [true, false] {
+            progress.last_pass = Some(PassProgress {
+                has_gaps,
+                ..pass.clone()
+            });
+            assert_eq!(progress.cover_by_pass(10), !has_gaps);
+        }
     }
 }

@@ -58,7 +58,7 @@ pub(crate) struct ReplicationRun {
     pub(super) name: String,
     pub(super) sender: KeySender,
     pub(super) backlog: Mutex<ReplicationBacklog>,
-    pub(super) progress: Mutex<ReplicationProgress>,
+    pub(super) progress: Arc<Mutex<ReplicationProgress>>,
     /// Held while the progress is written, so that an older one cannot overwrite a newer one.
     saved: tokio::sync::Mutex<ReplicationProgress>,
     /// Whether requests may be sent. A request that blames the target clears it, and the next contact sets it.
@@ -104,13 +104,14 @@ impl ReplicationRun {
             bucket: Arc::clone(bucket),
             since_ms,
         };
+        let progress = Arc::new(Mutex::new(progress));
         Ok(Self {
             backend: Arc::clone(backend),
             id: bucket.settings.id,
             name: bucket.name.clone(),
-            sender: KeySender::new(target, reader),
+            sender: KeySender::new(target, reader, Arc::clone(&progress)),
             backlog: Mutex::default(),
-            progress: Mutex::new(progress),
+            progress,
             saved: tokio::sync::Mutex::new(saved),
             is_connected: watch::Sender::new(false),
             failures: Mutex::default(),
@@ -174,6 +175,12 @@ impl ReplicationRun {
             *saved = progress;
         }
         Ok(())
+    }
+
+    /// Must precede the deletion of entries, or a crash would leave no trace of the differences that they have caused.
+    pub(super) async fn save_differences(&self) -> BackendResult<()> {
+        let is_saved = self.saved.lock().await.differing == self.progress.lock().differing;
+        if is_saved { Ok(()) } else { self.save().await }
     }
 
     pub(crate) async fn keep_contact(&self) {
@@ -269,6 +276,7 @@ impl ReplicationRun {
         };
         let former = std::mem::replace(&mut self.progress.lock().address, url.clone());
         if former != url {
+            self.sender.probes.forget();
             self.owe_pass(unix_ms() + RULES_SPREAD_MS);
             self.is_connected.send_replace(false);
         }
@@ -308,17 +316,19 @@ impl ReplicationRun {
             .count
             .max(of_pass.map_or(0, |pass| pass.problems.count));
         let lag_ms = progress.lag_ms(count);
+        let differing = progress.differences(count).count() as u64;
         drop(progress);
         let trouble = match failure {
             Some((since, why)) if since.elapsed() >= FAILING_AFTER => Some(why),
             _ if problems == 1 => Some("1 key cannot be sent".to_owned()),
             _ if problems > 1 => Some(format!("{problems} keys cannot be sent")),
+            _ if differing > 0 => Some("some keys differ at the target".to_owned()),
             _ => (lag_ms >= BEHIND_AFTER_MS).then(|| format!("the oldest write has waited for {} s", lag_ms / 1_000)),
         };
         let figures = ReplicationFigures {
             lag_ms,
             writes_waiting: count.waiting,
-            problems,
+            problems: problems.max(differing),
             trouble,
         };
         self.show(Some(figures).filter(|_| !self.is_paused()));

@@ -4,6 +4,7 @@
 //! object after the queue has sent a newer one.
 
 use std::collections::HashSet;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -16,10 +17,14 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::sleep;
 
+use super::differences::KeyDifference;
 use super::key_state::{KeyReader, KeyState, KeyWork};
+use super::state::ReplicationProgress;
+use super::store_probes::StoreProbes;
 use super::target::{ReplicationTarget, SendError, SendResult};
 use super::to_replica::{BATCH_KEYS, BATCHED_BYTES_MAX, ReplicaWrites};
 use super::to_store::StoreWrites;
+use crate::attributes::ChangeKind;
 use crate::imports::state::Amount;
 
 pub(super) const SENT_VERSIONS: &str = "holdfast_replication_sent_versions_total";
@@ -31,6 +36,8 @@ const SMALL_SLOTS: usize = 32;
 const SLOTS_OF_BATCH: u32 = 8;
 /// Each of these holds a part in memory, or the read-ahead of a body.
 const LARGE_SLOTS: usize = 6;
+/// Keys about which the target is asked at once. Each costs a replica a listing.
+const LOOKUP_SLOTS: usize = 16;
 /// A batch in which every key has failed keeps its slot this long, which limits the rate of hopeless requests.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(250);
 /// A key that is being sent already is polled at this interval.
@@ -60,6 +67,9 @@ pub(super) struct KeySender {
     keeps_versions: AtomicBool,
     latest_read_ms: AtomicU64,
     busy_keys: Mutex<HashSet<String>>,
+    pub(super) probes: StoreProbes,
+    lookups: Semaphore,
+    progress: Arc<Mutex<ReplicationProgress>>,
 }
 
 struct KeyClaim<'a>(&'a KeySender, &'a str);
@@ -71,13 +81,16 @@ impl Drop for KeyClaim<'_> {
 }
 
 impl KeySender {
-    pub(super) fn new(target: ReplicationTarget, reader: KeyReader) -> Self {
+    pub(super) fn new(target: ReplicationTarget, reader: KeyReader, progress: Arc<Mutex<ReplicationProgress>>) -> Self {
         Self {
             target,
             reader,
             keeps_versions: AtomicBool::new(true),
             latest_read_ms: AtomicU64::new(0),
             busy_keys: Mutex::default(),
+            probes: StoreProbes::default(),
+            lookups: Semaphore::new(LOOKUP_SLOTS),
+            progress,
         }
     }
 
@@ -161,17 +174,49 @@ impl KeySender {
         is_free.then(|| KeyClaim(self, key))
     }
 
-    async fn state(&self, reader: &KeyReader, work: &KeyWork, is_claimed: bool) -> SendResult<KeyState> {
-        match self.target.rules.rule_for(&work.key).filter(|_| !work.key.is_empty()) {
-            _ if !is_claimed => Err(SendError::Alone),
-            Some(rule) => reader.state(work, rule, self.keeps_versions()).await,
-            None => Ok(KeyState::default()),
+    /// Reads a key, and lifts the legal holds that would make a replica refuse its removals.
+    async fn prepare(&self, replica: &ReplicaWrites<'_>, work: &KeyWork, is_claimed: bool) -> SendResult<KeyState> {
+        let mut state = match self.target.rules.rule_for(&work.key).filter(|_| !work.key.is_empty()) {
+            _ if !is_claimed => return Err(SendError::Alone),
+            Some(rule) => replica.reader.state(work, rule, self.keeps_versions()).await?,
+            None => return Ok(KeyState::default()),
+        };
+        if self.keeps_versions() && !state.lifted_holds.is_empty() {
+            let _slot = self.lookups.acquire().await;
+            replica
+                .lift_holds(&work.key, std::mem::take(&mut state.lifted_holds))
+                .await?;
         }
+        state.may_differ |= self.progress.lock().differing.names(&work.key);
+        Ok(state)
     }
 
-    async fn to_store(&self, reader: &KeyReader, key: &str, state: KeyState) -> SendResult<Amount> {
-        let target = &self.target;
-        StoreWrites { target, reader, key }.send(state).await
+    /// Records whether the target serves something else for a key that has been sent, and is still claimed.
+    async fn check(&self, reader: &KeyReader, work: &KeyWork) -> SendResult<()> {
+        let (key, _slot) = (&work.key, self.lookups.acquire().await);
+        let follows_removal = work.entries.iter().any(|entry| entry.write.kind == ChangeKind::Removal);
+        if !follows_removal && !self.progress.lock().differing.is_worth_checking(key) {
+            return Ok(());
+        }
+        let difference = if self.keeps_versions() {
+            self.to_replica(reader).reconcile(key, follows_removal).await?
+        } else {
+            self.to_store(reader, key).difference().await?
+        };
+        // A rule without delete markers asks for a target that keeps deleted objects.
+        let sends_markers = self.target.rules.rule_for(key).is_some_and(|rule| rule.sends_markers);
+        let difference = difference.filter(|kind| sends_markers || *kind != KeyDifference::OnlyThere);
+        self.progress.lock().differing.record(key, difference, unix_ms());
+        Ok(())
+    }
+
+    const fn to_store<'a>(&'a self, reader: &'a KeyReader, key: &'a str) -> StoreWrites<'a> {
+        StoreWrites {
+            target: &self.target,
+            probes: &self.probes,
+            reader,
+            key,
+        }
     }
 
     async fn send_batch(&self, batch: &[KeyWork]) -> Vec<SendResult<Amount>> {
@@ -180,21 +225,45 @@ impl KeySender {
         let (mut claims, mut keys, mut reads) = (Vec::new(), Vec::new(), Vec::new());
         for work in batch {
             let claim = self.claim(&work.key);
-            reads.push(self.state(&reader, work, claim.is_some()).boxed());
+            reads.push(self.prepare(&replica, work, claim.is_some()).boxed());
             keys.push(work.key.as_str());
             claims.push(claim);
         }
         let states = Vec::from_iter(keys.into_iter().zip(join_all(reads).await));
-        if self.keeps_versions() {
-            return replica.send_batch(states).await;
+        let doubts = Vec::from_iter(
+            states
+                .iter()
+                .map(|(_, state)| state.as_ref().is_ok_and(|it| it.may_differ)),
+        );
+        let outcomes = if self.keeps_versions() {
+            replica.send_batch(states).await
+        } else {
+            self.send_to_store(&reader, states).await
+        };
+        let (reader, mut checks) = (&reader, Vec::new());
+        for ((work, may_differ), outcome) in batch.iter().zip(doubts).zip(outcomes) {
+            checks.push(async move {
+                if may_differ && outcome.is_ok() {
+                    self.check(reader, work).boxed().await?;
+                }
+                outcome
+            });
         }
+        join_all(checks).await
+    }
+
+    async fn send_to_store(
+        &self,
+        reader: &KeyReader,
+        states: Vec<(&str, SendResult<KeyState>)>,
+    ) -> Vec<SendResult<Amount>> {
         let mut outcomes = Vec::new();
         for (key, state) in states {
             outcomes.push(match state {
                 Ok(state) if state.versions.iter().any(|version| version.size > BATCHED_BYTES_MAX) => {
                     Err(SendError::Alone)
                 }
-                Ok(state) => self.to_store(&reader, key, state).await,
+                Ok(state) => self.to_store(reader, key).send(state).await,
                 Err(error) => Err(error),
             });
         }
@@ -214,12 +283,16 @@ impl KeySender {
         for _ in 0..READS_MAX {
             let reader = self.reader();
             let replica = self.to_replica(&reader);
-            let state = self.state(&reader, work, true).await?;
-            let outcome = if self.keeps_versions() {
+            let state = self.prepare(&replica, work, true).await?;
+            let may_differ = state.may_differ;
+            let mut outcome = if self.keeps_versions() {
                 replica.send_alone(&work.key, state).await
             } else {
-                self.to_store(&reader, &work.key, state).await
+                self.to_store(&reader, &work.key).send(state).await
             };
+            if may_differ && outcome.is_ok() {
+                outcome = self.check(&reader, work).await.and(outcome);
+            }
             if outcome != Err(SendError::Alone) {
                 return outcome;
             }

@@ -9,6 +9,7 @@ use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::remotes::REPLICATION_ORDERS;
 use serde::{Deserialize, Serialize};
 
+use super::differences::DifferingKeys;
 use super::queue::QueueCount;
 use crate::backend::Backend;
 use crate::error::BackendResult;
@@ -82,6 +83,8 @@ pub struct ReplicationProgress {
     pub failure: Option<String>,
     /// Queued keys that cannot be sent.
     pub problems: KeyList,
+    /// Keys for which the target serves something else, although nothing is left to send.
+    pub(crate) differing: DifferingKeys,
     pub pass: Option<PassProgress>,
     pub last_pass: Option<PassProgress>,
 }
@@ -138,10 +141,31 @@ impl ReplicationProgress {
         .await
     }
 
-    /// The age of the oldest write that the target has not confirmed.
+    /// The age of the oldest write that the target has not confirmed, or of the need for a further pass.
     pub fn lag_ms(&self, queue: &QueueCount) -> u64 {
-        let oldest_ms = queue.oldest_ms.into_iter().chain(self.replaced_since_ms).min();
-        oldest_ms.map_or(0, |oldest_ms| unix_ms().saturating_sub(oldest_ms))
+        let owed_ms = Some(self.unqueued_until_ms).filter(|ms| *ms > 0 && self.last_pass.is_some());
+        let times = [
+            queue.oldest_ms,
+            self.replaced_since_ms,
+            owed_ms,
+            self.differing.forgotten_since_ms(),
+        ];
+        let oldest_ms = times.into_iter().flatten().min();
+        oldest_ms.map_or(0, |oldest_ms| unix_ms().saturating_sub(oldest_ms).max(1))
+    }
+
+    /// The keys for which the target serves something else, each with an explanation.
+    pub fn differences(&self, queue: &QueueCount) -> impl Iterator<Item = (String, String)> {
+        self.differing.settled(queue.oldest_other_ms)
+    }
+
+    /// Whether a whole pass has sent, or named as differing, whatever was queued at this time. If not, one is now owed.
+    pub(super) fn cover_by_pass(&mut self, queued_ms: u64) -> bool {
+        let is_covered = (self.last_pass.as_ref()).is_some_and(|last| last.began_ms > queued_ms && !last.has_gaps);
+        if !is_covered {
+            self.unqueued_until_ms = self.unqueued_until_ms.max(queued_ms);
+        }
+        is_covered
     }
 
     /// The keys that the queue or the passes could not send. A key may appear more than once.

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::import::ImportState;
+use holdfast_node::clock::unix_ms;
 use holdfast_s3::configuration::replication::{REPLICATION, ReplicationRules};
 use tokio::time::timeout;
 
@@ -59,8 +60,15 @@ async fn report(backend: &Backend, bucket: &Bucket) -> BackendResult<Option<Repl
     let read = async {
         progress = ReplicationProgress::read(backend, id, orders.since_ms).await?;
         queue = ReplicationQueue { backend, bucket: id }
-            .count(progress.floor_ms, &[])
+            .count(progress.floor_ms, &progress.problems.first)
             .await?;
+        // The job stores a difference before it deletes the entry, so only a read after the count is sure to show one of them.
+        progress = ReplicationProgress::read(backend, id, orders.since_ms).await?;
+        let document = backend.configuration_document(bucket, REPLICATION).await?;
+        if document.is_some_and(|document| rules_digest(&document) != progress.rules) {
+            // The job has not seen these rules yet, and will owe a pass for them.
+            progress.unqueued_until_ms = unix_ms();
+        }
         BackendResult::Ok(())
     };
     // One unreadable queue must not hide the other buckets.

@@ -326,10 +326,15 @@ fn read_frames(mut answer: Bytes) -> SendResult<(Vec<VersionFrame>, StreamEnd)> 
 /// A page of the replica's versions, and the position of the next one.
 pub(super) async fn list_replica(
     target: &ReplicationTarget,
+    prefix: &str,
     after: &str,
 ) -> SendResult<(Vec<PortableVersion>, Option<String>)> {
     let call = TargetCall {
-        query: vec![(REPLICA_PARAMETER, String::new()), ("after", after.to_owned())],
+        query: vec![
+            (REPLICA_PARAMETER, String::new()),
+            ("after", after.to_owned()),
+            ("prefix", prefix.to_owned()),
+        ],
         ..TargetCall::default()
     };
     let (frames, end) = read_frames(target.send(call).await?.successful()?.body)?;

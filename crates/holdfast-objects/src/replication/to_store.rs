@@ -1,25 +1,33 @@
 //! Sends current objects to a store that is no Holdfast replica, by plain puts and deletes (rule M13).
 //!
-//! **Invariants.** No request names a version id. An encrypted object is only sent with a demand for encryption.
+//! **Invariants.** No request names a version id. An encrypted object is only sent to a store that encrypts.
 //! What the target has is skipped, so retries add no versions there, and two buckets that feed each other come to rest.
 //!
-//! **Weak**: if the node dies during an upload in parts, that upload stays open at the target.
+//! **Weak**: if the node dies during an upload in parts, that upload stays open at the target. A copy whose metadata
+//! leaves no room for ours has no original date, so a pass replaces it even if it is newer.
 
 use bytes::Bytes;
 use futures_core::stream::BoxStream;
 use futures_util::TryStreamExt;
 use holdfast_digest::{Digest, Md5};
+use holdfast_node::clock::unix_ms;
+use holdfast_s3::encoding::time::parse_http_date;
 use holdfast_s3::encoding::url::encode_component;
 use holdfast_s3::encoding::{binary, headers, xml};
+use holdfast_s3::limits::USER_METADATA_BYTES_MAX;
 use holdfast_s3::model::encryption::SSE_HEADER;
-use holdfast_s3::model::object_headers;
+use holdfast_s3::model::lock::ObjectLock;
+use holdfast_s3::model::object_headers::{self, USER_METADATA_PREFIX};
 use holdfast_s3::model::tags::{self, Tags};
 use holdfast_s3::portable::{PortableEncryption, PortableVersion, VersionFrame};
 use holdfast_s3::remote;
-use http::{Method, StatusCode};
+use http::{HeaderMap, Method, StatusCode};
 
+use super::differences::{KeyDifference, version_lock};
 use super::key_state::{KeyReader, KeyState, newer_at_target};
+use super::store_probes::{StoreProbes, may_be_folded};
 use super::target::{ReplicationTarget, SendError, SendResult, TargetAnswer, TargetCall};
+use crate::attributes::lock_of;
 use crate::imports::state::Amount;
 
 /// The metadata of a copy: our version id, its date, and a digest of our ETag, size and metadata, with spaces between.
@@ -30,6 +38,7 @@ const PARTS_MAX: u64 = 10_000;
 
 pub(super) struct StoreWrites<'a> {
     pub(super) target: &'a ReplicationTarget,
+    pub(super) probes: &'a StoreProbes,
     pub(super) reader: &'a KeyReader,
     pub(super) key: &'a str,
 }
@@ -55,6 +64,42 @@ fn digest(version: &PortableVersion) -> String {
     blake3::hash(&described).to_hex()[..32].to_owned()
 }
 
+/// The value of [`VERSION_METADATA`], if the object's own metadata leaves room for it. MinIO counts the prefixes too.
+fn version_metadata(version: &PortableVersion) -> Option<String> {
+    let text = format!("{} {} {}", version.id, version.date_ms, digest(version));
+    let of_user = metadata(version)
+        .into_iter()
+        .filter(|(name, _)| name.starts_with(USER_METADATA_PREFIX));
+    let bytes: usize = of_user.map(|(name, value)| name.len() + value.len()).sum();
+    (bytes + VERSION_METADATA.len() + text.len() <= USER_METADATA_BYTES_MAX).then_some(text)
+}
+
+fn lacks_encryption(version: &PortableVersion, held: &HeaderMap) -> bool {
+    version.encryption.is_some() && !held.contains_key(SSE_HEADER)
+}
+
+/// Whether the headers of the target's object describe a copy of this version.
+fn is_copy_of(version: &PortableVersion, held: &HeaderMap, is_of_pass: bool) -> bool {
+    let value = |name: &str| headers::value(held, name).unwrap_or_default();
+    if lacks_encryption(version, held) {
+        return false;
+    }
+    if held.contains_key(VERSION_METADATA) || version_metadata(version).is_some() {
+        return value(VERSION_METADATA).ends_with(&digest(version));
+    }
+    let (ours, mut theirs) = (
+        metadata(version),
+        object_headers::from_request(held).unwrap_or_default(),
+    );
+    theirs.retain(|(name, _)| name != "content-type" || object_headers::get(&ours, name).is_some());
+    // Parts and encryption change the ETag. A pass then goes by the date, or it would send the object every day.
+    let has_own_etag = version.etag.contains('-') || version.size > PART_BYTES || held.contains_key(SSE_HEADER);
+    let is_later = parse_http_date(&value("last-modified")).is_some_and(|date_s| date_s > version.date_ms / 1_000);
+    ours == theirs
+        && value("content-length") == version.size.to_string()
+        && (value("etag").trim_matches('"') == version.etag || is_of_pass && has_own_etag && is_later)
+}
+
 /// The date that a copy has at its origin.
 fn original_date_ms(held: &TargetAnswer) -> Option<u64> {
     headers::value(&held.headers, VERSION_METADATA)?
@@ -70,10 +115,7 @@ fn tags_of(version: &PortableVersion) -> Tags {
 
 fn put_headers(version: &PortableVersion) -> SendResult<Vec<(String, String)>> {
     let mut sent = metadata(version);
-    sent.push((
-        VERSION_METADATA.into(),
-        format!("{} {} {}", version.id, version.date_ms, digest(version)),
-    ));
+    sent.extend(version_metadata(version).map(|text| (VERSION_METADATA.into(), text)));
     let pair = |(name, value): (&String, &String)| format!("{}={}", encode_component(name), encode_component(value));
     let pairs = Vec::from_iter(tags_of(version).0.iter().map(pair));
     if !pairs.is_empty() {
@@ -93,20 +135,15 @@ fn put_headers(version: &PortableVersion) -> SendResult<Vec<(String, String)>> {
 impl StoreWrites<'_> {
     pub(super) async fn send(&self, mut state: KeyState) -> SendResult<Amount> {
         let version = state.versions.pop();
-        if !is_safe_path(self.key) && version.is_some() {
-            let why = "another store could take the key for another path, because of its dots or slashes";
+        if version.is_some() && !self.is_kept_apart().await? {
+            let why = "the target could take the key for another one, because of its dots, slashes or suffix; rename \
+                       it, or replicate to a Holdfast replica";
             return Err(SendError::Refused(why.into()));
         }
-        if !is_safe_path(self.key) || (version.is_none() && state.deletions.is_empty()) {
+        if version.is_none() && state.deletions.is_empty() {
             return Ok(Amount::default());
         }
-        let head = self.target.send(self.call(Method::HEAD, Vec::new())).await?;
-        let held = (head.status != StatusCode::NOT_FOUND)
-            .then(|| head.successful())
-            .transpose()?;
-        let has = |version: &PortableVersion, held: &TargetAnswer| {
-            headers::value(&held.headers, VERSION_METADATA).is_some_and(|text| text.ends_with(&digest(version)))
-        };
+        let held = self.head().await?;
         match (version, held) {
             (None, None) => Ok(Amount::default()),
             (None, Some(_)) => {
@@ -116,7 +153,7 @@ impl StoreWrites<'_> {
                     .successful()?;
                 Ok(Amount { versions: 1, bytes: 0 })
             }
-            (Some(version), Some(held)) if has(&version, &held) => {
+            (Some(version), Some(held)) if is_copy_of(&version, &held.headers, state.is_of_pass) => {
                 let has_tags = held.headers.contains_key("x-amz-tagging-count");
                 self.update_tags(tags_of(&version), has_tags).await?;
                 Ok(Amount::default())
@@ -126,6 +163,52 @@ impl StoreWrites<'_> {
             }
             (Some(version), _) => self.put(version).await,
         }
+    }
+
+    async fn is_kept_apart(&self) -> SendResult<bool> {
+        Ok(is_safe_path(self.key) && self.probes.keeps_apart(self.target, self.key).await?)
+    }
+
+    /// The target's object under exactly this key. It must precede a deletion: SeaweedFS answers 404 for `a/`, but would
+    /// delete `a`.
+    async fn head(&self) -> SendResult<Option<TargetAnswer>> {
+        if !is_safe_path(self.key) {
+            return Ok(None);
+        }
+        let head = self.target.send(self.call(Method::HEAD, Vec::new())).await?;
+        // MinIO answers 400 for a key with two slashes in a row.
+        let is_impossible = head.status == StatusCode::BAD_REQUEST && may_be_folded(self.key);
+        if head.status == StatusCode::NOT_FOUND || is_impossible || !self.is_kept_apart().await? {
+            return Ok(None);
+        }
+        head.successful().map(Some)
+    }
+
+    /// How the target's object differs from ours in a way that sending does not change.
+    pub(super) async fn difference(&self) -> SendResult<Option<KeyDifference>> {
+        let Some(TargetAnswer { headers: held, .. }) = self.head().await? else {
+            return Ok(None);
+        };
+        let Some(ours) = self.reader.current(self.key).await?.filter(|ours| !ours.is_marker) else {
+            // SeaweedFS answers for every folder that has objects.
+            let is_object = !self.key.ends_with('/') || held.contains_key(VERSION_METADATA);
+            return Ok(is_object.then_some(KeyDifference::OnlyThere));
+        };
+        let mut theirs = lock_of(ObjectLock::from_headers(&held).unwrap_or_default());
+        if let Some(retention) = &mut theirs.retention {
+            // A store may show the date in whole seconds.
+            retention.until_ms = retention.until_ms.saturating_add(999);
+        }
+        Ok((!theirs.is_as_strong_as(&version_lock(&ours), unix_ms())).then_some(KeyDifference::WeakerLock))
+    }
+
+    async fn require_encryption(&self) -> SendResult<()> {
+        if self.probes.encrypts(self.target, self.key).await? {
+            return Ok(());
+        }
+        let why = "it is encrypted here, and the target ignores the demand to encrypt it; delete any copy there, turn \
+                   on the target's encryption, and run `holdfast replication sync`";
+        Err(SendError::Refused(why.into()))
     }
 
     fn call(&self, method: Method, query: Vec<(&'static str, String)>) -> TargetCall<'_> {
@@ -173,6 +256,9 @@ impl StoreWrites<'_> {
             return Err(SendError::Alone);
         };
         let (headers, bytes) = (put_headers(&version)?, version.size);
+        if version.encryption.is_some() {
+            self.require_encryption().await?;
+        }
         let mut body = BodyParts {
             frames,
             piece: Bytes::new(),
@@ -187,6 +273,16 @@ impl StoreWrites<'_> {
             self.send_body(call, body.next_part().await?).await?;
         } else {
             self.upload(headers, body).await?;
+        }
+        if version.encryption.is_some()
+            && self
+                .head()
+                .await?
+                .is_some_and(|held| lacks_encryption(&version, &held.headers))
+        {
+            self.probes.forget();
+            let why = "the target has stored it unencrypted; delete that copy, and turn on the target's encryption";
+            return Err(SendError::Refused(why.into()));
         }
         Ok(Amount { versions: 1, bytes })
     }
@@ -303,5 +399,28 @@ mod tests {
         assert_eq!(digest(&copy), digest(&original));
         copy.headers[0].1 = "text/html".into();
         assert_ne!(digest(&copy), digest(&original));
+    }
+
+    #[test]
+    fn a_copy_is_recognised_without_our_metadata_but_not_without_its_encryption() {
+        for (length, has_room) in [(10, true), (1_990, false)] {
+            let mut version = PortableVersion {
+                headers: vec![("x-amz-meta-a".into(), "x".repeat(length))],
+                etag: "e".into(),
+                ..PortableVersion::default()
+            };
+            let mut sent = put_headers(&version).unwrap();
+            sent.extend([("etag".into(), "\"e\"".into()), ("content-length".into(), "0".into())]);
+            let held: HeaderMap = sent
+                .iter()
+                .map(|(name, value)| (name.parse().unwrap(), value.parse().unwrap()))
+                .collect();
+            assert_eq!(held.contains_key(VERSION_METADATA), has_room);
+            assert!(is_copy_of(&version, &held, false));
+            version.encryption = Some(PortableEncryption::ClusterKey);
+            assert!(!is_copy_of(&version, &held, true));
+            (version.encryption, version.etag) = (None, "other".into());
+            assert!(!is_copy_of(&version, &held, true));
+        }
     }
 }

@@ -40,7 +40,8 @@ fn pass_json(pass: &PassProgress) -> ReplicationPass {
 }
 
 fn bucket_json(report: ReplicationReport) -> ReplicatedBucket {
-    let problems: BTreeMap<String, String> = report.progress.problems().cloned().collect();
+    let mut problems = BTreeMap::from_iter(report.progress.differences(&report.queue));
+    problems.extend(report.progress.problems().cloned());
     ReplicatedBucket {
         bucket: report.bucket,
         remote: report.rules.remote.clone(),

@@ -12,7 +12,9 @@ use serde_json::json;
 use tokio::time::sleep;
 
 use crate::byte_size::show_bytes;
-use crate::commands::replication::status::{details, headline, not_replicated, target_of};
+use crate::commands::replication::status::{
+    details, has_unsent_keys, headline, not_replicated, problem_lines, target_of,
+};
 use crate::commands::wording::{amount, grouped};
 use crate::failure::{Changes, Exit, Failure};
 use crate::terminal::confirm::confirm;
@@ -24,6 +26,8 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// How long the command waits for a cluster or a target that fails. A node can restart within this time.
 const FAILURE_MAX: Duration = Duration::from_secs(60);
+/// The status names a differing key once the queue has passed the time of its discovery by this much.
+const DIFFERENCE_DELAY: Duration = Duration::from_secs(1);
 /// A board that is higher than the terminal cannot be redrawn.
 const BOARD_LINES_MAX: usize = 20;
 
@@ -36,7 +40,7 @@ pub async fn sync(rest: &RestClient, name: &str, json: bool) -> Result<(), Failu
         grouped(pass.sent),
         show_bytes(pass.sent_bytes)
     );
-    finish(&bucket, &pass, text, json)
+    finish(&bucket, &pass, text, true, json)
 }
 
 pub async fn prune(rest: &RestClient, name: &str, dry_run: bool, yes: bool, json: bool) -> Result<(), Failure> {
@@ -47,7 +51,8 @@ pub async fn prune(rest: &RestClient, name: &str, dry_run: bool, yes: bool, json
         amount(counted.surplus, "version")
     );
     if dry_run || counted.surplus == 0 {
-        return finish(&bucket, &counted, found, json);
+        // A dry run has succeeded if it has found what to prune.
+        return finish(&bucket, &counted, found, counted.surplus == 0, json);
     }
     if !yes {
         confirm(
@@ -57,19 +62,36 @@ pub async fn prune(rest: &RestClient, name: &str, dry_run: bool, yes: bool, json
     }
     let (bucket, pass) = run_pass(rest, name, counted.surplus, json).await?;
     let text = format!("deleted {} at {target}", amount(pass.pruned, "version"));
-    finish(&bucket, &pass, text, json)
+    finish(&bucket, &pass, text, true, json)
 }
 
 /// Prints the outcome, and fails if the pass has left something behind.
-fn finish(bucket: &ReplicatedBucket, pass: &ReplicationPass, text: String, json: bool) -> Result<(), Failure> {
+fn finish(
+    bucket: &ReplicatedBucket,
+    pass: &ReplicationPass,
+    text: String,
+    must_be_equal: bool,
+    json: bool,
+) -> Result<(), Failure> {
     let mut out = Printer::for_changes(json);
     out.line(text, || json!(bucket))?;
+    for line in problem_lines(bucket).filter(|_| !json) {
+        out.line(format_args!("  {line}"), || json!(null))?;
+    }
     out.finish()?;
-    let failure = if pass.failed > 0 || !bucket.problems.is_empty() {
+    let failure = if has_unsent_keys(bucket) {
         let count = amount(pass.failed.max(bucket.problems.len() as u64), "key");
         Failure::new(
             format!("{count} could not be sent or pruned"),
             format!("`holdfast replication status {}` has the reasons", bucket.bucket),
+        )
+    } else if must_be_equal && !bucket.problems.is_empty() {
+        Failure::new(
+            format!(
+                "the target differs in at least {}",
+                amount(bucket.problems.len() as u64, "key")
+            ),
+            format!("`holdfast replication status {}` has the remedies", bucket.bucket),
         )
     } else if pass.has_gaps {
         Failure::new(
@@ -83,7 +105,7 @@ fn finish(bucket: &ReplicatedBucket, pass: &ReplicationPass, text: String, json:
     Err(failure.exit(Exit::Partly).changes(changes))
 }
 
-/// Returns when the pass has ended, and the writes that were queued before it are sent or have failed.
+/// Returns when the pass has ended, and the writes that were queued until then are sent or have failed.
 async fn run_pass(
     rest: &RestClient,
     name: &str,
@@ -105,10 +127,10 @@ async fn await_pass(
     json: bool,
 ) -> Result<(ReplicatedBucket, ReplicationPass), Failure> {
     let began = Instant::now();
-    let (mut worked_at, mut reported_at) = (began, began);
+    let (mut worked_at, mut reported_at, mut ended_at) = (began, began, None);
     loop {
         sleep(POLL_INTERVAL).await;
-        let waited = began.elapsed();
+        let asked_at = Instant::now();
         let buckets = match rest.replication().await {
             Ok(list) => list.into_typed().buckets,
             Err(error) if error.kind == ErrorKind::Denied || worked_at.elapsed() >= FAILURE_MAX => {
@@ -118,9 +140,13 @@ async fn await_pass(
         };
         let bucket = buckets.into_iter().find(|it| it.bucket == name && !it.is_paused);
         let bucket = bucket.ok_or_else(|| not_replicated(name))?;
-        let has_drained = Duration::from_millis(bucket.lag_ms) < waited || !bucket.problems.is_empty();
-        match (&bucket.failure, bucket.last_pass.clone()) {
-            (None, Some(pass)) if pass.order >= order && has_drained => return Ok((bucket, pass)),
+        let ended = bucket.last_pass.clone().filter(|pass| pass.order >= order);
+        let is_settled = ended.as_ref().is_some_and(|pass| {
+            let waited = (asked_at - *ended_at.get_or_insert(asked_at)).saturating_sub(DIFFERENCE_DELAY);
+            Duration::from_millis(bucket.lag_ms) <= waited || pass.has_gaps || !bucket.problems.is_empty()
+        });
+        match (&bucket.failure, ended) {
+            (None, Some(pass)) if is_settled => return Ok((bucket, pass)),
             (None, _) => worked_at = Instant::now(),
             (Some(why), _) if worked_at.elapsed() >= FAILURE_MAX => {
                 let what = format!("{} has got nothing for a minute: {why}", target_of(&bucket));

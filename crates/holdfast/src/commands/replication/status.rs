@@ -53,14 +53,31 @@ pub fn headline(bucket: &ReplicatedBucket) -> String {
         0 if bucket.lag_ms > 0 => format!("{behind} behind"),
         0 if bucket.failure.is_some() => "failing".to_owned(),
         0 if bucket.last_pass.is_none() => "sending what exists".to_owned(),
-        0 if bucket.problems.is_empty() => "up to date".to_owned(),
-        0 => "incomplete".to_owned(),
+        0 if !bucket.problems.is_empty() || bucket.last_pass.iter().any(|last| last.has_gaps || last.failed > 0) => {
+            "incomplete".to_owned()
+        }
+        0 => "up to date".to_owned(),
         count => {
             let more = if bucket.has_more_waiting { "more than " } else { "" };
             format!("{behind} behind, {more}{} waiting", amount(count, "write"))
         }
     };
     format!("{} to {}: {state}", bucket.bucket, target_of(bucket))
+}
+
+/// Whether sending has failed. Otherwise the problems are keys that differ although nothing is left to send.
+pub fn has_unsent_keys(bucket: &ReplicatedBucket) -> bool {
+    let mut passes = bucket.pass.iter().chain(&bucket.last_pass);
+    passes.any(|pass| pass.failed > 0) || bucket.writes_waiting > 0 && !bucket.problems.is_empty()
+}
+
+pub fn problem_lines(bucket: &ReplicatedBucket) -> impl Iterator<Item = String> {
+    let state = if has_unsent_keys(bucket) {
+        "is not sent"
+    } else {
+        "differs"
+    };
+    (bucket.problems.iter()).map(move |problem| format!("{} {state}: {}", quote(&problem.key), problem.why))
 }
 
 /// The lines below the headline.
@@ -74,8 +91,7 @@ pub fn details(bucket: &ReplicatedBucket) -> Vec<String> {
             grouped(pass.sent)
         )
     }));
-    let problems = bucket.problems.iter();
-    lines.extend(problems.map(|problem| format!("{} is not sent: {}", quote(&problem.key), problem.why)));
+    lines.extend(problem_lines(bucket));
     if let Some(last) = &bucket.last_pass {
         let left = last.surplus.saturating_sub(last.pruned);
         lines.extend((left > 0).then(|| {

@@ -25,7 +25,7 @@ pub(super) fn write(page: &mut MetricsPage, backend: &Backend) {
     );
     page.single(
         "holdfast_replication_problems",
-        "Keys that this node cannot replicate.",
+        "Keys that this node cannot replicate, or that differ at their target.",
         sum(|it| it.problems),
     );
 }
