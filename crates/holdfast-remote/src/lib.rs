@@ -16,10 +16,10 @@ mod timeouts;
 
 // Layer: sending.
 mod client;
-mod key_probe;
+mod probes;
 
 pub use client::{RemoteClient, RemoteConnection};
 pub use failure::{FailureClass, RemoteError, StoreRefusal};
-pub use key_probe::{KeyOddities, probe_name};
+pub use probes::{KeyOddities, probe_name};
 pub use request::{RemoteRequest, RemoteSigner, StoreKey};
 pub use retry::{RetrySchedule, backoff};

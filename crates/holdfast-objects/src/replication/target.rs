@@ -1,7 +1,8 @@
 //! Requests to the target of a bucket, and what their failures mean. Only the parts and the completion of an upload are
 //! retried here, so that one failure does not restart it. The queue retries everything else.
 //!
-//! **Invariant**: only this module writes to a remote, only on a node, and only within the bucket that the rules name.
+//! **Invariant**: only this module and its probes write to a remote, only on a node, and only within the bucket that the
+//! rules name.
 
 use std::sync::Arc;
 
@@ -142,8 +143,12 @@ impl ReplicationTarget {
         exchange(&self.backend, &self.rules, call).await
     }
 
+    pub(super) async fn client(&self) -> SendResult<RemoteClient> {
+        client(&self.backend, &self.rules).await
+    }
+
     pub(super) async fn stores_tags(&self) -> SendResult<bool> {
-        Ok(!client(&self.backend, &self.rules).await?.connection.options.no_tags)
+        Ok(!self.client().await?.connection.options.no_tags)
     }
 }
 

@@ -1,10 +1,11 @@
-//! Finds out whether a store keeps an unusual key apart from others (rule M13).
+//! Finds out whether a store keeps an unusual key apart from others, and whether it encrypts (rule M13).
 //!
-//! Stores answer 200 in either case, and a check after the put would come too late. So an empty object with the same
-//! oddities, the *probe*, is written first, examined, and deleted.
+//! Stores answer 200 in either case, and a check after the put would come too late: another key would be overwritten, or
+//! the plain text stored. So an empty object, the *probe*, is written first, examined, and deleted.
 //!
 //! **Weak**: a bucket with versioning keeps the deleted probe. Stores that ignore the case of letters are not detected.
 
+use holdfast_s3::model::encryption::SSE_HEADER;
 use holdfast_s3::remote::RemotePage;
 use http::Method;
 
@@ -52,25 +53,25 @@ fn folded(key: &str) -> String {
     Vec::from_iter(segments).join("/").replace(MINIO_FOLDER_SUFFIX, "/")
 }
 
+fn request(method: Method, bucket: &str, key: &str) -> RemoteRequest {
+    RemoteRequest {
+        method,
+        bucket: bucket.to_owned(),
+        key: key.to_owned(),
+        ..RemoteRequest::default()
+    }
+}
+
 impl RemoteClient {
     /// Writes the probe of this [`probe_name`], and says whether the store has kept its spelling.
     pub async fn keeps_apart(&self, bucket: &str, probe: &str) -> Result<bool, RemoteError> {
-        let request = |method, key: &str| RemoteRequest {
-            method,
-            bucket: bucket.to_owned(),
-            key: key.to_owned(),
-            ..RemoteRequest::default()
-        };
-        let mut put = request(Method::PUT, probe);
-        put.headers.push(("content-md5".into(), MD5_OF_NOTHING.into()));
-        self.send(put).await?;
-        let examined = async {
+        let examine = async {
             // The listing alone will not do, because SeaweedFS repeats the prefix in the keys that it lists.
-            match self.send(request(Method::HEAD, &folded(probe))).await {
+            match self.send(request(Method::HEAD, bucket, &folded(probe))).await {
                 Err(RemoteError::Refused(refusal)) if matches!(refusal.status.as_u16(), 403 | 404) => {}
                 alias => return alias.map(|_| false),
             }
-            let mut list = request(Method::GET, "");
+            let mut list = request(Method::GET, bucket, "");
             let query = [("list-type", "2"), ("encoding-type", "url"), ("prefix", probe)];
             list.query
                 .extend(query.map(|(name, value)| (name.into(), value.into())));
@@ -78,10 +79,32 @@ impl RemoteClient {
             let page = page.map_err(|_| RemoteError::no_answer("its listing is not S3's"))?;
             Ok(page.entries.iter().any(|entry| entry.key == probe))
         };
-        let is_kept = examined.await;
-        match self.send(request(Method::DELETE, probe)).await {
+        self.with_probe(request(Method::PUT, bucket, probe), examine).await
+    }
+
+    /// Writes the probe of this [`probe_name`] with SSE-S3, and says whether the store has encrypted it.
+    pub async fn encrypts(&self, bucket: &str, probe: &str) -> Result<bool, RemoteError> {
+        let mut put = request(Method::PUT, bucket, probe);
+        put.headers.push((SSE_HEADER.into(), "AES256".into()));
+        let examine = async {
+            let head = self.send(request(Method::HEAD, bucket, probe)).await?;
+            Ok(head.headers().contains_key(SSE_HEADER))
+        };
+        self.with_probe(put, examine).await
+    }
+
+    async fn with_probe(
+        &self,
+        mut put: RemoteRequest,
+        examine: impl Future<Output = Result<bool, RemoteError>>,
+    ) -> Result<bool, RemoteError> {
+        let delete = request(Method::DELETE, &put.bucket, &put.key);
+        put.headers.push(("content-md5".into(), MD5_OF_NOTHING.into()));
+        self.send(put).await?;
+        let found = examine.await;
+        match self.send(delete).await {
             // An access key that may not delete leaves the probe behind.
-            Ok(_) | Err(RemoteError::Refused(_)) => is_kept,
+            Ok(_) | Err(RemoteError::Refused(_)) => found,
             Err(error) => Err(error),
         }
     }
