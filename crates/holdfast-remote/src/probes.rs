@@ -36,7 +36,8 @@ impl KeyOddities {
     }
 }
 
-/// A probe lies in the folder of its key, so that it has the same oddities, and the remote's rights cover it.
+/// A probe has the folder of its key, and so the same oddities. Its name also begins alike, because the remote's rights
+/// may be limited to a prefix. It takes only 32 characters, so that it still fits a file name.
 #[must_use]
 pub fn probe_name(key: &str, id: u128) -> String {
     let folder = key.trim_end_matches(|letter| !matches!(letter, '/' | '\\'));
@@ -45,7 +46,8 @@ pub fn probe_name(key: &str, id: u128) -> String {
     } else {
         ""
     };
-    format!("{folder}holdfast-probe-{id:032x}{suffix}")
+    let name = key[folder.len()..].replace(MINIO_FOLDER_SUFFIX, "");
+    format!("{folder}{name:.32}holdfast-probe-{id:032x}{suffix}")
 }
 
 fn folded(key: &str) -> String {
