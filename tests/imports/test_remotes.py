@@ -222,6 +222,7 @@ def test_set_names_the_cause_of_a_failure(request, maker, holdfast, cluster, wor
 
     holdfast("remote", "set", "old", *store.remote_arguments())
     listed = json.loads(holdfast("remote", "list", "--json").stdout)
+    assert listed.pop("ca", "").strip() == (store.ca_file.read_text().strip() if store.ca_file else "")
     assert listed == {"name": "old", "url": store.url, "region": store.region, "access_key_id": store.access_key}
     assert [holdfast("remote", "delete", "old", check=False).returncode for _ in range(2)] == [0, 3]
 
