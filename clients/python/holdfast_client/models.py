@@ -4,6 +4,15 @@
 from typing import Any, Literal, NotRequired, TypeAlias, TypedDict, Union
 
 
+Success: TypeAlias = Literal["success"]
+
+
+class AcceptedClock(TypedDict):
+    """The cluster trusts its clock"""
+    status: Success
+    time: str
+
+
 class AuditRecord(TypedDict):
     """Who did what, to which key, and when"""
     address: NotRequired[str | None]
@@ -29,9 +38,6 @@ class AuditRecord(TypedDict):
     time: str
     user: NotRequired[str | None]
     version: NotRequired[str | None]
-
-
-Success: TypeAlias = Literal["success"]
 
 
 class AuditPage(TypedDict):
@@ -1448,13 +1454,29 @@ class ReadPlan(TypedDict):
     version_id: NotRequired[str]
 
 
+class RememberArchive(TypedDict):
+    """A place to which the cluster has been backed up"""
+    archive: str
+    dry_run: NotRequired[bool]
+
+
+class RememberedArchive(TypedDict):
+    """What the cluster knew of an archive"""
+    status: Success
+    was_known: bool
+
+
 class Remote(TypedDict):
     """Another S3 store and the key to it"""
     access_key_id: str
     ca: NotRequired[str | None]
+    no_tags: NotRequired[bool]
+    proxy: NotRequired[str]
     region: NotRequired[str | None]
     secret_access_key: str
+    session_token: NotRequired[str]
     url: str
+    virtual_hosts: NotRequired[bool]
 
 
 class RemoteKey(TypedDict):
@@ -1468,8 +1490,11 @@ class RemoteSummary(TypedDict):
     access_key_id: str
     ca: NotRequired[str]
     name: str
+    no_tags: NotRequired[bool]
+    proxy: NotRequired[str]
     region: str
     url: str
+    virtual_hosts: NotRequired[bool]
 
 
 class RemoteList(TypedDict):
@@ -1971,11 +1996,11 @@ class Checked(TypedDict):
 
 FindingKind: TypeAlias = Literal[
     "data_loss", "chunk_short", "unavailable", "master_key_missing", "certificate_expired", "master_key_file_changed", "checksums_differ",
-    "node_down", "disk_failed", "disk_stalled", "disk_full", "change_stuck", "refilling", "empty_slots", "clock_off", "event_queue_full",
-    "maintenance", "changing", "copies_missing", "fragments_missing", "catching_up", "writes_waiting", "strays_stay", "coding_mismatch",
-    "events_waiting", "audit_failing", "audit_dropped", "replication_behind", "import_stalled", "restore_unfinished", "backup_old",
-    "disk_low", "garbage_backlog", "certificate_expiring", "unsafe_no_sync", "versions_differ", "repairing", "single_copy", "converting",
-    "strays", "disk_unused", "space_held", "all_nodes_needed", "fewer_nodes_than_copies",
+    "node_down", "disk_failed", "disk_stalled", "disk_full", "change_stuck", "refilling", "empty_slots", "clock_off", "clock_jumped",
+    "event_queue_full", "maintenance", "changing", "copies_missing", "fragments_missing", "catching_up", "writes_waiting", "strays_stay",
+    "coding_mismatch", "events_waiting", "audit_failing", "audit_dropped", "replication_behind", "import_stalled", "restore_unfinished",
+    "backup_old", "disk_low", "garbage_backlog", "certificate_expiring", "unsafe_no_sync", "versions_differ", "repairing", "single_copy",
+    "converting", "strays", "disk_unused", "space_held", "all_nodes_needed", "fewer_nodes_than_copies",
 ]
 
 
@@ -2175,17 +2200,17 @@ class NewSettings(TypedDict):
 
 
 RemoveBucketConfigurationKind: TypeAlias = Literal[
-    "cors", "website", "tagging", "lifecycle", "encryption", "notification", "quota", "replication", "logging",
+    "cors", "website", "tagging", "lifecycle", "encryption", "notification", "quota", "replication", "logging", "compatibility",
 ]
 
 
 BucketConfigurationKind: TypeAlias = Literal[
-    "cors", "website", "tagging", "lifecycle", "encryption", "notification", "quota", "replication", "logging",
+    "cors", "website", "tagging", "lifecycle", "encryption", "notification", "quota", "replication", "logging", "compatibility",
 ]
 
 
 ReplaceBucketConfigurationKind: TypeAlias = Literal[
-    "cors", "website", "tagging", "lifecycle", "encryption", "notification", "quota", "replication", "logging",
+    "cors", "website", "tagging", "lifecycle", "encryption", "notification", "quota", "replication", "logging", "compatibility",
 ]
 
 

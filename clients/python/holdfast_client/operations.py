@@ -62,6 +62,14 @@ class Operations(Transport):
         }
         return self._json(Request("GET", "/v1/audit/records", query=all_query))
 
+    def remember_archive(self, body: models.RememberArchive) -> models.RememberedArchive:
+        """Remember an archive
+
+        A backup asks before it begins a new archive, because a known one that is gone may be a disk that is not mounted. The archive
+        of a reported backup is remembered, too.
+        """
+        return self._json(Request("POST", "/v1/backup/archives", json=body))
+
     def export_bodies(self, bucket: str, body: Body, *, headers: Mapping[str, str] | None = None) -> Response:
         """Read bodies for a backup
 
@@ -519,6 +527,14 @@ class Operations(Transport):
         and the integrity checks of the node's disk.
         """
         return self._json(Request("GET", "/v1/cluster"))
+
+    def accept_clock(self) -> models.AcceptedClock:
+        """Declare that the cluster's clock is right
+
+        Ends the finding `clock_jumped`. Objects and audit records then expire, and retentions end, by the present time. Needs the
+        admin token or the root key.
+        """
+        return self._json(Request("POST", "/v1/cluster/accept-clock"))
 
     def bucket_defaults(self) -> models.BucketDefaults:
         """Get the defaults of new buckets"""
