@@ -158,7 +158,7 @@ impl ObjectCopy<'_> {
     async fn replace(self, progress: &Progress) -> Result<(), Error> {
         let second = |answer: &Response, name| header(answer, name).and_then(parse_http_date);
         let (mut now, mut polls) = (second(self.source, "date"), 0..CLOCK_POLLS_MAX);
-        while header(self.source, WRITE_HEADER).is_none() && now <= second(self.source, "last-modified") {
+        while now <= second(self.source, "last-modified") {
             if polls.next().is_none() {
                 return Err(Error::new(
                     format!("{} has a date that the store's clock has not reached", self.from),
@@ -166,6 +166,10 @@ impl ObjectCopy<'_> {
                 ));
             }
             tokio::time::sleep(Duration::from_secs(1)).await;
+            // A named write gets this one second, because its deletion may reach a server of 0.3.0, which ignores the name.
+            if header(self.source, WRITE_HEADER).is_some() {
+                break;
+            }
             now = second(&self.s3.send(head(self.from)?).await?, "date");
         }
         self.write(progress).await
