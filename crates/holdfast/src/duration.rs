@@ -1,7 +1,7 @@
 //! The one parser for durations: `90m`, `1h30m`, `30 days`, `a week`, `6mo`, `1y`, or ISO 8601's `P30D`.
 //!
 //! A duration that is counted from now follows the calendar. One that is stored has no start, so its month has 30 days,
-//! and its year 365.
+//! and its year 365. Twelve months are a year, or a lock of `84mo` would end five weeks before one of `7y`.
 
 use jiff::{Span, SpanRelativeTo};
 use serde::de::{self, Deserialize, Deserializer};
@@ -78,7 +78,8 @@ fn length_s(text: &str) -> Result<Option<u64>, String> {
         return Ok(days.checked_mul(DAY_S));
     }
     Ok(span(text)?.and_then(|span| {
-        let days = i64::from(span.get_years()) * YEAR_DAYS + i64::from(span.get_months()) * MONTH_DAYS;
+        let months = i64::from(span.get_years()) * 12 + i64::from(span.get_months());
+        let days = months / 12 * YEAR_DAYS + months % 12 * MONTH_DAYS;
         let rest = span
             .years(0)
             .months(0)
@@ -112,7 +113,8 @@ mod tests {
             ),
             (&["7d", "7D", " 7 days ", "a week", "168h"], 7 * DAY_S),
             (&["6mo", "6 Months", "P6M"], 180 * DAY_S),
-            (&["1y", "1Y", "1 year"], 365 * DAY_S),
+            (&["1y", "1Y", "1 year", "12 months"], 365 * DAY_S),
+            (&["18mo", "1y6mo"], 545 * DAY_S),
             (&["2147483647d"], 2_147_483_647 * DAY_S),
         ] {
             for text in spellings {
