@@ -12,6 +12,7 @@ use super::grammar::{FieldLife, FieldSpec, NO_ACLS, OPERATOR_FIELDS, default_of,
 use super::short_forms::{ARN, take};
 use super::state::{Entries, Entry, LiveState, Mistake, Section, Sections, strings};
 use super::values::list;
+use crate::commands::objects::sync::path_filter::matches;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum EntryAction {
@@ -95,7 +96,16 @@ pub fn compare(declared: &Sections, live: &LiveState, prunes: bool) -> Result<Ve
 fn unnamed_owners(entry: &EntryDifference, declared: &Sections, live: &LiveState) -> BTreeMap<String, String> {
     let buckets = match entry.section {
         Section::Buckets if live.is_operator => vec![entry.name.clone()],
-        Section::Keys | Section::Roles if entry.changes("policy") => allowed_buckets(&entry.new["policy"]),
+        Section::Keys | Section::Roles if entry.changes("policy") => {
+            // Rights in all buckets rely on no name, and would mark every bucket of every user.
+            let mut patterns = allowed_buckets(&entry.new["policy"]);
+            patterns.retain(|pattern| pattern != "*");
+            let existing = live.sections.get(&Section::Buckets).into_iter().flatten();
+            existing
+                .filter(|(name, _)| patterns.iter().any(|pattern| matches(pattern, name)))
+                .map(|(name, _)| name.clone())
+                .collect()
+        }
         _ => Vec::new(),
     };
     let with_owner = |bucket: String| {

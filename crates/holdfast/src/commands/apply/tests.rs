@@ -264,7 +264,9 @@ fn refusals(live: &LiveState, text: &str) -> String {
 fn a_bucket_of_a_user_is_marked_unless_the_file_names_that_user() {
     let of_bob = "[buckets.invoices]\nowner = 'bob'\n";
     let key = "[keys.app]\nrights = ['write']\nbuckets = ['invoices']\n";
-    for text in ["[buckets.invoices]", "[buckets.invoices]\nquota = 5", key] {
+    let by_pattern = "[keys.app.policy]\nVersion = '2012-10-17'\n\
+                      Statement = [{ Effect = 'Allow', Action = 's3:PutObject', Resource = 'arn:aws:s3:::inv*/*' }]";
+    for text in ["[buckets.invoices]", "[buckets.invoices]\nquota = 5", key, by_pattern] {
         assert!(
             marks(of_bob, text).contains("invoices belongs to the user bob"),
             "{text}"

@@ -7,7 +7,7 @@
 mod compare;
 mod direction;
 mod listing;
-pub(super) mod path_filter;
+pub mod path_filter;
 
 use clap::Args;
 use holdfast_client::HfUri;
