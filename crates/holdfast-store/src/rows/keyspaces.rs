@@ -11,6 +11,7 @@ use holdfast_core::types::storage::Space;
 
 use super::KeyspaceId;
 use super::idle::IdleCallback;
+use super::merge::repair_overlaps;
 use super::relocation::RelocationFactory;
 use crate::options::Options;
 
@@ -53,6 +54,7 @@ pub(super) fn open(directory: &Path, options: &Options) -> fjall::Result<(Databa
             keyspaces[id.index()] = open_or_create(&database, id)?.into();
         }
     }
+    (keyspaces.iter().filter_map(OnceLock::get)).try_for_each(repair_overlaps)?;
     Ok((database, keyspaces))
 }
 

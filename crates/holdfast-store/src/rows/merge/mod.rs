@@ -4,10 +4,14 @@
 //! level into the next, concurrently with that worker.
 //!
 //! **Invariants**: a merge joins only adjacent levels, because one that skipped a level could put a tombstone below
-//! the row that it hides. No flush or merge begins unless its output fits on the disk.
+//! the row that it hides. No flush or merge begins unless its output fits on the disk, except for that of
+//! [`repair_overlaps`]. No merge begins from an empty level other than level 0: fjall skips empty levels, so it could
+//! be writing into a gap between the tables that we replace, and its output would overlap ours.
 //!
 //! **Weak**: the last merge rewrites all live keys and all bodies below 1 KiB at once, and needs room for them. The
-//! journal that is being written, up to 64 MB and a memtable, cannot be removed.
+//! journal that is being written, up to 64 MB and a memtable, cannot be removed. If 256 MiB of new tables reach a
+//! level while we merge it, fjall can still move one into a gap of the next. The repair follows at once, but cannot
+//! stop a merge that fjall begins in between.
 
 #[cfg(test)]
 mod tests;
@@ -115,9 +119,9 @@ impl FullMerge<'_> {
         // A file with a damaged body survives its rewrite, and must not be chosen for ever.
         let mut tried = BTreeSet::new();
         loop {
-            // lsm-tree drops an empty blob file only in the next merge. This one also takes along what
+            // lsm-tree drops an empty blob file only in the next merge. These also take along what
             // `merge_beside_flushes` has left in level 1.
-            self.merge_levels(keyspace, 1..LAST_LEVEL - 1)?;
+            self.merge_levels(keyspace, 0..LAST_LEVEL - 1)?;
             let tables = tables_of(keyspace, LAST_LEVEL - 1..LAST_LEVEL + 1);
             let mut files = BlobFileUsage::list(keyspace, &tables)?;
             let merge_bytes = table_bytes(&tables) + renewed_bytes(keyspace, &files);
@@ -140,10 +144,10 @@ impl FullMerge<'_> {
         }
     }
 
-    /// Merges each level into the next. Empty ones are skipped, except for the last.
+    /// Merges each level into the next. Empty ones are skipped, except for level 0 and the merge that drops tombstones.
     fn merge_levels(&self, keyspace: &Keyspace, levels: Range<u8>) -> Result<(), MergeError> {
-        for level in levels.clone() {
-            if level + 1 == levels.end || !tables_of(keyspace, level..level + 1).is_empty() {
+        for level in levels {
+            if level == 0 || level + 1 == LAST_LEVEL || !tables_of(keyspace, level..level + 1).is_empty() {
                 self.merge_level(keyspace, level, &self.no_relocation())?;
                 self.release_files()?;
             }
@@ -154,14 +158,24 @@ impl FullMerge<'_> {
     fn merge_level(&self, keyspace: &Keyspace, level: u8, relocation: &Relocation) -> Result<(), MergeError> {
         loop {
             self.require_room(self.merged_bytes(keyspace, level)?)?;
-            let has_run = self.merge_beside_flushes(keyspace, level, relocation)?;
-            // fjall expects one run in each level from 1 on, and its concurrent merge may have added a second.
-            let runs = (keyspace.tree.current_version().level(usize::from(level) + 1)).map(|next| next.run_count());
-            if has_run && runs <= Some(1) {
+            if level > 0 && tables_of(keyspace, level..level + 1).is_empty() {
+                self.fill_level(keyspace, level)?;
+                continue;
+            }
+            let has_run = self.merge_beside_flushes(keyspace, level, relocation);
+            repair_overlaps(keyspace)?;
+            if has_run? {
                 return Ok(());
             }
             self.sleep(RETRY_INTERVAL)?;
         }
+    }
+
+    /// Carries a new table down to `level`. fjall may take it further, so the caller checks again.
+    fn fill_level(&self, keyspace: &Keyspace, level: u8) -> Result<(), MergeError> {
+        let id = (self.rows.merged_keyspaces()).find(|id| self.rows.keyspace(*id).path() == keyspace.path());
+        self.flush(id.as_slice())?;
+        self.merge_levels(keyspace, 0..level)
     }
 
     /// The room that a merge of this level into the next needs.
@@ -273,6 +287,20 @@ impl FullMerge<'_> {
         thread::sleep(time);
         Ok(())
     }
+}
+
+/// Merges the whole keyspace if tables overlap within a level from 1 on. fjall's merges see only the first run of such
+/// a level, and would drop a tombstone whose row is in the second. They wait meanwhile, and so do flushes.
+pub(super) fn repair_overlaps(keyspace: &Keyspace) -> fjall::Result<()> {
+    if !has_overlaps(keyspace) {
+        return Ok(());
+    }
+    keyspace.major_compact()
+}
+
+fn has_overlaps(keyspace: &Keyspace) -> bool {
+    let version = keyspace.tree.current_version();
+    version.iter_levels().skip(1).any(|level| level.run_count() > 1)
 }
 
 fn tables_of(keyspace: &Keyspace, levels: Range<u8>) -> Vec<Table> {

@@ -9,6 +9,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use holdfast_core::types::storage::{ReadError, Space};
+use lsm_tree::compaction::MoveDown;
 use xxhash_rust::xxh3::xxh3_64;
 
 use super::*;
@@ -208,6 +209,19 @@ fn concurrent_merges_lose_no_row_and_bring_none_back() {
     });
     drop(rows);
     assert_rows(&directory.open(), 0..COUNT, |it| it % 3 == 0 || it >= COUNT / 2);
+}
+
+#[test]
+fn a_start_repairs_a_level_with_two_runs() {
+    let directory = TestDirectory::new("runs");
+    let (rows, is_kept) = (directory.open(), |number| number % 2 == 0);
+    fill_and_delete(&rows, is_kept);
+    rows.keyspace(BODIES).tree.compact(Arc::new(MoveDown(5, 6)), 0).unwrap();
+    assert!(has_overlaps(rows.keyspace(BODIES)));
+    drop(rows);
+    let rows = directory.open();
+    assert!(!has_overlaps(rows.keyspace(BODIES)));
+    assert_rows(&rows, 0..COUNT, is_kept);
 }
 
 #[test]
