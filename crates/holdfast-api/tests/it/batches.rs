@@ -94,6 +94,22 @@ fn a_quota_bounds_delete_markers() {
     eventually(|| (delete("/box/missing").status == 204).then_some(()));
 }
 
+#[test]
+fn no_number_of_markers_keeps_an_object_from_being_deleted() {
+    let server = with_box("x-amz-acl", "private");
+    let set = |path, body| rest_ok(&server, ROOT, "PUT", path, &body);
+    set("users/alice/quota", json!({"objects": 3_000}));
+    set("buckets/box/versioning", json!({"versioning": "enabled"}));
+    for batch in 0..25 {
+        let keys: Vec<_> = (0..100).map(|number| format!("{batch}-{number}")).collect();
+        multi_delete(&keys.iter().map(String::as_str).collect::<Vec<_>>()).s3_as(&server, "alice");
+    }
+    set("users/alice/quota", json!({"objects": 10}));
+    let delete = |path| call("DELETE", path).s3_as(&server, "alice");
+    eventually(|| (delete("/box/missing").status == 403).then_some(()));
+    assert_eq!(delete("/box/hers").status, 204);
+}
+
 /// Java's `ZipInputStream` refuses a stored entry that has a data descriptor.
 #[test]
 fn the_entries_of_a_zip_are_deflated() {

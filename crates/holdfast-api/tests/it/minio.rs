@@ -4,7 +4,7 @@ use holdfast_core::wire::request::ReadFault;
 use serde_json::json;
 
 use crate::client::exchange;
-use crate::encryption::{SSE, named, ok};
+use crate::encryption::{SSE, named, of_customer, ok};
 use crate::rest::with_bucket;
 use crate::server::Server;
 use crate::sign::{Call, call};
@@ -80,6 +80,21 @@ fn a_completion_may_repeat_the_encryption_of_its_upload() {
         }
         assert_eq!([complete(kind).status, complete(kind).status], [200; 2]);
         assert_eq!(ok(call("GET", "/things/k"), server).text(), "kelp");
+    }
+}
+
+#[test]
+fn a_listing_has_no_metadata_that_needs_a_customers_key() {
+    let server = &with_bucket("");
+    let put = call("PUT", "/things/k").header("x-amz-meta-city", "Oslo");
+    ok(of_customer(put, 0), server);
+    for (name, value) in [("list-type", "2"), ("versions", "")] {
+        let page = ok(
+            call("GET", "/things").query("metadata", "true").query(name, value),
+            server,
+        );
+        assert_eq!(page.element("Key").unwrap(), "k");
+        assert_eq!(page.element("UserMetadata"), None);
     }
 }
 

@@ -41,8 +41,12 @@ impl ObjectRef<'_> {
             Ok(Attributes::listed(listed).get())
         };
         let headers = if_readable(caller, headers.await)?.filter(|headers| {
-            // An unsigned HEAD is refused under any other key.
-            !caller.principal.is_empty() || Attributes::new(headers).key_source() == KeySource::Cluster
+            // As for a HEAD: a named key needs a signature, and a customer's key must be sent, which no listing does.
+            match Attributes::new(headers).key_source() {
+                KeySource::Cluster => true,
+                KeySource::Named(_) => !caller.principal.is_empty(),
+                KeySource::Customer => false,
+            }
         });
         let tags = if_readable(caller, tags.await)?;
         Ok(ListedDetails { headers, tags })

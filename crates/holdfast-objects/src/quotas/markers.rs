@@ -3,10 +3,11 @@
 //! Nodes keep no count of markers, so a server lists them. It does so only after it has admitted a quarter of the
 //! allowance, which ordinary use of a large quota never reaches, and each deletion lists only a few pages.
 //!
-//! **Invariant**: only a completed count refuses a deletion, and the removal of a version or a marker is never refused.
+//! **Invariant**: only a completed count refuses a deletion, and only that of a missing key. Deleting an object, a
+//! version or a marker is never refused.
 //!
 //! **Weak**: each server can exceed the bound by that quarter, and again after each restart. A bucket that cannot be
-//! listed is left out of the count.
+//! listed is left out of the count. With suspended versioning, putting and deleting new keys adds markers without bound.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -58,8 +59,7 @@ impl WriteQuotas<'_> {
         self.count_markers(limit, &meter).await;
         let counted = meter.markers.lock().counted;
         let (markers, most) = (counted.markers, markers_max(limit.quota, counted));
-        // Existing objects get twice the room, so that useless markers do not keep anybody from deleting them.
-        if markers >= most && (markers / 2 >= most || !self.has_object().await?) {
+        if markers >= most && !self.may_have_object().await? {
             limit.count_refusal();
             let message = format!(
                 "{} quota allows {most} delete markers, and there are {markers}. Remove markers by their version ids \
@@ -72,7 +72,11 @@ impl WriteQuotas<'_> {
         Ok(())
     }
 
-    async fn has_object(self) -> BackendResult<bool> {
+    async fn may_have_object(self) -> BackendResult<bool> {
+        // The object may still be only at the source.
+        if self.0.bucket.settings.is_importing() {
+            return Ok(true);
+        }
         let current = self.0.at(None).read(None, WantedBodies::None).await?;
         Ok(current.record.visible().is_some())
     }

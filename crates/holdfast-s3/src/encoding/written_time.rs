@@ -14,7 +14,8 @@ use super::time::{parse_http_date, parse_iso_date_ms};
 pub struct WrittenTime {
     /// A time without a zone is read as UTC.
     pub time: Timestamp,
-    has_zone: bool,
+    /// It names UTC or an offset.
+    pub has_zone: bool,
     /// It has seconds, and no fraction.
     is_whole_second: bool,
 }

@@ -45,9 +45,34 @@ pub fn past(text: &str) -> Result<Moment, String> {
     past_from(text, Timestamp::now(), WrittenTime::last_unix_ms)
 }
 
-/// Reads a time that divides the past into before and since. A whole second belongs to the latter.
+/// Like [`past`], where a wrong unit does no harm: `10M` is ten minutes.
+pub fn lenient_past(text: &str) -> Result<Moment, String> {
+    past(&with_m_as_minutes(text))
+}
+
+/// Reads a time that divides the past into before and since. A whole second as listings print it, without a zone or
+/// with `UTC`, divides at its end. Any other time is exact.
 pub fn boundary(text: &str) -> Result<Moment, String> {
-    past_from(text, Timestamp::now(), WrittenTime::unix_ms)
+    let (now, bare) = (Timestamp::now(), text.trim().trim_end_matches("UTC"));
+    let Ok(written) = absolute(bare, now) else {
+        return past_from(text, now, WrittenTime::unix_ms);
+    };
+    let is_as_listed = !written.has_zone && bare.matches(':').count() == 2 && !bare.contains('.');
+    let start = past_from(bare, now, WrittenTime::unix_ms)?;
+    Ok(Moment(start.0 + if is_as_listed { 999 } else { 0 }))
+}
+
+/// Like [`boundary`], where a wrong unit does no harm: `10M` is ten minutes.
+pub fn lenient_boundary(text: &str) -> Result<Moment, String> {
+    boundary(&with_m_as_minutes(text))
+}
+
+fn with_m_as_minutes(text: &str) -> String {
+    if duration::span(text).is_err() {
+        text.to_ascii_lowercase()
+    } else {
+        text.to_owned()
+    }
 }
 
 /// Reads a time to come: a date, or a duration from now.
@@ -126,6 +151,31 @@ mod tests {
 
     fn now() -> Timestamp {
         "2026-03-10T12:00:00Z".parse().unwrap()
+    }
+
+    #[test]
+    fn only_a_second_as_listings_print_it_divides_at_its_end() {
+        for (clock, meant) in [
+            ("14:30:05", "14:30:05.999"),
+            ("14:30:05 UTC", "14:30:05.999"),
+            ("14:30:05Z", "14:30:05.000"),
+            ("14:30:05+01:00", "13:30:05.000"),
+            ("14:30:05.250", "14:30:05.250"),
+            ("143005", "14:30:05.000"),
+            ("14:30", "14:30:00.000"),
+        ] {
+            let read = boundary(&format!("2020-03-01 {clock}")).unwrap();
+            assert_eq!(read.rfc_3339(), format!("2020-03-01T{meant}Z"), "{clock}");
+        }
+    }
+
+    #[test]
+    fn a_capital_m_means_minutes_where_that_does_no_harm() {
+        let earliest = past("11m").unwrap().0;
+        for read in [lenient_past("10M"), lenient_boundary("10M ago")] {
+            assert!((earliest..past("9m").unwrap().0).contains(&read.unwrap().0));
+        }
+        assert!(past("10M").is_err() && boundary("10M").is_err());
     }
 
     #[test]

@@ -27,10 +27,10 @@ pub struct AuditSearchArgs {
     #[arg(long)]
     refused: bool,
     /// Only records from this time on: a date, or an age such as 2h
-    #[arg(long, value_name = "TIME", value_parser = moment::boundary)]
+    #[arg(long, value_name = "TIME", value_parser = moment::lenient_boundary)]
     since: Option<Moment>,
     /// Only records before this time
-    #[arg(long, value_name = "TIME", value_parser = moment::boundary)]
+    #[arg(long, value_name = "TIME", value_parser = moment::lenient_boundary)]
     until: Option<Moment>,
     /// Stop after this many records
     #[arg(long, value_name = "RECORDS", default_value_t = 100, value_parser = clap::value_parser!(u64).range(1..))]

@@ -37,7 +37,7 @@ pub struct RestoreArgs {
     #[arg(long, env = "HOLDFAST_BACKUP_KEY_FILE", value_name = "FILE")]
     key_file: Option<PathBuf>,
     /// The last backup that had ended by then: "2 hours ago", yesterday, "2026-03-01 14:30" (UTC)
-    #[arg(long, value_name = "TIME", value_parser = moment::past)]
+    #[arg(long, value_name = "TIME", value_parser = moment::lenient_past)]
     at: Option<Moment>,
     /// This backup, from `holdfast backup list`. Default: the last one
     #[arg(long, value_name = "ID", conflicts_with = "at")]

@@ -43,7 +43,7 @@ pub struct CpArgs {
     #[arg(long, value_name = "ID", value_parser = version_id, conflicts_with_all = ["recursive", "at"])]
     pub version_id: Option<String>,
     /// Copy the source as it was at this time, such as "2 hours ago" or "2026-03-01 14:30" (UTC)
-    #[arg(long, value_name = "TIME", value_parser = moment::past)]
+    #[arg(long, value_name = "TIME", value_parser = moment::lenient_past)]
     pub at: Option<Moment>,
     /// Requests at a time. Each needs 4 to 8 MiB of memory, and up to 64 MiB between two stores
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=64))]

@@ -56,7 +56,7 @@ pub struct SearchCriteria {
     #[arg(long, value_name = "SIZE", value_parser = arguments::bytes)]
     smaller: Option<u64>,
     /// The object was written after this time, such as 7d, "2 hours ago" or "2026-03-01 14:30" (UTC)
-    #[arg(long, value_name = "TIME", value_parser = moment::boundary)]
+    #[arg(long, value_name = "TIME", value_parser = moment::lenient_boundary)]
     newer: Option<Moment>,
     /// The object was written before this time
     #[arg(long, value_name = "TIME", value_parser = moment::boundary)]

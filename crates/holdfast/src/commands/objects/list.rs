@@ -29,7 +29,8 @@ pub struct LsArgs {
     #[arg(long, requires = "uri")]
     pub versions: bool,
     /// List what was there at this time, such as "2 hours ago" or "2026-03-01 14:30" (UTC)
-    #[arg(long, value_name = "TIME", value_parser = moment::past, requires = "uri", conflicts_with = "versions")]
+    #[arg(long, value_name = "TIME", value_parser = moment::lenient_past)]
+    #[arg(requires = "uri", conflicts_with = "versions")]
     pub at: Option<Moment>,
     #[command(flatten)]
     pub s3: S3Args,
