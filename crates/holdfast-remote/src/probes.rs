@@ -17,6 +17,8 @@ use crate::request::RemoteRequest;
 const MINIO_FOLDER_SUFFIX: &str = "__XLDIR__";
 /// A bucket with object lock takes no put without an MD5.
 const MD5_OF_NOTHING: &str = "1B2M2Y8AsgTpgAmY7PhCfg==";
+/// A probe takes this much of its key, so that its name stays within the 1,024 bytes that S3 allows.
+const KEPT_KEY_BYTES: usize = 950;
 
 /// Why a store may take a key for another. The result of a probe holds for all keys with the same oddities.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
@@ -40,13 +42,20 @@ impl KeyOddities {
 /// may be limited to a prefix. It takes only 32 characters, so that it still fits a file name.
 #[must_use]
 pub fn probe_name(key: &str, id: u128) -> String {
-    let folder = key.trim_end_matches(|letter| !matches!(letter, '/' | '\\'));
+    let kept = key.char_indices().take_while(|(index, _)| *index < KEPT_KEY_BYTES);
+    let mut start: String = kept.map(|(_, letter)| letter).collect();
+    for oddity in ["//", "\\"] {
+        if key.contains(oddity) && !start.contains(oddity) {
+            start.extend(["x", oddity]);
+        }
+    }
+    let folder = start.trim_end_matches(|letter| !matches!(letter, '/' | '\\'));
     let suffix = if key.ends_with(MINIO_FOLDER_SUFFIX) {
         MINIO_FOLDER_SUFFIX
     } else {
         ""
     };
-    let name = key[folder.len()..].replace(MINIO_FOLDER_SUFFIX, "");
+    let name = start[folder.len()..].replace(MINIO_FOLDER_SUFFIX, "");
     format!("{folder}{name:.32}holdfast-probe-{id:032x}{suffix}")
 }
 
@@ -123,6 +132,16 @@ mod tests {
             let probe = probe_name(key, 1);
             assert_eq!(KeyOddities::of(&probe).unwrap(), KeyOddities::of(key).unwrap(), "{key}");
             assert_eq!(KeyOddities::of(&folded(&probe)), None, "{key}");
+        }
+    }
+
+    #[test]
+    fn the_probe_of_a_long_key_is_a_valid_key() {
+        for end in ["a", "/a", "a\\b", "/a\\b__XLDIR__"] {
+            let key = "é/".repeat(335) + end;
+            let probe = probe_name(&key, 1);
+            assert!(probe.len() <= holdfast_s3::limits::KEY_BYTES_MAX, "{end}");
+            assert_eq!(KeyOddities::of(&probe), KeyOddities::of(&key), "{end}");
         }
     }
 }
