@@ -101,6 +101,7 @@ impl MinioAdmin {
         let preflight = self
             .http
             .request(reqwest::Method::OPTIONS, url)
+            .timeout(TIMEOUT)
             .header(ORIGIN, STRANGER)
             .header(ACCESS_CONTROL_REQUEST_METHOD, "PUT");
         let response = preflight.send().await.map_err(broken_body)?;
