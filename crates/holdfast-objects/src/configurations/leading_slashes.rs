@@ -3,7 +3,8 @@
 //! **Invariant**: such a bucket has no key that begins with a slash. An S3 client that listed `/a` and deleted it would
 //! destroy `a`.
 //!
-//! **Weak**: a write that is under way while the setting is turned on can still create such a key. REST can delete it.
+//! **Weak**: a write that is under way while the setting is turned on can still create such a key, and so can an
+//! import, a restore or replication from a bucket that has one. REST can delete it.
 
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::wire::EVIDENCE_LEVEL;
