@@ -21,14 +21,20 @@ impl S3App {
     }
 
     /// Rewrites the source of a copy, and the keys of a batch.
-    pub(super) async fn resolve_other_keys(&self, bucket: &str, operation: &mut S3Operation) -> S3Result<()> {
+    pub(super) async fn resolve_other_keys(&self, request: &S3Head, operation: &mut S3Operation) -> S3Result<()> {
         match operation {
-            S3Operation::CopyObject(source, ..) | S3Operation::UploadPartCopy(_, _, source, _) => {
+            S3Operation::CopyObject(source, changes, ..) => {
+                if self.drop_slashes(&source.bucket, &mut source.key).await? {
+                    // A client that moves `/a` to `a` would delete the only object if this copy succeeded.
+                    source.compare_with_target(request, changes.replaces_headers);
+                }
+            }
+            S3Operation::UploadPartCopy(_, _, source, _) => {
                 self.drop_slashes(&source.bucket, &mut source.key).await?;
             }
             S3Operation::DeleteObjects(list) => {
                 for entry in &mut list.entries {
-                    self.drop_slashes(bucket, &mut entry.key).await?;
+                    self.drop_slashes(&request.bucket, &mut entry.key).await?;
                 }
             }
             _ => {}

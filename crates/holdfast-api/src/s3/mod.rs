@@ -239,7 +239,7 @@ impl S3App {
             body,
             memory: _memory,
         } = parsed?;
-        self.resolve_other_keys(&request.bucket, &mut operation).await?;
+        self.resolve_other_keys(&request, &mut operation).await?;
 
         let encryption = Encryption::from_headers(&request.head.headers)?;
         if matches!(encryption, Some(Encryption::CustomerKey(_))) || operation.has_source_key() {

@@ -48,6 +48,19 @@ fn rights_are_judged_on_the_key_without_its_slashes() {
 }
 
 #[test]
+fn a_copy_onto_itself_is_refused_in_every_spelling() {
+    let server = Server::start();
+    let put = |path| call("PUT", path).s3(&server).status;
+    assert_eq!([put("/box"), drop_slashes(&server), put("/box/a")], [200; 3]);
+    for (from, to) in [("/box//a", "/box/a"), ("/box/a", "/box//a"), ("/box//a", "/box//a")] {
+        let copy = || call("PUT", to).header("x-amz-copy-source", from);
+        assert_eq!(copy().s3(&server).status, 400, "{from} to {to}");
+        let replacing = copy().header("x-amz-metadata-directive", "REPLACE");
+        assert_eq!(replacing.s3(&server).status, 200, "{from} to {to}");
+    }
+}
+
+#[test]
 fn a_bucket_never_both_drops_slashes_and_has_keys_with_them() {
     let server = Server::start();
     let status = |method, path| call(method, path).s3(&server).status;

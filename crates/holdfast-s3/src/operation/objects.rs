@@ -131,6 +131,24 @@ pub struct CopyFrom {
     pub preconditions: Preconditions,
 }
 
+impl CopyFrom {
+    /// Sets `is_unchanged_target`. Whoever rewrites either key must call this again.
+    pub fn compare_with_target(&mut self, request: &S3Head, replaces_headers: bool) {
+        let changes = [
+            WEBSITE_REDIRECT,
+            "x-amz-storage-class",
+            ALGORITHM_HEADER,
+            SSE_HEADER,
+            CUSTOMER_ALGORITHM_HEADER,
+        ];
+        let is_changed =
+            replaces_headers || self.encryption.is_some() || changes.iter().any(|name| request.header(*name).is_some());
+        // A copy of an earlier version onto its own key restores that version.
+        let is_target = self.bucket == request.bucket && self.key == request.key && self.version.is_none();
+        self.is_unchanged_target = is_target && !is_changed;
+    }
+}
+
 /// What a copy does otherwise than its source.
 #[derive(Debug)]
 pub struct CopyChanges {
@@ -186,18 +204,7 @@ fn is_replaced(request: &S3Head, directive: &str) -> S3Result<bool> {
 pub(crate) fn copy(request: &S3Head) -> S3Result<S3Operation> {
     let mut source = copy_source(request)?;
     let replaces_headers = is_replaced(request, "x-amz-metadata-directive")?;
-    let changes = [
-        WEBSITE_REDIRECT,
-        "x-amz-storage-class",
-        ALGORITHM_HEADER,
-        SSE_HEADER,
-        CUSTOMER_ALGORITHM_HEADER,
-    ];
-    let is_changed =
-        replaces_headers || source.encryption.is_some() || changes.iter().any(|name| request.header(*name).is_some());
-    // A copy of an earlier version onto its own key restores that version.
-    let is_target = source.bucket == request.bucket && source.key == request.key && source.version.is_none();
-    source.is_unchanged_target = is_target && !is_changed;
+    source.compare_with_target(request, replaces_headers);
     let options = CopyChanges {
         headers: object_headers::from_request(&request.head.headers)?,
         replaces_headers,
