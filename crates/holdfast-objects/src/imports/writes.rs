@@ -35,6 +35,9 @@ impl RecordRef<'_> {
         date_ms: u64,
         value: ImportedValue,
     ) -> BackendResult<()> {
+        if matches!(value, ImportedValue::Object { .. }) {
+            self.backend.require_addressable(self.bucket, self.key).await?;
+        }
         if version.is_null() && self.bucket.settings.versioning == Versioning::Locked {
             Box::pin(self.release_null(&value)).await?;
         }
