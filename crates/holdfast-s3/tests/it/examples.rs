@@ -50,8 +50,8 @@ fn signed_chunks_verify_in_pieces_of_any_size() {
                 .unwrap_err()
                 .code
         };
-        // Only the storage class of the example is refused, and `read` looks at that last.
-        assert_eq!(code(&body), ErrorCode::NotImplemented);
+        let (.., payload) = read(head(CHUNKED).unwrap(), body.as_bytes(), piece_bytes).unwrap();
+        assert!(payload == [b'a'; 66_560]);
         assert_eq!(code(&body.replacen("aaa", "aba", 1)), ErrorCode::SignatureDoesNotMatch);
         assert_eq!(code(&body[..body.len() - 86]), ErrorCode::IncompleteBody);
     }
