@@ -4,11 +4,9 @@ use holdfast_s3::encoding::time::iso_date;
 use holdfast_s3::remote::RemotePage;
 
 use crate::error::{Changes, Error};
-use crate::s3::response::{document, not_strict, unreadable};
+use crate::s3::response::{MODE_HEADER, document, not_strict, unreadable};
 use crate::s3::{Method, S3Client, S3Request, remote_errors};
 use crate::uri::HfUri;
-
-const MODE_HEADER: &str = "x-holdfast-mode";
 
 /// A bucket in the list of all.
 #[derive(Debug)]

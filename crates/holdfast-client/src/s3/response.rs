@@ -13,6 +13,9 @@ use crate::s3::S3Request;
 use crate::s3::remote_errors;
 use crate::shell_quote::quote;
 
+/// Asks for a strict bucket, and tells whether a bucket is one.
+pub(super) const MODE_HEADER: &str = "x-holdfast-mode";
+
 /// The REST port answers a request for S3 with this header, which has the URL of the S3 port.
 pub const S3_ENDPOINT_HEADER: &str = "holdfast-s3-endpoint";
 
@@ -264,7 +267,7 @@ fn failure_for(code: &str, message: &str, call: &S3Request<'_>) -> Error {
             format!("bucket {bucket} exists already"),
             "use it, or choose another name",
         ),
-        "InvalidBucketState" => not_strict(bucket),
+        "InvalidBucketState" => bucket_state_failure(bucket, message, call),
         "PreconditionFailed" if call.writes() => Error::new(
             format!("{at} exists or has changed, so the condition does not hold"),
             format!("see its ETag with `holdfast stat {}`", quote(&at)),
@@ -325,6 +328,17 @@ pub fn quota_advice(bucket: &str) -> String {
     )
 }
 
+/// The advice to delete the bucket fits only a creation. A replica refuses writes with the same code.
+fn bucket_state_failure(bucket: &str, message: &str, call: &S3Request<'_>) -> Error {
+    if call.headers.iter().any(|(name, _)| *name == MODE_HEADER) {
+        return not_strict(bucket);
+    }
+    Error::new(
+        format!("bucket {bucket} does not allow this now{}", reason_suffix(message)),
+        format!("see its settings with `holdfast bucket info hf://{bucket}`"),
+    )
+}
+
 pub fn not_strict(bucket: &str) -> Error {
     Error::new(
         format!("bucket {bucket} exists and is not strict, and its mode cannot change"),
@@ -343,6 +357,17 @@ fn reason_suffix(message: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// A put into a replica was told to delete the bucket.
+    #[test]
+    fn a_replica_is_not_taken_for_a_bucket_of_another_mode() {
+        let put = S3Request::object(crate::s3::Method::Put, "b", "k");
+        let said = format!("{:?}", failure_for("InvalidBucketState", "it is a replica", &put));
+        assert!(
+            said.contains("it is a replica") && !said.contains("holdfast rb"),
+            "{said}"
+        );
+    }
     use crate::s3::Method;
 
     #[test]

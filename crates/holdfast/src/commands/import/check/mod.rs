@@ -122,7 +122,7 @@ pub async fn run(args: CheckArgs, json: bool) -> Result<(), Failure> {
         let name = new_name.unwrap_or(source_bucket);
         let Some(bucket) = buckets.buckets.iter().find(|bucket| bucket.name == *name) else {
             out.line(
-                format!("{name}: the bucket is missing here"),
+                format!("{name}: the bucket is missing here; if it has another name, add `--bucket {source_bucket} --as NAME`"),
                 || json!({ "bucket": name, "kind": "missing_bucket" }),
             )?;
             faults += 1;
