@@ -9,5 +9,6 @@ mod overload;
 mod retries;
 mod rounds;
 mod second_pass;
+mod strict_reads;
 mod unresponsive;
 pub(crate) mod uploads;
