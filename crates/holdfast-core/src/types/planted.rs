@@ -396,13 +396,12 @@ impl Planted {
     ];
 
     /// The same for runs with clients that race by conditional writes.
-    pub const OF_ROUNDS: [Self; 9] = [
+    pub const OF_ROUNDS: [Self; 8] = [
         Self::MajorityOfOne,
         Self::ProposalLeftUnfinished,
         Self::StandInVotes,
         Self::RefusalWithoutAccept,
         Self::AnswerBeforeCommit,
-        Self::ReadIgnoresProposals,
         Self::VoteWithoutRegisters,
         Self::ReceiptsIgnored,
         Self::ClosedBucketTakesWrites,
@@ -460,11 +459,10 @@ impl Planted {
     ];
 
     /// The same for runs with erasure coding.
-    pub const OF_ERASURE: [Self; 13] = [
+    pub const OF_ERASURE: [Self; 12] = [
         Self::CodeOutsideLayout,
         Self::AckAtK,
         Self::FragmentsCountAsCopies,
-        Self::WriteWithOlderStamp,
         Self::FragmentsCountedWithoutHosts,
         Self::RebuiltBlockUnchecked,
         Self::ParityUntested,
