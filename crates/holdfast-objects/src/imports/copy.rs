@@ -261,8 +261,8 @@ impl KeyCopy<'_> {
 
     /// The source may have turned on object lock after the import began.
     fn report_lost_lock(self, theirs: &SourceObject, outcome: &mut CopyOutcome) {
-        let SourceVersion { id, summary } = &theirs.version;
-        if theirs.lock.is_active(unix_ms()) && !can_lock(self.target.bucket, summary.version) {
+        let id = &theirs.version.id;
+        if theirs.lock.is_active(unix_ms()) && !can_lock(self.target.bucket) {
             outcome.problem = Some(format!("version {id} is copied, but cannot be locked here"));
         }
     }

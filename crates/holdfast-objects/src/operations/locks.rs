@@ -13,6 +13,7 @@ use holdfast_core::wire::request::{ReadFault, StateChange, WantedBodies, WriteEr
 use holdfast_node::clock::unix_ms;
 use holdfast_s3::configuration::notification::EventName;
 use holdfast_s3::encoding::time::iso_date;
+use holdfast_s3::error::ErrorCode::ServiceUnavailable;
 use holdfast_s3::error::S3Error;
 use holdfast_s3::model::versions::VersionName;
 
@@ -22,7 +23,7 @@ use crate::access::{Caller, WantedAction};
 use crate::attributes::{self, Attributes, StoredHeaders, s3_lock};
 use crate::audit_record::WITH_BYPASS;
 use crate::buckets::versioning::mode_name;
-use crate::error::BackendResult;
+use crate::error::{BackendResult, OperationError};
 use crate::records::side_records::CONTENDED;
 use crate::version_names::sibling_name;
 

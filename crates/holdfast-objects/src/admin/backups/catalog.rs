@@ -50,7 +50,6 @@ const LEFT_OUT: &[&str] = &[
     "backup/last",
     "lost-objects",
     "older-gateway-seen",
-    "trusted-time",
 ];
 
 /// These describe how one bucket is being filled or copied, which a restored bucket does not continue.

@@ -104,8 +104,23 @@ pub async fn confirm_absence(stores: &Stores, prefix: &HfUri, paths: &[String]) 
         let stores = stores.clone();
         async move {
             let head = S3Request::version(Method::Head, &object)?.header(CHECK_HEADER, CHECK_ABSENCE);
-            match stores.source().send(head).await {
-                Err(error) if error.kind == ErrorKind::NotFound => Ok(()),
+            let is_remote = stores.source().remote().is_some();
+            let mut answer = stores.source().send(head).await;
+            if is_remote && answer.as_ref().is_err_and(|error| error.kind == ErrorKind::NotFound) {
+                // A bare 404 may come from a proxy, and only the answer to a GET has an error code (rule M7).
+                answer = stores.source().send(S3Request::version(Method::Get, &object)?).await;
+            }
+            match answer {
+                Err(error) if error.kind == ErrorKind::NotFound && (!is_remote || error.has_code("NoSuchKey")) => {
+                    Ok(())
+                }
+                Err(error) if error.kind == ErrorKind::NotFound => Err(Failure::new(
+                    format!(
+                        "a 404 without NoSuchKey does not prove that {} is gone",
+                        stores.source().name_of(&object)
+                    ),
+                    "check that store and any proxy before it, and run the command again",
+                )),
                 Err(error) => Err(error.into()),
                 Ok(_) => Err(Failure::new(
                     format!(
