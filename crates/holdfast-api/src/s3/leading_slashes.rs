@@ -24,7 +24,8 @@ impl S3App {
     pub(super) async fn resolve_other_keys(&self, request: &S3Head, operation: &mut S3Operation) -> S3Result<()> {
         match operation {
             S3Operation::CopyObject(source, changes, ..) => {
-                if self.drop_slashes(&source.bucket, &mut source.key).await? {
+                let has_changed = self.drop_slashes(&source.bucket, &mut source.key).await?;
+                if has_changed {
                     // A client that moves `/a` to `a` would delete the only object if this copy succeeded.
                     source.compare_with_target(request, changes.replaces_headers);
                 }
