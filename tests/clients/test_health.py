@@ -97,8 +97,14 @@ if subprocess.run(["unshare", "-rm", "mount", "-t", "tmpfs", "tmpfs", WORK]).ret
 # A start succeeds while the last page of the journal has room, so the node is started until one fails.
 ON_FULL_DISK = """cp -a "$0" data && mount -t tmpfs -o size=128m tmpfs "$0" && cp -a data/. "$0" || exit
 head -c 128M /dev/zero >"$0/store/other" 2>/dev/null
-while "$@" >start.log 2>&1 || exit; [ -e "$0/store/other" ]; do
-  kill -9 "$(grep -o '"pid": *[0-9]*' "$6/node-$4/process.json" | tr -cd 0-9)"; sleep 0.3
+log="$6/node-$4/log"
+while :; do
+  lines=$(wc -l <"$log")
+  "$@" >start.log 2>&1 &
+  until tail -n "+$((lines + 1))" "$log" | grep -q 'restarts until it has room\\|status=503'; do sleep 0.1; done
+  sleep 0.5
+  if grep -q 'restarts until it has room' "$log"; then wait $!; exit; fi
+  kill -9 "$(grep -o '"pid": *[0-9]*' "$6/node-$4/process.json" | tr -cd 0-9)"; wait $!
 done"""
 start = [nodes.BINARY, "dev", "start-node", str(SMALL), "--data", nodes.DATA]
 starting = subprocess.Popen(["unshare", "-rm", "sh", "-c", ON_FULL_DISK, STORE.parent, *start], cwd=WORK)
