@@ -83,7 +83,7 @@ impl StoreRefusal {
     pub fn new(status: StatusCode, headers: HeaderMap, body: Bytes) -> Self {
         let document = xml::parse(&body, "Error").unwrap_or_default();
         let [code, message] = ["Code", "Message"].map(|name| document.child_text(name).unwrap_or_default().to_owned());
-        // Stores name their region in other refusals, too.
+        // Stores also send their region with unrelated errors, so its presence alone proves no wrong region.
         let is_about_region = status.is_redirection()
             || status == StatusCode::BAD_REQUEST
                 && (code.is_empty() || code.starts_with("Authorization") || code == "InvalidRegion");

@@ -18,7 +18,7 @@ const FIRST_CONTACT_MAX: Duration = Duration::from_secs(3);
 /// One timeout can outlast [`OUTAGE_MAX`]. These retries then wait longer for the answer.
 const RETRIES_MIN: u32 = 2;
 
-/// The pause of a job that never gives up, after so many earlier retries.
+/// The delay before the next attempt of a background job, which retries without a limit.
 #[must_use]
 pub fn backoff(retries: u32) -> Duration {
     // The pauses stop growing long before the sixteenth.

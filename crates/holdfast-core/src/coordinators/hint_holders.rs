@@ -123,7 +123,7 @@ impl HintHolders {
         }
     }
 
-    /// Known holders that have not told what they hold.
+    /// The known holders of hints that have not answered this read.
     pub(crate) fn unheard(&self) -> Vec<NodeId> {
         let silent = self.unheard.iter().chain(&self.asked).copied();
         silent.filter(|node| !self.guessed.contains(node)).collect()

@@ -87,7 +87,7 @@ pub(crate) const fn mode_name(mode: RetentionMode) -> &'static str {
 }
 
 impl VersioningChange {
-    /// Each part of the change, for the audit log.
+    /// Describes each changed setting, such as `versioning enabled`, for the audit log.
     pub fn in_words(self) -> Vec<String> {
         let versioning = |is_enabled| format!("versioning {}", if is_enabled { "enabled" } else { "suspended" });
         let retention = |DefaultRetention { mode, period }| match period {

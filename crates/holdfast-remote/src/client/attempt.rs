@@ -22,7 +22,7 @@ use crate::request::RemoteRequest;
 const DOCUMENT_BYTES_MAX: usize = 64 << 20;
 /// Real error documents are far shorter, also with the spaces that keep a slow completion alive.
 const ERROR_BYTES_MAX: usize = 64 << 10;
-/// A piece counts as progress when the connection takes it, so it must be short.
+/// Request bodies are sent in slices of this size. Progress shows only between slices, so they must be short.
 const PIECE_BYTES: usize = 256 << 10;
 
 type Pieces = BoxStream<'static, std::io::Result<Bytes>>;
