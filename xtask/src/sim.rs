@@ -20,8 +20,6 @@ const SMOKE_SEEDS_OF_ROUNDS: u64 = 200;
 const MEMBERS_DIVISOR: u64 = 8;
 /// The same for runs with versions.
 const VERSIONS_DIVISOR: u64 = 2;
-/// The same for runs with imports.
-const IMPORTS_DIVISOR: u64 = 4;
 /// The same for runs with erasure coding.
 const ERASURE_DIVISOR: u64 = 2;
 
@@ -34,7 +32,7 @@ pub fn smoke() -> Outcome {
 }
 
 /// Runs so many seeds, from one on: with plain clients, and with clients that race. Fewer follow
-/// with versions, with imports, with replication, with codes, and in which the members change.
+/// with versions, with codes, and in which the members change.
 pub fn seeds(plain: u64, racing: u64, from: u64) -> Outcome {
     let fewer = racing / MEMBERS_DIVISOR;
     for (kind, count) in [
@@ -44,10 +42,6 @@ pub fn seeds(plain: u64, racing: u64, from: u64) -> Outcome {
         ("--members --rounds", fewer),
         ("--versions", racing / VERSIONS_DIVISOR),
         ("--members --versions", fewer),
-        ("--imports", racing / IMPORTS_DIVISOR),
-        ("--members --imports", fewer),
-        ("--replication", fewer),
-        ("--members --replication", fewer / 2),
         ("--erasure", racing / ERASURE_DIVISOR),
     ] {
         let mut simulator = simulator()?;

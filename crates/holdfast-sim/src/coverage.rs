@@ -195,31 +195,6 @@ pub enum Situation {
     RemovalsForgotten,
     /// A row of the index of versions rotted.
     IndexRotted,
-    /// Acknowledged writes of an import, by their kind.
-    VersionsCopied,
-    /// A version was copied again, to put it in the source's order (rule M1).
-    CopiesMoved,
-    CopiesRemoved,
-    CopiesAmended,
-    /// A copy left a version out, because a client had changed it.
-    CopiesLeftOut,
-    /// A copy was sent after its import had ended.
-    CopiesOutlivedImport,
-    /// The source's listing lacked versions.
-    ListingsIncomplete,
-    ReadsBySource,
-    /// A read had to copy its key first (rule M6).
-    ReadsAfterCopy,
-    ImportsFinished,
-    /// Listings of a whole bucket that named no gap, and those that named one.
-    WholeListings,
-    GapsNamed,
-    /// The replication job has kept an entry, because its read may have lacked the write.
-    EntriesWaited,
-    /// A request reached a replica late or twice.
-    RequestsDelayed,
-    /// A replica has refused a state that was read before the one that it has.
-    RequestsOutdated,
     /// Chunks that were written as fragments, and those that were written as copies instead (rule E3).
     StripesWritten,
     WritesFellBack,
@@ -406,51 +381,6 @@ impl Situation {
         Self::SettingsRefused,
         Self::RemovalsForgotten,
         Self::IndexRotted,
-    ];
-
-    /// What runs with imports must meet.
-    pub const OF_IMPORTS: [Self; 25] = [
-        Self::Operations,
-        Self::Faults,
-        Self::PowerCuts,
-        Self::DisksFilled,
-        Self::GatewayHandedOn,
-        Self::WireRoundTrips,
-        Self::TombstonesForgotten,
-        Self::ChunksForgotten,
-        Self::ReadsAnswered,
-        Self::ConditionsUnmet,
-        Self::VersionsWritten,
-        Self::VersionsRemoved,
-        Self::VersionsAmended,
-        Self::LocksObeyed,
-        Self::SettingsRefused,
-        Self::VersionsCopied,
-        Self::CopiesMoved,
-        Self::CopiesRemoved,
-        Self::CopiesAmended,
-        Self::CopiesLeftOut,
-        Self::CopiesOutlivedImport,
-        Self::ListingsIncomplete,
-        Self::ReadsBySource,
-        Self::ReadsAfterCopy,
-        Self::ImportsFinished,
-    ];
-
-    /// What runs with replication must meet.
-    pub const OF_REPLICATION: [Self; 12] = [
-        Self::Operations,
-        Self::Faults,
-        Self::PowerCuts,
-        Self::WireRoundTrips,
-        Self::SloppyAcks,
-        Self::VersionsCopied,
-        Self::CopiesRemoved,
-        Self::WholeListings,
-        Self::GapsNamed,
-        Self::EntriesWaited,
-        Self::RequestsDelayed,
-        Self::RequestsOutdated,
     ];
 
     /// What runs with erasure coding must meet.

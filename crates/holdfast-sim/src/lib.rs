@@ -26,7 +26,6 @@ pub mod world;
 pub mod chord;
 mod clients;
 mod converged;
-pub mod imports;
 mod rounds;
 pub mod seed;
 pub mod traffic;

@@ -31,9 +31,7 @@ usage: cargo xtask sim --seeds N [--from S] [--jobs J] [--hashes]     run N seed
        cargo xtask sim --seed S [--trace] [--planted-fault NAME]      replay one seed; --trace prints every step
        cargo xtask sim --rounds --seeds N | --seed S                  the same with clients that race by conditional writes
        cargo xtask sim --versions --seeds N | --seed S                the same with buckets that have versions and locks
-       cargo xtask sim --imports --seeds N | --seed S                 the same with buckets that are being imported
-       cargo xtask sim --replication --seeds N | --seed S             the same with buckets that are replicated and backed up
-       cargo xtask sim --members [--rounds | --versions | --imports | --replication] --seeds N
+       cargo xtask sim --members [--rounds | --versions] --seeds N
                                                                       the same while operators change the members
        cargo xtask sim --erasure [--members] --seeds N | --seed S     up to eight members with codes that change; with
                                                                       --members, the members change in each seed
@@ -134,7 +132,7 @@ fn act(arguments: &Arguments) -> Result<bool, UsageError> {
     if arguments.flag("--traffic") {
         return print_traffic(arguments).map(|()| true);
     }
-    let mut clients = ["--rounds", "--versions", "--imports", "--replication"].into_iter();
+    let mut clients = ["--rounds", "--versions"].into_iter();
     if let Some(other) = clients.find(|other| arguments.flag(other) && arguments.flag("--erasure")) {
         return Err(UsageError::OtherClients(other));
     }
@@ -171,8 +169,6 @@ fn seeds(arguments: &Arguments, from: u64, count: u64) -> Result<bool, UsageErro
     let options = RunOptions {
         rounds: arguments.flag("--rounds"),
         versions: arguments.flag("--versions"),
-        imports: arguments.flag("--imports"),
-        replication: arguments.flag("--replication"),
         erasure: arguments.flag("--erasure"),
         members: arguments.flag("--members"),
         hosts: arguments.flag("--hosts"),
@@ -231,8 +227,6 @@ fn replay(arguments: &Arguments, seed: u64) -> Result<bool, UsageError> {
         detail,
         rounds: arguments.flag("--rounds") || usual.rounds,
         versions: arguments.flag("--versions") || usual.versions,
-        imports: arguments.flag("--imports") || usual.imports,
-        replication: arguments.flag("--replication") || usual.replication,
         erasure: arguments.flag("--erasure") || usual.erasure,
         members: arguments.flag("--members") || usual.members,
         hosts: arguments.flag("--hosts"),
@@ -256,8 +250,6 @@ fn all_faults() -> Vec<Planted> {
         &Planted::OF_ROUNDS,
         &Planted::OF_MEMBERS,
         &Planted::OF_VERSIONS,
-        &Planted::OF_IMPORTS,
-        &Planted::OF_REPLICATION,
         &Planted::OF_ERASURE,
     ]
     .concat()
@@ -341,8 +333,6 @@ fn medians(faults: &[Planted], from: u64, starts: u64, jobs: usize) -> bool {
 fn replay_command(seed: u64, options: RunOptions) -> String {
     let kind = match (options.versions, options.rounds) {
         _ if options.erasure => " --erasure",
-        _ if options.replication => " --replication",
-        _ if options.imports => " --imports",
         (true, _) => " --versions",
         (false, true) => " --rounds",
         (false, false) => "",

@@ -16,14 +16,13 @@ use holdfast_core::wire::request::PutOutcome;
 use crate::checkers::chosen::ChosenSiblings;
 use crate::checkers::layouts::{ChosenLayouts, n_of_any};
 use crate::checkers::{
-    Promise, Violation, contexts, dots, durable, forgotten, imports, lives, replaced, retries, uploads, versions,
+    Promise, Violation, contexts, dots, durable, forgotten, lives, replaced, retries, uploads, versions,
 };
 use crate::coverage::{Coverage, Situation};
 use crate::observation::{Cause, RowChange};
 use crate::trace::Trace;
 use crate::trace_text;
 use crate::truth::chunks::ChunksTruth;
-use crate::truth::imports::ImportsTruth;
 use crate::truth::versions::VersionsTruth;
 use crate::truth::{KeyIx, NodeIx, Truth, WriteIx, copies_of};
 
@@ -38,8 +37,6 @@ pub struct Monitor {
     pub chosen: Option<ChosenSiblings>,
     /// In a run with versions, this checks rows in place of `truth`.
     pub versions: Option<VersionsTruth>,
-    /// In a run with imports, this checks rows in place of `versions`.
-    pub imports: Option<ImportsTruth>,
     /// Row keys of object versions that at least one node has deleted from its disk.
     pub erased_versions: BTreeSet<Vec<u8>>,
     pub chunks: ChunksTruth,
@@ -63,7 +60,6 @@ impl Monitor {
             truth: Truth::new(nodes),
             chosen: None,
             versions: None,
-            imports: None,
             erased_versions: BTreeSet::new(),
             chunks: ChunksTruth::default(),
             layouts: ChosenLayouts::default(),
@@ -155,11 +151,7 @@ impl Monitor {
             if change.space == Space::Rows && change.after.is_none() {
                 self.erased_versions.insert(change.key.clone());
             }
-            let verdict = match &mut self.imports {
-                Some(truth) => imports::check_row(truth, &mut self.coverage, change),
-                None => versions::check_row(truth, &mut self.coverage, change),
-            };
-            if let Err((promise, what)) = verdict {
+            if let Err((promise, what)) = versions::check_row(truth, &mut self.coverage, change) {
                 self.violated(now_us, promise, format!("on n{}: {what}", node.0));
             }
             return;

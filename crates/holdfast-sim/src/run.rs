@@ -7,12 +7,10 @@ use crate::checkers::membership::DEAD_WITHIN_US;
 use crate::checkers::{Promise, Violation};
 use crate::clients::Clients;
 use crate::coverage::{Coverage, Situation};
-use crate::imports::ImportClients;
 use crate::monitor::Monitor;
 use crate::plan::{FaultKind, SeedPlan};
 use crate::seed::{RunOptions, SeedReport};
 use crate::trace::Trace;
-use crate::truth::imports::ImportsTruth;
 use crate::truth::versions::VersionsTruth;
 use crate::versions::VersionClients;
 use crate::workload::Workload;
@@ -58,7 +56,7 @@ const EVENTS_MAX: u64 = 20_000_000;
 #[must_use]
 pub fn run(seed: u64, options: RunOptions) -> SeedReport {
     let result = catch_unwind(AssertUnwindSafe(|| {
-        if options.rounds && !options.versions && !options.has_copies() {
+        if options.rounds && !options.versions {
             crate::rounds::run(seed, options)
         } else {
             Run::new(seed, options).into_report()
@@ -98,19 +96,13 @@ impl Run {
         let plan = options.plan(seed);
         let layout = plan.layout();
         let world = World::new(&plan, layout, options.planted);
-        let workload: Box<dyn Clients> = if options.has_copies() {
-            Box::new(ImportClients::new(&plan, options.planted, options.replication))
-        } else if options.versions {
+        let workload: Box<dyn Clients> = if options.versions {
             Box::new(VersionClients::new(&plan, options.planted))
         } else {
             Box::new(Workload::new(&plan))
         };
         let mut monitor = Monitor::new(plan.machines(), Trace::new(options.detail));
-        monitor.versions = (options.versions || options.has_copies()).then(VersionsTruth::default);
-        monitor.imports = options.has_copies().then(ImportsTruth::default);
-        if let Some(truth) = &mut monitor.imports {
-            truth.is_replication = options.replication;
-        }
+        monitor.versions = options.versions.then(VersionsTruth::default);
         monitor.trace.line(0, || format!("{plan:?}"));
         Self {
             seed,

@@ -15,11 +15,7 @@ pub struct RunOptions {
     pub rounds: bool,
     /// Run the clients of buckets with versions, whatever `rounds` says.
     pub versions: bool,
-    /// Import buckets from a source, whatever `rounds` and `versions` say.
-    pub imports: bool,
-    /// Replicate buckets and list them for a backup, whatever the three above say.
-    pub replication: bool,
-    /// Set and change codes, with clients that mostly write and read chunks. It excludes the four above.
+    /// Set and change codes, with clients that mostly write and read chunks. It excludes the two above.
     pub erasure: bool,
     /// Change the members during the run.
     pub members: bool,
@@ -37,17 +33,10 @@ impl RunOptions {
             planted: Some(fault),
             rounds: Planted::OF_ROUNDS.contains(&fault),
             versions: Planted::OF_VERSIONS.contains(&fault),
-            imports: Planted::OF_IMPORTS.contains(&fault),
-            replication: Planted::OF_REPLICATION.contains(&fault),
             erasure: Planted::OF_ERASURE.contains(&fault),
             members: Planted::OF_MEMBERS.contains(&fault),
             ..Self::default()
         }
-    }
-
-    /// Whether jobs write imported versions in the run.
-    pub(crate) const fn has_copies(self) -> bool {
-        self.imports || self.replication
     }
 
     pub(crate) fn plan(self, seed: u64) -> SeedPlan {
@@ -61,13 +50,9 @@ impl RunOptions {
             plan
         };
         let mut plan = if self.members { plan.with_changes() } else { plan };
-        if let Some(changes) = plan.changes.as_mut().filter(|_| self.versions || self.has_copies()) {
+        if let Some(changes) = plan.changes.as_mut().filter(|_| self.versions) {
             // Operators cannot lower a lock bucket below three copies (rule V8).
             changes.copies_min = changes.copies_min.map(|n| n.max(3));
-        }
-        if self.has_copies() {
-            // An operator, the source, two jobs and three clients.
-            plan.clients = 7;
         }
         plan
     }
@@ -78,10 +63,6 @@ impl RunOptions {
             &Situation::OF_ERASURE
         } else if self.members {
             &Situation::OF_MEMBERS
-        } else if self.replication {
-            &Situation::OF_REPLICATION
-        } else if self.imports {
-            &Situation::OF_IMPORTS
         } else if self.versions {
             &Situation::OF_VERSIONS
         } else if self.rounds {

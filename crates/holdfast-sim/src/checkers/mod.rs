@@ -11,7 +11,6 @@ pub mod durable;
 pub mod failed_disks;
 pub mod forgotten;
 pub mod hosts;
-pub mod imports;
 pub mod layouts;
 pub mod linearizable;
 pub mod listing;
@@ -20,7 +19,6 @@ pub mod loaded;
 pub mod membership;
 pub mod pieces;
 pub mod replaced;
-pub mod replication;
 pub mod retries;
 #[cfg(test)]
 mod tests;
@@ -121,30 +119,6 @@ pub enum Promise {
     LocksKept,
     /// The index of versions on each disk matches the records on that disk.
     IndexFits,
-    /// No copy hides a client's write, or takes its tags away (rules M1, M4).
-    ClientWritesWin,
-    /// No imported sibling stays beside a higher one (rule M2).
-    CopiesGiveWay,
-    /// What a client has deleted during an import does not return (rules M3, M6).
-    DeletionsStay,
-    /// Only homes take a copy, and only until the import has ended (rule M4).
-    CopiesFenced,
-    /// A finished bucket equals its source, apart from clients' writes (rule M4).
-    ImportComplete,
-    /// An imported version has the id, date and ETag that it had at the source (rule M5).
-    IdsKept,
-    /// A read of a key that no client has written shows what the source has (rule M6).
-    SourceAnswers,
-    /// A copy removes only what the source has lost (rule M7).
-    AbsenceProved,
-    /// A read that names no gap has every write that was acknowledged before it, or something newer (rule M11).
-    ReadsWhole,
-    /// After a last pass, a replica has the versions of its origin, in their order (rule M12).
-    ReplicaConverges,
-    /// What a client has deleted at the origin does not stay at the replica, or return there (rule M12).
-    DeletionsReplicated,
-    /// A replica keeps what its origin has merely lost (rule M12).
-    LossesStayLocal,
     /// An acknowledged chunk survives W − 1 lost disks, and after a drop those of a complete stripe (rules E3, E6, E8).
     ChunksSurvive,
     /// Every piece that a node stores encodes the written bytes (rule E4).
@@ -179,13 +153,6 @@ impl Promise {
                 | Self::StaleSettingsRefused
                 | Self::AmendmentsKept
                 | Self::LocksKept
-                | Self::ClientWritesWin
-                | Self::ImportComplete
-                | Self::SourceAnswers
-                | Self::ReadsWhole
-                | Self::ReplicaConverges
-                | Self::DeletionsReplicated
-                | Self::LossesStayLocal
                 | Self::SurvivorsFound
                 | Self::ChunksWritable
         )

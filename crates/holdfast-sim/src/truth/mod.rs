@@ -14,9 +14,7 @@
 
 pub mod chunks;
 mod durable;
-pub mod imports;
 mod index_set;
-pub mod replication;
 mod uploads;
 pub mod versions;
 

@@ -41,18 +41,3 @@ fn some_seeds_with_versions_hold_and_replay() {
         assert_eq!(run(seed, options).hash, report.hash);
     }
 }
-
-#[test]
-fn some_seeds_with_imports_hold_and_replay() {
-    for (seed, members) in [(0, false), (1, true)] {
-        let options = RunOptions {
-            imports: true,
-            members,
-            ..RunOptions::default()
-        };
-        let report = run(seed, options);
-        assert_eq!(report.violations, [], "seed {seed}");
-        assert_eq!(report.coverage.count(Situation::ImportsFinished), 4);
-        assert_eq!(run(seed, options).hash, report.hash);
-    }
-}

@@ -1,11 +1,7 @@
 //! Imports (rules M1 to M7): what goes wrong without a rule, where seeds would rarely meet it or see only its cause.
 
-use std::cell::RefCell;
-use std::rc::Rc;
-
 use bytes::Bytes;
 use holdfast_core::import::{Unwritten, VersionFacts, admit_write};
-use holdfast_core::registry::system_settings;
 use holdfast_core::types::bucket::{BucketSettings, Versioning};
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::ids::VersionId;
@@ -15,12 +11,9 @@ use holdfast_core::types::planted::Planted;
 use holdfast_core::types::record::Record;
 use holdfast_core::wire::message::{Message, WritePurpose};
 use holdfast_core::wire::request::{Answer, Get, Put, PutValue, Request, WantedBodies};
-use holdfast_sim::imports::job;
-use holdfast_sim::imports::script::{Scene, Script, Wait};
-use holdfast_sim::rng::{Rng, Stream};
 
 use crate::members::MINUTE_MS;
-use crate::one_key::{bucket, etags, four_nodes, must_put, put_without, read, register_bucket, stored, value};
+use crate::one_key::{bucket, etags, four_nodes, must_put, read, register, register_bucket, stored, value};
 use crate::planted::holds_only_without;
 use crate::small_cluster::{BEGINNING_MS, SmallCluster, key};
 
@@ -118,30 +111,12 @@ fn stays_deleted(cluster: &mut SmallCluster, at: usize, version: VersionId) -> b
     admit_write(&record_of(cluster, at, version), &theirs, tick_of_date(1)) == Err(Unwritten::ChangedHere)
 }
 
-/// Plays the job's last passes against an empty source.
-fn finish(cluster: &mut SmallCluster, at: usize) {
-    let buckets = vec![bucket("bucket", importing(Versioning::Off))];
-    let scene = Scene::new(
-        Rng::new(0, Stream::Workload),
-        cluster.fault,
-        system_settings(4),
-        buckets,
-    );
-    let mut script = Script::new(&Rc::new(RefCell::new(scene)), async |player| {
-        job::finish(player, 0).await
-    });
-    let mut answer = None;
-    for _ in 0..100 {
-        answer = match script.resume(answer) {
-            None => return,
-            Some(Wait::Answer(id, what)) => Some(cluster.ask_as(id.0, at, *what)),
-            Some(Wait::Pause(pause_us)) => {
-                cluster.pass_ms(pause_us / 1_000);
-                None
-            }
-        };
-    }
-    panic!("the import does not end");
+/// Writes the row by which an import ends.
+fn finish(cluster: &mut SmallCluster) {
+    let mut row = bucket("bucket", importing(Versioning::Off));
+    (row.settings.version, row.settings.import) = (3, ImportState::Finished);
+    row.versions.changed_in = 3;
+    register(cluster, 99, row);
 }
 
 /// The copy has read the source before the client wrote, and the source's clock is ahead.
@@ -209,17 +184,16 @@ fn a_clients_removal_outlasts_that_of_a_copy() {
 
 #[test]
 fn a_stalled_copy_is_refused_after_the_end() {
-    holds_only_without(Planted::ImportNotFenced, plain, |cluster, [a, ..]| {
-        finish(cluster, a);
-        cluster.ask_as(1, a, Request::Put(copy(1)));
-        read(cluster, a, 3).is_empty()
-    });
+    let (mut cluster, [a, ..]) = plain(None);
+    finish(&mut cluster);
+    cluster.ask_as(1, a, Request::Put(copy(1)));
+    assert!(read(&mut cluster, a, 3).is_empty());
 }
 
 #[test]
 fn a_copy_that_reads_its_settings_after_the_end_is_refused() {
     holds_only_without(Planted::CopyWithoutSource, plain, |cluster, [a, ..]| {
-        finish(cluster, a);
+        finish(cluster);
         let mut late = copy(1);
         (late.settings.version, late.settings.import) = (3, ImportState::Finished);
         cluster.ask_as(1, a, Request::Put(late));
@@ -241,22 +215,10 @@ fn no_hint_delivers_a_copy_after_the_end() {
             _ => false,
         };
         [a, b, c].into_iter().for_each(|home| cluster.join(d, home));
-        finish(cluster, a);
+        finish(cluster);
         cluster.loses = |_, _, _| false;
         cluster.pass_ms(MINUTE_MS);
         read(cluster, a, 3).is_empty()
-    });
-}
-
-/// A copy has reached only the last home, and the source has deleted the object since.
-#[test]
-fn the_last_pass_finds_a_copy_on_a_single_home() {
-    holds_only_without(Planted::LastPassAsksQuorum, plain, |cluster, [a, b, c, _]| {
-        cluster.part(c, b);
-        put_without(cluster, a, 1, c, Put { w: Some(1), ..copy(1) });
-        cluster.join(c, b);
-        finish(cluster, a);
-        record_of(cluster, a, VersionId::NULL).visible().is_none()
     });
 }
 

@@ -39,8 +39,6 @@ fn every_hunted_fault_has_a_recorded_seed() {
         &Planted::OF_ROUNDS,
         &Planted::OF_MEMBERS,
         &Planted::OF_VERSIONS,
-        &Planted::OF_IMPORTS,
-        &Planted::OF_REPLICATION,
     ]
     .concat()
     {

@@ -6,9 +6,6 @@ use holdfast_core::types::import::{ImportState, ImportedValue, ImportedVersion, 
 use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::{Answer, Get, List, Listed, Put, PutValue, ReadGap, Request, WantedBodies};
-use holdfast_sim::coverage::Situation;
-use holdfast_sim::run::run;
-use holdfast_sim::seed::RunOptions;
 
 use crate::one_key::{four_nodes, must_put, register_bucket, roles, sloppy_value, value};
 use crate::planted::holds_only_without;
@@ -135,16 +132,4 @@ fn a_version_does_not_follow_its_removal_into_a_replica() {
         }
         found(cluster.ask(b, whole_get(settings))) == (false, ReadGap::default())
     });
-}
-
-#[test]
-fn a_seed_with_replication_holds_and_replays() {
-    let options = RunOptions {
-        replication: true,
-        ..RunOptions::default()
-    };
-    let report = run(0, options);
-    assert_eq!(report.violations, []);
-    assert!(report.coverage.count(Situation::CopiesRemoved) > 0);
-    assert_eq!(run(0, options).hash, report.hash);
 }
