@@ -23,6 +23,7 @@ use holdfast_store::memory::StoreEvent;
 use crate::checkers::acked_kept::AckScope;
 use crate::checkers::{Promise, acked_kept, bodies, replaced};
 use crate::coverage::Situation;
+use crate::exemptions::Exemption;
 use crate::monitor::Monitor;
 use crate::trace_text;
 use crate::truth::{KeyIx, KeyTruth, WrittenObject};
@@ -106,12 +107,12 @@ pub(crate) fn agreed_record(world: &World, monitor: &mut Monitor, place: &Place,
         let record = record.unwrap_or_default();
         match &first {
             None => first = Some((member, record)),
-            // A read repair can bring a removal back to some homes while it is erased. A later pass takes it (rule V10).
-            Some((_, known)) if monitor.erased_versions.contains(&row_key) && differ_by_removal(known, &record) => {}
             Some((other, known)) if *known != record => {
                 let (ours, theirs) = (describe(&record), describe(known));
                 let what = format!("n{member} holds {ours} of {:?}, n{other} holds {theirs}", place.key);
-                violated(world, monitor, what);
+                let has_returned = monitor.erased_versions.contains(&row_key) && differ_by_removal(known, &record);
+                let excuse = has_returned.then_some(Exemption::RemovalReturnedWhileCollected);
+                monitor.report_unless(world.now_us, Promise::Converged, Some(what), excuse);
             }
             Some(_) => {}
         }

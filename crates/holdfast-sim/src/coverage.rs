@@ -1,6 +1,8 @@
 //! Counts situations that a run must meet for its result to mean anything. A checker of the second
 //! round proves nothing if there was none. A test, and long runs, require that no count stays zero.
 
+use crate::exemptions::ExemptionCounts;
+
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[repr(u8)]
 pub enum Situation {
@@ -425,12 +427,14 @@ impl Situation {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Coverage {
     counts: [u64; Situation::COUNT],
+    pub exemptions: ExemptionCounts,
 }
 
 impl Default for Coverage {
     fn default() -> Self {
         Self {
             counts: [0; Situation::COUNT],
+            exemptions: ExemptionCounts::default(),
         }
     }
 }
@@ -450,6 +454,7 @@ impl Coverage {
     }
 
     pub fn merge(&mut self, other: &Self) {
+        self.exemptions.merge(&other.exemptions);
         for (own, theirs) in self.counts.iter_mut().zip(&other.counts) {
             *own += theirs;
         }
@@ -461,7 +466,7 @@ impl Coverage {
         let lines = situations
             .iter()
             .map(|what| format!("  {:<22} {:>12}\n", format!("{what:?}"), self.count(*what)));
-        lines.collect()
+        lines.chain([self.exemptions.table()]).collect()
     }
 }
 

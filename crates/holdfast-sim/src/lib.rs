@@ -8,6 +8,7 @@
 
 // Layer: what a seed draws, and what a run records.
 pub mod coverage;
+pub mod exemptions;
 pub mod observation;
 pub mod plan;
 pub mod rng;

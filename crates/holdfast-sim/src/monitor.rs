@@ -19,6 +19,7 @@ use crate::checkers::{
     Promise, Violation, contexts, dots, durable, forgotten, lives, replaced, retries, uploads, versions,
 };
 use crate::coverage::{Coverage, Situation};
+use crate::exemptions::Exemption;
 use crate::observation::{Cause, RowChange};
 use crate::trace::Trace;
 use crate::trace_text;
@@ -87,6 +88,17 @@ impl Monitor {
     pub fn report(&mut self, now_us: u64, promise: Promise, found: Option<String>) {
         if let Some(what) = found {
             self.violated(now_us, promise, what);
+        }
+    }
+
+    /// Reports what a checker found, or counts the exemption that excuses it.
+    pub fn report_unless(&mut self, now_us: u64, promise: Promise, found: Option<String>, excuse: Option<Exemption>) {
+        match (found, excuse) {
+            (Some(what), Some(exemption)) => {
+                self.trace.line(now_us, || format!("EXEMPTION {exemption:?}: {what}"));
+                self.coverage.exemptions.note(exemption);
+            }
+            (found, _) => self.report(now_us, promise, found),
         }
     }
 
