@@ -44,6 +44,8 @@ pub struct Monitor {
     pub layouts: ChosenLayouts,
     pub coverage: Coverage,
     pub trace: Trace,
+    /// Whether real jobs write, whose rows the true history does not know. Their simulator judges them by its own oracles.
+    pub has_real_jobs: bool,
     pub violations: Vec<Violation>,
     /// Forwarded writes by sender, to tell a second attempt from the first.
     pub forwards: BTreeSet<(usize, RequestId)>,
@@ -66,6 +68,7 @@ impl Monitor {
             layouts: ChosenLayouts::default(),
             coverage: Coverage::default(),
             trace,
+            has_real_jobs: false,
             violations: Vec::new(),
             forwards: BTreeSet::new(),
             rotting: None,

@@ -363,7 +363,7 @@ impl SeedPlan {
     }
 
     /// The founding layout.
-    pub(crate) fn layout(&self) -> Arc<Layout> {
+    pub fn layout(&self) -> Arc<Layout> {
         let plain = if self.hosts.is_empty() {
             layout(self.members, self.partition_bits)
         } else {

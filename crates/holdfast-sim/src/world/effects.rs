@@ -61,7 +61,9 @@ impl World {
             if let Some(found) = self.begun_by_a_wrong_clock(monitor, member, cause, &change) {
                 monitor.violated(self.now_us, Promise::RightClockFirst, found);
             }
-            monitor.row_written(self.now_us, NodeIx(member), actor, cause, &change);
+            if !monitor.has_real_jobs {
+                monitor.row_written(self.now_us, NodeIx(member), actor, cause, &change);
+            }
         }
         self.check_chunk_operations(monitor, member, layout.stamp());
         let mut loads = Vec::new();

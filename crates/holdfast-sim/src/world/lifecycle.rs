@@ -117,7 +117,7 @@ impl World {
     }
 
     /// Kills a process. With `power`, its machine also loses what was not synced.
-    pub(super) fn kill(&mut self, monitor: &mut Monitor, member: usize, power: bool, restart_after_us: u64) {
+    pub fn kill(&mut self, monitor: &mut Monitor, member: usize, power: bool, restart_after_us: u64) {
         let of = &mut self.members[member];
         if !of.is_down() {
             let unsynced = of.disk.store.unsynced_count() as u64;
@@ -161,7 +161,7 @@ impl World {
     }
 
     /// Stops a process cleanly.
-    pub(super) fn stop(&mut self, monitor: &mut Monitor, member: usize, cause: EndCause, restart_after_us: u64) {
+    pub fn stop(&mut self, monitor: &mut Monitor, member: usize, cause: EndCause, restart_after_us: u64) {
         let of = &mut self.members[member];
         if !of.is_up() {
             return;

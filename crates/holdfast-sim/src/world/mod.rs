@@ -520,7 +520,7 @@ impl World {
     }
 
     /// Gives a node an input and carries out its effects.
-    fn feed(&mut self, monitor: &mut Monitor, member: usize, input: Input) {
+    pub fn feed(&mut self, monitor: &mut Monitor, member: usize, input: Input) {
         let Process::Up(node) = &self.members[member].process else {
             return;
         };
