@@ -136,7 +136,8 @@ impl RepairAllOp {
         let (mut partition, mut after) = self.counted;
         let partitions = step.layout().partition_count();
         let last = partition.0.saturating_add(PARTITIONS_AT_ONCE);
-        let load = Load::scan(move |loader| {
+        let args = (partition, after, last, partitions);
+        let load = Load::scan(args, |&(partition, after, last, partitions), loader| {
             let (mut after, mut counted) = (after, 0);
             for partition in (partition.0..last).take_while(|number| usize::from(*number) < partitions) {
                 while counted < COUNTED_AT_ONCE {

@@ -389,18 +389,17 @@ impl Operation<AntiEntropyLayer> for ScrubOp {
             Stage::Fingerprints(at) => space(at).map(|space| step.fingerprints().load_for_next_segments(space)),
             Stage::Rows(at, after) => space(at).and_then(|space| {
                 let segment = step.fingerprints().segment_after(space, after.as_deref())?;
-                let rows = match space {
+                Some(match space {
                     Space::Rows => load_for_bodies(&segment),
                     Space::Uploads => load_for_closed_uploads(&segment),
                     _ => load_whole(space, &segment),
-                };
-                // All scans compare as equal. The range makes the step load again if the segment has changed meanwhile.
-                Some(rows.and(Load::range(space, &segment.from, &segment.to, 0)))
+                })
             }),
-            &Stage::Chunks(partition, after) => self
-                .pieces
-                .is_empty()
-                .then(|| Load::scan(move |loader| drop(loader.chunks(partition, after, HEADERS_AT_ONCE)))),
+            &Stage::Chunks(partition, after) => self.pieces.is_empty().then(|| {
+                Load::scan((partition, after), |&(partition, after), loader| {
+                    drop(loader.chunks(partition, after, HEADERS_AT_ONCE))
+                })
+            }),
         };
         load.unwrap_or_default()
     }

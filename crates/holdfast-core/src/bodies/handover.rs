@@ -58,14 +58,12 @@ fn page_length(layout: &Layout, count_max: usize) -> usize {
 impl<'a> ChunkPage<'a> {
     /// What [`Self::read`] reads.
     pub(crate) fn load(step: &ReplicaStep<'_>, from: &[u8], count_max: usize) -> Load {
-        let (layout, from) = (step.config().layout.clone(), from.to_vec());
         let is_step_only = step.layouts().hands_over_step_only();
-        Load::scan(move |loader| {
-            let mut room = page_length(&layout, count_max);
-            for partition in walked_partitions(&layout, is_step_only, &from) {
-                room -= loader
-                    .chunks(partition, last_chunk_before(partition, &from), room)
-                    .len();
+        let args = (step.config().layout.clone(), is_step_only, from.to_vec(), count_max);
+        Load::scan(args, |(layout, is_step_only, from, count_max), loader| {
+            let mut room = page_length(layout, *count_max);
+            for partition in walked_partitions(layout, *is_step_only, from) {
+                room -= loader.chunks(partition, last_chunk_before(partition, from), room).len();
                 if room == 0 {
                     break;
                 }

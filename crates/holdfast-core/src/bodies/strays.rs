@@ -191,9 +191,9 @@ impl Operation<ReplicaLayer> for StraysOp {
         let Some(from) = self.from.clone().filter(|_| is_due) else {
             return Load::NONE;
         };
-        Load::scan(move |loader| {
+        Load::scan(from, |from, loader| {
             let mut names = Vec::new();
-            loader.scan(Space::Strays, &from, &END, &mut |key, _| {
+            loader.scan(Space::Strays, from, &END, &mut |key, _| {
                 names.push(parse_chunk_key(key));
                 if names.len() < PAGE_ROWS {
                     Visit::Next

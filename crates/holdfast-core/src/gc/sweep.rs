@@ -124,7 +124,7 @@ impl SweepOp {
     /// What [`Self::read_headers`] reads.
     fn load_for_headers(&self, step: &GcStep<'_>) -> Load {
         let (partitions, after) = (usize::from(self.partition)..step.layout().partition_count(), self.after);
-        Load::scan(move |loader| {
+        Load::scan((partitions, after), |&(ref partitions, after), loader| {
             let (mut left, mut after) = (HEADERS_AT_ONCE, after);
             for partition in partitions.clone().take(HEADERS_AT_ONCE) {
                 left -= loader.chunks(Partition(partition as u16), after.take(), left).len();

@@ -205,11 +205,7 @@ impl Turn<'_> {
         match self.step.io_mut().end_load(token, result.is_ok()) {
             Some(LoadWaiter::Operation(op)) => self.wake(op, OperationEvent::OwnLoaded(result)),
             Some(LoadWaiter::Suspended(op)) => self.resume(op, result.is_err()),
-            Some(LoadWaiter::Request(from, envelope)) if result.is_ok() => {
-                self.take_message(from, *envelope);
-                // All scans compare as equal, so work that is due would take an unused load for its own.
-                self.step.forget_loaded();
-            }
+            Some(LoadWaiter::Request(from, envelope)) if result.is_ok() => self.take_message(from, *envelope),
             // The member asks again, as after the loss of its message.
             Some(LoadWaiter::Request(..)) => self.step.disk_mut().note_refused(),
             Some(LoadWaiter::DueWork) | None => {}

@@ -56,17 +56,17 @@ impl Load {
                         }
                     }
                 }
-                PlannedRead::Scan(plan) => plan.0(loader),
+                PlannedRead::Scan(plan) => plan.0.run(loader),
             }
         }
     }
 
     /// The first rows of a range, and these rows of the keys that they belong to.
     pub(crate) fn keys_in(space: Space, from: &[u8], to: &[u8], rows_max: usize, rows: KeyRows) -> Self {
-        let (from, to) = (from.to_vec(), to.to_vec());
-        Self::scan(move |loader| {
+        let args = (space, from.to_vec(), to.to_vec(), rows_max, rows);
+        Self::scan(args, |&(space, ref from, ref to, rows_max, rows), loader| {
             let mut places = Vec::new();
-            load_range(loader, space, (&from, &to), rows_max, |key| {
+            load_range(loader, space, (from, to), rows_max, |key| {
                 places.extend(Place::parse(key).map(|(place, _)| place));
             });
             places.dedup();

@@ -222,16 +222,11 @@ pub(crate) trait Step<'a> {
     }
 
     /// Whether the rows of a load are in memory, so that a step may read them (rule Q5). A load serves one
-    /// step, because two scans that follow each other cannot be told apart.
+    /// step, because the same scan may reach further rows once that step has written.
     fn take_loaded(&mut self, load: &Load) -> bool {
-        load.is_empty()
-            || self.io_mut().loaded.take_if(|loaded| **loaded == *load).is_some()
-            || self.is_planted(Planted::RowsNotLoaded)
-    }
-
-    /// Forgets the completed load, so that later reads during this input load their rows again.
-    fn forget_loaded(&mut self) {
-        self.io_mut().loaded = None;
+        let takes_any_scan = self.is_planted(Planted::ScansLookAlike) && load.is_one_scan();
+        let is_same = |loaded: &mut Arc<Load>| **loaded == *load || takes_any_scan && loaded.is_one_scan();
+        load.is_empty() || self.io_mut().loaded.take_if(is_same).is_some() || self.is_planted(Planted::RowsNotLoaded)
     }
 
     /// Whether a load has waited so long that other homes should coordinate writes.

@@ -9,6 +9,8 @@
 pub enum Planted {
     /// Q5: a step reads its rows without loading them first.
     RowsNotLoaded,
+    /// Q5: a step takes the rows of any other scan for its own.
+    ScansLookAlike,
     /// Q6: one home and an empty stand-in answer a read, whatever that home has missed.
     OutdatedHomeBelieved,
     /// Q3: R homes answer a read alone, although they have just returned.

@@ -10,6 +10,7 @@
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use bytes::Bytes;
+use core::any::Any;
 use core::fmt;
 
 use crate::types::fingerprint::{Digest, KeyRange};
@@ -51,15 +52,33 @@ pub(crate) enum PlannedRead {
 
 /// Code that visits the rows which a step will visit. It stands beside the code of that step.
 #[derive(Clone)]
-pub(crate) struct ScanPlan(pub(crate) Arc<ScanFn>);
+pub(crate) struct ScanPlan(pub(crate) Arc<dyn Scan>);
 
-type ScanFn = dyn Fn(&mut dyn RowLoader) + Send + Sync;
+pub(crate) trait Scan: Any + Send + Sync {
+    fn run(&self, loader: &mut dyn RowLoader);
 
-/// Functions cannot be compared. A step that was loaded for asks for the same scans when it resumes,
-/// because its operation was suspended meanwhile.
+    fn is_same(&self, other: &dyn Any) -> bool;
+}
+
+/// Every closure has a type of its own, so two scans of one type run the same code.
+impl<Args, Visitor> Scan for (Args, Visitor)
+where
+    Args: Eq + Send + Sync + 'static,
+    Visitor: Fn(&Args, &mut dyn RowLoader) + Send + Sync + 'static,
+{
+    fn run(&self, loader: &mut dyn RowLoader) {
+        self.1(&self.0, loader);
+    }
+
+    fn is_same(&self, other: &dyn Any) -> bool {
+        other.downcast_ref::<Self>().is_some_and(|other| other.0 == self.0)
+    }
+}
+
+/// Two scans are equal if they run the same code with the same arguments.
 impl PartialEq for ScanPlan {
-    fn eq(&self, _: &Self) -> bool {
-        true
+    fn eq(&self, other: &Self) -> bool {
+        self.0.is_same(&*other.0)
     }
 }
 
@@ -167,9 +186,19 @@ impl Load {
         }
     }
 
-    /// The rows that a function visits.
-    pub(crate) fn scan(visit: impl Fn(&mut dyn RowLoader) + Send + Sync + 'static) -> Self {
-        PlannedRead::Scan(ScanPlan(Arc::new(visit))).into()
+    /// The rows that a function visits. The arguments identify the scan, so the function must capture nothing.
+    pub(crate) fn scan<Args, Visitor>(args: Args, visit: Visitor) -> Self
+    where
+        Args: Eq + Send + Sync + 'static,
+        Visitor: Fn(&Args, &mut dyn RowLoader) + Send + Sync + 'static,
+    {
+        const { assert!(size_of::<Visitor>() == 0, "pass captured values as arguments") };
+        PlannedRead::Scan(ScanPlan(Arc::new((args, visit)))).into()
+    }
+
+    /// Only a planted fault calls this.
+    pub(crate) fn is_one_scan(&self) -> bool {
+        matches!(self.reads[..], [PlannedRead::Scan(_)])
     }
 
     /// The rows of both loads.

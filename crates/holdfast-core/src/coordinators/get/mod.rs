@@ -525,8 +525,6 @@ impl Operation<CoordinatorLayer> for GetOp {
     }
 
     fn own_loaded(&mut self, step: &mut CoordinatorStep<'_>, result: Result<(), ReadError>) -> Progress {
-        // All scan loads compare equal, so a question to this node would mistake this load for its own.
-        step.forget_loaded();
         match (self.loading.take(), result) {
             (_, Err(error)) => self.note_own(step.me(), Err(error)),
             (Some(OwnRead::Copy), Ok(())) => self.read_own_copy(step),

@@ -473,8 +473,6 @@ impl Operation<CoordinatorLayer> for ListOp {
 
     fn own_loaded(&mut self, step: &mut CoordinatorStep<'_>, result: Result<(), ReadError>) -> Progress {
         let (me, walk) = (step.me(), self.walk());
-        // All scan loads compare equal, so a follow-up question to this node would mistake this load for its own.
-        step.forget_loaded();
         let fetches = self.asked.remove(&me).unwrap_or_default();
         match result {
             Err(_) if self.avoid.contains(&me) => return self.fail(step, ReadFault::Overloaded),

@@ -62,9 +62,9 @@ impl HandoverOp {
             return ChunkPage::load(step.replica(), from, PAGE_ROWS_MAX);
         };
         let is_hint = WALK[self.walk.at].0 == HandoverStage::Hints;
-        let (is_wanted, from) = (wanted_rows(step.buckets().homes(), step.me(), is_hint), from.to_vec());
-        Load::scan(move |loader| {
-            let keys = load_page(loader, space, &from, &is_wanted);
+        let args = (step.buckets().homes(), step.me(), is_hint, space, from.to_vec());
+        Load::scan(args, |&(ref homes, me, is_hint, space, ref from), loader| {
+            let keys = load_page(loader, space, from, wanted_rows(homes.clone(), me, is_hint));
             if space == Space::Hints {
                 for held in [Held::AsHome, Held::AsStandIn] {
                     Load::indexes_for_changes(held, keys.iter().filter_map(|key| place_of(key))).run(loader);

@@ -183,9 +183,19 @@ impl Buckets<'_> {
 }
 
 /// What tells the homes of a bucket's keys without the node.
+#[derive(Clone, Eq)]
 pub(crate) struct BucketHomes {
     pub(crate) layout: Arc<Layout>,
     registry: Arc<Registry>,
+}
+
+/// Keys and settings are left out, or a scan would be loaded again after every change of one.
+impl PartialEq for BucketHomes {
+    fn eq(&self, other: &Self) -> bool {
+        let has_same_buckets = || (self.registry.all_bucket_settings()).eq(other.registry.all_bucket_settings());
+        self.layout.stamp() == other.layout.stamp()
+            && (Arc::ptr_eq(&self.registry, &other.registry) || has_same_buckets())
+    }
 }
 
 impl BucketHomes {

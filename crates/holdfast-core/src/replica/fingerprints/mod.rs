@@ -164,9 +164,9 @@ impl Fingerprints<'_> {
         let Some(from) = self.state.segments(space).and_then(Segments::read_to).cloned() else {
             return Load::NONE;
         };
-        Load::scan(move |loader| {
-            let (to, mut bucket, mut rows, mut rows_of_segment) = (after_partition_of(&from), None, 0, 0);
-            loader.scan(space, &from, end_of_scan(&KeyRange::default()), &mut |key, _| {
+        Load::scan((space, from), |&(space, ref from), loader| {
+            let (to, mut bucket, mut rows, mut rows_of_segment) = (after_partition_of(from), None, 0, 0);
+            loader.scan(space, from, end_of_scan(&KeyRange::default()), &mut |key, _| {
                 let is_other_bucket = bucket
                     .replace(bucket_of_row(key))
                     .is_some_and(|last| last != bucket_of_row(key));

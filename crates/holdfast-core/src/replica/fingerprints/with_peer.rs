@@ -52,13 +52,19 @@ impl Fingerprints<'_> {
 
     /// What [`Self::shared_rows`] reads.
     pub(crate) fn load_for_shared_rows(&self, peer: NodeId, space: Space, range: &KeyRange, rows_max: usize) -> Load {
-        let (homes, both, range) = (self.buckets().homes(), [self.me(), peer], range.clone());
-        Load::scan(move |loader| {
+        let args = (
+            self.buckets().homes(),
+            [self.me(), peer],
+            space,
+            range.clone(),
+            rows_max,
+        );
+        Load::scan(args, |&(ref homes, both, space, ref range, rows_max), loader| {
             let mut rows = 0;
             loader.scan(
                 space,
                 &range.from,
-                end_of_scan(&range),
+                end_of_scan(range),
                 &mut |key, _| match bucket_of_row(key) {
                     _ if rows >= rows_max => Visit::Stop,
                     Some((partition, id)) if !homes.layout.are_both_old_homes(both, partition, homes.copies_of(id)) => {

@@ -61,10 +61,10 @@ const ROWS_AT_ONCE: usize = 1_000;
 
 /// What [`Hints::owed_keys`] reads.
 pub(crate) fn load_for_owed_keys(space: Space, home: NodeId, from: &[u8], count_max: usize) -> Load {
-    let from = from.to_vec();
-    Load::scan(move |loader| {
+    let args = (space, home, from.to_vec(), count_max);
+    Load::scan(args, |&(space, home, ref from, count_max), loader| {
         let (mut owed, mut rows) = (0, 0);
-        loader.scan(space, &from, &END, &mut |_, row| {
+        loader.scan(space, from, &END, &mut |_, row| {
             if owed == count_max || rows == ROWS_AT_ONCE {
                 return Visit::Stop;
             }

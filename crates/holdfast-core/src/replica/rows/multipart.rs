@@ -232,10 +232,9 @@ impl Rows<'_> {
 
 /// What [`Rows::file_closed_uploads`] reads.
 pub(crate) fn load_for_closed_uploads(range: &KeyRange) -> Load {
-    let range = range.clone();
-    Load::scan(move |loader| {
+    Load::scan(range.clone(), |range, loader| {
         let mut notes = Vec::new();
-        loader.scan(Space::Uploads, &range.from, end_of_scan(&range), &mut |key, row| {
+        loader.scan(Space::Uploads, &range.from, end_of_scan(range), &mut |key, row| {
             let closed = Place::parse(key).filter(|_| is_closed(row));
             notes.extend(closed.map(|(place, upload)| garbage_key(&place, CLOSED_UPLOAD, upload)));
             Visit::Next

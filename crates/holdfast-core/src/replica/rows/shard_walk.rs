@@ -154,15 +154,14 @@ impl Rows<'_> {
         let shards = cursors
             .iter()
             .map(|cursor| (self.held_as(cursor.partition, walk.bucket), cursor.clone()));
-        let (walk, shards): (_, Vec<_>) = (walk.clone(), shards.collect());
-        Load::scan(move |loader| {
-            for (held, cursor) in &shards {
+        Load::scan((walk.clone(), Vec::from_iter(shards)), |(walk, shards), loader| {
+            for (held, cursor) in shards {
                 if !cursor.questions.is_empty() {
-                    questions(*held, &walk, cursor).for_each(|read| read.load().run(loader));
+                    questions(*held, walk, cursor).for_each(|read| read.load().run(loader));
                 } else if walk.kind == WalkKind::Records {
-                    load_walk(loader, *held, &walk, cursor);
+                    load_walk(loader, *held, walk, cursor);
                 } else {
-                    versions::walk::load_walk(loader, *held, &walk, cursor);
+                    versions::walk::load_walk(loader, *held, walk, cursor);
                 }
             }
         })

@@ -62,10 +62,10 @@ pub(super) fn serve_layout(step: &mut ReplicaStep<'_>, from: NodeId, op: OpId, a
 pub(super) fn load_for_layout_request(step: &ReplicaStep<'_>, from: NodeId, ask: &LayoutRequest) -> Load {
     match ask {
         &LayoutRequest::Digests(space, ref cursor) => {
-            let (homes, me, first) = (step.buckets().homes(), step.me(), cursor.to.clone());
-            Load::scan(move |loader| {
+            let args = (step.buckets().homes(), from, step.me(), space, cursor.to.clone());
+            Load::scan(args, |&(ref homes, from, me, space, ref first), loader| {
                 let is_wanted = |partition, id| is_filled_by(&homes.layout, from, me, partition, homes.known_n(id));
-                load_page(loader, space, &first, is_wanted);
+                load_page(loader, space, first, is_wanted);
             })
         }
         LayoutRequest::Fetch(space, wanted) => {

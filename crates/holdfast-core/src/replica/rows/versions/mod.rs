@@ -287,8 +287,7 @@ pub(in crate::replica) fn load_index(mut loader: &mut dyn RowLoader, place: &Pla
 impl Load {
     /// See [`load_index`].
     pub(crate) fn index(place: &Place) -> Self {
-        let place = place.clone();
-        Self::scan(move |loader| load_index(loader, &place))
+        Self::scan(place.clone(), |place, loader| load_index(loader, place))
     }
 
     /// Prefetches the index for a write of the null version that must become current. The load for any other version
@@ -323,6 +322,8 @@ impl Load {
 
     /// What [`Rows::named_by_versions`] reads.
     pub(in crate::replica) fn part_names(place: Place, parts: Vec<PartId>) -> Self {
-        Self::scan(move |mut loader| drop(named_parts(&mut loader, &place, &parts)))
+        Self::scan((place, parts), |(place, parts), mut loader| {
+            drop(named_parts(&mut loader, place, parts))
+        })
     }
 }

@@ -153,7 +153,7 @@ fn is_indexed(source: &mut impl RowSource, place: &Place, record: &Record) -> Re
 
 /// What [`Rows::scrub_index`] reads for the records of a range.
 pub(crate) fn load_for_scrub(range: KeyRange) -> Load {
-    Load::scan(move |mut loader| {
+    Load::scan(range, |range, mut loader| {
         let mut versions = Vec::new();
         let _ = RowSource::scan(&mut loader, Space::Rows, &range.from, &range.to, &mut |key, row| {
             let place = Place::parse(key)

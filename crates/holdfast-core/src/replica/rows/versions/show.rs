@@ -20,7 +20,7 @@ use crate::wire::message::{RecordCopy, VersionsHeld};
 use crate::wire::request::WantedBodies;
 
 /// A read of a key's versions.
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq)]
 pub(crate) struct VersionsRead {
     pub(crate) held: Held,
     pub(crate) place: Place,
@@ -48,7 +48,7 @@ impl VersionsHeld {
 
 impl VersionsRead {
     pub(crate) fn load(self) -> Load {
-        Load::scan(move |mut loader| drop(self.read(&mut loader)))
+        Load::scan(self, |versions, mut loader| drop(versions.read(&mut loader)))
     }
 
     fn read(&self, source: &mut impl RowSource) -> Result<Option<VersionsHeld>, Unreadable> {
