@@ -4,6 +4,8 @@
 //! there are enough. So readers that see the same nodes up ask the same stand-ins. If there are too
 //! few, a stand-in takes several homes, so that no missing home is without a hint while any member
 //! can be reached. Where members are disks, those come first that add a host to the quorum (rule K6).
+//!
+//! A member whose disk hangs still gossips, so only its missing answer shows that a write needs another stand-in (rule Q2).
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -12,7 +14,7 @@ use crate::layout::Layout;
 use crate::replica::step::Step;
 use crate::types::ids::{NodeId, Partition};
 use crate::types::planted::Planted;
-use crate::types::quorum::{Tally, Vote};
+use crate::types::quorum::{QuorumState, Tally, Vote};
 use crate::wire::request::{ClientRequest, Request};
 
 /// Whether a node that is no home of the key may coordinate this request (rule Q1). It may if the
@@ -25,6 +27,8 @@ pub(crate) fn may_stand_in(request: &ClientRequest) -> bool {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct StandIns {
     owes: BTreeMap<NodeId, Vec<NodeId>>,
+    /// When each one was first asked, in monotonic microseconds.
+    asked_us: BTreeMap<NodeId, u64>,
     excluded: Vec<NodeId>,
 }
 
@@ -50,19 +54,93 @@ impl StandIns {
         tally: &mut Tally,
         homes: &[NodeId],
     ) -> Vec<NodeId> {
+        let avoid_slow = |node| step.is_unresponsive(node);
+        let do_hosts_count = step.layout().settings().members_are_disks && !step.is_planted(Planted::SlowHostAvoided);
+        if do_hosts_count && !homes.is_empty() {
+            // The member that is taken instead of a slow one may occupy the only host that is left for another home.
+            let mut trial = tally.clone();
+            self.clone()
+                .seat_avoiding(step, partition, &mut trial, homes, &avoid_slow);
+            if trial.verdict() == QuorumState::Unreachable {
+                return self.seat_avoiding(step, partition, tally, homes, &|_| false);
+            }
+        }
+        self.seat_avoiding(step, partition, tally, homes, &avoid_slow)
+    }
+
+    fn seat_avoiding<'a>(
+        &mut self,
+        step: &impl Step<'a>,
+        partition: Partition,
+        tally: &mut Tally,
+        homes: &[NodeId],
+        is_avoided: &dyn Fn(NodeId) -> bool,
+    ) -> Vec<NodeId> {
         let mut changed = Vec::new();
         for home in homes {
-            let ranking = HostRanking::new(step, tally, *home);
-            let Some(node) = self.choose(step, partition, tally, &ranking) else {
+            let Some(node) = self.choose(step, partition, tally, *home, is_avoided) else {
                 return changed;
             };
             seat_stand_in(step, tally, *home, node);
-            self.owes.entry(node).or_default().push(*home);
+            self.note_asked(step, *home, node);
             if !changed.contains(&node) {
                 changed.push(node);
             }
         }
         changed
+    }
+
+    fn note_asked<'a>(&mut self, step: &impl Step<'a>, home: NodeId, node: NodeId) {
+        self.asked_us.entry(node).or_insert(step.now().mono_us);
+        let owes = self.owes.entry(node).or_default();
+        if !owes.contains(&home) {
+            owes.push(home);
+        }
+    }
+
+    /// Replaces each stand-in that has not answered within `patience_ms` by a member that was not asked yet. Returns
+    /// the new stand-ins, which must be asked.
+    pub(crate) fn replace_overdue<'a>(
+        &mut self,
+        step: &impl Step<'a>,
+        partition: Partition,
+        tally: &mut Tally,
+        patience_ms: u64,
+    ) -> Vec<NodeId> {
+        let mut overdue = Vec::from_iter(tally.stand_ins(Vote::Asked));
+        overdue.retain(|(home, node)| {
+            let is_late = |asked_us: &u64| asked_us + patience_ms * 1_000 <= step.now().mono_us;
+            self.asked_us.get(node).is_some_and(is_late)
+                && !tally.requires(*node)
+                && tally.get(*home) != Some(Vote::Yes)
+                && !step.is_planted(Planted::HungStandInKept)
+        });
+        let mut replacements = Vec::new();
+        for (home, _) in overdue {
+            let was_asked = |node| self.owes.contains_key(&node);
+            if let Some(node) = self.choose(step, partition, tally, home, &was_asked)
+                && !was_asked(node)
+                && reseat(step, tally, home, node)
+            {
+                self.note_asked(step, home, node);
+                replacements.push(node);
+            }
+        }
+        replacements
+    }
+
+    /// Counts a node that has stored the write. A stand-in that was replaced as overdue gets its seat back, or else a
+    /// write among slow disks would always wait for the one that was asked last.
+    pub(crate) fn count_stored<'a>(&self, step: &impl Step<'a>, tally: &mut Tally, node: NodeId) {
+        for home in self.owes.get(&node).into_iter().flatten() {
+            let keeps_seat = tally
+                .stand_ins(Vote::Asked)
+                .any(|(of, seated)| of == *home && (seated == node || tally.requires(seated)));
+            if !keeps_seat && *home != node && tally.stand_ins(Vote::Yes).all(|(filled, _)| filled != *home) {
+                reseat(step, tally, *home, node);
+            }
+        }
+        tally.set(node, Vote::Yes);
     }
 
     /// Has a home stand in for itself: it stores the write, but may not count as a home (rule S2).
@@ -81,15 +159,17 @@ impl StandIns {
         self.owes.get(&node).cloned().unwrap_or_default()
     }
 
-    /// The member to take next: one whose host counts, then a responsive one, and of these the one that
+    /// The member to take next: one whose host counts, then one that is not avoided, and of these the one that
     /// stands in for the fewest homes.
     fn choose<'a>(
         &self,
         step: &impl Step<'a>,
         partition: Partition,
-        tally: &Tally,
-        ranking: &HostRanking<'_>,
+        tally: &mut Tally,
+        home: NodeId,
+        is_avoided: &dyn Fn(NodeId) -> bool,
     ) -> Option<NodeId> {
+        let ranking = HostRanking::new(step, tally, home);
         let homes: Vec<NodeId> = tally.homes().collect();
         let usable = |node: &NodeId| {
             let failed = matches!(tally.get(*node), Some(Vote::No | Vote::Down)) || self.excluded.contains(node);
@@ -99,7 +179,7 @@ impl StandIns {
         members.min_by_key(|node| {
             let owes = self.owes.get(node).map_or(0, Vec::len);
             let (clashes, choice) = ranking.of(*node);
-            (clashes, step.is_unresponsive(*node), choice, owes)
+            (clashes, is_avoided(*node), choice, owes)
         })
     }
 }
@@ -121,6 +201,17 @@ fn locate<'a>(step: &impl Step<'a>, tally: &mut Tally) {
 pub(crate) fn seat_stand_in<'a>(step: &impl Step<'a>, tally: &mut Tally, home: NodeId, node: NodeId) {
     tally.seat(home, node);
     locate(step, tally);
+}
+
+/// Gives a home another stand-in, unless the quorum would then be out of reach. Returns whether it did.
+fn reseat<'a>(step: &impl Step<'a>, tally: &mut Tally, home: NodeId, node: NodeId) -> bool {
+    let mut trial = tally.clone();
+    seat_stand_in(step, &mut trial, home, node);
+    let is_harmless = trial.possible() >= tally.possible().min(tally.needed());
+    if is_harmless {
+        *tally = trial;
+    }
+    is_harmless
 }
 
 /// Ranks the possible stand-ins of one home by their hosts (rule K6).

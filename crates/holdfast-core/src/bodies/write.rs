@@ -37,6 +37,10 @@ pub(super) const RESEND_MS: u64 = 5_000;
 /// How often to check for homes that have become unresponsive, in milliseconds.
 pub(super) const CHECK_MS: u64 = 500;
 
+/// A write waits for a silent node for at most this fraction of its deadline. Several stand-ins in a row may have disks
+/// that hang.
+const PATIENCE_DIVISOR: u64 = 6;
+
 /// A chunk being written to its homes.
 pub(crate) struct WriteChunkOp {
     id: OpId,
@@ -51,6 +55,8 @@ pub(crate) struct WriteChunkOp {
     begun_us: u64,
     /// When the nodes that have not answered are sent the chunk again.
     resend_us: u64,
+    /// How long a home or stand-in may take before another member is asked in its place.
+    patience_ms: u64,
     deadline_us: u64,
     answered: bool,
     refusal: Option<Refusal>,
@@ -88,6 +94,7 @@ impl WriteChunkOp {
             resend_us: step.now().after_ms(RESEND_MS),
             tally: write_quorum(step.buckets(), partition, &write.settings),
             deadline_us: step.now().after_ms(u64::from(deadline_ms)),
+            patience_ms: RESEND_MS.min(u64::from(deadline_ms) / PATIENCE_DIVISOR),
             answered: false,
             refusal: None,
         }
@@ -103,7 +110,7 @@ impl WriteChunkOp {
         let homes: Vec<NodeId> = self.tally.homes().filter(lacks).collect();
         for home in homes {
             if home == step.me() && step.disk().is_full() {
-                self.note(home, Err(Refusal::DiskFull));
+                self.note(step, home, Err(Refusal::DiskFull));
             } else if step.is_up(home) {
                 self.tally.set(home, Vote::Asked);
                 self.send_to(step, home);
@@ -171,9 +178,27 @@ impl WriteChunkOp {
 
     fn seat_stand_ins(&mut self, step: &mut ReplicaStep<'_>, homes: &[NodeId]) {
         let partition = self.header.partition;
-        for node in self.stand_ins.seat(step, partition, &mut self.tally, homes) {
+        let seated = self.stand_ins.seat(step, partition, &mut self.tally, homes);
+        self.send_to_stand_ins(step, seated);
+    }
+
+    /// Asks other members in place of the homes and stand-ins that look alive, but whose disks may hang.
+    fn replace_overdue(&mut self, step: &mut ReplicaStep<'_>) {
+        if self.answered || step.now().mono_us < self.begun_us + self.patience_ms * 1_000 {
+            return;
+        }
+        self.ask_stand_ins(step, Vote::Asked);
+        let partition = self.header.partition;
+        let seated = self
+            .stand_ins
+            .replace_overdue(step, partition, &mut self.tally, self.patience_ms);
+        self.send_to_stand_ins(step, seated);
+    }
+
+    fn send_to_stand_ins(&mut self, step: &mut ReplicaStep<'_>, stand_ins: Vec<NodeId>) {
+        for node in stand_ins {
             if node == step.me() && step.disk().is_full() {
-                self.note(node, Err(Refusal::DiskFull));
+                self.note(step, node, Err(Refusal::DiskFull));
             } else {
                 self.send_to(step, node);
             }
@@ -213,18 +238,19 @@ impl WriteChunkOp {
 
     /// A node whose disk is full or fails the write is treated like one that is down: a stand-in takes the chunk.
     fn take_answer(&mut self, step: &mut ReplicaStep<'_>, from: NodeId, result: Result<(), Refusal>) {
-        self.note(from, result);
+        self.note(step, from, result);
         if matches!(result, Err(Refusal::DiskFull | Refusal::Io)) {
             self.replace_failed(step);
         }
     }
 
-    fn note(&mut self, from: NodeId, result: Result<(), Refusal>) {
+    fn note(&mut self, step: &ReplicaStep<'_>, from: NodeId, result: Result<(), Refusal>) {
         match result {
-            Ok(()) => self.tally.set(from, Vote::Yes),
+            Ok(()) => self.stand_ins.count_stored(step, &mut self.tally, from),
             Err(refusal) => {
                 self.refusal = Some(refusal);
                 self.tally.set(from, Vote::No);
+                self.stand_ins.exclude(from);
             }
         }
     }
@@ -279,7 +305,7 @@ where
 
     fn own_synced(&mut self, step: &mut L::Step<'_>) -> Progress {
         let step = step.replica_mut();
-        self.note(step.me(), Ok(()));
+        self.note(step, step.me(), Ok(()));
         self.judge(step)
     }
 
@@ -294,13 +320,11 @@ where
         let asked = self.tally.asked();
         step.note_unanswered(&asked, self.begun_us);
         self.replace_unresponsive(step);
+        self.replace_overdue(step);
         if step.now().mono_us < self.resend_us {
             return self.next_wake(step);
         }
         self.resend_us = step.now().after_ms(RESEND_MS);
-        if !self.answered {
-            self.ask_stand_ins(step, Vote::Asked);
-        }
         let me = step.me();
         for home in asked.into_iter().filter(|home| *home != me) {
             self.send_to(step, home);

@@ -21,6 +21,10 @@ use crate::wire::operation::{Operation, Progress, RESEND_MS};
 /// How long a hint is retried, in milliseconds. Gossip declares a frozen stand-in down sooner, and another takes over.
 const RETRY_FOR_MS: u64 = 20_000;
 
+/// A stand-in for which no client waits is replaced after this long, in milliseconds. Replacing one that is merely slow
+/// would add to the load.
+pub(super) const HINT_PATIENCE_MS: u64 = 5_000;
+
 /// The homes for which one write has left hints.
 #[derive(Default)]
 pub(super) struct MissedHomes(Vec<NodeId>);
@@ -125,7 +129,7 @@ impl Operation<CoordinatorLayer> for LeaveHintsOp {
             Message::WriteReply {
                 result: Ok(written), ..
             } if usize::from(written.stands_for) >= self.stand_ins.owed_by(from).len() => {
-                self.tally.set(from, Vote::Yes);
+                self.stand_ins.count_stored(step, &mut self.tally, from);
             }
             Message::WriteReply { result: Err(_), .. } => {
                 self.tally.set(from, Vote::No);
@@ -137,6 +141,8 @@ impl Operation<CoordinatorLayer> for LeaveHintsOp {
     }
 
     fn timer(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
+        self.stand_ins
+            .replace_overdue(step, self.place.partition, &mut self.tally, HINT_PATIENCE_MS);
         for node in self.tally.asked() {
             self.send_to(step, node);
         }

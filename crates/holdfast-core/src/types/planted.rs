@@ -17,6 +17,10 @@ pub enum Planted {
     ReturnedHomesSuffice,
     /// H4: rounds, completions and puts beside a frozen home leave no hint.
     MissedWriteNotHinted,
+    /// Q2: a write waits for a stand-in whose disk hangs, although another member could take its place.
+    HungStandInKept,
+    /// K6: a write avoids a slow stand-in, although the quorum then lacks a host.
+    SlowHostAvoided,
     /// D2: every dot of an actor has the same life, whatever the disk has forgotten.
     LivesLeftOut,
     /// D4: a write without a context is not written again above what the homes showed.

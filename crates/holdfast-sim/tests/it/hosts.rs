@@ -48,7 +48,7 @@ fn cut_off(cluster: &mut SmallCluster, inside: &[usize]) {
     }
 }
 
-fn write_chunk(w: u8) -> Request {
+pub(crate) fn write_chunk(w: u8) -> Request {
     Request::WriteChunk(WriteChunk {
         settings: settings(w),
         owner: key("k"),
@@ -231,4 +231,22 @@ fn members_become_disks_only_when_the_release_of_each_is_known() {
             .iter()
             .all(|(node, _)| node.layout().settings().members_are_disks)
     );
+}
+
+/// The stand-in of one home avoided a slow disk, and took the only host that was left for another home. The write was
+/// refused for lack of hosts, although three could be reached.
+#[test]
+fn a_write_waits_for_a_slow_host_that_it_needs() {
+    let setting = |fault| (cluster_of("aabbccdd", fault), ());
+    holds_only_without(Planted::SlowHostAvoided, setting, |cluster, ()| {
+        let homes = cluster.layout.new_homes(place("k").partition, 3);
+        let [a, b, c] = [0, 1, 2].map(|rank| homes[rank].0 as usize - 1);
+        [b, c, beside(c)].into_iter().for_each(|disk| cluster.isolate(disk));
+        cluster.freeze(beside(b));
+        must_put(cluster, 1, a, sloppy_value("finds the disk slow", 2));
+        cluster.pass_ms(1_000);
+        cluster.thaw(beside(b));
+        let answer = cluster.ask_as(2, a, Request::Put(sloppy_value("needs it", 3)));
+        matches!(answer, Answer::Put(_))
+    });
 }

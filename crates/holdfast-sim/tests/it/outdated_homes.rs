@@ -19,7 +19,7 @@ use crate::writes::uploads::{complete, create};
 const ABSENT: &str = "not found";
 const UNAVAILABLE: &str = "unavailable";
 
-fn five_nodes(fault: Option<Planted>) -> (SmallCluster, [usize; 5]) {
+pub(crate) fn five_nodes(fault: Option<Planted>) -> (SmallCluster, [usize; 5]) {
     with_roles(SmallCluster::with_fault(5, fault))
 }
 

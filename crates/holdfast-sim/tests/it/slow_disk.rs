@@ -1,9 +1,13 @@
-//! One node's disk does not answer reads (rule Q5). Requests go to other homes, and what waited for the
+//! One node's disk does not answer (rules Q2, Q5). Requests go to other members, and what waited for the
 //! disk does no harm when it answers at last.
 
 use holdfast_core::types::place::Place;
+use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::request::{Answer, Get, List, Listed, Request, StateChange, WantedBodies, WriteError};
 
+use crate::hosts::write_chunk;
+use crate::outdated_homes::five_nodes;
+use crate::planted::holds_only_without;
 use crate::small_cluster::{PARTITION_BITS, SmallCluster, key, put, settings};
 
 fn get() -> Request {
@@ -102,4 +106,31 @@ fn a_put_that_timed_out_while_it_waited_for_its_rows_never_happens() {
         matches!(&answer, Answer::Got(got) if got.record.siblings().is_empty()),
         "{answer:?}"
     );
+}
+
+/// The stand-in still gossiped, so the write waited for it until its deadline, although another member was idle.
+#[test]
+fn a_stand_in_whose_disk_hangs_is_replaced() {
+    for write in [write_chunk(3), put(settings(3), key("k"))] {
+        holds_only_without(Planted::HungStandInKept, five_nodes, |cluster, [a, _, c, d, _]| {
+            cluster.isolate(c);
+            cluster.stall_disk(d);
+            matches!(cluster.ask(a, write.clone()), Answer::ChunkWritten | Answer::Put(_))
+        });
+    }
+}
+
+#[test]
+fn a_slow_stand_in_counts_if_it_answers_before_its_replacement() {
+    for write in [write_chunk(3), put(settings(3), key("k"))] {
+        let (mut cluster, [a, _, c, d, e]) = five_nodes(None);
+        cluster.isolate(c);
+        cluster.stall_disk(d);
+        cluster.hold(a, e);
+        cluster.begin(1, a, write);
+        cluster.pass_ms(4_000);
+        assert!(cluster.answers().is_empty() && !cluster.copy_held(a, e).is_empty());
+        cluster.resume_disk();
+        assert!(matches!(cluster.answers()[..], [Answer::ChunkWritten | Answer::Put(_)]));
+    }
 }

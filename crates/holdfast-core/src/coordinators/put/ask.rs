@@ -5,8 +5,8 @@ use alloc::vec::Vec;
 
 use crate::coordinators::CoordinatorStep;
 use crate::coordinators::leave_hints::LeaveHintsOp;
-use crate::coordinators::put::PutOp;
 use crate::coordinators::put::begin::seat_nodes;
+use crate::coordinators::put::{Pass, PutOp};
 use crate::replica::hints::Role;
 use crate::replica::parts::Parts;
 use crate::replica::serve::write::must_be_shown;
@@ -92,9 +92,23 @@ impl PutOp {
     }
 
     pub(super) fn seat_stand_ins(&mut self, step: &mut CoordinatorStep<'_>, homes: &[NodeId]) {
-        let (me, partition) = (step.me(), self.place.partition);
-        for node in self.pass.stand_ins.seat(step, partition, &mut self.pass.tally, homes) {
-            if node != me {
+        let seated = self
+            .pass
+            .stand_ins
+            .seat(step, self.place.partition, &mut self.pass.tally, homes);
+        self.send_to_stand_ins(step, seated);
+    }
+
+    /// Asks other members in place of stand-ins that look alive, but whose disks may hang (rule Q2).
+    pub(super) fn replace_overdue(&mut self, step: &mut CoordinatorStep<'_>, patience_ms: u64) {
+        let Pass { stand_ins, tally, .. } = &mut self.pass;
+        let seated = stand_ins.replace_overdue(step, self.place.partition, tally, patience_ms);
+        self.send_to_stand_ins(step, seated);
+    }
+
+    fn send_to_stand_ins(&mut self, step: &mut CoordinatorStep<'_>, stand_ins: Vec<NodeId>) {
+        for node in stand_ins {
+            if node != step.me() {
                 self.send_to(step, node);
             } else if !step.is_planted(Planted::HintNamesFirstHomeOnly) {
                 self.owe_more(step);

@@ -18,7 +18,7 @@ pub(crate) mod version;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-use crate::coordinators::leave_hints::MissedHomes;
+use crate::coordinators::leave_hints::{HINT_PATIENCE_MS, MissedHomes};
 use crate::coordinators::put::ask::is_sloppy;
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
 use crate::origin::Origin;
@@ -356,12 +356,12 @@ impl PutOp {
         Progress::Until(step.now().after_ms(RESEND_MS).min(self.request.deadline_us))
     }
 
-    fn note(&mut self, from: NodeId, result: Result<WriteReceipt, Refusal>) {
+    fn note(&mut self, step: &CoordinatorStep<'_>, from: NodeId, result: Result<WriteReceipt, Refusal>) {
         match result {
             Ok(written) => {
                 // The reply may be to a message from before this node stood in for more homes.
                 if usize::from(written.stands_for) >= self.pass.stand_ins.owed_by(from).len() {
-                    self.pass.tally.set(from, Vote::Yes);
+                    self.pass.stand_ins.count_stored(step, &mut self.pass.tally, from);
                 }
                 // A home with a later round's sibling shows it, unless that has replaced this write.
                 if written.beyond.is_none()
@@ -441,7 +441,7 @@ impl Operation<CoordinatorLayer> for PutOp {
                     _ => {}
                 }
             }
-            self.note(from, result);
+            self.note(step, from, result);
             if is_like_away {
                 // A home without room, or with a damaged copy, is treated like one that is down: a
                 // stand-in takes the write.
@@ -482,7 +482,11 @@ impl Operation<CoordinatorLayer> for PutOp {
         if !self.is_answered() && self.pass.tally.verdict() == QuorumState::Pending {
             // A slow home is not down, but the client does not wait for it (rule Q2).
             self.ask_stand_ins(step, Vote::Asked);
+            self.replace_overdue(step, RESEND_MS);
             self.ask_abstaining(step);
+        }
+        if self.missed.is_some() {
+            self.replace_overdue(step, HINT_PATIENCE_MS);
         }
         self.leave_hints(step);
         self.ask_all(step);

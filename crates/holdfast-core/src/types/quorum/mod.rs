@@ -133,6 +133,10 @@ impl Tally {
         self
     }
 
+    pub(crate) fn requires(&self, node: NodeId) -> bool {
+        self.required == Some(node)
+    }
+
     /// Plants the fault that a home and its stand-in count twice.
     #[must_use]
     pub(crate) const fn counting_twice(mut self, planted: bool) -> Self {
