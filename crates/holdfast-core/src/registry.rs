@@ -7,11 +7,15 @@ use alloc::collections::BTreeMap;
 use alloc::format;
 use alloc::string::String;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 
 use crate::layout::{Layout, N_ALL, QuorumsInUse};
-use crate::types::bucket::{AccessKey, Bucket, BucketAccess, BucketSettings, BucketState, KeyState, Versioning};
+use crate::types::bucket::{
+    AccessKey, Bucket, BucketAccess, BucketSettings, BucketState, Copies, KeyState, Versioning,
+};
 use crate::types::ids::{BucketId, SYSTEM_BUCKET};
 use crate::types::import::ImportState;
+use crate::types::quorum::majority;
 use crate::types::shared_map::SharedMap;
 
 /// All buckets and access keys that this node knows, deleted ones included.
@@ -19,9 +23,15 @@ use crate::types::shared_map::SharedMap;
 pub struct Registry {
     buckets: SharedMap<String, Arc<Bucket>>,
     names: SharedMap<BucketId, String>,
+    /// By name. Most names have none.
+    past_copies: SharedMap<String, PastCopies>,
     keys: SharedMap<String, AccessKey>,
     settings: SharedMap<String, StoredSetting>,
 }
+
+/// The ids of the earlier buckets of one name whose N was not the default, each with its N, oldest first. Their orphans
+/// and tombstones are still on that many homes.
+pub type PastCopies = Vec<(BucketId, u8)>;
 
 /// The longest value of a setting. With its name, it fits an inline body.
 pub const SETTING_BYTES_MAX: usize = 30 * 1024;
@@ -169,6 +179,12 @@ pub fn bucket_id(name: &str, deletions: u32) -> BucketId {
     BucketId(id.max(1))
 }
 
+/// The ids of the deleted buckets that had this bucket's name, latest first.
+fn past_ids(bucket: &Bucket) -> impl Iterator<Item = BucketId> {
+    let past = bucket.deletions.saturating_sub(PAST_OF_NAME_MAX)..bucket.deletions;
+    past.rev().map(|deletions| bucket_id(&bucket.name, deletions))
+}
+
 impl Registry {
     #[must_use]
     pub fn bucket(&self, name: &str) -> Option<&Arc<Bucket>> {
@@ -187,12 +203,10 @@ impl Registry {
     /// bucket. Each comes with the present row of its name, which has the same number of shards.
     #[must_use]
     pub fn past_buckets(&self) -> BTreeMap<BucketId, Arc<Bucket>> {
-        let of_name = |bucket: &Arc<Bucket>| {
-            let (bucket, deletions) = (bucket.clone(), bucket.deletions);
-            let past = deletions.saturating_sub(PAST_OF_NAME_MAX)..deletions;
-            past.map(move |deletions| (bucket_id(&bucket.name, deletions), bucket.clone()))
-        };
-        let mut past: BTreeMap<_, _> = self.buckets.values().flat_map(of_name).collect();
+        let mut past = BTreeMap::new();
+        for bucket in self.buckets.values() {
+            past.extend(past_ids(bucket).map(|id| (id, bucket.clone())));
+        }
         past.retain(|id, _| !self.names.contains_key(id));
         past
     }
@@ -200,7 +214,54 @@ impl Registry {
     /// Whether this is the id of such a bucket.
     #[must_use]
     pub fn is_past(&self, id: BucketId) -> bool {
-        !self.names.contains_key(&id) && self.past_buckets().contains_key(&id)
+        !self.names.contains_key(&id) && self.settings_of(id).is_some()
+    }
+
+    /// The settings of a bucket, which may be deleted. If its name was used again, only its shards and its N are known,
+    /// and its quorums are a majority of its homes.
+    #[must_use]
+    pub fn settings_of(&self, id: BucketId) -> Option<BucketSettings> {
+        if let Some(bucket) = self.bucket_by_id(id) {
+            return Some(bucket.settings);
+        }
+        let present = (self.buckets.values()).find(|bucket| past_ids(bucket).any(|past| past == id))?;
+        let n = self.n_of(id);
+        let quorum = majority(n.into()) as u8;
+        Some(BucketSettings {
+            id,
+            version: 1,
+            shards: present.settings.shards,
+            n,
+            r: quorum,
+            w: quorum,
+            sloppy: false,
+            strict: false,
+            versioning: Versioning::Off,
+            import: ImportState::Never,
+        })
+    }
+
+    /// The N of a bucket, which may be deleted. An unknown bucket has the default.
+    #[must_use]
+    pub fn n_of(&self, id: BucketId) -> u8 {
+        if id == SYSTEM_BUCKET {
+            return N_ALL;
+        }
+        let past = || self.past_copies().find(|past| past.bucket == Some(id));
+        let present = self.bucket_by_id(id).map(|bucket| bucket.settings.copies());
+        present.or_else(past).map_or(N_DEFAULT, |copies| copies.n)
+    }
+
+    pub(crate) fn past_copies(&self) -> impl Iterator<Item = Copies> {
+        self.past_copies.values().flatten().map(|(id, n)| Copies::of(*id, *n))
+    }
+
+    pub(crate) fn set_past_copies(&mut self, name: &str, past: PastCopies) {
+        if past.is_empty() {
+            self.past_copies.remove(name);
+        } else {
+            self.past_copies.insert(name.into(), past);
+        }
     }
 
     /// The N and W of all buckets, and of the registry itself. In a joint layout they are the old ones.

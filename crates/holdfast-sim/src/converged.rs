@@ -16,7 +16,7 @@ use holdfast_core::types::place::Place;
 use holdfast_core::types::record::{Record, Sibling};
 use holdfast_core::types::storage::{ChunkToken, Space, Storage};
 use holdfast_core::wire::format::record::decode_row;
-use holdfast_core::wire::format::rows::{decode_counts, decode_entry, decode_part, decode_upload};
+use holdfast_core::wire::format::rows::{decode_counts, decode_entry_row, decode_part, decode_upload};
 use holdfast_core::wire::request::ObjectCount;
 use holdfast_store::memory::StoreEvent;
 
@@ -399,9 +399,9 @@ fn check_registry(world: &World, monitor: &mut Monitor, member: usize) {
         if place.bucket == SYSTEM_BUCKET
             && let Some(sibling) = record.visible()
             && let Ok(Some(body)) = store.get(Space::Bodies, &place.body_key(sibling.dot))
-            && let Ok(entry) = decode_entry(body)
+            && let Ok(row) = decode_entry_row(body)
         {
-            expected.apply(entry);
+            row.apply_to(&mut expected);
         }
     }
     let known = node.registry();

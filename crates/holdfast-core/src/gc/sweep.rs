@@ -50,8 +50,7 @@ const RESENDS_MAX: u32 = 5;
 fn abort_expired(step: &mut GcStep<'_>, from: &[u8]) -> Option<Vec<u8>> {
     let (expired, next) = step.rows().expired_uploads(from, UPLOADS_AT_ONCE);
     for (place, upload) in expired {
-        let known = step.buckets().registry().bucket_by_id(place.bucket);
-        if let Some(settings) = known.map(|bucket| bucket.settings) {
+        if let Some(settings) = step.buckets().registry().settings_of(place.bucket) {
             step.expired_uploads.push((settings, place, upload));
         }
     }

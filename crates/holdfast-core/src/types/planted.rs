@@ -21,6 +21,10 @@ pub enum Planted {
     HungStandInKept,
     /// K6: a write avoids a slow stand-in, although the quorum then lacks a host.
     SlowHostAvoided,
+    /// B1: a deleted bucket has the default number of copies once its name is used again.
+    PastCopiesForgotten,
+    /// G3: no home notes the tombstones of a deleted bucket whose name is used again.
+    PastTombstonesKept,
     /// D2: every dot of an actor has the same life, whatever the disk has forgotten.
     LivesLeftOut,
     /// D4: a write without a context is not written again above what the homes showed.

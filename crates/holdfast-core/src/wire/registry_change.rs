@@ -15,6 +15,7 @@ use crate::types::condition::WriteCondition;
 use crate::types::content::StoredBody;
 use crate::types::ids::{NodeId, ObjectKey, SYSTEM_BUCKET, Tick};
 use crate::types::planted::Planted;
+use crate::wire::format::past_copies::inherited_extensions;
 use crate::wire::format::record::bytes_digest;
 use crate::wire::format::rows::{EntryRow, decode_entry_row, encode_entry_with};
 use crate::wire::request::{
@@ -76,10 +77,15 @@ impl RegistryRow {
     /// up if it takes something away from clients (rule B4), which a new bucket or key does not.
     #[must_use]
     pub fn replace(&self, system: BucketSettings, entry: &RegistryEntry) -> Put {
-        // A bucket that is created again is a new one. The extensions of the old one do not apply.
-        let is_deleted = |row: &&EntryRow| matches!(&row.entry, RegistryEntry::Bucket(bucket) if bucket.state == BucketState::Deleted);
-        let continued = self.row.as_ref().filter(|row| !is_deleted(row));
-        let body = encode_entry_with(entry, continued.map_or(&[], |row| &row.extensions));
+        let (extensions, is_continued) = match &self.row {
+            Some(EntryRow {
+                entry: RegistryEntry::Bucket(old),
+                extensions,
+            }) if old.state == BucketState::Deleted => (inherited_extensions(&old.settings, extensions), false),
+            Some(row) => (row.extensions.to_vec(), true),
+            None => (Vec::new(), false),
+        };
+        let body = encode_entry_with(entry, &extensions);
         Put {
             settings: system,
             key: ObjectKey {
@@ -93,7 +99,7 @@ impl RegistryRow {
                 body: StoredBody::Inline(body.into()),
             },
             w: None,
-            wait_all: continued.is_some() || matches!(entry, RegistryEntry::Setting(_)),
+            wait_all: is_continued || matches!(entry, RegistryEntry::Setting(_)),
             condition: Some(Box::new(
                 self.etag
                     .clone()

@@ -8,7 +8,6 @@
 use std::sync::Arc;
 
 use holdfast_core::evidence::Confirmed;
-use holdfast_core::registry::N_DEFAULT;
 use holdfast_core::types::bucket::{
     Bucket, BucketAccess, BucketSettings, BucketState, BucketVersions, Conflict, Versioning,
 };
@@ -39,14 +38,14 @@ pub fn deleted_bucket(backend: &Backend, id: BucketId) -> Option<Bucket> {
     let mut bucket = match registry.bucket_by_id(id) {
         Some(bucket) if bucket.state == BucketState::Deleted => Bucket::clone(bucket),
         None if let Some(present) = registry.past_buckets().get(&id) => {
-            // The bucket's settings are lost, so we assume the strongest protection that it could have had.
+            // The bucket's versioning is forgotten, so we assume the strongest protection that it could have had.
             let node = backend.server.node().and_then(|node| node.running());
             let versioning = if node.is_some_and(|node| node.has_used_versions()) {
                 Versioning::Locked
             } else {
                 Versioning::Off
             };
-            past_bucket(id, present, versioning)
+            past_bucket(registry.settings_of(id)?, present, versioning)
         }
         _ => return None,
     };
@@ -54,21 +53,14 @@ pub fn deleted_bucket(backend: &Backend, id: BucketId) -> Option<Bucket> {
     Some(bucket)
 }
 
-/// A deleted bucket whose row was replaced by a new bucket of the same name. Homes assume the defaults for it.
-fn past_bucket(id: BucketId, present: &Bucket, versioning: Versioning) -> Bucket {
+/// A deleted bucket whose row was replaced by a new bucket of the same name.
+fn past_bucket(known: BucketSettings, present: &Bucket, versioning: Versioning) -> Bucket {
     Bucket {
         name: present.name.clone(),
         settings: BucketSettings {
-            id,
-            version: 1,
-            shards: present.settings.shards,
-            n: N_DEFAULT,
-            r: N_DEFAULT,
-            w: N_DEFAULT,
-            sloppy: false,
-            strict: false,
+            w: known.n,
             versioning,
-            import: Default::default(),
+            ..known
         },
         owner: String::new(),
         created_ms: 0,

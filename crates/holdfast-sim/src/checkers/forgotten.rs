@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use holdfast_core::types::content::BodyForm;
-use holdfast_core::types::ids::{ActorId, BucketId, ChunkId, Life, PartId, Partition, SYSTEM_BUCKET, Tick};
+use holdfast_core::types::ids::{ActorId, ChunkId, Life, PartId, Partition, SYSTEM_BUCKET, Tick};
 use holdfast_core::types::place::Place;
 use holdfast_core::types::record::{Record, Sibling};
 use holdfast_core::types::storage::{Space, Storage, StoredChunk};
@@ -82,7 +82,7 @@ pub fn check_copy(truth: &Truth, key: KeyIx, before: Option<&Record>, after: &Re
 /// Finds a tombstone that should have been removed. The registry keeps its tombstones, and every
 /// home keeps those with ticks in the future, which come from a wrong clock.
 #[must_use]
-pub fn check_no_tombstone(disks: &[&MemoryStore], now_ms: u64, is_past: impl Fn(BucketId) -> bool) -> Option<String> {
+pub fn check_no_tombstone(disks: &[&MemoryStore], now_ms: u64) -> Option<String> {
     for (member, disk) in disks.iter().enumerate() {
         for (key, row) in disk.rows(Space::Rows) {
             if let (Some((place, _)), Ok((_, record))) = (Place::parse(key), decode_row(row))
@@ -90,7 +90,6 @@ pub fn check_no_tombstone(disks: &[&MemoryStore], now_ms: u64, is_past: impl Fn(
                 && record.is_tombstone()
                 && record.tick_max().millis() < now_ms
                 && !has_register(disks, key)
-                && !is_past(place.bucket)
             {
                 return Some(format!(
                     "n{member} still has the tombstone of {:?}, version {}",
@@ -141,12 +140,11 @@ pub fn check_no_old_lives(disks: &[&MemoryStore], kept: usize) -> Option<String>
 
 /// Finds the row of a closed upload, or of a part without an upload, that should have been removed.
 #[must_use]
-pub fn check_no_closed_upload(disks: &[&MemoryStore], is_past: impl Fn(BucketId) -> bool) -> Option<String> {
+pub fn check_no_closed_upload(disks: &[&MemoryStore]) -> Option<String> {
     for (member, disk) in disks.iter().enumerate() {
         for (key, row) in disk.rows(Space::Uploads) {
             if let (Some((place, _)), Ok(row)) = (Place::parse(key), decode_upload(row))
                 && row.info.state != UploadState::Open
-                && !is_past(place.bucket)
             {
                 return Some(format!(
                     "n{member} still has the row of a closed upload of {:?}",

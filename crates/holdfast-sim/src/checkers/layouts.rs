@@ -118,16 +118,9 @@ fn n_of(node: &Node, bucket: BucketId) -> Option<Copies> {
         .map(|bucket| bucket.settings.copies())
 }
 
-/// The N of a bucket, which may have been deleted. If a new bucket has taken its name, the registry no longer has
-/// its settings, and its remaining rows are placed with the default N.
+/// The N of a bucket, which may have been deleted.
 pub(crate) fn n_of_any(registry: &Registry, bucket: BucketId) -> Option<Copies> {
-    let known = registry.bucket_by_id(bucket).map(|bucket| bucket.settings.copies());
-    known.or_else(|| {
-        registry
-            .past_buckets()
-            .get(&bucket)
-            .map(|_| Copies::of(bucket, N_DEFAULT))
-    })
+    registry.settings_of(bucket).map(|settings| settings.copies())
 }
 
 /// Finds what a node holds without being its home. A stand-in keeps its chunks until they are garbage.

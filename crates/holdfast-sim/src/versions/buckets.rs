@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_core::registry::{N_DEFAULT, RegistryEntry, bucket_id, bucket_row_key, system_settings};
+use holdfast_core::registry::{RegistryEntry, bucket_id, bucket_row_key, system_settings};
 use holdfast_core::types::bucket::{Bucket, BucketSettings, BucketState, Versioning};
 use holdfast_core::types::ids::{BucketId, ObjectKey, RequestId, VersionId};
 use holdfast_core::types::planted::Planted;
@@ -136,8 +136,6 @@ impl Buckets {
         let n = plan.n_with_locks();
         let all = kinds.into_iter().enumerate().map(|(number, (name, versioning))| {
             let (strict, is_doomed) = (name == "strict", name == "doomed");
-            // Once its name is used again, nodes take a bucket to have the default N, and repair no further copies.
-            let n = if is_doomed { N_DEFAULT } else { n };
             let mut row = draw_bucket(rng, name, n, !strict && !is_doomed);
             (row.settings.strict, row.settings.versioning) = (strict, versioning);
             KnownBucket {

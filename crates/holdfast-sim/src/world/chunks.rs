@@ -7,8 +7,8 @@ use holdfast_core::types::storage::ChunkToken;
 use holdfast_store::MemoryStore;
 use holdfast_store::memory::{ChunkFault, StoreEvent};
 
+use super::World;
 use super::lifecycle::LIVES_KEPT_FEW;
-use super::{Process, World};
 use crate::checkers::{Promise, forgotten};
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
@@ -47,14 +47,9 @@ impl World {
     pub fn dead_chunk(&self) -> Option<String> {
         let disks: Vec<&MemoryStore> = self.members.iter().map(|of| &of.disk.store).collect();
         let now_ms = EPOCH_MS + self.now_us / 1_000;
-        // Homes collect no garbage in a deleted bucket whose name was reused.
-        let is_past = |bucket| {
-            let mut members = self.members.iter();
-            members.any(|of| matches!(&of.process, Process::Up(node) if node.registry().is_past(bucket)))
-        };
         forgotten::check_gone(&disks, self.layout.partition_count(), now_ms)
-            .or_else(|| forgotten::check_no_tombstone(&disks, now_ms, is_past))
-            .or_else(|| forgotten::check_no_closed_upload(&disks, is_past))
+            .or_else(|| forgotten::check_no_tombstone(&disks, now_ms))
+            .or_else(|| forgotten::check_no_closed_upload(&disks))
             .or_else(|| forgotten::check_no_old_lives(&disks, LIVES_KEPT_FEW))
     }
 

@@ -18,6 +18,7 @@ mod one_key;
 mod outdated_homes;
 mod planted;
 mod replication;
+mod reused_names;
 mod slow_disk;
 mod small_cluster;
 mod traffic;

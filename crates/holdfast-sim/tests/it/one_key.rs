@@ -160,7 +160,11 @@ pub(crate) fn etags(record: &Record) -> Vec<String> {
 
 /// The record of a key on a node's disk. `None`: it is absent or damaged.
 pub(crate) fn stored(cluster: &SmallCluster, at: usize, name: &str) -> Option<Record> {
-    let row = cluster.nodes[at].1.get(Space::Rows, &place(name).row_key()).ok()??;
+    stored_at(cluster, at, &place(name))
+}
+
+pub(crate) fn stored_at(cluster: &SmallCluster, at: usize, place: &Place) -> Option<Record> {
+    let row = cluster.nodes[at].1.get(Space::Rows, &place.row_key()).ok()??;
     Some(decode_row(row).expect("a record").1)
 }
 

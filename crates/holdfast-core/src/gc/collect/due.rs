@@ -22,8 +22,11 @@ pub(super) fn homes_of_garbage(step: &GcStep<'_>, place: &Place, body: &GarbageB
     if body.homes == 0 {
         return (u8::MAX, homes_to_ask(step, place));
     }
-    let known = step.buckets().registry().bucket_by_id(place.bucket);
-    let n = known.map_or(body.homes, |bucket| bucket.settings.n);
+    let Some(bucket) = step.buckets().registry().bucket_by_id(place.bucket) else {
+        // If a release before 0.4.0 has used the bucket's name again, its rows may lie on more homes than the note says.
+        return (body.homes, homes_to_ask(step, place));
+    };
+    let n = bucket.settings.n;
     let asked = step
         .layout()
         .n_of(place.copies(n))

@@ -8,7 +8,7 @@ use alloc::collections::BTreeSet;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
-use crate::layout::{Layout, N_ALL};
+use crate::layout::Layout;
 use crate::registry::{N_DEFAULT, Registry};
 use crate::registry_history::RegistryHistory;
 use crate::replica::step::{Io, Step};
@@ -122,7 +122,9 @@ impl Buckets<'_> {
     pub(crate) fn n_max(&self) -> u8 {
         let settings = self.registry().all_bucket_settings();
         settings
-            .map(|settings| self.layout().n_of(settings.copies())[0])
+            .map(|settings| settings.copies())
+            .chain(self.registry().past_copies())
+            .map(|copies| self.layout().n_of(copies)[0])
             .fold(N_DEFAULT, u8::max)
     }
 
@@ -178,7 +180,7 @@ impl Buckets<'_> {
 
     /// The N of a bucket's row. Homes are looked up by [`Self::copies_of`].
     pub(crate) fn n_of(&self, bucket: BucketId) -> u8 {
-        n_of(self.registry(), bucket)
+        self.registry().n_of(bucket)
     }
 }
 
@@ -206,20 +208,11 @@ impl BucketHomes {
 
     /// See [`Buckets::copies_of`].
     pub(crate) fn copies_of(&self, id: BucketId) -> Copies {
-        Copies::of(id, n_of(&self.registry, id))
+        Copies::of(id, self.registry.n_of(id))
     }
 }
 
 fn known_n(registry: &Registry, id: BucketId) -> Option<Copies> {
-    let is_known = id == SYSTEM_BUCKET || registry.bucket_by_id(id).is_some() || registry.is_past(id);
-    is_known.then(|| Copies::of(id, n_of(registry, id)))
-}
-
-fn n_of(registry: &Registry, bucket: BucketId) -> u8 {
-    if bucket == SYSTEM_BUCKET {
-        return N_ALL;
-    }
-    registry
-        .bucket_by_id(bucket)
-        .map_or(N_DEFAULT, |bucket| bucket.settings.n)
+    let is_known = id == SYSTEM_BUCKET || registry.settings_of(id).is_some();
+    is_known.then(|| Copies::of(id, registry.n_of(id)))
 }

@@ -7,7 +7,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::config::NodeConfig;
-use crate::registry::{Registry, RegistryEntry, system_settings};
+use crate::registry::{Registry, system_settings};
 use crate::registry_history::RegistryHistory;
 use crate::replica::buckets::{Buckets, RegistryCache};
 use crate::replica::step::Step;
@@ -18,7 +18,7 @@ use crate::types::record::Record;
 use crate::types::storage::{ReadError, Space, Storage, Visit};
 use crate::wire::effect::Effect;
 use crate::wire::format::record::decode_row;
-use crate::wire::format::rows::decode_entry;
+use crate::wire::format::rows::{EntryRow, decode_entry_row};
 
 impl Buckets<'_> {
     /// Applies a changed row of the system bucket to the registry in memory. The visible sibling
@@ -40,10 +40,13 @@ impl Buckets<'_> {
         let Some(newest) = record.visible() else { return };
         let body = self.io().storage.get(Space::Bodies, &place.body_key(newest.dot));
         let mut registry = (*self.state.registry).clone();
-        match body.ok().flatten().and_then(|body| decode_entry(body).ok()) {
-            Some(entry) => {
-                self.state.history.record(&entry.row_key(), newest.dot);
-                registry.apply(entry);
+        match body.ok().flatten().and_then(|body| decode_entry_row(body).ok()) {
+            Some(mut row) => {
+                self.state.history.record(&row.entry.row_key(), newest.dot);
+                if self.is_planted(Planted::PastCopiesForgotten) {
+                    row.extensions.clear();
+                }
+                row.apply_to(&mut registry);
             }
             None => {
                 self.state.entries_unreadable += 1;
@@ -94,9 +97,9 @@ impl RegistryCache {
         let mut damaged = Vec::new();
         let scanned = storage.scan(Space::Rows, &prefix, &after_prefix(prefix.clone()), &mut |key, row| {
             match read_entry(key, row, storage) {
-                Some(Some((entry, dot))) => {
-                    history.record(&entry.row_key(), dot);
-                    registry.apply(entry);
+                Some(Some((row, dot))) => {
+                    history.record(&row.entry.row_key(), dot);
+                    row.apply_to(&mut registry);
                 }
                 Some(None) => {}
                 None => damaged.extend(Place::parse(key).map(|(place, _)| place)),
@@ -119,12 +122,12 @@ impl RegistryCache {
 
 /// Decodes a row of the system bucket. `None`: it cannot be read. `Some(None)`: the entry was
 /// deleted.
-fn read_entry(key: &[u8], row: &[u8], storage: &dyn Storage) -> Option<Option<(RegistryEntry, Dot)>> {
+fn read_entry(key: &[u8], row: &[u8], storage: &dyn Storage) -> Option<Option<(EntryRow, Dot)>> {
     let (place, _) = Place::parse(key)?;
     let (_, record) = decode_row(row).ok()?;
     let Some(newest) = record.visible() else {
         return Some(None);
     };
     let body = storage.get(Space::Bodies, &place.body_key(newest.dot)).ok()??;
-    decode_entry(body).ok().map(|entry| Some((entry, newest.dot)))
+    decode_entry_row(body).ok().map(|entry| Some((entry, newest.dot)))
 }

@@ -56,10 +56,14 @@ impl Garbage<'_> {
     }
 
     fn file_tombstone(&mut self, place: &Place, kind: u8, what: &[u8], batch: &mut Batch) {
-        if let Some(bucket) = self.buckets().registry().bucket_by_id(place.bucket) {
+        let registry = self.buckets().registry();
+        if self.is_planted(Planted::PastTombstonesKept) && registry.is_past(place.bucket) {
+            return;
+        }
+        if let Some(settings) = registry.settings_of(place.bucket) {
             let body = GarbageBody {
                 since_ms: self.now().wall_ms,
-                homes: bucket.settings.n,
+                homes: settings.n,
                 manifest: Manifest { parts: Vec::new() },
             };
             self.put_note(garbage_key(place, kind, what), &body, batch);

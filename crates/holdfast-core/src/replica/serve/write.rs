@@ -196,9 +196,8 @@ fn role_of(step: &ReplicaStep<'_>, place: &Place, stands_for: &[NodeId]) -> Resu
         // We cannot tell whether we are a home: the bucket's registry row is damaged and being
         // repaired.
         (true, false) if !knows_bucket && step.buckets().is_registry_damaged() => Err(Refusal::Damaged),
-        // The bucket was deleted and created again, and how many homes its keys had is
-        // forgotten. A refusal would leave hints for this node undeliverable for ever. No
-        // listing shows the keys any more.
+        // The bucket was deleted and created again, and a release before 0.4.0 forgets how many homes its
+        // keys had. A refusal would leave hints for this node undeliverable for ever.
         (true, false) if step.buckets().registry().is_past(place.bucket) => Ok(Role::Home),
         (true, false) => Err(Refusal::NotHome),
         (false, _) => Ok(Role::StandIn(stands_for.to_vec())),

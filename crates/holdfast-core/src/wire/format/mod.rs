@@ -19,6 +19,7 @@ pub mod hint;
 mod layout;
 pub mod limit;
 pub mod message;
+pub(crate) mod past_copies;
 pub mod record;
 pub mod round;
 pub mod rows;
