@@ -19,6 +19,7 @@ mod hot;
 mod idle;
 mod keyspaces;
 mod merge;
+mod merge_backlog;
 mod missing;
 mod relocation;
 
@@ -139,6 +140,7 @@ pub(crate) struct RowStore {
     memtable_bytes_max: [u64; KeyspaceId::COUNT],
     /// A memtable has reached its size.
     rotation_due: AtomicBool,
+    merge_backlog: merge_backlog::MergeBacklog,
     /// The number of journals when there were last too many.
     journals_seen: AtomicUsize,
     /// The cache may hold blocks, because something was read since it was emptied.
@@ -185,6 +187,7 @@ impl RowStore {
             hot: HotRows::new(options.cache_bytes / 2),
             memtable_bytes_max: KeyspaceId::all_sized(options, directory),
             rotation_due: AtomicBool::new(false),
+            merge_backlog: merge_backlog::MergeBacklog::default(),
             journals_seen: AtomicUsize::new(0),
             cached: AtomicBool::new(true),
             stalls: AtomicU64::new(0),

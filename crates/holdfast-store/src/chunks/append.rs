@@ -487,6 +487,7 @@ impl ChunkAppender {
                 .sync_data(WhichSync::SegmentData, &path, &open.file)
                 .map_err(|error| StoreFailure::once("syncing a segment", &error))?;
         }
+        self.rows.wait_for_merge()?;
         self.rows.commit(group.written.iter().map(entry))?;
         self.rows.rotate_full();
         self.syncer.wrote_unsynced();

@@ -179,6 +179,7 @@ impl ChunkAppender {
 
     fn forget(&self, entries: Vec<Change>) -> Result<(), StoreFailure> {
         if !entries.is_empty() {
+            self.rows.wait_for_merge()?;
             self.rows.commit(entries)?;
             self.rows.rotate_full();
             self.syncer.wrote_unsynced();

@@ -46,8 +46,9 @@ impl RowStore {
         all.filter_map(|(keyspace, bytes_max)| Some((keyspace.get()?, bytes_max)))
     }
 
-    /// Waits until all memtables have room.
+    /// Waits until all memtables have room, and so has the backlog of a running merge.
     pub(crate) fn wait_for_room(&self) -> Result<(), StoreFailure> {
+        self.wait_for_merge()?;
         if !self.rotation_due.load(Ordering::Relaxed) {
             return Ok(());
         }
@@ -66,6 +67,20 @@ impl RowStore {
             thread::sleep(LOOK_AGAIN);
         }
         self.note_wait(begun);
+        Ok(())
+    }
+
+    /// Waits while the backlog of a running merge is full.
+    pub(crate) fn wait_for_merge(&self) -> Result<(), StoreFailure> {
+        let mut begun = None;
+        while self.merge_backlog.is_full(self.database.write_buffer_size()) {
+            begun.get_or_insert_with(Instant::now);
+            self.check_health()?;
+            thread::sleep(LOOK_AGAIN);
+        }
+        if let Some(begun) = begun {
+            self.note_wait(begun);
+        }
         Ok(())
     }
 

@@ -9,9 +9,8 @@
 //! be writing into a gap between the tables that we replace, and its output would overlap ours.
 //!
 //! **Weak**: the last merge rewrites all live keys and all bodies below 1 KiB at once, and needs room for them. The
-//! journal that is being written, up to 64 MB and a memtable, cannot be removed. If 256 MiB of new tables reach a
-//! level while we merge it, fjall can still move one into a gap of the next. The repair follows at once, but cannot
-//! stop a merge that fjall begins in between.
+//! journal that is being written, up to 64 MB and a memtable, cannot be removed. Writers that outrun a long merge
+//! wait for its end (module `merge_backlog`).
 
 #[cfg(test)]
 mod tests;
@@ -158,11 +157,13 @@ impl FullMerge<'_> {
     fn merge_level(&self, keyspace: &Keyspace, level: u8, relocation: &Relocation) -> Result<(), MergeError> {
         loop {
             self.require_room(self.merged_bytes(keyspace, level)?)?;
-            if level > 0 && tables_of(keyspace, level..level + 1).is_empty() {
+            let has_tables = || level == 0 || !tables_of(keyspace, level..level + 1).is_empty();
+            let Some(limit) = self.rows.merge_backlog.limit(keyspace, level).filter(|_| has_tables()) else {
                 self.fill_level(keyspace, level)?;
                 continue;
-            }
+            };
             let has_run = self.merge_beside_flushes(keyspace, level, relocation);
+            drop(limit);
             repair_overlaps(keyspace)?;
             if has_run? {
                 return Ok(());
@@ -171,7 +172,7 @@ impl FullMerge<'_> {
         }
     }
 
-    /// Carries a new table down to `level`. fjall may take it further, so the caller checks again.
+    /// Carries a new table and all levels above `level` down to it. fjall may take them further, so the caller checks again.
     fn fill_level(&self, keyspace: &Keyspace, level: u8) -> Result<(), MergeError> {
         let id = (self.rows.merged_keyspaces()).find(|id| self.rows.keyspace(*id).path() == keyspace.path());
         self.flush(id.as_slice())?;
@@ -290,7 +291,8 @@ impl FullMerge<'_> {
 }
 
 /// Merges the whole keyspace if tables overlap within a level from 1 on. fjall's merges see only the first run of such
-/// a level, and would drop a tombstone whose row is in the second. They wait meanwhile, and so do flushes.
+/// a level, and would drop a tombstone whose row is in the second. They wait meanwhile, and so do flushes. This is a
+/// safety net, since the invariants above rest on how fjall chooses its merges.
 pub(super) fn repair_overlaps(keyspace: &Keyspace) -> fjall::Result<()> {
     if !has_overlaps(keyspace) {
         return Ok(());

@@ -15,6 +15,7 @@ use xxhash_rust::xxh3::xxh3_64;
 use super::*;
 use crate::loss::LossMarker;
 use crate::options::Options;
+use crate::rows::merge_backlog::BACKLOG_BYTES_MAX;
 
 const BODIES: KeyspaceId = KeyspaceId::Space(Space::Bodies);
 const COUNT: u64 = 1_200;
@@ -156,7 +157,7 @@ fn bodies_in_tables_need_room_only_for_those_that_live() {
 
 /// The merge hangs in opening a blob file, which the test has replaced with a pipe.
 #[test]
-fn flushes_go_on_while_a_merge_hangs() {
+fn flushes_go_on_while_a_merge_hangs_until_its_backlog_is_full() {
     let directory = TestDirectory::new("flushes");
     let is_kept = |number| number % 2 == 0;
     fill_and_delete(&directory.open(), is_kept);
@@ -179,10 +180,18 @@ fn flushes_go_on_while_a_merge_hangs() {
                 written += 10;
             }
         }
-        assert!(!merging.is_finished());
+        rows.wait_for_room().unwrap();
+        // Such short bodies stay in the tables.
+        let backlog = (0..BACKLOG_BYTES_MAX / 1_000).map(|it| (BODIES, key(!it), Some(vec![0; 1_000].into())));
+        rows.commit(backlog).unwrap();
+        keyspace.rotate_memtable_and_wait().unwrap();
+        let writer = scope.spawn(|| rows.wait_for_room().unwrap());
+        thread::sleep(RETRY_INTERVAL);
+        let have_waited = !merging.is_finished() && !writer.is_finished();
         let _writer = fs::OpenOptions::new().write(true).open(&blob_file).unwrap();
         fs::rename(&saved, &blob_file).unwrap();
         merging.join().unwrap().unwrap();
+        assert!(have_waited);
     });
     assert_eq!(written, COUNT + 400);
     merge.merge_keyspace(BODIES).unwrap();
