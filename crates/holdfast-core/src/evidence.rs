@@ -6,13 +6,15 @@
 //! **Invariants**: a confirmed read has every write that was acknowledged before it began. A destruction removes or hides
 //! only the siblings that this read has shown (rule D6).
 //!
-//! **Weak**: a change of tags, or the removal of a successor, comes too late between the read and the destruction.
+//! **Weak**: only a round can be conditional. So the removal of a successor, and a change of the tags of a null version
+//! that a plain write replaces, come too late after the read. [`EVIDENCE_AGE_MAX`] bounds that time.
 
 use alloc::boxed::Box;
 use core::ops::Deref;
+use core::time::Duration;
 
 use crate::types::bucket::{BucketSettings, Conflict, Versioning};
-use crate::types::condition::WriteCondition;
+use crate::types::condition::{WriteCondition, amendment_count};
 use crate::types::ids::{ObjectKey, VersionId};
 use crate::types::quorum::majority;
 use crate::types::record::Sibling;
@@ -21,6 +23,9 @@ use crate::wire::request::{Get, GetOutcome, ListOutcome, Put, PutValue, ReadFaul
 
 /// The R that means *all homes*. Coordinators of every release cap R at the number of homes in their layout (rule B2).
 const ALL_HOMES: u8 = u8::MAX;
+
+/// An expiry is sent at most this long after its first read has begun (rule V9).
+pub const EVIDENCE_AGE_MAX: Duration = Duration::from_secs(10);
 
 impl BucketSettings {
     /// The id of the marker by which a version expires. In a suspended bucket a null marker replaces the null version.
@@ -199,6 +204,15 @@ impl Destruction {
             wait_all: false,
             condition: None,
         })
+    }
+
+    /// Has a round refuse the write if the version was amended since this read (rule V9). A plain expiry of the null
+    /// version stays plain, because a round's deletion has the present time and could hide a concurrent put (rule D6).
+    pub fn unless_amended_since(mut self, read: &Confirmed<GetOutcome>) -> Self {
+        if self.0.needs_round() || !self.0.expires_null() {
+            self.0.condition.get_or_insert_default().amendments = amendment_count(&read.record);
+        }
+        self
     }
 
     /// The write. One on all homes also waits for all of them.

@@ -19,6 +19,8 @@ pub struct WriteCondition {
     pub modified_s: Option<u64>,
     /// The bucket shows siblings to its clients, so a condition on one of several fails.
     pub shows_siblings: bool,
+    /// The object's siblings have had this many amendments in all (rule V9). Members below level 7 cannot read it.
+    pub amendments: Option<u64>,
 }
 
 /// The value of `If-Match` or `If-None-Match`.
@@ -48,6 +50,12 @@ impl Etags {
             Self::OneOf(etags) => etags.iter().any(|listed| listed == etag),
         }
     }
+}
+
+/// `None`: the record shows nothing.
+pub(crate) fn amendment_count(record: &Record) -> Option<u64> {
+    let numbers = record.siblings().iter().map(|sibling| sibling.content.revision.number);
+    record.shown().map(|_| numbers.map(u64::from).sum())
 }
 
 impl WriteCondition {
@@ -91,6 +99,9 @@ impl WriteCondition {
             if !holds {
                 return Err(Unmet::OtherObject);
             }
+        }
+        if self.amendments.is_some() && self.amendments != amendment_count(record) {
+            return Err(Unmet::OtherObject);
         }
         match &self.if_none_match {
             Some(etags) if objects.any(|object| etags.contains(&object.content.etag)) => Err(Unmet::OtherObject),

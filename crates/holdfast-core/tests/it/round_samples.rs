@@ -155,6 +155,7 @@ fn forwarded() -> Vec<(&'static str, Message)> {
         size: Some(3),
         modified_s: Some(4),
         shows_siblings: true,
+        amendments: None,
     }));
     let step = UploadStep::Complete {
         id: UploadId(5),

@@ -29,6 +29,7 @@ impl ObjectRef<'_> {
                 size: conditions.size,
                 modified_s: conditions.modified_s,
                 shows_siblings: self.bucket.conflict == Conflict::Siblings,
+                amendments: None,
             })
         })
     }

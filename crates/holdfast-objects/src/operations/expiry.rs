@@ -5,20 +5,24 @@
 //!
 //! **Invariant**: an expiry deletes or hides only the siblings that it has judged by a confirmed read (rules D6, J1).
 //!
-//! **Weak**: a version is still removed if a client makes it current again between our last read and the removal.
+//! **Weak**: some changes come too late between the reads and the write: see [`holdfast_core::evidence`]. The event is
+//! queued first, so it is also sent for an expiry that is then refused.
 
-use holdfast_core::evidence::Confirmed;
+use holdfast_core::evidence::{Confirmed, Destruction, EVIDENCE_AGE_MAX};
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::ids::Tick;
 use holdfast_core::types::record::Sibling;
 use holdfast_core::types::version::VersionRank;
+use holdfast_core::wire::EVIDENCE_LEVEL;
 use holdfast_core::wire::request::{GetOutcome, WantedBodies};
 use holdfast_node::clock::unix_ms;
 use holdfast_s3::configuration::lifecycle::{AgingObject, Expiration, LifecycleRules, Noncurrent};
 use holdfast_s3::configuration::notification::EventName;
+use holdfast_s3::error::ErrorCode::ServiceUnavailable;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use holdfast_s3::model::tags::Tags;
 use holdfast_s3::model::versions::VersionName;
+use tokio::time::Instant;
 
 use super::ObjectRef;
 use crate::access::audited::AuditedKey;
@@ -31,6 +35,16 @@ use crate::version_names::{own_name, sibling_name};
 
 /// No object younger than an hour expires. Its put may still be retried, and its tick may be ahead of the clocks.
 const HOURS_OF_DAY: u64 = 24;
+
+/// What an expiry rests on.
+#[derive(Clone, Copy)]
+struct Evidence<'a> {
+    read: &'a Confirmed<GetOutcome>,
+    /// When the first read began.
+    began: Instant,
+    /// With other tags, the version might not have expired.
+    depends_on_tags: bool,
+}
 
 /// The version right above a noncurrent one.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -128,6 +142,7 @@ impl ObjectRef<'_> {
 
     /// Deletes or hides a listed version if it is still current, and has expired by this time. Returns whether it has.
     pub(crate) async fn expire(self, rules: &LifecycleRules, rank: VersionRank, now_ms: u64) -> BackendResult<bool> {
+        let began = Instant::now();
         let changed = self.changed_tags().await?;
         let read = self.unjudged().read_confirmed(WantedBodies::None).await?;
         let has_expired = |sibling: &Sibling| self.due(rules, (sibling, &changed.of(sibling)), None, now_ms).is_some();
@@ -135,13 +150,18 @@ impl ObjectRef<'_> {
         let Some(sibling) = expired.filter(|_| read.has_rank(rank)) else {
             return Ok(false);
         };
+        let evidence = Evidence {
+            read: &read,
+            began,
+            depends_on_tags: self.due(rules, (sibling, &Tags::default()), None, now_ms).is_none(),
+        };
         if sibling.content.is_marker() {
-            return Ok(self.is_only_version(rank).await? && self.remove_expired(&read, sibling).await?);
+            return Ok(self.is_only_version(rank).await? && self.remove_expired(evidence, sibling).await?);
         }
         if self.bucket.settings.versioning.has_versions() {
-            return self.hide_expired(&read, rank).await;
+            return self.hide_expired(evidence, rank).await;
         }
-        self.remove_expired(&read, sibling).await
+        self.remove_expired(evidence, sibling).await
     }
 
     /// Removes a listed version if it is still noncurrent, and has expired by this time. Returns whether it has.
@@ -151,6 +171,7 @@ impl ObjectRef<'_> {
         (rank, successor): (VersionRank, Successor),
         now_ms: u64,
     ) -> BackendResult<bool> {
+        let began = Instant::now();
         let confirm = |version| self.unjudged().at(Some(version)).read_confirmed(WantedBodies::None);
         let changed = self.at(Some(rank.version)).changed_tags().await?;
         let read = confirm(rank.version).await?;
@@ -164,7 +185,12 @@ impl ObjectRef<'_> {
             now_ms,
         );
         // The round would refuse to remove a locked version, too, but the expiry event would already be queued by then.
-        let Some(Expiration { newer_kept, .. }) = due.filter(|_| !sibling.content.lock().is_active(now_ms)) else {
+        let Some(Expiration {
+            newer_kept,
+            depends_on_tags,
+            ..
+        }) = due.filter(|_| !sibling.content.lock().is_active(now_ms))
+        else {
             return Ok(false);
         };
         // A client may have removed newer versions since the listing. The current one does not count as kept.
@@ -179,7 +205,12 @@ impl ObjectRef<'_> {
         if !confirm(successor.rank.version).await?.has_rank(successor.rank) {
             return Ok(false);
         }
-        self.remove_expired(&read, sibling).await
+        let evidence = Evidence {
+            read: &read,
+            began,
+            depends_on_tags,
+        };
+        self.remove_expired(evidence, sibling).await
     }
 
     /// Asks for a page that begins with the versions of this key. Longer keys may follow them.
@@ -213,11 +244,25 @@ impl ObjectRef<'_> {
         Ok(ranks.eq([marker]))
     }
 
-    async fn hide_expired(self, read: &Confirmed<GetOutcome>, above: VersionRank) -> BackendResult<bool> {
+    /// Only an expiry by tags pays for a round, whose register stays for ever (rule C7).
+    async fn write_expiry(self, evidence: Evidence<'_>, mut write: Option<Destruction>) -> BackendResult<bool> {
+        if evidence.began.elapsed() > EVIDENCE_AGE_MAX {
+            let why = "The cluster answers too slowly: the object may have changed since it was checked.";
+            return Err(ServiceUnavailable.because(why).into());
+        }
+        if evidence.depends_on_tags && !self.backend.server.view().has_member_below(EVIDENCE_LEVEL) {
+            write = write.map(|write| write.unless_amended_since(evidence.read));
+        }
+        self.unjudged().destroy(write).await
+    }
+
+    async fn hide_expired(self, evidence: Evidence<'_>, above: VersionRank) -> BackendResult<bool> {
         let marker = own_name(self.bucket.settings.expiry_marker_id(above));
         self.announce_expiry(EventName::EXPIRE_MARK, above.dot.tick, &marker)
             .await?;
-        let is_written = self.unjudged().hide_confirmed(read, unix_ms()).await?;
+        let (settings, key) = (self.bucket.settings, self.unjudged().object_key());
+        let hiding = evidence.read.hiding(settings, key, unix_ms());
+        let is_written = self.write_expiry(evidence, hiding).await?;
         if is_written {
             self.log_expiry(Some(&marker), "S3.CREATE.DELETEMARKER");
         }
@@ -237,19 +282,74 @@ impl ObjectRef<'_> {
         self.events().announce(name, Tick(read.0 + 1), version, None).await
     }
 
-    async fn remove_expired(self, read: &Confirmed<GetOutcome>, sibling: &Sibling) -> BackendResult<bool> {
+    async fn remove_expired(self, evidence: Evidence<'_>, sibling: &Sibling) -> BackendResult<bool> {
+        let read = evidence.read;
         let (version, has_versions) = (
             &sibling_name(read.record.version(), sibling),
             self.bucket.settings.versioning.has_versions(),
         );
         self.announce_expiry(EventName::EXPIRE, read.record.tick_max(), version)
             .await?;
-        let is_written = self.unjudged().remove_confirmed(read).await?;
+        let removal = read.removal(self.bucket.settings, self.unjudged().object_key());
+        let is_written = self.write_expiry(evidence, removal).await?;
         if is_written {
             let version = has_versions.then_some(version);
             self.named(version).log_expiry(version, "S3.EXPIRE.OBJECT");
         }
         self.unjudged().tidy_side_records().await;
         Ok(is_written)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+    use holdfast_core::types::bucket::Versioning;
+    use holdfast_core::types::content::StoredBody;
+    use holdfast_core::wire::request::PutValue;
+    use holdfast_node::cluster::CreateBucket;
+
+    use super::*;
+    use crate::backend::BackendConfig;
+    use crate::records::WriteOptions;
+    use crate::server::MemoryNode;
+
+    #[tokio::test]
+    async fn an_expiry_needs_evidence_that_is_recent_and_still_true() {
+        let backend = Backend::new(MemoryNode::start("key", "secret"), &BackendConfig::default());
+        let new = CreateBucket {
+            versioning: Versioning::Enabled,
+            ..CreateBucket::default()
+        };
+        let bucket = backend.client.create_bucket("box", new).await.unwrap().bucket;
+        let object = backend.object(&bucket, "k");
+        let value = PutValue::Object {
+            etag: "e".into(),
+            headers: Vec::new(),
+            body: StoredBody::Inline(Bytes::new()),
+        };
+        object.write(value, WriteOptions::default()).await.unwrap();
+        let raw = object.write(PutValue::Expiry, WriteOptions::default()).await;
+        assert!(raw.unwrap_err().to_string().contains("confirmed read"));
+
+        let confirm = async || object.unjudged().read_confirmed(WantedBodies::None).await.unwrap();
+        let outdated = confirm().await;
+        object.set_tags(None).await.unwrap();
+        let (current, now) = (confirm().await, Instant::now());
+        for (read, began, expected) in [
+            (&outdated, now, Some(false)),
+            (&current, now - 2 * EVIDENCE_AGE_MAX, None),
+            (&current, now, Some(true)),
+        ] {
+            let evidence = Evidence {
+                read,
+                began,
+                depends_on_tags: true,
+            };
+            let hidden = object.hide_expired(evidence, read.record.rank().unwrap()).await;
+            let removed = object.remove_expired(evidence, read.record.shown().unwrap()).await;
+            assert_eq!([hidden.ok(), removed.ok()], [expected; 2]);
+            assert_eq!(object.get(WantedBodies::None).await.is_err(), expected == Some(true));
+        }
     }
 }

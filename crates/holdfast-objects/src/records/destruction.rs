@@ -23,13 +23,8 @@ impl RecordRef<'_> {
             .await
     }
 
-    /// Hides what was read behind a marker. Returns false if a round finds another version current.
-    pub(crate) async fn hide_confirmed(self, read: &Confirmed<GetOutcome>, date_ms: u64) -> BackendResult<bool> {
-        self.destroy(read.hiding(self.bucket.settings, self.object_key(), date_ms))
-            .await
-    }
-
-    async fn destroy(self, destruction: Option<Destruction>) -> BackendResult<bool> {
+    /// Returns false if there is nothing to write, or if a round refuses it.
+    pub(crate) async fn destroy(self, destruction: Option<Destruction>) -> BackendResult<bool> {
         let Some(put) = destruction.map(Destruction::into_put) else {
             return Ok(false);
         };
@@ -39,7 +34,7 @@ impl RecordRef<'_> {
             wait_all: put.wait_all,
             ..WriteOptions::default()
         };
-        is_met(self.send(put.value, options).await)
+        is_met(self.send(put.value, options, true).await)
     }
 
     /// After the clock has jumped ahead, a retention is judged by the last trusted time. The round would go by the clocks

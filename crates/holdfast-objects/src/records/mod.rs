@@ -21,6 +21,7 @@ use holdfast_core::wire::request::{
     WantedBodies, WriteError, WriteFault,
 };
 use holdfast_s3::configuration::notification::EventName;
+use holdfast_s3::error::ErrorCode::InternalError;
 use holdfast_s3::model::versions::VersionName;
 
 use crate::attributes::Attributes;
@@ -202,14 +203,13 @@ impl<'a> RecordRef<'a> {
         value: PutValue,
         options: WriteOptions,
     ) -> impl Future<Output = BackendResult<PutOutcome>> {
-        debug_assert!(
-            !matches!(value, PutValue::Expiry | PutValue::ExpiryMarker { .. }),
-            "an expiry needs a confirmed read (rule J1)"
-        );
-        self.send(value, options)
+        self.send(value, options, false)
     }
 
-    async fn send(self, value: PutValue, options: WriteOptions) -> BackendResult<PutOutcome> {
+    async fn send(self, value: PutValue, options: WriteOptions, has_evidence: bool) -> BackendResult<PutOutcome> {
+        if !has_evidence && matches!(value, PutValue::Expiry | PutValue::ExpiryMarker { .. }) {
+            return Err(InternalError.because("An expiry needs a confirmed read.").into());
+        }
         if self.bucket.settings.versioning == Versioning::Locked {
             Box::pin(self.refuse_early_unlock(&value)).await?;
         }

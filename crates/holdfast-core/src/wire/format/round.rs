@@ -22,7 +22,6 @@ pub struct ReceiptRow {
 }
 
 in_order! {
-    WriteCondition, 5: if_match, if_none_match, size, modified_s, shows_siblings;
     Ballot, 16: number, run;
     ReceiptRow, 41: receipt, run, stored_us;
     AcceptorState, 58: n, promised, accepted, committed, committed_tick, receipts;
@@ -87,6 +86,30 @@ impl Field for PrepareReply {
             versions: read_added(from)?,
             record: Field::read(from)?,
             receipts: Field::read(from)?,
+        })
+    }
+}
+
+impl Field for WriteCondition {
+    const BYTES_MIN: usize = 5;
+
+    fn write(&self, to: &mut Encoder) {
+        self.if_match.write(to);
+        self.if_none_match.write(to);
+        self.size.write(to);
+        self.modified_s.write(to);
+        write_added(to, self.amendments.as_ref());
+        self.shows_siblings.write(to);
+    }
+
+    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        Ok(Self {
+            if_match: Field::read(from)?,
+            if_none_match: Field::read(from)?,
+            size: Field::read(from)?,
+            modified_s: Field::read(from)?,
+            amendments: read_added(from)?,
+            shows_siblings: Field::read(from)?,
         })
     }
 }

@@ -124,6 +124,63 @@ fn a_version_that_a_minority_has_undeleted_does_not_expire_as_an_old_one() {
     );
 }
 
+/// A change of tags was acknowledged between the job's read and its write, and the version expired by its old tags.
+#[test]
+fn a_version_that_is_retagged_after_the_read_does_not_expire() {
+    for (hides, is_retagged) in [(false, false), (false, true), (true, false), (true, true)] {
+        let (mut cluster, [a, b, c, d]) = with_versions(None);
+        let cluster = &mut cluster;
+        let id = put_tagged(cluster, a);
+        let read = confirm(cluster, d, sloppy(), None).unwrap();
+        cluster.isolate(a);
+        if is_retagged {
+            must_put(cluster, 3, b, amendment(id, 1, Change::Tags("t=keep".into())));
+        }
+        reconnect(cluster, a);
+        cluster.isolate(b);
+        let write = if hides {
+            read.hiding(sloppy(), key("k"), BEGINNING_MS)
+        } else {
+            read.removal(sloppy(), key("k"))
+        };
+        let put = write.unwrap().unless_amended_since(&read).into_put();
+        assert_eq!(refusal(cluster, 4, d, put).is_some(), is_retagged);
+        heal(cluster);
+        assert_eq!(current(cluster, c) == "live", is_retagged);
+    }
+}
+
+/// The round of an expiry cannot see a put that one home and a stand-in have acknowledged.
+#[test]
+fn an_expiry_by_tags_hides_no_put_of_a_minority() {
+    for versioning in [Versioning::Enabled, Versioning::Suspended] {
+        let (mut cluster, [a, b, c, d]) = with_versions(None);
+        let (cluster, settings) = (
+            &mut cluster,
+            BucketSettings {
+                sloppy: true,
+                ..settings_of(versioning)
+            },
+        );
+        let put = |text| Put {
+            settings,
+            ..version(text)
+        };
+        must_put(cluster, 1, a, put("expired"));
+        cluster.pass_ms(MINUTE_MS);
+        let read = confirm(cluster, a, settings, None).unwrap();
+        for (one, other) in [(a, c), (a, d), (b, c), (b, d)] {
+            cluster.part(one, other);
+        }
+        must_put(cluster, 2, c, put("later"));
+        cluster.pass_ms(1_000);
+        let marker = read.hiding(settings, key("k"), BEGINNING_MS).unwrap();
+        must_put(cluster, 3, a, marker.unless_amended_since(&read).into_put());
+        heal(cluster);
+        assert_eq!(current(cluster, a), "later");
+    }
+}
+
 #[test]
 fn objects_expire_while_one_home_is_down() {
     let (mut cluster, [a, _, c, _]) = with_versions(None);
