@@ -173,7 +173,10 @@ fn forwarded() -> Vec<(&'static str, Message)> {
         wait_all: false,
         condition,
     };
+    let mut unless_amended = put.clone();
+    unless_amended.condition.get_or_insert_default().amendments = Some(6);
     vec![
+        ("put-unless-amended", forward(Request::Put(unless_amended))),
         ("conditional-put", forward(Request::Put(put))),
         (
             "conditional-completion",
