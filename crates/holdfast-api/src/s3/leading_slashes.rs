@@ -4,17 +4,25 @@
 //! and the audit log all see the key that is served.
 
 use holdfast_s3::configuration::compatibility::BucketCompatibility;
+use holdfast_s3::error::ErrorCode::InvalidRequest;
 use holdfast_s3::error::S3Result;
 use holdfast_s3::operation::S3Operation;
+use holdfast_s3::operation::objects::CopyFrom;
 use holdfast_s3::request::S3Head;
 
 use super::S3App;
 use crate::http::RequestInfo;
 
+/// How many slashes the request's own key has lost. It is kept among the request's extensions.
+#[derive(Clone, Copy)]
+struct DroppedSlashes(usize);
+
 impl S3App {
     /// Rewrites the key of the path, or of a form.
     pub(super) async fn resolve_target(&self, request: &mut S3Head, note: &RequestInfo) -> S3Result<()> {
-        if self.drop_slashes(&request.bucket, &mut request.key).await? {
+        let dropped = self.drop_slashes(&request.bucket, &mut request.key).await?;
+        if dropped > 0 {
+            request.head.extensions.insert(DroppedSlashes(dropped));
             note.audit(|record| record.key.clone_from(&request.key));
         }
         Ok(())
@@ -24,15 +32,10 @@ impl S3App {
     pub(super) async fn resolve_other_keys(&self, request: &S3Head, operation: &mut S3Operation) -> S3Result<()> {
         match operation {
             S3Operation::CopyObject(source, changes, ..) => {
-                let has_changed = self.drop_slashes(&source.bucket, &mut source.key).await?;
-                if has_changed {
-                    // A client that moves `/a` to `a` would delete the only object if this copy succeeded.
-                    source.compare_with_target(request, changes.replaces_headers);
-                }
+                self.resolve_source(request, source).await?;
+                source.compare_with_target(request, changes.replaces_headers);
             }
-            S3Operation::UploadPartCopy(_, _, source, _) => {
-                self.drop_slashes(&source.bucket, &mut source.key).await?;
-            }
+            S3Operation::UploadPartCopy(_, _, source, _) => self.resolve_source(request, source).await?,
             S3Operation::DeleteObjects(list) => {
                 for entry in &mut list.entries {
                     self.drop_slashes(&request.bucket, &mut entry.key).await?;
@@ -43,17 +46,30 @@ impl S3App {
         Ok(())
     }
 
-    /// Returns whether the key has changed. A key of only slashes stays, because an empty key would name the bucket.
-    async fn drop_slashes(&self, bucket: &str, key: &mut String) -> S3Result<bool> {
+    /// A client that moves `/a` to `a` takes them for two objects, and would delete the only one after the copy.
+    async fn resolve_source(&self, request: &S3Head, source: &mut CopyFrom) -> S3Result<()> {
+        let of_source = self.drop_slashes(&source.bucket, &mut source.key).await?;
+        let of_target = request.head.extensions.get().map_or(0, |DroppedSlashes(count)| *count);
+        if of_source != of_target && source.bucket == request.bucket && source.key == request.key {
+            return Err(InvalidRequest.because(
+                "Source and target are one object, because this bucket drops leading slashes. To copy it onto \
+                 itself, spell both keys alike.",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns how many it has dropped. A key of only slashes stays, because an empty key would name the bucket.
+    async fn drop_slashes(&self, bucket: &str, key: &mut String) -> S3Result<usize> {
         let Some(slashes @ 1..) = key.bytes().position(|byte| byte != b'/') else {
-            return Ok(false);
+            return Ok(0);
         };
         // The box keeps this rarely used future from enlarging the future of every request.
         let rules = Box::pin(self.backend.configuration::<BucketCompatibility>(bucket)).await?;
-        let drops = rules.is_some_and(|rules| rules.drops_leading_slashes);
-        if drops {
-            key.drain(..slashes);
+        if !rules.is_some_and(|rules| rules.drops_leading_slashes) {
+            return Ok(0);
         }
-        Ok(drops)
+        key.drain(..slashes);
+        Ok(slashes)
     }
 }

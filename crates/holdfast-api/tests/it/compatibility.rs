@@ -20,7 +20,7 @@ fn configure(server: &Server, kind: &str, configuration: &serde_json::Value) -> 
     .status
 }
 
-fn drop_slashes(server: &Server) -> u16 {
+pub fn drop_slashes(server: &Server) -> u16 {
     configure(server, "compatibility", &json!({ "DropLeadingSlashes": true }))
 }
 
@@ -47,16 +47,29 @@ fn rights_are_judged_on_the_key_without_its_slashes() {
     }
 }
 
+/// `aws s3 mv` from `/a` to `a` copied the object onto itself, and then deleted it.
 #[test]
-fn a_copy_onto_itself_is_refused_in_every_spelling() {
+fn a_copy_between_two_spellings_of_one_key_is_refused() {
     let server = Server::start();
     let put = |path| call("PUT", path).s3(&server).status;
     assert_eq!([put("/box"), drop_slashes(&server), put("/box/a")], [200; 3]);
-    for (from, to) in [("/box//a", "/box/a"), ("/box/a", "/box//a"), ("/box//a", "/box//a")] {
+    let begun = call("POST", "/box/a").query("uploads", "").s3(&server);
+    let text = begun.text();
+    let upload = text.split("UploadId>").nth(1).unwrap().trim_end_matches("</");
+    for (from, to) in [
+        ("/box//a", "/box/a"),
+        ("/box/a", "/box//a"),
+        ("/box///a", "/box//a"),
+        ("/box//a", "/box//a"),
+    ] {
         let copy = || call("PUT", to).header("x-amz-copy-source", from);
         assert_eq!(copy().s3(&server).status, 400, "{from} to {to}");
         let replacing = copy().header("x-amz-metadata-directive", "REPLACE");
-        assert_eq!(replacing.s3(&server).status, 200, "{from} to {to}");
+        let part = copy().query("partNumber", "1").query("uploadId", upload);
+        for legal in [replacing, part] {
+            let expected = if from == to { 200 } else { 400 };
+            assert_eq!(legal.s3(&server).status, expected, "{from} to {to}");
+        }
     }
 }
 
