@@ -49,15 +49,33 @@ pub async fn page_of_keys(
     prefix: &str,
     after: &str,
 ) -> Result<ListOutcome, ReadFault> {
+    client.list(key_listing(bucket, prefix, after)).await
+}
+
+/// Like [`page_of_keys`], for a job that destroys data by what the page shows or lacks (rule J1).
+pub(crate) async fn confirmed_page_of_keys(
+    client: &ClusterClient,
+    bucket: &Bucket,
+    prefix: &str,
+    after: &str,
+) -> Result<Confirmed<ListOutcome>, ReadFault> {
+    let settings = bucket.settings.for_evidence();
     let list = List {
+        settings,
+        ..key_listing(bucket, prefix, after)
+    };
+    Confirmed::page(&settings, client.whole_list(list).await?)
+}
+
+fn key_listing(bucket: &Bucket, prefix: &str, after: &str) -> List {
+    List {
         settings: bucket.settings,
         prefix: prefix.to_owned(),
         delimiter: String::new(),
         after: after.to_owned(),
         count_max: PAGE_ENTRIES_MAX,
         what: Listed::Objects,
-    };
-    client.list(list).await
+    }
 }
 
 /// The page size when one key is read. It is small, because most keys have few versions, and the rest of the page is

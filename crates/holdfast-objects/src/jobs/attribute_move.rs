@@ -5,7 +5,8 @@
 //! cluster uses versions, the other buckets with lines follow, after a day without an older gateway.
 //!
 //! **Invariant**: readers stop reading lines only after a walk that met no failure, while all members were up and held
-//! no hints. The walk fills only headers that no client has amended, so it never undoes a change.
+//! no hints. The walk fills only headers that no client has amended, so it never undoes a change. All listings and
+//! deletions rest on confirmed reads (rule J1).
 //!
 //! **Weak**: a walk keeps eight bytes for each key with a line in memory. Gateways are sampled once an hour, so one
 //! that runs only in between is not noticed.
@@ -20,7 +21,7 @@ use holdfast_core::types::amendment::{AmendedHeader, Amender, Amendment, Change}
 use holdfast_core::types::bucket::{AttributeStore, Bucket};
 use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::member::facts::Hinted;
-use holdfast_core::wire::request::{PutValue, WantedBodies};
+use holdfast_core::wire::request::WantedBodies;
 use holdfast_node::clock::unix_ms;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use holdfast_s3::model::acl::Acl;
@@ -34,8 +35,8 @@ use crate::backend::Backend;
 use crate::configurations::BucketFeature;
 use crate::error::{BackendResult, OperationError};
 use crate::hidden_buckets::SIDE_BUCKET;
-use crate::listing::{VersionPosition, VersionQuery, page_of_keys, page_of_versions, visible_in};
-use crate::records::{RecordRef, WriteOptions};
+use crate::listing::{VersionPosition, VersionQuery, confirmed_page_of_keys, confirmed_page_of_versions, visible_in};
+use crate::records::RecordRef;
 
 /// The poll interval of the job: how often it checks whether a bucket's next pass is due.
 const POLL_MS: u64 = 30_000;
@@ -153,14 +154,15 @@ impl AttributeMove {
         match (&pass.stage, pass.keys.pop()) {
             (Stage::Delete, Some(line)) => {
                 let line = RecordRef::new(backend, &side, &line);
-                line.write(PutValue::Deletion, WriteOptions::default()).await?;
+                let read = line.read_confirmed(WantedBodies::None).await?;
+                line.remove_confirmed(&read).await?;
             }
             (_, Some(key)) => move_key(RecordRef::new(backend, &bucket, &key)).await?,
             (Stage::Collect(after), None) => {
-                let page = page_of_keys(&backend.client, &side, &prefix, after).await?;
+                let page = confirmed_page_of_keys(&backend.client, &side, &prefix, after).await?;
                 let hashes = visible_in(&page).filter_map(|line| short_hash(line.key.strip_prefix(&prefix)?));
                 pass.hashes.extend(hashes);
-                pass.stage = match page.next {
+                pass.stage = match page.next.clone() {
                     Some(after) => Stage::Collect(after),
                     None if pass.hashes.is_empty() => return pass.enter(backend, &bucket, DONE).await,
                     None if !is_settled(backend) => return Ok(pass.postpone()),
@@ -174,7 +176,7 @@ impl AttributeMove {
                 return pass.enter(backend, &bucket, moved).await;
             }
             (Stage::Begin | Stage::Delete, None) => {
-                let page = page_of_keys(&backend.client, &side, &prefix, "").await?;
+                let page = confirmed_page_of_keys(&backend.client, &side, &prefix, "").await?;
                 pass.keys.extend(visible_in(&page).map(|line| line.key.to_owned()));
                 if pass.keys.is_empty() {
                     return pass.enter(backend, &bucket, DONE).await;
@@ -216,7 +218,10 @@ impl Pass {
             after,
             count_max: PAGE_ENTRIES_MAX,
         };
-        let page = page_of_versions(&backend.client, bucket, query).await?;
+        // A whole listing tolerates fewer than W silent homes, and the walk must hear them all.
+        let mut bucket = bucket.clone();
+        bucket.settings.w = 1;
+        let page = confirmed_page_of_versions(&backend.client, &bucket, query).await?;
         let has_line = |key: &str| {
             short_hash(&blake3::hash(key.as_bytes()).to_hex()).is_some_and(|hash| self.hashes.contains(&hash))
         };
