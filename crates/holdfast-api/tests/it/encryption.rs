@@ -8,9 +8,9 @@ use crate::server::Server;
 use crate::sign::{Call, base64, call};
 
 pub const SSE: &str = "x-amz-server-side-encryption";
-const KEY_ID: &str = "x-amz-server-side-encryption-aws-kms-key-id";
-const ARN: &str = "arn:aws:kms:us-east-1:000000000000:key/k";
-const BY_DEFAULT: &str = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault>\
+pub const KEY_ID: &str = "x-amz-server-side-encryption-aws-kms-key-id";
+pub const ARN: &str = "arn:aws:kms:us-east-1:000000000000:key/k";
+pub const BY_DEFAULT: &str = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault>\
     <SSEAlgorithm>aws:kms</SSEAlgorithm><KMSMasterKeyID>k</KMSMasterKeyID>\
     </ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>";
 const PUBLIC: &str = r#"{"Version": "2012-10-17", "Statement":

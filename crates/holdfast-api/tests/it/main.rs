@@ -37,6 +37,7 @@ mod rights;
 mod s3_answers;
 mod s3_bodies;
 mod s3_objects;
+mod sdk_copies;
 mod server;
 mod sign;
 mod sign_in;

@@ -1,19 +1,55 @@
 //! Encrypts the copy of an encrypted object in another store, or warns that this has failed.
 
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
 use holdfast_s3::model::encryption::{KMS_KEY_HEADER, SSE_HEADER};
 use reqwest::Response;
+use tokio::sync::Mutex;
 
-use crate::error::Error;
-use crate::s3::response::{document, header};
+use crate::error::{Error, ErrorKind};
+use crate::s3::response::{body_text, document, element, header};
 use crate::s3::{Method, S3Client, S3Request};
 use crate::uri::HfUri;
 
 /// The headers that ask for one kind of encryption.
 pub(super) type EncryptionHeaders = Vec<(&'static str, String)>;
 
+/// A client that may not abort uploads leaves an empty one behind with each probe, so probes must be rare.
+const PROBE_KEPT_FOR: Duration = Duration::from_secs(600);
+
+/// Whether a bucket has a default KMS key, for the buckets whose configuration this client cannot read.
+#[derive(Default)]
+pub(super) struct DefaultKeyProbes(Mutex<HashMap<String, (Instant, bool)>>);
+
+impl DefaultKeyProbes {
+    /// Begins an upload and aborts it. The answer names the encryption that the bucket would apply.
+    async fn has_default_key(&self, target: &S3Client, to: &HfUri) -> Option<bool> {
+        let mut known = self.0.lock().await;
+        known.retain(|_, (at, _)| at.elapsed() < PROBE_KEPT_FOR);
+        if let Some((_, has_key)) = known.get(&to.bucket) {
+            return Some(*has_key);
+        }
+        let begin = S3Request::object(Method::Post, &to.bucket, &to.key).query("uploads", "");
+        let answer = target.send(begin).await.ok()?;
+        let has_key = header(&answer, SSE_HEADER).is_some_and(|kind| kind.starts_with("aws:kms"));
+        known.insert(to.bucket.clone(), (Instant::now(), has_key));
+        let text = body_text(answer, "the beginning of the upload").await;
+        if let Some(id) = text.ok().and_then(|text| element(&text, "UploadId")) {
+            let _ = target.abort_upload(to, &id).await;
+        }
+        Some(has_key)
+    }
+}
+
 /// The kinds of encryption to ask the target for, best first. Like an import, a copy into the cluster takes the named key
 /// of the same name, or else the default one. Like replication, a copy to a remote asks for SSE-S3.
-pub(super) async fn choices(source: &Response, target: &S3Client, bucket: &str) -> Vec<EncryptionHeaders> {
+pub(super) async fn choices(
+    source: &Response,
+    target: &S3Client,
+    to: &HfUri,
+    probes: &DefaultKeyProbes,
+) -> Vec<EncryptionHeaders> {
     let Some(kind) = header(source, SSE_HEADER) else {
         return Vec::new();
     };
@@ -26,17 +62,20 @@ pub(super) async fn choices(source: &Response, target: &S3Client, bucket: &str) 
         choices.extend(name.map(|name| vec![(SSE_HEADER, fallback.into()), (KMS_KEY_HEADER, name.into())]));
     }
     // The header would override the key that the bucket's owner has chosen.
-    if has_default_key(target, bucket).await != Some(true) {
+    if has_default_key(target, to, probes).await != Some(true) {
         choices.push(vec![(SSE_HEADER, fallback.into())]);
     }
     choices
 }
 
-async fn has_default_key(target: &S3Client, bucket: &str) -> Option<bool> {
-    let answer = target
-        .send(S3Request::bucket(Method::Get, bucket).query("encryption", ""))
-        .await
-        .ok()?;
+async fn has_default_key(target: &S3Client, to: &HfUri, probes: &DefaultKeyProbes) -> Option<bool> {
+    let request = S3Request::bucket(Method::Get, &to.bucket).query("encryption", "");
+    let answer = match target.send(request).await {
+        Err(error) if matches!(error.kind, ErrorKind::Denied | ErrorKind::Unavailable) => {
+            return probes.has_default_key(target, to).await;
+        }
+        answer => answer.ok()?,
+    };
     let rules = document(answer, "ServerSideEncryptionConfiguration", "the bucket's encryption")
         .await
         .ok()?;

@@ -47,6 +47,7 @@ pub struct TransferClient {
     /// The Content-Type to store. Without it, the type is guessed from the name of each file.
     pub content_type: Option<Arc<str>>,
     direct: Option<Arc<DirectTransfer>>,
+    default_keys: Arc<encryption::DefaultKeyProbes>,
 }
 
 impl TransferClient {
@@ -59,6 +60,7 @@ impl TransferClient {
             parallel,
             content_type: None,
             direct: None,
+            default_keys: Arc::default(),
         }
     }
 
@@ -118,7 +120,8 @@ impl TransferClient {
         progress: &Progress,
     ) -> Result<TransferStats, Error> {
         to.object()?;
-        relay::copy(source, from, &self.uploader(progress), to, self.content_type.as_deref()).await
+        let (uploader, content_type) = (self.uploader(progress), self.content_type.as_deref());
+        relay::copy(source, from, &uploader, to, content_type, &self.default_keys).await
     }
 
     /// Copies an object into a file. `known`: what a listing has said about the object.

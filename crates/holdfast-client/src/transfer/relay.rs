@@ -48,6 +48,7 @@ pub(super) async fn copy(
     uploader: &Uploader,
     to: &HfUri,
     content_type: Option<&str>,
+    probes: &encryption::DefaultKeyProbes,
 ) -> Result<TransferStats, Error> {
     let target = &uploader.s3;
     target.require_distinct(to).await?;
@@ -58,7 +59,7 @@ pub(super) async fn copy(
         headers.push(("content-type".to_owned(), content_type.to_owned()));
     }
     let is_encrypted = response.headers().contains_key(SSE_HEADER);
-    let encryptions = encryption::choices(&response, target, &to.bucket).await;
+    let encryptions = encryption::choices(&response, target, to, probes).await;
     let about = CreationHeaders {
         fixed: &headers,
         encryptions: &encryptions,

@@ -13,7 +13,9 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_s3::encoding::time::parse_http_date;
 use holdfast_s3::limits::BODY_BYTES_MAX;
 use holdfast_s3::model::encryption::{KMS_KEY_HEADER, SSE_HEADER};
-use holdfast_s3::model::evidence::{CHECK_HEADER, CHECK_WRITE, IF_WRITE_HEADER, WRITE_HEADER};
+use holdfast_s3::model::evidence::{
+    CHECK_HEADER, CHECK_WRITE, IF_WRITE_HEADER, NEEDS_IF_WRITE_PARAMETER, WRITE_HEADER,
+};
 use holdfast_s3::model::object_headers::WEBSITE_REDIRECT;
 use reqwest::Response;
 
@@ -68,7 +70,22 @@ impl ObjectMover {
                 "name another target",
             ));
         }
+        match self.attempt(from, to, progress, true).await {
+            // During an upgrade, the deletion may reach a server of 0.3.0, which can only compare dates.
+            Err(error) if error.has_code("NotImplemented") => self.attempt(from, to, &Progress::default(), false).await,
+            outcome => outcome,
+        }
+    }
+
+    async fn attempt(
+        &self,
+        from: &HfUri,
+        to: &HfUri,
+        progress: &Progress,
+        trusts_names: bool,
+    ) -> Result<MoveOutcome, Error> {
         let source = self.s3.send(head(from)?.header(CHECK_HEADER, CHECK_WRITE)).await?;
+        let relies_on_name = trusts_names && header(&source, WRITE_HEADER).is_some();
         let copy = |condition: Option<_>, headers| ObjectCopy {
             s3: &self.s3,
             from,
@@ -76,6 +93,7 @@ impl ObjectMover {
             to,
             target: TransferClient::new(Arc::new(self.s3.with_conditions(Vec::from_iter(condition))), 1),
             headers,
+            relies_on_name,
         };
         let headers = uncopied_headers(&source);
         let copied = if self.may_replace {
@@ -108,6 +126,9 @@ impl ObjectMover {
             .header("x-amz-if-match-last-modified-time", modified);
         if let Some(write) = header(&source, WRITE_HEADER) {
             deletion = deletion.header(IF_WRITE_HEADER, write);
+        }
+        if relies_on_name && second(&source, "date") <= second(&source, "last-modified") {
+            deletion = deletion.query(NEEDS_IF_WRITE_PARAMETER, "");
         }
         match self.s3.send(deletion).await {
             Err(error) if error.has_code(CONDITION_FAILED) => Ok(MoveOutcome::SourceChanged),
@@ -150,15 +171,16 @@ struct ObjectCopy<'a> {
     /// It sends the condition on the target.
     target: TransferClient,
     headers: Vec<(String, String)>,
+    /// The deletion will tell the source from later writes by its name, and not by its date.
+    relies_on_name: bool,
 }
 
 impl ObjectCopy<'_> {
     /// A store that does not name its writes tells them apart by their second. An opposite move may copy our target back,
     /// and that must not look like our source. So we write only once the store says that the source's second is over.
     async fn replace(self, progress: &Progress) -> Result<(), Error> {
-        let second = |answer: &Response, name| header(answer, name).and_then(parse_http_date);
         let (mut now, mut polls) = (second(self.source, "date"), 0..CLOCK_POLLS_MAX);
-        while now <= second(self.source, "last-modified") {
+        while !self.relies_on_name && now <= second(self.source, "last-modified") {
             if polls.next().is_none() {
                 return Err(Error::new(
                     format!("{} has a date that the store's clock has not reached", self.from),
@@ -166,10 +188,6 @@ impl ObjectCopy<'_> {
                 ));
             }
             tokio::time::sleep(Duration::from_secs(1)).await;
-            // A named write gets this one second, because its deletion may reach a server of 0.3.0, which ignores the name.
-            if header(self.source, WRITE_HEADER).is_some() {
-                break;
-            }
             now = second(&self.s3.send(head(self.from)?).await?, "date");
         }
         self.write(progress).await
@@ -225,6 +243,10 @@ impl ObjectCopy<'_> {
         }
         completed.map(drop)
     }
+}
+
+fn second(answer: &Response, name: &str) -> Option<u64> {
+    header(answer, name).and_then(parse_http_date)
 }
 
 fn head(uri: &HfUri) -> Result<S3Request<'_>, Error> {

@@ -10,3 +10,5 @@ pub const CHECK_WRITE: &str = "write";
 pub const WRITE_HEADER: &str = "x-holdfast-write";
 /// Makes `DeleteObject` fail unless this write has made the object.
 pub const IF_WRITE_HEADER: &str = "x-holdfast-if-write";
+/// A parameter of `DeleteObject` without a value. Release 0.3.0 ignores [`IF_WRITE_HEADER`], but answers this with 501.
+pub const NEEDS_IF_WRITE_PARAMETER: &str = "x-holdfast-needs-if-write";

@@ -17,6 +17,7 @@ use crate::encoding::name_list::lists;
 use crate::error::ErrorCode::{InvalidArgument, MethodNotAllowed};
 use crate::error::{S3Error, S3Result};
 use crate::model::encryption::SSE_HEADER;
+use crate::model::evidence::NEEDS_IF_WRITE_PARAMETER;
 use crate::operation::{S3Operation, Unset, minio};
 use crate::request::S3Head;
 use crate::request::parameters::{PARAMETERS, SUB_RESOURCES};
@@ -127,6 +128,7 @@ impl OperationRow {
                 "{name} as a parameter instead of a header"
             )))
         } else if self.accepts(name, value)
+            || (self.name, name) == ("DeleteObject", NEEDS_IF_WRITE_PARAMETER)
             || name
                 .get(..6)
                 .is_some_and(|prefix| prefix.eq_ignore_ascii_case("x-amz-"))
