@@ -87,6 +87,8 @@ def test_a_replica_gets_every_write_despite_an_outage_and_a_dead_node_until_it_i
         put(replica.s3(), "photos", "after")
         put(site.s3(), "photos", "too-late")
         wait_for(site, lambda status: "promoted" in (status["failure"] or ""))
+        refused = site.holdfast("replication", "sync", "photos", check=False)
+        assert refused.returncode != 0 and "/photos has been promoted" in refused.stderr, refused.stderr
         assert "too-late" not in keys_of(replica.s3(), "photos")
 
 

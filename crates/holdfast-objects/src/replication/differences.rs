@@ -63,6 +63,16 @@ impl KeyDifference {
     }
 }
 
+/// Whether a problem with this reason is a difference, and not a failure to send. The status has no field for that,
+/// because its Rust type cannot grow. So the command line of one release reads the words of the next: keep them.
+#[must_use]
+pub fn is_difference(why: &str) -> bool {
+    use KeyDifference::{DeletedThere, OnlyThere, OtherVersion, WeakerLock};
+    [OnlyThere, DeletedThere, WeakerLock, OtherVersion]
+        .map(KeyDifference::in_words)
+        .contains(&why)
+}
+
 pub(super) fn version_lock(version: &PortableVersion) -> Lock {
     Attributes::new(&version.headers).get()
 }

@@ -19,7 +19,7 @@
 //! `records/replication_queue.rs` fills the queue, and `jobs/replication.rs` runs the job on one node for each bucket.
 
 mod backlog;
-mod differences;
+pub mod differences;
 mod drain;
 mod key_state;
 mod pass;

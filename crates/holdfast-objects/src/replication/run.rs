@@ -214,11 +214,7 @@ impl ReplicationRun {
                 self.owe_pass(unix_ms());
                 return fail("the target bucket does not exist; create it, in Holdfast by `holdfast mb --replica`");
             }
-            TargetKind::Promoted => {
-                return fail(
-                    "the replica has been promoted, and takes nothing more; move the clients to it, and turn the replication off",
-                );
-            }
+            TargetKind::Promoted => return fail(super::target::PROMOTED),
             TargetKind::Itself => return fail("the target is this bucket itself; correct the remote or the rules"),
         };
         let since_ms = self.progress.lock().since_ms;

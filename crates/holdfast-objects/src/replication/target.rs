@@ -25,6 +25,9 @@ use crate::remotes;
 /// The header in which a sender names itself to `HeadBucket`. The bucket of that name answers with [`ITSELF`].
 pub const ORIGIN_HEADER: &str = "x-holdfast-origin";
 pub const ITSELF: &str = "itself";
+/// The failure that no retry ends. The command line recognizes it by these words.
+pub const PROMOTED: &str =
+    "the replica has been promoted, and takes nothing more; move the clients to it, and turn the replication off";
 
 /// A message is cut to this length before it reaches logs and status.
 const MESSAGE_CHARS_MAX: usize = 300;

@@ -8,12 +8,13 @@ use std::time::{Duration, Instant};
 use holdfast_client::ErrorKind;
 use holdfast_client::rest::RestClient;
 use holdfast_client::types::replication::{OrderPass, ReplicatedBucket, ReplicationPass};
+use holdfast_objects::replication::target::PROMOTED;
 use serde_json::json;
 use tokio::time::sleep;
 
 use crate::byte_size::show_bytes;
 use crate::commands::replication::status::{
-    details, has_unsent_keys, headline, not_replicated, problem_lines, target_of,
+    details, headline, not_replicated, problem_lines, target_of, unsent_key_count,
 };
 use crate::commands::wording::{amount, grouped};
 use crate::failure::{Changes, Exit, Failure};
@@ -79,8 +80,9 @@ fn finish(
         out.line(format_args!("  {line}"), || json!(null))?;
     }
     out.finish()?;
-    let failure = if has_unsent_keys(bucket) {
-        let count = amount(pass.failed.max(bucket.problems.len() as u64), "key");
+    let unsent = unsent_key_count(bucket);
+    let failure = if unsent > 0 {
+        let count = amount(unsent, "key");
         Failure::new(
             format!("{count} could not be sent or pruned"),
             format!("`holdfast replication status {}` has the reasons", bucket.bucket),
@@ -148,6 +150,11 @@ async fn await_pass(
         match (&bucket.failure, ended) {
             (None, Some(pass)) if is_settled => return Ok((bucket, pass)),
             (None, _) => worked_at = Instant::now(),
+            (Some(why), _) if why == PROMOTED => {
+                let what = format!("{} has been promoted, and takes nothing more", target_of(&bucket));
+                let advice = "move the clients to it, and turn the replication off";
+                return Err(Failure::new(what, advice).exit(Exit::Unavailable));
+            }
             (Some(why), _) if worked_at.elapsed() >= FAILURE_MAX => {
                 let what = format!("{} has got nothing for a minute: {why}", target_of(&bucket));
                 let advice = "remove the cause; the replication then continues by itself";

@@ -5,6 +5,8 @@ use holdfast_client::rest::RestClient;
 use holdfast_client::shell_quote::quote;
 use holdfast_client::types::replication::{ReplicaBucket, ReplicatedBucket};
 use holdfast_node::clock::unix_ms;
+use holdfast_objects::replication::differences::is_difference;
+use holdfast_objects::replication::target::PROMOTED;
 use serde_json::Value;
 
 use crate::commands::wording::{amount, grouped, rough_duration};
@@ -65,25 +67,31 @@ pub fn headline(bucket: &ReplicatedBucket) -> String {
     format!("{} to {}: {state}", bucket.bucket, target_of(bucket))
 }
 
-/// Whether sending has failed. Otherwise the problems are keys that differ although nothing is left to send.
-pub fn has_unsent_keys(bucket: &ReplicatedBucket) -> bool {
-    let mut passes = bucket.pass.iter().chain(&bucket.last_pass);
-    passes.any(|pass| pass.failed > 0) || bucket.writes_waiting > 0 && !bucket.problems.is_empty()
+/// For how many keys sending has failed. The other problems are keys that differ although nothing is left to send.
+pub fn unsent_key_count(bucket: &ReplicatedBucket) -> u64 {
+    let named = bucket.problems.iter().filter(|problem| !is_difference(&problem.why));
+    let passes = bucket.pass.iter().chain(&bucket.last_pass);
+    passes.map(|pass| pass.failed).fold(named.count() as u64, u64::max)
 }
 
 pub fn problem_lines(bucket: &ReplicatedBucket) -> impl Iterator<Item = String> {
-    let state = if has_unsent_keys(bucket) {
-        "is not sent"
-    } else {
-        "differs"
-    };
-    (bucket.problems.iter()).map(move |problem| format!("{} {state}: {}", quote(&problem.key), problem.why))
+    bucket.problems.iter().map(|problem| {
+        let state = if is_difference(&problem.why) {
+            "differs"
+        } else {
+            "is not sent"
+        };
+        format!("{} {state}: {}", quote(&problem.key), problem.why)
+    })
 }
 
 /// The lines below the headline.
 pub fn details(bucket: &ReplicatedBucket) -> Vec<String> {
     let failure = bucket.failure.iter();
-    let mut lines = Vec::from_iter(failure.map(|why| format!("no progress, but it keeps retrying: {why}")));
+    let mut lines = Vec::from_iter(failure.map(|why| match why.as_str() {
+        PROMOTED => why.clone(),
+        _ => format!("no progress, but it keeps retrying: {why}"),
+    }));
     lines.extend(bucket.pass.iter().map(|pass| {
         let (compared, expected) = (grouped(pass.compared), amount(pass.expected, "version"));
         format!(
@@ -116,4 +124,32 @@ pub fn replica_line(replica: &ReplicaBucket) -> String {
         (Some(origin), Some(at_ms)) => format!("a replica of {origin}, last contact {} ago", ago(at_ms)),
     };
     format!("{}: {state}", replica.bucket)
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_client::types::replication::ReplicationProblem;
+
+    use super::*;
+
+    /// While any write waited, every key that differed was reported as not sent.
+    #[test]
+    fn each_problem_is_named_by_its_own_kind() {
+        let gone = "it is gone here, but the target still serves it; copy it back, or run `holdfast replication prune`";
+        let problems = [("a", gone), ("b", "403")].map(|(key, why)| ReplicationProblem {
+            key: key.into(),
+            why: why.into(),
+        });
+        let bucket = ReplicatedBucket {
+            writes_waiting: 5,
+            problems: problems.into(),
+            failure: Some(PROMOTED.into()),
+            ..ReplicatedBucket::default()
+        };
+        assert_eq!(
+            details(&bucket),
+            [PROMOTED, &format!("a differs: {gone}"), "b is not sent: 403"]
+        );
+        assert_eq!(unsent_key_count(&bucket), 1);
+    }
 }
