@@ -230,7 +230,11 @@ impl Problem {
     pub(crate) fn read_failed(fault: &ReadFault) -> Self {
         match fault {
             ReadFault::Unavailable { needed, reached, down } => {
-                let message = format!("too few replicas can be reached: {reached} of {needed} needed");
+                // The read of a chunk has no quorum, so its numbers would say nothing.
+                let message = match needed {
+                    1 => "the nodes that hold the data cannot be reached".to_owned(),
+                    _ => format!("too few replicas can be reached: {reached} of {needed} needed"),
+                };
                 let mut problem = Self::new(StatusCode::SERVICE_UNAVAILABLE, "unavailable", message, SEE_NODES);
                 problem.down = down.iter().map(ToString::to_string).collect();
                 problem
@@ -238,7 +242,10 @@ impl Problem {
             ReadFault::TimedOut { needed, answered } => Self::new(
                 StatusCode::SERVICE_UNAVAILABLE,
                 "timed_out",
-                format!("too few replicas answered in time: {answered} of {needed} needed"),
+                match needed {
+                    1 => "the data did not arrive in time".to_owned(),
+                    _ => format!("too few replicas answered in time: {answered} of {needed} needed"),
+                },
                 "try again",
             ),
             ReadFault::Damaged => Self::new(

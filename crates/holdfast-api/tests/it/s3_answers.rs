@@ -1,5 +1,6 @@
 //! Small inputs and answers of S3 that Holdfast once got wrong.
 
+use holdfast_core::wire::request::ReadFault;
 use holdfast_s3::model::checksum::Checksum;
 use holdfast_s3::operation::objects::ReadOptions;
 use holdfast_s3::response::reads::{ObjectDescription, PartDescription};
@@ -143,4 +144,21 @@ fn open_uploads_go_with_their_bucket_and_stay_with_it() {
     assert_eq!(upload(), None);
     ok(call("POST", "/things/open").query("uploads", ""), server);
     assert_eq!(request(server, "DELETE", "/v1/buckets/things", &[], b"").status, 200);
+}
+
+/// A chunk that could not be read was reported as "0 of 1 needed", also where it needs four fragments.
+#[test]
+fn a_read_without_a_quorum_names_no_numbers() {
+    let server = with_bucket("");
+    assert_eq!(call("PUT", "/things/k").s3(&server).status, 200);
+    for (needed, words) in [(1, "nodes that hold the data"), (2, "0 of 2 needed")] {
+        let (reached, down) = (0, Vec::new());
+        server
+            .memory
+            .fail_reads(Some(ReadFault::Unavailable { needed, reached, down }));
+        let over_rest = request(&server, "GET", "/v1/buckets/things/objects/k", &[], b"");
+        for reply in [call("GET", "/things/k").s3(&server), over_rest] {
+            assert!(reply.status == 503 && reply.text().contains(words), "{}", reply.text());
+        }
+    }
 }

@@ -124,6 +124,13 @@ fn write_failed(error: &WriteError) -> S3Error {
 
 fn read_failed(fault: &ReadFault) -> S3Error {
     match fault {
+        // The read of a chunk has no quorum, so its numbers would say nothing.
+        ReadFault::Unavailable { needed: 1, .. } => {
+            ServiceUnavailable.because("The nodes that hold the data cannot be reached.")
+        }
+        ReadFault::TimedOut { needed: 1, .. } => {
+            ServiceUnavailable.because("The data did not arrive in time. Please try again.")
+        }
         ReadFault::Unavailable { needed, reached, .. } => ServiceUnavailable.because(format!(
             "Too few replicas of this key can be reached: {reached} of {needed} needed."
         )),
