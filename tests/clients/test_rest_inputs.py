@@ -657,7 +657,7 @@ def _(op: str, name: str) -> None:
 @probe("chord_lookup", "position")
 def _(op: str, name: str) -> None:
     assert ok(op, position="8" * 16, bucket=None, key=None)["position"] == "8" * 16
-    assert call(op, position="8" * 16, bucket=None).status_code == 400
+    assert call(op, position="8" * 16, bucket=None).status_code == 200
 
 
 @probe("replace_secret", "name .value")
@@ -965,12 +965,14 @@ def _(op: str, name: str) -> None:
 ok("disable_audit")
 probe.check_complete()
 
-with check("every route refuses the parameters of all other routes"):
+with check("every route refuses the parameters of all other routes, unless ignoring them is harmless"):
     parameters = {name for op in ROUTES.keys() - {"metrics"} for name, place in inputs_of(op).items() if place == "query"}
     for op in (op for op, (_, _, route) in ROUTES.items() if "401" in route["responses"]):
         given = {name: "none" for name, place in inputs_of(op).items() if place == "path"} | needs(op)
-        quorums = {"r", "w", "wait"} if inputs_of(op).keys() & {"r", "w"} else set()
-        for name in parameters - inputs_of(op).keys() - quorums - ({"key"} if op == "post_form" else set()):
+        harmless = {"w", "wait", "n", "conflict", "sloppy", "mode", "expires_s", "limit"} if ROUTES[op][0] in ("get", "head") else {"r"}
+        harmless |= {"wait"} if "w" in inputs_of(op) else set()
+        harmless |= {"prefix", "delimiter", "after", "id"} if op in READS.split() else set()
+        for name in parameters - inputs_of(op).keys() - harmless - ({"key"} if op == "post_form" else set()):
             response = call(op, given | {name: 1})
             assert response.status_code == 400 and (op == "look_at_object" or f"`{name}`" in response.text), (op, name)
 

@@ -48,7 +48,6 @@ use tower_service::Service;
 use crate::http::{AccessLogEntry, ApiConfig, ConnectionInfo, MeteredBody, RequestBody};
 use crate::problem::{ApiResult, Problem};
 use crate::status::watch::WatchState;
-use crate::validation::object::{misplaced, refuse_unkept};
 use deadline::{Deadline, DeadlineBody};
 use message_limit::{LimitedMessages, MessageLimit};
 use operation::Operation;
@@ -180,12 +179,7 @@ impl GrpcApp {
             if caller.is_limited() && !operation.is_judged {
                 return Err(Problem::limited_key());
             }
-            // gRPC takes options in the fields of a message, so REST's headers for them would be ignored.
-            refuse_unkept(&head.headers, |_| false)?;
-            let is_field = |name: &&str| head.headers.contains_key(*name);
-            if let Some(name) = ["holdfast-request-id", "range"].into_iter().find(is_field) {
-                return Err(misplaced(name));
-            }
+            operation.check_metadata(&head.headers)?;
             head.extensions.insert(caller);
         }
         head.extensions.insert(connection.stopping.clone());

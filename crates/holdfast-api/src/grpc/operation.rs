@@ -1,6 +1,11 @@
 //! The gRPC methods: their names in the log and in metrics, and what must be known before a call.
 
+use holdfast_s3::model::object_headers::is_stored;
+use http::{HeaderMap, Method};
+
 use crate::http::AuditedRequest;
+use crate::problem::ApiResult;
+use crate::validation::object::{is_harmless, misplaced, refuse_unkept};
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct Operation {
@@ -52,6 +57,26 @@ impl Operation {
             | "/grpc.reflection.v1alpha.ServerReflection/ServerReflectionInfo" => Self::open("Reflection"),
             _ => Self::read("-"),
         }
+    }
+
+    /// gRPC takes options in the fields of a message. This refuses REST's headers for them where ignoring one does harm.
+    pub(super) fn check_metadata(self, metadata: &HeaderMap) -> ApiResult<()> {
+        let method = match self.name {
+            "Objects.Delete" | "Buckets.Delete" => Method::DELETE,
+            _ if self.writes => Method::PUT,
+            _ => Method::GET,
+        };
+        let is_lost = |name: &str| self.name == "Objects.Put" && is_stored(name);
+        refuse_unkept(metadata, |name| is_harmless(&method, name) && !is_lost(name))?;
+        let field = match self.name {
+            "Objects.Get" => "range",
+            "Objects.Put" | "Objects.Delete" | "Versions.Undelete" | "Versions.Restore" => "holdfast-request-id",
+            _ => return Ok(()),
+        };
+        if metadata.contains_key(field) {
+            return Err(misplaced(field));
+        }
+        Ok(())
     }
 
     /// How the audit log records a call. Where S3 has the same operation, it gets S3's name, and otherwise

@@ -3,14 +3,14 @@
 //!
 //! A parameter that means something on another route or in S3 is refused: `PUT …/objects/film?part=2`
 //! would replace the object with one part. Others pass, because clients add their own for tracing,
-//! or to get past caches.
+//! or to get past caches. So do those whose loss can mislead nobody.
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use axum::extract::{MatchedPath, Query, Request};
 use holdfast_s3::model::acl::is_acl_header;
-use holdfast_s3::model::checksum::{HEADER_PREFIX, TYPE_HEADER};
+use holdfast_s3::model::checksum::HEADER_PREFIX;
 use holdfast_s3::model::object_headers::is_stored;
 use holdfast_s3::operation::table::is_habit;
 use holdfast_s3::request::parameters::defines_parameter;
@@ -19,7 +19,7 @@ use utoipa::openapi::RefOr;
 use utoipa::openapi::path::{Operation, ParameterIn};
 
 use crate::problem::{ApiResult, Problem};
-use crate::validation::object::refuse_unkept;
+use crate::validation::object::{is_harmless, refuse_unkept};
 
 /// The routes of the API by path.
 static ROUTES: LazyLock<BTreeMap<String, Vec<RouteInputs>>> = LazyLock::new(|| {
@@ -45,6 +45,8 @@ struct RouteInputs {
     method: Method,
     parameters: Vec<String>,
     headers: Vec<String>,
+    /// The body is something else than a JSON document.
+    takes_data: bool,
 }
 
 impl RouteInputs {
@@ -61,6 +63,24 @@ impl RouteInputs {
             method,
             parameters: names(ParameterIn::Query),
             headers: names(ParameterIn::Header),
+            takes_data: matches!(&operation.request_body, Some(RefOr::T(body))
+                if body.content.keys().any(|kind| kind != "application/json")),
+        }
+    }
+
+    /// Whether the route may ignore this parameter of another one. That excludes all that select data, because a client
+    /// may act on the answer, and a quorum that would make this request safer.
+    fn may_ignore(&self, name: &str) -> bool {
+        let has = |name: &str| self.parameters.iter().any(|known| known == name);
+        let is_read = self.method.is_safe();
+        match name {
+            "r" => !is_read,
+            "w" | "wait" => is_read || has("w"),
+            "n" | "conflict" | "sloppy" | "mode" | "expires_s" | "limit" | "max-keys" | "list-type" => is_read,
+            // Only the read of one object has `sibling`.
+            "prefix" | "delimiter" | "after" | "id" => has("sibling"),
+            // What S3 ignores even in a put concerns only the form of an answer.
+            _ => is_habit("PUT", name),
         }
     }
 
@@ -68,12 +88,8 @@ impl RouteInputs {
     /// headers, and one for all digests.
     fn takes_header(&self, name: &str) -> bool {
         let documented = match name {
-            _ if (self.method.is_safe() || self.method == Method::DELETE) && is_habit(self.method.as_str(), name) => {
-                return true;
-            }
-            "x-amz-checksum-mode" => return true,
-            TYPE_HEADER => name,
-            "x-amz-sdk-checksum-algorithm" => "content-md5",
+            _ if is_harmless(&self.method, name) => return true,
+            "content-md5" if !self.takes_data => return true,
             _ if name.starts_with(HEADER_PREFIX) => "content-md5",
             _ if is_stored(name) || is_acl_header(name) => "cache-control",
             // HTTP lets a server answer any read in full.
@@ -95,11 +111,7 @@ pub(super) fn check(path: &MatchedPath, request: &Request) -> ApiResult<()> {
     let Query(query) = query.map_err(|error| Problem::bad_request(error.body_text(), "correct the query string"))?;
     for (name, _) in query.iter().filter(|(name, _)| !route.parameters.contains(name)) {
         let is_ours = ROUTES.values().flatten().any(|other| other.parameters.contains(name));
-        // A client may send all its quorums with every request about an object. Each route uses those that
-        // apply.
-        let has = |name: &str| route.parameters.iter().any(|known| known == name);
-        let is_other_quorum = matches!(name.as_str(), "r" | "w" | "wait") && (has("r") || has("w"));
-        if (is_ours || defines_parameter(name)) && !is_other_quorum {
+        if (is_ours || defines_parameter(name)) && !route.may_ignore(name) {
             return Err(Problem::bad_request(
                 format!("this route has no parameter `{name}`"),
                 "check the path, or omit the parameter; GET /v1/openapi.json lists what each route takes",

@@ -11,6 +11,8 @@ use holdfast_objects::operations::ObjectRef;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use holdfast_s3::model::digests::{DeclaredDigests, declared_checksum};
 use holdfast_s3::model::versions::VersionName;
+use holdfast_s3::operation::table::is_habit;
+use http::Method;
 use http::header::HeaderMap;
 
 use crate::problem::Problem;
@@ -24,6 +26,22 @@ pub(crate) fn validate_key(key: &str) -> Result<(), Problem> {
         ));
     }
     Ok(())
+}
+
+/// Whether it harms nobody if a request with this method ignores this header. A request that creates an object must
+/// still keep or refuse its metadata.
+pub(crate) fn is_harmless(method: &Method, name: &str) -> bool {
+    let stores_nothing = method.is_safe() || method == Method::DELETE;
+    let protections = ["x-amz-server-side-encryption", "x-amz-object-lock-", "x-amz-grant-"];
+    match name {
+        "x-amz-storage-class" | "x-amz-checksum-type" | "x-amz-checksum-algorithm" | "x-amz-sdk-checksum-algorithm" => {
+            true
+        }
+        "holdfast-context" | "if-none-match" | "if-modified-since" | "content-range" => method.is_safe(),
+        "content-md5" => stores_nothing,
+        _ if protections.iter().any(|prefix| name.starts_with(prefix)) => stores_nothing,
+        _ => name.starts_with("x-amz-") && is_habit(method.as_str(), name),
+    }
 }
 
 /// Refuses headers that ask for something and would be ignored. `is_kept` returns true for those that the

@@ -15,13 +15,12 @@ const FORM: (&str, &str) = ("content-type", "multipart/form-data; boundary=b");
 const FILE: &str = "--b\r\ncontent-disposition: form-data; name=\"f\"; filename=\"k\"\r\n";
 
 /// Each header with the status that refuses it.
-const UNKEPT: [(&str, &str, u16); 11] = [
+const UNKEPT: [(&str, &str, u16); 10] = [
     ("x-amz-server-side-encryption", "AES256", 501),
     ("x-amz-server-side-encryption-customer-key", "a2V5", 501),
     ("x-amz-tagging", "a=b", 501),
     ("x-amz-object-lock-legal-hold", "ON", 501),
     ("x-amz-expected-bucket-owner", "a", 501),
-    ("x-amz-storage-class", "GLACIER", 501),
     ("x-amz-trailer", "x-amz-checksum-crc32", 501),
     ("content-range", "bytes 0-0/9", 501),
     ("if-unmodified-since", "x", 501),
@@ -47,7 +46,9 @@ fn rest_refuses_what_it_does_not_keep() {
     for (name, value, status) in UNKEPT {
         for (method, path) in writes {
             let reply = request(&server, method, path, &[(name, value)], b"");
-            let describes_object = matches!(name, "x-amz-tagging" | "x-amz-storage-class" | "x-amz-checksum-md4");
+            let describes_object = ["tagging", "checksum", "encryption", "lock"]
+                .iter()
+                .any(|word| name.contains(word));
             let status = if method == "DELETE" && describes_object {
                 200
             } else {
@@ -64,7 +65,7 @@ fn rest_refuses_what_it_does_not_keep() {
             "{name}"
         );
     }
-    for name in ["x-amz-meta-late", "holdfast-context"] {
+    for name in ["x-amz-checksum-crc32", "holdfast-context"] {
         assert_eq!(request(&server, "POST", &upload, &[(name, "1")], b"").status, 400);
     }
     assert_eq!(request(&server, "GET", OBJECT, &[], b"").status, 404);
@@ -91,6 +92,51 @@ fn grpc_refuses_what_it_does_not_keep() {
             assert_eq!(refused.code(), Code::InvalidArgument, "{name}");
         }
         assert!(!clients.stat("k").await.exists);
+    });
+}
+
+/// Release 0.1.0 served these requests, and 0.2.0 refused them.
+#[test]
+fn inputs_whose_loss_harms_nobody_are_ignored() {
+    let server = with_bucket("");
+    let habits = [
+        ("x-amz-meta-app", "kelp"),
+        ("x-amz-storage-class", "STANDARD_IA"),
+        ("x-amz-metadata-directive", "REPLACE"),
+        ("x-amz-checksum-type", "FULL_OBJECT"),
+        ("x-amz-checksum-algorithm", "CRC32"),
+        ("x-amz-sdk-checksum-algorithm", "CRC32"),
+        ("content-md5", "1B2M2Y8AsgTpgAmY7PhCfg=="),
+    ];
+    let id = request(&server, "POST", UPLOAD, &habits, b"").json()["upload"].take();
+    let upload = format!("{UPLOAD}?upload={}", id.as_str().unwrap());
+    for (method, path, status) in [
+        ("PUT", "/v1/buckets/more", 201),
+        ("PUT", &format!("{upload}&part=1&r=1"), 200),
+        ("POST", &format!("{upload}&w=1"), 400),
+        ("POST", &upload, 201),
+        ("PUT", &format!("{OBJECT}?encoding-type=url"), 201),
+        ("GET", &format!("{OBJECT}?prefix=a&limit=1&response-expires=0"), 200),
+        ("GET", "/v1/buckets/things/objects?w=1&wait=all&list-type=2", 200),
+        ("GET", "/v1/buckets/things/objects?start-after=k", 400),
+        ("DELETE", &format!("{OBJECT}?prefix=a"), 400),
+        ("DELETE", OBJECT, 200),
+    ] {
+        let reply = request(&server, method, path, &habits, b"");
+        assert_eq!(reply.status, status, "{method} {path}: {}", reply.text());
+    }
+    with_clients(&server, async |mut clients| {
+        let (bucket, key) = ("things".to_owned(), "k".to_owned());
+        let mut stat = tonic::Request::new(v1::StatObjectRequest {
+            bucket,
+            key,
+            ..Default::default()
+        });
+        let fields = ["holdfast-context", "holdfast-request-id", "range"].map(|name| (name, "1"));
+        for (name, value) in habits.into_iter().chain(fields) {
+            stat.metadata_mut().insert(name, value.parse().unwrap());
+        }
+        assert!(!clients.objects.stat(stat).await.unwrap().into_inner().exists);
     });
 }
 

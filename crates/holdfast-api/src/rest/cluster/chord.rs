@@ -75,7 +75,7 @@ pub(crate) async fn lookup(
     Query(query): Query<LookupQuery>,
 ) -> ApiResult<SortedJson<ChordRoute>> {
     let (to, location) = match (query.position, query.bucket) {
-        (Some(digits), None) if query.key.is_none() => (position::parse(&digits)?, None),
+        (Some(digits), None) => (position::parse(&digits)?, None),
         (None, Some(bucket)) => {
             let (to, location) = located(&app, &caller, &bucket, query.key.as_deref()).await?;
             (to, Some(location))

@@ -39,7 +39,7 @@ use crate::rest::problem_responses::{
 };
 use crate::rest::query::Query;
 use crate::rest::{App, By, RestState};
-use crate::validation::object::{misplaced, refuse_unkept};
+use crate::validation::object::{is_harmless, misplaced, refuse_unkept};
 
 /// Selects an upload.
 #[derive(Deserialize, Default, IntoParams)]
@@ -243,7 +243,9 @@ pub(crate) async fn begin_or_complete(
     let conditions = WriteConditions::from_headers(&head.headers)?;
     if let Some(upload) = begun.upload.as_deref() {
         caller.source.audit_as("CompleteMultipartUpload");
-        refuse_unkept(&head.headers, |name| matches!(name, "if-match" | "if-none-match"))?;
+        refuse_unkept(&head.headers, |name| {
+            matches!(name, "if-match" | "if-none-match" | "content-md5") || is_harmless(&head.method, name)
+        })?;
         return complete(&app, &caller, target, wanted(Some(upload))?, chosen, conditions).await;
     }
     if !conditions.is_empty() {
