@@ -22,20 +22,25 @@ const PASSED_ON: &[&str] = &["--minutes", "--seed", "--pace-s", "--scenario"];
 const FLAGS: &[&str] = &["--smoke", "--unfenced"];
 
 /// A step of `soak`, which goes on where hosts cannot be made.
-pub fn run_or_skip(what: &str, arguments: &[String]) -> Outcome {
-    match run(arguments) {
+pub fn skip_without_hosts(what: &str, outcome: Outcome) -> Outcome {
+    match outcome {
         Err(failure) if failure.exit_status() == CANNOT_RUN => skipped::note(what, &failure.to_string()),
         outcome => outcome,
     }
 }
 
-/// Sees that this machine can have hosts, tests the checkers, and returns the program to run.
-fn prepare(arguments: &[String]) -> Outcome<PathBuf> {
+/// Fails unless this machine can make network namespaces.
+pub fn require_hosts() -> Outcome {
     if setup::is_root() {
         // Without root the step only says that it needs root, so it needs no packages.
         setup::packages()?;
     }
-    run_script(python().args(["run.py", "--can-it-run"]))?;
+    run_script(python().args(["run.py", "--can-it-run"]))
+}
+
+/// Sees that this machine can have hosts, tests the checkers, and returns the program to run.
+fn prepare(arguments: &[String]) -> Outcome<PathBuf> {
+    require_hosts()?;
     process::run(python().args(["-m", "unittest", "test_verify", "test_race_history"]))?;
     std::fs::create_dir_all(process::target_dir().join("faults"))
         .map_err(StepFailure::because("cannot make a directory to work in"))?;
@@ -72,7 +77,7 @@ pub fn run(arguments: &[String]) -> Outcome {
 
 /// Runs the program with our own output, whose last line must stay its last line, and tells its two
 /// failures apart.
-fn run_script(script: &mut Command) -> Outcome {
+pub fn run_script(script: &mut Command) -> Outcome {
     let status = script
         .status()
         .map_err(StepFailure::because("python3 could not be started"))?;

@@ -1,5 +1,5 @@
 //! The project's own commands: `cargo xtask ci`, `soak`, `tidy`, `sim`, `pytest`, `clients`,
-//! `console`, `apps`, `faults`, `upgrade`, `containers`, `image`, `deb`, `release`, `bench`, `setup`.
+//! `console`, `apps`, `faults`, `gauntlet`, `upgrade`, `containers`, `image`, `deb`, `release`, `bench`, `setup`.
 //!
 //! Why a program and not shell scripts: it runs wherever the project builds, its rules are tested
 //! like other code, and a checkout on a laptop runs exactly what the build server runs. It depends
@@ -29,6 +29,7 @@ mod apps;
 mod bench;
 mod containers;
 mod faults;
+mod gauntlet;
 mod lint;
 mod pytest;
 mod rust_tests;
@@ -59,6 +60,8 @@ usage: cargo xtask COMMAND
   apps [--only NAME]... [--binary FILE]     real applications with the settings of docs/use/applications.md; needs Debian and FUSE
   faults [--minutes M] [--seed S] [--smoke] [--scenario NAME] [--binary FILE]
                                             five real nodes on five hosts under faults; needs Linux and root
+  gauntlet [--minutes M] [--seed S] [--binary FILE] [--from OLD_FILE]
+                                            all features, faults and an upgrade at once, judged by an oracle; needs Linux and root
   upgrade --from FILE [--binary FILE]       upgrades a cluster of an older program node by node, under load
   image [--profile dist|release|dev] [--tag NAME] [--binary FILE]
                                             the static binary, and a container image of it; needs docker
@@ -91,6 +94,7 @@ fn main() -> ExitCode {
         "apps" => apps::run(rest),
         "upgrade" => upgrade::run(rest),
         "faults" => faults::run(rest),
+        "gauntlet" => gauntlet::run(rest),
         "image" => image::run(rest),
         "deb" => deb::run(rest),
         "release" => release::run(rest),

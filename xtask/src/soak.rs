@@ -7,7 +7,7 @@ use crate::build::{self, CHECKED};
 use crate::process::{self, cargo};
 use crate::sequence::Sequence;
 use crate::step::{Outcome, Step};
-use crate::{apps, containers, faults, pytest, setup, sim, skipped};
+use crate::{apps, containers, faults, gauntlet, pytest, setup, sim, skipped};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 const SOAK: Sequence = Sequence {
@@ -41,13 +41,24 @@ const SOAK: Sequence = Sequence {
             name: "faults",
             proves: "five real nodes keep every promise under ten minutes of faults that nobody has drawn yet",
             is_beside: false,
-            run: || faults::run_or_skip("ten minutes of faults", &[]),
+            run: || faults::skip_without_hosts("ten minutes of faults", faults::run(&[])),
+        },
+        Step {
+            name: "gauntlet",
+            proves: "with all features, faults and an upgrade at once, cluster, replica and backup lose nothing",
+            is_beside: false,
+            run: || faults::skip_without_hosts("the gauntlet", gauntlet::run(&[])),
         },
         Step {
             name: "races",
             proves: "200 races of 50 writers have one winner each, and a counter loses none of 10,000 increments",
             is_beside: false,
-            run: || faults::run_or_skip("races under faults", &["--scenario".to_owned(), "races".to_owned()]),
+            run: || {
+                faults::skip_without_hosts(
+                    "races under faults",
+                    faults::run(&["--scenario".into(), "races".into()]),
+                )
+            },
         },
         Step {
             name: "property",

@@ -1,0 +1,259 @@
+"""One run of the gauntlet. `cargo xtask gauntlet` starts it as `python -m gauntlet` in the directory `tests`.
+
+Three machines of two disks found a cluster with the last release, and are upgraded. Rounds of faults follow (`nemesis.py`). All the
+while clients use every feature (`clients.py`), and the oracle judges each answer (`oracle.py`). `ending.py` has the final checks.
+
+Exit status: 0 if all promises held, 1 if not, and 2 if this machine cannot make network namespaces.
+"""
+
+import argparse
+import operator
+import os
+import random
+import shutil
+import signal
+import sys
+import threading
+from contextlib import contextmanager, suppress
+from functools import partial
+from pathlib import Path
+
+from faults import hosts
+from fixtures.machine import ACCESS_KEY, SECRET_KEY
+from fixtures.programs import TARGET
+
+from gauntlet import ending
+from gauntlet.clients import BUCKETS, EXPIRING_TAG, LIMITED_BUCKET, QUOTA_BYTES, WEIGHTS, WITH_LIFECYCLE, WITH_PARTS, Client
+from gauntlet.nemesis import AT_ONCE, CHANGES, CODES, OUTAGES, Nemesis
+from gauntlet.oracle import Oracle, Violation
+from gauntlet.s3 import NAMED_KEY, Unknown
+from gauntlet.sites import DISKS, FOUNDERS, OFFSITE, Deployment, Server, patiently
+from gauntlet.tally import Tally
+
+# The pause leaves the CPU to repairs, and to other runs on the same machine.
+CLIENTS, CLIENT_PAUSE_S = 4, 0.5
+BACKUP_PAUSE_S = 40
+ARCHIVE = ("archive", "--key-file", "backup-key")
+# A run of this length must have every kind. On a busy machine its faults go on for that, up to a multiple of its time.
+FULL_MINUTES, OVERTIME_FACTOR = 5, 3
+KINDS = (*WEIGHTS, *CHANGES, *OUTAGES, "upgrade", "import", "backup")
+# The time that the ending may take, even if each of its waits ends just in time.
+ENDING_S_MAX = 900
+LIFECYCLE = f"""<LifecycleConfiguration><Rule><ID>tagged</ID><Status>Enabled</Status>
+<Filter><Tag><Key>t</Key><Value>{EXPIRING_TAG}</Value></Tag></Filter><Expiration><Days>1</Days></Expiration>
+<NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration></Rule></LifecycleConfiguration>"""
+
+
+class Run:
+    def __init__(self, options, directory):
+        self.options, self.work = options, directory / "files"
+        self.work.mkdir(parents=True)
+        self.tally, self.oracle, self.hosts = Tally(directory), Oracle(), hosts.Hosts()
+        self.servers, self.figures = [], {}
+        self.cluster = Deployment(self.tally, [self.new_server(slot, binary=options.old, disk_count=DISKS) for slot in range(FOUNDERS)])
+        # The second site is also the source of the import.
+        self.replica = Deployment(self.tally, [self.new_server(OFFSITE, "replica")])
+        self.buckets, self.excluded = [bucket for bucket in BUCKETS if bucket != "imported"], set(WITH_PARTS)
+        self.clients = [self.new_client(f"client{number}", self.replica, ["imported"]) for number in range(CLIENTS)]
+
+    def new_server(self, slot, name=None, binary=None, **options):
+        name = name or f"host{len(self.servers)}"
+        self.servers.append(Server(binary or self.options.binary, self.work, self.hosts, slot, name, **options))
+        return self.servers[-1]
+
+    def new_client(self, name, site, buckets):
+        return Client(name, self.options.seed, site.store, self.oracle, buckets)
+
+    def set_up(self):
+        self.hosts.up()
+        self.cluster.found()
+        self.replica.found()
+        for site in (self.replica, self.cluster):
+            site.settle()
+            site.command("encryption-key", "create", NAMED_KEY)
+        ending.in_parallel(operator.call, [self.fill_source, self.make_buckets])
+        self.cluster.settle()
+
+    def make_buckets(self):
+        command = self.cluster.command
+        command("cluster", "erasure", CODES[0], *AT_ONCE)
+        for bucket in (*self.buckets, LIMITED_BUCKET):
+            command("mb", f"hf://{bucket}", *["--mode=strict"] * (bucket == "strict"))
+        command("bucket", "set", "plain", "--erasure=off", *AT_ONCE)
+        command("bucket", "set", "versioned", "--versioning", "--quota=100GB", "--yes")
+        command("bucket", "set", "locked", "--lock=on", "--yes")
+        command("bucket", "set", LIMITED_BUCKET, f"--quota={QUOTA_BYTES}")
+        secret = self.work / "remote-secret"
+        secret.touch(0o600)
+        secret.write_text(SECRET_KEY)
+        offsite = self.replica.servers[0].cluster.s3_endpoints[0]
+        command("remote", "set", "offsite", offsite, "--access-key", ACCESS_KEY, "--secret-key-file", secret)
+        self.replicate("plain", "strict")
+        command("backup", "key", "backup-key")
+        # This object in parts is written by the last release, and stays until the end.
+        patiently("an upload", partial(self.new_client("early", self.cluster, self.buckets).upload, is_large=True))
+
+    def fill_source(self):
+        """The clients begin at the source of the import, and then move to the cluster."""
+        self.replica.command("mb", "hf://imported")
+        self.replica.command("bucket", "set", "imported", "--versioning", "--yes")
+        for client in self.clients:
+            # An import cannot read objects under a customer's key, so the keys are made here and not drawn.
+            for _ in range(8):
+                client.new_key("imported")
+            for write in [client.put] * 8 + [client.upload, client.delete, client.set_tag]:
+                patiently("a write to the source", write)
+            client.store, client.buckets = self.cluster.store, self.buckets
+
+    def replicate(self, *buckets):
+        for bucket in buckets:
+            self.replica.command("mb", "--replica", f"hf://{bucket}-replica")
+            self.cluster.command("bucket", "set", bucket, f"--replicate-to=offsite/{bucket}-replica", "--replicate-removals", "--yes")
+
+    def use_remaining_features(self):
+        """Release 0.3.0 expires objects by outdated reads, and replicates locks and removals of versions wrongly."""
+        self.excluded -= WITH_PARTS
+        self.replicate("versioned", "locked")
+        for bucket in WITH_LIFECYCLE:
+            patiently("a lifecycle rule", partial(self.cluster.store.send, "PUT", bucket, LIFECYCLE, lifecycle=""))
+        self.cluster.command("import", "offsite", "--bucket=imported", "--yes")
+        self.buckets.append("imported")
+
+    def finish_import(self):
+        self.cluster.command("import", "finish", "--yes")
+        self.tally.count(self.tally.acknowledged, "import")
+        self.tally.say("the import is finished")
+        self.replicate("imported")
+
+    def back_up(self):
+        """The last backup reuses the bodies that these have read under faults, so its restore judges them too."""
+        try:
+            self.cluster.attempt("backup", "create", *ARCHIVE, ok=(0, 6))
+            self.tally.count(self.tally.acknowledged, "backup")
+        except Unknown:
+            self.tally.count(self.tally.unknown, "backup")
+
+    @contextmanager
+    def under_load(self):
+        is_over = threading.Event()
+
+        def repeat(action, pause_s):
+            with self.tally.catching():
+                while not is_over.wait(pause_s):
+                    action()
+
+        work = [(partial(client.step, self.excluded), CLIENT_PAUSE_S) for client in self.clients] + [(self.back_up, BACKUP_PAUSE_S)]
+        threads = [threading.Thread(target=repeat, args=arguments, daemon=True) for arguments in work]
+        for thread in threads:
+            thread.start()
+        try:
+            yield
+        finally:
+            is_over.set()
+        for thread in threads:
+            thread.join()
+
+    def play_faults(self):
+        tally, minutes = self.tally, self.options.minutes
+        required = KINDS if minutes >= FULL_MINUTES else ()
+        nemesis = Nemesis(self.options.seed, self.cluster, self.replica, self.new_server, self.excluded)
+        with self.under_load():
+            nemesis.upgrade(self.options.binary)
+            self.use_remaining_features()
+            nemesis.play_round()
+            self.finish_import()
+            while not tally.violations and tally.seconds() < 60 * minutes * (OVERTIME_FACTOR if tally.missing(required) else 1):
+                nemesis.play_round()
+        if required and not tally.violations:
+            for problem in tally.shortfalls(required, minutes):
+                tally.violation(problem)
+
+    def compare_sites(self):
+        self.tally.say("the faults have ended")
+        # A write with an unknown outcome may lie on one home. The repair spreads it, so that all later reads agree.
+        self.cluster.command("repair")
+        ending.await_expiry(self.cluster.store, self.oracle)
+        found = ending.compare("the cluster", self.cluster, self.oracle)
+        self.figures["versions"] = sum(map(len, found.values()))
+        ending.in_parallel(lambda bucket: self.cluster.command("replication", "sync", bucket, ok=(0, 6)), BUCKETS)
+        ending.compare("the replica", self.replica, self.oracle, "-replica")
+        self.oracle.resolve(found)
+        restored = Deployment(self.tally, [self.new_server(OFFSITE, "restored", port=9100)])
+        restored.found()
+        self.cluster.command("backup", "create", *ARCHIVE)
+        restored.settle()
+        restored.command("restore", *ARCHIVE, "--yes")
+        ending.compare("the restored backup", restored, self.oracle)
+        restored.servers[0].power_off()
+
+    def free_space(self):
+        self.figures["used_kib"] = ending.used_bytes(self.cluster) >> 10
+        ending.in_parallel(lambda bucket: self.cluster.command("bucket", "set", bucket, "--replicate-to=off", "--yes"), BUCKETS)
+        ending.delete_everything(self.cluster.store)
+        self.tally.say("all is deleted")
+        ending.await_space(self.cluster)
+        self.figures["left_kib"] = ending.used_bytes(self.cluster) >> 10
+        self.cluster.settle(tolerated=())
+        self.cluster.command("cluster", "status")
+        self.tally.say("the space has returned, and the status is green")
+
+    def play(self):
+        try:
+            for phase in (self.set_up, self.play_faults, self.compare_sites, self.free_space):
+                if not self.tally.violations:
+                    with self.tally.catching():
+                        phase()
+        finally:
+            signal.alarm(0)
+            for server in self.servers:
+                server.power_off()
+            self.hosts.down()
+        for server in self.servers:
+            with suppress(FileNotFoundError):
+                for panic in server.panics():
+                    self.tally.violation(f"{server.host}: {panic}")
+
+
+def parse_options():
+    def path(text):
+        return Path(text).resolve()
+
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--binary", type=path, required=True, help="the program to test")
+    parser.add_argument("--from", type=path, required=True, dest="old", help="the program of the last release")
+    parser.add_argument("--minutes", type=float, default=FULL_MINUTES, help="no round of faults begins after this time")
+    parser.add_argument("--seed", type=int, default=random.randrange(1_000_000))
+    return parser.parse_args()
+
+
+def time_out(*_):
+    raise Violation("the run has exceeded its time limit")
+
+
+def main():
+    options = parse_options()
+    directory = TARGET / f"gauntlet/{options.seed}-{os.getpid()}"
+    try:
+        hosts.require()
+        hosts.sweep_leftovers(directory)
+    except hosts.Impossible as reason:
+        print(f"the gauntlet cannot run here: {reason}", file=sys.stderr)
+        return 2
+    signal.signal(signal.SIGTERM, lambda number, _: sys.exit(128 + number))
+    signal.signal(signal.SIGALRM, time_out)
+    signal.alarm(int(60 * options.minutes * OVERTIME_FACTOR) + ENDING_S_MAX)
+    print(f"seed {options.seed}; a failed run leaves its disks, logs and history.log in {directory}", flush=True)
+    run = Run(options, directory)
+    run.play()
+    tally = run.tally
+    tally.print_counts()
+    if not tally.violations:
+        shutil.rmtree(directory)
+    figures = {"seed": options.seed, "seconds": round(tally.seconds()), "acknowledged": tally.acknowledged.total()}
+    figures |= {"unknown": tally.unknown.total(), "faults": tally.faults.total(), **run.figures, "violations": len(tally.violations)}
+    print(*(f"{name}={figure}" for name, figure in figures.items()))
+    return 1 if tally.violations else 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())

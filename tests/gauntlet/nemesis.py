@@ -1,0 +1,239 @@
+"""The faults. Each round begins one *change* of disks, members or codes, plays *outages* while it runs, and waits for a green status.
+
+Both are dealt from shuffled decks, so every kind comes up before any is repeated. The seed alone decides kinds, targets and durations.
+
+**Invariants**: at most one disk is lost between two green statuses (P1), and at most two machines are impaired at once.
+"""
+
+import os
+import random
+import shutil
+import signal
+import time
+from contextlib import ExitStack, contextmanager, suppress
+
+from gauntlet.clients import ROUNDS_AFTER_PLAIN_WRITES
+from gauntlet.sites import FOUNDERS, OFFSITE, wait_for
+
+CHANGES = ("add_node", "wipe_node", "drain_node", "add_disk", "wipe_disk", "swap_disk", "drain_disk", "convert")
+OUTAGES = ("kill_node", "pause_node", "cut_node", "kill_disk", "pause_disk", "cut_link", "kill_replica")
+LOSSES = ("wipe_node", "wipe_disk", "swap_disk")
+CODES, MEMBERS_MIN = ("2+2", "3+2", "off"), 5
+# The shortest outage ends before gossip declares a member down, and the longest after it.
+OUTAGE_S = (2, 8)
+AT_ONCE = ("--yes", "--no-wait")
+
+
+def signal_all(pids, number):
+    for pid in pids:
+        with suppress(ProcessLookupError):
+            os.kill(pid, number)
+
+
+class Nemesis:
+    def __init__(self, seed, cluster, replica, new_server, excluded):
+        """`excluded` is the set of operations that the clients leave out for now."""
+        self.cluster, self.replica, self.new_server, self.excluded = cluster, replica, new_server, excluded
+        self.random, self.tally, self.hosts = random.Random(seed), cluster.tally, cluster.servers[0].hosts
+        self.changes, self.outages, self.newcomer, self.code = [], [], None, CODES[0]
+        self.cut_links = set()
+
+    def upgrade(self, binary):
+        """Follows docs/operate/upgrade.md, except that one machine is killed, and one is cut off while the releases are mixed."""
+        servers = self.random.sample(self.cluster.servers, FOUNDERS)
+        for server in servers:
+            self.tally.fault("upgrade", server.host)
+            server.power_off() if server is servers[0] else server.stop()
+            server.binary = binary
+            server.power_on()
+            self.cluster.settle()
+            if server is servers[0]:
+                with self.outage("cut_node", self.random.choice(servers)):
+                    time.sleep(self.random.uniform(*OUTAGE_S))
+                self.cluster.settle()
+
+    def play_round(self):
+        self.changes = self.changes or self.random.sample(CHANGES, len(CHANGES))
+        change = next((kind for kind in self.changes if self.targets(kind)), "add_disk")
+        target = self.random.choice(self.targets(change))
+        self.changes = [kind for kind in self.changes if kind != change]
+        # A refilling disk impairs its machine already. A leaving member ends by itself, which a restart would race with.
+        servers = [server for server in self.cluster.servers if server is not target or change in ("add_disk", "convert")]
+        outage_count = 1 if change in LOSSES else 2
+        with getattr(self, change)(target):
+            self.tally.fault(change, getattr(target, "host", target))
+            with ExitStack() as outages:
+                for number in range(outage_count):
+                    if number or change in LOSSES:
+                        self.excluded |= ROUNDS_AFTER_PLAIN_WRITES
+                    outages.enter_context(self.outage(*self.deal_outage(servers)))
+                    time.sleep(self.random.uniform(*OUTAGE_S))
+        self.cluster.settle()
+        self.excluded -= ROUNDS_AFTER_PLAIN_WRITES
+
+    def targets(self, change):
+        servers, surplus = self.cluster.servers, self.cluster.disk_count() - MEMBERS_MIN
+        several = [server for server in servers if len(server.disks) > 1]
+        match change:
+            case "add_node":
+                return [min(set(range(OFFSITE)) - {server.slot for server in servers})]
+            case "wipe_node":
+                return [self.newcomer] if self.newcomer else []
+            case "drain_node":
+                return [server for server in servers if len(server.disks) <= surplus and "wipe_node" not in self.changes]
+            case "add_disk":
+                return [min((server for server in servers if server is not self.newcomer), key=lambda server: len(server.disks))]
+            case "drain_disk":
+                return [max(several, key=lambda server: len(server.disks))] if surplus else []
+            case "convert":
+                return [code for code in CODES if code != self.code]
+        return several
+
+    def deal_outage(self, servers):
+        def victims(kind):
+            if kind == "kill_replica":
+                return [server for server in self.replica.servers if not server.is_away]
+            # The launcher retires a disk at its third failure.
+            has_workers = [server for server in servers if len(server.disks) > 1 and server.killed_workers < 2]
+            return [server for server in (has_workers if kind.endswith("_disk") else servers) if not server.is_away]
+
+        if not any(map(victims, self.outages)):
+            self.outages += self.random.sample(OUTAGES, len(OUTAGES))
+        kind = next(filter(victims, self.outages))
+        self.outages.remove(kind)
+        return kind, self.random.choice(victims(kind))
+
+    @contextmanager
+    def outage(self, kind, server):
+        with getattr(self, kind)(server):
+            server.is_away = True
+            self.tally.fault(kind, server.host)
+            yield
+        server.is_away = False
+        self.tally.record(f"== {kind} of {server.host} has ended")
+
+    @contextmanager
+    def kill_node(self, server):
+        server.power_off()
+        yield
+        server.power_on()
+
+    kill_replica = kill_node
+
+    @contextmanager
+    def kill_disk(self, server):
+        """The launcher restarts the worker."""
+        os.kill(self.worker(server), signal.SIGKILL)
+        server.killed_workers += 1
+        yield
+
+    def worker(self, server):
+        disk = self.random.choice(server.disks)
+        wait_for(f"the worker of {disk}", lambda: disk not in server.workers())
+        return server.workers()[disk]
+
+    def pause_node(self, server):
+        return self.paused([server.launcher.pid, *server.children()])
+
+    def pause_disk(self, server):
+        return self.paused([self.worker(server)])
+
+    @contextmanager
+    def paused(self, pids):
+        signal_all(pids, signal.SIGSTOP)
+        yield
+        signal_all(pids, signal.SIGCONT)
+
+    def cut_node(self, server):
+        others = [slot for slot in range(OFFSITE) if slot != server.slot]
+        return self.cut([link for slot in others for link in ((slot, server.slot), (server.slot, slot))])
+
+    def cut_link(self, server):
+        """One machine does not hear one other, while the rest hear both."""
+        return self.cut([(self.random.choice([other.slot for other in self.cluster.servers if other is not server]), server.slot)])
+
+    @contextmanager
+    def cut(self, links):
+        links = set(links) - self.cut_links
+        self.cut_links |= links
+        for link in links:
+            self.hosts.drop(*link)
+        yield
+        for link in links:
+            self.hosts.pass_again(*link)
+        self.cut_links -= links
+
+    @contextmanager
+    def add_node(self, slot):
+        server = self.newcomer = self.new_server(slot)
+        seeds = ",".join(other.node_address for other in self.cluster.servers)
+        server.flags = [f"--join={seeds}", f"--token={self.cluster.command('cluster', 'token').stdout.strip()}"]
+        server.power_on()
+        self.add(server)
+        self.cluster.servers.append(server)
+        yield
+
+    @contextmanager
+    def add_disk(self, server):
+        server.stop()
+        server.mount_disk()
+        server.power_on()
+        self.add(server)
+        yield
+
+    def add(self, server):
+        self.cluster.command("cluster", "add", self.cluster.member(server, server.disks[-1])["name"], *AT_ONCE)
+
+    @contextmanager
+    def wipe_disk(self, server):
+        """The member loses its store, and keeps its identity."""
+        server.power_off()
+        shutil.rmtree(self.random.choice(server.disks) / "store")
+        server.power_on("--disk-lost=fill")
+        yield
+
+    def wipe_node(self, server):
+        """The new node has one disk. A coded write is not promised to survive the loss of two."""
+        self.newcomer = None
+        return self.wipe_disk(server)
+
+    @contextmanager
+    def swap_disk(self, server):
+        """An empty disk joins as a new member, and replaces the lost one without an operator."""
+        disk = self.random.choice(server.disks)
+        server.power_off()
+        shutil.rmtree(disk)
+        disk.mkdir()
+        server.power_on()
+        yield
+
+    @contextmanager
+    def drain_node(self, server):
+        with self.draining(server, server.disks):
+            yield
+        self.cluster.servers.remove(server)
+
+    @contextmanager
+    def drain_disk(self, server):
+        disk = self.random.choice(server.disks)
+        with self.draining(server, [disk]):
+            yield
+        server.disks.remove(disk)
+        server.power_on()
+
+    @contextmanager
+    def draining(self, server, disks):
+        names = {self.cluster.member(server, disk)["name"] for disk in disks}
+        self.cluster.command("cluster", "drain", *names, *AT_ONCE)
+        yield
+        other = next(other for other in self.cluster.servers if other is not server)
+        wait_for("the end of the drain", lambda: names & {member["name"] for member in other.get("/v1/layout/status")["members"]})
+        server.power_off()
+
+    @contextmanager
+    def convert(self, code):
+        """The bucket `plain` never has the code of the others, so two conversions run at once."""
+        self.code = code
+        self.cluster.command("cluster", "erasure", code, *AT_ONCE)
+        self.cluster.command("bucket", "set", "plain", "--erasure", CODES[(CODES.index(code) + 2) % len(CODES)], *AT_ONCE)
+        yield

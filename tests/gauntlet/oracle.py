@@ -1,0 +1,123 @@
+"""What each key may hold, derived only from the requests that clients sent and the answers that they got.
+
+A *state* is the tuple of a key's versions, oldest first. A key has one writer, so it has exactly one state while all its writes are
+answered. A write with an unknown outcome may take effect at any later time. Its key therefore keeps both states and is *retired*:
+clients go on reading it, but write other keys. So doubts never accumulate, and never excuse the loss of an acknowledged write.
+
+**Weak**: only the retry of a conditional write follows an unknown outcome in the same key. `tests/faults` overwrites such keys.
+"""
+
+from typing import NamedTuple
+from unittest.mock import ANY
+
+
+class Violation(Exception):
+    """The product has broken a promise."""
+
+
+class Version(NamedTuple):
+    # Id and ETag are `ANY` until an answer has named them.
+    id: str = ANY
+    etag: str | None = ANY
+    # The hash of the body. A delete marker has none.
+    digest: str | None = None
+    metadata: str | None = None
+    encryption: str | None = None
+    tag: str | None = None
+    is_held: bool = False
+    # The mode, and the end in Unix seconds.
+    retention: tuple[str, int] | None = None
+
+
+MARKER = Version(etag=None)
+
+
+def current(state):
+    return state[-1] if state and state[-1].digest else None
+
+
+def by_id(state, version_id):
+    return next((version for version in state if version.id is not ANY and version.id == version_id), None)
+
+
+def replaced(state, old, *new):
+    at = state.index(old)
+    return (*state[:at], *new, *state[at + 1 :])
+
+
+class Key:
+    def __init__(self, bucket, name, has_versions):
+        self.bucket, self.name, self.has_versions = bucket, name, has_versions
+        self.states = [()]
+        self.is_retired = False
+        # The version that a lifecycle rule may select, and whether the tag that selects it was acknowledged.
+        self.expiring, self.must_expire = None, False
+
+    def __str__(self):
+        return f"{self.bucket}/{self.name}"
+
+    @property
+    def state(self):
+        """The state after the last acknowledged write."""
+        return self.states[0]
+
+    def after_put(self, version):
+        return (*self.state, version) if self.has_versions else (version._replace(id="null"),)
+
+    def after_delete(self, marker_id=ANY):
+        return (*self.state, MARKER._replace(id=marker_id)) if self.has_versions else ()
+
+    def acknowledge(self, state):
+        self.states = [state]
+
+    def doubt(self, *states):
+        self.states, self.is_retired = [*self.states, *states], True
+
+    def expire(self, version):
+        """A lifecycle rule selects this version of the last state. It hides a current version first, and then removes it."""
+        self.expiring, self.must_expire = version, not self.is_retired
+        if self.has_versions and version == self.states[-1][-1]:
+            self.doubt((*self.states[-1], MARKER))
+        self.doubt(replaced(self.states[-1], version))
+
+    def check(self, what, seen, view=lambda state: state):
+        """`view` says what the request would have shown of a state."""
+        allowed = [view(state) for state in self.states]
+        if seen not in allowed:
+            raise Violation(f"{self}: {what} shows\n    {seen}\n  instead of\n    " + "\n  or\n    ".join(map(str, allowed)))
+
+
+class Oracle:
+    def __init__(self):
+        self.keys = {}
+        # The source and the target of each move whose outcome is unknown.
+        self.doubtful_moves = []
+        self.deleted_buckets = set()
+
+    def new_key(self, bucket, name, has_versions):
+        key = self.keys[bucket, name] = Key(bucket, name, has_versions)
+        return key
+
+    def end_expiry(self):
+        """From now on, a version that should have expired is a violation."""
+        for key in self.keys.values():
+            if key.must_expire:
+                key.acknowledge(key.states[-1])
+
+    def resolve(self, found):
+        """The cluster has decided all unknown outcomes, and a copy that is made from now on must agree with it."""
+        for place, key in self.keys.items():
+            key.acknowledge(found.get(place, ()))
+
+    def differences(self, site, found):
+        """Judges all that a site holds, given as the state of each (bucket, name)."""
+        problems = [f"{bucket}/{name}: {site} has a key that nobody wrote" for bucket, name in found.keys() - self.keys.keys()]
+        for place, key in self.keys.items():
+            try:
+                key.check(site, found.get(place, ()))
+            except Violation as violation:
+                problems.append(str(violation))
+        for source, target in self.doubtful_moves:
+            if not any(current(found.get((key.bucket, key.name), ())) for key in (source, target)):
+                problems.append(f"{source}: {site} has lost the object in its move to {target}")
+        return problems

@@ -1,0 +1,168 @@
+"""Single S3 requests, and their answers in the oracle's terms. No SDK stands between, because the oracle must see each retry."""
+
+import base64
+import hashlib
+import http.client
+import re
+import time
+from datetime import datetime
+from typing import NamedTuple
+from urllib.parse import quote, urlencode
+from xml.etree import ElementTree
+
+from faults.client import S3, ask
+from fixtures.machine import ACCESS_KEY, ADMIN_TOKEN, SECRET_KEY
+
+from gauntlet.oracle import MARKER, Version, Violation
+
+TIMEOUT_S = 15
+SIGNER = S3(ACCESS_KEY, SECRET_KEY)
+# These say "try again", although their status is below 500.
+TRANSIENT = (b"ConditionalRequestConflict", b"OperationAborted", b"RequestTimeout")
+NAMED_KEY, CUSTOMER_KEY = "gauntlet", bytes(range(32))
+SSE = "x-amz-server-side-encryption"
+
+
+def md5(content):
+    return base64.b64encode(hashlib.md5(content).digest()).decode()
+
+
+ENCRYPTIONS = {
+    None: {},
+    "AES256": {SSE: "AES256"},
+    "aws:kms": {SSE: "aws:kms", f"{SSE}-aws-kms-key-id": NAMED_KEY},
+    "customer": {
+        f"{SSE}-customer-algorithm": "AES256",
+        f"{SSE}-customer-key": base64.b64encode(CUSTOMER_KEY).decode(),
+        f"{SSE}-customer-key-md5": md5(CUSTOMER_KEY),
+    },
+}
+# All versions of a key with this suffix have the customer's key, so a reader knows when to send it.
+CUSTOMER_SUFFIX = ".customer"
+
+
+class Unknown(Exception):
+    """A request has failed in a way that a fault explains. A write may have happened, or may still happen."""
+
+
+class Reply(NamedTuple):
+    status: int
+    headers: http.client.HTTPMessage
+    body: bytes
+
+    def xml(self):
+        return ElementTree.fromstring(re.sub(rb' xmlns="[^"]*"', b"", self.body.strip()))
+
+    def version_id(self):
+        return self.headers.get("x-amz-version-id", "null")
+
+
+def digest(body):
+    return f"{hashlib.sha256(body).hexdigest()[:16]}/{len(body)}"
+
+
+def timestamp(unix_s):
+    return time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(unix_s))
+
+
+def customer_headers(key):
+    return ENCRYPTIONS["customer"] if str(key).endswith(CUSTOMER_SUFFIX) else {}
+
+
+def headers_of(version):
+    """The headers with which a put, a copy or an upload creates this version."""
+    headers = {"x-amz-meta-write": version.metadata, **ENCRYPTIONS[version.encryption]}
+    if version.tag:
+        headers["x-amz-tagging"] = f"t={version.tag}"
+    if version.is_held:
+        headers["x-amz-object-lock-legal-hold"] = "ON"
+    if version.retention:
+        mode, until_s = version.retention
+        headers |= {"x-amz-object-lock-mode": mode, "x-amz-object-lock-retain-until-date": timestamp(until_s)}
+    return headers
+
+
+class Store:
+    """A site as clients see it. `machines` returns the machines to try, in order."""
+
+    def __init__(self, tally, machines):
+        self.tally, self.machines = tally, machines
+
+    def send(self, method, path, body=b"", headers=None, ok=(200, 204), is_rest=False, **parameters):
+        query = urlencode({name: value for name, value in parameters.items() if value is not None}, quote_via=quote)
+        body = body.encode() if isinstance(body, str) else body
+        for machine in self.machines():
+            port, began = machine.port + is_rest, time.monotonic()
+            request = f"{machine.host} {method} {path}?{query}"
+            sent = {"host": f"{machine.address}:{port}", **(headers or {})}
+            if is_rest:
+                sent |= {"authorization": f"Bearer {ADMIN_TOKEN}", "content-type": "application/json"}
+            else:
+                sent |= {"x-amz-content-sha256": "UNSIGNED-PAYLOAD", "x-amz-date": time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())}
+                sent |= {"content-md5": md5(body)} if body else {}
+                sent["authorization"] = SIGNER.signature(method, f"/{path}", query, sent)
+            try:
+                reply = Reply(*ask(machine.address, port, method, f"/{path}", query, sent, body, TIMEOUT_S))
+            except ConnectionRefusedError:
+                continue
+            except (OSError, http.client.HTTPException) as error:
+                self.tally.record(f"{request} {headers or ''} -> {error!r} after {time.monotonic() - began:.2f} s")
+                raise Unknown(f"{request}: {error!r}") from None
+            # A copy or a completion can report an error after its status 200.
+            has_failed_late = reply.status == 200 and method != "GET" and b"<Error" in reply.body
+            error = reply.body if reply.status >= 300 or has_failed_late else b""
+            answer = f"{reply.status} {error[:600] or reply.version_id()}"
+            self.tally.record(f"{request} {headers or ''} -> {answer} after {time.monotonic() - began:.2f} s")
+            if reply.status >= 500 or has_failed_late or any(code in error for code in TRANSIENT):
+                raise Unknown(f"{request}: {answer}")
+            if reply.status not in ok:
+                raise Violation(f"{request} is answered with {answer} instead of {ok}")
+            return reply
+        raise Unknown("no machine takes a connection")
+
+    def get(self, key, version_id=None):
+        """A version without its tag, or None."""
+        reply = self.send("GET", key, headers=customer_headers(key), ok=(200, 404), versionId=version_id)
+        if reply.status == 404:
+            return None
+        header = reply.headers.get
+        mode, until = header("x-amz-object-lock-mode"), header("x-amz-object-lock-retain-until-date")
+        return Version(
+            id=reply.version_id(),
+            etag=header("etag"),
+            digest=digest(reply.body),
+            metadata=header("x-amz-meta-write"),
+            encryption="customer" if header(f"{SSE}-customer-algorithm") else header(SSE),
+            is_held=header("x-amz-object-lock-legal-hold") == "ON",
+            retention=mode and (mode, int(datetime.fromisoformat(until).timestamp())),
+        )
+
+    def tag(self, key, version_id):
+        return self.send("GET", key, ok=(200, 404), tagging="", versionId=version_id).xml().findtext(".//Value")
+
+    def versions(self, bucket, prefix=""):
+        """Id and ETag of the versions of each key, oldest first. A delete marker has no ETag."""
+        found, after = {}, {}
+        while True:
+            page = self.send("GET", bucket, versions="", prefix=prefix, **after).xml()
+            for entry in page:
+                if entry.tag in ("Version", "DeleteMarker"):
+                    found.setdefault(entry.findtext("Key"), []).insert(0, (entry.findtext("VersionId"), entry.findtext("ETag")))
+            if page.findtext("IsTruncated") != "true":
+                return found
+            after = {"key-marker": page.findtext("NextKeyMarker"), "version-id-marker": page.findtext("NextVersionIdMarker")}
+
+    def whole_version(self, key, version_id, etag):
+        if not etag:
+            return MARKER._replace(id=version_id)
+        version = self.get(key, version_id)
+        if not version or version.etag != etag:
+            raise Violation(f"{key}: version {version_id} is listed with the ETag {etag}, but a get shows {version}")
+        return version._replace(tag=self.tag(key, version_id))
+
+    def buckets(self):
+        return {name.text for name in self.send("GET", "").xml().iter("Name")}
+
+    def set_hold(self, key, version_id, is_held, **options):
+        document = f"<LegalHold><Status>{'ON' if is_held else 'OFF'}</Status></LegalHold>"
+        self.send("PUT", key, document, versionId=version_id, **{"legal-hold": ""}, **options)

@@ -1,0 +1,143 @@
+"""The machines of a run, each in a network namespace, and what their operator does: run commands, and wait for a green status."""
+
+import http.client
+import os
+import random
+import re
+import subprocess
+import time
+from itertools import count
+
+from faults.hosts import NODES
+from fixtures.machine import Machine
+
+from gauntlet.oracle import Violation
+from gauntlet.s3 import Store, Unknown
+
+FOUNDERS, DISKS = 3, 2
+# The other sites share the last namespace.
+OFFSITE = NODES - 1
+# Waits of hours and days take seconds, so that expiry, collections and sweeps run among the faults.
+SETTINGS = ["--dead-wait-s=1", "--commit-within-s=20", "--unsafe-lifecycle-day-s=15", "--compare-every-s=3"]
+# An idle machine needs a tenth of this for any step.
+PATIENCE_S = 240
+POLL_S = 1
+# Like a load balancer that is slow to notice, clients send this share of their requests to any machine, whatever its state.
+CARELESS_SHARE = 0.2
+
+
+def patiently(what, attempt):
+    """Repeats an attempt until it has an outcome, and returns its result."""
+    deadline = time.monotonic() + PATIENCE_S
+    while True:
+        try:
+            return attempt()
+        except (Unknown, OSError, http.client.HTTPException) as error:
+            if time.monotonic() > deadline:
+                raise Violation(f"waited {PATIENCE_S} s for {what}: {error}") from None
+        time.sleep(POLL_S)
+
+
+def wait_for(what, obstacles):
+    def attempt():
+        if found := obstacles():
+            raise Unknown(found)
+
+    patiently(what, attempt)
+
+
+class Server(Machine):
+    def __init__(self, binary, work, hosts, slot, name, disk_count=1, port=9000):
+        super().__init__(binary, work, name, port, hosts.address(slot), hosts.inside(slot))
+        self.hosts, self.slot, self.disk_numbers = hosts, slot, count(1)
+        self.disks, self.flags, self.is_away, self.killed_workers = [], [], False, 0
+        for _ in range(disk_count):
+            self.mount_disk()
+
+    def mount_disk(self):
+        self.disks.append(self.work.parent / self.host / f"d{next(self.disk_numbers)}")
+        self.disks[-1].mkdir(parents=True)
+
+    def power_on(self, *flags):
+        self.launch(self.disks, "--allow-shared-disk", *SETTINGS, *self.flags, *flags)
+        self.hosts.started(self.launcher.pid)
+        self.killed_workers = 0
+
+    def panics(self):
+        return re.findall(r".*panicked.*\n?.*", self.log.read_text(errors="replace"))
+
+
+class Deployment:
+    """One cluster."""
+
+    def __init__(self, tally, servers):
+        self.tally, self.servers = tally, servers
+        self.store = Store(tally, lambda: self.shuffled(is_careless=random.random() < CARELESS_SHARE))
+
+    def shuffled(self, is_careless=False):
+        return sorted(self.servers, key=lambda server: (server.is_away and not is_careless, random.random()))
+
+    def found(self):
+        founder = self.servers[0]
+        secret = founder.work / f"{founder.host}-secret"
+        secret.touch(0o600)
+        secret.write_text(os.urandom(32).hex())
+        seeds = ",".join(server.node_address for server in self.servers)
+        for server in self.servers:
+            server.flags = [f"--cluster-of={self.disk_count()}", f"--join={seeds}", f"--cluster-secret-file={secret}"]
+            server.power_on()
+
+    def disk_count(self):
+        return sum(len(server.disks) for server in self.servers)
+
+    def attempt(self, *arguments, ok=(0,)):
+        """Runs a command once, with the program of the machine that it asks."""
+        server, line = self.shuffled()[0], f"holdfast {' '.join(map(str, arguments))}"
+        streams = {"stdin": subprocess.DEVNULL, "capture_output": True, "text": True}
+        try:
+            done = subprocess.run([server.binary, *arguments], cwd=server.work, env=server.environment(), timeout=PATIENCE_S, **streams)
+        except subprocess.TimeoutExpired as error:
+            raise Unknown(f"`{line}` does not end: {error.stdout} {error.stderr}") from None
+        self.tally.record(f"{server.host} $ {line} -> {done.returncode}\n{done.stdout}{done.stderr}")
+        if "panicked" in done.stderr:
+            raise Violation(f"`{line}`: {done.stderr}")
+        if done.returncode not in ok:
+            raise Unknown(f"`{line}` ends with {done.returncode}: {done.stdout}{done.stderr}")
+        return done
+
+    def command(self, *arguments, **options):
+        return patiently("a command", lambda: self.attempt(*arguments, **options))
+
+    def member(self, server, disk):
+        """The status of the running member on a disk."""
+
+        def attempt():
+            for member in server.status()["members"]:
+                if member["host"] == server.host and member["up"] and (member["path"] == str(disk) or len(server.disks) == 1):
+                    return member
+            raise Unknown("the status does not list it")
+
+        return patiently(f"the member on {disk}", attempt)
+
+    def obstacles(self, tolerated):
+        for server in self.servers:
+            if server.launcher.poll() is not None:
+                raise Violation(f"{server.host} has ended by itself with {server.launcher.returncode}:\n{server.logged()[-1500:]}")
+        for server in self.servers:
+            status = server.status()
+            found = [finding for finding in status["findings"] if finding["level"] != "good" and finding["kind"] not in tolerated]
+            soundness = [member["up"] and (member["facts"] or {}).get("soundness") for member in status["members"]]
+            if soundness != ["sound"] * self.disk_count():
+                found.append(f"the members are {soundness}")
+            if not found:
+                layout = server.get("/v1/layout/status")
+                found += [f"{member['name']} is {member['role']}" for member in layout["members"] if member["role"] != "serving"]
+                found += [layout["progress"]] * (layout["progress"]["phase"] != "idle")
+            if found:
+                self.tally.record(f"{server.host} is not settled: {found}")
+                return found
+        return []
+
+    def settle(self, tolerated=("replication_behind",)):
+        """Waits until every machine reports full redundancy. Only then does the cluster promise to survive a further lost disk."""
+        wait_for("a green status", lambda: self.obstacles(tolerated))

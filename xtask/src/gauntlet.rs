@@ -1,0 +1,54 @@
+//! `cargo xtask gauntlet`: all features at once on real processes, under faults and through an upgrade,
+//! judged over S3 by an oracle. This module provides the two programs, and `tests/gauntlet` does the work.
+
+use crate::build::{self, CHECKED};
+use crate::process::{self, cargo, command, option_value};
+use crate::step::{Outcome, StepFailure};
+use crate::{faults, setup};
+use std::path::PathBuf;
+
+/// The commit of release 0.3.0.
+const LAST_RELEASE: &str = "76c31b5";
+
+pub fn run(arguments: &[String]) -> Outcome {
+    faults::require_hosts()?;
+    setup::run()?;
+    let root = process::workspace_root();
+    let given = |name| option_value(arguments, name).map(|path| root.join(path));
+    let old = given("--from").map_or_else(last_release, Ok)?;
+    let new = given("--binary").map_or_else(|| build::program("holdfast", CHECKED), Ok)?;
+    let mut gauntlet = command(setup::python());
+    gauntlet.current_dir(root.join("tests")).args(["-B", "-m", "gauntlet"]);
+    gauntlet.arg("--binary").arg(new).arg("--from").arg(old);
+    for name in ["--minutes", "--seed"] {
+        if let Some(value) = option_value(arguments, name) {
+            gauntlet.args([name, value]);
+        }
+    }
+    faults::run_script(&mut gauntlet)
+}
+
+/// Builds the last release from git's history, unless an earlier run has. Only the program is kept.
+fn last_release() -> Outcome<PathBuf> {
+    let directory = process::target_dir().join("releases").join(LAST_RELEASE);
+    let (program, source) = (directory.join("holdfast"), directory.join("source"));
+    if program.exists() {
+        return Ok(program);
+    }
+    std::fs::create_dir_all(&source).map_err(StepFailure::because("cannot make a directory for the last release"))?;
+    let archive = source.join("source.tar");
+    process::run(command("git").args(["archive", LAST_RELEASE, "--output"]).arg(&archive)).map_err(|failure| {
+        StepFailure::new(
+            format!("the last release cannot be built without its commit {LAST_RELEASE}: {failure}"),
+            "fetch the history with `git fetch --unshallow`, or name a build of that release with `--from FILE`",
+        )
+    })?;
+    process::run(command("tar").current_dir(&source).arg("-xf").arg(&archive))?;
+    let mut build = cargo();
+    build.args(["build", "--locked", "--profile", CHECKED, "-p", "holdfast"]);
+    process::run(build.args(["--target-dir", "target"]).current_dir(&source))?;
+    std::fs::rename(source.join("target").join(CHECKED).join("holdfast"), &program)
+        .and_then(|()| std::fs::remove_dir_all(&source))
+        .map_err(StepFailure::because("cannot keep the program of the last release"))?;
+    Ok(program)
+}
