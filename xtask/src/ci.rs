@@ -53,7 +53,7 @@ const STEPS: &[Step] = &[
     },
     Step {
         name: "sim",
-        proves: "over 1,000 seeded clusters keep every promise",
+        proves: "hundreds of seeded clusters that mix all features and faults keep every promise",
         is_beside: true,
         run: sim::smoke,
     },

@@ -11,49 +11,31 @@ use crate::process::{self, command};
 use crate::step::{Outcome, StepFailure};
 use std::process::Command;
 
-/// Seeds with plain clients in `ci`. The simulator demands of so many that they meet every situation.
-const SMOKE_SEEDS: u64 = 500;
-/// Seeds with clients that race by conditional writes in `ci`.
-const SMOKE_SEEDS_OF_ROUNDS: u64 = 200;
-
-/// Runs in which the members change take longer, so they get one seed in so many.
-const MEMBERS_DIVISOR: u64 = 8;
-/// The same for runs with versions.
-const VERSIONS_DIVISOR: u64 = 2;
-/// The same for runs with erasure coding.
-const ERASURE_DIVISOR: u64 = 2;
+/// Seeds in `ci`. The simulator demands of so many that they meet every situation but the rare ones.
+const SMOKE_SEEDS: u64 = 300;
 
 pub fn run(arguments: &[String]) -> Outcome {
     process::run(simulator()?.args(arguments))
 }
 
 pub fn smoke() -> Outcome {
-    seeds(SMOKE_SEEDS, SMOKE_SEEDS_OF_ROUNDS, 0)
+    seeds(SMOKE_SEEDS, 0, &[])
 }
 
-/// Runs so many seeds, from one on: with plain clients, and with clients that race. Fewer follow
-/// with versions, with codes, and in which the members change.
-pub fn seeds(plain: u64, racing: u64, from: u64) -> Outcome {
-    let fewer = racing / MEMBERS_DIVISOR;
-    for (kind, count) in [
-        ("", plain),
-        ("--rounds", racing),
-        ("--members", fewer),
-        ("--members --rounds", fewer),
-        ("--versions", racing / VERSIONS_DIVISOR),
-        ("--members --versions", fewer),
-        ("--erasure", racing / ERASURE_DIVISOR),
-    ] {
-        let mut simulator = simulator()?;
-        simulator
-            .args(kind.split_whitespace())
-            .args(["--seeds", &count.to_string(), "--from", &from.to_string()]);
-        judge(
-            &process::run_for_last_line(&mut process::in_spare_time(&simulator))?,
-            count,
-        )?;
-    }
-    Ok(())
+/// Runs so many seeds, which must meet every situation and every possible pair of features and faults.
+pub fn soak(count: u64, from: u64) -> Outcome {
+    seeds(count, from, &["--every-pair"])
+}
+
+fn seeds(count: u64, from: u64, flags: &[&str]) -> Outcome {
+    let mut simulator = simulator()?;
+    simulator
+        .args(["--seeds", &count.to_string(), "--from", &from.to_string()])
+        .args(flags);
+    judge(
+        &process::run_for_last_line(&mut process::in_spare_time(&simulator))?,
+        count,
+    )
 }
 
 pub fn planted() -> Outcome {

@@ -80,9 +80,9 @@ const SOAK: Sequence = Sequence {
         },
         Step {
             name: "sim",
-            proves: "10,000 seeded clusters that nobody has simulated yet keep every promise",
+            proves: "10,000 new seeded clusters keep every promise, and meet every pair of features and faults",
             is_beside: false,
-            run: || sim::seeds(10_000, 10_000, unused_seed()),
+            run: || sim::soak(10_000, unused_seed()),
         },
     ],
 };

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use holdfast_core::registry::bucket_id;
 use holdfast_core::types::bucket::{Bucket, BucketSettings, BucketState};
 use holdfast_core::types::ids::BucketId;
+use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::request::ObjectCount;
 
 use crate::monitor::Monitor;
@@ -46,8 +47,10 @@ pub(crate) trait Clients {
     /// Whether all buckets are created.
     fn is_working(&self) -> bool;
 
+    /// Whether all calls have ended that need no repair of the cluster.
     fn is_idle(&self) -> bool;
 
+    /// Whether all calls have ended, and none is planned.
     fn has_probed(&self) -> bool;
 
     /// From now on, clients begin nothing new.
@@ -59,6 +62,9 @@ pub(crate) trait Clients {
     /// From now on, every request must succeed at the first attempt: each bucket is counted, listed
     /// in full and read.
     fn probe_reads(&mut self, world: &mut World);
+
+    /// Whether one of these clients waits for the answer to this attempt.
+    fn awaits(&self, token: ClientToken) -> bool;
 
     fn on(&mut self, event: ClientEvent, world: &mut World, monitor: &mut Monitor);
 

@@ -47,7 +47,6 @@ pub fn check(world: &mut World, monitor: &mut Monitor) -> BTreeMap<BucketId, Obj
     for space in [Space::Uploads, Space::Parts] {
         check_side_rows(world, monitor, space);
     }
-    check_members(world, monitor);
     counts
 }
 
@@ -180,7 +179,7 @@ fn has_body(sibling: &Sibling) -> bool {
     sibling.content.body != holdfast_core::types::content::BodyForm::Empty
 }
 
-fn check_chunks(
+pub(crate) fn check_chunks(
     world: &mut World,
     monitor: &mut Monitor,
     place: &Place,
@@ -244,6 +243,11 @@ fn check_side_rows(world: &World, monitor: &mut Monitor, space: Space) {
     }
     for (row, holders) in rows {
         let place = Place::parse(&row).map(|(place, _)| place);
+        // The uploads of other clients are not in this history.
+        let is_foreign = |place: &Place| monitor.truth.keys_of(place.bucket).next().is_none();
+        if monitor.versions.is_some() && place.as_ref().is_some_and(is_foreign) {
+            continue;
+        }
         let key = place
             .as_ref()
             .and_then(|place| monitor.truth.key_of_name(place.bucket, &place.key));

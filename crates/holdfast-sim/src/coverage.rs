@@ -2,438 +2,311 @@
 //! round proves nothing if there was none. A test, and long runs, require that no count stays zero.
 
 use crate::exemptions::ExemptionCounts;
+use crate::factors::{Factor, FactorSet, FaultKind, Feature};
+use crate::listed_enum::listed_enum;
+use crate::pairs::{PairTable, pairs_of};
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-#[repr(u8)]
-pub enum Situation {
-    /// Operations that clients began.
-    Operations,
-    /// Attempts after the first one of an operation.
-    Retries,
-    Faults,
-    WritesAcked,
-    /// Writes whose result the client never learned.
-    WritesUnknown,
-    /// Writes that were refused and changed nothing.
-    WritesRefused,
-    ReadsAnswered,
-    ReadsFailed,
-    /// A blind put wrote a second time, above the siblings in the replies (rule D4).
-    SecondPass,
-    /// A node began a new life of a copy that had had one before (rule D2).
-    LifeRenewed,
-    /// A retry found that its request was already written (rule D7).
-    RetryRecognised,
-    /// A node that is no home forwarded a write to a home.
-    Forwarded,
-    /// A node forwarded a write to another home after the first.
-    ForwardRetried,
-    /// A gateway forwarded a request.
-    GatewayHandedOn,
-    /// A gateway tried another node.
-    GatewayTriedAnother,
-    /// A gateway was killed while requests waited.
-    GatewayDied,
-    /// Read repair sent a copy to a stale home.
-    RepairSent,
-    ComparisonDiffered,
-    /// Two nodes compared a range, and then its parts.
-    ComparisonInPieces,
-    ComparisonEqual,
-    /// A listing's reply was cut short.
-    ListReplyCut,
-    /// A client requested the next page of a listing.
-    PageContinued,
-    /// A page contained a common prefix.
-    CommonPrefixes,
-    Siblings,
-    /// A write was refused because it would have left too many siblings.
-    SiblingsCapped,
-    /// A write used a stale context on purpose.
-    StaleContexts,
-    /// A write replaced an acknowledged one.
-    Replaced,
-    /// An attempt took effect after the client had given it up, and after later writes were
-    /// acknowledged. Buckets that stay available allow that.
-    DoubleEffects,
-    /// A read showed that a key is deleted.
-    Tombstones,
-    /// A body was read from its chunks.
-    ChunkedBodiesRead,
-    UploadsCompleted,
-    UploadsAborted,
-    MessagesLost,
-    MessagesDoubled,
-    /// Messages delivered more than a second late.
-    MessagesLate,
-    /// A message waited until a cut ended.
-    MessagesHeld,
-    Kills,
-    PowerCuts,
-    /// Batches that a power cut lost.
-    BatchesLost,
-    /// Power cuts that kept some of the unsynced batches.
-    PrefixesKept,
-    /// A stand-in took a write for a home (rule H1).
-    HintsStored,
-    /// A hint changed while a stand-in held it.
-    HintsChanged,
-    /// A home confirmed a hint that is still owed to others.
-    HintsConfirmed,
-    /// The last home confirmed a hint.
-    HintsSettled,
-    /// A stand-in coordinated a write, because no home answered (rule Q1).
-    StandInCoordinated,
-    /// A write was acknowledged with a stand-in among its W nodes.
-    SloppyAcks,
-    /// Stand-ins took part in a read.
-    SloppyReads,
-    ChunksHandedOff,
-    /// Chunks were garbage-collected.
-    ChunksForgotten,
-    /// A member kept the garbage collector from removing chunks.
-    BarriersHeld,
-    /// Garbage was removed after every member had confirmed.
-    BarriersOpened,
-    /// A home removed a tombstone.
-    TombstonesForgotten,
-    /// A home removed the row of a closed upload.
-    UploadsForgotten,
-    /// A home removed old lives from a record.
-    LivesForgotten,
-    /// A message was encoded and decoded.
-    WireRoundTrips,
-    /// Copies compared at the end of a run.
-    CopiesCompared,
-    /// Gossip datagrams sent.
-    Datagrams,
-    Suspicions,
-    /// A suspected member refuted the suspicion.
-    Refutations,
-    /// A member was seen as down.
-    Deaths,
-    /// A member that was seen as down was heard again.
-    Returns,
-    /// A node learned that it was seen as down, and continued with a higher generation.
-    Rejoins,
-    /// A node found that its clock differs too much from the others (rule S4).
-    ClocksOff,
-    /// Rows and chunks that rotted.
-    Rotted,
-    DisksLost,
-    /// A process ended because its disk had hung for a minute (rule K3).
-    DisksTimedOut,
-    /// A process ended because its disk refused a sync.
-    SyncsFailed,
-    HostsWithoutPower,
-    HostsLost,
-    /// A write was refused, because the disks that could be reached lay on too few hosts (rule K6).
-    TooFewHosts,
-    /// Disks restored from an old backup.
-    CopiesPutBack,
-    /// A node was told that its data are an old copy.
-    CopiesPutAside,
-    /// A node that had lost its disk has all its data again.
-    DisksFilled,
-    RoundsWon,
-    ConditionsUnmet,
-    /// A round met a higher ballot.
-    RoundsOutbid,
-    /// A retry learned the outcome of an attempt that had none.
-    UnknownsSettled,
-    StrictReads,
-    /// A home found a register damaged (rule C6).
-    RegistersDamaged,
-    BucketsDeleted,
-    /// A deletion closed a bucket, and opened it again (rule B5).
-    BucketsReopened,
-    /// Operators' changes that were made, by their kind.
-    Joins,
-    Adds,
-    Drains,
-    Replacements,
-    Removals,
-    Updates,
-    Cancels,
-    CopiesChanged,
-    /// A change was refused because another one came first.
-    ChangesOutrun,
-    /// A joint layout got other new homes.
-    PlansChanged,
-    /// New homes took over while clients worked.
-    SettledUnderLoad,
-    /// The same in a run in which no request may fail.
-    SettledWithoutFaults,
-    GrownFromOne,
-    ShrunkToOne,
-    AutopilotRemovals,
-    /// The autopilot chose a spare of the dead member's host.
-    ReplacedOnHost,
-    /// A fault struck right at a step of a change.
-    FaultsAimed,
-    /// A dead node started again after it was removed.
-    RemovedReturned,
-    /// A node found itself outside the layout, and stopped.
-    NodesLeft,
-    /// Acknowledged writes of a run with versions, by their kind.
-    VersionsWritten,
-    NullVersionsWritten,
-    MarkersWritten,
-    VersionsRemoved,
-    VersionsExpired,
-    VersionsAmended,
-    /// A version that had been locked was removed.
-    LocksEnded,
-    /// A lock forbade a removal or an amendment.
-    LocksObeyed,
-    /// A version was written again with another tick (rule V3).
-    VersionsLifted,
-    /// Entries of listings that were checked.
-    VersionsListed,
-    VersioningChanged,
-    /// A write was refused because the bucket's versioning had changed (rule V4).
-    SettingsRefused,
-    /// A home collected the record of a removed version (rule V10).
-    RemovalsForgotten,
-    /// A row of the index of versions rotted.
-    IndexRotted,
-    /// Chunks that were written as fragments, and those that were written as copies instead (rule E3).
-    StripesWritten,
-    WritesFellBack,
-    /// A read rebuilt blocks.
-    DegradedReads,
-    /// A member was asked which pieces of a chunk it holds (rule E7).
-    SurveyQuestions,
-    /// A home could not make its piece, because the chunk is short.
-    ShortChunksMet,
-    PiecesMade,
-    StraysDropped,
-    /// Operators' changes of codes that were made, by their kind.
-    CodesSet,
-    CodesUnset,
-    ConversionsCancelled,
-    /// Layouts with a step of a conversion (rule E9), and conversions that ended under load.
-    ConversionSteps,
-    ConversionsEnded,
-    /// The members changed while a conversion was under way.
-    ConversionsInterrupted,
-    /// The codec computed a wrong block.
-    CodecErred,
-    ParityFalsified,
-    /// A node noticed a wrong block or wrong parity (rule E4).
-    MismatchesNoticed,
-    /// Falsified parity was encoded anew.
-    ParityMended,
-    FragmentsRotted,
+listed_enum! {
+    pub enum Situation {
+        /// Operations that clients began.
+        Operations,
+        /// Attempts after the first one of an operation.
+        Retries,
+        Faults,
+        WritesAcked,
+        /// Writes whose result the client never learned.
+        WritesUnknown,
+        /// Writes that were refused and changed nothing.
+        WritesRefused,
+        ReadsAnswered,
+        ReadsFailed,
+        /// A blind put wrote a second time, above the siblings in the replies (rule D4).
+        SecondPass,
+        /// A node began a new life of a copy that had had one before (rule D2).
+        LifeRenewed,
+        /// A retry found that its request was already written (rule D7).
+        RetryRecognised,
+        /// A node that is no home forwarded a write to a home.
+        Forwarded,
+        /// A node forwarded a write to another home after the first.
+        ForwardRetried,
+        /// A gateway forwarded a request.
+        GatewayHandedOn,
+        /// A gateway tried another node.
+        GatewayTriedAnother,
+        /// A gateway was killed while requests waited.
+        GatewayDied,
+        /// Read repair sent a copy to a stale home.
+        RepairSent,
+        ComparisonDiffered,
+        /// Two nodes compared a range, and then its parts.
+        ComparisonInPieces,
+        ComparisonEqual,
+        /// A listing's reply was cut short.
+        ListReplyCut,
+        /// A client requested the next page of a listing.
+        PageContinued,
+        /// A page contained a common prefix.
+        CommonPrefixes,
+        Siblings,
+        /// A write was refused because it would have left too many siblings.
+        SiblingsCapped,
+        /// A write used a stale context on purpose.
+        StaleContexts,
+        /// A write replaced an acknowledged one.
+        Replaced,
+        /// An attempt took effect after the client had given it up, and after later writes were
+        /// acknowledged. Buckets that stay available allow that.
+        DoubleEffects,
+        /// A read showed that a key is deleted.
+        Tombstones,
+        /// A body was read from its chunks.
+        ChunkedBodiesRead,
+        UploadsCompleted,
+        UploadsAborted,
+        MessagesLost,
+        MessagesDoubled,
+        /// Messages delivered more than a second late.
+        MessagesLate,
+        /// A message waited until a cut ended.
+        MessagesHeld,
+        Kills,
+        PowerCuts,
+        /// Batches that a power cut lost.
+        BatchesLost,
+        /// Power cuts that kept some of the unsynced batches.
+        PrefixesKept,
+        /// A stand-in took a write for a home (rule H1).
+        HintsStored,
+        /// A hint changed while a stand-in held it.
+        HintsChanged,
+        /// A home confirmed a hint that is still owed to others.
+        HintsConfirmed,
+        /// The last home confirmed a hint.
+        HintsSettled,
+        /// A stand-in coordinated a write, because no home answered (rule Q1).
+        StandInCoordinated,
+        /// A write was acknowledged with a stand-in among its W nodes.
+        SloppyAcks,
+        /// Stand-ins took part in a read.
+        SloppyReads,
+        ChunksHandedOff,
+        /// Chunks were garbage-collected.
+        ChunksForgotten,
+        /// A member kept the garbage collector from removing chunks.
+        BarriersHeld,
+        /// Garbage was removed after every member had confirmed.
+        BarriersOpened,
+        /// A home removed a tombstone.
+        TombstonesForgotten,
+        /// A home removed the row of a closed upload.
+        UploadsForgotten,
+        /// A home removed old lives from a record.
+        LivesForgotten,
+        /// A message was encoded and decoded.
+        WireRoundTrips,
+        /// Copies compared at the end of a run.
+        CopiesCompared,
+        /// Gossip datagrams sent.
+        Datagrams,
+        Suspicions,
+        /// A suspected member refuted the suspicion.
+        Refutations,
+        /// A member was seen as down.
+        Deaths,
+        /// A member that was seen as down was heard again.
+        Returns,
+        /// A node learned that it was seen as down, and continued with a higher generation.
+        Rejoins,
+        /// A node found that its clock differs too much from the others (rule S4).
+        ClocksOff,
+        /// Rows and chunks that rotted.
+        Rotted,
+        DisksLost,
+        /// A process ended because its disk had hung for a minute (rule K3).
+        DisksTimedOut,
+        /// A process ended because its disk refused a sync.
+        SyncsFailed,
+        HostsWithoutPower,
+        HostsLost,
+        /// A write was refused, because the disks that could be reached lay on too few hosts (rule K6).
+        TooFewHosts,
+        /// Disks restored from an old backup.
+        CopiesPutBack,
+        /// A node was told that its data are an old copy.
+        CopiesPutAside,
+        /// A node that had lost its disk has all its data again.
+        DisksFilled,
+        RoundsWon,
+        ConditionsUnmet,
+        /// A round met a higher ballot.
+        RoundsOutbid,
+        /// A retry learned the outcome of an attempt that had none.
+        UnknownsSettled,
+        StrictReads,
+        /// A home found a register damaged (rule C6).
+        RegistersDamaged,
+        BucketsDeleted,
+        /// A deletion closed a bucket, and opened it again (rule B5).
+        BucketsReopened,
+        /// Operators' changes that were made, by their kind.
+        Joins,
+        Adds,
+        Drains,
+        Replacements,
+        Removals,
+        Updates,
+        Cancels,
+        CopiesChanged,
+        /// A change was refused because another one came first.
+        ChangesOutrun,
+        /// A joint layout got other new homes.
+        PlansChanged,
+        /// New homes took over while clients worked.
+        SettledUnderLoad,
+        /// The same in a run in which no request may fail.
+        SettledWithoutFaults,
+        GrownFromOne,
+        ShrunkToOne,
+        AutopilotRemovals,
+        /// The autopilot chose a spare of the dead member's host.
+        ReplacedOnHost,
+        /// A fault struck right at a step of a change.
+        FaultsAimed,
+        /// A dead node started again after it was removed.
+        RemovedReturned,
+        /// A node found itself outside the layout, and stopped.
+        NodesLeft,
+        /// Acknowledged writes of a run with versions, by their kind.
+        VersionsWritten,
+        NullVersionsWritten,
+        MarkersWritten,
+        VersionsRemoved,
+        VersionsExpired,
+        VersionsAmended,
+        /// A version that had been locked was removed.
+        LocksEnded,
+        /// A lock forbade a removal or an amendment.
+        LocksObeyed,
+        /// A version was written again with another tick (rule V3).
+        VersionsLifted,
+        /// Entries of listings that were checked.
+        VersionsListed,
+        VersioningChanged,
+        /// A write was refused because the bucket's versioning had changed (rule V4).
+        SettingsRefused,
+        /// A home collected the record of a removed version (rule V10).
+        RemovalsForgotten,
+        /// A row of the index of versions rotted.
+        IndexRotted,
+        /// Chunks that were written as fragments, and those that were written as copies instead (rule E3).
+        StripesWritten,
+        WritesFellBack,
+        /// A read rebuilt blocks.
+        DegradedReads,
+        /// A member was asked which pieces of a chunk it holds (rule E7).
+        SurveyQuestions,
+        /// A home could not make its piece, because the chunk is short.
+        ShortChunksMet,
+        PiecesMade,
+        StraysDropped,
+        /// Operators' changes of codes that were made, by their kind.
+        CodesSet,
+        CodesUnset,
+        ConversionsCancelled,
+        /// Layouts with a step of a conversion (rule E9), and conversions that ended under load.
+        ConversionSteps,
+        ConversionsEnded,
+        /// The members changed while a conversion was under way.
+        ConversionsInterrupted,
+        /// The codec computed a wrong block.
+        CodecErred,
+        ParityFalsified,
+        /// A node noticed a wrong block or wrong parity (rule E4).
+        MismatchesNoticed,
+        /// Falsified parity was encoded anew.
+        ParityMended,
+        FragmentsRotted,
+        /// Bodies that were read from fragments alone, by the feature that had written them.
+        CodedVersionsRead,
+        CodedLocksRead,
+        CodedRoundsRead,
+        CodedUploadsRead,
+        /// A bucket was deleted in which a body had been read from fragments alone.
+        CodedBucketsDeleted,
+        /// A disk was lost while another one was not refilled yet.
+        DisksLostTogether,
+        /// Another disk was lost after the first was refilled.
+        DisksLostInTurn,
+        /// Clients worked with a layout whose members are disks.
+        RunsOnHosts,
+    }
 }
 
 impl Situation {
-    pub const ALL: [Self; 73] = [
-        Self::Operations,
-        Self::Retries,
-        Self::Faults,
-        Self::WritesAcked,
-        Self::WritesUnknown,
-        Self::WritesRefused,
-        Self::ReadsAnswered,
-        Self::ReadsFailed,
-        Self::SecondPass,
-        Self::LifeRenewed,
-        Self::RetryRecognised,
-        Self::Forwarded,
-        Self::ForwardRetried,
-        Self::GatewayHandedOn,
-        Self::GatewayTriedAnother,
-        Self::GatewayDied,
-        Self::RepairSent,
-        Self::ComparisonDiffered,
-        Self::ComparisonInPieces,
-        Self::ComparisonEqual,
-        Self::ListReplyCut,
-        Self::PageContinued,
-        Self::CommonPrefixes,
-        Self::Siblings,
-        Self::SiblingsCapped,
-        Self::StaleContexts,
-        Self::Replaced,
-        Self::DoubleEffects,
-        Self::Tombstones,
-        Self::ChunkedBodiesRead,
-        Self::UploadsCompleted,
-        Self::UploadsAborted,
-        Self::MessagesLost,
-        Self::MessagesDoubled,
-        Self::MessagesLate,
-        Self::MessagesHeld,
-        Self::Kills,
-        Self::PowerCuts,
-        Self::BatchesLost,
-        Self::PrefixesKept,
-        Self::HintsStored,
-        Self::HintsChanged,
-        Self::HintsConfirmed,
-        Self::HintsSettled,
-        Self::StandInCoordinated,
-        Self::SloppyAcks,
-        Self::SloppyReads,
-        Self::ChunksHandedOff,
-        Self::ChunksForgotten,
-        Self::BarriersHeld,
-        Self::BarriersOpened,
-        Self::TombstonesForgotten,
-        Self::UploadsForgotten,
-        Self::LivesForgotten,
-        Self::WireRoundTrips,
-        Self::CopiesCompared,
-        Self::Datagrams,
-        Self::Suspicions,
-        Self::Refutations,
-        Self::Deaths,
-        Self::Returns,
-        Self::Rejoins,
-        Self::ClocksOff,
-        Self::Rotted,
-        Self::DisksLost,
-        Self::DisksTimedOut,
-        Self::SyncsFailed,
-        Self::HostsWithoutPower,
-        Self::HostsLost,
-        Self::TooFewHosts,
-        Self::CopiesPutBack,
-        Self::CopiesPutAside,
-        Self::DisksFilled,
-    ];
+    /// Situations that a few hundred seeds may miss.
+    pub const RARE: [Self; 3] = [Self::ShrunkToOne, Self::ReplacedOnHost, Self::AutopilotRemovals];
+}
 
-    /// What runs of rounds must meet.
-    pub const OF_ROUNDS: [Self; 16] = [
-        Self::Operations,
-        Self::Retries,
-        Self::Faults,
-        Self::PowerCuts,
-        Self::DisksFilled,
-        Self::CopiesPutAside,
-        Self::GatewayHandedOn,
-        Self::WireRoundTrips,
-        Self::RoundsWon,
-        Self::ConditionsUnmet,
-        Self::RoundsOutbid,
-        Self::UnknownsSettled,
-        Self::StrictReads,
-        Self::RegistersDamaged,
-        Self::BucketsDeleted,
-        Self::BucketsReopened,
-    ];
+/// The situations of which one shows that a factor has taken effect. A fault without any always does when it strikes.
+const fn evidence_of(factor: Factor) -> &'static [Situation] {
+    match factor {
+        Factor::Feature(Feature::Plain) => &[Situation::WritesAcked],
+        Factor::Feature(Feature::Rounds) => &[Situation::RoundsWon],
+        Factor::Feature(Feature::Versions) => &[Situation::VersionsWritten],
+        Factor::Feature(Feature::Locks) => &[Situation::LocksObeyed],
+        Factor::Feature(Feature::Uploads) => &[Situation::UploadsCompleted],
+        Factor::Feature(Feature::DeletedBuckets) => &[Situation::BucketsDeleted],
+        Factor::Feature(Feature::Erasure) => &[Situation::StripesWritten],
+        Factor::Feature(Feature::Hosts) => &[Situation::RunsOnHosts],
+        Factor::Feature(Feature::Members) => &[Situation::SettledUnderLoad],
+        Factor::Feature(Feature::Copies) => &[Situation::CopiesChanged],
+        Factor::Feature(Feature::DeadMember) => &[Situation::Removals, Situation::AutopilotRemovals],
+        Factor::Feature(Feature::Gateway) => &[Situation::GatewayHandedOn],
+        Factor::Feature(Feature::Collection) => &[Situation::BarriersOpened],
+        Factor::Feature(Feature::DisksLostInTurn) => &[Situation::DisksLostInTurn],
+        Factor::Fault(FaultKind::Loss) => &[Situation::MessagesLost],
+        Factor::Fault(FaultKind::LateDelivery) => &[Situation::MessagesLate],
+        Factor::Fault(FaultKind::Duplication) => &[Situation::MessagesDoubled],
+        Factor::Fault(FaultKind::ClockJump) => &[Situation::ClocksOff],
+        Factor::Fault(FaultKind::Rot) => &[Situation::Rotted],
+        Factor::Fault(FaultKind::DiskLost) => &[Situation::DisksLost],
+        Factor::Fault(FaultKind::OldCopy) => &[Situation::CopiesPutBack],
+        Factor::Fault(FaultKind::DiskHangs) => &[Situation::DisksTimedOut],
+        Factor::Fault(FaultKind::DiskRefusesWrites) => &[Situation::SyncsFailed],
+        Factor::Fault(FaultKind::WrongCodec) => &[Situation::CodecErred],
+        Factor::Fault(FaultKind::WrongParity) => &[Situation::ParityFalsified],
+        Factor::Fault(FaultKind::TwoDisksLost) => &[Situation::DisksLostTogether],
+        Factor::Fault(_) => &[],
+    }
+}
 
-    /// What runs with changing members must meet.
-    pub const OF_MEMBERS: [Self; 23] = [
-        Self::Operations,
-        Self::Faults,
-        Self::DisksFilled,
-        Self::GatewayHandedOn,
-        Self::Joins,
-        Self::Adds,
-        Self::Drains,
-        Self::Replacements,
-        Self::Removals,
-        Self::Updates,
-        Self::Cancels,
-        Self::CopiesChanged,
-        Self::ChangesOutrun,
-        Self::PlansChanged,
-        Self::SettledUnderLoad,
-        Self::SettledWithoutFaults,
-        Self::GrownFromOne,
-        Self::ShrunkToOne,
-        Self::AutopilotRemovals,
-        Self::ReplacedOnHost,
-        Self::FaultsAimed,
-        Self::RemovedReturned,
-        Self::NodesLeft,
-    ];
-
-    /// What runs with versions must meet.
-    pub const OF_VERSIONS: [Self; 30] = [
-        Self::Operations,
-        Self::Faults,
-        Self::PowerCuts,
-        Self::DisksFilled,
-        Self::GatewayHandedOn,
-        Self::WireRoundTrips,
-        Self::SloppyAcks,
-        Self::SloppyReads,
-        Self::ReadsAnswered,
-        Self::StrictReads,
-        Self::PageContinued,
-        Self::UploadsCompleted,
-        Self::ChunksForgotten,
-        Self::RoundsWon,
-        Self::ConditionsUnmet,
-        Self::BucketsDeleted,
-        Self::VersionsWritten,
-        Self::NullVersionsWritten,
-        Self::MarkersWritten,
-        Self::VersionsRemoved,
-        Self::VersionsExpired,
-        Self::VersionsAmended,
-        Self::LocksEnded,
-        Self::LocksObeyed,
-        Self::VersionsLifted,
-        Self::VersionsListed,
-        Self::VersioningChanged,
-        Self::SettingsRefused,
-        Self::RemovalsForgotten,
-        Self::IndexRotted,
-    ];
-
-    /// What runs with erasure coding must meet.
-    pub const OF_ERASURE: [Self; 30] = [
-        Self::Operations,
-        Self::Faults,
-        Self::PowerCuts,
-        Self::DisksFilled,
-        Self::HostsLost,
-        Self::GatewayHandedOn,
-        Self::WireRoundTrips,
-        Self::BarriersOpened,
-        Self::Drains,
-        Self::Replacements,
-        Self::Removals,
-        Self::SettledUnderLoad,
-        Self::StripesWritten,
-        Self::WritesFellBack,
-        Self::DegradedReads,
-        Self::SurveyQuestions,
-        Self::ShortChunksMet,
-        Self::PiecesMade,
-        Self::StraysDropped,
-        Self::CodesSet,
-        Self::CodesUnset,
-        Self::ConversionsCancelled,
-        Self::ConversionSteps,
-        Self::ConversionsEnded,
-        Self::ConversionsInterrupted,
-        Self::CodecErred,
-        Self::ParityFalsified,
-        Self::MismatchesNoticed,
-        Self::ParityMended,
-        Self::FragmentsRotted,
-    ];
-
-    /// One more than the number of the last situation.
-    const COUNT: usize = Self::FragmentsRotted as usize + 1;
+/// What shows that a feature has met a code. Coded chunks of another bucket would prove nothing about it.
+const fn evidence_with_codes(factor: Factor) -> Option<Situation> {
+    match factor {
+        Factor::Feature(Feature::Rounds) => Some(Situation::CodedRoundsRead),
+        Factor::Feature(Feature::Versions) => Some(Situation::CodedVersionsRead),
+        Factor::Feature(Feature::Locks) => Some(Situation::CodedLocksRead),
+        Factor::Feature(Feature::Uploads) => Some(Situation::CodedUploadsRead),
+        Factor::Feature(Feature::DeletedBuckets) => Some(Situation::CodedBucketsDeleted),
+        _ => None,
+    }
 }
 
 /// How often each situation was met.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Coverage {
-    counts: [u64; Situation::COUNT],
+    counts: [u64; Situation::ALL.len()],
+    /// The kinds of fault that have struck in one seed.
+    struck: FactorSet,
     pub exemptions: ExemptionCounts,
 }
 
 impl Default for Coverage {
     fn default() -> Self {
         Self {
-            counts: [0; Situation::COUNT],
+            counts: [0; Situation::ALL.len()],
+            struck: FactorSet::default(),
             exemptions: ExemptionCounts::default(),
         }
     }
@@ -451,6 +324,35 @@ impl Coverage {
     #[must_use]
     pub fn count(&self, what: Situation) -> u64 {
         self.counts[what as usize]
+    }
+
+    pub fn note_fault(&mut self, kind: FaultKind) {
+        self.note(Situation::Faults);
+        self.struck = self.struck.with(kind);
+    }
+
+    /// The factors that have taken effect in one seed, whatever it has drawn.
+    #[must_use]
+    pub fn factors_met(&self) -> FactorSet {
+        let is_met = |factor: &Factor| {
+            let evidence = evidence_of(*factor);
+            (matches!(factor, Factor::Feature(_)) || self.struck.has(*factor))
+                && (evidence.is_empty() || evidence.iter().any(|what| self.count(*what) > 0))
+        };
+        Factor::all().filter(is_met).collect()
+    }
+
+    /// Adds the pairs of one seed to a table.
+    pub fn note_pairs(&self, table: &mut PairTable) {
+        let lacks_coded_read = |one, other| {
+            one == Factor::Feature(Feature::Erasure)
+                && evidence_with_codes(other).is_some_and(|what| self.count(what) == 0)
+        };
+        for (one, other) in pairs_of(&self.factors_met().iter().collect::<Vec<_>>()) {
+            if !lacks_coded_read(one, other) && !lacks_coded_read(other, one) {
+                table.note(one.name(), other.name());
+            }
+        }
     }
 
     pub fn merge(&mut self, other: &Self) {
@@ -475,9 +377,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_list_of_all_is_in_the_order_of_their_numbers() {
-        for (number, what) in Situation::ALL.iter().enumerate() {
-            assert_eq!(*what as usize, number);
-        }
+    fn a_pair_counts_only_if_both_factors_took_effect() {
+        let (mut coverage, mut table) = (Coverage::default(), PairTable::default());
+        coverage.note_fault(FaultKind::Rot);
+        coverage.note(Situation::StripesWritten);
+        coverage.note(Situation::LocksObeyed);
+        coverage.note_pairs(&mut table);
+        assert_eq!(table, PairTable::default());
+
+        coverage.note(Situation::Rotted);
+        coverage.note(Situation::CodedLocksRead);
+        coverage.note_pairs(&mut table);
+        assert_eq!(table.missing(&["Erasure", "Locks", "Rot"], &[]), []);
     }
 }

@@ -9,7 +9,10 @@
 // Layer: what a seed draws, and what a run records.
 pub mod coverage;
 pub mod exemptions;
+pub mod factors;
+mod listed_enum;
 pub mod observation;
+pub mod pairs;
 pub mod plan;
 pub mod rng;
 pub mod trace;
@@ -27,11 +30,13 @@ pub mod world;
 pub mod chord;
 mod clients;
 mod converged;
+mod read_back;
 mod rounds;
 pub mod seed;
 pub mod traffic;
 mod versions;
 pub mod workload;
+mod workloads;
 
 // Layer: running seeds.
 pub mod many_seeds;

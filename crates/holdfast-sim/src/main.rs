@@ -13,7 +13,9 @@ use holdfast_core::types::planted::Planted;
 use holdfast_sim::checkers::Violation;
 use holdfast_sim::chord::{figures, invariant};
 use holdfast_sim::coverage::Situation;
-use holdfast_sim::many_seeds::{Detection, FaultHunt, find_faults, run_seeds};
+use holdfast_sim::factors::{Factor, FactorSet, Feature, Forced, impossible_pairs};
+use holdfast_sim::many_seeds::{Detection, FaultHunt, SoakReport, find_faults, run_seeds};
+use holdfast_sim::recorded_seeds::{forced_for, hunted_faults};
 use holdfast_sim::run::run;
 use holdfast_sim::seed::{RunOptions, SeedReport};
 use holdfast_sim::trace::TraceDetail;
@@ -29,13 +31,11 @@ const USAGE: &str = "\
 usage: cargo xtask sim --seeds N [--from S] [--jobs J] [--hashes]     run N seeds, beginning with seed S; --hashes prints
                                                                       the trace hash of each
        cargo xtask sim --seed S [--trace] [--planted-fault NAME]      replay one seed; --trace prints every step
-       cargo xtask sim --rounds --seeds N | --seed S                  the same with clients that race by conditional writes
-       cargo xtask sim --versions --seeds N | --seed S                the same with buckets that have versions and locks
-       cargo xtask sim --members [--rounds | --versions] --seeds N
-                                                                      the same while operators change the members
-       cargo xtask sim --erasure [--members] --seeds N | --seed S     up to eight members with codes that change; with
-                                                                      --members, the members change in each seed
-       cargo xtask sim --hosts [...] --seeds N                        any of these, with several disks on a host in each seed
+       cargo xtask sim ... [--with A,B] [--without C,D]               force features or faults on or off; --rounds,
+                                                                      --versions, --members, --erasure and --hosts are short
+                                                                      for --with
+       cargo xtask sim --seeds N [--pairs] [--every-pair]             count the seeds that met each pair of features and
+                                                                      faults; fail if a possible pair is missing
        cargo xtask sim --planted [--from S] [--only NAME] [--both]    check that every planted fault is noticed;
                                                                       --both: also by checkers that see only
                                                                       what clients see
@@ -54,8 +54,17 @@ const CHORD_SIZES: u64 = 14;
 /// Every planted fault must be noticed within this many seeds.
 const PLANTED_SEEDS_MAX: u64 = 1_000;
 
-/// With at least this many seeds, every situation must have been met.
-const COVERAGE_SEEDS_MIN: u64 = 500;
+/// With at least this many seeds, every situation but the rare ones must have been met.
+const COVERAGE_SEEDS_MIN: u64 = 300;
+
+/// Flags that force a feature on.
+const SHORTHANDS: [(&str, Feature); 5] = [
+    ("--rounds", Feature::Rounds),
+    ("--versions", Feature::Versions),
+    ("--members", Feature::Members),
+    ("--erasure", Feature::Erasure),
+    ("--hosts", Feature::Hosts),
+];
 
 /// A command line that cannot be run. The usage is printed with it.
 #[derive(Debug, thiserror::Error)]
@@ -64,12 +73,12 @@ enum UsageError {
     NoCommand,
     #[error("{name} needs a number, not `{value}`")]
     NotANumber { name: String, value: String },
-    #[error("there is no planted fault `{0}`; the faults are {faults:?}", faults = all_faults())]
+    #[error("there is no planted fault `{0}`; the faults are {faults:?}", faults = hunted_faults())]
     UnknownFault(String),
     #[error("a cluster has 1 to {MEMBERS_MAX} members, not {0}")]
     ClusterSize(u64),
-    #[error("--erasure has clients of its own; leave out {0}")]
-    OtherClients(&'static str),
+    #[error("there is no feature or fault `{0}`; choose from {all:?}", all = Factor::all().collect::<FactorSet>())]
+    UnknownFactor(String),
 }
 
 struct Arguments(Vec<String>);
@@ -82,6 +91,33 @@ impl Arguments {
     fn value(&self, name: &str) -> Option<&str> {
         let at = self.0.iter().position(|argument| argument == name)?;
         self.0.get(at + 1).map(String::as_str)
+    }
+
+    fn factors(&self, name: &str) -> Result<FactorSet, UsageError> {
+        let factor_of = |name: &str| {
+            let known = Factor::all().find(|factor| factor.name().eq_ignore_ascii_case(name));
+            known.ok_or_else(|| UsageError::UnknownFactor(name.to_owned()))
+        };
+        self.value(name)
+            .into_iter()
+            .flat_map(|list| list.split(','))
+            .map(factor_of)
+            .collect()
+    }
+
+    fn run_options(&self) -> Result<RunOptions, UsageError> {
+        let planted = self.value("--planted-fault").map(fault).transpose()?;
+        let flagged = SHORTHANDS.into_iter().filter(|(flag, _)| self.flag(flag));
+        let on = self
+            .factors("--with")?
+            .iter()
+            .chain(flagged.map(|(_, feature)| feature.into()));
+        let forced = on.fold(planted.map(forced_for).unwrap_or_default(), Forced::with);
+        Ok(RunOptions {
+            planted,
+            forced: self.factors("--without")?.iter().fold(forced, Forced::without),
+            ..RunOptions::default()
+        })
     }
 
     fn number(&self, name: &str) -> Result<Option<u64>, UsageError> {
@@ -113,7 +149,7 @@ fn act(arguments: &Arguments) -> Result<bool, UsageError> {
     let from = arguments.number("--from")?.unwrap_or(0);
     if arguments.flag("--planted") {
         let faults = match arguments.value("--only") {
-            None => all_faults(),
+            None => hunted_faults(),
             Some(name) => vec![fault(name)?],
         };
         let jobs = jobs(arguments)?;
@@ -131,10 +167,6 @@ fn act(arguments: &Arguments) -> Result<bool, UsageError> {
     }
     if arguments.flag("--traffic") {
         return print_traffic(arguments).map(|()| true);
-    }
-    let mut clients = ["--rounds", "--versions"].into_iter();
-    if let Some(other) = clients.find(|other| arguments.flag(other) && arguments.flag("--erasure")) {
-        return Err(UsageError::OtherClients(other));
     }
     if let Some(seed) = arguments.number("--seed")? {
         return replay(arguments, seed);
@@ -166,32 +198,17 @@ fn jobs(arguments: &Arguments) -> Result<usize, UsageError> {
 }
 
 fn seeds(arguments: &Arguments, from: u64, count: u64) -> Result<bool, UsageError> {
+    // A cluster that has broken a promise may stay busy until each phase times out. The replay shows the rest.
     let options = RunOptions {
-        rounds: arguments.flag("--rounds"),
-        versions: arguments.flag("--versions"),
-        erasure: arguments.flag("--erasure"),
-        members: arguments.flag("--members"),
-        hosts: arguments.flag("--hosts"),
-        planted: arguments.value("--planted-fault").map(fault).transpose()?,
-        ..RunOptions::default()
+        stop_at_violation: true,
+        ..arguments.run_options()?
     };
     let total = run_seeds(from, count, jobs(arguments)?, options, &|report| {
         if !report.violations.is_empty() {
             print_violations(report, options);
         }
     });
-    println!("Situations in all seeds ({} events):", total.events);
-    print!("{}", total.coverage.table(options.situations()));
-    let unmet: Vec<Situation> = options
-        .situations()
-        .iter()
-        .copied()
-        .filter(|what| total.coverage.count(*what) == 0)
-        .collect();
-    let is_blind = count >= COVERAGE_SEEDS_MIN && !unmet.is_empty() || unmet.contains(&Situation::SettledUnderLoad);
-    if is_blind {
-        println!("these situations were never met, so their checks prove nothing: {unmet:?}");
-    }
+    let is_covered = print_coverage(arguments, &total, options.forced);
     for report in &total.failures {
         println!("violated: {}", replay_command(report.seed, options));
     }
@@ -208,33 +225,46 @@ fn seeds(arguments: &Arguments, from: u64, count: u64) -> Result<bool, UsageErro
         total.times_real(),
         total.violations
     );
-    Ok(total.violations == 0 && total.seeds == count && !is_blind)
+    Ok(total.violations == 0 && total.seeds == count && is_covered)
+}
+
+/// Prints the situations and pairs that the seeds have met. Returns whether they have met all that they must.
+fn print_coverage(arguments: &Arguments, total: &SoakReport, forced: Forced) -> bool {
+    println!("Situations in all seeds ({} events):", total.events);
+    print!("{}", total.coverage.table(&Situation::ALL));
+    let (factors, impossible) = (Factor::all().collect::<FactorSet>().names(), impossible_pairs());
+    print!("{}", total.pairs.report(&factors, &impossible));
+    if arguments.flag("--pairs") {
+        print!("{}", total.pairs.counts());
+    }
+    let demands_all = arguments.flag("--every-pair");
+    let demands_usual = total.seeds >= COVERAGE_SEEDS_MIN && forced == Forced::default();
+    let mut unmet = Situation::ALL.to_vec();
+    unmet.retain(|what| {
+        total.coverage.count(*what) == 0 && (demands_all || demands_usual && !Situation::RARE.contains(what))
+    });
+    if !unmet.is_empty() {
+        println!("these situations were never met, so their checks prove nothing: {unmet:?}");
+    }
+    unmet.is_empty() && (!demands_all || total.pairs.missing(&factors, &impossible).is_empty())
 }
 
 fn replay(arguments: &Arguments, seed: u64) -> Result<bool, UsageError> {
-    let planted = match arguments.value("--planted-fault") {
-        None => None,
-        Some(name) => Some(fault(name)?),
-    };
     let detail = if arguments.flag("--trace") {
         TraceDetail::Print
     } else {
         TraceDetail::Hash
     };
-    let usual = planted.map(RunOptions::with_fault).unwrap_or_default();
     let options = RunOptions {
-        planted,
         detail,
-        rounds: arguments.flag("--rounds") || usual.rounds,
-        versions: arguments.flag("--versions") || usual.versions,
-        erasure: arguments.flag("--erasure") || usual.erasure,
-        members: arguments.flag("--members") || usual.members,
-        hosts: arguments.flag("--hosts"),
-        ..RunOptions::default()
+        ..arguments.run_options()?
     };
     let report = run(seed, options);
     print_violations(&report, options);
-    print!("{}", report.coverage.table(options.situations()));
+    let mut met = Situation::ALL.to_vec();
+    met.retain(|what| report.coverage.count(*what) > 0);
+    print!("{}", report.coverage.table(&met));
+    println!("Features and faults met: {:?}", report.coverage.factors_met());
     println!("trace hash {:016x}", report.hash);
     println!(
         "seeds=1 simulated_hours={:.3} times_real=0 violations={}",
@@ -244,19 +274,8 @@ fn replay(arguments: &Arguments, seed: u64) -> Result<bool, UsageError> {
     Ok(report.violations.is_empty())
 }
 
-fn all_faults() -> Vec<Planted> {
-    [
-        &Planted::ALL[..],
-        &Planted::OF_ROUNDS,
-        &Planted::OF_MEMBERS,
-        &Planted::OF_VERSIONS,
-        &Planted::OF_ERASURE,
-    ]
-    .concat()
-}
-
 fn fault(name: &str) -> Result<Planted, UsageError> {
-    let known = all_faults().into_iter().find(|fault| format!("{fault:?}") == name);
+    let known = hunted_faults().into_iter().find(|fault| format!("{fault:?}") == name);
     known.ok_or_else(|| UsageError::UnknownFault(name.to_owned()))
 }
 
@@ -297,7 +316,7 @@ fn planted(faults: &[Planted], from: Option<u64>, jobs: usize, both: bool) -> bo
             .filter(|catch| !is_search && Some(catch.seed) != hunt.recorded)
         {
             println!(
-                "{:<22}   to skip this search, put `(Planted::{:?}, {})` into crates/holdfast-sim/src/recorded_seeds.rs",
+                "{:<22}   to skip this search, give {:?} the seed {} in crates/holdfast-sim/src/recorded_seeds.rs",
                 "", hunt.fault, catch.seed
             );
         }
@@ -331,15 +350,14 @@ fn medians(faults: &[Planted], from: u64, starts: u64, jobs: usize) -> bool {
 }
 
 fn replay_command(seed: u64, options: RunOptions) -> String {
-    let kind = match (options.versions, options.rounds) {
-        _ if options.erasure => " --erasure",
-        (true, _) => " --versions",
-        (false, true) => " --rounds",
-        (false, false) => "",
-    };
-    let members = if options.members { " --members" } else { "" };
-    let hosts = if options.hosts { " --hosts" } else { "" };
-    format!("cargo xtask sim{hosts}{members}{kind} --seed {seed} --trace")
+    let lists = [("--with", options.forced.on), ("--without", options.forced.off)].into_iter();
+    let lists = lists.filter(|(_, factors)| *factors != FactorSet::default());
+    let flags = lists.map(|(flag, factors)| format!(" {flag} {factors:?}"));
+    let planted = options.planted.map(|fault| format!(" --planted-fault {fault:?}"));
+    format!(
+        "cargo xtask sim{} --seed {seed} --trace",
+        flags.chain(planted).collect::<String>()
+    )
 }
 
 fn print_violations(report: &SeedReport, options: RunOptions) {
@@ -352,6 +370,7 @@ fn print_violations(report: &SeedReport, options: RunOptions) {
         );
     }
     if !report.violations.is_empty() {
+        println!("seed {} met {:?}", report.seed, report.coverage.factors_met());
         println!("replay: {}", replay_command(report.seed, options));
     }
 }

@@ -11,8 +11,8 @@ use parking_lot::Mutex;
 
 use crate::checkers::Promise;
 use crate::coverage::Coverage;
-use crate::plan::SeedPlan;
-use crate::recorded_seeds::recorded_seed;
+use crate::pairs::PairTable;
+use crate::recorded_seeds::{forced_for, recorded_seed};
 use crate::run::run;
 use crate::seed::{RunOptions, SeedReport};
 use crate::trace::{Trace, TraceDetail};
@@ -33,6 +33,7 @@ pub struct SoakReport {
     /// The lowest violating seeds.
     pub failures: Vec<SeedReport>,
     pub coverage: Coverage,
+    pub pairs: PairTable,
     /// The trace hash of each seed.
     pub hashes: BTreeMap<u64, u64>,
 }
@@ -61,6 +62,7 @@ impl SoakReport {
         self.simulated_us += report.simulated_us;
         self.events += report.events;
         self.busy += busy;
+        report.coverage.note_pairs(&mut self.pairs);
         self.coverage.merge(&report.coverage);
         if !report.violations.is_empty() {
             self.violations += 1;
@@ -146,15 +148,15 @@ pub struct Detections {
     pub by_clients: Option<Detection>,
 }
 
-/// Whether the fault can do harm in this seed. Most seeds have no gateway.
-fn can_harm(planted: Planted, seed: u64) -> bool {
-    planted != Planted::GatewayGrantsLate || SeedPlan::draw(seed).has_gateway
-}
-
 fn find_fault(planted: Planted, from: u64, count: u64, both: bool) -> Detections {
     let mut caught = Detections::default();
-    let options = RunOptions::with_fault(planted);
-    for seed in (from..from + count).filter(|seed| can_harm(planted, *seed)) {
+    let options = RunOptions {
+        planted: Some(planted),
+        forced: forced_for(planted),
+        stop_at_violation: !both,
+        ..RunOptions::default()
+    };
+    for seed in from..from + count {
         let report = run(seed, options);
         if report.violations.is_empty() {
             continue;
@@ -164,6 +166,7 @@ fn find_fault(planted: Planted, from: u64, count: u64, both: bool) -> Detections
             seed,
             RunOptions {
                 planted: None,
+                stop_at_violation: false,
                 ..options
             },
         );

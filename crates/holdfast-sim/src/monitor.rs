@@ -34,9 +34,9 @@ const VIOLATIONS_MAX: usize = 24;
 #[derive(Debug)]
 pub struct Monitor {
     pub truth: Truth,
-    /// The values that Paxos has decided. Simulations of conditional writes check stored rows against this instead of `truth`.
+    /// The values that Paxos has decided. It checks the rows that neither `truth` nor `versions` knows.
     pub chosen: Option<ChosenSiblings>,
-    /// In a run with versions, this checks rows in place of `truth`.
+    /// Checks the rows of the versioning clients in place of `truth`.
     pub versions: Option<VersionsTruth>,
     /// Row keys of object versions that at least one node has deleted from its disk.
     pub erased_versions: BTreeSet<Vec<u8>>,
@@ -155,14 +155,15 @@ impl Monitor {
     }
 
     pub fn row_written(&mut self, now_us: u64, node: NodeIx, actor: ActorId, cause: Cause, change: &RowChange) {
-        if let Some(chosen) = &mut self.chosen {
-            let found = chosen.check_row(change);
-            return self.report(now_us, Promise::OneOutcome, found);
-        }
         if change.space == Space::Uploads {
             return self.upload_written(now_us, node, change);
         }
-        if let Some(truth) = &mut self.versions {
+        if self.truth.key_of_row(&change.key).is_some() {
+            return self.record_written(now_us, node, actor, cause, change);
+        }
+        if let Some(truth) = &mut self.versions
+            && Place::parse(&change.key).is_some_and(|(place, _)| truth.keys_of(place.bucket).next().is_some())
+        {
             if change.space == Space::Rows && change.after.is_none() {
                 self.erased_versions.insert(change.key.clone());
             }
@@ -170,6 +171,10 @@ impl Monitor {
                 self.violated(now_us, promise, format!("on n{}: {what}", node.0));
             }
             return;
+        }
+        if let Some(chosen) = &mut self.chosen {
+            let found = chosen.check_row(change);
+            return self.report(now_us, Promise::OneOutcome, found);
         }
         self.record_written(now_us, node, actor, cause, change);
     }

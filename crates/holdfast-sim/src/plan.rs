@@ -1,9 +1,4 @@
-//! The plan of a seed: what the cluster is like, and which kinds of fault may strike it. It is
-//! drawn before anything runs.
-//!
-//! Each seed gets a random subset of the kinds, because additional faults can hide a bug. Garage's
-//! old layout code failed in 11 of 20 runs with crashes alone, and in none with crashes, partitions
-//! and clock errors.
+//! The plan of a seed: its factors, and a cluster whose promises cover them. It is drawn before anything runs.
 
 mod erasure;
 
@@ -13,11 +8,14 @@ use std::sync::Arc;
 
 use holdfast_core::config::MESSAGE_LIFE_MS;
 use holdfast_core::layout::{Layout, Member};
+use holdfast_core::registry::N_DEFAULT;
 use holdfast_core::types::erasure::BLOCK_BYTES;
 use holdfast_core::types::ids::NodeId;
 
+use crate::factors::{Factor, FactorSet, Feature, Forced};
 use crate::rng::{Rng, Stream};
 
+pub use crate::factors::FaultKind;
 pub use erasure::ErasurePlan;
 
 /// Message life in runs that collect garbage, in milliseconds.
@@ -25,112 +23,36 @@ const SHORT_LIFE_MS: u64 = 6_000;
 
 const JOINERS_MAX: u64 = 3;
 
-/// Few seeds have these, because a hang makes its seed a minute longer.
-const FAILING_DISKS: [FaultKind; 2] = [FaultKind::DiskHangs, FaultKind::DiskRefusesWrites];
+/// Founders and joiners together.
+const MACHINES_MAX: usize = 8;
 
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-#[repr(u8)]
-pub enum FaultKind {
-    /// For a while, some messages are lost.
-    Loss,
-    /// For a while, some messages arrive seconds late, up to almost a minute.
-    LateDelivery,
-    /// For a while, some messages arrive twice, the second time perhaps much later.
-    Duplication,
-    /// For a while, latencies vary so much that messages overtake each other.
-    Reorder,
-    /// Two groups of members cannot talk.
-    Partition,
-    /// One direction of one link is cut.
-    OneWayCut,
-    /// A process is killed. The kernel keeps what was written.
-    Kill,
-    /// A machine loses power, and what was not synced, except perhaps the first part of it.
-    PowerCut,
-    /// A process stops cleanly and starts again.
-    CleanRestart,
-    /// A process freezes with its timers. Messages wait.
-    Pause,
-    ClockJump,
-    /// For a while, a disk is slow.
-    SlowDisk,
-    /// A node is told wrongly that a peer went or came.
-    FalseNews,
-    /// For a while, some replies to clients are lost, and some clients hang up early.
-    LostAnswers,
-    /// For a while, some chunk operations of a disk fail.
-    ChunkErrors,
-    /// For a while, a disk has only its reserve left.
-    DiskFull,
-    /// For a while, a machine receives nothing, but the others receive what it sends. It must not
-    /// see them as down.
-    Deaf,
-    /// Rows and chunks on one machine become unreadable. Other homes have them.
-    Rot,
-    /// A machine loses its disk and returns with an empty one.
-    DiskLost,
-    /// A machine's disk is restored from an old backup.
-    OldCopy,
-    /// No operation of a disk completes. After a minute its process ends (rule K3).
-    DiskHangs,
-    /// For a while, a disk refuses writes. Each process ends at its next sync.
-    DiskRefusesWrites,
-    /// All disks of a host lose power at once.
-    HostPowerCut,
-    /// The disks of a host reach only each other.
-    HostCutOff,
-    /// A host returns with empty disks.
-    HostLost,
-    /// For a while, the codec of a machine computes some blocks wrongly.
-    WrongCodec,
-    /// Parity fragments on one machine become wrong, and get checksums that fit.
-    WrongParity,
+/// The least N whose majority survives two lost disks.
+const N_FOR_TWO_LOSSES: u8 = 5;
+
+/// Keys of a bucket in a run with codes. Few keys are overwritten often, which leaves garbage to collect.
+const CODED_KEYS_MAX: usize = 24;
+
+/// A group of clients with buckets and checkers of its own.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ClientKind {
+    Plain,
+    Racing,
+    Versioning,
 }
 
-impl FaultKind {
-    /// The kinds that depend neither on hosts nor on codes.
-    pub const ALL: [Self; 22] = [
-        Self::Loss,
-        Self::LateDelivery,
-        Self::Duplication,
-        Self::Reorder,
-        Self::Partition,
-        Self::OneWayCut,
-        Self::Kill,
-        Self::PowerCut,
-        Self::CleanRestart,
-        Self::Pause,
-        Self::ClockJump,
-        Self::SlowDisk,
-        Self::FalseNews,
-        Self::LostAnswers,
-        Self::ChunkErrors,
-        Self::DiskFull,
-        Self::Deaf,
-        Self::Rot,
-        Self::DiskLost,
-        Self::OldCopy,
-        Self::DiskHangs,
-        Self::DiskRefusesWrites,
-    ];
-
-    /// Whether the fault needs another member.
-    #[must_use]
-    pub const fn needs_peers(self) -> bool {
-        matches!(
-            self,
-            Self::Loss
-                | Self::LateDelivery
-                | Self::Duplication
-                | Self::Reorder
-                | Self::Partition
-                | Self::OneWayCut
-                | Self::FalseNews
-                | Self::Deaf
-                | Self::Rot
-                | Self::DiskLost
-                | Self::OldCopy
-        )
+impl ClientKind {
+    /// The groups that use these features. There is always one.
+    pub(crate) fn needed_for(factors: FactorSet) -> Vec<Self> {
+        let has_versions = factors.has(Feature::Versions) || factors.has(Feature::Locks);
+        let races = factors.has(Feature::Rounds) || factors.has(Feature::DeletedBuckets) && !has_versions;
+        // Racing clients make no uploads, and those that only race for a bucket make too few requests.
+        let needs_plain = !has_versions && (factors.has(Feature::Uploads) || !factors.has(Feature::Rounds));
+        let kinds = [
+            (factors.has(Feature::Plain) || needs_plain).then_some(Self::Plain),
+            races.then_some(Self::Racing),
+            has_versions.then_some(Self::Versioning),
+        ];
+        kinds.into_iter().flatten().collect()
     }
 }
 
@@ -163,12 +85,14 @@ pub struct BucketPlan {
 #[derive(Clone, Debug)]
 pub struct SeedPlan {
     pub seed: u64,
+    /// What the seed has drawn. The other fields are made to fit.
+    pub factors: FactorSet,
     pub members: usize,
     /// The host of each machine, if members are disks (rule K6). Empty: each machine is a host.
     pub hosts: Vec<u64>,
     /// log₂ of the number of partitions.
     pub partition_bits: u8,
-    /// Without the system bucket.
+    /// Those of the plain clients, without the system bucket.
     pub buckets: Vec<BucketPlan>,
     /// Kinds of fault that may strike.
     pub faults: Vec<FaultKind>,
@@ -222,63 +146,113 @@ pub struct ChangePlan {
     pub copies_min: Option<u8>,
 }
 
+/// Draws the factors. Some seeds whose layout changes get no fault, and all others at least one.
+fn draw_factors(seed: u64, forced: Forced) -> FactorSet {
+    let factors = FactorSet::draw(seed, forced);
+    let is_fault = |factor: Factor| {
+        matches!(
+            factor,
+            Factor::Fault(_) | Factor::Feature(Feature::DeadMember | Feature::DisksLostInTurn)
+        )
+    };
+    let changes_layout = factors.has(Feature::Members) || factors.has(Feature::Erasure);
+    if changes_layout && !forced.on.iter().any(is_fault) && Rng::new(seed, Stream::Calm).per_mille(120) {
+        factors.iter().filter(|factor| !is_fault(*factor)).collect()
+    } else if FaultKind::ALL.into_iter().any(|kind| factors.has(kind)) {
+        factors
+    } else {
+        factors.with(FaultKind::Kill)
+    }
+}
+
+/// Draws the number of founders, which is at least what the factors need.
+fn draw_members(seed: u64, factors: FactorSet) -> usize {
+    let (has_codes, changes) = (factors.has(Feature::Erasure), factors.has(Feature::Members));
+    let weights: &[u64] = if has_codes || factors.has(Feature::Hosts) {
+        &[0, 0, 15, 35, 22, 18, 6, 4]
+    } else if changes {
+        &[25, 6, 39, 12, 18]
+    } else {
+        &[8, 8, 44, 15, 25]
+    };
+    let members = [
+        1 + Rng::new(seed, Stream::Size).weighted(weights),
+        2 * usize::from(factors.disks_lost_at_once()) + 1,
+        // A lost host has two disks, which must be a minority.
+        if factors.has(FaultKind::HostLost) { 5 } else { 1 },
+        if has_codes {
+            2 + usize::from(erasure::parity_min(factors))
+        } else {
+            1
+        },
+    ];
+    members
+        .into_iter()
+        .fold(1, usize::max)
+        .min(MACHINES_MAX - usize::from(changes))
+}
+
+/// Draws the host of each founder and joiner. There are one to four, and at least one has several disks.
+fn draw_hosts(seed: u64, factors: FactorSet, members: usize) -> Vec<u64> {
+    if !factors.has(Feature::Hosts) {
+        return Vec::new();
+    }
+    let (mut rng, members) = (Rng::new(seed, Stream::Hosts), members as u64);
+    let loses_host = factors.has(FaultKind::HostLost);
+    let count_min = if loses_host {
+        3
+    } else {
+        1 + u64::from(factors.has(FaultKind::HostCutOff))
+    };
+    let count = (1 + rng.weighted(&[25, 5, 48, 22]) as u64).clamp(count_min, members - 1);
+    let is_even = rng.per_mille(400) || loses_host;
+    let host_of = |disk| {
+        if disk >= members {
+            // A joiner may bring a new host.
+            rng.below(count + 1)
+        } else if disk < count || is_even {
+            disk % count
+        } else {
+            rng.below(count)
+        }
+    };
+    (0..members + JOINERS_MAX).map(host_of).collect()
+}
+
 impl SeedPlan {
     #[must_use]
     pub fn draw(seed: u64) -> Self {
+        Self::draw_with(seed, Forced::default())
+    }
+
+    #[must_use]
+    pub fn draw_with(seed: u64, forced: Forced) -> Self {
+        let factors = draw_factors(seed, forced);
+        let (members, kinds) = (draw_members(seed, factors), ClientKind::needed_for(factors));
+        let mut faults: Vec<FaultKind> = FaultKind::ALL.into_iter().filter(|kind| factors.has(*kind)).collect();
+        if members == 1 && !factors.has(Feature::Members) {
+            faults.retain(|kind| !kind.needs_peers());
+            faults.extend(faults.is_empty().then_some(FaultKind::PowerCut));
+        }
         let mut rng = Rng::new(seed, Stream::Plan);
-        let members = [1, 2, 3, 4, 5][rng.weighted(&[3, 4, 48, 15, 30])];
-        let mut faults: Vec<FaultKind> = FaultKind::ALL
-            .into_iter()
-            .filter(|kind| {
-                !matches!(
-                    kind,
-                    FaultKind::Deaf | FaultKind::Rot | FaultKind::DiskLost | FaultKind::OldCopy
-                )
-            })
-            .filter(|kind| !FAILING_DISKS.contains(kind))
-            .filter(|kind| rng.per_mille(if *kind == FaultKind::DiskFull { 120 } else { 350 }))
-            .filter(|kind| members > 1 || !kind.needs_peers())
-            .collect();
-        if faults.is_empty() {
-            faults.push(*rng.pick(&[FaultKind::Kill, FaultKind::PowerCut, FaultKind::Pause]));
-        }
-        // Uses the stream of gossip, so that the rest of the seed does not depend on it.
-        if members > 1 && Rng::new(seed, Stream::Gossip).per_mille(250) {
-            faults.push(FaultKind::Deaf);
-        }
-        if members > 2 && Rng::new(seed, Stream::Rot).per_mille(250) {
-            faults.push(FaultKind::Rot);
-        }
-        let mut buckets: Vec<BucketPlan> = (0..rng.between(1, 2))
-            .map(|index| BucketPlan::draw(&mut rng, members, index))
-            .collect();
-        let mut few = Rng::new(seed, Stream::FewHomes);
-        if let Some(bucket) = buckets.last_mut().filter(|_| few.per_mille(100)) {
-            (bucket.n, bucket.r, bucket.w) = *few.pick(&[(1, 1, 1), (2, 1, 2)]);
-        }
-        let forgets = Rng::new(seed, Stream::Forgetting).per_mille(500);
-        // An acknowledged write must be on another disk, too, and the run must last until the disk
-        // is refilled.
-        let has_others = members > 2 && buckets.iter().all(|bucket| bucket.n > 1);
-        let mut disks = Rng::new(seed, Stream::Disks);
-        if forgets && has_others {
-            let kinds = [FaultKind::DiskLost, FaultKind::OldCopy];
-            faults.extend(kinds.into_iter().filter(|_| disks.per_mille(350)));
-        }
-        let mut failing = Rng::new(seed, Stream::FailingDisks);
-        faults.extend(FAILING_DISKS.into_iter().filter(|_| failing.per_mille(100)));
-        Self {
+        let has_few_clients = kinds.len() > 1 || factors.has(Feature::Erasure);
+        let mut plan = Self {
             seed,
+            factors,
             members,
-            hosts: Vec::new(),
+            hosts: draw_hosts(seed, factors, members),
             partition_bits: rng.between(0, 4) as u8,
-            buckets,
             faults,
             fault_count: rng.between(6, 24),
             window_us: rng.between(60, 75) * 1_000_000,
-            clients: rng.between(4, 9) as usize,
+            clients: kinds.len()
+                * if has_few_clients {
+                    rng.between(3, 4)
+                } else {
+                    rng.between(4, 9)
+                } as usize,
             // A few seeds are crowded. They cost ten times as much, and find races.
-            think_us_max: if rng.per_mille(60) {
+            think_us_max: if rng.per_mille(60) && !factors.has(Feature::Erasure) {
                 rng.between(60_000, 300_000)
             } else {
                 rng.between(1_000_000, 4_000_000)
@@ -287,38 +261,119 @@ impl SeedPlan {
             sync_us: rng.spread(100, 30_000),
             clock_offset_ms: *rng.pick(&[0, 60, 3_000, 3_000]),
             kernel_unknown: rng.per_mille(150),
+            buckets: (0..rng.between(1, 2))
+                .map(|index| BucketPlan::draw(&mut rng, members, index))
+                .collect(),
             holds: Rng::new(seed, Stream::Holding).per_mille(500),
-            has_gateway: Rng::new(seed, Stream::Gateway).per_mille(300),
+            has_gateway: factors.has(Feature::Gateway),
             cold_loads: *Rng::new(seed, Stream::Loads).pick(&[0, 0, 100, 1_000]),
             round_loss: *Rng::new(seed, Stream::Rounds).pick(&[0, 0, 50, 250]),
-            message_life_ms: if forgets { SHORT_LIFE_MS } else { MESSAGE_LIFE_MS },
+            message_life_ms: if factors.has(Feature::Collection) {
+                SHORT_LIFE_MS
+            } else {
+                MESSAGE_LIFE_MS
+            },
             changes: None,
             erasure: None,
+        };
+        if plan.is_calm() {
+            (plan.fault_count, plan.round_loss, plan.clock_offset_ms) = (0, 0, 60);
+        }
+        plan.fit_buckets();
+        plan.draw_changes();
+        plan.erasure = plan.uses(Feature::Erasure).then(|| ErasurePlan::draw(&plan));
+        plan
+    }
+
+    /// Gives the buckets quorums that survive the losses of the run, and fit its codes.
+    fn fit_buckets(&mut self) {
+        let (n_min, has_codes) = (self.n_min(), self.uses(Feature::Erasure));
+        for (index, bucket) in self.buckets.iter_mut().enumerate() {
+            // The first bucket takes any code that the run may need.
+            if bucket.n < n_min || has_codes && index == 0 {
+                (bucket.n, bucket.r, bucket.w) = (n_min, n_min / 2 + 1, n_min / 2 + 1);
+            }
+            if has_codes {
+                bucket.keys.truncate(CODED_KEYS_MAX);
+            }
+        }
+        let mut rng = Rng::new(self.seed, Stream::FewHomes);
+        let (n, losses) = (rng.between(1, 2) as u8, self.factors.disks_lost_at_once());
+        let changes = self.uses(Feature::Members);
+        let is_enough = losses == 0 || losses < n && !changes;
+        if let Some(bucket) = self
+            .buckets
+            .last_mut()
+            .filter(|_| is_enough && !has_codes && rng.per_mille(150))
+        {
+            // A member with an outdated layout can answer a read below a majority by itself.
+            (bucket.n, bucket.r, bucket.w) = (n, if changes { n } else { 1 }, n);
         }
     }
 
-    /// The same plan on one to four hosts, of which at least one has several disks.
+    /// A change of a code is a change of the layout, too.
+    fn draw_changes(&mut self) {
+        let (changes_members, has_codes) = (self.uses(Feature::Members), self.uses(Feature::Erasure));
+        if !changes_members && !has_codes {
+            return;
+        }
+        let mut rng = Rng::new(self.seed, Stream::ChangePlan);
+        let has_death = self.uses(Feature::DeadMember);
+        let has_bad_disk = self.factors.without(Feature::DeadMember).disks_lost_at_once() > 0;
+        let has_autopilot = rng.per_mille(600) && has_death && !has_bad_disk;
+        if has_autopilot {
+            // The autopilot waits for a time without other faults.
+            self.fault_count = 6;
+        }
+        let needs_all_copies = has_bad_disk || has_death || has_codes;
+        let joiners = (rng.between(2, JOINERS_MAX) as usize).min(MACHINES_MAX - self.members);
+        // Operators cannot lower a lock bucket below three copies (rule V8).
+        let copies_min = if needs_all_copies || self.uses(Feature::Locks) {
+            self.n_min()
+        } else {
+            1
+        };
+        self.changes = Some(ChangePlan {
+            joiners: if changes_members { joiners } else { 0 },
+            pause_us_max: rng.between(3_000_000, 15_000_000),
+            has_death,
+            has_autopilot,
+            loss: *rng.pick(&[0, 0, 50, 200]),
+            copies_min: self.uses(Feature::Copies).then_some(copies_min),
+            serving_min: if self.has(FaultKind::Rot) {
+                // With fewer homes, a read may need the rotten copy.
+                self.n_with_locks().into()
+            } else if needs_all_copies {
+                self.n_min().into()
+            } else {
+                rng.between(1, 3) as usize
+            },
+        });
+    }
+
     #[must_use]
-    pub fn with_hosts(mut self) -> Self {
-        let mut rng = Rng::new(self.seed, Stream::Hosts);
-        let count = 1 + rng.weighted(&[10, 15, 50, 25]) as u64;
-        let further = (0..rng.between(if count == 1 { 2 } else { 1 }, 3)).map(|_| rng.below(count));
-        self.hosts = (0..count).chain(further).collect();
-        self.members = self.hosts.len();
-        // A joiner may bring a new host.
-        self.hosts.extend((0..JOINERS_MAX).map(|_| rng.below(count + 1)));
-        let may_lose_host = self.forgets() && self.survives_host_of(self.victim());
-        for (kind, is_possible) in [
-            (FaultKind::HostPowerCut, true),
-            (FaultKind::HostCutOff, count > 1),
-            (FaultKind::HostLost, may_lose_host),
-        ] {
-            self.faults.extend((rng.per_mille(700) && is_possible).then_some(kind));
-        }
-        self
+    pub fn uses(&self, feature: Feature) -> bool {
+        self.factors.has(feature)
     }
 
-    /// The only machine that loses data by itself.
+    /// The N that survives the losses of this run, if W is its majority.
+    #[must_use]
+    pub fn n_min(&self) -> u8 {
+        if self.has(FaultKind::TwoDisksLost) {
+            N_FOR_TWO_LOSSES
+        } else {
+            N_DEFAULT
+        }
+    }
+
+    /// The founder that loses its disk together with the victim.
+    pub(crate) fn second_victim(&self) -> Option<usize> {
+        let distance = || 1 + Rng::numbered(self.seed, Stream::Faults, 0).below(self.members as u64 - 1) as usize;
+        self.has(FaultKind::TwoDisksLost)
+            .then(|| (self.victim() + distance()) % self.members)
+    }
+
+    /// The machine that dies, rots or loses its disk.
     pub(crate) fn victim(&self) -> usize {
         // Only the first joiner is a member for long enough.
         (self.seed % self.machines().min(self.members + 1) as u64) as usize
@@ -336,6 +391,7 @@ impl SeedPlan {
         let hosts: BTreeSet<&u64> = self.hosts.iter().take(self.members).collect();
         hosts.len() > 2
             && !self.changes_members()
+            && !self.has(FaultKind::TwoDisksLost)
             && 2 * self.disks_beside(machine).len() < self.members
             && self.buckets.iter().all(|bucket| bucket.n > 1)
     }
@@ -374,59 +430,6 @@ impl SeedPlan {
             Some(code) => Arc::new(Layout::clone(&plain).with_default_code(code).expect("the code fits")),
             None => plain,
         }
-    }
-
-    /// The same plan with operators who change the members.
-    #[must_use]
-    pub fn with_changes(mut self) -> Self {
-        let mut rng = Rng::new(self.seed, Stream::ChangePlan);
-        if rng.per_mille(120) {
-            self.members = 1;
-        }
-        if rng.per_mille(150) {
-            self.faults.clear();
-            (self.fault_count, self.round_loss, self.clock_offset_ms) = (0, 0, 60);
-            self.think_us_max = self.think_us_max.min(1_000_000);
-        }
-        // A member with an outdated layout can answer a read below a majority by itself.
-        for bucket in &mut self.buckets {
-            bucket.r = bucket.r.max(bucket.n / 2 + 1);
-        }
-        // One machine may lose data only if others have them throughout the run.
-        let has_others = self.members > 2 && self.buckets.iter().all(|bucket| bucket.n > 2);
-        let loses_data = |kind: &FaultKind| matches!(kind, FaultKind::Rot | FaultKind::DiskLost | FaultKind::OldCopy);
-        self.faults.retain(|kind| has_others || !loses_data(kind));
-        // Operators may put two homes on one host.
-        self.faults.retain(|kind| *kind != FaultKind::HostLost);
-        let (has_bad_disk, has_death) = (
-            self.faults.iter().any(loses_data),
-            has_others && !self.is_calm() && rng.per_mille(400),
-        );
-        let has_autopilot = has_death && !has_bad_disk && rng.per_mille(400);
-        if has_autopilot {
-            // The autopilot waits for a time without other faults.
-            self.fault_count = 6;
-        }
-        self.changes = Some(ChangePlan {
-            joiners: rng.between(2, JOINERS_MAX) as usize,
-            serving_min: if self.has(FaultKind::Rot) {
-                // With fewer homes, a read may need the rotten copy.
-                self.buckets.iter().map(|bucket| bucket.n.into()).fold(3, usize::max)
-            } else if has_bad_disk || has_death {
-                3
-            } else {
-                rng.between(1, 3) as usize
-            },
-            pause_us_max: rng.between(3_000_000, 15_000_000),
-            has_death,
-            has_autopilot,
-            loss: *rng.pick(&[0, 0, 50, 200]),
-            copies_min: self
-                .seed
-                .is_multiple_of(3)
-                .then_some(if has_bad_disk || has_death { 3 } else { 1 }),
-        });
-        self
     }
 
     /// The N of buckets in a run with locks. A lock needs three copies, so that one wrong clock is outvoted (rule V8).
@@ -475,7 +478,7 @@ impl SeedPlan {
 
 impl BucketPlan {
     fn draw(rng: &mut Rng, members: usize, index: u64) -> Self {
-        let n: u8 = if members == 5 && rng.per_mille(300) { 5 } else { 3 };
+        let n: u8 = if members >= 5 && rng.per_mille(300) { 5 } else { 3 };
         let majority = n / 2 + 1;
         // Quorums always overlap, because the promises hold only then.
         let (r, w) = if rng.per_mille(150) {
@@ -542,19 +545,37 @@ pub(crate) fn numbered_member(number: u64) -> Member {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::factors::EXCLUSIONS;
+    use crate::pairs::pairs_of;
 
     #[test]
-    fn plans_differ_and_cover_the_kinds_of_clusters_and_faults() {
-        let plans: Vec<SeedPlan> = (0..400).map(SeedPlan::draw).collect();
-        for members in 1..=5 {
+    fn forcing_a_feature_changes_no_other_factor() {
+        for seed in 0..100 {
+            let with = SeedPlan::draw_with(seed, Forced::default().with(Feature::Locks)).factors;
+            let without = SeedPlan::draw_with(seed, Forced::default().without(Feature::Locks)).factors;
+            assert!(with.has(Feature::Locks));
+            assert_eq!(with.without(Feature::Locks), without);
+        }
+    }
+
+    #[test]
+    fn plans_cover_every_size_and_every_pair_that_is_not_excluded() {
+        let plans: Vec<SeedPlan> = (0..2_000).map(SeedPlan::draw).collect();
+        for members in 1..=MACHINES_MAX {
             assert!(plans.iter().any(|plan| plan.members == members), "{members} members");
         }
-        for kind in FaultKind::ALL {
-            let count = plans.iter().filter(|plan| plan.has(kind)).count();
-            assert!(count > 20 && count < 390, "{kind:?} in {count} of 400");
+        for (one, other) in pairs_of(&Factor::all().collect::<Vec<_>>()) {
+            let is_drawn = plans
+                .iter()
+                .any(|plan| plan.factors.has(one) && plan.factors.has(other));
+            let is_excluded = EXCLUSIONS
+                .iter()
+                .any(|(a, b, _)| [(*a, *b), (*b, *a)].contains(&(one, other)));
+            assert_ne!(is_drawn, is_excluded, "{one:?} with {other:?}");
         }
         for plan in &plans {
-            assert!(plan.fault_count >= 5 && plan.window_us >= 60_000_000);
+            assert!(plan.fault_count >= 5 || plan.is_calm());
+            assert!(!plan.has(FaultKind::HostLost) || plan.survives_host_of(plan.victim()));
             for bucket in &plan.buckets {
                 let n = usize::from(bucket.n).min(plan.members);
                 let (r, w) = (usize::from(bucket.r).min(n), usize::from(bucket.w).min(n));

@@ -1,81 +1,109 @@
-//! For each planted fault that `--planted` hunts, the first seed that catches it.
+//! The planted faults that `--planted` hunts. Each has the features and faults that it needs to do harm, and the
+//! first seed that catches it with these alone. The other planted faults need more coincidences, and have stories.
 //!
-//! Replaying that seed proves as much as finding it again, and costs two runs instead of hundreds.
-//! A change of the nodes or the workload may give a seed another run. The hunt then searches as if
-//! there were no table, and prints the line to put here.
+//! Replaying that seed proves as much as finding it again. A change of the nodes or the workload may give a seed
+//! another run. The hunt then searches, and prints the seed to put here.
 
 use holdfast_core::types::planted::Planted;
 
-const SEEDS: &[(Planted, u64)] = &[
-    (Planted::LivesLeftOut, 1),
-    (Planted::SecondPassLeftOut, 1),
-    (Planted::AnswerBeforeOwnSync, 0),
-    (Planted::DotsWithoutContexts, 4),
-    (Planted::RequestIdIgnored, 0),
-    (Planted::ClaimLeftOut, 4),
-    (Planted::GatewayGrantsLate, 200),
-    (Planted::HintStruckOffUnseen, 11),
-    (Planted::HintGivenUp, 81),
-    (Planted::SiblingDropped, 0),
-    (Planted::DamagedIsAbsent, 0),
-    (Planted::StandInCountsBesideHome, 2),
-    (Planted::StandInOnCountedHost, 13),
-    (Planted::DeadUnasked, 10),
-    (Planted::GateLeftOut, 28),
-    (Planted::TombstonesTimed, 456),
-    (Planted::PresentLifeForgotten, 10),
-    (Planted::AbandonedKept, 2),
-    (Planted::WrittenWhileReadUncounted, 4),
-    (Planted::DigestOmitsSiblings, 32),
-    (Planted::ClockOffCoordinates, 5),
-    (Planted::OldCopyUnnoticed, 92),
-    (Planted::LostDiskAnswers, 93),
-    (Planted::RefutationLeftOut, 0),
-    (Planted::HearsayBelieved, 269),
-    (Planted::RowsNotLoaded, 0),
-    (Planted::RemountTakenForKill, 275),
-    (Planted::MajorityOfOne, 0),
-    (Planted::ProposalLeftUnfinished, 4),
-    (Planted::StandInVotes, 2),
-    (Planted::RefusalWithoutAccept, 1),
-    (Planted::AnswerBeforeCommit, 9),
-    (Planted::VoteWithoutRegisters, 98),
-    (Planted::ReceiptsIgnored, 0),
-    (Planted::ClosedBucketTakesWrites, 1),
-    (Planted::OneQuorumWhenJoint, 0),
-    (Planted::QuorumOfOutdatedN, 12),
-    (Planted::NewCopiesNotFilled, 30),
-    (Planted::SettledBeforeFilled, 10),
-    (Planted::OlderStampTaken, 1),
-    (Planted::CoordinatorKeepsOldHomes, 0),
-    (Planted::DroppedUnconfirmed, 11),
-    (Planted::HintsNotRedirected, 11),
-    (Planted::GoodbyeAfterFailure, 28),
-    (Planted::VersionIdIgnoresContent, 0),
-    (Planted::VersionsMergedByContext, 110),
-    (Planted::VersionNotLifted, 4),
-    (Planted::StaleSettingsAccepted, 0),
-    (Planted::VersionPartsUnnamed, 1),
-    (Planted::AmendmentLostInMerge, 0),
-    (Planted::MarkerCollected, 1),
-    (Planted::MarkersLookEmpty, 4),
-    (Planted::NewestNameBelieved, 6),
-    (Planted::CodeOutsideLayout, 274),
-    (Planted::AckAtK, 0),
-    (Planted::FragmentsCountAsCopies, 0),
-    (Planted::FragmentsCountedWithoutHosts, 5),
-    (Planted::RebuiltBlockUnchecked, 8),
-    (Planted::ParityUntested, 13),
-    (Planted::ListsCombined, 8),
-    (Planted::DropAtWriteQuorum, 1),
-    (Planted::ConfirmationsKept, 35),
-    (Planted::ConfirmAnyPiece, 0),
-    (Planted::CursorAdvancesEarly, 5),
-    (Planted::CollectsWantedOnly, 1),
+use crate::factors::FaultKind::{
+    self, ClockJump, Deaf, DiskFull, DiskLost, DiskRefusesWrites, FalseNews, HostCutOff, Kill, LateDelivery, Loss,
+    LostAnswers, OldCopy, OneWayCut, Partition, Pause, PowerCut, Reorder, Rot, SlowDisk, WrongCodec, WrongParity,
+};
+use crate::factors::Feature::{
+    self, Collection, Copies, DeletedBuckets, Erasure, Gateway, Hosts, Locks, Members, Plain, Rounds, Versions,
+};
+use crate::factors::{Factor, Forced};
+
+#[rustfmt::skip]
+const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
+    (Planted::LivesLeftOut, &[Plain], &[PowerCut], 0),
+    (Planted::SecondPassLeftOut, &[Plain], &[Partition, Loss], 0),
+    (Planted::AnswerBeforeOwnSync, &[Plain], &[SlowDisk], 0),
+    (Planted::DotsWithoutContexts, &[Plain], &[Partition, Loss], 0),
+    (Planted::RequestIdIgnored, &[Plain], &[LostAnswers], 0),
+    (Planted::ClaimLeftOut, &[Plain], &[Pause, LateDelivery], 0),
+    (Planted::GatewayGrantsLate, &[Gateway], &[Pause, LateDelivery], 0),
+    (Planted::HintStruckOffUnseen, &[Plain], &[Partition, SlowDisk, Reorder], 0),
+    (Planted::HintGivenUp, &[Plain], &[Kill, Loss, Pause], 0),
+    (Planted::SiblingDropped, &[Plain], &[Partition], 0),
+    (Planted::DamagedIsAbsent, &[Plain], &[Rot], 0),
+    (Planted::StandInCountsBesideHome, &[Plain], &[Pause, SlowDisk, FalseNews], 0),
+    (Planted::StandInOnCountedHost, &[Hosts], &[HostCutOff], 0),
+    (Planted::DeadUnasked, &[Collection], &[Partition], 0),
+    (Planted::GateLeftOut, &[Collection], &[Partition, LateDelivery], 0),
+    (Planted::TombstonesTimed, &[Collection], &[Partition, Loss, Kill], 0),
+    (Planted::PresentLifeForgotten, &[Collection], &[PowerCut], 0),
+    (Planted::AbandonedKept, &[Collection], &[Kill], 0),
+    (Planted::WrittenWhileReadUncounted, &[Plain], &[Kill], 0),
+    (Planted::DigestOmitsSiblings, &[Plain], &[Partition, Loss], 0),
+    (Planted::ClockOffCoordinates, &[Plain], &[ClockJump], 0),
+    (Planted::OldCopyUnnoticed, &[Plain], &[OldCopy, Loss], 0),
+    (Planted::LostDiskAnswers, &[Plain], &[DiskLost, Loss], 0),
+    (Planted::RefutationLeftOut, &[Plain], &[Loss, Pause], 0),
+    (Planted::HearsayBelieved, &[Plain], &[Deaf, OneWayCut], 0),
+    (Planted::RowsNotLoaded, &[Plain], &[Kill], 0),
+    (Planted::RemountTakenForKill, &[Plain], &[DiskRefusesWrites], 0),
+    (Planted::MajorityOfOne, &[Rounds], &[Partition], 0),
+    (Planted::ProposalLeftUnfinished, &[Rounds], &[Loss, Kill], 0),
+    (Planted::StandInVotes, &[Rounds], &[Partition], 0),
+    (Planted::RefusalWithoutAccept, &[Rounds], &[Loss, LostAnswers], 0),
+    (Planted::AnswerBeforeCommit, &[Rounds], &[Loss], 0),
+    (Planted::ReadIgnoresProposals, &[Rounds], &[Loss, Reorder], 0),
+    (Planted::VoteWithoutRegisters, &[Rounds], &[DiskLost, Partition], 0),
+    (Planted::ReceiptsIgnored, &[Rounds], &[LostAnswers], 0),
+    (Planted::ClosedBucketTakesWrites, &[DeletedBuckets], &[Reorder], 0),
+    (Planted::OneQuorumWhenJoint, &[Members], &[Loss], 0),
+    (Planted::QuorumOfOutdatedN, &[Copies], &[Loss], 0),
+    (Planted::NewCopiesNotFilled, &[Copies], &[Loss], 0),
+    (Planted::SettledBeforeFilled, &[Members], &[Loss], 0),
+    (Planted::OlderStampTaken, &[Members], &[Loss], 0),
+    (Planted::CoordinatorKeepsOldHomes, &[Members], &[Loss], 0),
+    (Planted::DroppedUnconfirmed, &[Members], &[Loss], 0),
+    (Planted::HintsNotRedirected, &[Members], &[Partition], 0),
+    (Planted::GoodbyeAfterFailure, &[Plain], &[DiskRefusesWrites], 0),
+    (Planted::VersionIdIgnoresContent, &[Versions], &[Loss], 0),
+    (Planted::VersionsMergedByContext, &[Versions, Locks], &[Loss, ClockJump], 0),
+    (Planted::VersionNotLifted, &[Versions], &[Loss, ClockJump], 0),
+    (Planted::StaleSettingsAccepted, &[Versions], &[Kill], 0),
+    (Planted::VersionPartsUnnamed, &[Versions, Collection], &[Kill], 0),
+    (Planted::AmendmentLostInMerge, &[Versions], &[Loss], 0),
+    (Planted::MarkerCollected, &[Versions, Collection], &[Kill], 0),
+    (Planted::MarkersLookEmpty, &[Versions, DeletedBuckets], &[Reorder], 0),
+    (Planted::NewestNameBelieved, &[Versions], &[Loss], 0),
+    (Planted::CodeOutsideLayout, &[Erasure, Members], &[LateDelivery, Reorder], 0),
+    (Planted::AckAtK, &[Erasure], &[Kill], 0),
+    (Planted::FragmentsCountAsCopies, &[Erasure], &[Partition, DiskFull], 0),
+    (Planted::WriteWithOlderStamp, &[Erasure, Members], &[SlowDisk, Reorder], 0),
+    (Planted::FragmentsCountedWithoutHosts, &[Erasure, Hosts], &[SlowDisk], 0),
+    (Planted::RebuiltBlockUnchecked, &[Erasure], &[WrongCodec, WrongParity, Kill], 0),
+    (Planted::ParityUntested, &[Erasure], &[WrongCodec], 0),
+    (Planted::ListsCombined, &[Erasure], &[WrongCodec, WrongParity, Kill], 0),
+    (Planted::DropAtWriteQuorum, &[Erasure], &[Kill], 0),
+    (Planted::ConfirmationsKept, &[Erasure, Members], &[SlowDisk], 0),
+    (Planted::ConfirmAnyPiece, &[Erasure], &[Kill], 0),
+    (Planted::CursorAdvancesEarly, &[Erasure], &[Kill], 0),
+    (Planted::CollectsWantedOnly, &[Erasure, Collection], &[Partition], 0),
 ];
+
+#[must_use]
+pub fn hunted_faults() -> Vec<Planted> {
+    HUNTS.iter().map(|(fault, ..)| *fault).collect()
+}
 
 /// The seed that caught a fault when the table was last updated.
 #[must_use]
 pub fn recorded_seed(fault: Planted) -> Option<u64> {
-    SEEDS.iter().find(|(of, _)| *of == fault).map(|(_, seed)| *seed)
+    HUNTS.iter().find(|(of, ..)| *of == fault).map(|(.., seed)| *seed)
+}
+
+/// Forces on what a hunted fault needs, and everything else off.
+#[must_use]
+pub fn forced_for(fault: Planted) -> Forced {
+    let Some((_, features, faults, _)) = HUNTS.iter().find(|(of, ..)| *of == fault) else {
+        return Forced::default();
+    };
+    let nothing = Factor::all().fold(Forced::default(), Forced::without);
+    let with_features = features.iter().copied().fold(nothing, Forced::with);
+    faults.iter().copied().fold(with_features, Forced::with)
 }

@@ -24,17 +24,17 @@ pub enum Stream {
     Workload = 4,
     /// The choices of gossip, and the fate of its datagrams.
     Gossip = 5,
-    /// Whether garbage is collected within the run.
-    Forgetting = 6,
+    /// Whether a seed has a feature or a kind of fault. Each has a numbered stream.
+    Factors = 6,
     /// Whether connections keep messages that they cannot deliver.
     Holding = 7,
     /// Whether a bucket has fewer homes than usual.
     FewHomes = 8,
-    /// Whether a disk rots, and what on it.
-    Rot = 9,
-    /// Whether a disk is lost, or restored from an old backup.
-    Disks = 10,
-    /// Whether there is a gateway, when it is killed, and which clients use it.
+    /// The number of members.
+    Size = 9,
+    /// Whether changes of the layout are the only disturbance.
+    Calm = 10,
+    /// When the gateway is killed, and which clients use it.
     Gateway = 11,
     Rounds = 12,
     /// How the members may change.
@@ -43,11 +43,9 @@ pub enum Stream {
     Changes = 14,
     /// Which rows are in no cache, and how long the disk takes to read them.
     Loads = 15,
-    /// Which disks share a host, and which faults strike hosts.
+    /// Which disks share a host.
     Hosts = 16,
-    /// Whether disks hang or refuse writes.
-    FailingDisks = 17,
-    /// The members, codes and further faults of a run with erasure coding.
+    /// The codes of a run with erasure coding.
     ErasurePlan = 18,
     /// Changes of codes, and the codec's delays and faults.
     Codes = 19,
@@ -67,6 +65,12 @@ impl Rng {
         Self {
             state: [next(), next(), next(), next()],
         }
+    }
+
+    /// One of several independent streams with the same purpose.
+    #[must_use]
+    pub fn numbered(seed: u64, stream: Stream, number: u64) -> Self {
+        Self::new(Self::new(seed, stream).next_u64() ^ number, stream)
     }
 
     pub fn next_u64(&mut self) -> u64 {

@@ -5,15 +5,13 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::checkers::membership::DEAD_WITHIN_US;
 use crate::checkers::{Promise, Violation};
-use crate::clients::Clients;
 use crate::coverage::{Coverage, Situation};
+use crate::factors::Feature;
 use crate::monitor::Monitor;
 use crate::plan::{FaultKind, SeedPlan};
 use crate::seed::{RunOptions, SeedReport};
 use crate::trace::Trace;
-use crate::truth::versions::VersionsTruth;
-use crate::versions::VersionClients;
-use crate::workload::Workload;
+use crate::workloads::Workloads;
 use crate::world::{World, WorldStep};
 
 /// Every seed begins at least this many operations. An idle cluster simulates fast and finds
@@ -55,13 +53,7 @@ const EVENTS_MAX: u64 = 20_000_000;
 /// Runs a seed. A panic counts as a violation.
 #[must_use]
 pub fn run(seed: u64, options: RunOptions) -> SeedReport {
-    let result = catch_unwind(AssertUnwindSafe(|| {
-        if options.rounds && !options.versions {
-            crate::rounds::run(seed, options)
-        } else {
-            Run::new(seed, options).into_report()
-        }
-    }));
+    let result = catch_unwind(AssertUnwindSafe(|| Run::new(seed, options).into_report()));
     result.unwrap_or_else(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
         let what = text
@@ -86,38 +78,38 @@ struct Run {
     seed: u64,
     plan: SeedPlan,
     world: World,
-    workload: Box<dyn Clients>,
+    workloads: Workloads,
     monitor: Monitor,
     stop_at_violation: bool,
 }
 
 impl Run {
     fn new(seed: u64, options: RunOptions) -> Self {
-        let plan = options.plan(seed);
+        let plan = SeedPlan::draw_with(seed, options.forced);
         let layout = plan.layout();
         let world = World::new(&plan, layout, options.planted);
-        let workload: Box<dyn Clients> = if options.versions {
-            Box::new(VersionClients::new(&plan, options.planted))
-        } else {
-            Box::new(Workload::new(&plan))
-        };
         let mut monitor = Monitor::new(plan.machines(), Trace::new(options.detail));
-        monitor.versions = options.versions.then(VersionsTruth::default);
+        let workloads = Workloads::new(&plan, options.planted, &mut monitor);
         monitor.trace.line(0, || format!("{plan:?}"));
         Self {
             seed,
             plan,
             world,
-            workload,
+            workloads,
             monitor,
             stop_at_violation: options.stop_at_violation,
         }
     }
 
     fn into_report(mut self) -> SeedReport {
-        self.workload.begin(&mut self.world);
-        if self.until("create the buckets", PREPARING_US_MAX, |run| run.workload.is_working()) {
-            self.workload.begin_all(&mut self.world);
+        self.workloads.each(|clients| clients.begin(&mut self.world));
+        if self.until("create the buckets", PREPARING_US_MAX, |run| {
+            run.workloads.all(|clients| clients.is_working())
+        }) {
+            self.workloads.each(|clients| clients.begin_all(&mut self.world));
+            self.monitor
+                .coverage
+                .add(Situation::RunsOnHosts, (!self.plan.hosts.is_empty()).into());
             self.safety();
             if !self.is_over() {
                 self.liveness();
@@ -160,42 +152,53 @@ impl Run {
             };
         self.world.heal(&mut self.monitor);
         self.until("continue to work", WORKING_US_MAX, Self::has_worked);
-        self.workload.finish();
-        if !self.until("finish open requests", FINISHING_US_MAX, |run| run.workload.is_idle()) {
+        self.workloads.each(|clients| clients.finish());
+        if !self.until("finish open requests", FINISHING_US_MAX, |run| {
+            run.workloads.all(|clients| clients.is_idle())
+        }) {
             return;
         }
         if self.plan.changes.is_some() && !self.end_changes() {
             return;
         }
         self.until("refill lost disks", FILLING_US_MAX, |run| run.world.are_all_sound());
+        if !self.until("settle every unknown outcome", FILLING_US_MAX, |run| {
+            run.workloads.all(|clients| clients.has_probed())
+        }) {
+            return;
+        }
         let settled_us = self.world.now_us + SETTLING_US;
         self.until("settle", SETTLING_US + 1, |run| {
             run.world.now_us >= settled_us || run.world.next_of_all_us().is_none()
         });
         self.world.check_all_up(&mut self.monitor);
-        self.workload.probe_writes(&mut self.world);
+        self.workloads.each(|clients| clients.probe_writes(&mut self.world));
         self.until("become silent", within_us, |run| run.world.next_at_us().is_none());
-        self.world.reconnect_all(&mut self.monitor);
-        self.until("converge", within_us, |run| run.world.next_at_us().is_none());
-        self.workload.probe_reads(&mut self.world);
-        self.until("read everything", within_us, |run| run.world.next_at_us().is_none());
+        self.converge_and_read(within_us);
         if self.is_over() {
             return;
         }
         self.heal_rot();
-        self.forget();
-        let expected = self.workload.check_disks(&mut self.world, &mut self.monitor);
-        for (bucket, counted) in self.workload.counts() {
-            let expected = expected.get(bucket).copied().unwrap_or_default();
-            if *counted != expected {
-                let what = format!("bucket {bucket} is counted as {counted:?}, but holds {expected:?}");
-                self.monitor.violated(self.world.now_us, Promise::Converged, what);
-            }
+        if self.plan.uses(Feature::DisksLostInTurn) && self.world.lose_disk_in_turn(&mut self.monitor) {
+            self.until("refill the next disk", FILLING_US_MAX, |run| run.world.are_all_sound());
+            self.converge_and_read(within_us);
         }
+        self.forget();
+        if self.is_over() {
+            return;
+        }
+        self.workloads.check_disks(&mut self.world, &mut self.monitor);
         self.world.check_former_homes(&mut self.monitor);
         self.world.check_pieces_at_rest(&mut self.monitor);
         self.absence();
         self.write_once_more();
+    }
+
+    fn converge_and_read(&mut self, within_us: u64) {
+        self.world.reconnect_all(&mut self.monitor);
+        self.until("converge", within_us, |run| run.world.next_at_us().is_none());
+        self.workloads.each(|clients| clients.probe_reads(&mut self.world));
+        self.until("read everything", within_us, |run| run.world.next_at_us().is_none());
     }
 
     fn end_changes(&mut self) -> bool {
@@ -259,8 +262,10 @@ impl Run {
         if self.is_over() || !self.plan.forgets() {
             return;
         }
-        self.workload.probe_writes(&mut self.world);
-        self.until("write again", FINISHING_US_MAX, |run| run.workload.has_probed());
+        self.workloads.each(|clients| clients.probe_writes(&mut self.world));
+        self.until("write again", FINISHING_US_MAX, |run| {
+            run.workloads.all(|clients| clients.has_probed())
+        });
     }
 
     fn is_over(&self) -> bool {
@@ -282,7 +287,7 @@ impl Run {
                 self.world.step(&mut self.monitor)
             } {
                 WorldStep::Nodes => {}
-                WorldStep::Client(event) => self.workload.on(event, &mut self.world, &mut self.monitor),
+                WorldStep::Client(event) => self.workloads.on(event, &mut self.world, &mut self.monitor),
                 WorldStep::Silent => {
                     let (events, awaited) = (self.world.events, self.world.awaited());
                     let what = format!("did not {what} within {within_us} us ({events} events){awaited}");

@@ -18,9 +18,10 @@ use crate::checkers::Promise;
 use crate::checkers::linearizable::Expectation;
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
+use crate::read_back::note_deleted_bucket;
 use crate::rng::Rng;
 use crate::rounds::clients::Purpose;
-use crate::rounds::key_races::write;
+use crate::rounds::key_races::{get, write};
 use crate::world::{Process, World};
 
 const NAME: &str = "raced";
@@ -32,11 +33,14 @@ pub(super) enum BucketTask {
     /// With whether every member had synced the closing.
     Delete(Box<BucketDeletion>, bool),
     Put(u64),
+    /// Reads an object for the sake of its chunk.
+    Get,
     Remove(u64),
 }
 
 pub(super) struct BucketRaces {
     system: BucketSettings,
+    n: u8,
     /// The bucket as some client has seen it last.
     seen: Option<Bucket>,
     created: BTreeSet<BucketId>,
@@ -69,8 +73,9 @@ fn bucket(name: &str, settings: BucketSettings, deletions: u32) -> Bucket {
 }
 
 impl BucketRaces {
-    pub(super) const fn new(members: usize) -> Self {
+    pub(super) const fn new(members: usize, n: u8) -> Self {
         Self {
+            n,
             system: system_settings(members),
             seen: None,
             created: BTreeSet::new(),
@@ -147,7 +152,11 @@ impl BucketRaces {
                 );
                 self.seen = Some(bucket);
             }
-            (BucketTask::Put(number), Answer::Put(_)) => self.objects.get_mut(&number)?.is_acked = true,
+            (BucketTask::Put(number), Answer::Put(_)) => {
+                self.objects.get_mut(&number)?.is_acked = true;
+                let read = get(self.seen.as_ref()?.settings, &number.to_string());
+                return Some((read, Purpose::Bucket(BucketTask::Get)));
+            }
             (BucketTask::Remove(number), Answer::Put(_)) => drop(self.objects.remove(&number)),
             (BucketTask::Delete(mut deletion, was_closed_by_all), answer) => {
                 let by_all = if let Answer::Put(outcome) = &answer {
@@ -163,7 +172,7 @@ impl BucketRaces {
                         ));
                     }
                     Some(Ok(_)) if by_all.is_some() => {
-                        monitor.coverage.note(Situation::BucketsDeleted);
+                        note_deleted_bucket(monitor, deletion.bucket().settings.id);
                         self.deleted.insert(deletion.bucket().settings.id, was_closed_by_all);
                     }
                     Some(Err(_)) if by_all.is_some() => monitor.coverage.note(Situation::BucketsReopened),
@@ -188,9 +197,9 @@ impl BucketRaces {
             id: bucket_id(NAME, deletions),
             version: 1,
             shards: 2,
-            n: 3,
-            r: 2,
-            w: 2,
+            n: self.n,
+            r: self.n / 2 + 1,
+            w: self.n / 2 + 1,
             sloppy: false,
             strict: false,
             versioning: Versioning::Off,

@@ -1,23 +1,32 @@
 //! The clients of a racing run. Each sends one call at a time, through any node, and repeats it under
 //! the same request id. A call whose outcome stays unknown is put aside and settled later.
 
-use holdfast_core::types::bucket::BucketSettings;
-use holdfast_core::types::ids::RequestId;
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use holdfast_core::types::content::BodyForm;
+use holdfast_core::types::ids::{BucketId, RequestId};
+use holdfast_core::types::place::Place;
+use holdfast_core::types::storage::Space;
 use holdfast_core::wire::effect::ClientToken;
-use holdfast_core::wire::request::{Answer, ClientRequest, Request, StateChange, WriteFault};
+use holdfast_core::wire::request::{Answer, ClientRequest, ObjectCount, Request, StateChange, WriteFault};
 
 use crate::checkers::Promise;
+use crate::clients::Clients;
+use crate::converged;
 use crate::coverage::Situation;
+use crate::factors::Feature;
 use crate::monitor::Monitor;
 use crate::plan::SeedPlan;
+use crate::read_back::ReadBack;
 use crate::rng::{Rng, Stream};
 use crate::rounds::bucket_races::{BucketRaces, BucketTask};
-use crate::rounds::key_races::{KeyRaces, KeyTask};
+use crate::rounds::key_races::{KeyRaces, KeyTask, manifest_of, move_into_chunk};
 use crate::trace_text;
-use crate::world::{ClientEvent, ClientIx, Disconnect, World};
+use crate::world::{ClientEvent, ClientIx, Disconnect, Process, World};
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Phase {
+enum Phase {
     Preparing,
     /// Only in this phase are there faults, new races, and calls that are given up.
     Racing,
@@ -29,6 +38,9 @@ pub(super) enum Phase {
 pub(super) enum Purpose {
     Key(KeyTask),
     Bucket(BucketTask),
+    /// Stores the chunk of the write that follows.
+    Chunk(Box<(Request, Self)>),
+    ReadBack(Box<ReadBack>),
     /// Only the checker of outcomes looks at the answer.
     Outcome,
 }
@@ -44,7 +56,9 @@ struct Call {
     may_have_changed: bool,
 }
 
-pub(super) struct RacingClients {
+pub(crate) struct RacingClients {
+    /// The numbers of these clients in the world.
+    numbers: Range<usize>,
     calls: Vec<Option<Call>>,
     /// Calls that the next free client sends.
     put_aside: Vec<Call>,
@@ -52,53 +66,48 @@ pub(super) struct RacingClients {
     rng: Rng,
     /// Clients begin at multiples of this time, so that they meet.
     beat_us: u64,
+    /// So many of a thousand calls race for the bucket, and the others for keys.
+    bucket_share: u64,
+    /// So many of a thousand bodies are chunks.
+    chunk_share: u64,
     keys: KeyRaces,
     buckets: BucketRaces,
+    counts: BTreeMap<BucketId, ObjectCount>,
 }
 
 impl RacingClients {
-    pub(super) fn new(plan: &SeedPlan) -> Self {
-        let mut rng = Rng::new(plan.seed, Stream::Workload);
+    pub(crate) fn new(plan: &SeedPlan, numbers: Range<usize>) -> Self {
+        let mut rng = Rng::numbered(plan.seed, Stream::Workload, 1);
+        // Races for the bucket alone get longer pauses, because each change of its row involves all members.
+        let (bucket_share, slowness) = match (plan.uses(Feature::Rounds), plan.uses(Feature::DeletedBuckets)) {
+            (true, true) => (200, 1),
+            (true, false) => (0, 1),
+            (false, _) => (1_000, 4),
+        };
         Self {
-            calls: (0..plan.clients).map(|_| None).collect(),
+            calls: (0..numbers.end).map(|_| None).collect(),
+            numbers,
             put_aside: Vec::new(),
             phase: Phase::Preparing,
-            beat_us: rng.spread(300_000, 1_500_000),
-            keys: KeyRaces::new(&mut rng),
-            buckets: BucketRaces::new(plan.members),
+            beat_us: slowness * rng.spread(300_000, 1_500_000),
+            bucket_share,
+            chunk_share: if plan.uses(Feature::Erasure) { 250 } else { 50 },
+            keys: KeyRaces::new(&mut rng, plan.n_min()),
+            buckets: BucketRaces::new(plan.members, plan.n_min()),
+            counts: BTreeMap::new(),
             rng,
         }
     }
 
-    pub(super) fn keys(&self) -> impl Iterator<Item = (BucketSettings, &str)> {
-        self.keys.all()
-    }
-
-    pub(super) fn is_idle(&self) -> bool {
-        self.put_aside.is_empty() && self.calls.iter().all(Option::is_none)
-    }
-
-    pub(super) fn enter(&mut self, phase: Phase, world: &mut World) {
+    fn enter(&mut self, phase: Phase, planned: Vec<(Request, Purpose)>, world: &mut World) {
         self.phase = phase;
-        let planned = match phase {
-            Phase::Preparing => self
-                .keys
-                .buckets()
-                .map(|(name, settings)| (self.buckets.creation(name, settings), Purpose::Outcome))
-                .into(),
-            Phase::Probing => self.keys.probes(),
-            Phase::Racing | Phase::Settling => Vec::new(),
-        };
         for next in planned {
             let call = self.call(next);
             self.put_aside.push(call);
         }
-        (0..self.calls.len()).for_each(|client| world.wake(ClientIx(client), 1_000));
-    }
-
-    pub(super) fn check(&self, world: &World, monitor: &mut Monitor) {
-        monitor.report(world.now_us, Promise::Linearizable, self.keys.check());
-        monitor.report(world.now_us, Promise::BucketsKept, self.buckets.check(world));
+        self.numbers
+            .clone()
+            .for_each(|client| world.wake(ClientIx(client), 1_000));
     }
 
     fn call(&mut self, (what, purpose): (Request, Purpose)) -> Call {
@@ -112,52 +121,20 @@ impl RacingClients {
         }
     }
 
-    pub(super) fn on(&mut self, event: ClientEvent, world: &mut World, monitor: &mut Monitor) {
-        // Without an answer: whether the attempt may have changed something.
-        let (token, result) = match event {
-            ClientEvent::Wake(client) => return self.send(client.0, world, monitor),
-            ClientEvent::Disconnected(token, how) => (token, Err(how == Disconnect::Broken)),
-            ClientEvent::Timeout(token) => (token, Err(true)),
-            ClientEvent::Answer(token, answer) => (
-                token,
-                match *answer {
-                    Answer::WriteFailed(error) if !matches!(error.fault, WriteFault::Unmet(_)) => {
-                        Err(error.state == StateChange::Unknown)
-                    }
-                    Answer::ReadFailed(_) => Err(false),
-                    answer => Ok(answer),
-                },
-            ),
-        };
-        let mut clients = self.calls.iter_mut().enumerate();
-        let Some((client, mut call)) =
-            clients.find_map(|(client, call)| Some((client, call.take_if(|call| call.token == Some(token))?)))
-        else {
-            return;
-        };
-        call.token = None;
-        self.calls[client] = match result {
-            Ok(answer) => self.answered(call, answer, world.now_us, monitor),
-            Err(may_have_changed) => self.failed(call, may_have_changed, world.now_us, monitor),
-        };
-        let rests = self.calls[client].is_none() && self.phase == Phase::Racing && self.rng.per_mille(600);
-        let pause_us = if rests {
-            self.beat_us - world.now_us % self.beat_us
-        } else {
-            0
-        };
-        world.wake(ClientIx(client), pause_us + self.rng.spread(10, 100_000));
-    }
-
     fn next_call(&mut self) -> Option<Call> {
         if self.phase != Phase::Racing || !self.put_aside.is_empty() && self.rng.per_mille(100) {
             return self.put_aside.pop();
         }
-        let next = if self.rng.per_mille(120) {
+        let mut next = if self.rng.per_mille(self.bucket_share) {
             self.buckets.draw(&mut self.rng)
         } else {
             self.keys.draw(&mut self.rng)
         };
+        if self.rng.per_mille(self.chunk_share)
+            && let Some(chunk) = move_into_chunk(&mut next.0)
+        {
+            next = (chunk, Purpose::Chunk(Box::new(next)));
+        }
         Some(self.call(next))
     }
 
@@ -194,7 +171,16 @@ impl RacingClients {
     }
 
     /// Returns the client's next call, if the answer leads to one.
-    fn answered(&mut self, mut call: Call, answer: Answer, now_us: u64, monitor: &mut Monitor) -> Option<Call> {
+    fn answered(&mut self, mut call: Call, answer: Answer, world: &World, monitor: &mut Monitor) -> Option<Call> {
+        let now_us = world.now_us;
+        let read_back = match (&call.what, &answer) {
+            (Request::Get(get), Answer::Got(got)) => ReadBack::of(get.settings, got),
+            (Request::Count(settings), Answer::Counted(count)) => {
+                self.counts.insert(settings.id, *count);
+                None
+            }
+            _ => None,
+        };
         let (purpose, begun_us) = (std::mem::replace(&mut call.purpose, Purpose::Outcome), call.begun_us?);
         if call.is_round() {
             let tick = if let Answer::Put(outcome) = &answer {
@@ -232,8 +218,14 @@ impl RacingClients {
                 .buckets
                 .answered(task, answer, now_us, monitor)
                 .filter(|_| self.rng.per_mille(950)),
+            Purpose::Chunk(write) => Some(*write),
+            Purpose::ReadBack(read) => {
+                read.check(&answer, world, monitor);
+                None
+            }
             Purpose::Outcome => None,
         };
+        let next = next.or_else(|| read_back.map(|read| (read.request(), Purpose::ReadBack(Box::new(read)))));
         next.map(|next| self.call(next))
     }
 
@@ -242,8 +234,13 @@ impl RacingClients {
         call.may_have_changed |= may_have_changed;
         // Only a round leaves a receipt. A plain write that was replaced, and left siblings, stays unknown (rule D7).
         let may_stay_unknown = self.phase == Phase::Settling && call.is_plain_write() && call.may_have_changed;
-        let must_succeed =
-            self.phase != Phase::Racing && !matches!(call.purpose, Purpose::Bucket(_)) && !may_stay_unknown;
+        let must_succeed = match call.purpose {
+            // The bucket may have been deleted meanwhile.
+            Purpose::Bucket(_) | Purpose::Chunk(_) => false,
+            // Until the races end, the object may be replaced and its chunk collected.
+            Purpose::ReadBack(_) => self.phase == Phase::Probing,
+            Purpose::Key(_) | Purpose::Outcome => self.phase != Phase::Racing && !may_stay_unknown,
+        };
         if must_succeed || self.rng.per_mille(600) {
             return Some(call);
         }
@@ -253,6 +250,118 @@ impl RacingClients {
             self.put_aside.push(call);
         }
         None
+    }
+}
+
+impl Clients for RacingClients {
+    fn begin(&mut self, world: &mut World) {
+        let create = |(name, settings)| (self.buckets.creation(name, settings), Purpose::Outcome);
+        self.enter(Phase::Preparing, self.keys.buckets().map(create).into(), world);
+    }
+
+    fn begin_all(&mut self, world: &mut World) {
+        self.enter(Phase::Racing, Vec::new(), world);
+    }
+
+    fn is_working(&self) -> bool {
+        self.phase != Phase::Preparing || self.has_probed()
+    }
+
+    /// Settling an unknown outcome may have to wait until a lost disk is refilled.
+    fn is_idle(&self) -> bool {
+        self.phase == Phase::Settling || self.has_probed()
+    }
+
+    fn has_probed(&self) -> bool {
+        self.put_aside.is_empty() && self.calls.iter().all(Option::is_none)
+    }
+
+    fn finish(&mut self) {
+        self.phase = Phase::Settling;
+    }
+
+    fn probe_writes(&mut self, world: &mut World) {
+        let probes = self.keys.write_probes();
+        self.enter(Phase::Probing, probes, world);
+    }
+
+    fn probe_reads(&mut self, world: &mut World) {
+        self.enter(Phase::Probing, self.keys.read_probes(), world);
+    }
+
+    fn awaits(&self, token: ClientToken) -> bool {
+        self.calls.iter().flatten().any(|call| call.token == Some(token))
+    }
+
+    fn on(&mut self, event: ClientEvent, world: &mut World, monitor: &mut Monitor) {
+        // Without an answer: whether the attempt may have changed something.
+        let (token, result) = match event {
+            ClientEvent::Wake(client) => return self.send(client.0, world, monitor),
+            ClientEvent::Disconnected(token, how) => (token, Err(how == Disconnect::Broken)),
+            ClientEvent::Timeout(token) => (token, Err(true)),
+            ClientEvent::Answer(token, answer) => (
+                token,
+                match *answer {
+                    Answer::WriteFailed(error) if !matches!(error.fault, WriteFault::Unmet(_)) => {
+                        Err(error.state == StateChange::Unknown)
+                    }
+                    Answer::ReadFailed(_) => Err(false),
+                    answer => Ok(answer),
+                },
+            ),
+        };
+        let mut clients = self.calls.iter_mut().enumerate();
+        let Some((client, mut call)) =
+            clients.find_map(|(client, call)| Some((client, call.take_if(|call| call.token == Some(token))?)))
+        else {
+            return;
+        };
+        call.token = None;
+        self.calls[client] = match result {
+            Ok(answer) => self.answered(call, answer, world, monitor),
+            Err(may_have_changed) => self.failed(call, may_have_changed, world.now_us, monitor),
+        };
+        let rests = self.calls[client].is_none() && self.phase == Phase::Racing && self.rng.per_mille(600);
+        let pause_us = if rests {
+            self.beat_us - world.now_us % self.beat_us
+        } else {
+            0
+        };
+        world.wake(ClientIx(client), pause_us + self.rng.spread(10, 100_000));
+    }
+
+    fn counts(&self) -> &BTreeMap<BucketId, ObjectCount> {
+        &self.counts
+    }
+
+    fn check_disks(&self, world: &mut World, monitor: &mut Monitor) -> BTreeMap<BucketId, ObjectCount> {
+        monitor.report(world.now_us, Promise::Linearizable, self.keys.check());
+        monitor.report(world.now_us, Promise::BucketsKept, self.buckets.check(world));
+        for (member, of) in world.members.iter().enumerate() {
+            if of.disk.store.rows(Space::Proposals).next().is_some() {
+                monitor.violated(
+                    world.now_us,
+                    Promise::Converged,
+                    format!("n{member} has an unfinished round"),
+                );
+            }
+            if let Process::Up(node) = &of.process {
+                monitor.coverage.add(Situation::RoundsOutbid, node.rounds().outbid);
+            }
+        }
+        let mut counts = BTreeMap::new();
+        for (settings, name) in self.keys.all() {
+            let place = Place::of(&settings, name, world.layout.partition_bits());
+            let homes: Vec<_> = world.layout.homes(place.partition, settings.copies()).collect();
+            let record = converged::agreed_record(world, monitor, &place, &homes).unwrap_or_default();
+            *counts.entry(settings.id).or_default() += converged::count_of(&record);
+            for sibling in record.siblings() {
+                if let (BodyForm::Manifest { .. }, Ok(value)) = (&sibling.content.body, sibling.content.etag.parse()) {
+                    converged::check_chunks(world, monitor, &place, &settings, &manifest_of(&settings, value));
+                }
+            }
+        }
+        counts
     }
 }
 

@@ -4,22 +4,28 @@ use bytes::Bytes;
 use holdfast_core::registry::bucket_id;
 use holdfast_core::types::bucket::{BucketSettings, Versioning};
 use holdfast_core::types::condition::WriteCondition;
-use holdfast_core::types::content::StoredBody;
-use holdfast_core::types::ids::ObjectKey;
+use holdfast_core::types::content::{Manifest, ManifestPart, StoredBody};
+use holdfast_core::types::ids::{ChunkId, ObjectKey, PartId};
 use holdfast_core::types::record::Record;
+use holdfast_core::wire::format::rows::decode_manifest;
 use holdfast_core::wire::request::{
-    Answer, Get, List, Listed, PageEntry, Put, PutValue, Request, WantedBodies, WriteError, WriteFault,
+    Answer, Get, List, Listed, PageEntry, Put, PutValue, Request, WantedBodies, WriteChunk, WriteError, WriteFault,
 };
 
 use crate::checkers::Promise;
+use crate::checkers::bodies::bytes_of;
 use crate::checkers::linearizable::{self, CallResult, Expectation, KeyCall, KeyValue};
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
-use crate::rng::Rng;
+use crate::rng::{Rng, Stream};
 use crate::rounds::clients::Purpose;
+use crate::truth::EPOCH_MS;
 
 /// The key that plain and conditional writers share. Its history need not be linearizable.
 const MIXED: &str = "mixed";
+
+/// Long enough for the widest code of a run.
+const CHUNK_BYTES: u32 = 400;
 
 pub(super) enum KeyTask {
     Write(usize, Expectation, KeyValue),
@@ -68,6 +74,60 @@ pub(super) fn write(settings: BucketSettings, name: &str, expected: Expectation,
     })
 }
 
+pub(super) fn get(settings: BucketSettings, name: &str) -> Request {
+    Request::Get(Get {
+        settings,
+        key: ObjectKey {
+            bucket: settings.id,
+            key: name.to_owned(),
+        },
+        // A strict bucket must not let a client get away with one copy.
+        r: settings.strict.then_some(1),
+        bodies: WantedBodies::Newest,
+        version: None,
+    })
+}
+
+/// Moves the body of a [`write`] into a chunk, and returns the request that stores it. `None`: it has no body.
+pub(super) fn move_into_chunk(request: &mut Request) -> Option<Request> {
+    let Request::Put(Put {
+        settings,
+        key,
+        value: PutValue::Object { etag, body, .. },
+        ..
+    }) = request
+    else {
+        return None;
+    };
+    let manifest = manifest_of(settings, etag.parse().ok()?);
+    let part = manifest.parts[0].id;
+    // A call with an unknown outcome is repeated until the run ends, so its deadline lies beyond that.
+    let commit_deadline_ms = EPOCH_MS + 86_400_000;
+    *body = StoredBody::Chunked {
+        manifest,
+        commit_deadline_ms,
+    };
+    Some(Request::WriteChunk(WriteChunk {
+        settings: *settings,
+        owner: key.clone(),
+        id: ChunkId { part, index: 0 },
+        commit_deadline_ms,
+        body: bytes_of(part.0, 0, CHUNK_BYTES as usize),
+    }))
+}
+
+/// The manifest of a value whose body is a chunk.
+pub(super) fn manifest_of(settings: &BucketSettings, value: u64) -> Manifest {
+    let part = ManifestPart {
+        id: PartId(Rng::numbered(settings.id.0, Stream::Workload, value).next_u128()),
+        number: 1,
+        size: CHUNK_BYTES.into(),
+        chunk_bytes: CHUNK_BYTES,
+        checksums: Vec::new(),
+    };
+    Manifest { parts: vec![part] }
+}
+
 fn value_of(record: &Record) -> KeyValue {
     record
         .visible()
@@ -75,8 +135,8 @@ fn value_of(record: &Record) -> KeyValue {
 }
 
 impl KeyRaces {
-    pub(super) fn new(rng: &mut Rng) -> Self {
-        let n = *rng.pick(&[3, 3, 3, 4, 5]);
+    pub(super) fn new(rng: &mut Rng, n_min: u8) -> Self {
+        let n = n_min.max(*rng.pick(&[3, 3, 3, 4, 5]));
         let settings = |name, strict: bool| BucketSettings {
             id: bucket_id(name, 0),
             version: 1,
@@ -89,7 +149,7 @@ impl KeyRaces {
             versioning: Versioning::Off,
             import: Default::default(),
         };
-        let (strict, available) = (settings("strict", true), settings("available", false));
+        let (strict, available) = (settings("linearizable", true), settings("available", false));
         let keys = [(strict, "a"), (strict, "b"), (available, "lock"), (available, MIXED)];
         Self {
             strict,
@@ -108,7 +168,7 @@ impl KeyRaces {
     }
 
     pub(super) const fn buckets(&self) -> [(&'static str, BucketSettings); 2] {
-        [("strict", self.strict), ("available", self.available)]
+        [("linearizable", self.strict), ("available", self.available)]
     }
 
     pub(super) fn all(&self) -> impl Iterator<Item = (BucketSettings, &str)> {
@@ -128,10 +188,22 @@ impl KeyRaces {
         self.write(at, expected, expected != Expectation::Absent && rng.per_mille(250))
     }
 
-    /// After the faults, every key must be read and written again.
-    pub(super) fn probes(&mut self) -> Vec<(Request, Purpose)> {
+    /// After the faults, every key must be written again.
+    pub(super) fn write_probes(&mut self) -> Vec<(Request, Purpose)> {
         (0..self.keys.len())
-            .flat_map(|at| [self.write(at, Expectation::Absent, false), self.get(at), self.list()])
+            .map(|at| self.write(at, Expectation::Absent, false))
+            .collect()
+    }
+
+    /// After the faults, every key must be read, and both buckets are counted.
+    pub(super) fn read_probes(&self) -> Vec<(Request, Purpose)> {
+        let counts = self
+            .buckets()
+            .map(|(_, settings)| (Request::Count(settings), Purpose::Outcome));
+        (0..self.keys.len())
+            .map(|at| self.get(at))
+            .chain([self.list()])
+            .chain(counts)
             .collect()
     }
 
@@ -146,22 +218,7 @@ impl KeyRaces {
 
     fn get(&self, at: usize) -> (Request, Purpose) {
         let RacedKey { settings, name, .. } = self.keys[at];
-        let key = ObjectKey {
-            bucket: settings.id,
-            key: name.to_owned(),
-        };
-        // A strict bucket must not let a client get away with one copy.
-        let r = settings.strict.then_some(1);
-        (
-            Request::Get(Get {
-                settings,
-                key,
-                r,
-                bodies: WantedBodies::Newest,
-                version: None,
-            }),
-            Purpose::Key(KeyTask::Get(at)),
-        )
+        (get(settings, name), Purpose::Key(KeyTask::Get(at)))
     }
 
     const fn list(&self) -> (Request, Purpose) {
@@ -206,10 +263,11 @@ impl KeyRaces {
             ) => note(&mut self.keys[at], CallResult::Refused(expected, *why)),
             (&KeyTask::Get(at), Answer::Got(got)) => {
                 let key = &mut self.keys[at];
-                let has_body = got
-                    .record
-                    .visible()
-                    .is_none_or(|sibling| got.bodies.contains(&(sibling.dot, sibling.content.etag.clone().into())));
+                let has_body = got.record.visible().is_none_or(|sibling| {
+                    let manifest = value_of(&got.record).map(|value| manifest_of(&key.settings, value));
+                    let is_right = |row: &Bytes| *row == sibling.content.etag || decode_manifest(row).ok() == manifest;
+                    got.bodies.iter().any(|(dot, row)| *dot == sibling.dot && is_right(row))
+                });
                 monitor.report(
                     ended_us,
                     Promise::BytesMatch,

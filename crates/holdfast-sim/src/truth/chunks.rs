@@ -1,6 +1,6 @@
 //! The chunks that clients have written in a run with codes, and the losses that each must survive.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use holdfast_core::bodies::placement::{Placement, chunk_partition};
@@ -8,7 +8,7 @@ use holdfast_core::layout::{Layout, LayoutStamp};
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::coding::{CodingJob, CodingResult, CodingTask};
 use holdfast_core::types::erasure::{Code, Piece, PieceBody, PieceId, Stripe};
-use holdfast_core::types::ids::{ChunkId, Partition};
+use holdfast_core::types::ids::{BucketId, ChunkId, Partition};
 use holdfast_core::wire::request::WriteChunk;
 
 /// A piece, and the number of the machine that holds it.
@@ -106,4 +106,6 @@ pub struct ChunksTruth {
     pub by_id: BTreeMap<ChunkId, ChunkTruth>,
     /// In the order of their acknowledgement.
     pub acked: Vec<ChunkId>,
+    /// The buckets in which a body was read from fragments alone.
+    pub coded_buckets: BTreeSet<BucketId>,
 }

@@ -13,8 +13,10 @@ use holdfast_core::wire::request::{Answer, PutOutcome, Request};
 use super::call::{AfterLook, Call, Task, truth};
 use crate::clients::draw_bucket;
 use crate::coverage::Situation;
+use crate::factors::Feature;
 use crate::monitor::Monitor;
 use crate::plan::SeedPlan;
+use crate::read_back::note_deleted_bucket;
 use crate::rng::Rng;
 
 /// Names that are prefixes of each other, two of them in a folder.
@@ -50,6 +52,7 @@ pub(super) struct Buckets {
     planted: Option<Planted>,
     pub(super) all: Vec<KnownBucket>,
     weights: Vec<u64>,
+    has_locks: bool,
     /// The deleted buckets, each with whether every member had synced its closing.
     pub(super) deleted: BTreeMap<BucketId, bool>,
 }
@@ -126,15 +129,30 @@ fn is_on_all(outcome: &PutOutcome) -> bool {
 impl Buckets {
     pub(super) fn new(plan: &SeedPlan, planted: Option<Planted>, rng: &mut Rng) -> Self {
         use Versioning::{Enabled, Locked, Off, Suspended};
-        let kinds = [
-            ("versioned", Enabled),
-            ("locked", Locked),
-            ("changing", *rng.pick(&[Off, Off, Enabled, Suspended])),
-            ("strict", *rng.pick(&[Off, Enabled, Enabled, Locked])),
-            ("doomed", *rng.pick(&[Enabled, Locked])),
+        let has_locks = plan.uses(Feature::Locks);
+        let strongest = if has_locks { Locked } else { Enabled };
+        // Each with the feature that it belongs to, and the greatest weight of its requests.
+        let mut kinds = vec![
+            ("versioned", Enabled, Feature::Versions, 30),
+            ("locked", Locked, Feature::Locks, 30),
+            (
+                "changing",
+                *rng.pick(&[Off, Off, Enabled, Suspended]),
+                Feature::Versions,
+                30,
+            ),
+            (
+                "strict",
+                *rng.pick(&[Off, Enabled, strongest, strongest]),
+                Feature::Versions,
+                20,
+            ),
+            ("doomed", *rng.pick(&[Enabled, strongest]), Feature::DeletedBuckets, 15),
         ];
+        kinds.retain(|(_, _, feature, _)| plan.uses(*feature));
+        let weights = kinds.iter().map(|(.., most)| rng.spread(2, *most)).collect();
         let n = plan.n_with_locks();
-        let all = kinds.into_iter().enumerate().map(|(number, (name, versioning))| {
+        let all = kinds.into_iter().enumerate().map(|(number, (name, versioning, ..))| {
             let (strict, is_doomed) = (name == "strict", name == "doomed");
             let mut row = draw_bucket(rng, name, n, !strict && !is_doomed);
             (row.settings.strict, row.settings.versioning) = (strict, versioning);
@@ -152,7 +170,8 @@ impl Buckets {
             system: system_settings(plan.members),
             planted,
             all: all.collect(),
-            weights: [30, 30, 30, 20, 10].map(|most| rng.spread(1, most)).into(),
+            weights,
+            has_locks,
             deleted: BTreeMap::new(),
         }
     }
@@ -232,7 +251,7 @@ impl Buckets {
                     return Some(Call::new(call.bucket, what, Task::Delete(deletion, by_all)));
                 };
                 if result.is_ok() && by_all.is_some() {
-                    monitor.coverage.note(Situation::BucketsDeleted);
+                    note_deleted_bucket(monitor, deletion.bucket().settings.id);
                     self.deleted.insert(deletion.bucket().settings.id, was_closed_by_all);
                 }
                 Some(self.look(call.bucket, AfterLook::Nothing))
@@ -257,7 +276,7 @@ impl Buckets {
             AfterLook::ChangeVersioning => {
                 row.settings.versioning = match row.settings.versioning {
                     Versioning::Locked => return None,
-                    Versioning::Enabled if rng.per_mille(200) => Versioning::Locked,
+                    Versioning::Enabled if self.has_locks && rng.per_mille(200) => Versioning::Locked,
                     Versioning::Enabled => Versioning::Suspended,
                     Versioning::Off | Versioning::Suspended => Versioning::Enabled,
                 };

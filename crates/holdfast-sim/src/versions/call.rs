@@ -12,6 +12,7 @@ use holdfast_core::wire::request::{PageEntry, PutValue, Request, UploadStep};
 
 use crate::checkers::versions::Verdict;
 use crate::monitor::Monitor;
+use crate::read_back::ReadBack;
 use crate::truth::WrittenObject;
 use crate::truth::versions::{Action, Expected, Fate, VersionWrite, VersionsTruth};
 
@@ -20,6 +21,7 @@ pub(super) enum Task {
     /// A write or one of its first steps, with the steps that follow, last first.
     Write(Vec<Request>),
     Get,
+    ReadBack(Box<ReadBack>),
     List(Listing),
     Count,
     /// Reads the bucket's row.

@@ -66,7 +66,6 @@ pub(super) fn check(buckets: &Buckets, world: &mut World, monitor: &mut Monitor)
             found.map(|what| format!("n{member}: {what}")),
         );
     }
-    converged::check_members(world, monitor);
     counts
 }
 

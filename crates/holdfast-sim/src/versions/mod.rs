@@ -11,16 +11,20 @@ mod reads;
 mod writes;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use holdfast_core::types::ids::{BucketId, RequestId};
 use holdfast_core::types::planted::Planted;
-use holdfast_core::wire::request::{Answer, ClientRequest, ObjectCount, StateChange, WriteFault};
+use holdfast_core::wire::effect::ClientToken;
+use holdfast_core::wire::request::{Answer, ClientRequest, ObjectCount, Request, StateChange, WriteFault};
 
 use crate::checkers::Promise;
 use crate::clients::Clients;
 use crate::coverage::Situation;
+use crate::factors::Feature;
 use crate::monitor::Monitor;
 use crate::plan::SeedPlan;
+use crate::read_back::ReadBack;
 use crate::rng::{Rng, Stream};
 use crate::trace_text;
 use crate::truth::versions::Fate;
@@ -39,6 +43,8 @@ enum Phase {
 }
 
 pub(crate) struct VersionClients {
+    /// The numbers of these clients in the world.
+    numbers: Range<usize>,
     calls: Vec<Option<Call>>,
     /// Calls that the next free client sends.
     planned: Vec<Call>,
@@ -46,16 +52,19 @@ pub(crate) struct VersionClients {
     rng: Rng,
     /// Clients begin their calls at multiples of this time, so that the calls race.
     beat_us: u64,
+    has_uploads: bool,
     buckets: Buckets,
     counts: BTreeMap<BucketId, ObjectCount>,
 }
 
 impl VersionClients {
-    pub(crate) fn new(plan: &SeedPlan, planted: Option<Planted>) -> Self {
-        let mut rng = Rng::new(plan.seed, Stream::Workload);
+    pub(crate) fn new(plan: &SeedPlan, numbers: Range<usize>, planted: Option<Planted>) -> Self {
+        let mut rng = Rng::numbered(plan.seed, Stream::Workload, 2);
         let buckets = Buckets::new(plan, planted, &mut rng);
         Self {
-            calls: (0..plan.clients).map(|_| None).collect(),
+            calls: (0..numbers.end).map(|_| None).collect(),
+            numbers,
+            has_uploads: plan.uses(Feature::Uploads),
             planned: buckets.creations(),
             phase: Phase::Preparing,
             beat_us: rng.spread(400_000, 1_500_000),
@@ -67,7 +76,9 @@ impl VersionClients {
 
     fn probe(&mut self, probes: Vec<Call>, world: &mut World) {
         (self.phase, self.planned) = (Phase::Probing, probes);
-        (0..self.calls.len()).for_each(|client| world.wake(ClientIx(client), 1_000));
+        self.numbers
+            .clone()
+            .for_each(|client| world.wake(ClientIx(client), 1_000));
     }
 
     fn next_call(&mut self, world: &World) -> Option<Call> {
@@ -80,8 +91,8 @@ impl VersionClients {
         let (rng, at) = (&mut self.rng, &self.buckets);
         let bucket = at.draw(rng);
         Some(match rng.weighted(&[62, 24, 8, 6]) {
-            0 => writes::draw(rng, &at.all[bucket], world),
-            1 if !at.all[bucket].is_doomed => reads::draw_get(rng, &at.all[bucket]),
+            0 => writes::draw(rng, &at.all[bucket], world, self.has_uploads),
+            1 if !at.all[bucket].is_doomed || rng.per_mille(400) => reads::draw_get(rng, &at.all[bucket]),
             2 => reads::draw_listing(rng, &at.all[bucket]),
             _ => at.draw_change(rng, bucket),
         })
@@ -134,8 +145,19 @@ impl VersionClients {
         match (&call.task, answer) {
             (Task::Write(_), answer) => writes::answered(call, &answer, bucket, now_us, monitor),
             (Task::Get, Answer::Got(got)) => {
+                let Request::Get(get) = &call.what else { return None };
+                let read_back = ReadBack::of(get.settings, &got)
+                    .map(|read| Call::new(call.bucket, read.request(), Task::ReadBack(Box::new(read))));
+                if bucket.is_doomed {
+                    return read_back;
+                }
                 reads::got(&call, &got, bucket, now_us, monitor);
-                writes::after_get(rng, &call, &got, bucket, now_us).filter(|_| self.phase == Phase::Working)
+                let expiry = writes::after_get(rng, &call, &got, bucket, now_us);
+                expiry.filter(|_| self.phase == Phase::Working).or(read_back)
+            }
+            (Task::ReadBack(read), answer) => {
+                read.check(&answer, world, monitor);
+                None
             }
             (Task::List(_), Answer::Page(page)) => reads::listed(call, page, bucket, now_us, monitor),
             (Task::Count, Answer::Counted(count)) => {
@@ -195,11 +217,14 @@ impl VersionClients {
 
 impl Clients for VersionClients {
     fn begin(&mut self, world: &mut World) {
-        world.wake(ClientIx(0), 400_000);
+        world.wake(ClientIx(self.numbers.start), 400_000);
     }
 
     fn begin_all(&mut self, world: &mut World) {
-        (1..self.calls.len()).for_each(|client| world.wake(ClientIx(client), 1_000));
+        self.numbers
+            .clone()
+            .skip(1)
+            .for_each(|client| world.wake(ClientIx(client), 1_000));
     }
 
     fn is_working(&self) -> bool {
@@ -234,6 +259,10 @@ impl Clients for VersionClients {
             .flat_map(|bucket| reads::probes(&mut self.rng, bucket))
             .collect();
         self.probe(probes, world);
+    }
+
+    fn awaits(&self, token: ClientToken) -> bool {
+        self.calls.iter().flatten().any(|call| call.token == Some(token))
     }
 
     fn on(&mut self, event: ClientEvent, world: &mut World, monitor: &mut Monitor) {

@@ -32,7 +32,7 @@ struct Draft {
     now_ms: u64,
 }
 
-pub(super) fn draw(rng: &mut Rng, bucket: &KnownBucket, world: &World) -> Call {
+pub(super) fn draw(rng: &mut Rng, bucket: &KnownBucket, world: &World, has_uploads: bool) -> Call {
     let mut draft = Draft::new(bucket, bucket.draw_settings(rng), bucket.draw_key(rng), world.now_us);
     let seen = bucket.draw_version(rng, &draft.key);
     let value = seen.clone().filter(|seen| !seen.etag.is_empty());
@@ -42,13 +42,15 @@ pub(super) fn draw(rng: &mut Rng, bucket: &KnownBucket, world: &World) -> Call {
         draft.condition = Some(Box::new(matching.unwrap_or_else(WriteCondition::absent)));
     }
     let weights = if bucket.is_doomed {
-        [10, 1, 1, 6, 80, 2, 0]
+        [4, 6, 2, 6, 80, 2, 0]
+    } else if world.has_codes() {
+        [18, 18, 9, 11, 26, 16, 2]
     } else {
         [36, 5, 4, 11, 26, 16, 2]
     };
     match (rng.weighted(&weights), seen, value) {
-        (1, ..) => draft.chunked(rng, world.plain_commit_ms()),
-        (2, ..) => draft.upload(rng),
+        (2, ..) if has_uploads => draft.upload(rng),
+        (1 | 2, ..) => draft.chunked(rng, world.plain_commit_ms()),
         (3, _, value) => {
             draft.condition.take_if(|_| value.is_none());
             draft.put(PutValue::Deletion)
@@ -70,6 +72,7 @@ pub(super) fn draw(rng: &mut Rng, bucket: &KnownBucket, world: &World) -> Call {
             call.id = Some(seen.request);
             call
         }
+        (4, ..) if world.has_codes() => draft.chunked(rng, world.plain_commit_ms()),
         _ => draft.small(rng),
     }
 }

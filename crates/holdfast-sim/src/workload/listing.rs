@@ -46,7 +46,8 @@ impl Listing {
     /// Lists everything.
     pub(super) fn in_full(rng: &mut Rng, target: TestBucket) -> Self {
         let mut listing = Self::new(rng, target);
-        listing.list.prefix.clear();
+        // The registry also has the buckets of other clients, so only its access keys are listed.
+        listing.list.prefix = if listing.target.is_system { "k/" } else { "" }.to_owned();
         listing.list.after.clear();
         listing.of_uploads = false;
         listing.pages_left = u64::MAX;

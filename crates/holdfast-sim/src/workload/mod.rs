@@ -16,6 +16,7 @@ mod session;
 mod upload;
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use holdfast_core::types::ids::{BucketId, RequestId};
 use holdfast_core::wire::effect::ClientToken;
@@ -25,6 +26,7 @@ use crate::checkers::Promise;
 use crate::clients::Clients;
 use crate::converged;
 use crate::coverage::Situation;
+use crate::factors::Feature;
 use crate::monitor::Monitor;
 use crate::plan::SeedPlan;
 use crate::rng::{Rng, Stream};
@@ -99,6 +101,8 @@ enum Phase {
 }
 
 pub struct Workload {
+    /// The numbers of these clients in the world.
+    numbers: Range<usize>,
     clients: Vec<Client>,
     tokens: BTreeMap<ClientToken, ClientIx>,
     rng: Rng,
@@ -116,11 +120,13 @@ pub struct Workload {
 impl Workload {
     /// Clients that will first create the buckets.
     #[must_use]
-    pub fn new(plan: &SeedPlan) -> Self {
+    pub fn new(plan: &SeedPlan, numbers: Range<usize>) -> Self {
         let mut rng = Rng::new(plan.seed, Stream::Workload);
+        let uploads = u64::from(plan.uses(Feature::Uploads));
         let buckets = TestBuckets::new(plan, &mut rng);
         Self {
-            clients: (0..plan.clients).map(|_| Client::default()).collect(),
+            clients: (0..numbers.end).map(|_| Client::default()).collect(),
+            numbers,
             tokens: BTreeMap::new(),
             rng,
             gateway_rng: Rng::new(!plan.seed, Stream::Gateway),
@@ -129,8 +135,8 @@ impl Workload {
             phase: Phase::Preparing,
             think_us_max: plan.think_us_max,
             task_weights: match plan.erasure {
-                None => [60, 9, 6, 14, 3, 4, 4, 0],
-                Some(_) => [10, 18, 2, 1, 1, 1, 1, 66],
+                None => [60, 9, 7 * uploads, 14, 3, 4, 4, 0],
+                Some(_) => [30, 15, 3 * uploads, 5, 1, 2, 2, 42],
             },
             probes: Vec::new(),
             counts: BTreeMap::new(),
@@ -139,7 +145,7 @@ impl Workload {
 
     fn probe(&mut self, world: &mut World) {
         self.phase = Phase::Probing;
-        for client in 0..self.clients.len() {
+        for client in self.numbers.clone() {
             world.wake(ClientIx(client), 1_000);
         }
     }
@@ -331,11 +337,11 @@ impl Workload {
 
 impl Clients for Workload {
     fn begin(&mut self, world: &mut World) {
-        world.wake(ClientIx(0), 400_000);
+        world.wake(ClientIx(self.numbers.start), 400_000);
     }
 
     fn begin_all(&mut self, world: &mut World) {
-        for client in 1..self.clients.len() {
+        for client in self.numbers.clone().skip(1) {
             world.wake(ClientIx(client), 1_000);
         }
     }
@@ -382,6 +388,10 @@ impl Clients for Workload {
             }
         }
         self.probe(world);
+    }
+
+    fn awaits(&self, token: ClientToken) -> bool {
+        self.tokens.contains_key(&token)
     }
 
     fn on(&mut self, event: ClientEvent, world: &mut World, monitor: &mut Monitor) {

@@ -147,6 +147,18 @@ impl World {
             return (!edits.is_empty()).then_some((Situation::CodesUnset, edits));
         }
         let registry = node.registry();
+        if rng.per_mille(300) {
+            // One at a time, most of a run's buckets would never get a code.
+            let code = *rng.pick(codes);
+            let all = registry
+                .buckets()
+                .map(|bucket| layout.settled_settings(bucket.settings));
+            let fitting = all.filter(|settings| settings.w <= code.m() + 1 && code.m() < settings.n);
+            let edits: Vec<_> = fitting
+                .map(|settings| set(Some(settings.id), CodeChoice::Code(code)))
+                .collect();
+            return (!edits.is_empty()).then_some((Situation::CodesSet, edits));
+        }
         let buckets = registry.buckets().map(|bucket| Some(bucket.settings.id));
         let bucket = *rng.pick(&buckets.chain([None]).collect::<Vec<_>>());
         let cancels = if layout.is_converting() { 50 } else { 0 };

@@ -260,7 +260,7 @@ impl World {
         );
         // A lost write leaves a version on only some homes, which makes gets and listings take a second round trip.
         let is_at_risk = is_at_risk || monitor.versions.is_some() && matches!(envelope.message, Message::Write(_));
-        let is_racing = monitor.chosen.is_some() || monitor.versions.is_some() && self.faults_from_us.is_some();
+        let is_racing = monitor.chosen.is_some() && self.faults_from_us.is_some();
         if is_at_risk && is_racing && !self.healed && self.rng.per_mille(self.plan.round_loss)
             || self.disturb_change(monitor, [from, to], &envelope.message)
         {

@@ -3,7 +3,6 @@
 use holdfast_core::node::EndCause;
 
 use super::{Event, World};
-use crate::coverage::Situation;
 use crate::monitor::Monitor;
 use crate::plan::FaultKind;
 
@@ -53,7 +52,7 @@ impl World {
         let entrances = self.entrances();
         let member = aimed_at.unwrap_or_else(|| *self.fault_rng.pick(&entrances));
         let lasts_us = self.fault_rng.spread(300_000, 15_000_000);
-        monitor.coverage.note(Situation::Faults);
+        monitor.coverage.note_fault(kind);
         monitor.trace.mix([self.now_us, 4, kind as u64, member as u64]);
         monitor.trace.line(self.now_us, || {
             format!("FAULT {kind:?} n{member} for {} ms", lasts_us / 1_000)
@@ -68,7 +67,8 @@ impl World {
             FaultKind::ClockJump => return self.clock_jump(monitor, member),
             FaultKind::FalseNews => return self.false_news(monitor, member),
             FaultKind::Rot => return self.rot(monitor),
-            FaultKind::DiskLost => return self.lose_disk(monitor, lasts_us / 2),
+            FaultKind::DiskLost => return self.lose_disk(monitor, self.victim(), lasts_us / 2),
+            FaultKind::TwoDisksLost => self.lose_disk(monitor, self.victim(), lasts_us / 2),
             FaultKind::OldCopy => return self.copy_disk(monitor),
             FaultKind::DiskHangs => return self.hang_disk(monitor, member, false),
             FaultKind::DiskRefusesWrites => self.members[member].refuses_writes = true,
@@ -115,6 +115,7 @@ impl World {
         let member = &mut self.members[fault.member];
         member.struck_us = self.now_us;
         match fault.kind {
+            FaultKind::TwoDisksLost => self.lose_second_disk(monitor),
             FaultKind::WrongCodec => member.coding_errors = 0,
             FaultKind::SlowDisk => member.slowness = 1,
             FaultKind::DiskFull => member.disk.store.set_full(false),

@@ -1,7 +1,7 @@
 //! Lost disks, and disks restored from an old backup (rules S1, S2).
 //!
-//! Both happen to one machine of a run only, as bit rot does: an acknowledged write is on W disks,
-//! so nothing helps against the loss of W.
+//! While faults last, both happen to one machine only, as bit rot does: an acknowledged write is on W disks, so
+//! nothing helps against the loss of W. A second machine loses its disk if W is 3, or once the cluster is repaired.
 
 use holdfast_core::types::ids::{ActorId, NodeId, Tick};
 use holdfast_core::types::member::facts::{NodeFacts, Trust};
@@ -33,13 +33,39 @@ impl World {
         self.plan.victim()
     }
 
-    pub(super) fn lose_disk(&mut self, monitor: &mut Monitor, restart_after_us: u64) {
-        let victim = self.victim();
+    pub(super) fn lose_disk(&mut self, monitor: &mut Monitor, victim: usize, restart_after_us: u64) {
         if !self.members[victim].may_run() {
             return;
         }
         monitor.coverage.note(Situation::DisksLost);
         self.replace_disk(monitor, victim, MemoryStore::default(), None, restart_after_us);
+    }
+
+    /// The second victim follows the first sooner than a disk can be refilled.
+    pub(super) fn lose_second_disk(&mut self, monitor: &mut Monitor) {
+        let Some(second) = self.plan.second_victim() else {
+            return;
+        };
+        let first = &self.members[self.victim()];
+        let are_both_lost = first.is_disk_lost && first.may_run() && self.members[second].may_run();
+        monitor.coverage.add(Situation::DisksLostTogether, are_both_lost.into());
+        let restart_after_us = self.fault_rng.spread(100_000, 5_000_000);
+        self.lose_disk(monitor, second, restart_after_us);
+    }
+
+    /// In a repaired cluster, takes the disk of a member that still has its first one. Returns whether it did:
+    /// a removal may have left too few members.
+    pub fn lose_disk_in_turn(&mut self, monitor: &mut Monitor) -> bool {
+        let mut others = self.present();
+        others.retain(|other| !self.members[*other].is_disk_lost && self.layout.is_serving(self.ids[*other]));
+        let is_due =
+            self.members[self.victim()].is_disk_lost && self.layout.serving().count() > 2 && !others.is_empty();
+        if is_due {
+            monitor.coverage.note(Situation::DisksLostInTurn);
+            let next = *self.fault_rng.pick(&others);
+            self.lose_disk(monitor, next, 100_000);
+        }
+        is_due
     }
 
     pub(super) fn replace_disk(

@@ -96,7 +96,7 @@ impl World {
             let edit = LayoutEdit::Copies {
                 bucket: settings.id,
                 from: settings.n,
-                to: rng.between(n_min.into(), 5) as u8,
+                to: rng.between(n_min.into(), u64::from(n_min + 1).max(5)) as u8,
             };
             (Situation::CopiesChanged, vec![edit])
         })

@@ -125,7 +125,7 @@ impl World {
         let others: Vec<&MemoryStore> = self
             .present()
             .into_iter()
-            .filter(|other| *other != victim)
+            .filter(|other| *other != victim && Some(*other) != self.plan.second_victim())
             .map(|other| &self.members[other].disk.store)
             .filter(|other| other.unsynced_count() == 0)
             .collect();

@@ -11,9 +11,6 @@ use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::{Space, Storage};
 use holdfast_core::wire::registry_change::RegistryRow;
 use holdfast_core::wire::request::{Answer, Get, Put, PutValue, Request, WantedBodies, WriteChunk};
-use holdfast_sim::coverage::Situation;
-use holdfast_sim::run::run;
-use holdfast_sim::seed::RunOptions;
 use std::collections::BTreeMap;
 
 use crate::small_cluster::{SmallCluster, key, node_at, settings};
@@ -119,21 +116,6 @@ pub(crate) fn members(cluster: &SmallCluster, at: usize) -> Vec<usize> {
     let layout = cluster.nodes[at].0.layout();
     assert!(!layout.is_changing(), "{:?}", cluster.nodes[at].0.move_progress());
     layout.members().iter().map(|member| member.id.0 as usize - 1).collect()
-}
-
-#[test]
-fn some_seeds_with_changes_hold_and_replay() {
-    for (seed, rounds) in [(0, false), (1, true)] {
-        let options = RunOptions {
-            members: true,
-            rounds,
-            ..RunOptions::default()
-        };
-        let report = run(seed, options);
-        assert!(report.violations.is_empty(), "seed {seed}: {:?}", report.violations);
-        assert!(report.coverage.count(Situation::SettledUnderLoad) > 0);
-        assert_eq!(run(seed, options).hash, report.hash);
-    }
 }
 
 #[test]

@@ -33,20 +33,6 @@ pub(crate) fn must_be_caught(fault: Planted) {
 }
 
 #[test]
-fn every_hunted_fault_has_a_recorded_seed() {
-    for fault in [
-        &Planted::ALL[..],
-        &Planted::OF_ROUNDS,
-        &Planted::OF_MEMBERS,
-        &Planted::OF_VERSIONS,
-    ]
-    .concat()
-    {
-        assert!(recorded_seed(fault).is_some(), "{fault:?}");
-    }
-}
-
-#[test]
 fn a_hunt_searches_when_its_recorded_seed_catches_nothing() {
     let fault = Planted::DotsWithoutContexts;
     let catches = |seed: &u64| FaultHunt::starting_at(fault, *seed).run(1, false).by_any.is_some();

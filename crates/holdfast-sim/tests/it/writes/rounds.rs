@@ -17,9 +17,6 @@ use holdfast_core::wire::registry_change::RegistryRow;
 use holdfast_core::wire::request::{
     Answer, Get, Put, PutValue, Request, Upload, UploadStep, WantedBodies, WriteError, WriteFault,
 };
-use holdfast_sim::coverage::{Coverage, Situation};
-use holdfast_sim::run::run;
-use holdfast_sim::seed::RunOptions;
 
 use crate::planted::holds_only_without;
 use crate::small_cluster::{PARTITION_BITS, SCRUB_EVERY_MS, SmallCluster, chunked_value, key, node_at, settings};
@@ -142,22 +139,6 @@ fn propose(cluster: &mut SmallCluster, [a, b, c]: [usize; 3], id: u128, request:
     cluster.begin(id, a, request);
     pass_on(cluster, a, b);
     assert_eq!(cluster.nodes[a].0.rounds().unfinished, 1);
-}
-
-#[test]
-fn some_seeds_of_races_hold_and_replay() {
-    let options = RunOptions {
-        rounds: true,
-        ..RunOptions::default()
-    };
-    let mut coverage = Coverage::default();
-    for seed in 0..8 {
-        let report = run(seed, options);
-        assert!(report.violations.is_empty(), "seed {seed}: {:?}", report.violations);
-        assert_eq!(run(seed, options).hash, report.hash);
-        coverage.merge(&report.coverage);
-    }
-    assert!(coverage.count(Situation::UnknownsSettled) > 0);
 }
 
 /// `b` promises a higher round, loses power, and then meets the accept of a lower one.
