@@ -107,6 +107,7 @@ impl Monitor {
 
     /// A client has learned that its write is done.
     pub fn acknowledged(&mut self, now_us: u64, write: WriteIx, outcome: &PutOutcome) {
+        self.chunks.commit(self.truth.write(write).expected.manifest.as_ref());
         if let Some((promise, what)) =
             replaced::acknowledge(&mut self.truth, &mut self.coverage, now_us, write, outcome)
         {

@@ -35,10 +35,15 @@ pub fn check(disks: &[(usize, &MemoryStore)], removed: &[(Partition, ChunkId)]) 
     found
 }
 
-/// Finds a chunk without a reference whose commit deadline has passed, once it should have been
-/// removed.
+/// Finds a chunk without a reference that should have been removed: its commit deadline has passed, or it belonged
+/// to an object that has been replaced or deleted since.
 #[must_use]
-pub fn check_gone(disks: &[&MemoryStore], partitions: usize, now_ms: u64) -> Option<String> {
+pub fn check_gone(
+    disks: &[&MemoryStore],
+    partitions: usize,
+    now_ms: u64,
+    committed: &BTreeSet<PartId>,
+) -> Option<String> {
     let mut named: BTreeSet<PartId> = BTreeSet::new();
     for disk in disks {
         each_named(disk, &mut |part, _| {
@@ -48,7 +53,8 @@ pub fn check_gone(disks: &[&MemoryStore], partitions: usize, now_ms: u64) -> Opt
     for (member, disk) in disks.iter().enumerate() {
         for partition in (0..partitions).map(|number| Partition(number as u16)) {
             for StoredChunk { header, .. } in disk.chunks(partition, None, usize::MAX).unwrap_or_default() {
-                if header.commit_deadline_ms < now_ms && !named.contains(&header.id.part) {
+                let is_due = header.commit_deadline_ms < now_ms || committed.contains(&header.id.part);
+                if is_due && !named.contains(&header.id.part) {
                     return Some(format!(
                         "n{member} still has chunk {} of {:?} of {:?}, which nothing names",
                         header.id.index, header.id.part, header.owner.key

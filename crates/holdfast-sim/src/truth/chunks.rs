@@ -7,8 +7,9 @@ use holdfast_core::bodies::placement::{Placement, chunk_partition};
 use holdfast_core::layout::{Layout, LayoutStamp};
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::coding::{CodingJob, CodingResult, CodingTask};
+use holdfast_core::types::content::Manifest;
 use holdfast_core::types::erasure::{Code, Piece, PieceBody, PieceId, Stripe};
-use holdfast_core::types::ids::{BucketId, ChunkId, Partition};
+use holdfast_core::types::ids::{BucketId, ChunkId, PartId, Partition};
 use holdfast_core::wire::request::WriteChunk;
 
 /// A piece, and the number of the machine that holds it.
@@ -106,6 +107,16 @@ pub struct ChunksTruth {
     pub by_id: BTreeMap<ChunkId, ChunkTruth>,
     /// In the order of their acknowledgement.
     pub acked: Vec<ChunkId>,
+    /// The parts that acknowledged writes have named, also in a run without codes.
+    pub committed: BTreeSet<PartId>,
     /// The buckets in which a body was read from fragments alone.
     pub coded_buckets: BTreeSet<BucketId>,
+}
+
+impl ChunksTruth {
+    /// A write with this body was acknowledged.
+    pub fn commit(&mut self, manifest: Option<&Manifest>) {
+        let parts = manifest.into_iter().flat_map(|manifest| &manifest.parts);
+        self.committed.extend(parts.map(|part| part.id));
+    }
 }

@@ -318,6 +318,8 @@ pub(super) fn answered(
         check_ack(history, write, outcome.version, &changes),
         situation_of(history, write),
     );
+    let manifest = write.object().and_then(|object| object.manifest.clone());
+    monitor.chunks.commit(manifest.as_ref());
     monitor.coverage.note(situation);
     monitor.coverage.add(Situation::SloppyAcks, (!by_homes).into());
     monitor.coverage.add(

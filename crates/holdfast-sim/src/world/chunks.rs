@@ -44,10 +44,10 @@ impl World {
 
     /// Garbage that should have been collected: a chunk, a tombstone, a closed upload or an old
     /// life.
-    pub fn dead_chunk(&self) -> Option<String> {
+    pub fn dead_chunk(&self, monitor: &Monitor) -> Option<String> {
         let disks: Vec<&MemoryStore> = self.members.iter().map(|of| &of.disk.store).collect();
         let now_ms = EPOCH_MS + self.now_us / 1_000;
-        forgotten::check_gone(&disks, self.layout.partition_count(), now_ms)
+        forgotten::check_gone(&disks, self.layout.partition_count(), now_ms, &monitor.chunks.committed)
             .or_else(|| forgotten::check_no_tombstone(&disks, now_ms))
             .or_else(|| forgotten::check_no_closed_upload(&disks))
             .or_else(|| forgotten::check_no_old_lives(&disks, LIVES_KEPT_FEW))
