@@ -61,7 +61,7 @@ class Nemesis:
         servers = [server for server in self.cluster.servers if server is not target or change in ("add_disk", "convert")]
         outage_count = 1 if change in LOSSES else 2
         with getattr(self, change)(target):
-            self.tally.fault(change, getattr(target, "host", target))
+            self.tally.fault(change, self.newcomer.host if change == "add_node" else getattr(target, "host", target))
             with ExitStack() as outages:
                 for number in range(outage_count):
                     if number or change in LOSSES:

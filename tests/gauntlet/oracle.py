@@ -41,7 +41,8 @@ def by_id(state, version_id):
 
 
 def replaced(state, old, *new):
-    at = state.index(old)
+    # A search by equality could find a marker whose id is `ANY`.
+    at = [version is by_id(state, old.id) for version in state].index(True)
     return (*state[:at], *new, *state[at + 1 :])
 
 

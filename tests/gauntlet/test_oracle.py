@@ -2,7 +2,7 @@
 
 import pytest
 
-from gauntlet.oracle import MARKER, Oracle, Version, Violation, current
+from gauntlet.oracle import MARKER, Oracle, Version, Violation, current, replaced
 from gauntlet.tally import ACKNOWLEDGED_PER_MINUTE_MIN, Tally
 
 OLD = Version("1", "etag-1", "old", "metadata", "AES256", "tag", True, ("GOVERNANCE", 1_000))
@@ -49,6 +49,10 @@ def test_an_unknown_outcome_excuses_only_its_own_write():
     for stale in (OLD, None):
         with pytest.raises(Violation):
             key.check("a get", stale, current)
+
+
+def test_a_removal_takes_no_marker_whose_id_is_unknown():
+    assert replaced((MARKER, OLD, HIDDEN), HIDDEN) == (MARKER, OLD)
 
 
 def test_an_expiry_must_take_its_version_and_no_other():
