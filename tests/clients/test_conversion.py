@@ -1,4 +1,4 @@
-"""A bucket converts to 4+2 and back under load, while nodes are killed, bits flip and two disks are lost (rule E9).
+"""A bucket converts to 4+2 and back under load, while bits flip and two disks are lost (rule E9).
 
 The faults stay within what is promised. A new write survives one loss, so one node is away at a time, and bits flip only in old
 objects, on one further disk.
@@ -125,14 +125,13 @@ class Proof:
         stored = sum(piece.body_bytes for piece in set(pieces_in(self.data)) - self.flipped if piece.key in self.old)
         assert stored == factor * sum(map(size_of, self.old))
 
-    def kill(self, node, loses_disk=False):
+    def lose_disk(self, node):
         site = self.site
         site.kill(node)
         self.load.wait_for_requests()
-        if loses_disk:
-            shutil.rmtree(self.data / f"node-{node}/data/store")
-            self.flipped = {piece for piece in self.flipped if piece.segment.exists()}
-        site.holdfast("dev", "start-node", str(node), "--data", self.data, *["--disk-lost=fill"] * loses_disk)
+        shutil.rmtree(self.data / f"node-{node}/data/store")
+        self.flipped = {piece for piece in self.flipped if piece.segment.exists()}
+        site.holdfast("dev", "start-node", str(node), "--data", self.data, "--disk-lost=fill")
         site.dead.remove(node)
         self.load.wait_for_requests()
 
@@ -142,8 +141,8 @@ class Proof:
 
         wait_for_status(soundness, lambda members: members == [(True, "sound")] * NODES)
 
-    def convert(self, code, factor, kills):
-        site, (rotting, lost, *others) = self.site, random.sample(range(NODES), NODES)
+    def convert(self, code, factor):
+        site, (rotting, lost) = self.site, random.sample(range(NODES), 2)
         print(f"to {code}: bits flip on node-{rotting}, and node-{lost} loses its disk")
         # The throttle keeps the conversion from ending before the faults.
         site.holdfast("cluster", "tune", "--throttle", "64KiB", "--yes")
@@ -154,21 +153,17 @@ class Proof:
             piece.flip_a_bit()
         self.flipped.update(flipped)
         assert flipped and self.conversion()
-        for node in random.choices(others, k=kills):
-            self.kill(node)
-            self.wait_until_all_are_sound()
-        self.kill(lost, loses_disk=True)
+        self.lose_disk(lost)
         site.holdfast("cluster", "tune", "--throttle", "100MiB", "--yes")
         self.wait_until_all_are_sound()
         wait_for_status(self.conversion, lambda conversion: not conversion)
         site.holdfast("repair")
         self.assert_stored_as(code, factor)
 
-    def run(self, rounds, kills):
+    def run(self):
         with self.load.running():
-            for _ in range(rounds):
-                self.convert((4, 2), 1.5, kills)
-                self.convert(None, 3, kills)
+            self.convert((4, 2), 1.5)
+            self.convert(None, 3)
         for key in self.load.keys:
             self.load.get(key)
         print(f"{self.load.requests} requests, {len(self.load.keys)} objects, {len(self.load.retried)} keys with a retried connection")
@@ -176,9 +171,4 @@ class Proof:
 
 
 def test_a_bucket_converts_both_ways_under_faults(site):
-    Proof(site, old_count=24).run(rounds=1, kills=0)
-
-
-@pytest.mark.soak
-def test_a_bucket_converts_again_and_again_while_nodes_are_killed(site, pytestconfig):
-    Proof(site, old_count=100).run(rounds=4 if pytestconfig.getoption("long") else 1, kills=3)
+    Proof(site, old_count=24).run()

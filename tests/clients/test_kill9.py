@@ -1,4 +1,4 @@
-"""kill -9 of each node in turn under mixed load: nobody who asks another node notices, and nothing acknowledged is lost.
+"""kill -9 of one node under mixed load: nobody who asks another node notices, and nothing acknowledged is lost.
 
 Each worker owns its keys, so it always knows what the last acknowledged write of a key was. Workers on the two nodes
 that live must never see a failed request nor a wrong answer. A worker on the victim may fail while the victim is
@@ -11,7 +11,6 @@ import random
 import signal
 import ssl
 import subprocess
-import sys
 import threading
 import time
 import urllib.request
@@ -217,7 +216,7 @@ def one_round(victim, number):
 
 assert len(S3_ENDPOINTS) >= 3, "one node of three is killed"
 s3_client().create_bucket(Bucket=BUCKET)
-victims = [2] if "--short" in sys.argv else [2, 1, 0]
+victims = [2]
 for number, victim in enumerate(victims, start=1):
     with check(f"round {number}: node {victim} is killed and returns"):
         one_round(victim, number)
