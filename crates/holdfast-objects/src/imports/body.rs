@@ -180,7 +180,7 @@ impl BodyCopy<'_> {
             ..DeclaredDigests::default()
         };
         let RecordRef { backend, bucket, .. } = self.target;
-        let writer = ChunkedWriter::part(&backend.client, bucket.settings, self.target.object_key());
+        let writer = ChunkedWriter::copied_part(&backend.client, bucket.settings, self.target.object_key());
         let part = writer.upload_part().unwrap_or_default();
         let received = self.receive(response, size, writer, key.clone(), declared).await?;
         let mut checksums = Vec::new();

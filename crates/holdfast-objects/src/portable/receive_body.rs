@@ -232,7 +232,7 @@ impl BodyReception<'_, '_> {
         key: Option<&BodyKey>,
     ) -> ReceiveResult<StoredPart> {
         let RecordRef { backend, bucket, .. } = self.target;
-        let writer = ChunkedWriter::part(&backend.client, bucket.settings, self.target.object_key());
+        let writer = ChunkedWriter::copied_part(&backend.client, bucket.settings, self.target.object_key());
         let (id, mut checksums) = (writer.upload_part().unwrap_or_default(), part.checksums.clone());
         key.iter().for_each(|key| key.toggle_checksum(id, &mut checksums));
         let StoredBody::Chunked { commit_deadline_ms, .. } = self.store_bytes(part.length, writer, key).await? else {

@@ -390,8 +390,8 @@ pub struct NodeSettings {
     #[serde(default, deserialize_with = "duration::deserialize_setting_s")]
     pub shutdown_delay_s: Option<u64>,
 
-    /// For tests: seconds after which the uploaded body of a plain object can no longer become an
-    /// object
+    /// For tests: seconds after which the uploaded body of a plain object or a part can no longer be
+    /// committed
     #[arg(long, env = "HOLDFAST_COMMIT_WITHIN_S", value_name = "SECONDS", hide = true)]
     pub commit_within_s: Option<u64>,
     /// For tests: how long a message between nodes may live. Must be the same on every node

@@ -25,9 +25,8 @@ use crate::random::unique_id;
 const CHUNKS_IN_FLIGHT: usize = 2;
 /// How long a chunk may take to be synced on a quorum, in milliseconds.
 const CHUNK_DEADLINE_MS: u32 = 60_000;
-/// How long a part may wait for its upload to complete, in milliseconds. Longer than an upload may
-/// stay open (rule D10).
-const PART_COMMIT_MS: u64 = 8 * 24 * 3600 * 1000;
+/// An imported or restored object may take this many times as long as one body, which makes eight days (rule D10).
+const COPIED_PART_COMMIT_FACTOR: u64 = 8;
 
 /// Memory that an upload needs in addition to the chunk that fills up: pieces that are being hashed,
 /// and what the connection has read ahead.
@@ -66,10 +65,19 @@ impl ChunkedWriter {
         Self::new(client, settings, owner, true, client.inner.commit_within_ms)
     }
 
-    /// A writer for a part of a multipart upload, which is always stored in chunks.
+    /// A writer for a part of a multipart upload, which is always stored in chunks. Its deadline need not
+    /// cover the upload's life, because an open upload names its parts when a sweep asks (rule D10).
     #[must_use]
     pub fn part(client: &ClusterClient, settings: BucketSettings, owner: ObjectKey) -> Self {
-        Self::new(client, settings, owner, false, PART_COMMIT_MS)
+        Self::new(client, settings, owner, false, client.inner.commit_within_ms)
+    }
+
+    /// A writer for a part that an import, a restore or replication copies. No upload names it, so only its
+    /// deadline protects it until the last part has arrived.
+    #[must_use]
+    pub fn copied_part(client: &ClusterClient, settings: BucketSettings, owner: ObjectKey) -> Self {
+        let commit_ms = client.inner.commit_within_ms.saturating_mul(COPIED_PART_COMMIT_FACTOR);
+        Self::new(client, settings, owner, false, commit_ms)
     }
 
     fn new(
@@ -187,6 +195,10 @@ impl ChunkedWriter {
             self.send_chunk(rest).await?;
         }
         self.wait_for_chunks().await?;
+        // A sweep may have taken the first chunks. Homes refuse a late object, but the row of a part has no deadline.
+        if !self.may_inline && unix_ms() > self.commit_deadline_ms {
+            return Err(unchanged(WriteFault::CommitDeadlinePassed));
+        }
         let part = ManifestPart {
             id: self.part,
             number: 1,
