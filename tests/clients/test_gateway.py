@@ -40,8 +40,8 @@ FROZEN_S = 10
 AT_REST_S = 19
 # A request may wait for a frozen node, then for the next; on a busy machine also for its turn.
 SLOWEST_S_MAX = 15
-# This includes the pages of the program, which tests build without optimisation.
-RSS_BYTES_MAX = 70 * MIB
+# This excludes the mapped pages of the program, which depend on the build, and which the kernel shares and can drop.
+RSS_BYTES_MAX = 32 * MIB
 
 
 def node_address(node):
@@ -103,9 +103,9 @@ class Gateway:
     def said(self):
         return self.log.read_text(errors="replace")[-1500:]
 
-    def resident_bytes(self):
+    def resident_bytes(self, kind):
         status = Path(f"/proc/{self.process.pid}/status").read_text()
-        return int(next(line for line in status.splitlines() if line.startswith("VmRSS")).split()[1]) * KIB
+        return int(next(line for line in status.splitlines() if line.startswith(kind)).split()[1]) * KIB
 
     def files(self):
         """Ordinary files that it holds open, its log apart."""
@@ -466,8 +466,8 @@ with check("a gateway that is started first waits for the token file, and for th
 with check("gateways hold no files, and little memory after load and rest"):
     time.sleep(max(0.0, resting + AT_REST_S - time.monotonic()))
     for gateway in (A, B):
-        resident = gateway.resident_bytes()
-        print(f"             {gateway.name}: {resident / MIB:.0f} MiB", flush=True)
+        resident = gateway.resident_bytes("RssAnon") + gateway.resident_bytes("RssShmem")
+        print(f"             {gateway.name}: {resident / MIB:.0f} MiB, and {gateway.resident_bytes('RssFile') / MIB:.0f} MiB of mapped files", flush=True)
         assert not list(gateway.home.iterdir()) and not gateway.files(), (list(gateway.home.iterdir()), gateway.files())
         assert resident < RSS_BYTES_MAX, f"{gateway.name}: {resident / MIB:.0f} MiB"
 
