@@ -467,7 +467,8 @@ with check("gateways hold no files, and little memory after load and rest"):
     time.sleep(max(0.0, resting + AT_REST_S - time.monotonic()))
     for gateway in (A, B):
         resident = gateway.resident_bytes("RssAnon") + gateway.resident_bytes("RssShmem")
-        print(f"             {gateway.name}: {resident / MIB:.0f} MiB, and {gateway.resident_bytes('RssFile') / MIB:.0f} MiB of mapped files", flush=True)
+        mapped = gateway.resident_bytes("RssFile")
+        print(f"             {gateway.name}: {resident / MIB:.0f} MiB, and {mapped / MIB:.0f} MiB of mapped files", flush=True)
         assert not list(gateway.home.iterdir()) and not gateway.files(), (list(gateway.home.iterdir()), gateway.files())
         assert resident < RSS_BYTES_MAX, f"{gateway.name}: {resident / MIB:.0f} MiB"
 
