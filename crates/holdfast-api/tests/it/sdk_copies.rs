@@ -9,7 +9,7 @@ use holdfast_client::transfer::{MoveOutcome, ObjectMover, Progress, TransferClie
 use serde_json::json;
 
 use crate::compatibility::drop_slashes;
-use crate::encryption::{ARN, BY_DEFAULT, KEY_ID, SSE, ok};
+use crate::encryption::{BY_DEFAULT, KEY_ID, SSE, ok};
 use crate::rest::request;
 use crate::server::{KEY, SECRET, Server};
 use crate::sign::call;
@@ -68,7 +68,7 @@ fn a_copy_gets_the_default_key_that_its_client_may_not_read() {
         { "Effect": "Deny", "Action": "s3:GetEncryptionConfiguration", "Resource": "*" },
     ]);
     add_key(&server, "app", None, Some(rights));
-    for (bucket, kind, key) in [("keyed", "aws:kms", Some(ARN)), ("box", "AES256", None)] {
+    for (bucket, kind, key) in [("keyed", "aws:kms", Some("k")), ("box", "AES256", None)] {
         let s3 = Arc::new(S3Client::new(&endpoints, Credentials::new("app", "app")).unwrap());
         let (from, to) = (HfUri::new("box", "a"), HfUri::new(bucket, "copy"));
         block_on(TransferClient::new(Arc::clone(&s3), 1).relay(&s3, &from, &to, &Progress::default())).unwrap();
