@@ -271,7 +271,12 @@ fn check_side_rows(world: &World, monitor: &mut Monitor, space: Space) {
         let members: Vec<usize> = counted.iter().map(|(member, _)| *member).collect();
         let equal = counted.windows(2).all(|pair| pair[0].1 == pair[1].1);
         let is_leftover = members.is_empty() && !was_opened(monitor, &row);
-        if (members != homes || !equal) && !is_leftover {
+        if (members != homes || !equal)
+            && !monitor
+                .coverage
+                .exemptions
+                .grant_if(is_leftover, Exemption::UnopenedUploadLeft)
+        {
             let values: Vec<String> = holders
                 .iter()
                 .map(|(member, value)| format!("n{member}: {}", side_row(space, value)))

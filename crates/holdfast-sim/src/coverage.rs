@@ -125,6 +125,8 @@ listed_enum! {
         DisksLost,
         /// A process ended because its disk had hung for a minute (rule K3).
         DisksTimedOut,
+        /// Disks that hung until the faults ended, and then completed their operations.
+        DisksResumed,
         /// A process ended because its disk refused a sync.
         SyncsFailed,
         HostsWithoutPower,
@@ -272,7 +274,7 @@ const fn evidence_of(factor: Factor) -> &'static [Situation] {
         Factor::Fault(FaultKind::Rot) => &[Situation::Rotted],
         Factor::Fault(FaultKind::DiskLost) => &[Situation::DisksLost],
         Factor::Fault(FaultKind::OldCopy) => &[Situation::CopiesPutBack],
-        Factor::Fault(FaultKind::DiskHangs) => &[Situation::DisksTimedOut],
+        Factor::Fault(FaultKind::DiskHangs) => &[Situation::DisksTimedOut, Situation::DisksResumed],
         Factor::Fault(FaultKind::DiskRefusesWrites) => &[Situation::SyncsFailed],
         Factor::Fault(FaultKind::WrongCodec) => &[Situation::CodecErred],
         Factor::Fault(FaultKind::WrongParity) => &[Situation::ParityFalsified],

@@ -11,6 +11,43 @@ pub enum Exemption {
     /// `Converged`: a read repair has brought the removal of a version back to some homes while it was being collected.
     /// A later pass collects it again (rule V10).
     RemovalReturnedWhileCollected,
+    /// `Converged`: no client was told of an upload, and the only home with its row lost its disk. Another member keeps
+    /// the row until its deadline (rule D10).
+    UnopenedUploadLeft,
+    /// `ReadsCurrent`, exception 1 of the manual: the write and its hints lie on members that the reader cannot reach.
+    HintsBeyondPartition,
+    /// `ReadsCurrent`, exception 1: a stand-in still holds a value that the absent homes have replaced.
+    OlderHintServed,
+    /// `ReadsCurrent`, exception 2: R homes missed the write, and all members that have it are down or silent.
+    AllHoldersSilent,
+    /// `ReadsCurrent`, exception 2: R homes missed the write without losing their connection to the reader, and gossip has
+    /// not had the time to report the hints.
+    HintsNotYetGossiped,
+    /// `ReadsCurrent`, exception 3: a fault hindered the coordinator in the second after the write.
+    ThirdCopyNotMade,
+    /// `ReadsCurrent`, exception 3: a member that may have had the third copy has lost data.
+    ThirdCopyLost,
+    /// `ReadsCurrent`: the disks of a single machine serve without a witness (rule Q6).
+    SingleMachineServes,
+    /// `HomesFirst`: gossip has not yet noticed the end of a fault between the reader and this home (rule F3).
+    HomeStillHeldDown,
+    /// `HomesFirst`: this home had just started, or was refilling its disk (rules S1, S2).
+    HomeAbstained,
+    /// `HomesFirst`: this home's disk refused to load the key during the read, or has rotted there (rules Q3, Q5).
+    HomeCopyUnreadable,
+    /// `HomesFirst`: the reader adopted another layout before its answer arrived (rule L3).
+    HomesChangedDuringRead,
+    /// `LoadedFirst`: the layout or the registry changed during the load. A scan skips the buckets that it will not need,
+    /// so it then misses rows (rule Q5).
+    LoadOvertaken,
+    /// `LoadedFirst`: the disk has had damage, whose repair recounts whole ranges (rule Q5).
+    DamagedDiskRead,
+    /// `PiecesAtHome`: a power cut kept a copy without its row of the worklist, and the run is too short for a sweep (rule E6).
+    StrayAwaitsSweep,
+    /// `FailedDiskReplaced`: the last that a member has heard of the failed one is the goodbye of an earlier run (rule K2).
+    EarlierGoodbyeHeard,
+    /// `GarbageRemoved`: a wrong clock has dated a tombstone in the future, so it is not old enough (rule G3).
+    TombstoneFromFuture,
 }
 
 /// How often each exemption was used.

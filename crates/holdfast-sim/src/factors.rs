@@ -100,6 +100,8 @@ listed_enum! {
         WrongParity,
         /// Two machines lose their disks, the second before the first is refilled. All buckets have N=5 and W ≥ 3.
         TwoDisksLost,
+        /// A minority of the members is killed at once. When they return, others may be killed in their place.
+        ShiftingOutage,
     }
 }
 
@@ -143,13 +145,20 @@ impl From<FaultKind> for Factor {
 }
 
 impl FaultKind {
-    /// Whether the fault strikes the links between members.
+    /// Whether the fault needs more than one member.
     #[must_use]
     pub const fn needs_peers(self) -> bool {
         use FaultKind::{Deaf, Duplication, FalseNews, LateDelivery, Loss, OneWayCut, Partition, Reorder};
         matches!(
             self,
-            Loss | LateDelivery | Duplication | Reorder | Partition | OneWayCut | FalseNews | Deaf
+            Loss | LateDelivery
+                | Duplication
+                | Reorder
+                | Partition
+                | OneWayCut
+                | FalseNews
+                | Deaf
+                | Self::ShiftingOutage
         )
     }
 }
@@ -186,7 +195,9 @@ impl Factor {
             Self::Fault(Fault::HostLost) => 800,
             Self::Feature(Feature::Copies | Feature::DeadMember) => 400,
             Self::Feature(Feature::Locks | Feature::DeletedBuckets | Feature::Hosts)
-            | Self::Fault(Fault::DiskFull | Fault::Deaf | Fault::Rot | Fault::TwoDisksLost) => 220,
+            | Self::Fault(Fault::ShiftingOutage | Fault::DiskFull | Fault::Deaf | Fault::Rot | Fault::TwoDisksLost) => {
+                220
+            }
             Self::Fault(Fault::DiskHangs | Fault::DiskRefusesWrites) => 100,
             Self::Feature(_) => 280,
             Self::Fault(_) => 350,

@@ -1,6 +1,6 @@
 //! Sees every step of every node and every reply to a client, and passes them to the checkers.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use holdfast_core::layout::Layout;
 use holdfast_core::registry::Registry;
@@ -49,11 +49,6 @@ pub struct Monitor {
     pub violations: Vec<Violation>,
     /// Forwarded writes by sender, to tell a second attempt from the first.
     pub forwards: BTreeSet<(usize, RequestId)>,
-    /// The node whose disk rots.
-    pub rotting: Option<NodeId>,
-    /// When each node last learned that another one cannot be reached, or does not trust its disk, or had
-    /// a load refused by its own disk.
-    pub gave_up_us: BTreeMap<NodeId, u64>,
 }
 
 impl Monitor {
@@ -71,8 +66,6 @@ impl Monitor {
             has_real_jobs: false,
             violations: Vec::new(),
             forwards: BTreeSet::new(),
-            rotting: None,
-            gave_up_us: BTreeMap::new(),
         }
     }
 

@@ -8,7 +8,8 @@ use holdfast_core::types::planted::Planted;
 
 use crate::factors::FaultKind::{
     self, ClockJump, Deaf, DiskFull, DiskLost, DiskRefusesWrites, FalseNews, HostCutOff, Kill, LateDelivery, Loss,
-    LostAnswers, OldCopy, OneWayCut, Partition, Pause, PowerCut, Reorder, Rot, SlowDisk, WrongCodec, WrongParity,
+    LostAnswers, OldCopy, OneWayCut, Partition, Pause, PowerCut, Reorder, Rot, ShiftingOutage, SlowDisk, WrongCodec,
+    WrongParity,
 };
 use crate::factors::Feature::{
     self, Collection, Copies, DeletedBuckets, Erasure, Gateway, Hosts, Locks, Members, Plain, Rounds, Versions,
@@ -30,6 +31,9 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::DamagedIsAbsent, &[Plain], &[Rot], 0),
     (Planted::StandInCountsBesideHome, &[Plain], &[Pause, SlowDisk, FalseNews], 0),
     (Planted::StandInOnCountedHost, &[Hosts], &[HostCutOff], 0),
+    (Planted::OutdatedHomeBelieved, &[Plain, Rounds], &[Partition], 0),
+    (Planted::ReturnedHomesSuffice, &[Plain, Rounds], &[ShiftingOutage], 0),
+    (Planted::MissedWriteNotHinted, &[Rounds], &[ShiftingOutage], 0),
     (Planted::DeadUnasked, &[Collection], &[Partition], 0),
     (Planted::GateLeftOut, &[Collection], &[Partition, LateDelivery], 0),
     (Planted::TombstonesTimed, &[Collection], &[Partition, Loss, Kill], 0),

@@ -237,7 +237,7 @@ impl Run {
         let ends_us = self.world.now_us + FORGETTING_US;
         self.until("collect garbage", FORGETTING_US + 1, |run| run.world.now_us >= ends_us);
         self.world.await_scrubs(false);
-        let found = self.world.dead_chunk(&self.monitor);
+        let found = self.world.dead_chunk(&mut self.monitor);
         self.monitor.report(self.world.now_us, Promise::GarbageRemoved, found);
     }
 

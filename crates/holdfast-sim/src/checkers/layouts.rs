@@ -111,13 +111,6 @@ pub fn check_filled(truth: &Truth, layout: &Layout, nodes: &[NodeId]) -> Option<
     })
 }
 
-/// `None` for the registry, which every member holds, and for a bucket that is gone.
-fn n_of(node: &Node, bucket: BucketId) -> Option<Copies> {
-    node.registry()
-        .bucket_by_id(bucket)
-        .map(|bucket| bucket.settings.copies())
-}
-
 /// The N of a bucket, which may have been deleted.
 pub(crate) fn n_of_any(registry: &Registry, bucket: BucketId) -> Option<Copies> {
     registry.settings_of(bucket).map(|settings| settings.copies())
@@ -132,7 +125,10 @@ pub fn check_nothing_left(
     store: &MemoryStore,
     was_hinted: impl Fn(ChunkId) -> bool,
 ) -> Option<String> {
-    let is_stray = |partition, bucket| n_of(node, bucket).is_some_and(|n| !node.layout().is_home(id, partition, n));
+    let is_stray = |partition, bucket| {
+        let n = n_of_any(&node.registry(), bucket).filter(|_| bucket != SYSTEM_BUCKET);
+        n.is_some_and(|n| !node.layout().is_home(id, partition, n))
+    };
     for space in [
         Space::Rows,
         Space::Bodies,

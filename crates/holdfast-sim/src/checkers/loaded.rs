@@ -6,7 +6,6 @@
 //! So is a step whose load was overtaken by a change of the layout or the registry.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
 use std::panic::Location;
 
 use holdfast_core::types::ids::{ChunkId, Partition};
@@ -16,14 +15,12 @@ use holdfast_store::LoadedRows;
 /// Watches the reads of one disk.
 #[derive(Default)]
 pub struct ReadWatch {
-    /// `None` between two steps, and during a step that is exempt.
+    /// `None` between two steps.
     loaded: Option<LoadedRows>,
     written: Vec<(Space, Vec<u8>)>,
     has_met_damage: Cell<bool>,
     /// The first read of this step that was not loaded.
     found: RefCell<Option<String>>,
-    /// Each place in the code is reported once.
-    reported: RefCell<BTreeSet<&'static Location<'static>>>,
 }
 
 impl std::fmt::Debug for ReadWatch {
@@ -33,15 +30,19 @@ impl std::fmt::Debug for ReadWatch {
 }
 
 impl ReadWatch {
-    pub fn begin_step(&mut self, loaded: Option<LoadedRows>) {
-        self.loaded = loaded;
+    pub fn begin_step(&mut self, loaded: LoadedRows) {
+        self.loaded = Some(loaded);
         self.written.clear();
     }
 
     /// Describes a read of the step that was not loaded, if there was one.
     pub fn end_step(&mut self) -> Option<String> {
         self.loaded = None;
-        self.found.take().filter(|_| !self.has_met_damage.get())
+        self.found.take()
+    }
+
+    pub fn has_met_damage(&self) -> bool {
+        self.has_met_damage.get()
     }
 
     pub fn written(&mut self, space: Space, key: &[u8]) {
@@ -105,9 +106,7 @@ impl ReadWatch {
     }
 
     fn watched(&self, space: Space) -> Option<&LoadedRows> {
-        self.loaded
-            .as_ref()
-            .filter(|_| space != Space::Meta && !self.has_met_damage.get())
+        self.loaded.as_ref().filter(|_| space != Space::Meta)
     }
 
     pub fn note_damage(&self, is_damaged: bool) {
@@ -117,7 +116,7 @@ impl ReadWatch {
     #[track_caller]
     fn note(&self, what: impl FnOnce() -> String) {
         let at = Location::caller();
-        if self.found.borrow().is_none() && self.reported.borrow_mut().insert(at) {
+        if self.found.borrow().is_none() {
             self.found.replace(Some(format!("{} at {at}", what())));
         }
     }

@@ -6,6 +6,7 @@ pub mod bodies;
 pub mod chosen;
 pub mod clocks;
 pub mod contexts;
+pub mod current;
 pub mod dots;
 pub mod durable;
 pub mod failed_disks;
@@ -58,6 +59,8 @@ pub enum Promise {
     BytesMatch,
     /// A stand-in answers a read only for homes that cannot be reached (rule Q3).
     HomesFirst,
+    /// With stand-ins, a read misses an acknowledged write only in the cases that the manual lists (rules Q3, Q6, H4).
+    ReadsCurrent,
     /// A listing shows what gets would find (rule Q4).
     ListingsMatch,
     /// Chunks are removed only if no disk names them (rules D10, G1).
@@ -143,6 +146,7 @@ impl Promise {
                 | Self::ReplacedNeverReturns
                 | Self::HonestAnswers
                 | Self::BytesMatch
+                | Self::ReadsCurrent
                 | Self::ListingsMatch
                 | Self::UploadsKept
                 | Self::Linearizable

@@ -1,7 +1,6 @@
 //! Takes what a client learned from a reply into the true history, and lets the checkers look at
 //! what it was shown.
 
-use holdfast_core::types::ids::NodeId;
 use holdfast_core::wire::request::{Answer, GetOutcome, PageEntry, Request, UploadStep, WantedBodies, WriteFault};
 
 use super::operation::Operation;
@@ -10,7 +9,6 @@ use crate::checkers::{Promise, acked_kept, bodies, dots, listing, replaced, uplo
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
 use crate::trace_text;
-use crate::truth::KeyTruth;
 
 /// A reply that is no failure.
 pub(super) fn answer(now_us: u64, monitor: &mut Monitor, operation: &Operation, answer: &Answer) {
@@ -29,8 +27,7 @@ pub(super) fn answer(now_us: u64, monitor: &mut Monitor, operation: &Operation, 
         (Answer::Got(got), Request::Get(get)) => {
             monitor.coverage.note(Situation::ReadsAnswered);
             if let Some(key) = monitor.truth.key_of_name(get.key.bucket, &get.key.key) {
-                let r = get.r.unwrap_or(get.settings.r);
-                got_record(now_us, monitor, key, asked_us, got, get.bodies, r);
+                got_record(now_us, monitor, key, asked_us, got, get.bodies);
             }
         }
         (Answer::Page(page), Request::List(list)) => {
@@ -99,31 +96,6 @@ fn note_step(now_us: u64, monitor: &mut Monitor, step: &UploadStep) {
     }
 }
 
-/// Checks that stand-ins replaced only homes that were reported as down, and the one whose disk
-/// rots, because a damaged copy does not count.
-fn homes_first(of: &KeyTruth, got: &GetOutcome, r: u8, rotting: Option<NodeId>, has_moved: bool) -> Option<String> {
-    let has_answered = |home: &NodeId| got.clocks.iter().any(|(node, _)| node == home);
-    // The read may have run in an earlier layout.
-    let homes = if has_moved { &got.preference_list } else { &of.homes };
-    let answered = homes.iter().filter(|home| has_answered(home)).count();
-    let damaged = rotting.filter(|home| homes.contains(home) && !has_answered(home) && !got.down.contains(home));
-    // The bucket may have fewer copies by now than the client knows. The homes do not tell, because
-    // in a joint layout they are those of two sets.
-    let n = homes.len().min(of.n_least.into());
-    let r = if has_moved && n < usize::from(of.settings.n) {
-        usize::from(r).min(n / 2 + 1)
-    } else {
-        r.into()
-    };
-    let due = r.min(homes.len() - got.down.len() - usize::from(damaged.is_some()));
-    (answered < due).then(|| {
-        format!(
-            "a read of {:?} has answers from {answered} homes, but needs {due}",
-            of.place.key
-        )
-    })
-}
-
 fn got_record(
     now_us: u64,
     monitor: &mut Monitor,
@@ -131,7 +103,6 @@ fn got_record(
     asked_us: u64,
     got: &GetOutcome,
     wanted: WantedBodies,
-    r: u8,
 ) {
     for sibling in got.record.siblings() {
         let found = dots::check_sibling(&monitor.truth, key, sibling);
@@ -144,13 +115,6 @@ fn got_record(
         monitor.report(now_us, Promise::ReplacedNeverReturns, found);
     } else {
         monitor.coverage.note(Situation::SloppyReads);
-        // If a home did not answer in the middle of the read, a stand-in was asked as well; the
-        // home may have answered after all.
-        let gave_up_us = monitor.gave_up_us.get(&got.coordinator).copied().unwrap_or(0);
-        if gave_up_us < asked_us {
-            let found = homes_first(monitor.truth.of(key), got, r, monitor.rotting, monitor.truth.has_moved);
-            monitor.report(now_us, Promise::HomesFirst, found);
-        }
     }
     let visible = got.record.visible().map(|sibling| sibling.dot);
     for sibling in got.record.siblings() {

@@ -11,6 +11,7 @@ use super::World;
 use super::lifecycle::LIVES_KEPT_FEW;
 use crate::checkers::{Promise, forgotten};
 use crate::coverage::Situation;
+use crate::exemptions::Exemption;
 use crate::monitor::Monitor;
 use crate::truth::EPOCH_MS;
 
@@ -44,11 +45,17 @@ impl World {
 
     /// Garbage that should have been collected: a chunk, a tombstone, a closed upload or an old
     /// life.
-    pub fn dead_chunk(&self, monitor: &Monitor) -> Option<String> {
+    pub fn dead_chunk(&self, monitor: &mut Monitor) -> Option<String> {
         let disks: Vec<&MemoryStore> = self.members.iter().map(|of| &of.disk.store).collect();
         let now_ms = EPOCH_MS + self.now_us / 1_000;
+        let due_tombstone = forgotten::check_no_tombstone(&disks, now_ms);
+        let is_early = due_tombstone.is_none() && forgotten::check_no_tombstone(&disks, u64::MAX).is_some();
+        monitor
+            .coverage
+            .exemptions
+            .grant_if(is_early, Exemption::TombstoneFromFuture);
         forgotten::check_gone(&disks, self.layout.partition_count(), now_ms, &monitor.chunks.committed)
-            .or_else(|| forgotten::check_no_tombstone(&disks, now_ms))
+            .or(due_tombstone)
             .or_else(|| forgotten::check_no_closed_upload(&disks))
             .or_else(|| forgotten::check_no_old_lives(&disks, LIVES_KEPT_FEW))
     }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use holdfast_core::layout::LayoutStamp;
 use holdfast_core::types::erasure::{Piece, PieceBody, PieceChecksums, PieceId, PieceRange};
 use holdfast_core::types::ids::{ChunkId, NodeId, PartId, Partition};
-use holdfast_core::types::place::after_prefix;
+use holdfast_core::types::place::{Place, after_prefix, shard_prefix};
 use holdfast_core::types::storage::{
     Batch, ChunkHeader, ChunkToken, ReadError, Space, Storage, StoredChunk, Visit, WriteSeq,
 };
@@ -23,6 +23,8 @@ pub struct RecordingDisk {
     pub reads: ReadWatch,
     /// The stamp that its node had before the present step.
     pub stamp: Option<LayoutStamp>,
+    /// The keys of all rows that have rotted on it.
+    pub(super) rotted: Vec<Vec<u8>>,
     changes: Vec<RowChange>,
     new_pieces: Vec<(ChunkId, PieceBody)>,
     /// The chunks of each pending removal, and the stamp under which it began.
@@ -68,6 +70,12 @@ impl RecordingDisk {
     pub fn was_hinted(&self, id: ChunkId) -> bool {
         let name = [&id.part.0.to_be_bytes()[..], &id.index.to_be_bytes()].concat();
         self.hinted.iter().any(|key| key.ends_with(&name))
+    }
+
+    /// Whether a row of this shard has rotted. That fails a listing of the shard, and may fail a get.
+    pub(super) fn has_rotted(&self, place: &Place) -> bool {
+        let shard = shard_prefix(place.partition, place.bucket, place.shard);
+        self.rotted.iter().any(|row| row.starts_with(&shard))
     }
 
     /// Rows changed since the last call.

@@ -9,7 +9,7 @@ use holdfast_core::types::storage::{Space, Storage, WriteSeq};
 use holdfast_core::wire::effect::{ClientToken, Effect};
 use holdfast_core::wire::format::message::{decode, encode};
 use holdfast_core::wire::format::record::decode_row;
-use holdfast_core::wire::message::{Comparison, Envelope, Message, Refusal, ShardRows, WalkEnd, WritePurpose};
+use holdfast_core::wire::message::{Comparison, Envelope, Message, ShardRows, WalkEnd, WritePurpose};
 use holdfast_core::wire::piece_message::{MakeOutcome, PieceReply, PieceRequest};
 use holdfast_core::wire::request::{Answer, ClientRequest, PutOutcome, Request};
 
@@ -37,6 +37,7 @@ impl World {
         };
         let (actor, layout, registry) = (node.actor(), node.layout().clone(), node.registry());
         for change in of.disk.take_changes() {
+            self.reads.note_change(self.now_us, member, &change);
             let homes = (layout.stamp() != LayoutStamp::FOUNDING)
                 .then(|| {
                     monitor
@@ -264,6 +265,7 @@ impl World {
         if is_at_risk && is_racing && !self.healed && self.rng.per_mille(self.plan.round_loss)
             || self.disturb_change(monitor, [from, to], &envelope.message)
         {
+            self.contacts[from][to].dropped_us = self.now_us;
             return monitor.trace.line(self.now_us, || {
                 format!("n{from} -> n{to} LOST: {}", trace_text::envelope(&envelope))
             });
@@ -333,6 +335,7 @@ impl World {
         monitor.trace.line(self.now_us, || {
             format!("n{to} <- n{from}: {}", trace_text::envelope(&envelope))
         });
+        self.contacts[to][from].heard_us = self.now_us;
         if self.is_gateway(to) {
             return self.gateway_receives(monitor, from, envelope);
         }
@@ -341,6 +344,7 @@ impl World {
 
     pub(super) fn answer(&mut self, monitor: &mut Monitor, member: usize, token: ClientToken, answer: Answer) {
         let in_flight = self.in_flight.remove(&token);
+        self.check_sloppy_answer(monitor, member, token, &answer);
         let is_garbage = in_flight.is_some_and(|asked| self.check_chunk_answer(monitor, &asked, &answer));
         if self.is_calm() && !is_garbage {
             monitor.report(
@@ -390,11 +394,6 @@ pub(super) fn note_input(world: &World, monitor: &mut Monitor, member: usize, in
         _ => format!("n{member} takes {}", trace_text::input(input)),
     });
     let request = match input {
-        Input::PeerDown(_) => {
-            let node = world.ids[member];
-            monitor.gave_up_us.insert(node, world.now_us);
-            return;
-        }
         Input::Client(_, request) => request,
         Input::Peer(_, envelope) => match &envelope.message {
             Message::Forward { request, .. } => request,
@@ -405,13 +404,6 @@ pub(super) fn note_input(world: &World, monitor: &mut Monitor, member: usize, in
                     Comparison::Rows(_) => Situation::ComparisonDiffered,
                 };
                 return monitor.coverage.note(reached);
-            }
-            Message::ReadReply {
-                result: Err(Refusal::Abstains),
-                ..
-            } => {
-                monitor.gave_up_us.insert(world.ids[member], world.now_us);
-                return;
             }
             Message::ListReply { result: Ok(shards), .. } => {
                 let cut = |shard: &&ShardRows| {

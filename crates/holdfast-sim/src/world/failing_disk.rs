@@ -1,7 +1,8 @@
 //! Disks that hang or refuse writes, and the replacement of one that has failed for good (rules K2, K3).
 //!
 //! The core sees only that nothing completes. The world plays the runtime: it ends the process without a
-//! goodbye, and starts the next one as after a power cut, because a remount drops what was not synced.
+//! goodbye, and starts the next one as after a power cut, because a remount drops what was not synced. A node without
+//! a launcher has no watchdog, and waits for its disk for as long as the faults last.
 
 use holdfast_core::layout::{Layout, MemberRole};
 use holdfast_core::node::EndCause;
@@ -15,11 +16,14 @@ use super::operator::REPLACE_AFTER_MS;
 use super::{Event, Process, SimulatedMachine, World};
 use crate::checkers::{Promise, failed_disks};
 use crate::coverage::Situation;
+use crate::exemptions::Exemption;
 use crate::monitor::Monitor;
-use crate::plan::FaultKind;
 
 /// A member ends when its disk has hung for this long (rule K3).
 const HANG_US: u64 = 60_000_000;
+
+/// The faults last until a disk without a watchdog has hung for this long.
+const UNWATCHED_HANG_US: u64 = 75_000_000;
 
 /// The shortest and the longest time until a failed disk is tried again.
 const REMOUNT_US: (u64, u64) = (500_000, 8_000_000);
@@ -35,10 +39,24 @@ const SPARE_KNOWN_US: u64 = 35_000_000;
 const COPIES_MAX: u8 = 5;
 
 impl World {
-    /// Whether a process has a disk that hangs, and has not given up yet.
+    /// Whether a disk hangs, and should do so for longer.
     #[must_use]
     pub fn has_hung_disk(&self) -> bool {
-        self.members.iter().any(|of| of.is_disk_hung)
+        self.members
+            .iter()
+            .any(|of| of.is_disk_hung && self.now_us < of.hung_since_us + UNWATCHED_HANG_US)
+    }
+
+    /// All disks that hang complete their operations.
+    pub(super) fn resume_disks(&mut self, monitor: &mut Monitor) {
+        for of in &mut self.members {
+            monitor
+                .coverage
+                .add(Situation::DisksResumed, std::mem::take(&mut of.is_disk_hung).into());
+        }
+        for event in std::mem::take(&mut self.hanging) {
+            self.queue.push(self.now_us, event);
+        }
     }
 
     /// From now on no sync, chunk operation or uncached load of this process completes. It still gossips.
@@ -50,13 +68,15 @@ impl World {
         if is_late || of.is_down() || of.is_disk_hung {
             return;
         }
-        of.is_disk_hung = true;
+        (of.is_disk_hung, of.hung_since_us) = (true, self.now_us);
         let event = Event::DiskTimesOut {
             member,
             incarnation: of.incarnation,
             is_final,
         };
-        self.queue.push(self.now_us + HANG_US, event);
+        if is_final || !self.plan.hosts.is_empty() || self.fault_rng.per_mille(500) {
+            self.queue.push(self.now_us + HANG_US, event);
+        }
         monitor
             .trace
             .line(self.now_us, || format!("the disk of n{member} hangs"));
@@ -73,7 +93,7 @@ impl World {
     }
 
     pub(super) fn disk_times_out(&mut self, monitor: &mut Monitor, member: usize, incarnation: u32, is_final: bool) {
-        if self.members[member].incarnation != incarnation {
+        if self.members[member].incarnation != incarnation || !self.members[member].is_disk_hung {
             return;
         }
         monitor.coverage.note(Situation::DisksTimedOut);
@@ -155,10 +175,13 @@ impl World {
             let now = of.clock.read(self.now_us);
             matches!(&of.process, Process::Up(node) if node.member_state(now, self.ids[victim]) == MemberState::Stopped)
         };
-        if !self.members.iter().any(has_heard_goodbye) {
-            let what = format!("the disk of n{victim} has failed, and the autopilot does not replace it");
-            monitor.violated(self.now_us, Promise::FailedDiskReplaced, what);
-        }
+        let excuse = self
+            .members
+            .iter()
+            .any(has_heard_goodbye)
+            .then_some(Exemption::EarlierGoodbyeHeard);
+        let what = format!("the disk of n{victim} has failed, and the autopilot does not replace it");
+        monitor.report_unless(self.now_us, Promise::FailedDiskReplaced, Some(what), excuse);
         self.victim_returns(monitor);
     }
 
@@ -178,10 +201,11 @@ impl World {
         let is_known = |spare| {
             before.voters().filter(|voter| *voter != dead).all(|voter| {
                 let good_since_us = self.pair(number_of(voter), number_of(spare)).good_since_us;
-                good_since_us.is_some_and(|since_us| since_us + SPARE_KNOWN_US <= self.now_us)
+                let connected_us = self.contacts[number_of(voter)][number_of(spare)].connected_us;
+                good_since_us.is_some_and(|since_us| since_us.max(connected_us) + SPARE_KNOWN_US <= self.now_us)
             })
         };
-        if !self.plan.has(FaultKind::FalseNews) && beside.into_iter().any(is_known) {
+        if beside.into_iter().any(is_known) {
             let what = format!("the autopilot replaces {dead}, but not by the spare of its host");
             monitor.violated(self.now_us, Promise::FailedDiskReplaced, what);
         }

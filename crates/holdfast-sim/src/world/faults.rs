@@ -69,6 +69,7 @@ impl World {
             FaultKind::Rot => return self.rot(monitor),
             FaultKind::DiskLost => return self.lose_disk(monitor, self.victim(), lasts_us / 2),
             FaultKind::TwoDisksLost => self.lose_disk(monitor, self.victim(), lasts_us / 2),
+            FaultKind::ShiftingOutage => self.kill_minority(monitor, lasts_us + 1),
             FaultKind::OldCopy => return self.copy_disk(monitor),
             FaultKind::DiskHangs => return self.hang_disk(monitor, member, false),
             FaultKind::DiskRefusesWrites => self.members[member].refuses_writes = true,
@@ -116,6 +117,10 @@ impl World {
         member.struck_us = self.now_us;
         match fault.kind {
             FaultKind::TwoDisksLost => self.lose_second_disk(monitor),
+            FaultKind::ShiftingOutage if self.fault_rng.per_mille(500) => {
+                let lasts_us = self.fault_rng.between(1_000_000, 15_000_000);
+                self.kill_minority(monitor, lasts_us);
+            }
             FaultKind::WrongCodec => member.coding_errors = 0,
             FaultKind::SlowDisk => member.slowness = 1,
             FaultKind::DiskFull => member.disk.store.set_full(false),
@@ -146,12 +151,17 @@ impl World {
         monitor.trace.line(self.now_us, || "HEALED".to_owned());
         (self.healed, self.healed_us) = (true, Some(self.now_us));
         self.revive_if_awaited();
+        for (from, contacts) in self.contacts.iter_mut().enumerate() {
+            let cut = contacts
+                .iter_mut()
+                .enumerate()
+                .filter(|(to, _)| self.network.is_cut(from, *to));
+            cut.for_each(|(_, contact)| contact.cut_us = self.now_us);
+        }
         self.network.heal(self.now_us);
+        self.resume_disks(monitor);
         self.lost_answers = 0;
         for member in 0..self.members.len() {
-            if self.members[member].is_disk_hung {
-                self.end_by_disk(monitor, member);
-            }
             let at_us = self.now_us + self.rng.below(500_000);
             self.queue.push(at_us, Event::Start { member });
             let offset_ms = self.rng.around_zero(200);
@@ -166,6 +176,17 @@ impl World {
             for peer in (0..self.members.len()).filter(|peer| *peer != member) {
                 self.plan_detection(member, peer, 1_000, 2_000_000);
             }
+        }
+    }
+
+    /// Kills the largest minority of the members, but not the last one that runs.
+    fn kill_minority(&mut self, monitor: &mut Monitor, lasts_us: u64) {
+        let mut running = self.entrances();
+        let count = (running.len().saturating_sub(1) / 2).max(1);
+        running.retain(|member| self.members[*member].is_up());
+        for _ in 0..count.min(running.len().saturating_sub(1)) {
+            let member = running.swap_remove(self.fault_rng.below(running.len() as u64) as usize);
+            self.kill(monitor, member, false, lasts_us);
         }
     }
 
@@ -252,6 +273,7 @@ impl World {
     fn cut(&mut self, links: &[(usize, usize)], on: bool) {
         for (from, to) in links {
             self.network.cut(self.now_us, *from, *to, on);
+            self.contacts[*from][*to].cut_us = self.now_us;
             for (from, to) in [(*from, *to), (*to, *from)] {
                 self.plan_detection(from, to, 100_000, 8_000_000);
             }

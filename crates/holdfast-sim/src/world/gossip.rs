@@ -12,6 +12,7 @@ use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::member::state::MemberState;
 use holdfast_core::wire::format::datagram::DATAGRAM_BYTES_MAX;
 
+use super::reach::RECOVERED_US;
 use super::{Event, Process, SimulatedMachine, World};
 use crate::checkers::membership::{self, MemberPair};
 use crate::checkers::{Promise, failed_disks};
@@ -20,6 +21,9 @@ use crate::monitor::Monitor;
 
 /// Time between two inspections of what members think of each other.
 const INSPECTION_US: u64 = 1_000_000;
+
+/// Only one clock at a time is off by more than this.
+const FAR_OFF_MS: u64 = 60_000;
 
 impl World {
     /// When the next event is due, including gossip.
@@ -88,6 +92,7 @@ impl World {
             monitor
                 .trace
                 .mix([self.now_us, from as u64, to as u64, bytes.len() as u64]);
+            self.contacts[to][from].heard_us = self.now_us;
             let sender = self.ids[from];
             self.feed(monitor, to, Input::Datagram(sender, bytes));
         }
@@ -95,6 +100,15 @@ impl World {
 
     pub(super) fn note_event(&mut self, monitor: &mut Monitor, member: usize, event: ClusterEvent) {
         monitor.trace.line(self.now_us, || format!("n{member} says {event:?}"));
+        if let ClusterEvent::MemberUp {
+            node,
+            was: MemberState::Down | MemberState::Stopped,
+        }
+        | ClusterEvent::MemberSuspect(node) = &event
+            && let Some(peer) = self.number_of(*node)
+        {
+            self.contacts[member][peer].revived_us = self.now_us;
+        }
         match event {
             ClusterEvent::MemberSuspect(_) => monitor.coverage.note(Situation::Suspicions),
             ClusterEvent::MemberUp { was, .. } => match was {
@@ -103,7 +117,6 @@ impl World {
                 _ => {}
             },
             ClusterEvent::MemberDown(node) => {
-                monitor.gave_up_us.insert(self.ids[member], self.now_us);
                 monitor.coverage.note(Situation::Deaths);
                 if let Some(of) = self.ids.iter().position(|id| *id == node) {
                     let found = membership::check_verdict(self.now_us, &self.pair(member, of));
@@ -188,7 +201,29 @@ impl World {
             monitor.report(self.now_us, Promise::DeadSeenDown, found);
         }
         self.check_replaced(monitor);
+        self.check_clocks_noticed(monitor);
         self.plan_inspections();
+    }
+
+    /// Rule S4 goes by what a node knows of its clock, so a node whose clock is far off must come to know that.
+    fn check_clocks_noticed(&self, monitor: &mut Monitor) {
+        for (member, of) in self.members.iter().enumerate() {
+            let since_us = self.now_us.saturating_sub(RECOVERED_US);
+            let is_steady = |peer: &usize| {
+                self.has_long_reached(member, *peer, since_us)
+                    && self.members[*peer].struck_us + RECOVERED_US < since_us
+            };
+            if of.clock.offset_ms.unsigned_abs() > FAR_OFF_MS
+                && matches!(&of.process, Process::Up(node) if node.clock_off_ms().is_none())
+                && self.present().iter().all(is_steady)
+            {
+                let what = format!(
+                    "n{member} has not noticed that its clock is off by {} ms",
+                    of.clock.offset_ms
+                );
+                monitor.violated(self.now_us, Promise::RightClockFirst, what);
+            }
+        }
     }
 
     /// After all faults have ended, every member must know the present state of every other.

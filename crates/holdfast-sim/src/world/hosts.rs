@@ -53,8 +53,8 @@ impl World {
         }
     }
 
-    /// Checks a write that a node refuses for lack of hosts. Only in the step that takes the request is the node's
-    /// present view the one that it has decided by.
+    /// Checks a write that a node refuses for lack of hosts. Only in the step that takes the request has no member
+    /// had the chance to refuse it.
     pub(super) fn check_lack_of_hosts(&self, monitor: &mut Monitor, member: usize, cause: Cause, effect: &Effect) {
         let answer = match effect {
             Effect::Answer(_, answer) => answer,
@@ -72,9 +72,10 @@ impl World {
             && cause != Cause::Other
         {
             monitor.coverage.note(Situation::TooFewHosts);
-            let now = self.members[member].clock.read(self.now_us);
-            // A host does not count as reached if none of its disks answers.
-            let is_up = |other: NodeId| node.is_up(other) && !node.is_unresponsive(now, other);
+            let is_up = |other: NodeId| {
+                let number = self.number_of(other);
+                number.is_some_and(|other| other == member || self.has_long_reached(member, other, self.now_us))
+            };
             let found = hosts::check_refusal(node.layout(), self.ids[member], is_up, *needed);
             monitor.report(self.now_us, Promise::HostsSuffice, found);
         }

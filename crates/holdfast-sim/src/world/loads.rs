@@ -6,14 +6,18 @@ use std::sync::Arc;
 use holdfast_core::layout::Layout;
 use holdfast_core::node::Input;
 use holdfast_core::registry::Registry;
+use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::storage::ReadError;
 use holdfast_core::wire::load::{Load, LoadToken};
 use holdfast_store::LoadedRows;
 
-use super::effects::DISK_US_MAX;
+use super::effects::{DISK_US_MAX, note_input};
 use super::{Event, Process, World};
+use crate::checkers::Promise;
+use crate::exemptions::Exemption;
 use crate::monitor::Monitor;
 use crate::observation::Cause;
+use crate::trace_text;
 
 /// Loads that a slow disk refuses because too many wait, per mille.
 const REFUSED_PER_MILLE: u64 = 20;
@@ -69,14 +73,50 @@ impl World {
         if of.incarnation != pending.incarnation || !of.is_up() {
             return;
         }
+        let mut rows = LoadedRows::read(&of.disk.store, &pending.load);
         if pending.result.is_err() {
-            monitor.gave_up_us.insert(self.ids[pending.member], self.now_us);
+            let refused = (self.now_us, pending.member, std::mem::take(&mut rows));
+            self.reads.refused_loads.push(refused);
         }
-        let rows = pending.result.map(|()| LoadedRows::read(&of.disk.store, &pending.load));
-        // A scan skips the buckets that it will not need, so a change of homes makes it miss rows.
-        let rows = (pending.homes == self.homes_known_to(pending.member)).then(|| rows.unwrap_or_default());
+        let excuse = (pending.homes != self.homes_known_to(pending.member)).then_some(Exemption::LoadOvertaken);
         let input = Input::Loaded(pending.token, pending.result);
-        self.feed_loaded(monitor, pending.member, input, pending.cause, rows);
+        self.feed_loaded(monitor, pending.member, input, pending.cause, rows, excuse);
+    }
+
+    /// Gives a node an input for which these rows were loaded. It may read others only with an `excuse`.
+    pub(super) fn feed_loaded(
+        &mut self,
+        monitor: &mut Monitor,
+        member: usize,
+        input: Input,
+        cause: Cause,
+        rows: LoadedRows,
+        excuse: Option<Exemption>,
+    ) {
+        note_input(self, monitor, member, &input);
+        self.age_writes();
+        if let Input::PeerUp(peer) | Input::PeerDown(peer) = &input
+            && let Some(peer) = self.number_of(*peer)
+        {
+            self.contacts[member][peer].connected_us = self.now_us;
+        }
+        let of = &mut self.members[member];
+        let now = of.clock.read(self.now_us);
+        let mut effects = Vec::new();
+        if let Process::Up(node) = &mut of.process {
+            let (kind, trust) = (trace_text::input_kind(&input), node.trust());
+            of.disk.reads.begin_step(rows);
+            node.handle(now, input, &mut of.disk, &mut effects);
+            if node.trust() != Trust::Sound {
+                of.abstained_us = u64::MAX;
+            } else if trust != Trust::Sound || of.abstained_us == u64::MAX {
+                of.abstained_us = self.now_us;
+            }
+            let found = (of.disk.reads.end_step()).map(|read| format!("n{member} reads {read} on the input `{kind}`"));
+            let excuse = excuse.or(of.disk.reads.has_met_damage().then_some(Exemption::DamagedDiskRead));
+            monitor.report_unless(self.now_us, Promise::LoadedFirst, found, excuse);
+        }
+        self.after_step(monitor, member, cause, effects);
     }
 
     fn homes_known_to(&self, member: usize) -> Option<(Arc<Layout>, Arc<Registry>)> {

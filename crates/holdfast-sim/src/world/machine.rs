@@ -79,8 +79,12 @@ pub struct SimulatedMachine {
     pub piece_stats: PieceStats,
     /// When a fault that was aimed at it last began or ended.
     pub struck_us: u64,
-    /// No operation of its disk completes until the process ends.
+    /// Until when it refused reads because it did not trust its disk (rules S1, S2).
+    pub abstained_us: u64,
+    /// No operation of its disk completes until the process or the faults end.
     pub is_disk_hung: bool,
+    /// When its disk last began to hang.
+    pub hung_since_us: u64,
     /// Syncs and chunk operations fail. A failed sync ends the process.
     pub refuses_writes: bool,
     /// For each member, the incarnation that this process is connected to.
@@ -124,7 +128,9 @@ impl SimulatedMachine {
             coding_errors: 0,
             piece_stats: PieceStats::default(),
             struck_us: 0,
+            abstained_us: 0,
             is_disk_hung: false,
+            hung_since_us: 0,
             refuses_writes: false,
             connected_to: vec![None; members],
         }

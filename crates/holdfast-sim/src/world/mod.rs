@@ -24,6 +24,8 @@ mod network;
 mod operator;
 mod pieces;
 pub(crate) mod queue;
+mod reach;
+mod reads;
 mod rot;
 
 use std::collections::BTreeMap;
@@ -36,17 +38,15 @@ use holdfast_core::node::Input;
 use holdfast_core::types::ids::{ChunkId, ClusterId, NodeId, Partition};
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::{ChunkToken, WriteSeq};
-use holdfast_core::wire::effect::{ClientToken, Effect};
+use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::message::Envelope;
 use holdfast_core::wire::request::{Answer, ClientRequest};
 use holdfast_store::LoadedRows;
 
-use crate::checkers::Promise;
 use crate::monitor::Monitor;
 use crate::observation::Cause;
 use crate::plan::SeedPlan;
 use crate::rng::{Rng, Stream};
-use crate::trace_text;
 use crate::truth::WriteIx;
 
 pub use disk::RecordingDisk;
@@ -223,6 +223,11 @@ pub struct World {
     /// Events of gossip. They do not count when the run waits for silence.
     gossip_queue: EventQueue<Event>,
     network: Network,
+    /// By process and peer, the gateway included.
+    contacts: Vec<Vec<reach::Contact>>,
+    reads: reads::ReadEvidence,
+    /// The completions of disk operations that hang.
+    hanging: Vec<Event>,
     gateway: Option<gateway::SimulatedGateway>,
     in_flight: BTreeMap<ClientToken, InFlight>,
     /// When each client last wanted to be woken.
@@ -273,6 +278,9 @@ impl World {
             queue: EventQueue::new(),
             gossip_queue: EventQueue::new(),
             network: Network::new(ids.len() + 1, plan.latency_us),
+            contacts: vec![vec![reach::Contact::default(); ids.len() + 1]; ids.len() + 1],
+            reads: reads::ReadEvidence::default(),
+            hanging: Vec::new(),
             gateway: None,
             in_flight: BTreeMap::new(),
             wakes_us: vec![0; plan.clients],
@@ -421,7 +429,7 @@ impl World {
             return WorldStep::Nodes;
         }
         match event {
-            _ if self.is_hanging(&event) => {}
+            _ if self.is_hanging(&event) => self.hanging.push(event),
             // Each rush would otherwise add to the load for good, and changes bring many.
             Event::Client(ClientEvent::Wake(client))
                 if self.plan.changes.is_some() && self.wakes_us[client.0] != at_us => {}
@@ -488,6 +496,7 @@ impl World {
 
     fn arrive(&mut self, monitor: &mut Monitor, member: usize, token: ClientToken, request: ClientRequest) {
         self.note_chunk_request(monitor, token, &request);
+        self.note_sloppy_request(token, &request);
         if self.is_gateway(member) {
             self.feed_gateway(monitor, GatewayInput::Client(token, request));
         } else if self.members[member].is_up() {
@@ -525,34 +534,7 @@ impl World {
             return;
         };
         let cause = Cause::of(&input, node);
-        self.feed_loaded(monitor, member, input, cause, Some(LoadedRows::default()));
-    }
-
-    /// Gives a node an input for which these rows were loaded. With `None` its reads are not checked.
-    fn feed_loaded(
-        &mut self,
-        monitor: &mut Monitor,
-        member: usize,
-        input: Input,
-        cause: Cause,
-        rows: Option<LoadedRows>,
-    ) {
-        effects::note_input(self, monitor, member, &input);
-        let of = &mut self.members[member];
-        let now = of.clock.read(self.now_us);
-        let mut effects: Vec<Effect> = Vec::new();
-        if let Process::Up(node) = &mut of.process {
-            let kind = trace_text::input_kind(&input);
-            of.disk.reads.begin_step(rows);
-            node.handle(now, input, &mut of.disk, &mut effects);
-            let found = of
-                .disk
-                .reads
-                .end_step()
-                .map(|read| format!("n{member} reads {read} on the input `{kind}`"));
-            monitor.report(self.now_us, Promise::LoadedFirst, found);
-        }
-        self.after_step(monitor, member, cause, effects);
+        self.feed_loaded(monitor, member, input, cause, LoadedRows::default(), None);
     }
 }
 

@@ -9,18 +9,17 @@ use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::request::{Answer, ClientRequest, ReadFault, Request, WriteFault};
 use holdfast_store::memory::MemoryPiece;
 
+use super::reach::RECOVERED_US;
 use super::{InFlight, SimulatedMachine, World};
 use crate::checkers::{Promise, pieces};
 use crate::coverage::Situation;
+use crate::exemptions::Exemption;
 use crate::monitor::Monitor;
 use crate::trace_text;
 use crate::truth::chunks::{ChunkTruth, HeldPiece};
 
 /// With this deadline a write has the time to try the homes of its fragments, those of its copies, and stand-ins.
 pub const PATIENT_DEADLINE_MS: u32 = 10_000;
-
-/// Nodes have noticed the end of a fault after this long.
-const RECOVERED_US: u64 = 10_000_000;
 
 /// A client's request for a chunk.
 #[derive(Clone, Copy, Debug)]
@@ -102,10 +101,8 @@ impl World {
             return false;
         }
         let copies = chunk.settings.copies();
-        // A member whose disk hangs looks alive. Each one costs a write five seconds, and as a stand-in it is not replaced.
-        let has_stand_ins = chunk.settings.sloppy && !self.has_hung_disk();
         let takers = self.layout.serving().filter(|member| {
-            let may_take = has_stand_ins || self.layout.is_home(member.id, chunk.partition, copies);
+            let may_take = chunk.settings.sloppy || self.layout.is_home(member.id, chunk.partition, copies);
             may_take && self.number_of(member.id).is_some_and(is_good)
         });
         let mut hosts: Vec<&String> = takers.map(|member| &member.host).collect();
@@ -240,19 +237,24 @@ impl World {
 
     /// In a silent cluster each home holds its piece, and nothing else.
     pub fn check_pieces_at_rest(&self, monitor: &mut Monitor) {
-        let found = monitor.chunks.by_id.values().find_map(|chunk| {
-            let was_hinted = |machine: usize| self.members[machine].disk.was_hinted(chunk.id);
-            // A copy may be synced before its row of the worklist. It was not acknowledged then, and the sweep finds it.
-            let awaits_sweep = |machine: usize| self.members[machine].has_lost_batches && !self.plan.forgets();
-            pieces::check_at_rest(
-                chunk,
-                &self.pieces_on(chunk, |_| true),
-                &self.layout,
-                &self.ids,
-                was_hinted,
-                awaits_sweep,
-            )
-        });
-        monitor.report(self.now_us, Promise::PiecesAtHome, found);
+        let find = |is_lenient: bool| {
+            monitor.chunks.by_id.values().find_map(|chunk| {
+                let was_hinted = |machine: usize| self.members[machine].disk.was_hinted(chunk.id);
+                // A copy may be synced before its row of the worklist. It was not acknowledged then, and the sweep finds it.
+                let awaits_sweep =
+                    |machine: usize| is_lenient && self.members[machine].has_lost_batches && !self.plan.forgets();
+                pieces::check_at_rest(
+                    chunk,
+                    &self.pieces_on(chunk, |_| true),
+                    &self.layout,
+                    &self.ids,
+                    was_hinted,
+                    awaits_sweep,
+                )
+            })
+        };
+        let (found, unexcused) = (find(false), find(true));
+        let excuse = unexcused.is_none().then_some(Exemption::StrayAwaitsSweep);
+        monitor.report_unless(self.now_us, Promise::PiecesAtHome, unexcused.or(found), excuse);
     }
 }

@@ -89,7 +89,9 @@ impl World {
             };
             if rots {
                 self.members[victim].disk.reads.note_damage(true);
-                monitor.rotting = Some(self.ids[victim]);
+                if let Thing::Row(_, row) = &thing {
+                    self.members[victim].disk.rotted.push(row.clone());
+                }
                 monitor.coverage.note(Situation::Rotted);
                 let is_index = matches!(&thing, Thing::Row(space, _) if DERIVED.contains(space));
                 monitor.coverage.add(Situation::IndexRotted, is_index.into());

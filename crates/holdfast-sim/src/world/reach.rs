@@ -1,0 +1,87 @@
+//! Whether one member could really have heard another during a request.
+//!
+//! The world owns the connections, links and disks, so it knows. Two obstacles come from the nodes: a verdict of gossip,
+//! which counts only shortly after a real fault, and the refusal of a node that has not yet confirmed its disk.
+
+use holdfast_core::types::member::state::MemberState;
+
+use super::World;
+
+/// Nodes have noticed the end of a fault after this long.
+pub(super) const RECOVERED_US: u64 = 10_000_000;
+
+/// When each of these things last happened between a process and one peer.
+#[derive(Clone, Copy, Default)]
+pub(super) struct Contact {
+    /// A message or datagram of the peer arrived.
+    pub(super) heard_us: u64,
+    /// The connection was made or lost.
+    pub(super) connected_us: u64,
+    /// A cut of the link to the peer began or ended.
+    pub(super) cut_us: u64,
+    /// The world dropped a message to the peer, although the link had no fault.
+    pub(super) dropped_us: u64,
+    /// Gossip reported the peer as alive again.
+    pub(super) revived_us: u64,
+}
+
+/// Why a member may not have answered another.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Obstacle {
+    /// It did not run, or there was no working connection.
+    Unreachable,
+    /// A fault has just ended, and gossip had not noticed that yet.
+    StillHeldDown,
+    /// It had just started, or was refilling its disk (rules S1, S2).
+    Abstaining,
+    /// A process was frozen, its disk was slow, or messages were late or lost.
+    Delayed,
+}
+
+impl World {
+    /// What stood between two members at any moment from `since_us` until now.
+    pub(super) fn obstacle(&self, from: usize, to: usize, since_us: u64) -> Option<Obstacle> {
+        if from != to {
+            let is_cut = |a: usize, b: usize| self.network.is_cut(a, b) || self.contacts[a][b].cut_us >= since_us;
+            if !self.is_connected_since(from, to, since_us) || is_cut(from, to) || is_cut(to, from) {
+                return Some(Obstacle::Unreachable);
+            }
+            let is_held_down = self.pair(from, to).state.is_none_or(MemberState::is_down);
+            if (is_held_down || self.contacts[from][to].revived_us >= since_us)
+                && !self.has_long_reached(from, to, since_us)
+            {
+                return Some(Obstacle::StillHeldDown);
+            }
+        }
+        if self.members[to].abstained_us >= since_us {
+            return Some(Obstacle::Abstaining);
+        }
+        (self.delayed_until_us(from, to) >= since_us).then_some(Obstacle::Delayed)
+    }
+
+    /// The last time at which a fault could delay an answer.
+    pub(super) fn delayed_until_us(&self, from: usize, to: usize) -> u64 {
+        let peer = &self.members[to];
+        if peer.slowness > 1 || peer.is_disk_hung {
+            return self.now_us;
+        }
+        let link_us = |a, b| self.network.good_since(a, b).unwrap_or(self.now_us);
+        let network_us = link_us(from, to).max(link_us(to, from));
+        let paused_us = peer.paused_until_us.max(self.members[from].paused_until_us);
+        let dropped_us = self.contacts[from][to].dropped_us;
+        network_us.max(paused_us).max(dropped_us).max(peer.struck_us)
+    }
+
+    /// Whether nothing has disturbed two members for so long before `since_us` that each must know the other to be up.
+    pub(super) fn has_long_reached(&self, from: usize, to: usize, since_us: u64) -> bool {
+        let good_since_us = self.pair(from, to).good_since_us;
+        good_since_us.is_some_and(|good_us| good_us + RECOVERED_US <= since_us)
+            && (from == to || self.is_connected_since(from, to, since_us))
+    }
+
+    fn is_connected_since(&self, from: usize, to: usize, since_us: u64) -> bool {
+        self.members[to].is_up()
+            && self.members[from].connected_to[to] == Some(self.members[to].incarnation)
+            && self.contacts[from][to].connected_us < since_us
+    }
+}
