@@ -64,6 +64,11 @@ listed_enum! {
         ChunkedBodiesRead,
         UploadsCompleted,
         UploadsAborted,
+        /// Answers that did not reach their clients.
+        AnswersLost,
+        /// A node refused a write because its disk was full.
+        FullDisksMet,
+        ChunkOperationsFailed,
         MessagesLost,
         MessagesDoubled,
         /// Messages delivered more than a second late.
@@ -271,6 +276,9 @@ const fn evidence_of(factor: Factor) -> &'static [Situation] {
         Factor::Fault(FaultKind::LateDelivery) => &[Situation::MessagesLate],
         Factor::Fault(FaultKind::Duplication) => &[Situation::MessagesDoubled],
         Factor::Fault(FaultKind::ClockJump) => &[Situation::ClocksOff],
+        Factor::Fault(FaultKind::LostAnswers) => &[Situation::AnswersLost],
+        Factor::Fault(FaultKind::DiskFull) => &[Situation::FullDisksMet],
+        Factor::Fault(FaultKind::ChunkErrors) => &[Situation::ChunkOperationsFailed],
         Factor::Fault(FaultKind::Rot) => &[Situation::Rotted],
         Factor::Fault(FaultKind::DiskLost) => &[Situation::DisksLost],
         Factor::Fault(FaultKind::OldCopy) => &[Situation::CopiesPutBack],

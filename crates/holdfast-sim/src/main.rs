@@ -15,7 +15,7 @@ use holdfast_sim::chord::{figures, invariant};
 use holdfast_sim::coverage::Situation;
 use holdfast_sim::factors::{Factor, FactorSet, Feature, Forced, impossible_pairs};
 use holdfast_sim::many_seeds::{Detection, FaultHunt, SoakReport, find_faults, run_seeds};
-use holdfast_sim::recorded_seeds::{forced_for, hunted_faults};
+use holdfast_sim::recorded_seeds::{forced_for, hunted_faults, record_seed, recorded_seed};
 use holdfast_sim::run::run;
 use holdfast_sim::seed::{RunOptions, SeedReport};
 use holdfast_sim::trace::TraceDetail;
@@ -39,6 +39,8 @@ usage: cargo xtask sim --seeds N [--from S] [--jobs J] [--hashes]     run N seed
        cargo xtask sim --planted [--from S] [--only NAME] [--both]    check that every planted fault is noticed;
                                                                       --both: also by checkers that see only
                                                                       what clients see
+       cargo xtask sim --planted [--seeds N] [--record]               search at most N seeds for each fault; write the
+                                                                      seeds that notice them into recorded_seeds.rs
        cargo xtask sim --planted --starts K [--only NAME]             seeds needed to notice a fault, from K places
        cargo xtask sim --chord [--sizes P]                            repeat the measurements of the Chord papers,
                                                                       with up to 2^P nodes
@@ -79,6 +81,8 @@ enum UsageError {
     ClusterSize(u64),
     #[error("there is no feature or fault `{0}`; choose from {all:?}", all = Factor::all().collect::<FactorSet>())]
     UnknownFactor(String),
+    #[error("cannot rewrite recorded_seeds.rs: {0}; run --record in the root of the repository")]
+    NotRecorded(#[from] std::io::Error),
 }
 
 struct Arguments(Vec<String>);
@@ -150,11 +154,11 @@ fn act(arguments: &Arguments) -> Result<bool, UsageError> {
     if arguments.flag("--planted") {
         let faults = match arguments.value("--only") {
             None => hunted_faults(),
-            Some(name) => vec![fault(name)?],
+            Some(names) => names.split(',').map(fault).collect::<Result<_, _>>()?,
         };
         let jobs = jobs(arguments)?;
         return Ok(match arguments.number("--starts")? {
-            None => planted(&faults, arguments.number("--from")?, jobs, arguments.flag("--both")),
+            None => planted(arguments, &faults, jobs)?,
             Some(starts) => medians(&faults, from, starts, jobs),
         });
     }
@@ -281,7 +285,9 @@ fn fault(name: &str) -> Result<Planted, UsageError> {
 
 /// Checks that each fault is noticed. `--from` and `--both` ask for a search, so they ignore the
 /// recorded seeds.
-fn planted(faults: &[Planted], from: Option<u64>, jobs: usize, both: bool) -> bool {
+fn planted(arguments: &Arguments, faults: &[Planted], jobs: usize) -> Result<bool, UsageError> {
+    let (from, both) = (arguments.number("--from")?, arguments.flag("--both"));
+    let seeds_max = arguments.number("--seeds")?.unwrap_or(PLANTED_SEEDS_MAX);
     let is_search = from.is_some() || both;
     let hunt_for = |fault: &Planted| {
         if is_search {
@@ -291,8 +297,8 @@ fn planted(faults: &[Planted], from: Option<u64>, jobs: usize, both: bool) -> bo
         }
     };
     let hunts: Vec<FaultHunt> = faults.iter().map(hunt_for).collect();
-    let mut all_caught = true;
-    find_faults(&hunts, PLANTED_SEEDS_MAX, jobs, both, &mut |hunt, caught| {
+    let (mut all_caught, mut new_seeds) = (true, Vec::new());
+    find_faults(&hunts, seeds_max, jobs, both, &mut |hunt, caught| {
         let describe = |catch: Option<Detection>| match catch {
             Some(catch) if Some(catch.seed) == hunt.recorded => {
                 format!("by its recorded seed ({:?}, seed {})", catch.promise, catch.seed)
@@ -311,18 +317,18 @@ fn planted(faults: &[Planted], from: Option<u64>, jobs: usize, both: bool) -> bo
                 describe(caught.by_clients)
             );
         }
-        if let Some(catch) = caught
-            .by_any
-            .filter(|catch| !is_search && Some(catch.seed) != hunt.recorded)
-        {
-            println!(
-                "{:<22}   to skip this search, give {:?} the seed {} in crates/holdfast-sim/src/recorded_seeds.rs",
-                "", hunt.fault, catch.seed
-            );
-        }
+        let is_new = |catch: &Detection| Some(catch.seed) != recorded_seed(hunt.fault);
+        new_seeds.extend(caught.by_any.filter(is_new).map(|catch| (hunt.fault, catch.seed)));
         all_caught &= caught.by_any.is_some();
     });
-    all_caught
+    if arguments.flag("--record") {
+        for (fault, seed) in new_seeds {
+            record_seed(fault, seed)?;
+        }
+    } else if !is_search && !new_seeds.is_empty() {
+        println!("to skip these searches next time, run `cargo xtask sim --planted --record`");
+    }
+    Ok(all_caught)
 }
 
 /// Prints how many seeds it takes to notice each fault, starting at several places.

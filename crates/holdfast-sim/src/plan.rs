@@ -251,7 +251,7 @@ impl SeedPlan {
                 } else {
                     rng.between(4, 9)
                 } as usize,
-            // A few seeds are crowded. They cost ten times as much, and find races.
+            // A few seeds are crowded. They cost more, and find races.
             think_us_max: if rng.per_mille(60) && !factors.has(Feature::Erasure) {
                 rng.between(60_000, 300_000)
             } else {

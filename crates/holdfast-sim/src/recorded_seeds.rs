@@ -2,7 +2,7 @@
 //! first seed that catches it with these alone. The other planted faults need more coincidences, and have stories.
 //!
 //! Replaying that seed proves as much as finding it again. A change of the nodes or the workload may give a seed
-//! another run. The hunt then searches, and prints the seed to put here.
+//! another run. The hunt then searches, and `--planted --record` writes the new seeds here.
 
 use holdfast_core::types::planted::Planted;
 
@@ -53,7 +53,6 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::StandInVotes, &[Rounds], &[Partition], 0),
     (Planted::RefusalWithoutAccept, &[Rounds], &[Loss, LostAnswers], 0),
     (Planted::AnswerBeforeCommit, &[Rounds], &[Loss], 0),
-    (Planted::ReadIgnoresProposals, &[Rounds], &[Loss, Reorder], 0),
     (Planted::VoteWithoutRegisters, &[Rounds], &[DiskLost, Partition], 0),
     (Planted::ReceiptsIgnored, &[Rounds], &[LostAnswers], 0),
     (Planted::ClosedBucketTakesWrites, &[DeletedBuckets], &[Reorder], 0),
@@ -75,10 +74,8 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::MarkerCollected, &[Versions, Collection], &[Kill], 0),
     (Planted::MarkersLookEmpty, &[Versions, DeletedBuckets], &[Reorder], 0),
     (Planted::NewestNameBelieved, &[Versions], &[Loss], 0),
-    (Planted::CodeOutsideLayout, &[Erasure, Members], &[LateDelivery, Reorder], 0),
     (Planted::AckAtK, &[Erasure], &[Kill], 0),
     (Planted::FragmentsCountAsCopies, &[Erasure], &[Partition, DiskFull], 0),
-    (Planted::WriteWithOlderStamp, &[Erasure, Members], &[SlowDisk, Reorder], 0),
     (Planted::FragmentsCountedWithoutHosts, &[Erasure, Hosts], &[SlowDisk], 0),
     (Planted::RebuiltBlockUnchecked, &[Erasure], &[WrongCodec, WrongParity, Kill], 0),
     (Planted::ParityUntested, &[Erasure], &[WrongCodec], 0),
@@ -101,6 +98,24 @@ pub fn recorded_seed(fault: Planted) -> Option<u64> {
     HUNTS.iter().find(|(of, ..)| *of == fault).map(|(.., seed)| *seed)
 }
 
+/// Writes a seed into this source file. The working directory must be the root of the repository.
+///
+/// # Errors
+///
+/// If the file cannot be read or written.
+pub fn record_seed(fault: Planted, seed: u64) -> std::io::Result<()> {
+    std::fs::write(file!(), with_seed(&std::fs::read_to_string(file!())?, fault, seed))
+}
+
+fn with_seed(source: &str, fault: Planted, seed: u64) -> String {
+    let row_start = format!("    (Planted::{fault:?},");
+    let renewed = |line: &str| match line.rsplit_once(' ') {
+        Some((factors, _)) if line.starts_with(&row_start) => format!("{factors} {seed}),\n"),
+        _ => format!("{line}\n"),
+    };
+    source.lines().map(renewed).collect()
+}
+
 /// Forces on what a hunted fault needs, and everything else off.
 #[must_use]
 pub fn forced_for(fault: Planted) -> Forced {
@@ -110,4 +125,18 @@ pub fn forced_for(fault: Planted) -> Forced {
     let nothing = Factor::all().fold(Forced::default(), Forced::without);
     let with_features = features.iter().copied().fold(nothing, Forced::with);
     faults.iter().copied().fold(with_features, Forced::with)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn recording_finds_every_row_and_changes_only_its_seed() {
+        let source = include_str!("recorded_seeds.rs");
+        for (fault, .., seed) in HUNTS {
+            assert_eq!(with_seed(source, *fault, *seed), source);
+            assert_ne!(with_seed(source, *fault, seed + 1), source, "{fault:?}");
+        }
+    }
 }

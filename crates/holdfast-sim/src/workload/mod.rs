@@ -43,6 +43,10 @@ const THROUGH_GATEWAY: u64 = 400;
 /// The deadline of requests that must not fail while members change, in milliseconds.
 const CALM_DEADLINE_MS: u32 = 5_000;
 
+/// After so many requests, a crowded run goes on at the usual pace. Checking a key costs the square of its writes.
+const CROWDED_REQUESTS_MAX: u64 = 2_500;
+const RELAXED_THINK_US_MAX: u64 = 4_000_000;
+
 /// What a task needs to make its next request.
 pub(crate) struct TaskContext<'a> {
     pub(crate) world: &'a mut World,
@@ -190,6 +194,8 @@ impl Workload {
                 let hurry = self.rng.per_mille(100);
                 let pause_us = if hurry {
                     1
+                } else if world.request_count() > CROWDED_REQUESTS_MAX {
+                    self.rng.between(1_000, RELAXED_THINK_US_MAX)
                 } else {
                     self.rng.between(1_000, self.think_us_max)
                 };

@@ -65,8 +65,13 @@ impl World {
         if of.incarnation != incarnation {
             return;
         }
-        let fails = self.rng.per_mille(of.chunk_errors) || of.refuses_writes;
-        let fault = if fails { ChunkFault::Io } else { ChunkFault::None };
+        let fails = self.rng.per_mille(of.chunk_errors);
+        monitor.coverage.add(Situation::ChunkOperationsFailed, fails.into());
+        let fault = if fails || of.refuses_writes {
+            ChunkFault::Io
+        } else {
+            ChunkFault::None
+        };
         match of.disk.store.complete_chunk_op(token, fault) {
             Some(StoreEvent::ChunkWritten(token, result)) => {
                 self.feed(monitor, member, Input::ChunkWritten(token, result));

@@ -9,7 +9,7 @@ use holdfast_core::types::storage::{Space, Storage, WriteSeq};
 use holdfast_core::wire::effect::{ClientToken, Effect};
 use holdfast_core::wire::format::message::{decode, encode};
 use holdfast_core::wire::format::record::decode_row;
-use holdfast_core::wire::message::{Comparison, Envelope, Message, ShardRows, WalkEnd, WritePurpose};
+use holdfast_core::wire::message::{Comparison, Envelope, Message, Refusal, ShardRows, WalkEnd, WritePurpose};
 use holdfast_core::wire::piece_message::{MakeOutcome, PieceReply, PieceRequest};
 use holdfast_core::wire::request::{Answer, ClientRequest, PutOutcome, Request};
 
@@ -368,7 +368,7 @@ impl World {
             format!("n{member} answers {}: {}", token.0, trace_text::answer(&answer))
         });
         if self.rng.per_mille(self.lost_answers) {
-            return;
+            return monitor.coverage.note(Situation::AnswersLost);
         }
         let at_us = self.now_us + self.rng.between(50, 500);
         self.queue
@@ -446,6 +446,18 @@ fn note_request(world: &World, monitor: &mut Monitor, member: usize, request: &C
 fn note_sent(monitor: &mut Monitor, from: usize, envelope: &Envelope) {
     match &envelope.message {
         Message::Write(write) if write.purpose == WritePurpose::Repair => monitor.coverage.note(Situation::RepairSent),
+        Message::WriteReply {
+            result: Err(Refusal::DiskFull),
+            ..
+        }
+        | Message::WriteChunkReply {
+            result: Err(Refusal::DiskFull),
+            ..
+        }
+        | Message::RoundReply {
+            result: Err(Refusal::DiskFull),
+            ..
+        } => monitor.coverage.note(Situation::FullDisksMet),
         Message::WriteChunk { stands_for, .. } if !stands_for.is_empty() => {
             monitor.coverage.note(Situation::ChunksHandedOff);
         }

@@ -368,6 +368,11 @@ impl World {
         }
     }
 
+    /// The requests that clients and operators have made so far.
+    pub(crate) const fn request_count(&self) -> u64 {
+        self.next_token
+    }
+
     /// Plans a [`ClientEvent::Wake`].
     pub fn wake(&mut self, client: ClientIx, after_us: u64) {
         self.wakes_us[client.0] = self.now_us + after_us;
@@ -430,9 +435,8 @@ impl World {
         }
         match event {
             _ if self.is_hanging(&event) => self.hanging.push(event),
-            // Each rush would otherwise add to the load for good, and changes bring many.
-            Event::Client(ClientEvent::Wake(client))
-                if self.plan.changes.is_some() && self.wakes_us[client.0] != at_us => {}
+            // Each rush would otherwise add to the load for good.
+            Event::Client(ClientEvent::Wake(client)) if self.wakes_us[client.0] != at_us => {}
             Event::Rush(client) => return WorldStep::Client(ClientEvent::Wake(client)),
             Event::Client(event) => return WorldStep::Client(event),
             Event::Deliver {
