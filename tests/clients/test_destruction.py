@@ -2,13 +2,16 @@
 
 import glob
 import json
+import os
+import subprocess
 import time
+from pathlib import Path
 
 import pytest
-from fixtures.cluster import until
+from fixtures.cluster import Cluster, until
 from fixtures.comparison import refusal
 from fixtures.contents import days_from_now, put, put_many, set_versioning, tag_set
-from fixtures.site import wait_for_status
+from fixtures.site import Site, wait_for_status
 
 pytestmark = pytest.mark.soak
 UNAVAILABLE = 4
@@ -112,6 +115,24 @@ def test_a_machine_that_boots_with_a_wrong_clock_expires_nothing_until_the_opera
     machine.holdfast("cluster", "accept-clock", **machine.variables)
     until(lambda: not keys_of(machine, "aging") and "clock_jumped" not in machine.findings())
     assert remove_locked().returncode == 0
+
+
+@pytest.mark.alone
+def test_the_first_start_after_an_upgrade_notices_a_wrong_clock(binary: str, work: Path) -> None:
+    """Release 0.3.0 stored no time, so whatever the clock showed at that start was trusted. The archive has fixed ports."""
+    subprocess.run(["tar", "-C", work, "-xJf", Path(__file__).parents[1] / "releases/0.3.0.tar.xz"], check=True)
+    data, variables = work / "c", work / "new-env"
+    for config in data.glob("*/config.toml"):
+        config.write_text(config.read_text().replace("@DIR@", str(data)))
+    start = [binary, "dev", "--port-base=8200", "--detach", "--data", data, "--env-file", variables]
+    # The second start follows writes under the wrong clock.
+    for _ in range(2):
+        try:
+            subprocess.run(start, env=os.environ | clock("+400d"), check=True)
+            site = Site(binary, Cluster(data, 8200, variables), work)
+            assert "ahead" in wait_for_status(site.findings, lambda found: "clock_jumped" in found)["clock_jumped"]["message"]
+        finally:
+            subprocess.run([binary, "dev", "stop", "--data", data], check=True)
 
 
 def test_a_node_whose_clock_refuses_signatures_is_not_ready(site):

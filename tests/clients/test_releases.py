@@ -46,6 +46,11 @@ class Release:
     def start(self):
         harness.run(nodes.BINARY, "dev", "--port-base", "8200", "--detach", "--data", self.data, "--env-file", self.directory / "new-env")
 
+    def accept_clock(self) -> None:
+        """An archive that is older than three days looks like a jump of the clock."""
+        command = [nodes.BINARY, "cluster", "accept-clock"]
+        until(lambda: subprocess.run(command, env=os.environ | self.environment, capture_output=True, check=False).returncode == 0)
+
     def stop(self):
         harness.run(nodes.BINARY, "dev", "stop", "--data", self.data)
 
@@ -179,6 +184,7 @@ for archive in ARCHIVES:
             continue
         with check(f"{archive.name}: a new node takes the place of all three, and has all of it"):
             rest, token = "http://127.0.0.1:8231", release.environment["HOLDFAST_ADMIN_TOKEN"]
+            release.accept_clock()
             harness.run(nodes.BINARY, "dev", "add-node", "--data", release.data)
             change(rest, "replace", "node-0", "node-3", HOLDFAST_ADMIN_TOKEN=token)
             if "coded_bucket" in release.expected:

@@ -20,6 +20,7 @@ pub mod config;
 pub mod layout;
 pub mod registry;
 pub mod registry_history;
+pub mod trusted_time;
 pub mod types;
 
 // Layer: what clients ask, what nodes say to each other, and the bytes of both.

@@ -3,11 +3,12 @@
 //! Most hosts must agree with it, and it must continue the time that the registry has stored. The second test also
 //! protects a single machine, and a cluster whose time server is wrong.
 //!
-//! **Weak**: a long shutdown looks like a jump, and a jump of less than [`AHEAD_MS_MAX`] looks like a shutdown.
+//! **Weak**: a disk without an earlier run has only its clock, if it is the first to store a time.
 
 use std::sync::Arc;
 
 use holdfast_core::gossip::CLOCK_OFF_MS;
+use holdfast_core::trusted_time::{TIME_SETTING, TimeVerdict, TrustedTime};
 use holdfast_node::clock::unix_ms;
 use http::StatusCode;
 
@@ -16,46 +17,8 @@ use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
 use crate::server::HostClocks;
 use crate::server::conditions::CLOCK_JUMPED;
 
-/// The cluster setting with the last trusted time, in Unix milliseconds. Gateways cannot write below this prefix, and
-/// backups leave it out. Release 0.3.0 would report a setting with a new prefix as a gap of each backup.
-pub(crate) const TIME_SETTING: &str = "replaced/trusted-time";
-
-const HOUR_MS: u64 = 3_600_000;
-/// A machine that was switched off over a weekend needs no operator.
-const AHEAD_MS_MAX: u64 = 72 * HOUR_MS;
-/// Time never runs backwards, so this only allows for the correction of a clock that has drifted.
-const BEHIND_MS_MAX: u64 = HOUR_MS / 4;
-
-/// How a clock relates to the stored time.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum TimeVerdict {
-    /// No time is stored, or this node has not received it yet.
-    Unknown,
-    Behind,
-    Fresh,
-    /// The clock is plausible, and the stored time is due to be renewed.
-    Stale,
-    Ahead,
-}
-
-impl TimeVerdict {
-    pub(crate) const fn of(stored_ms: Option<u64>, now_ms: u64) -> Self {
-        match stored_ms {
-            None => Self::Unknown,
-            Some(stored_ms) if stored_ms.saturating_sub(now_ms) > BEHIND_MS_MAX => Self::Behind,
-            Some(stored_ms) if now_ms.saturating_sub(stored_ms) > AHEAD_MS_MAX => Self::Ahead,
-            Some(stored_ms) if now_ms.saturating_sub(stored_ms) > HOUR_MS => Self::Stale,
-            Some(_) => Self::Fresh,
-        }
-    }
-
-    pub(crate) const fn is_trusted(self) -> bool {
-        matches!(self, Self::Fresh | Self::Stale)
-    }
-}
-
 pub(crate) fn stored_ms(setting: Option<&Arc<str>>) -> Option<u64> {
-    setting?.parse().ok()
+    TrustedTime::parse(setting).map(|time| time.stored_ms)
 }
 
 impl Backend {
@@ -75,9 +38,17 @@ impl Backend {
         (TimeVerdict::of(stored, now_ms).is_trusted() && self.is_clock_agreed()).then_some(now_ms)
     }
 
+    /// Stands in for the stored time, which releases before 0.4.0 lack: the last write of this node's previous run.
+    pub(crate) fn time_before_start(&self) -> Option<u64> {
+        let written_ms = self.server.node()?.running()?.last_run_ms()?;
+        // A cluster stores no time until it has a bucket, however long it has run.
+        let first_bucket_ms = self.client.registry().buckets().map(|bucket| bucket.created_ms).min();
+        Some(written_ms.max(first_bucket_ms?))
+    }
+
     /// The last trusted time, if the clock is far ahead of it.
     pub(crate) async fn time_before_jump(&self) -> BackendResult<Option<u64>> {
-        let stored = stored_ms(self.client.setting(TIME_SETTING).await?.as_ref());
+        let stored = stored_ms(self.client.setting(TIME_SETTING).await?.as_ref()).or_else(|| self.time_before_start());
         Ok(stored.filter(|_| TimeVerdict::of(stored, unix_ms()) == TimeVerdict::Ahead))
     }
 
@@ -104,24 +75,43 @@ impl Backend {
 
 #[cfg(test)]
 mod tests {
-    use super::TimeVerdict::{Ahead, Behind, Fresh, Stale};
-    use super::*;
+    use std::time::Duration;
 
-    #[test]
-    fn a_clock_is_trusted_only_near_the_stored_time() {
-        const STORED_MS: u64 = 1_800_000_000_000;
-        for (hours, expected) in [
-            (-720, Behind),
-            (-1, Behind),
-            (0, Fresh),
-            (2, Stale),
-            (72, Stale),
-            (73, Ahead),
-            (43_800, Ahead),
+    use holdfast_core::types::ids::ObjectKey;
+    use holdfast_core::wire::request::WriteFault;
+    use holdfast_node::cluster::ChunkedWriter;
+
+    use super::*;
+    use crate::server::{MemoryNode, Server};
+
+    /// A server whose clock was two days behind acknowledged a part whose first chunks a sweep may have taken.
+    #[tokio::test(start_paused = true)]
+    async fn a_slow_part_is_refused_once_the_stored_time_has_passed_its_deadline() {
+        let node = MemoryNode::start("key", "secret");
+        let client = node.client();
+        let settings = client
+            .create_bucket("parts", Default::default())
+            .await
+            .unwrap()
+            .bucket
+            .settings;
+        for (behind_hours, takes_s, expected) in [
+            (0, 600, None),
+            (48, 1, None),
+            (48, 600, Some(WriteFault::CommitDeadlinePassed)),
         ] {
-            let verdict = TimeVerdict::of(Some(STORED_MS), STORED_MS.saturating_add_signed(hours * 3_600_000));
-            assert_eq!((verdict, verdict.is_trusted()), (expected, (0..=72).contains(&hours)));
+            let stored = TrustedTime::at(unix_ms() + behind_hours * 3_600_000).to_string();
+            client
+                .change_setting(TIME_SETTING, |_| Some(stored.as_str().into()))
+                .await
+                .unwrap();
+            let owner = ObjectKey {
+                bucket: settings.id,
+                key: "k".into(),
+            };
+            let writer = ChunkedWriter::part(client, settings, owner);
+            tokio::time::sleep(Duration::from_secs(takes_s)).await;
+            assert_eq!(writer.finish().await.err().map(|error| error.fault), expected);
         }
-        assert!(!TimeVerdict::of(None, STORED_MS).is_trusted());
     }
 }

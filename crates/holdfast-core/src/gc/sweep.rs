@@ -133,6 +133,8 @@ impl SweepOp {
 
     /// Reads some headers. Empty partitions cost next to nothing, so one step covers several.
     fn read_headers(&mut self, step: &mut GcStep<'_>) {
+        // Without a stored time the clock must do, which the gate compares with those of all members.
+        let trusted = step.buckets().trusted_time();
         let mut left = HEADERS_AT_ONCE;
         for _ in 0..HEADERS_AT_ONCE {
             if left == 0 || usize::from(self.partition) >= step.layout().partition_count() {
@@ -158,6 +160,7 @@ impl SweepOp {
                     note_if_stray(step.replica_mut(), &header, stored.piece);
                 }
                 if step.is_outlived(header.commit_deadline_ms)
+                    && trusted.is_none_or(|time| time.allows_expiry(header.commit_deadline_ms))
                     && let Some(place) = self.place_of(step, &header.owner)
                 {
                     let seen = self.parts.entry((place, header.id.part)).or_default();

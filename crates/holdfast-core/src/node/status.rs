@@ -123,6 +123,12 @@ impl Node {
         self.replica.disk().identity().actor
     }
 
+    /// When an earlier run last wrote to this disk, in Unix milliseconds. `None`: none has.
+    #[must_use]
+    pub fn last_run_ms(&self) -> Option<u64> {
+        self.replica.disk().clock().last_run_ms()
+    }
+
     /// How often this data directory was started.
     #[must_use]
     pub fn boot(&self) -> u64 {

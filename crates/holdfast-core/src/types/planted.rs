@@ -25,6 +25,8 @@ pub enum Planted {
     PastCopiesForgotten,
     /// G3: no home notes the tombstones of a deleted bucket whose name is used again.
     PastTombstonesKept,
+    /// J2: the sweep judges the deadlines of uploads and chunks by its own clock alone.
+    SweptByOwnClock,
     /// D2: every dot of an actor has the same life, whatever the disk has forgotten.
     LivesLeftOut,
     /// D4: a write without a context is not written again above what the homes showed.

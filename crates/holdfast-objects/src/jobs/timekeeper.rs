@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_core::registry::Registry;
+use holdfast_core::trusted_time::{TIME_SETTING, TimeVerdict, TrustedTime};
 use holdfast_core::types::bucket::Versioning;
 use holdfast_node::clock::unix_ms;
 use holdfast_s3::encoding::time::iso_date;
@@ -14,7 +15,7 @@ use crate::audit::setting::AUDIT_SETTING;
 use crate::backend::Backend;
 use crate::error::BackendResult;
 use crate::server::conditions::CLOCK_JUMPED;
-use crate::trusted_time::{TIME_SETTING, TimeVerdict, stored_ms};
+use crate::trusted_time::stored_ms;
 
 /// A poll reads only memory while the stored time is fresh.
 const POLL_EVERY: Duration = Duration::from_secs(10);
@@ -45,8 +46,10 @@ pub(super) async fn keep_time(backend: Arc<Backend>) {
 async fn advance(backend: &Backend) -> BackendResult<Option<u64>> {
     let client = &backend.client;
     let before = client.setting(TIME_SETTING).await?;
-    let stored = stored_ms(before.as_ref());
-    match TimeVerdict::of(stored, unix_ms()) {
+    let time = TrustedTime::parse(before.as_ref());
+    let stored = time.map(|time| time.stored_ms);
+    let now_ms = unix_ms();
+    match TimeVerdict::of(stored, now_ms) {
         TimeVerdict::Fresh => return Ok(None),
         TimeVerdict::Behind => return Ok(stored),
         TimeVerdict::Ahead if depends_on_time(&client.registry()) || is_time_needed_by_majority(backend).await? => {
@@ -54,11 +57,16 @@ async fn advance(backend: &Backend) -> BackendResult<Option<u64>> {
         }
         TimeVerdict::Unknown | TimeVerdict::Stale | TimeVerdict::Ahead => {}
     }
-    let now_unless_changed = |found: Option<&Arc<str>>| match found {
-        Some(other) if found != before.as_ref() => Some(Arc::clone(other)),
-        _ => Some(unix_ms().to_string().into()),
+    let next = match time {
+        Some(time) => time.advanced_to(now_ms),
+        // The next poll judges the clock by this time.
+        None => TrustedTime::at(backend.time_before_start().unwrap_or(now_ms)),
     };
-    client.change_setting(TIME_SETTING, now_unless_changed).await?;
+    let next_unless_changed = |found: Option<&Arc<str>>| match found {
+        Some(other) if found != before.as_ref() => Some(Arc::clone(other)),
+        _ => Some(next.to_string().into()),
+    };
+    client.change_setting(TIME_SETTING, next_unless_changed).await?;
     Ok(None)
 }
 

@@ -21,6 +21,7 @@ mod replication;
 mod reused_names;
 mod slow_disk;
 mod small_cluster;
+mod sweep;
 mod traffic;
 mod versions;
 mod writes;

@@ -155,14 +155,15 @@ impl UploadOp {
         })
     }
 
-    /// An operation that aborts an upload whose deadline has passed according to this node's row. R
-    /// homes may know better.
+    /// An operation that aborts an upload whose deadline has passed according to this node's row. Any
+    /// home may know a later one, so all are read (rule J1).
     pub(crate) fn expire(
         step: &mut CoordinatorStep<'_>,
         settings: BucketSettings,
         place: Place,
         upload: UploadId,
     ) -> Self {
+        let settings = settings.on_all_homes();
         let tally = step.buckets().tally(place.partition, &settings, settings.r);
         Self {
             id: step.new_op(),
@@ -343,11 +344,6 @@ impl UploadOp {
             (Goal::Complete { .. }, Some(info)) if info.state == UploadState::Open => self.complete(step, info),
             (Goal::Complete { .. }, Some(info)) if info.state == UploadState::Completed => self.check_completion(step),
             (_, Some(info)) if info.state != UploadState::Open => self.fail(step, WriteFault::NoSuchUpload),
-            (Goal::Expire, Some(info)) if info.state != UploadState::Open => {
-                // Some home had not heard that the upload is closed.
-                let row = upload_row(&self.place, &info);
-                self.write(step, alloc::vec![row])
-            }
             (Goal::Expire, Some(info)) if !step.rows().has_expired(&info) => Progress::Done,
             (Goal::Abort, Some(info)) if self.settings.strict => self.abort_by_round(step, info),
             (Goal::Abort | Goal::Expire | Goal::Complete { .. }, Some(mut info)) => {

@@ -12,6 +12,7 @@ use crate::layout::Layout;
 use crate::registry::{N_DEFAULT, Registry};
 use crate::registry_history::RegistryHistory;
 use crate::replica::step::{Io, Step};
+use crate::trusted_time::{TIME_SETTING, TrustedTime};
 use crate::types::bucket::{BucketSettings, BucketState, Copies};
 use crate::types::ids::{BucketId, NodeId, ObjectKey, Partition, SYSTEM_BUCKET};
 use crate::types::place::Place;
@@ -64,6 +65,14 @@ impl<'a> Buckets<'a> {
 impl Buckets<'_> {
     pub(crate) fn registry(&self) -> &Registry {
         &self.state.registry
+    }
+
+    /// The time that the cluster has last stored (rule J2).
+    pub(crate) fn trusted_time(&self) -> Option<TrustedTime> {
+        if self.is_planted(Planted::SweptByOwnClock) {
+            return Some(TrustedTime::at(self.now().wall_ms));
+        }
+        TrustedTime::parse(self.registry().setting(TIME_SETTING))
     }
 
     /// Refuses a client's write while its bucket is closed for deletion (rule B5). If the write carries a

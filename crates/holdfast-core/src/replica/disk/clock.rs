@@ -70,6 +70,11 @@ impl Clock {
         }
     }
 
+    /// When an earlier run last wrote, to within seconds, in Unix milliseconds. `None`: none has.
+    pub(crate) fn last_run_ms(&self) -> Option<u64> {
+        self.floor.millis().checked_sub(BOUND_AHEAD_MS)
+    }
+
     /// A tick above `seen` and not behind the wall clock.
     pub(crate) fn tick(&self, wall_ms: u64, seen: Tick) -> Result<Tick, BoundNotDurable> {
         let tick = Tick::from_millis(wall_ms).max(seen.next());

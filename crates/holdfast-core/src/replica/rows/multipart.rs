@@ -115,9 +115,14 @@ impl Rows<'_> {
     }
 
     /// Whether no node can complete an upload any more, whatever its clock says: every home refuses
-    /// a commit after the deadline.
+    /// a commit after the deadline. One machine's clock is no evidence of that (rule J2).
     pub(crate) fn has_expired(&self, upload: &UploadInfo) -> bool {
-        matches!(upload.state, UploadState::Open) && self.is_outlived(upload.commit_deadline_ms)
+        matches!(upload.state, UploadState::Open)
+            && self.is_outlived(upload.commit_deadline_ms)
+            && self
+                .buckets()
+                .trusted_time()
+                .is_some_and(|time| time.allows_expiry(upload.commit_deadline_ms))
     }
 
     /// Uploads on this disk whose deadline has passed, from a key on, and where to resume if there are

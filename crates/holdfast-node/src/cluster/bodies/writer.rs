@@ -5,14 +5,18 @@ use std::collections::VecDeque;
 use std::future::Future;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_core::config::MESSAGE_LIFE_MS;
+use holdfast_core::trusted_time::{TIME_SETTING, TrustedTime};
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::content::{CHUNK_BYTES, INLINE_BYTES_MAX, Manifest, ManifestPart, StoredBody};
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{ChunkId, ObjectKey, PartId};
 use holdfast_core::wire::request::{Answer, Request, StateChange, WriteChunk, WriteError, WriteFault};
 use holdfast_store::buffers::BodyBuffer;
+use tokio::time::Instant;
 
 use crate::clock::unix_ms;
 use crate::cluster::ClusterClient;
@@ -27,6 +31,8 @@ const CHUNKS_IN_FLIGHT: usize = 2;
 const CHUNK_DEADLINE_MS: u32 = 60_000;
 /// An imported or restored object may take this many times as long as one body, which makes eight days (rule D10).
 const COPIED_PART_COMMIT_FACTOR: u64 = 8;
+/// A faster body is committed before a collection of its chunks could pass the gate, whatever the clocks say (rule G1).
+const SLOW_BODY: Duration = Duration::from_millis(2 * MESSAGE_LIFE_MS);
 
 /// Memory that an upload needs in addition to the chunk that fills up: pieces that are being hashed,
 /// and what the connection has read ahead.
@@ -35,6 +41,12 @@ const OVERHEAD_BYTES: u64 = 2 << 20;
 /// A chunk on its way to its homes.
 type ChunkUpload = Pin<Box<dyn Future<Output = Result<(), WriteError>> + Send>>;
 
+/// Whether the stored time is past a deadline. Sweeps go by that time, and this server's clock may be behind it (rule J2).
+async fn has_cluster_passed(client: &ClusterClient, deadline_ms: u64) -> bool {
+    let setting = client.setting(TIME_SETTING).await.ok().flatten();
+    TrustedTime::parse(setting.as_ref()).is_some_and(|time| time.reached_ms() > deadline_ms)
+}
+
 /// Cuts a body into chunks and sends them to their homes while the body arrives.
 pub struct ChunkedWriter {
     client: ClusterClient,
@@ -42,6 +54,7 @@ pub struct ChunkedWriter {
     owner: ObjectKey,
     part: PartId,
     commit_deadline_ms: u64,
+    begun: Instant,
     /// Whether a small body may stay in memory, to be stored in the object's row.
     may_inline: bool,
     /// The length that the client announced. `u64::MAX`: none.
@@ -93,6 +106,7 @@ impl ChunkedWriter {
             owner,
             part: PartId(unique_id()),
             commit_deadline_ms: unix_ms() + commit_ms,
+            begun: Instant::now(),
             may_inline,
             length: u64::MAX,
             chunk: BodyBuffer::default(),
@@ -196,7 +210,10 @@ impl ChunkedWriter {
         }
         self.wait_for_chunks().await?;
         // A sweep may have taken the first chunks. Homes refuse a late object, but the row of a part has no deadline.
-        if !self.may_inline && unix_ms() > self.commit_deadline_ms {
+        let is_late = !self.may_inline && unix_ms() > self.commit_deadline_ms;
+        if is_late
+            || self.begun.elapsed() > SLOW_BODY && has_cluster_passed(&self.client, self.commit_deadline_ms).await
+        {
             return Err(unchanged(WriteFault::CommitDeadlinePassed));
         }
         let part = ManifestPart {

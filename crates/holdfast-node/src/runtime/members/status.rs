@@ -133,6 +133,12 @@ impl RunningNode {
         self.inner.lock_core().node.garbage()
     }
 
+    /// When an earlier run last wrote to this disk, in Unix milliseconds. `None`: none has.
+    #[must_use]
+    pub fn last_run_ms(&self) -> Option<u64> {
+        self.inner.lock_core().node.last_run_ms()
+    }
+
     /// Counters of this node's Paxos rounds since its start.
     #[must_use]
     pub fn rounds(&self) -> RoundStats {
