@@ -178,6 +178,8 @@ listed_enum! {
         AutopilotRemovals,
         /// The autopilot chose a spare of the dead member's host.
         ReplacedOnHost,
+        /// A spare has replaced a failed disk without the wait, because it was mounted at its path.
+        DisksSwapped,
         /// A fault struck right at a step of a change.
         FaultsAimed,
         /// A dead node started again after it was removed.
@@ -252,7 +254,12 @@ listed_enum! {
 
 impl Situation {
     /// Situations that a few hundred seeds may miss.
-    pub const RARE: [Self; 3] = [Self::ShrunkToOne, Self::ReplacedOnHost, Self::AutopilotRemovals];
+    pub const RARE: [Self; 4] = [
+        Self::DisksSwapped,
+        Self::ShrunkToOne,
+        Self::ReplacedOnHost,
+        Self::AutopilotRemovals,
+    ];
 }
 
 /// The situations of which one shows that a factor has taken effect. A fault without any always does when it strikes.

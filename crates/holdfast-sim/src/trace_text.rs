@@ -384,6 +384,7 @@ pub const fn input_kind(input: &Input) -> &'static str {
         Input::Find(..) => "find",
         Input::Maintain(..) => "maintain",
         Input::Repair => "repair",
+        Input::Duty(_) => "duty",
         Input::ChangeLayout(..) => "change layout",
         Input::PeerUp(_) => "peer up",
         Input::PeerDown(_) => "peer down",

@@ -8,6 +8,7 @@ mod code_edits;
 mod codes;
 mod conversion;
 mod copies;
+pub mod duty;
 pub(crate) mod encode;
 mod homes;
 pub(crate) mod optimise;

@@ -1,4 +1,4 @@
-//! Replaces a member that has been dead for an hour (rule L2).
+//! Replaces a member that has been dead for an hour (rule L2). `duties.rs` does it at once for a disk that was swapped.
 //!
 //! The autopilot acts only if one member that holds data is down, and no other. Two that are cut off together
 //! may be acknowledging writes that no other member has. It leaves a node alone that was stopped in order

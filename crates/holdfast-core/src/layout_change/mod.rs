@@ -13,16 +13,19 @@
 
 mod autopilot;
 mod choose;
+mod duties;
 mod fill;
 mod handover;
 mod plan;
 mod survey;
 
 use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::anti_entropy::AntiEntropyStep;
 use crate::coordinators::CoordinatorStep;
+use crate::layout::duty::DiskDuty;
 use crate::layout::{Layout, LayoutChange, LayoutRefusal};
 use crate::replica::layouts::{HandoverStage, LayoutState};
 use crate::replica::parts::{Parts, ReplicaStep};
@@ -77,6 +80,7 @@ pub(crate) struct LayoutWork {
     accepted_us: Option<u64>,
     /// The only member with data that is down, and since when.
     down_since_us: Option<(NodeId, u64)>,
+    duties: BTreeMap<DiskDuty, duties::DutyProgress>,
     /// The size of this node's store, as last measured by the runtime.
     pub(crate) stored_bytes: Option<u64>,
     pub(crate) stats: MoveStats,
@@ -141,6 +145,7 @@ impl<'a> LayoutStep<'a> {
         fill::FillOp::spawn_if_needed(self);
         handover::HandoverOp::spawn_if_needed(self);
         ChooseOp::finish_if_overdue(self);
+        self.pursue_duties();
         let overdue = self.member_to_replace();
         if overdue.is_some() {
             self.work.stats.autopilot_blocked = None;

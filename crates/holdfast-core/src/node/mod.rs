@@ -27,6 +27,7 @@ use crate::config::NodeConfig;
 use crate::coordinators::{CoordinatorStep, Coordinators};
 use crate::gc::{GarbageCollection, GcStep};
 use crate::layout::LayoutChange;
+use crate::layout::duty::DiskDuty;
 use crate::layout_change::{ChooseOp, LayoutStep, LayoutWork};
 use crate::membership::Membership;
 use crate::origin::Origin;
@@ -72,6 +73,8 @@ pub enum Input {
     Repair,
     /// An operator changes the layout, or a node joins. [`Effect::LayoutAnswer`] follows.
     ChangeLayout(ClientToken, LayoutChange),
+    /// The launcher asks for a change, which the autopilot pursues until it is made or this run ends.
+    Duty(DiskDuty),
     /// This node is now connected to the member.
     PeerUp(NodeId),
     /// This node has lost its connection to the member.
@@ -180,6 +183,7 @@ impl Turn<'_> {
             }
             Input::Maintain(node, on) => self.step.io_mut().mark_maintenance(node, on),
             Input::ChangeLayout(token, change) => ChooseOp::request(&mut self.step, token, change),
+            Input::Duty(duty) => self.step.assign_duty(duty),
             Input::Repair => RepairAllOp::spawn(self.step.anti_entropy_mut()),
             Input::PeerUp(node) => self.peer_up(node),
             Input::PeerDown(node) => self.peer_down(node),

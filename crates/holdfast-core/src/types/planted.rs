@@ -27,6 +27,8 @@ pub enum Planted {
     PastTombstonesKept,
     /// J2: the sweep judges the deadlines of uploads and chunks by its own clock alone.
     SweptByOwnClock,
+    /// L2: an empty disk replaces its predecessor although another member is away too.
+    SuccessorIgnoresOthers,
     /// D2: every dot of an actor has the same life, whatever the disk has forgotten.
     LivesLeftOut,
     /// D4: a write without a context is not written again above what the homes showed.

@@ -5,6 +5,7 @@ use alloc::sync::Arc;
 use bytes::Bytes;
 
 use crate::chord::lookup::LookupResult;
+use crate::layout::duty::{DiskDuty, DutyObstacle};
 use crate::layout::{Layout, LayoutRefusal, LayoutStamp};
 use crate::registry::Registry;
 use crate::types::coding::CodingJob;
@@ -41,10 +42,20 @@ pub enum Effect {
     LayoutAnswer(ClientToken, Result<LayoutStamp, LayoutRefusal>),
     /// Report an event.
     Event(ClusterEvent),
+    /// Write a line to the log.
+    Notice(Notice),
     /// The disk holds an old copy (rule S1). Stop this node, put its data aside for an operator,
     /// and start on an empty disk, as after the loss of the disk.
     PutDataAside,
     /// Shut this node down cleanly and start it again on the same data. Only that frees it from lives that
     /// began while its clock was far ahead (rule S4). Repeated until it is done.
     StartAgain,
+}
+
+/// What the log must say. Unlike a [`ClusterEvent`], it is no part of the clients' interface.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Notice {
+    DutyDelayed(DiskDuty, DutyObstacle),
+    /// The layout has the change that this node has proposed.
+    DutyDone(DiskDuty),
 }

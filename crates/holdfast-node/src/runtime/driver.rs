@@ -217,6 +217,7 @@ impl Inner {
             }
             Effect::Code(op, job) => self.spawn_coding(op, job),
             Effect::Event(event) => self.note_event(event),
+            Effect::Notice(notice) => self.log_notice(&notice),
             Effect::PutDataAside => (self.on_stop)(StopReason::OldCopy),
             Effect::StartAgain => (self.on_stop)(StopReason::ClockWasAhead),
             Effect::Answer(token, answer) => hand_over(&self.waiting, token, answer),

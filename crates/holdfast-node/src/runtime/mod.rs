@@ -25,6 +25,7 @@ mod layouts;
 mod leases;
 mod local_chunks;
 mod members;
+mod notices;
 mod requests;
 mod shutdown;
 mod start_error;

@@ -169,6 +169,7 @@ impl CountedCluster {
                 return self.inputs.push(self.now_us, (at, coded));
             }
             Effect::Answer(_, Answer::WriteFailed(_) | Answer::ReadFailed(_))
+            | Effect::Notice(_)
             | Effect::PutDataAside
             | Effect::StartAgain => panic!("n{at} has no fault, but says {effect:?}"),
             Effect::Answer(..)

@@ -97,6 +97,7 @@ impl World {
                 Effect::Code(op, job) => self.begin_coding(member, op, job),
                 Effect::Datagram(to, bytes) => self.send_datagram(monitor, member, to, &bytes),
                 Effect::Event(event) => self.note_event(monitor, member, event),
+                Effect::Notice(notice) => self.note_notice(monitor, member, &notice),
                 Effect::PutDataAside => {
                     let incarnation = self.members[member].incarnation;
                     let at_us = self.now_us + 1_000;

@@ -4,8 +4,10 @@
 //! goodbye, and starts the next one as after a power cut, because a remount drops what was not synced. A node without
 //! a launcher has no watchdog, and waits for its disk for as long as the faults last.
 
+use holdfast_core::layout::duty::DiskDuty;
 use holdfast_core::layout::{Layout, MemberRole};
 use holdfast_core::node::EndCause;
+use holdfast_core::node::Input;
 use holdfast_core::registry::N_DEFAULT;
 use holdfast_core::types::member::state::MemberState;
 use holdfast_core::types::planted::Planted;
@@ -159,6 +161,22 @@ impl World {
             && victim.is_dead
             && victim.failed_run.is_some()
             && failed_disks::is_replaceable(&self.layout, victim.id, n)
+    }
+
+    /// In two seeds of three, a spare of the victim's host is mounted at the path of its failed disk. The launcher tells
+    /// that to every run of the spare.
+    pub(super) fn swap_failed_disk(&mut self, monitor: &mut Monitor) {
+        if self.plan.seed.is_multiple_of(3) || !self.awaits_replacement() {
+            return;
+        }
+        let dead = self.ids[self.victim()];
+        let spares = failed_disks::spares_beside(&self.layout, dead);
+        if let Some(spare) = spares.first().and_then(|spare| self.number_of(*spare))
+            && self.members[spare].is_up()
+            && !self.members[spare].is_paused(self.now_us)
+        {
+            self.feed(monitor, spare, Input::Duty(DiskDuty::Replace(dead)));
+        }
     }
 
     /// Ends the wait for a replacement that has not come in time, or is not possible after all.

@@ -10,6 +10,7 @@ use holdfast_core::node::Input;
 use holdfast_core::types::event::ClusterEvent;
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::member::state::MemberState;
+use holdfast_core::wire::effect::Notice;
 use holdfast_core::wire::format::datagram::DATAGRAM_BYTES_MAX;
 
 use super::reach::RECOVERED_US;
@@ -138,6 +139,14 @@ impl World {
         }
     }
 
+    pub(super) fn note_notice(&self, monitor: &mut Monitor, member: usize, notice: &Notice) {
+        monitor.trace.line(self.now_us, || format!("n{member} says {notice:?}"));
+        match notice {
+            Notice::DutyDone(_) => monitor.coverage.note(Situation::DisksSwapped),
+            Notice::DutyDelayed(..) => {}
+        }
+    }
+
     fn check_goodbye(&self, observer: usize, node: NodeId) -> Option<String> {
         let failed_run = self.members.iter().find(|of| of.id == node)?.failed_run?;
         let Process::Up(process) = &self.members[observer].process else {
@@ -200,6 +209,7 @@ impl World {
             let found = membership::check_dead(self.now_us, &pair);
             monitor.report(self.now_us, Promise::DeadSeenDown, found);
         }
+        self.swap_failed_disk(monitor);
         self.check_replaced(monitor);
         self.check_clocks_noticed(monitor);
         self.plan_inspections();

@@ -1,12 +1,14 @@
 //! The autopilot replaces a member whose disk has failed, and says what keeps it from a replacement.
 
+use holdfast_core::layout::duty::{DiskDuty, DutyObstacle};
 use holdfast_core::layout::{LayoutEdit, Member, MemberRole};
 use holdfast_core::node::{AutopilotObstacle, EndCause, Input};
 use holdfast_core::types::planted::Planted;
+use holdfast_core::wire::effect::Notice;
 
 use crate::members::{MINUTE_MS, cluster, edits, exists, members, object, wait_minutes, write};
-use crate::planted::must_be_caught;
-use crate::small_cluster::{SmallCluster, node_at};
+use crate::planted::{holds_only_without, must_be_caught};
+use crate::small_cluster::{SmallCluster, member, node_at};
 
 const GIB: u64 = 1 << 30;
 
@@ -191,4 +193,52 @@ fn a_disk_that_fails_during_a_drain_is_replaced() {
     assert_eq!(cluster.nodes[0].0.layout().role(node_at(4)), Some(MemberRole::Leaving));
     assert_eq!(serving_after_a_failure(&mut cluster), [0, 2, 3]);
     assert!((0..20).all(|number| exists(&mut cluster, 0, &format!("k{number}"))));
+}
+
+/// Five members, and a spare on the host of the second.
+fn with_empty_disk(fault: Option<Planted>) -> (SmallCluster, usize) {
+    let mut cluster = cluster(5, 1, fault);
+    let spare = Member {
+        host: member(2).host,
+        ..member(6)
+    };
+    cluster.change(0, edits(&[LayoutEdit::Update(spare)])).expect("chosen");
+    write(&mut cluster, 0, object("k"));
+    (cluster, 5)
+}
+
+#[test]
+fn a_swapped_disk_replaces_its_predecessor_as_soon_as_no_other_member_is_away() {
+    holds_only_without(Planted::SuccessorIgnoresOthers, with_empty_disk, |cluster, spare| {
+        let duty = DiskDuty::Replace(node_at(1));
+        cluster.feed(spare, Input::Duty(duty));
+        cluster.pass_ms(5_000);
+        assert_eq!(
+            cluster.notices,
+            [Notice::DutyDelayed(duty, DutyObstacle::PredecessorNotDown)]
+        );
+        cluster.stop(2);
+        cluster.end(1, EndCause::Failure);
+        cluster.pass_ms(MINUTE_MS);
+        let has_waited = !is_replaced(cluster);
+        cluster.restart(2);
+        cluster.pass_ms(MINUTE_MS);
+        assert_eq!(members(cluster, 0), [0, 2, 3, 4, 5]);
+        assert_eq!(cluster.notices.last(), Some(&Notice::DutyDone(duty)));
+        has_waited && exists(cluster, spare, "k")
+    });
+}
+
+#[test]
+fn members_become_disks_once_however_many_declare_it() {
+    for count in [1, 3] {
+        let mut cluster = cluster(count, 0, None);
+        let epoch = cluster.nodes[0].0.layout().epoch();
+        cluster.delay(|_, _, _| true);
+        (0..count as usize).for_each(|at| cluster.feed(at, Input::Duty(DiskDuty::DeclareDisks)));
+        cluster.end_delays();
+        cluster.pass_ms(20_000);
+        let layout = cluster.nodes[0].0.layout();
+        assert_eq!((layout.settings().members_are_disks, layout.epoch()), (true, epoch + 1));
+    }
 }

@@ -15,7 +15,7 @@ use holdfast_core::types::fingerprint::FingerprintKey;
 use holdfast_core::types::ids::{ActorId, BucketId, ClusterId, NodeId, ObjectKey, PartId, RequestId};
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::time::Now;
-use holdfast_core::wire::effect::{ClientToken, Effect};
+use holdfast_core::wire::effect::{ClientToken, Effect, Notice};
 use holdfast_core::wire::format::message::encode;
 use holdfast_core::wire::message::{Envelope, Message};
 use holdfast_core::wire::piece_message::PieceRequest;
@@ -110,6 +110,7 @@ pub(crate) struct SmallCluster {
     answers: Vec<Answer>,
     /// Events that the nodes reported.
     pub(crate) events: Vec<ClusterEvent>,
+    pub(crate) notices: Vec<Notice>,
     /// Links that lose everything, as (from, to).
     cut: BTreeSet<(usize, usize)>,
     /// Links that hold back their messages, as (from, to), with those messages.
@@ -184,6 +185,7 @@ impl SmallCluster {
             ahead_ms: vec![0; count as usize],
             answers: Vec::new(),
             events: Vec::new(),
+            notices: Vec::new(),
             cut: BTreeSet::new(),
             held: BTreeMap::new(),
             chunk_questions: 0,
@@ -593,35 +595,29 @@ impl SmallCluster {
                         self.answers.push(answer);
                         continue;
                     }
-                    Effect::LayoutAnswer(_, answer) => {
-                        self.layout_answer = Some(answer);
+                    other => {
+                        self.note_effect(at, other);
                         continue;
                     }
-                    Effect::LayoutChanged(layout) => {
-                        if layout.role(node_at(at)).is_none() {
-                            self.freeze(at);
-                        }
-                        continue;
-                    }
-                    Effect::PutDataAside => {
-                        self.put_aside.insert(at);
-                        continue;
-                    }
-                    Effect::StartAgain => {
-                        self.again.insert(at);
-                        continue;
-                    }
-                    Effect::Event(event) => {
-                        self.events.push(event);
-                        continue;
-                    }
-                    Effect::RegistryChanged(_) | Effect::Found(..) => continue,
                 };
                 let to = to.0 as usize - 1;
                 if to < self.nodes.len() && !self.cut.contains(&(at, to)) {
                     inputs.push_front((to, carried));
                 }
             }
+        }
+    }
+
+    /// Notes an effect that leads to no further input.
+    fn note_effect(&mut self, at: usize, effect: Effect) {
+        match effect {
+            Effect::LayoutAnswer(_, answer) => self.layout_answer = Some(answer),
+            Effect::LayoutChanged(layout) if layout.role(node_at(at)).is_none() => self.freeze(at),
+            Effect::PutDataAside => self.put_aside.extend([at]),
+            Effect::StartAgain => self.again.extend([at]),
+            Effect::Event(event) => self.events.push(event),
+            Effect::Notice(notice) => self.notices.push(notice),
+            _ => {}
         }
     }
 

@@ -13,6 +13,7 @@ use std::time::{Duration, SystemTime};
 use holdfast_api::frontends::OwnMetrics;
 use holdfast_api::http::{IdleCause, IdleDisk};
 use holdfast_core::layout::MemberRole;
+use holdfast_core::layout::duty::DiskDuty;
 use holdfast_core::types::ids::NodeId;
 use holdfast_node::runtime::RunningNode;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -29,7 +30,6 @@ use crate::launcher::link::LauncherLink;
 use crate::launcher::restarts::TICKS_PER_TIMEOUT;
 use crate::launcher::roster::{DiskRole, Roster};
 use crate::server::data_dir::DataDir;
-use crate::server::layout_duties;
 use crate::server::signals::SignalRequest;
 use crate::server::worker::NodeProgress;
 
@@ -51,7 +51,6 @@ pub struct NodeReporter<'a> {
     roster: watch::Sender<Roster>,
     early_heartbeat: JoinHandle<()>,
     inviting: Option<JoinHandle<()>>,
-    declaring: Option<JoinHandle<()>>,
     /// Keeps the node from being dropped, which would block on a hung disk.
     node: Option<RunningNode>,
     metrics: Option<OwnMetrics>,
@@ -82,7 +81,6 @@ impl<'a> NodeReporter<'a> {
                 period,
             )),
             inviting: None,
-            declaring: None,
             node: None,
             metrics: None,
             opened: None,
@@ -159,12 +157,10 @@ impl<'a> NodeReporter<'a> {
             (Order::Accept { predecessor }, Some(node)) => {
                 let _ = self.opened.take().map(|opened| opened.send(()));
                 if let Some(predecessor) = predecessor {
-                    tokio::spawn(layout_duties::take_place(node, NodeId(predecessor)));
+                    node.assign_duty(DiskDuty::Replace(NodeId(predecessor)));
                 }
             }
-            (Order::DeclareDisks, Some(node)) if self.declaring.is_none() => {
-                self.declaring = Some(tokio::spawn(layout_duties::declare_disks(node)));
-            }
+            (Order::DeclareDisks, Some(node)) => node.assign_duty(DiskDuty::DeclareDisks),
             (Order::Invite, Some(node)) if self.inviting.as_ref().is_none_or(JoinHandle::is_finished) => {
                 let address = self.config.node_advertise.clone();
                 self.inviting = Some(tokio::spawn(invite(Arc::clone(self.link), node, address)));

@@ -13,7 +13,6 @@ pub mod check;
 pub mod client_limits;
 pub mod data_dir;
 mod first_entries;
-pub mod layout_duties;
 pub mod logging;
 pub mod machine;
 pub mod master_key;

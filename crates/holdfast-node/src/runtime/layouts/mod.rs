@@ -7,6 +7,7 @@ pub(super) mod bucket_copies;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use holdfast_core::layout::duty::DiskDuty;
 use holdfast_core::layout::{CodeFacts, Layout, LayoutChange, LayoutRefusal, LayoutStamp};
 use holdfast_core::node::{HandoverStage, Input, MoveStats};
 use holdfast_core::wire::effect::ClientToken;
@@ -39,6 +40,11 @@ impl RunningNode {
     #[must_use]
     pub fn code_facts(&self) -> CodeFacts {
         self.inner.lock_core().node.code_facts()
+    }
+
+    /// Has the autopilot make a change as soon as that is safe. The log says what delays it.
+    pub fn assign_duty(&self, duty: DiskDuty) {
+        self.inner.feed(Input::Duty(duty));
     }
 
     /// Asks the members to choose the next layout, and returns when this node has adopted it. The data

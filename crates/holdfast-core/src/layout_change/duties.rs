@@ -1,0 +1,248 @@
+//! The part of the autopilot that acts for a launcher, on the disk that the change concerns.
+//!
+//! An empty disk at the path of a failed one takes its place without the hour's wait (rule L2), because the operator
+//! has shown that the old disk is gone. Both have the same host and zone, so the copies stay as spread as they were.
+//!
+//! **Invariant**: no change is forced or gives up writes.
+
+use alloc::vec;
+use alloc::vec::Vec;
+
+use crate::gossip::MemberView;
+use crate::layout::duty::{DiskDuty, DutyObstacle};
+use crate::layout::{Layout, LayoutChange, LayoutEdit, Member, MemberRole};
+use crate::layout_change::{AutopilotObstacle, CHECK_MS, ChooseOp, LayoutStep};
+use crate::replica::step::Step;
+use crate::types::ids::NodeId;
+use crate::types::member::state::MemberState;
+use crate::types::planted::Planted;
+use crate::wire::effect::{Effect, Notice};
+
+/// The pause between two plans doubles up to this, in milliseconds. Planning is costly, and a refusal may last for days.
+const PAUSE_MS_MAX: u64 = 8_000;
+
+#[derive(Default)]
+pub(super) struct DutyProgress {
+    /// When the next plan may be made, in monotonic microseconds.
+    plan_us: u64,
+    pause_ms: u64,
+    has_proposed: bool,
+    reported: Option<DutyObstacle>,
+}
+
+/// What a duty demands now.
+#[derive(PartialEq, Eq, Debug)]
+enum DutyStep {
+    Done,
+    Wait(DutyObstacle),
+    Propose(LayoutChange),
+}
+
+impl LayoutStep<'_> {
+    pub(crate) fn assign_duty(&mut self, duty: DiskDuty) {
+        self.work.duties.entry(duty).or_default();
+        self.check_layout_soon();
+    }
+
+    /// Proposes what the duties demand, and reports each new obstacle.
+    pub(super) fn pursue_duties(&mut self) {
+        for (duty, mut progress) in core::mem::take(&mut self.work.duties) {
+            let obstacle = match self.next_step(duty) {
+                DutyStep::Done => {
+                    if progress.has_proposed {
+                        self.emit(Effect::Notice(Notice::DutyDone(duty)));
+                    }
+                    continue;
+                }
+                DutyStep::Wait(obstacle) => Some(obstacle),
+                DutyStep::Propose(change) => self.propose_if_due(&change, &mut progress).err(),
+            };
+            if let Some(obstacle) = obstacle.filter(|obstacle| progress.reported.as_ref() != Some(obstacle)) {
+                progress.reported = Some(obstacle.clone());
+                self.emit(Effect::Notice(Notice::DutyDelayed(duty, obstacle)));
+            }
+            self.work.duties.insert(duty, progress);
+        }
+    }
+
+    fn next_step(&self, duty: DiskDuty) -> DutyStep {
+        let layout = self.layout();
+        let DiskDuty::Replace(predecessor) = duty else {
+            return layout.change_to_disks().map_or(DutyStep::Done, DutyStep::Propose);
+        };
+        let membership = self.membership();
+        let members = layout.members().iter().map(|member| member.id);
+        let members = members.filter(|node| *node == predecessor || !self.is_planted(Planted::SuccessorIgnoresOthers));
+        let views = members.map(|node| {
+            membership
+                .gossip
+                .view(self.io().clock, node, membership.is_connected(node))
+        });
+        succession(layout, &Vec::from_iter(views), self.me(), predecessor)
+    }
+
+    fn propose_if_due(&mut self, change: &LayoutChange, progress: &mut DutyProgress) -> Result<(), DutyObstacle> {
+        if self.work.steering > 0 || self.now().mono_us < progress.plan_us {
+            return Ok(());
+        }
+        progress.pause_ms = (2 * progress.pause_ms).clamp(CHECK_MS / 2, PAUSE_MS_MAX);
+        progress.plan_us = self.now().after_ms(progress.pause_ms);
+        let next = self.plan(change).map_err(DutyObstacle::Refused)?;
+        debug_assert!(
+            next.era() == self.layout().era() && (!next.gives_up() || self.layout().gives_up()),
+            "rule L2: only an operator forces a layout or gives up writes"
+        );
+        progress.has_proposed = true;
+        ChooseOp::propose(self, next);
+        Ok(())
+    }
+}
+
+/// How the spare `me` gets the place of its predecessor.
+fn succession(layout: &Layout, members: &[MemberView], me: NodeId, predecessor: NodeId) -> DutyStep {
+    let is_spare = |node| layout.role(node) == Some(MemberRole::Spare);
+    // The successor of a spare is a spare.
+    let Some(own) = layout.member(me).filter(|_| is_spare(me) && !is_spare(predecessor)) else {
+        return DutyStep::Done;
+    };
+    let old = layout.member(predecessor);
+    if layout.settings().replace_after_ms == 0 {
+        return DutyStep::Wait(DutyObstacle::AutopilotOff);
+    }
+    // Chunks that wait for a dead member stop moving only when that member is removed, so they delay no replacement.
+    if layout.is_joint() || (old.is_none() && layout.is_moving_chunks()) {
+        return DutyStep::Wait(DutyObstacle::ChangeUnderWay);
+    }
+    let is_missed =
+        |view: &&MemberView| view.state != MemberState::Up && view.node != predecessor && !is_spare(view.node);
+    if let Some(missed) = members.iter().find(is_missed) {
+        return DutyStep::Wait(DutyObstacle::OtherMemberAway(missed.node));
+    }
+    let edits = match old {
+        None => vec![LayoutEdit::Add(me)],
+        Some(old) => match obstacle_to_replacing(layout, members, old, own) {
+            Some(obstacle) => return DutyStep::Wait(obstacle),
+            None => vec![LayoutEdit::Remove(old.id), LayoutEdit::Replace { old: old.id, new: me }],
+        },
+    };
+    DutyStep::Propose(LayoutChange {
+        based_on: Some(layout.stamp()),
+        edits,
+        ..LayoutChange::default()
+    })
+}
+
+/// What keeps `own` from replacing `old`.
+fn obstacle_to_replacing(layout: &Layout, members: &[MemberView], old: &Member, own: &Member) -> Option<DutyObstacle> {
+    let Some(view) = members.iter().find(|view| view.node == old.id) else {
+        return Some(DutyObstacle::PredecessorNotDown);
+    };
+    let usable_bytes = own.capacity_bytes / 100 * AutopilotObstacle::USED_PERCENT_MAX;
+    // Disks of one nominal size differ a little.
+    let is_as_large = own.capacity_bytes >= old.capacity_bytes - old.capacity_bytes / 20;
+    let has_room = is_as_large || (view.facts.as_ref()).is_some_and(|facts| facts.disk_used_bytes <= usable_bytes);
+    match view.state {
+        _ if view.maintenance.is_some() => Some(DutyObstacle::PredecessorInMaintenance),
+        MemberState::Up | MemberState::Suspect | MemberState::Unheard => Some(DutyObstacle::PredecessorNotDown),
+        _ if !layout.is_serving(old.id) => Some(DutyObstacle::PredecessorDraining),
+        _ if (&old.host, &old.zone) != (&own.host, &own.zone) => Some(DutyObstacle::PredecessorElsewhere),
+        // A disk that was swapped while its machine was off has said goodbye.
+        MemberState::Down | MemberState::Stopped => (!has_room).then_some(DutyObstacle::PredecessorLarger),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use alloc::format;
+    use alloc::string::String;
+
+    use super::*;
+    use crate::layout::{LayoutSettings, QuorumsInUse};
+
+    const OLD: NodeId = NodeId(4);
+    const ME: NodeId = NodeId(5);
+
+    fn disk(id: u64, capacity_bytes: u64) -> Member {
+        Member {
+            id: NodeId(id),
+            name: format!("d{id}"),
+            zone: String::new(),
+            host: "a".into(),
+            capacity_bytes,
+        }
+    }
+
+    fn edited(layout: &Layout, edits: Vec<LayoutEdit>) -> Layout {
+        let change = LayoutChange {
+            edits,
+            ..LayoutChange::default()
+        };
+        layout.changed(&change, &QuorumsInUse::new()).expect("valid")
+    }
+
+    /// Disks 1 to `count` serve, and `ME` is a spare.
+    fn with_spare(count: u64, capacity_bytes: u64) -> Layout {
+        let founded = Layout::of_disks((1..=count).map(|id| disk(id, 1_000)).collect(), 4);
+        edited(
+            &founded,
+            vec![LayoutEdit::Join(disk(ME.0, capacity_bytes), String::new())],
+        )
+    }
+
+    fn step(layout: &Layout, states: &[(NodeId, MemberState)]) -> DutyStep {
+        let view = |member: &Member| MemberView {
+            node: member.id,
+            state: (states.iter().find(|(node, _)| *node == member.id)).map_or(MemberState::Up, |(_, state)| *state),
+            since_ms: 0,
+            maintenance: None,
+            clock_ahead_ms: None,
+            facts: None,
+        };
+        succession(layout, &Vec::from_iter(layout.members().iter().map(view)), ME, OLD)
+    }
+
+    #[test]
+    fn a_spare_replaces_its_dead_predecessor_or_is_added_after_its_removal() {
+        let replace = vec![LayoutEdit::Remove(OLD), LayoutEdit::Replace { old: OLD, new: ME }];
+        for (count, edits) in [(4, replace), (3, vec![LayoutEdit::Add(ME)])] {
+            let layout = with_spare(count, 990);
+            let change = LayoutChange {
+                based_on: Some(layout.stamp()),
+                edits: edits.clone(),
+                gives_up: false,
+                force: None,
+            };
+            for state in [MemberState::Down, MemberState::Stopped] {
+                assert_eq!(step(&layout, &[(OLD, state)]), DutyStep::Propose(change.clone()));
+            }
+            assert_eq!(step(&edited(&layout, edits), &[]), DutyStep::Done);
+        }
+    }
+
+    #[test]
+    fn a_spare_waits_where_the_autopilot_would() {
+        use MemberState::{Down, Unheard};
+        let layout = with_spare(4, 1_000);
+        let off = LayoutEdit::Tune(LayoutSettings {
+            replace_after_ms: 0,
+            ..layout.settings()
+        });
+        let (off, joint) = (
+            edited(&layout, vec![off]),
+            edited(&layout, vec![LayoutEdit::Drain(NodeId(1))]),
+        );
+        for (layout, states, obstacle) in [
+            (&layout, &[(OLD, Unheard)][..], DutyObstacle::PredecessorNotDown),
+            (
+                &layout,
+                &[(OLD, Down), (NodeId(2), Down)],
+                DutyObstacle::OtherMemberAway(NodeId(2)),
+            ),
+            (&off, &[(OLD, Down)], DutyObstacle::AutopilotOff),
+            (&joint, &[(OLD, Down)], DutyObstacle::ChangeUnderWay),
+            (&with_spare(4, 500), &[(OLD, Down)], DutyObstacle::PredecessorLarger),
+        ] {
+            assert_eq!(step(layout, states), DutyStep::Wait(obstacle));
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! Words the core's notices for the log.
+
+use holdfast_core::layout::duty::{DiskDuty, DutyObstacle};
+use holdfast_core::layout::{Layout, LayoutRefusal};
+use holdfast_core::types::ids::NodeId;
+use holdfast_core::wire::effect::Notice;
+use tracing::info;
+
+use super::Inner;
+
+impl Inner {
+    pub(super) fn log_notice(&self, notice: &Notice) {
+        let (layout, me) = (self.layout(), self.identity.node);
+        match notice {
+            Notice::DutyDelayed(DiskDuty::DeclareDisks, obstacle) => {
+                info!(
+                    "further disks cannot join yet: {}",
+                    obstacle_text(obstacle, &layout, me, None)
+                );
+            }
+            Notice::DutyDelayed(DiskDuty::Replace(predecessor), obstacle) => {
+                let why = obstacle_text(obstacle, &layout, me, Some(*predecessor));
+                info!("this disk does not take the place of the failed one yet: {why}");
+            }
+            Notice::DutyDone(DiskDuty::DeclareDisks) => info!("the cluster now counts its members as disks"),
+            Notice::DutyDone(DiskDuty::Replace(predecessor)) => {
+                info!(%predecessor, "this disk has taken the place of the failed one, and is being filled");
+            }
+        }
+    }
+}
+
+fn obstacle_text(obstacle: &DutyObstacle, layout: &Layout, me: NodeId, predecessor: Option<NodeId>) -> String {
+    let predecessor = predecessor.and_then(|node| layout.member(node));
+    let old = predecessor.map_or("the failed disk", |old| &old.name);
+    let why = match obstacle {
+        DutyObstacle::Refused(refusal) => return refusal_text(refusal, layout),
+        DutyObstacle::ChangeUnderWay => return "another change of the members is under way".to_owned(),
+        DutyObstacle::AutopilotOff => "the autopilot is off".to_owned(),
+        DutyObstacle::OtherMemberAway(node) => format!("{} does not answer", name_of(layout, *node)),
+        DutyObstacle::PredecessorNotDown => format!("{old} is not known to be down"),
+        DutyObstacle::PredecessorInMaintenance => format!("{old} is in maintenance"),
+        DutyObstacle::PredecessorDraining => format!("{old} is being drained"),
+        DutyObstacle::PredecessorElsewhere => format!("{old} has another host or zone"),
+        DutyObstacle::PredecessorLarger => format!("{old} is larger than this disk, so its data may not fit"),
+    };
+    let own = shell_word(name_of(layout, me));
+    match predecessor {
+        Some(_) => format!(
+            "{why}. To act now, run: holdfast cluster replace {} {own}",
+            shell_word(old)
+        ),
+        None => format!("{why}. To act now, run: holdfast cluster add {own}"),
+    }
+}
+
+/// Operators paste the command into a shell.
+fn shell_word(name: &str) -> String {
+    if name
+        .chars()
+        .all(|letter| letter.is_ascii_alphanumeric() || "-_.".contains(letter))
+    {
+        return name.to_owned();
+    }
+    format!("'{}'", name.replace('\'', r"'\''"))
+}
+
+fn refusal_text(refusal: &LayoutRefusal, layout: &Layout) -> String {
+    match refusal {
+        LayoutRefusal::NeedsUpgrade(older) => format!(
+            "{} is not known to run a release that can count disks. Start it if it is down, and upgrade it",
+            name_of(layout, *older)
+        ),
+        LayoutRefusal::NoMajority => "no majority of the members can vote".to_owned(),
+        LayoutRefusal::WouldLoseData(_) => {
+            "the failed disk may hold the only copies of some writes. `holdfast cluster replace --dry-run` has the \
+             details"
+                .to_owned()
+        }
+        other => format!("the change is refused ({other:?}). `holdfast cluster status` says what to do"),
+    }
+}
+
+fn name_of(layout: &Layout, node: NodeId) -> &str {
+    layout.member(node).map_or("a former member", |member| &member.name)
+}
