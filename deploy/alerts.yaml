@@ -139,6 +139,12 @@ groups:
         annotations:
           summary: "pieces of one chunk have different checksums"
           do: "remove no member; the log of the node names the chunks. Check its memory and disk, and write the objects again from a backup"
+      - alert: HoldfastDeletionRefused
+        expr: max by (job) (holdfast_health_finding{kind="deletion_refused"}) == 1
+        labels: { severity: warning }
+        annotations:
+          summary: "a deletion has failed its safety check, and the data were kept"
+          do: "remove no member; test the memory of that node, and report the error in its log as a bug. A restart clears this"
       - alert: HoldfastCodingMismatch
         expr: max by (job) (holdfast_health_finding{kind="coding_mismatch"}) == 1
         labels: { severity: warning }

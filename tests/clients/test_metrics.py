@@ -39,6 +39,7 @@ CAUSES: dict[str, tuple[dict[str, str], int]] = {
     "HoldfastStraysStay": (found("strays_stay"), 400),
     "HoldfastChunkShort": (found("chunk_short"), 20),
     "HoldfastChecksumsDiffer": (found("checksums_differ"), 20),
+    "HoldfastDeletionRefused": (found("deletion_refused"), 20),
     "HoldfastCodingMismatch": (found("coding_mismatch"), 20),
     "HoldfastChangeStuck": (found("change_stuck"), 20),
     "HoldfastDiskFailed": (idle("failed"), 20),

@@ -218,6 +218,18 @@ impl Destruction {
     /// The write. One on all homes also waits for all of them.
     #[must_use]
     pub fn into_put(self) -> Put {
+        debug_assert!(
+            self.0.context.is_some()
+                || !matches!(
+                    self.0.value,
+                    PutValue::Expiry
+                        | PutValue::Removal {
+                            version: VersionId::NULL,
+                            ..
+                        }
+                ),
+            "rule D6: a job removes only the siblings that it has read"
+        );
         Put {
             wait_all: self.0.settings.r == ALL_HOMES,
             ..self.0

@@ -132,6 +132,7 @@ pub fn plan_copy(source: &[VersionFacts], held: &[HeldVersion]) -> Vec<CopyStep>
                 }
             }
         }
+        debug_assert!(tick < LINE, "rule M1: a copy ranks below all that clients write");
         previous = tick;
     }
     let surplus = unlisted.into_values().filter(|own| own.dot.is_imported());

@@ -37,6 +37,7 @@ pub fn finding_kinds() -> Object {
         "certificate_expired",
         "master_key_file_changed",
         "checksums_differ",
+        "deletion_refused",
         "node_down",
         "disk_failed",
         "disk_stalled",

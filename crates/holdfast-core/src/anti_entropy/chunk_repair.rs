@@ -19,6 +19,7 @@ use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::erasure::{Piece, PieceId};
 use crate::types::ids::{ChunkId, NodeId};
+use crate::types::invariant::invariant;
 use crate::types::planted::Planted;
 use crate::types::storage::{ChunkHeader, ChunkWriteError};
 use crate::wire::message::{Message, OpId};
@@ -172,6 +173,12 @@ impl ChunkRepairOp {
             return progress;
         }
         let (header, outcome) = (self.0.header(), self.0.outcome());
+        invariant!(
+            step,
+            step.anti_entropy.chunk_repairs.in_flight.contains(&header.id)
+                && step.anti_entropy.chunk_repairs.in_flight.len() <= CHUNK_REPAIRS_MAX,
+            "promise P8: a chunk has one repair at a time, and few chunks have one"
+        );
         let is_repaired = outcome == RepairOutcome::Repaired;
         if outcome == RepairOutcome::SourcesSkipped && !step.is_planted(Planted::ChunkRetryIgnoresAbsence) {
             let not_before_us = step.now().after_ms(RETRY_AWAY_MS);

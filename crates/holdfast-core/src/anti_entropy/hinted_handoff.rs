@@ -18,6 +18,7 @@ use crate::replica::chunks::keys::parse_chunk_key;
 use crate::replica::hints::{Role, load_for_owed_keys};
 use crate::replica::parts::Parts;
 use crate::replica::step::{About, Step};
+use crate::types::context::Context;
 use crate::types::fingerprint::Digest;
 use crate::types::ids::NodeId;
 use crate::types::place::Place;
@@ -377,10 +378,14 @@ impl Operation<AntiEntropyLayer> for DeliverOp {
     }
 
     fn reply(&mut self, step: &mut AntiEntropyStep<'_>, from: NodeId, message: Message) -> Progress {
-        if let Message::WriteReply { result: Ok(_), .. } = message
+        if let Message::WriteReply {
+            result: Ok(receipt), ..
+        } = message
             && from == self.home
         {
-            let _ = step.hints_mut().strike_off(&self.place, self.home, self.sent);
+            let _ = step
+                .hints_mut()
+                .strike_off(&self.place, self.home, self.sent, &receipt.context);
         }
         self.finish(step)
     }
@@ -388,7 +393,9 @@ impl Operation<AntiEntropyLayer> for DeliverOp {
     fn timer(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
         if step.now().mono_us >= self.timeout_us {
             if step.is_planted(Planted::HintGivenUp) {
-                let _ = step.hints_mut().strike_off(&self.place, self.home, self.sent);
+                let _ = step
+                    .hints_mut()
+                    .strike_off(&self.place, self.home, self.sent, &Context::new());
             }
             return self.finish(step);
         }

@@ -19,6 +19,7 @@ use crate::replica::serve::write::refuse_future_ticks;
 use crate::replica::step::{About, Step};
 use crate::types::event::ClusterEvent;
 use crate::types::ids::{Dot, NodeId};
+use crate::types::invariant::invariant;
 use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::types::record::Record;
@@ -114,6 +115,21 @@ impl ReadRepairOp {
         self.copies.iter().for_each(|(_, record)| {
             merged.merge(record);
         });
+        invariant!(
+            step,
+            merged
+                .siblings()
+                .iter()
+                .all(|sibling| self.copies.iter().any(|(_, copy)| copy.find(sibling.dot).is_some())),
+            "rule D3: a repair adds no sibling"
+        );
+        invariant!(
+            step,
+            self.copies
+                .iter()
+                .all(|(_, copy)| merged.context().includes(copy.context())),
+            "rule D3: a repair forgets nothing that a home knows"
+        );
         let bodies: Vec<(Dot, Bytes)> = self
             .bodies
             .iter()

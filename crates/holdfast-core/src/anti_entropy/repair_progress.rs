@@ -228,6 +228,10 @@ impl RepairProgress {
 
     /// Whether any failed repair is to be repeated.
     pub(crate) fn has_failed(&self) -> bool {
+        debug_assert!(
+            self.failed.len().max(self.failed_chunks.len()).max(self.given_up.len()) <= FAILED_MAX,
+            "promise P8: a repair remembers a bounded number of failures"
+        );
         !self.failed.is_empty() || !self.failed_chunks.is_empty()
     }
 

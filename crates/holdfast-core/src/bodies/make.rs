@@ -23,6 +23,7 @@ use crate::replica::step::Step;
 use crate::types::coding::{CodingResult, CodingTask};
 use crate::types::erasure::{Checksums, ChecksumsDigest, Piece, PieceBody, PieceChecksums, PieceId, Stripe};
 use crate::types::ids::NodeId;
+use crate::types::invariant::invariant;
 use crate::types::planted::Planted;
 use crate::types::storage::{ChunkHeader, ChunkWriteError, StoredPiece};
 use crate::wire::message::{Message, OpId, Refusal};
@@ -106,6 +107,11 @@ pub(super) fn serve_make(step: &mut ReplicaStep<'_>, asker: (NodeId, OpId), want
         let waiters = BTreeSet::from([asker]);
         let making = Making { waiters, is_throttled };
         step.chunks_mut().pieces_mut().making.insert(id, making);
+        invariant!(
+            step,
+            step.chunks().pieces().making.len() <= 2 * MAKING_MAX,
+            "promise P8: few pieces are made at once"
+        );
         return MakePieceOp::spawn(step, wanted, (asker.0, cause), is_throttled);
     };
     step.reply_about_piece(asker.0, asker.1, PieceReply::Made(id.chunk, outcome));
@@ -282,6 +288,11 @@ impl MakePieceOp {
     }
 
     fn write(&mut self, step: &mut ReplicaStep<'_>, header: ChunkHeader, body: PieceBody) -> Progress {
+        invariant!(
+            step,
+            body.bytes.len() == body.piece.length(header.length, step.config().block_bytes) as usize,
+            "rule E4: a new piece has the length that its code gives it"
+        );
         self.stage = Stage::Writing(body.checksums.of_chunk.digest());
         note_if_stray(step, &header, body.piece);
         step.chunks_mut().write_piece(ChunkWaiter::Own(self.id), header, body);
@@ -347,6 +358,11 @@ impl Operation<ReplicaLayer> for MakePieceOp {
                     .length(self.wanted.chunk_length, step.config().block_bytes);
                 let stats = &mut step.chunks_mut().pieces_mut().stats;
                 (stats.pieces_made, stats.bytes_made) = (stats.pieces_made + 1, stats.bytes_made + u64::from(bytes));
+                invariant!(
+                    step,
+                    step.chunks().pieces().making.contains_key(&self.wanted.id),
+                    "rule E5: one operation makes a piece, and answers all who wait for it"
+                );
                 self.finish(step, made(step, digest))
             }
             (result, _) => self.fail(step, result.err().map_or(Refusal::Malformed, Refusal::from)),

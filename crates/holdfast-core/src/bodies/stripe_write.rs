@@ -18,6 +18,7 @@ use crate::replica::step::Step;
 use crate::types::coding::{CodingResult, CodingTask};
 use crate::types::erasure::{Code, PieceBody, Stripe};
 use crate::types::ids::NodeId;
+use crate::types::invariant::invariant;
 use crate::types::planted::Planted;
 use crate::types::quorum::Vote;
 use crate::types::storage::ChunkHeader;
@@ -121,6 +122,12 @@ impl WriteStripeOp {
         is_quorum(step.layout(), (self.code.k().into(), w), &homes, &counted)
     }
 
+    fn synced_in_slots(&self, step: &ReplicaStep<'_>) -> usize {
+        let slots = step.layout().slots(self.header.partition, self.code);
+        self.nodes(|home| home.vote == Vote::Yes && slots.get(home.index) == Some(&Some(home.node)))
+            .len()
+    }
+
     fn may_succeed(&self, step: &ReplicaStep<'_>) -> bool {
         self.has_quorum(step, |home| {
             home.vote == Vote::Yes || home.vote == Vote::Asked && !step.is_unresponsive(home.node)
@@ -147,6 +154,11 @@ impl WriteStripeOp {
 
     fn judge(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
         if !self.answered && self.has_quorum(step, |home| home.vote == Vote::Yes) {
+            invariant!(
+                step,
+                self.synced_in_slots(step) + 1 >= usize::from(self.code.k()) + self.w,
+                "rule E3: a stripe is acknowledged by k + W - 1 slots of the present layout"
+            );
             self.answered = true;
             step.chunks_mut().pieces_mut().stats.coded_writes += 1;
             self.origin.answer(step, Answer::ChunkWritten);

@@ -22,6 +22,7 @@ use crate::stand_ins::{StandIns, unresponsive_and_needed};
 use crate::types::bucket::BucketSettings;
 use crate::types::erasure::{Code, Piece};
 use crate::types::ids::NodeId;
+use crate::types::invariant::invariant;
 use crate::types::quorum::{QuorumState, Tally, Vote};
 use crate::types::storage::{ChunkHeader, ChunkWriteError, Space, WriteSeq};
 use crate::wire::fault::{timed_out_write, unavailable_write, unchanged, write_fault};
@@ -210,6 +211,14 @@ impl WriteChunkOp {
             match self.tally.verdict() {
                 QuorumState::Met => {
                     self.answered = true;
+                    invariant!(
+                        step,
+                        step.layout()
+                            .has_quorum(&self.tally, self.header.partition, self.settings.copies(), |_| self
+                                .tally
+                                .needed_of_each_set()),
+                        "rules D9, L4: a chunk is acknowledged by W nodes for the homes of the present layout"
+                    );
                     self.origin.answer(step, Answer::ChunkWritten);
                 }
                 QuorumState::Pending => {}

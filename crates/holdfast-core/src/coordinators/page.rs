@@ -101,6 +101,11 @@ pub(crate) fn merge_walks(mut walks: Vec<CopyWalk>, prefix: &str, delimiter: &st
             break;
         }
     }
+    debug_assert!(
+        live.iter()
+            .all(|(key, _)| walks.iter().all(|walk| walk.end.includes((key, Reverse(None))))),
+        "rule Q4: a page has nothing from beyond the point up to which all copies are known"
+    );
     MergedWalk { live, end, differing }
 }
 
@@ -247,6 +252,12 @@ impl PageMaker {
                 return None;
             }
             let rows = take_known(shards);
+            debug_assert!(
+                rows.last().is_none_or(|(last, _)| shards
+                    .iter()
+                    .all(|shard| shard.ready.front().is_none_or(|(next, _)| last <= next))),
+                "rule Q4: no shard keeps a key that belongs before the end of the page"
+            );
             if rows.is_empty() {
                 return Some(self.finish(false));
             }

@@ -1,12 +1,13 @@
 //! The homes of a partition. A settled layout has one set of them. A joint layout has the old and
 //! the new homes, and a request needs a quorum of each (rules B2, L3).
 
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use crate::layout::{Layout, MemberRole};
 use crate::types::bucket::Copies;
 use crate::types::ids::{NodeId, Partition};
-use crate::types::quorum::{Tally, majority};
+use crate::types::quorum::{Tally, Vote, majority};
 
 /// The N of the registry. Members that serve no data hold it as well, but count in no quorum.
 pub const N_ALL: u8 = u8::MAX;
@@ -111,6 +112,28 @@ impl Layout {
         let old: Vec<NodeId> = self.old_homes(partition, n).collect();
         let old_needed = needed(self.old_list(partition, n).len());
         Tally::joint(self.homes(partition, n), [(&old, old_needed), (new, needed(new.len()))])
+    }
+
+    /// Counts a tally's answers again, against this layout, for assertions. Different nodes must have answered for
+    /// enough of the old homes and of the new ones (rules Q1, L3, L4).
+    pub(crate) fn has_quorum(
+        &self,
+        tally: &Tally,
+        partition: Partition,
+        n: Copies,
+        needed: impl Fn(usize) -> usize,
+    ) -> bool {
+        let answerer = |home: &NodeId| {
+            let mut answers = tally
+                .with(Vote::Yes)
+                .map(|home| (home, home))
+                .chain(tally.stand_ins(Vote::Yes));
+            answers.find(|(seat, _)| seat == home).map(|(_, node)| node)
+        };
+        let old = Vec::from_iter(self.old_homes(partition, n));
+        [old.as_slice(), self.new_homes(partition, n)].iter().all(|homes| {
+            BTreeSet::from_iter(homes.iter().filter_map(answerer)).len() >= needed(homes.len()).min(homes.len())
+        })
     }
 
     /// Whether a node must copy these keys from the old homes before the layout is settled (rule L5).

@@ -11,6 +11,7 @@ mod copies;
 pub mod duty;
 pub(crate) mod encode;
 mod homes;
+mod invariants;
 pub(crate) mod optimise;
 pub mod rebalance;
 mod risk;

@@ -13,6 +13,7 @@ use crate::replica::parts::Parts;
 use crate::replica::serve::layout::ask_about_layout;
 use crate::replica::step::Step;
 use crate::types::ids::NodeId;
+use crate::types::invariant::invariant;
 use crate::types::member::facts::Trust;
 use crate::types::paxos::Ballot;
 use crate::types::quorum::majority;
@@ -81,6 +82,9 @@ impl ChooseOp {
     }
 
     fn spawn(step: &mut LayoutStep<'_>, own: Layout, operator: Option<(ClientToken, LayoutChange)>) {
+        if cfg!(debug_assertions) && step.checks_invariants() {
+            own.assert_follows(step.layout());
+        }
         let op = Self {
             id: step.new_op(),
             operator,
@@ -204,6 +208,13 @@ impl Operation<LayoutLayer> for ChooseOp {
         if self.votes.len() < majority(step.layout().voters().count()) {
             return Progress::Until(self.wake_us);
         }
+        invariant!(
+            step,
+            self.votes
+                .iter()
+                .all(|node| step.layout().voters().any(|voter| voter == *node)),
+            "rule L2: only the voters of the present layout choose the next"
+        );
         match &self.phase {
             ChoicePhase::Preparing(highest) => {
                 let layout = highest.as_ref().map_or(&self.own, |(_, layout)| layout).clone();

@@ -190,7 +190,15 @@ impl Node {
     /// Garbage that this node has noted, and the member that keeps it from being collected.
     #[must_use]
     pub fn garbage(&self) -> GarbageStats {
-        self.gc.stats(&self.config, self.replica.garbage())
+        GarbageStats {
+            refused: self.replica.checks.refused,
+            ..self.gc.stats(&self.config, self.replica.garbage())
+        }
+    }
+
+    /// Keeps assertions and the checks of deletions on although a fault is planted, for tests of those checks.
+    pub const fn check_despite_planted_fault(&mut self) {
+        self.replica.checks.despite_planted_fault = true;
     }
 
     /// Whether this node may answer for what its disk holds (rules S1, S2).

@@ -11,6 +11,7 @@ use crate::replica::buckets::Buckets;
 use crate::replica::disk::Disk;
 use crate::replica::step::Step;
 use crate::types::content::CHUNK_BYTES;
+use crate::types::invariant::invariant;
 use crate::types::paxos::Ballot;
 use crate::types::place::Place;
 use crate::types::storage::{Batch, ReadError, Space, Storage, WriteSeq};
@@ -175,6 +176,11 @@ impl Layouts<'_> {
 
     /// Resets the state that was valid only for the previous layout.
     pub(crate) fn begin(&mut self, before: &Layout) {
+        invariant!(
+            self,
+            self.layout().stamp() > before.stamp(),
+            "rule L4: a node never returns to an older layout"
+        );
         // A sole member assumes that its empty disk is complete. If it has not voted for this layout, it
         // must have lost a disk.
         if before.members().len() == 1 && self.state.vote.accepted.is_none() {
@@ -235,6 +241,14 @@ impl Layouts<'_> {
             vote.promised = ballot;
             vote.accepted = proposal.map(|layout| (ballot, layout.clone())).or(vote.accepted);
         }
+        invariant!(
+            self,
+            vote.accepted
+                .as_ref()
+                .zip(self.state.vote.accepted.as_ref())
+                .is_none_or(|(new, old)| new.0 > old.0 || new == old),
+            "rule L2: a ballot has one layout, and accepted ballots only rise"
+        );
         if vote != self.state.vote {
             self.write_meta(VOTE_KEY, &(self.layout().stamp(), vote.clone()));
             self.state.vote = vote.clone();

@@ -51,7 +51,7 @@ use crate::replica::hints::index::HintIndex;
 use crate::replica::layouts::LayoutState;
 use crate::replica::parts::ReplicaStep;
 use crate::replica::rows::RowCache;
-use crate::replica::step::Loads;
+use crate::replica::step::{Loads, SelfChecks};
 use crate::types::planted::Planted;
 use crate::types::storage::{Batch, ReadError, Storage};
 use crate::wire::message::OpId;
@@ -77,6 +77,7 @@ pub(crate) struct Replica {
     hints: HintIndex,
     last_op: OpId,
     loads: Loads,
+    pub(crate) checks: SelfChecks,
 }
 
 impl Replica {
@@ -99,6 +100,7 @@ impl Replica {
             chunks: ChunkWork::read(&config.layout, storage),
             rows: RowCache::default(),
             loads: Loads::default(),
+            checks: SelfChecks::default(),
             // Operation ids of different runs must not meet, so that a late reply to an earlier run finds no
             // operation. Boots are counted anew on a new disk, hence the run.
             last_op: OpId((identity.boot & 0xff) << 56 | (run & 0xffff) << 40),

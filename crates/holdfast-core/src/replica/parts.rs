@@ -177,6 +177,7 @@ impl<'a> ReplicaStep<'a> {
             storage,
             last_op: &mut replica.last_op,
             loads: &mut replica.loads,
+            checks: &mut replica.checks,
             loaded: None,
             effects,
             spawned: Vec::new(),

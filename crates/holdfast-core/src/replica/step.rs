@@ -13,12 +13,13 @@ use crate::types::coding::{CodingJob, CodingTask};
 use crate::types::erasure::Stripe;
 use crate::types::event::ClusterEvent;
 use crate::types::ids::{NodeId, RequestId};
+use crate::types::invariant::{DeletionCheck, RefusedDeletions};
 use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::types::storage::Storage;
 use crate::types::time::Now;
 use crate::wire::ROUNDS_LEVEL;
-use crate::wire::effect::Effect;
+use crate::wire::effect::{Effect, Notice};
 use crate::wire::load::{Load, LoadToken};
 use crate::wire::message::{Envelope, Message, MessageHeader, OpId};
 use crate::wire::operation::{Operation, Progress};
@@ -50,6 +51,7 @@ pub(crate) struct Io<'a> {
     pub(super) storage: &'a mut dyn Storage,
     pub(super) last_op: &'a mut OpId,
     pub(super) loads: &'a mut Loads,
+    pub(super) checks: &'a mut SelfChecks,
     /// The rows that are in memory during this input.
     pub(super) loaded: Option<Arc<Load>>,
     pub(crate) effects: &'a mut Vec<Effect>,
@@ -180,6 +182,22 @@ pub(crate) trait Step<'a> {
         fault.is(self.config().planted)
     }
 
+    fn checks_invariants(&self) -> bool {
+        !cfg!(feature = "planted") || self.config().planted.is_none() || self.io().checks.despite_planted_fault
+    }
+
+    /// The last check before a deletion. Returns false, and reports that, if the caller must keep the data.
+    #[must_use]
+    fn permits_deletion(&mut self, check: DeletionCheck, is_safe: bool, key: impl FnOnce() -> Vec<u8>) -> bool {
+        if is_safe || !self.checks_invariants() {
+            return true;
+        }
+        let refused = &mut self.io_mut().checks.refused;
+        (refused.count, refused.last) = (refused.count + 1, Some(check));
+        self.emit(Effect::Notice(Notice::DeletionRefused { check, key: key() }));
+        false
+    }
+
     /// Whether a time by any member's clock is two message lives ago: one for the message, and one
     /// for the difference between clocks (rule G2).
     fn is_outlived(&self, unix_ms: u64) -> bool {
@@ -298,6 +316,13 @@ pub(crate) trait Step<'a> {
     fn tell(&mut self, event: ClusterEvent) {
         self.emit(Effect::Event(event));
     }
+}
+
+/// The state of the node's checks of its own rules.
+#[derive(Default)]
+pub(crate) struct SelfChecks {
+    pub(crate) refused: RefusedDeletions,
+    pub(crate) despite_planted_fault: bool,
 }
 
 /// The loads that the runtime has not answered yet.

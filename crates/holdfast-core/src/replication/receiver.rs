@@ -75,6 +75,10 @@ impl VersionChain {
         }
         let above_hidden = hidden.filter(|tick| *tick >= record.tick_max()).map(Tick::next);
         self.previous = above_hidden.unwrap_or_else(|| self.free_tick(offered, record));
+        debug_assert!(
+            self.previous > record.tick_max(),
+            "rule M12: a received version ranks above the state that it replaces"
+        );
         if is_same && !is_null {
             ReceiveStep::Move(self.previous)
         } else {

@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 use crate::types::content::Manifest;
 use crate::types::fingerprint::Digest;
 use crate::types::ids::{ActorId, Life, NodeId, PartId, Partition, UploadId};
+use crate::types::invariant::RefusedDeletions;
 use crate::types::member::testimony::Testimony;
 use crate::types::place::Place;
 
@@ -119,6 +120,7 @@ pub struct GarbageStats {
     pub freed_bytes: u64,
     /// The member that keeps garbage from being collected, and why.
     pub held: Option<(NodeId, GcBlocker)>,
+    pub refused: RefusedDeletions,
 }
 
 /// Why a member keeps garbage from being collected (rule G1).

@@ -5,7 +5,7 @@
 //! Objects: `ids`, `place`, `context`, `record`, `content`, `sealed`, `condition`, `bucket`. Versions:
 //! `version`, `lock`, `amendment`. Replication:
 //! `quorum`, `paxos`, `fingerprint`, `garbage`. Erasure coding: `erasure`, `coding`. Members: `member`, `announcement`. Reports to operators:
-//! `event`, `repair`, `scrub`. The environment: `storage`, `time`, `random`. `codec` has the primitives of
+//! `event`, `invariant`, `repair`, `scrub`. The environment: `storage`, `time`, `random`. `codec` has the primitives of
 //! all formats, `shared_map` the registry's maps, and `planted` the faults that the simulator must catch.
 
 pub mod amendment;
@@ -22,6 +22,7 @@ pub mod fingerprint;
 pub mod garbage;
 pub mod ids;
 pub mod import;
+pub mod invariant;
 pub mod lock;
 pub mod member;
 pub mod paxos;

@@ -2,6 +2,7 @@
 
 use alloc::boxed::Box;
 use alloc::sync::Arc;
+use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::chord::lookup::LookupResult;
@@ -11,6 +12,7 @@ use crate::registry::Registry;
 use crate::types::coding::CodingJob;
 use crate::types::event::ClusterEvent;
 use crate::types::ids::NodeId;
+use crate::types::invariant::DeletionCheck;
 use crate::wire::load::{Load, LoadToken};
 use crate::wire::message::{Envelope, OpId};
 use crate::wire::request::Answer;
@@ -58,4 +60,9 @@ pub enum Notice {
     DutyDelayed(DiskDuty, DutyObstacle),
     /// The layout has the change that this node has proposed.
     DutyDone(DiskDuty),
+    /// A deletion has failed its last check, and the data stay. `key` is that of the row or chunk on disk.
+    DeletionRefused {
+        check: DeletionCheck,
+        key: Vec<u8>,
+    },
 }

@@ -4,7 +4,7 @@ use holdfast_core::layout::duty::{DiskDuty, DutyObstacle};
 use holdfast_core::layout::{Layout, LayoutRefusal};
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::wire::effect::Notice;
-use tracing::info;
+use tracing::{error, info};
 
 use super::Inner;
 
@@ -12,6 +12,17 @@ impl Inner {
     pub(super) fn log_notice(&self, notice: &Notice) {
         let (layout, me) = (self.layout(), self.identity.node);
         match notice {
+            Notice::DeletionRefused { check, key } => {
+                if let Some(left_out) = self.log_limiter.allow(check.rule()) {
+                    error!(
+                        check = check.rule(),
+                        key = %key.escape_ascii(),
+                        left_out,
+                        "a deletion has failed its safety check, so the data were kept. Remove no member, test the \
+                         memory of this node, and report this line as a bug"
+                    );
+                }
+            }
             Notice::DutyDelayed(DiskDuty::DeclareDisks, obstacle) => {
                 info!(
                     "further disks cannot join yet: {}",

@@ -90,6 +90,8 @@ pub enum Promise {
     /// A message means the same after encoding and decoding.
     WireFaithful,
     NoPanic,
+    /// No deletion fails the check that a release makes just before it.
+    NoDeletionRefused,
     /// The history of a key that only rounds write is linearizable.
     Linearizable,
     /// A round applies a request at most once, and never after refusing it.

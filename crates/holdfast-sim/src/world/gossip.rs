@@ -144,6 +144,10 @@ impl World {
         match notice {
             Notice::DutyDone(_) => monitor.coverage.note(Situation::DisksSwapped),
             Notice::DutyDelayed(..) => {}
+            Notice::DeletionRefused { check, key } => {
+                let what = format!("n{member} keeps {} by {}", key.escape_ascii(), check.rule());
+                monitor.violated(self.now_us, Promise::NoDeletionRefused, what);
+            }
         }
     }
 

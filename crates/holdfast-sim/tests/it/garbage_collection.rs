@@ -11,6 +11,7 @@ use holdfast_core::config::LIVES_KEPT;
 use holdfast_core::types::content::{Manifest, ManifestPart, StoredBody};
 use holdfast_core::types::garbage::{GcBlocker, GcRequest};
 use holdfast_core::types::ids::{PartId, SYSTEM_BUCKET};
+use holdfast_core::types::invariant::DeletionCheck;
 use holdfast_core::types::place::Place;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::Space;
@@ -21,7 +22,7 @@ use crate::members::MINUTE_MS;
 use crate::one_key::{
     chunk, four_nodes_with_bucket, has_chunk, must_put, place, register_bucket, roles, row_of, stored, value,
 };
-use crate::planted::holds_only_without;
+use crate::planted::{holds_only_without, is_saved_by};
 use crate::small_cluster::{BEGINNING_MS, SmallCluster, chunked_value, key, node_at, put, settings};
 
 /// Longer than the nodes need to remove a tombstone.
@@ -235,7 +236,8 @@ fn outlasts_a_late_write(cluster: &mut SmallCluster, [a, b, ..]: [usize; 4]) -> 
 /// its gate.
 #[test]
 fn each_collection_waits_for_its_own_gate() {
-    holds_only_without(
+    is_saved_by(
+        DeletionCheck::Garbage,
         Planted::GateOfEarlierCollection,
         with_small_collections,
         |cluster, roles| {

@@ -11,6 +11,7 @@ mod erasure;
 mod garbage_collection;
 mod hosts;
 mod imports;
+mod invariants;
 mod lost_disk;
 mod member_races;
 mod members;

@@ -2,6 +2,7 @@
 //! [`holds_only_without`]. The checkers get a few faults here, and all of theirs from
 //! `cargo xtask sim --planted`.
 
+use holdfast_core::types::invariant::DeletionCheck;
 use holdfast_core::types::planted::Planted;
 use holdfast_sim::many_seeds::FaultHunt;
 use holdfast_sim::recorded_seeds::recorded_seed;
@@ -24,6 +25,29 @@ pub(crate) fn holds_only_without<Roles>(
     };
     assert!(holds(None), "the promise is broken without any planted fault");
     assert!(!holds(Some(fault)), "the story does not notice {fault:?}");
+}
+
+/// Like [`holds_only_without`], and plays the story a third time: with the fault, and with the checks of a release. They
+/// must refuse a deletion, and so keep the promise.
+#[track_caller]
+pub(crate) fn is_saved_by<Roles>(
+    check: DeletionCheck,
+    fault: Planted,
+    setting: fn(Option<Planted>) -> (SmallCluster, Roles),
+    story: impl Fn(&mut SmallCluster, Roles) -> bool,
+) {
+    holds_only_without(fault, setting, &story);
+    let (mut cluster, roles) = setting(Some(fault));
+    cluster
+        .nodes
+        .iter_mut()
+        .for_each(|(node, _)| node.check_despite_planted_fault());
+    assert!(story(&mut cluster, roles), "the checks let {fault:?} destroy data");
+    let has_refused = cluster
+        .nodes
+        .iter()
+        .any(|(node, _)| node.garbage().refused.last == Some(check));
+    assert!(has_refused, "{check:?} is not reported");
 }
 
 #[track_caller]

@@ -616,6 +616,7 @@ impl SmallCluster {
             Effect::PutDataAside => self.put_aside.extend([at]),
             Effect::StartAgain => self.again.extend([at]),
             Effect::Event(event) => self.events.push(event),
+            Effect::Notice(notice @ Notice::DeletionRefused { .. }) if self.fault.is_none() => panic!("{notice:?}"),
             Effect::Notice(notice) => self.notices.push(notice),
             _ => {}
         }

@@ -46,6 +46,7 @@ pub(crate) enum FindingKind {
     CertificateExpired,
     MasterKeyFileChanged,
     ChecksumsDiffer,
+    DeletionRefused,
     NodeDown,
     DiskFailed,
     DiskStalled,
@@ -95,6 +96,7 @@ impl FindingKind {
         Self::CertificateExpired,
         Self::MasterKeyFileChanged,
         Self::ChecksumsDiffer,
+        Self::DeletionRefused,
         Self::NodeDown,
         Self::DiskFailed,
         Self::DiskStalled,
@@ -183,6 +185,7 @@ impl FindingKind {
             Self::ImportStalled => IMPORT_STALLED,
             Self::ChunkShort => "chunk_short",
             Self::ChecksumsDiffer => "checksums_differ",
+            Self::DeletionRefused => "deletion_refused",
             Self::EmptySlots => "empty_slots",
             Self::FragmentsMissing => "fragments_missing",
             Self::StraysStay => "strays_stay",
@@ -200,6 +203,7 @@ impl FindingKind {
         match self {
             Self::DataLoss | Self::ChunkShort => "Data may be lost.",
             Self::ChecksumsDiffer => "Stored data disagree.",
+            Self::DeletionRefused => "A safety check has stopped a deletion.",
             Self::EmptySlots | Self::FragmentsMissing | Self::StraysStay => "Some fragments are missing.",
             Self::CodingMismatch => "Computed data have failed their check.",
             Self::Converting => "A conversion is under way.",
@@ -293,6 +297,7 @@ impl FindingKind {
             | Self::Refilling
             | Self::EmptySlots
             | Self::ChecksumsDiffer
+            | Self::DeletionRefused
             | Self::EventQueueFull
             | Self::ClockJumped
             | Self::ClockOff => HealthVerdict::Degraded,
@@ -300,6 +305,7 @@ impl FindingKind {
         }
     }
 
+    // Long on purpose: it is one table, with a row for each kind.
     pub(super) const fn advice(self) -> &'static str {
         match self {
             Self::DataLoss => {
@@ -382,6 +388,10 @@ impl FindingKind {
             Self::ChecksumsDiffer => {
                 "remove no member; the log of the node names the chunks. Check its memory and disk, and write the \
                  objects again from a backup"
+            }
+            Self::DeletionRefused => {
+                "remove no member; test the memory of that node, and report the error in its log as a bug. \
+                 A restart clears this"
             }
             Self::EmptySlots => {
                 "add a member (`holdfast cluster token`, `holdfast cluster add`), or convert to a code with fewer \

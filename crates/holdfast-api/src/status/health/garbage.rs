@@ -1,6 +1,7 @@
-//! The finding about garbage collection that does not keep up. Each node reports its own backlog.
+//! The findings about garbage collection that does not keep up, and about refused deletions. Each node reports its own.
 
 use holdfast_core::types::garbage::GarbageStats;
+use holdfast_core::types::invariant::RefusedDeletions;
 use holdfast_objects::server::conditions::MemberConditions;
 
 use super::{ClusterHealth, FindingKind, HealthFinding};
@@ -22,7 +23,30 @@ pub(crate) fn raise_garbage_backlog(conditions: &MemberConditions, garbage: Garb
     }
 }
 
+/// The condition stays until the node restarts, because the fault behind it does. Its detail is the last rule concerned.
+pub(crate) fn raise_refused_deletions(conditions: &MemberConditions, refused: RefusedDeletions) {
+    if let Some(check) = refused.last {
+        conditions.raise(FindingKind::DeletionRefused.name(), refused.count, check.rule());
+    }
+}
+
 impl ClusterHealth<'_> {
+    pub(super) fn refused_deletions(&self) -> Option<HealthFinding> {
+        let (count, _) = self.total_of(FindingKind::DeletionRefused)?;
+        let raised = self.raised(FindingKind::DeletionRefused);
+        let names: Vec<&str> = raised.iter().map(|(member, _)| member.name.as_str()).collect();
+        let rule = raised
+            .iter()
+            .map(|(_, condition)| &condition.detail)
+            .find(|rule| !rule.is_empty());
+        Some(FindingKind::DeletionRefused.says(format!(
+            "{} failed a safety check on {}, so the data were kept{}.",
+            counted(count, "deletion", "deletions"),
+            join_names(&names),
+            rule.map_or_else(String::new, |rule| format!(" ({rule})"))
+        )))
+    }
+
     /// All homes of a key note its garbage, so the members' counts are not added up.
     pub(super) fn garbage_backlog(&self) -> Option<HealthFinding> {
         let raised = self.raised(FindingKind::GarbageBacklog);

@@ -52,7 +52,7 @@ use super::wording::join_names;
 pub(crate) use backups::backup_text;
 pub(crate) use copies::all_nodes_needed;
 pub(crate) use finding::{FindingKind, HealthFinding, HealthLevel};
-pub(crate) use garbage::raise_garbage_backlog;
+pub(crate) use garbage::{raise_garbage_backlog, raise_refused_deletions};
 pub(crate) use idle_disks::{IdleDiskHealth, ReportedDisk};
 pub(crate) use losses::raise_losses;
 pub(crate) use pieces::piece_facts;

@@ -12,6 +12,7 @@ use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::garbage::GarbageStats;
 use holdfast_core::types::ids::{ActorId, BucketId, NodeId, Tick};
+use holdfast_core::types::invariant::{DeletionCheck, RefusedDeletions};
 use holdfast_core::types::member::facts::{Hinted, NodeFacts, Trust};
 use holdfast_core::types::member::state::MemberState;
 use holdfast_core::types::repair::RepairReport;
@@ -529,6 +530,16 @@ fn overdue_garbage_is_a_finding_until_it_is_collected() {
     let large =
         "node-3: the cleanup after up to 12 deletions and overwrites is overdue, and would free up to 12.0 GiB.";
     story.mentions(Warning, Ok, large);
+}
+
+#[test]
+fn a_refused_deletion_names_its_node_and_rule() {
+    let (mut story, conditions) = (Story::of(3), MemberConditions::default());
+    let last = Some(DeletionCheck::Hint);
+    super::raise_refused_deletions(&conditions, RefusedDeletions { count: 2, last });
+    story.report(2).conditions = conditions.all();
+    let text = "2 deletions failed a safety check on node-2, so the data were kept (rule H3";
+    story.mentions(Warning, Degraded, text);
 }
 
 #[test]

@@ -22,7 +22,8 @@ use super::piece_meter::PieceMeter;
 use super::stats::most_owed;
 use crate::status::disk_reading::READ_WITHIN;
 use crate::status::health::{
-    ClusterHealth, HealthSummary, MemberReport, VERSION, raise_garbage_backlog, raise_losses, raise_stalled_disk,
+    ClusterHealth, HealthSummary, MemberReport, VERSION, raise_garbage_backlog, raise_losses, raise_refused_deletions,
+    raise_stalled_disk,
 };
 use crate::status::layout_change::named_buckets;
 
@@ -235,6 +236,7 @@ impl WatchState {
         let pieces = self.reports().members.pieces.read(pieces, Instant::now());
         raise_losses(&self.backend, node);
         raise_garbage_backlog(&self.backend.conditions, view.forgetting);
+        raise_refused_deletions(&self.backend.conditions, view.forgetting.refused);
         MemberReport {
             run: own.and_then(|own| own.facts.as_ref()).map_or(0, |facts| facts.run),
             version: VERSION.to_owned(),

@@ -26,6 +26,7 @@ use crate::types::coding::{CodingResult, CodingTask, FragmentSlice};
 use crate::types::erasure::{ChecksumsDigest, Piece, PieceChecksums, PieceId, PieceRange};
 use crate::types::event::ClusterEvent;
 use crate::types::ids::{BucketId, ChunkId, NodeId, Partition};
+use crate::types::invariant::invariant;
 use crate::types::planted::Planted;
 use crate::types::storage::{ChunkHeader, PieceSlice, StoredPiece};
 use crate::wire::message::{Message, OpId, Refusal};
@@ -448,6 +449,14 @@ impl Gather {
 
     /// Has the parity made again that gave wrong bytes where other parity gave the right ones (rule E4).
     fn finish(&self, step: &mut ReplicaStep<'_>, plan: &Plan, bytes: Bytes) -> Gathered {
+        invariant!(
+            step,
+            plan.fetches
+                .iter()
+                .filter_map(|fetch| self.read_for(fetch)?.answer.as_ref())
+                .is_sorted_by(|one, next| one.digest == next.digest),
+            "rule E4: only pieces with the same checksums are combined"
+        );
         let sound = plan.parity();
         let mut suspects: Vec<_> = self
             .mismatched

@@ -16,13 +16,16 @@ use alloc::vec::Vec;
 use crate::bodies::gather::note_conflict;
 use crate::bodies::piece_handover::offer::{HomeState, Offer, Shortage};
 use crate::bodies::placement::Placement;
+use crate::layout::LayoutStamp;
 use crate::replica::chunks::ChunkWaiter;
+use crate::replica::chunks::keys::chunk_key;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::{About, Step};
 use crate::types::erasure::{ChecksumsDigest, Piece};
 use crate::types::event::ClusterEvent;
 use crate::types::garbage::{GcReply, GcRequest};
 use crate::types::ids::{ChunkId, NodeId, PartId, Partition};
+use crate::types::invariant::DeletionCheck;
 use crate::types::place::Place;
 use crate::types::storage::StoredChunk;
 use crate::wire::message::{Message, OpId, Refusal};
@@ -98,6 +101,8 @@ struct Pace {
 pub(crate) struct PieceHandover {
     op: OpId,
     scope: Scope,
+    /// The layout in which the homes were asked.
+    stamp: LayoutStamp,
     offers: Vec<Offer>,
     stage: Stage,
     /// The members that owe an answer to the question of this stage, and how often they were asked.
@@ -127,6 +132,7 @@ impl PieceHandover {
         Self {
             op,
             scope,
+            stamp: step.layout().stamp(),
             outcome: PageOutcome {
                 left: (count - offers.len()) as u64,
                 ..PageOutcome::default()
@@ -381,8 +387,16 @@ impl PieceHandover {
             let is_left = if is_for_one {
                 awaited.is_some() && offer.shortage.is_none()
             } else {
-                strays.extend(offer.droppable(step));
-                offer.holds_up_handover(step)
+                let droppable = offer.droppable(step);
+                let is_safe = droppable
+                    .iter()
+                    .all(|stray| self.stamp == step.layout().stamp() && offer.is_complete_without(step, stray.piece));
+                let may_drop =
+                    step.permits_deletion(DeletionCheck::Stray, is_safe, || chunk_key(header.partition, header.id));
+                if may_drop {
+                    strays.extend(droppable);
+                }
+                !may_drop || offer.holds_up_handover(step)
             };
             if is_left {
                 let has_none = |home: &&offer::Home| !matches!(home.state, HomeState::Confirmed(_) | HomeState::Holds);

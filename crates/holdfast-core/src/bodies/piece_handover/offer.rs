@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use crate::bodies::placement::Placement;
-use crate::replica::parts::ReplicaStep;
+use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
 use crate::types::erasure::{ChecksumsDigest, Piece, PieceId};
 use crate::types::ids::NodeId;
@@ -104,6 +104,19 @@ impl Offer {
         };
         let strays = self.strays().filter(may_drop);
         strays.map(|stray| self.chunk.header.piece_id(stray.piece)).collect()
+    }
+
+    /// Whether the chunk is complete without this piece, by the placement as it is now.
+    pub(super) fn is_complete_without(&self, step: &ReplicaStep<'_>, stray: Piece) -> bool {
+        let confirmed = self.chunk.digest_of(stray).map(HomeState::Confirmed);
+        let is_held = |(piece, node): (Piece, Option<NodeId>)| {
+            let home = node.and_then(|node| self.home(node));
+            home.is_some_and(|home| {
+                home.piece == piece && Some(home.state) == confirmed && (home.node, piece) != (step.me(), stray)
+            })
+        };
+        Placement::of_header(step.buckets(), &self.chunk.header)
+            .is_some_and(|placement| placement.pieces().all(is_held))
     }
 
     /// The first home that has not confirmed, or that does not even hold its piece.

@@ -11,6 +11,7 @@ use crate::coordinators::roll_call::storing_members;
 use crate::coordinators::survey::HintSurveyOp;
 use crate::replica::step::Step;
 use crate::types::ids::NodeId;
+use crate::types::invariant::invariant;
 use crate::types::planted::Planted;
 use crate::types::quorum::{Vote, majority};
 use crate::wire::message::Refusal;
@@ -60,6 +61,26 @@ impl GetOp {
     /// The error to answer if the merged record may be outdated. A client that believes a wrong *not found* creates the
     /// object anew or deletes its other copies.
     pub(super) fn unproven_fault(&self, step: &CoordinatorStep<'_>) -> Option<ReadFault> {
+        invariant!(
+            step,
+            self.tally.is_met_by_homes() || self.survey.is_some(),
+            "rule Q6: fewer than R homes answer only after a survey"
+        );
+        invariant!(
+            step,
+            step.layout()
+                .has_quorum(&self.tally, self.place.partition, self.settings.copies(), |_| self
+                    .tally
+                    .needed_of_each_set()),
+            "rules Q3, L4: a read is answered by R nodes for the homes of the present layout"
+        );
+        invariant!(
+            step,
+            self.tally
+                .with(Vote::Yes)
+                .all(|home| self.copies.iter().any(|(node, _)| *node == home)),
+            "rule Q3: a home counts only with its record, or with its word that it has none"
+        );
         let is_found = self.copies.iter().any(|(_, record)| record.is_some());
         let is_home_missing = !self.tally.has_home_with(Vote::Yes) || self.tally.count(Vote::Down) > 0;
         if !is_found && is_home_missing && matches!(self.refusal, Some(Refusal::Damaged)) {

@@ -3,8 +3,10 @@
 use crate::coordinators::CoordinatorStep;
 use crate::coordinators::leave_hints::MissedHomes;
 use crate::coordinators::put::{Phase, PutOp};
+use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::context::Context;
+use crate::types::invariant::invariant;
 use crate::types::planted::Planted;
 use crate::types::quorum::Vote;
 use crate::wire::fault::unknown;
@@ -21,11 +23,27 @@ impl PutOp {
 
     /// Answers the client. From then on the write only goes on for slow homes.
     pub(super) fn answer(&mut self, step: &mut CoordinatorStep<'_>, answer: Answer) {
+        invariant!(step, !self.is_answered(), "rule D7: a write is answered once");
         self.phase = Phase::Answered;
         self.request.origin.answer(step, answer);
     }
 
     pub(super) fn answer_done(&mut self, step: &mut CoordinatorStep<'_>) {
+        invariant!(
+            step,
+            step.layout().has_quorum(
+                &self.pass.tally,
+                self.place.partition,
+                self.request.settings.copies(),
+                |_| self.pass.tally.needed_of_each_set()
+            ),
+            "rules Q1, L3, L4: a write is acknowledged by W nodes for the homes of the present layout"
+        );
+        invariant!(
+            step,
+            step.disk().is_synced(self.pass.dot_written_in),
+            "rule Q1: the coordinator syncs its dot before it acknowledges"
+        );
         let outcome = PutOutcome {
             dot: self.sibling.dot,
             version: self.place.version,

@@ -32,6 +32,7 @@ use crate::types::bucket::BucketSettings;
 use crate::types::content::Content;
 use crate::types::context::Context;
 use crate::types::ids::{ActorId, Dot, NodeId, RequestId, Tick};
+use crate::types::invariant::invariant;
 use crate::types::paxos::round_tick;
 use crate::types::place::Place;
 use crate::types::planted::Planted;
@@ -136,6 +137,8 @@ struct Pass {
     asked_us: u64,
     /// Batches that must be synced before this node's copy counts.
     own_waits: u8,
+    /// The batch in which this node has written the dot that it has issued.
+    dot_written_in: WriteSeq,
     /// What homes knew beyond `own_context`.
     beyond: Option<Context>,
     /// Homes that hold the write but are refilling a lost disk, so they do not count as homes (rule
@@ -143,6 +146,21 @@ struct Pass {
     abstaining: Vec<NodeId>,
     /// Homes whose copy is damaged and under repair.
     repairing: Vec<NodeId>,
+}
+
+impl Pass {
+    const fn new(tally: Tally, stand_ins: StandIns, asked_us: u64) -> Self {
+        Self {
+            tally,
+            stand_ins,
+            asked_us,
+            own_waits: 0,
+            dot_written_in: WriteSeq(0),
+            beyond: None,
+            abstaining: Vec::new(),
+            repairing: Vec::new(),
+        }
+    }
 }
 
 impl PutOp {
@@ -208,6 +226,16 @@ impl PutOp {
         if !self.request.origin.allows(tick) {
             return Err(NotBegun::NoLease(tick));
         }
+        invariant!(
+            step,
+            tick > seen,
+            "rule D4: a new dot lies above all that its write has seen"
+        );
+        invariant!(
+            step,
+            tick <= step.disk().clock().durable(),
+            "rule D1: a tick lies below the bound on disk"
+        );
         copy.local = local;
         Ok(Dot {
             actor: step.disk().identity().actor,
@@ -266,6 +294,7 @@ impl PutOp {
             step.hints_mut()
                 .write_held(&self.place, &self.role, before_record.as_ref(), &after, &bodies, batch);
         let seq = written.map_err(|_| NotBegun::Damaged)?;
+        self.pass.dot_written_in = seq;
         self.own_context = own;
         self.own_context.add(self.sibling.dot);
         self.clocks = alloc::vec![(step.me(), after.record.context().clone())];

@@ -15,8 +15,9 @@ use crate::replica::parts::Parts;
 use crate::replica::step::{About, Step};
 use crate::types::context::Context;
 use crate::types::ids::NodeId;
+use crate::types::invariant::invariant;
 use crate::types::planted::Planted;
-use crate::types::quorum::{Tally, Vote};
+use crate::types::quorum::{Tally, Vote, majority};
 use crate::wire::fault::{unchanged, unknown, write_fault};
 use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::operation::{Operation, Progress, RESEND_MS};
@@ -111,6 +112,14 @@ impl CommitOp {
         Progress::Until(step.now().after_ms(RESEND_MS).min(deadline_us.unwrap_or(self.until_us)))
     }
 
+    fn is_committed_by_majority(&self, step: &CoordinatorStep<'_>) -> bool {
+        let RoundRequest::Commit(RoundId { place, n, .. }, _) = &self.commit else {
+            return false;
+        };
+        step.layout()
+            .has_quorum(&self.tally, place.partition, place.copies(*n), majority)
+    }
+
     /// The answer to a write. `None`: it has to wait for more homes.
     fn answer(&self, step: &CoordinatorStep<'_>, write: &RoundWrite, decision: &Decision) -> Option<Answer> {
         let tally = self.tally.needing(write.w);
@@ -130,6 +139,11 @@ impl CommitOp {
         if synced < needed && !step.is_planted(Planted::AnswerBeforeCommit) {
             return is_late.then_some(unknown(WriteFault::TimedOut { needed, synced }));
         }
+        invariant!(
+            step,
+            self.is_committed_by_majority(step),
+            "rule C3: no decision is told before a majority has synced its commit"
+        );
         let Written { dot, version, context } = match decision {
             Ok(_) if step.now().mono_us < write.waits_for_all_us && !self.tally.is_settled() => return None,
             Ok(_) if write.intent == Intent::AbortUpload => return Some(Answer::UploadAborted),

@@ -13,6 +13,7 @@ use crate::replica::step::Step;
 use crate::types::condition::Unmet;
 use crate::types::context::Context;
 use crate::types::ids::{Dot, RequestId, Tick, VersionId};
+use crate::types::invariant::invariant;
 use crate::types::paxos::{Receipt, round_dot};
 use crate::types::planted::Planted;
 use crate::types::record::Sibling;
@@ -61,6 +62,10 @@ impl Draft {
     ) -> Self {
         let mut versions = DraftVersions::new(asked, now_ms);
         let committed_by_all = promises.iter().map(|promise| promise.acceptor.state.committed).min();
+        let chosen_tick = promises
+            .iter()
+            .map(|promise| promise.acceptor.state.committed_tick)
+            .max();
         let (mut copy, mut highest, mut stored) = (own, AcceptorCopy::default(), Vec::new());
         for promise in promises {
             if let ReadResult::Copy(theirs) = promise.record {
@@ -85,6 +90,11 @@ impl Draft {
             },
         };
         proposal.copy.merge(copy);
+        invariant!(
+            step,
+            Some(proposal.copy.record.tick_max()) >= chosen_tick,
+            "rule C2: a proposal continues the last record that was chosen"
+        );
         versions.inherit(step, &mut proposal);
         Self {
             proposal,

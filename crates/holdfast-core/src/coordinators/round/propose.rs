@@ -15,10 +15,11 @@ use crate::replica::parts::Parts;
 use crate::replica::step::{About, Step};
 use crate::types::fingerprint::Digest;
 use crate::types::ids::{NodeId, SYSTEM_BUCKET};
+use crate::types::invariant::invariant;
 use crate::types::paxos::Ballot;
 use crate::types::place::Place;
 use crate::types::planted::Planted;
-use crate::types::quorum::{QuorumState, Tally, Vote};
+use crate::types::quorum::{QuorumState, Tally, Vote, majority};
 use crate::types::random::SeededRandom;
 use crate::types::version::VersionQuestion;
 use crate::wire::fault::{timed_out_write, unchanged, write_fault};
@@ -301,6 +302,11 @@ impl ProposeOp {
             QuorumState::Met => match self.ask.take() {
                 Some(RoundRequest::Prepare { round, .. }) => self.propose(step, round),
                 Some(RoundRequest::Accept(round, proposal)) => {
+                    invariant!(
+                        step,
+                        self.has_majority(step),
+                        "rule C1: a majority of the present homes chooses"
+                    );
                     let decided = self.take_decided(step);
                     CommitOp::spawn(step, round, proposal, decided, self.content_ms);
                     step.coordinators.rounds.stats.chosen += 1;
@@ -315,6 +321,18 @@ impl ProposeOp {
 
     fn propose(&mut self, step: &mut CoordinatorStep<'_>, round: RoundId) -> Progress {
         self.fail_overdue(step);
+        invariant!(
+            step,
+            self.has_majority(step) && self.promises.len() == self.tally.count(Vote::Yes),
+            "rule C1: a proposal rests on the promises of a majority of the present homes"
+        );
+        invariant!(
+            step,
+            self.promises
+                .iter()
+                .all(|promise| promise.acceptor.state.promised == round.ballot),
+            "rule C1: all promises are for the ballot of the proposal"
+        );
         let (own, promises) = (core::mem::take(&mut self.own), core::mem::take(&mut self.promises));
         // A clock that is far ahead finds all promises expired. The lower reading keeps a clock that
         // has jumped during the round out of the ticks, too (rule S4).
@@ -350,6 +368,11 @@ impl ProposeOp {
         }
         self.tally = step.voters(&self.place, self.n);
         self.ask_homes(step, RoundRequest::Accept(round, draft.into_proposal()))
+    }
+
+    fn has_majority(&self, step: &CoordinatorStep<'_>) -> bool {
+        step.layout()
+            .has_quorum(&self.tally, self.place.partition, self.place.copies(self.n), majority)
     }
 
     fn take_decided(&mut self, step: &mut CoordinatorStep<'_>) -> Vec<(RoundWrite, Decision)> {

@@ -319,6 +319,10 @@ impl DraftVersions {
 
     /// Completes a proposal. Each of its versions is named by a receipt, so that later rounds pass it on.
     pub(super) fn add_to(self, proposal: &mut Proposal) {
+        debug_assert!(
+            !self.lacks_inherited,
+            "rule V7: a proposal holds no inherited version that the homes were not asked about"
+        );
         for version in self.proposed {
             let Some(copy) = self.answers.copy(version) else {
                 continue;

@@ -23,6 +23,7 @@ use crate::types::bucket::BucketSettings;
 use crate::types::condition::WriteCondition;
 use crate::types::content::Manifest;
 use crate::types::ids::{NodeId, UploadId};
+use crate::types::invariant::invariant;
 use crate::types::place::{Place, after_prefix};
 use crate::types::quorum::{QuorumState, Tally, Vote};
 use crate::types::storage::Space;
@@ -296,6 +297,14 @@ impl UploadOp {
             QuorumState::Met if self.writing.is_empty() => self.decide(step),
             QuorumState::Met => {
                 self.answered = true;
+                invariant!(
+                    step,
+                    step.layout()
+                        .has_quorum(&self.tally, self.place.partition, self.settings.copies(), |_| self
+                            .tally
+                            .needed_of_each_set()),
+                    "rules D9, L4: a step of an upload is acknowledged by W homes of the present layout"
+                );
                 let answer = match self.goal {
                     Goal::Create(_) => Answer::UploadCreated,
                     Goal::PutPart(_) => Answer::PartStored,

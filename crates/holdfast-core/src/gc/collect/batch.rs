@@ -13,7 +13,7 @@ use crate::replica::parts::Parts;
 use crate::replica::serve::tombstones::{is_ahead_of_time, load_for_tombstone, read_tombstone};
 use crate::replica::step::Step;
 use crate::types::content::ManifestPart;
-use crate::types::garbage::{ChunkRange, GcRequest, Tombstone, TombstoneKind};
+use crate::types::garbage::{ChunkRange, GcReply, GcRequest, Tombstone, TombstoneKind};
 use crate::types::ids::{NodeId, PartId};
 use crate::types::place::{Place, first_u64};
 use crate::types::planted::Planted;
@@ -84,6 +84,9 @@ pub(super) struct GarbageBatch {
     size: usize,
     /// Chunks that the members have not been asked to remove yet.
     unremoved: VecDeque<ChunkRange>,
+    /// The homes that have agreed to the removal of each part, and of each tombstone by its digest.
+    agreed_parts: BTreeSet<(NodeId, PartId)>,
+    agreed_tombstones: BTreeSet<(NodeId, [u8; 16])>,
 }
 
 impl GarbageBatch {
@@ -135,6 +138,38 @@ impl GarbageBatch {
             candidate.parts.retain(has_confirmed);
             !candidate.parts.is_empty()
         });
+    }
+
+    /// Records what a home has agreed to, for [`Self::first_unagreed`].
+    pub(super) fn note_answer(&mut self, home: NodeId, ask: &GcRequest, reply: &GcReply) {
+        match (ask, reply) {
+            (GcRequest::Named(asked), GcReply::Named(named)) => {
+                let unnamed = asked.iter().filter(|(_, part)| !named.contains(part));
+                self.agreed_parts.extend(unnamed.map(|(_, part)| (home, *part)));
+            }
+            (GcRequest::Tombstones(asked), GcReply::Otherwise(differing)) => {
+                let same = (0..).zip(asked).filter(|(at, _)| !differing.contains(at));
+                self.agreed_tombstones
+                    .extend(same.map(|(_, tombstone)| (home, tombstone.digest.0)));
+            }
+            _ => {}
+        }
+    }
+
+    /// The key of a note whose garbage lacks the consent of a home. The batch was reduced by objections, so this finds a
+    /// question that was never asked.
+    pub(super) fn first_unagreed(&self) -> Option<&[u8]> {
+        let has_agreed = |one: &Candidate, home: NodeId| {
+            one.parts
+                .iter()
+                .all(|part| self.agreed_parts.contains(&(home, part.id)))
+                && one
+                    .tombstone
+                    .iter()
+                    .all(|tombstone| self.agreed_tombstones.contains(&(home, tombstone.digest.0)))
+        };
+        let is_unagreed = |one: &&Candidate| !one.homes.iter().all(|home| has_agreed(one, *home));
+        self.candidates.iter().find(is_unagreed).map(|one| one.key.as_slice())
     }
 
     /// Drops parts that a home still names.

@@ -23,6 +23,10 @@ pub(super) struct Gate {
     partitions: BTreeSet<Partition>,
     /// What each member answered before the wait.
     hints_before: BTreeMap<NodeId, HintsHeld>,
+    /// When the last of those answers came, in monotonic microseconds.
+    answered_us: u64,
+    /// The members that have answered again, a whole wait later.
+    answered_after_wait: BTreeSet<NodeId>,
 }
 
 impl Gate {
@@ -61,6 +65,23 @@ impl Gate {
     /// The partitions whose garbage may still pass.
     pub(super) const fn partitions(&self) -> &BTreeSet<Partition> {
         &self.partitions
+    }
+
+    /// Records the time of a member's answer, for [`Self::has_held`]. Call this before the answer is judged.
+    pub(super) fn time_answer(&mut self, step: &GcStep<'_>, node: NodeId) {
+        if !self.hints_before.contains_key(&node) {
+            self.answered_us = step.now().mono_us;
+        } else if step.now().mono_us.saturating_sub(self.answered_us) / 1_000 >= step.config().gate_ms() {
+            self.answered_after_wait.insert(node);
+        }
+    }
+
+    /// Whether every member has answered twice, with the whole wait in between.
+    pub(super) fn has_held(&self, step: &GcStep<'_>) -> bool {
+        step.layout()
+            .members()
+            .iter()
+            .all(|member| self.answered_after_wait.contains(&member.id))
     }
 
     /// Takes a member's answer before the wait. Returns whether it holds up some garbage.

@@ -43,6 +43,7 @@ use crate::replica::step::Step;
 use crate::types::event::ClusterEvent;
 use crate::types::garbage::{ChunkRange, GcBlocker, GcReply, GcRequest, HintsHeld};
 use crate::types::ids::{NodeId, Partition};
+use crate::types::invariant::{DeletionCheck, invariant};
 use crate::types::planted::Planted;
 use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId, Refusal};
@@ -270,6 +271,13 @@ impl CollectOp {
     /// No home needs what is left of the batch. Before the gate that is only remembered.
     fn use_batch(&mut self, step: &mut GcStep<'_>) -> Result<Progress, Blocked> {
         if self.has_left_gate {
+            let unagreed = self.batch.first_unagreed();
+            let is_safe = unagreed.is_none() && self.gate.has_held(step);
+            if !step.permits_deletion(DeletionCheck::Garbage, is_safe, || {
+                unagreed.unwrap_or(&self.end).to_vec()
+            }) {
+                return Ok(Progress::Done);
+            }
             self.batch.begin_removal();
             return self.remove_more(step);
         }
@@ -328,6 +336,11 @@ impl CollectOp {
             }
             Stage::Remove => self.remove_more(step),
             Stage::Erase => {
+                invariant!(
+                    step,
+                    !self.batch.has_unremoved(),
+                    "rule D10: a note outlasts its chunks, so that a collection can be repeated"
+                );
                 self.batch.ask_to_forget(step, &mut self.requests);
                 self.ask(step, Stage::Forget)
             }
@@ -369,6 +382,9 @@ impl CollectOp {
         ask: GcRequest,
         result: Result<GcReply, Refusal>,
     ) -> Result<(), GcBlocker> {
+        if let (true, Ok(reply)) = (self.has_left_gate, &result) {
+            self.batch.note_answer(node, &ask, reply);
+        }
         match (ask, result) {
             (_, Err(Refusal::Abstains)) => return Err(GcBlocker::Filling),
             (GcRequest::Named(_), Ok(GcReply::Named(parts))) => self.batch.drop_referenced(parts),
@@ -386,6 +402,7 @@ impl CollectOp {
     /// later pass.
     fn note_hints(&mut self, step: &mut GcStep<'_>, node: NodeId, held: HintsHeld) -> Result<(), GcBlocker> {
         check_clock(step, &held)?;
+        self.gate.time_answer(step, node);
         let is_holder = match self.stage {
             Stage::HintsBefore => self.gate.note_hints_before(node, held),
             Stage::HintsAfter => self.gate.note_hints_after(node, &held)?,

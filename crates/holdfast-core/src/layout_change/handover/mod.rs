@@ -32,6 +32,8 @@ use crate::replica::step::Step;
 use crate::types::erasure::PieceId;
 use crate::types::fingerprint::Digest;
 use crate::types::ids::NodeId;
+use crate::types::invariant::DeletionCheck;
+use crate::types::place::bucket_of_row;
 use crate::types::planted::Planted;
 use crate::types::storage::{ChunkWriteError, ReadError, Space};
 use crate::wire::layout_message::{LayoutReply, LayoutRequest};
@@ -76,12 +78,33 @@ impl Offer {
         self.homes.iter().any(|(home, _)| *home == node)
     }
 
+    /// The last check before this node drops its own copy.
+    fn permits_drop(&self, step: &mut LayoutStep<'_>) -> bool {
+        let layout = step.layout();
+        let is_held = |(home, holds): &(NodeId, Option<bool>)| {
+            *holds == Some(true) && *home != step.me() && layout.is_serving(*home)
+        };
+        let is_safe = !layout.is_joint() && !self.homes.is_empty() && self.homes.iter().all(is_held);
+        step.permits_deletion(DeletionCheck::Handover, is_safe, || self.key.clone())
+    }
+
     fn note(&mut self, node: NodeId, holds: bool) {
         self.homes
             .iter_mut()
             .filter(|(home, _)| *home == node)
             .for_each(|(_, known)| *known = Some(holds));
     }
+}
+
+/// Drops a row of which this node is no home by its present layout and registry. Returns whether it is gone.
+fn drop_row(step: &mut LayoutStep<'_>, space: Space, key: &[u8]) -> bool {
+    let is_former_home = bucket_of_row(key).is_some_and(|(partition, bucket)| {
+        // A node that has just lost the bucket's row to damage knows only that its keys have a first home.
+        let copies = step.buckets().known_n(bucket).unwrap_or_else(|| 1.into());
+        !step.layout().is_joint() && !step.layout().is_home(step.me(), partition, copies)
+    });
+    step.permits_deletion(DeletionCheck::Handover, is_former_home, || key.to_vec())
+        && step.replica_mut().drop_moved(space, key).is_ok()
 }
 
 #[derive(Clone, Copy)]
@@ -264,9 +287,11 @@ impl HandoverOp {
             } else if let ComparisonSubject::Rows(space) = self.what() {
                 // A row that has changed since its offer is offered again by the next walk.
                 let is_unchanged = step.rows().digest_of_row(space, &offer.key) == Some(offer.digest);
-                if !is_unchanged || step.replica_mut().drop_moved(space, &offer.key).is_err() {
+                if !is_unchanged || !offer.permits_drop(step) || !drop_row(step, space, &offer.key) {
                     self.walk.left += 1;
                 }
+            } else if !is_own && !offer.permits_drop(step) {
+                self.walk.left += 1;
             } else if !is_own {
                 chunks.extend(parse_chunk_key(&offer.key).map(|(partition, id)| PieceId::of_copy(partition, id)));
             }

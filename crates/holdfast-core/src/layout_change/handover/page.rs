@@ -7,7 +7,7 @@ use crate::bodies::handover::ChunkPage;
 use crate::bodies::hints::redirect_chunk_hint;
 use crate::bodies::piece_handover::{PieceHandover, Scope};
 use crate::layout_change::LayoutStep;
-use crate::layout_change::handover::{HandoverOp, Offer, PageTask, WALK};
+use crate::layout_change::handover::{HandoverOp, Offer, PageTask, WALK, drop_row};
 use crate::replica::buckets::BucketHomes;
 use crate::replica::chunks::keys::parse_chunk_key;
 use crate::replica::fingerprints::COMPARED_SPACES;
@@ -105,7 +105,7 @@ impl HandoverOp {
                 digest == UNREADABLE || Self::redirect_hint(step, space, &key).is_some()
             } else {
                 // The new homes have copied the acceptor states, and an unreadable row has nothing to give.
-                step.buckets().known_n(bucket).is_some() && step.replica_mut().drop_moved(space, &key).is_ok()
+                step.buckets().known_n(bucket).is_some() && drop_row(step, space, &key)
             };
             if !is_finished {
                 self.walk.left += 1;

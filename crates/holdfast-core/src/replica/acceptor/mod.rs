@@ -23,6 +23,7 @@ use crate::replica::rows::Rows;
 use crate::replica::scan_skipping_corruption::{END, ScannedRow, scan_skipping_corruption};
 use crate::replica::step::Step;
 use crate::types::ids::{BucketId, SYSTEM_BUCKET, Tick};
+use crate::types::invariant::invariant;
 use crate::types::paxos::{AcceptorState, Ballot, round_tick};
 use crate::types::place::Place;
 use crate::types::planted::Planted;
@@ -155,6 +156,11 @@ impl Acceptor<'_> {
 
     /// Adds an acceptor state to a batch.
     fn put_state(&mut self, place: &Place, state: &AcceptorState, batch: &mut Batch) {
+        invariant!(
+            self,
+            state.committed <= state.accepted && state.accepted <= state.promised,
+            "rule C1: a home has promised what it accepts, and accepted what it commits"
+        );
         // A copy that was begun before this vote would not contain the vote.
         self.state.rejoining.remove(place);
         batch.put(Space::Registers, place.row_key(), encode(state, 128));

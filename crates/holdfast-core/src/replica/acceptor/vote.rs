@@ -14,6 +14,7 @@ use crate::replica::rows::versions::show::VersionsRead;
 use crate::replica::step::{About, Step};
 use crate::types::fingerprint::Digest;
 use crate::types::ids::{Dot, NodeId, RequestId, SYSTEM_BUCKET, Tick};
+use crate::types::invariant::invariant;
 use crate::types::paxos::round_tick;
 use crate::types::planted::Planted;
 use crate::types::record::Record;
@@ -100,6 +101,7 @@ impl Acceptor<'_> {
         ask: &RoundRequest,
         settings_version: u64,
     ) {
+        let written_before = self.io().storage.last_write();
         let voted = match ask {
             _ if self.disk_mut().refuses_more() => Err(Refusal::Overloaded),
             RoundRequest::Commit(round, proposal) => self.commit(round, proposal, settings_version),
@@ -133,6 +135,16 @@ impl Acceptor<'_> {
             self.repair_states_of(page);
         }
         let seq = voted.as_ref().map_or(WriteSeq(0), |(_, seq)| *seq);
+        invariant!(
+            self,
+            voted.is_err() || self.io().storage.last_write() == written_before.max(seq),
+            "rule C1: a vote is answered only when all that it has written is synced"
+        );
+        invariant!(
+            self,
+            !matches!(voted, Ok((RoundReply::Promised(_) | RoundReply::Stored, _))) || !self.disk().abstains(),
+            "rule C6: a home that may have forgotten a vote does not vote"
+        );
         let result = voted.map(|(reply, _)| reply);
         self.disk_mut()
             .reply_when_synced(seq, from, Message::RoundReply { op, result });
@@ -222,6 +234,11 @@ impl Acceptor<'_> {
         let mut batch = Batch::default();
         self.put_state(&round.place, &state, &mut batch);
         self.put_proposal(&round.place, &state, proposal, &mut batch);
+        invariant!(
+            self,
+            state.is_unfinished() && self.unfinished_round(&round.place).is_some(),
+            "rule C5: strict reads know of every accepted proposal"
+        );
         Ok((RoundReply::Stored, self.disk_mut().write_vote(batch)))
     }
 

@@ -31,6 +31,7 @@ use crate::replica::fingerprints::Fingerprints;
 use crate::replica::step::{About, Step};
 use crate::types::announcement::Announcement;
 use crate::types::ids::{NodeId, Tick};
+use crate::types::invariant::invariant;
 use crate::types::storage::{Batch, ReadError, Space, Storage, WriteSeq};
 use crate::wire::message::{Envelope, Message};
 
@@ -176,6 +177,10 @@ impl Disk<'_> {
         self.write(batch, Tick::from_millis(self.now().wall_ms))
     }
 
+    pub(crate) fn is_synced(&self, seq: WriteSeq) -> bool {
+        seq <= self.state.synced()
+    }
+
     /// Answers a member once everything up to `seq` is synced.
     pub(crate) fn reply_when_synced(&mut self, seq: WriteSeq, to: NodeId, message: Message) {
         let envelope = self.io().envelope(message, About::default());
@@ -184,6 +189,11 @@ impl Disk<'_> {
 
     /// Waits until everything up to `seq` is on disk. If it already is, the waiter is served at the end of this input.
     pub(crate) fn wait(&mut self, seq: WriteSeq, waiter: SyncWaiter) {
+        invariant!(
+            self,
+            seq <= self.io().storage.last_write(),
+            "rule Q1: an answer waits for a batch that was written"
+        );
         if seq <= self.state.syncs.synced() {
             match waiter {
                 SyncWaiter::Reply(to, envelope) => return self.release_reply(to, envelope),

@@ -57,6 +57,13 @@ impl SyncQueue {
     pub(crate) fn take_synced(&mut self, seq: WriteSeq) -> Vec<SyncWaiter> {
         self.synced = self.synced.max(seq);
         let ready = self.waiting.partition_point(|(needed, _)| *needed <= self.synced);
+        debug_assert!(
+            self.waiting
+                .iter()
+                .take(ready)
+                .all(|(needed, _)| *needed <= self.synced),
+            "rule Q1: no answer leaves before its batch is synced"
+        );
         self.waiting.drain(..ready).map(|(_, waiter)| waiter).collect()
     }
 }

@@ -118,7 +118,7 @@ impl GarbageIndex {
             overdue_bytes: self.bytes.saturating_sub(bytes_in_time),
             freed_bodies: self.freed_bodies,
             freed_bytes: self.freed_bytes,
-            held: None,
+            ..GarbageStats::default()
         }
     }
 

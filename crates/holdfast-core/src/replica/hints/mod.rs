@@ -24,9 +24,11 @@ use crate::replica::rows::held::Held;
 use crate::replica::rows::versions::IndexChange;
 use crate::replica::scan_skipping_corruption::{END, ScannedRow, scan_skipping_corruption};
 use crate::replica::step::Step;
+use crate::types::context::Context;
 use crate::types::event::ClusterEvent;
 use crate::types::fingerprint::Digest;
 use crate::types::ids::{Dot, NodeId, Partition};
+use crate::types::invariant::{DeletionCheck, invariant};
 use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::types::record::Record;
@@ -236,6 +238,11 @@ impl Hints<'_> {
     ) -> Result<WriteSeq, Refusal> {
         let empty = Record::new();
         let record_before = before.map_or(&empty, |hint| &hint.record);
+        invariant!(
+            self,
+            after.owed.is_empty() || after.record.context().includes(record_before.context()),
+            "rule H1: a hint that is still owed forgets no dot"
+        );
         change_bodies(
             Space::HintBodies,
             place,
@@ -267,8 +274,14 @@ impl Hints<'_> {
     }
 
     /// A home has confirmed the hint with this digest. It is owed the hint no longer, unless the
-    /// hint has changed since (rule H3).
-    pub(crate) fn strike_off(&mut self, place: &Place, home: NodeId, confirmed: Digest) -> Result<(), Refusal> {
+    /// hint has changed since (rule H3). `held` is the context that the home has reported of its own copy.
+    pub(crate) fn strike_off(
+        &mut self,
+        place: &Place,
+        home: NodeId,
+        confirmed: Digest,
+        held: &Context,
+    ) -> Result<(), Refusal> {
         // The hint may be owed to homes that it does not name yet (rule H2).
         if self.layouts().handover() == HandoverStage::Hints {
             return Ok(());
@@ -278,6 +291,11 @@ impl Hints<'_> {
         };
         let unchanged = record_digest(&before.record) == confirmed;
         if !before.owed.contains(&home) || !unchanged && !self.is_planted(Planted::HintStruckOffUnseen) {
+            return Ok(());
+        }
+        if !self.permits_deletion(DeletionCheck::Hint, held.includes(before.record.context()), || {
+            place.row_key()
+        }) {
             return Ok(());
         }
         let mut after = before.clone();

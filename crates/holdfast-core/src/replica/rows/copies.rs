@@ -15,6 +15,7 @@ use crate::types::context::Context;
 use crate::types::event::{ClusterEvent, SIBLINGS_MANY};
 use crate::types::fingerprint::{Digest, KeyRange};
 use crate::types::ids::{Dot, RequestId, SYSTEM_BUCKET};
+use crate::types::invariant::{DeletionCheck, invariant};
 use crate::types::place::{Place, after_prefix};
 use crate::types::planted::Planted;
 use crate::types::record::{Record, Sibling};
@@ -116,6 +117,12 @@ impl Rows<'_> {
         }
         let before = before.map(|copy| copy.record);
         let seq = if changed {
+            let is_safe = before
+                .as_ref()
+                .is_none_or(|own| drops_only_replaced(own, &theirs.record, &after.record));
+            if !self.permits_deletion(DeletionCheck::Sibling, is_safe, || place.row_key()) {
+                return Err(Refusal::Malformed);
+            }
             self.write_copy(place, before.as_ref(), &after, &theirs.bodies, extra)?
         } else {
             self.disk_mut().write_changes(extra)
@@ -166,6 +173,16 @@ impl Rows<'_> {
     ) -> Result<WriteSeq, Refusal> {
         let empty = Record::new();
         let before = replaced.ok().flatten().unwrap_or(&empty);
+        invariant!(
+            self,
+            after.record.context().includes(before.context()),
+            "rule D3: a write makes a copy forget no dot"
+        );
+        invariant!(
+            self,
+            decode_row(encode_row(after.local, &after.record)).is_ok_and(|(_, read)| read == after.record),
+            "rule D3: a stored record is canonical, and reads back as it was"
+        );
         change_bodies(Space::Bodies, place, before, &after.record, bodies, &mut batch)?;
         let change = IndexChange {
             held: Held::AsHome,
@@ -348,6 +365,21 @@ impl Rows<'_> {
         }
         written.map(|_| ())
     }
+}
+
+/// Whether `theirs` justifies the absence of each own sibling that the merged record lacks (rules D3, M2, V8).
+fn drops_only_replaced(own: &Record, theirs: &Record, merged: &Record) -> bool {
+    if !own.version().is_null() {
+        let is_removed_by_round = || theirs.is_tombstone() && theirs.find(Dot::default()).is_none();
+        return !own.is_locked_version() || merged.shown().is_some() || is_removed_by_round();
+    }
+    let mut dropped = own
+        .siblings()
+        .iter()
+        .filter(|sibling| merged.find(sibling.dot).is_none());
+    dropped.all(|sibling| {
+        sibling.dot.is_imported() || sibling.is_covered_by(theirs.context()) && theirs.find(sibling.dot).is_none()
+    })
 }
 
 /// The siblings whose body rows a read returns.

@@ -15,6 +15,7 @@ use crate::replica::rows::Rows;
 use crate::replica::step::Step;
 use crate::types::fingerprint::KeyRange;
 use crate::types::ids::UploadId;
+use crate::types::invariant::invariant;
 use crate::types::place::{Place, after_prefix};
 use crate::types::storage::{Batch, ReadError, Space, Visit};
 use crate::wire::format::rows::{UploadRow, decode_part, decode_upload, encode_upload};
@@ -101,6 +102,13 @@ impl Rows<'_> {
                 read => read?,
             };
             let merged = merge_values(row.space, ours.as_ref(), &row.value).ok_or(Refusal::Malformed)?;
+            invariant!(
+                self,
+                row.space != Space::Uploads
+                    || is_closed(&merged)
+                    || !ours.iter().chain([&row.value]).any(|row| is_closed(row)),
+                "rule D9: a closed upload stays closed"
+            );
             if ours.as_ref() != Some(&merged) {
                 if row.space == Space::Uploads
                     && is_closed(&merged)

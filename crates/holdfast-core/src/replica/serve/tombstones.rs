@@ -10,10 +10,12 @@ use crate::replica::rows::held::Held;
 use crate::replica::rows::multipart::is_closed;
 use crate::replica::scan_skipping_corruption::{ScannedRow, scan_skipping_corruption};
 use crate::replica::step::Step;
+use crate::types::content::SiblingKind;
 use crate::types::fingerprint::Digest;
 use crate::types::garbage::{Tombstone, TombstoneKind};
 use crate::types::ids::{ActorId, Life, Tick, UploadId};
 use crate::types::import::LINE;
+use crate::types::invariant::DeletionCheck;
 use crate::types::place::{Place, after_prefix};
 use crate::types::planted::Planted;
 use crate::types::record::Record;
@@ -189,7 +191,7 @@ pub(super) fn erase_tombstones(step: &mut ReplicaStep<'_>, tombstones: &[Tombsto
         let is_erased = match over {
             TombstoneKind::Record => erase_record(step, place, &mut batch),
             TombstoneKind::Upload(upload) => erase_upload(step, place, *upload, &mut batch)?,
-            TombstoneKind::Lives(lives) => erase_lives(step, place, lives, &mut batch).map(|()| true)?,
+            TombstoneKind::Lives(lives) => erase_lives(step, place, lives, &mut batch)?,
         };
         if !is_erased {
             continue;
@@ -211,6 +213,14 @@ fn erase_record(step: &mut ReplicaStep<'_>, place: &Place, batch: &mut Batch) ->
     let Ok(Some((copy, _))) = step.rows().read_copy_and_digest(place) else {
         return false;
     };
+    let is_empty = copy
+        .record
+        .siblings()
+        .iter()
+        .all(|sibling| sibling.content.kind == SiblingKind::Deleted);
+    if !step.permits_deletion(DeletionCheck::Tombstone, is_empty, || place.row_key()) {
+        return false;
+    }
     if !is_past(step, &copy.record) || step.rows().remove_from_index(Held::AsHome, place, batch).is_err() {
         return false;
     }
@@ -240,16 +250,25 @@ fn erase_upload(step: &ReplicaStep<'_>, place: &Place, upload: UploadId, batch: 
     Ok(true)
 }
 
-/// Removes lives from the context of a record. Its siblings stay.
+/// Removes lives from the context of a record. Returns false if a sibling needs one of them.
 fn erase_lives(
-    step: &ReplicaStep<'_>,
+    step: &mut ReplicaStep<'_>,
     place: &Place,
     lives: &[(ActorId, Life)],
     batch: &mut Batch,
-) -> Result<(), ReadError> {
+) -> Result<bool, ReadError> {
     if let Some(mut copy) = step.rows().read_copy(place)? {
         copy.record.forget_lives(lives);
+        // A record whose context lacks one of its dots could never be read again.
+        let is_whole = copy
+            .record
+            .siblings()
+            .iter()
+            .all(|sibling| copy.record.context().covers(sibling.dot));
+        if !step.permits_deletion(DeletionCheck::Tombstone, is_whole, || place.row_key()) {
+            return Ok(false);
+        }
         batch.put(Space::Rows, place.row_key(), encode_row(copy.local, &copy.record));
     }
-    Ok(())
+    Ok(true)
 }

@@ -11,6 +11,7 @@ use crate::replica::rows::multipart::closes_upload;
 use crate::replica::step::Step;
 use crate::types::context::Context;
 use crate::types::ids::{NodeId, Tick};
+use crate::types::invariant::invariant;
 use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::types::record::Record;
@@ -23,7 +24,30 @@ pub(super) fn serve_write(step: &mut ReplicaStep<'_>, from: NodeId, write: &Repl
         let result = Err(Refusal::Overloaded);
         return step.reply(from, Message::WriteReply { op, result });
     }
-    match merge_write(step, from, write, settings_version) {
+    let written_before = step.io().storage.last_write();
+    let merged = merge_write(step, from, write, settings_version);
+    let written = step.io().storage.last_write();
+    match &merged {
+        Ok((receipt, seq)) => {
+            invariant!(
+                step,
+                *seq == written,
+                "rule Q1: a write is answered only when it is synced"
+            );
+            invariant!(
+                step,
+                receipt.context.includes(write.copy.record.context()),
+                "rule D3: a copy covers the write that it confirms"
+            );
+        }
+        // A search for the highest version may have rebuilt a damaged index.
+        Err(_) => invariant!(
+            step,
+            written == written_before || write.becomes_current,
+            "rule Q1: a refused write has changed nothing"
+        ),
+    }
+    match merged {
         // The write is stored, but does not count as a home's (rule S2). A coordinator that
         // needs it asks this node to stand in for itself.
         Ok(_) if step.disk().abstains() && write.purpose == WritePurpose::Commit && write.stands_for.is_empty() => {

@@ -71,6 +71,13 @@ impl Tally {
             }
             is_apart
         });
+        let shares_host = |one: &CountedCopy, other: &CountedCopy| one.iter().any(|a| other.iter().any(|b| a.1 == b.1));
+        debug_assert!(
+            copies
+                .iter()
+                .all(|one| copies.iter().filter(|other| shares_host(one, other)).count() == 1),
+            "rule K6: no handoff brings two counted copies to one host"
+        );
         copies
     }
 

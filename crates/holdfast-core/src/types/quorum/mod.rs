@@ -159,6 +159,11 @@ impl Tally {
         self.needed[0].max(self.needed[1])
     }
 
+    /// What the less demanding set of homes needs.
+    pub(crate) fn needed_of_each_set(&self) -> usize {
+        self.needed.into_iter().filter(|needed| *needed > 0).min().unwrap_or(0)
+    }
+
     /// Every write that a joint layout or the one before it has acknowledged had so many answers.
     pub(crate) const fn needed_of_old_homes(&self) -> usize {
         self.needed[0]

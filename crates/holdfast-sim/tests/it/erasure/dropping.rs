@@ -3,6 +3,7 @@
 
 use holdfast_core::layout::LayoutEdit::{CancelConversion, Drain, Remove};
 use holdfast_core::types::erasure::Piece;
+use holdfast_core::types::invariant::DeletionCheck;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::Storage;
 use holdfast_core::wire::layout_message::LayoutRequest;
@@ -14,17 +15,22 @@ use super::one_chunk::{
     coded, convert, copied, destroy, edit, erase, fragment, happens, holdings, is_at_rest, is_make, is_write,
     keeps_surviving, pieces, survives, tamper, wait_for, wait_for_layout, write, write_copies,
 };
-use crate::planted::holds_only_without;
+use crate::planted::{holds_only_without, is_saved_by};
 use crate::small_cluster::{SmallCluster, node_at};
 
 #[test]
 fn copies_stay_while_one_home_lacks_its_fragment() {
-    holds_only_without(Planted::DropAtWriteQuorum, copied::<4>, |cluster, [a, .., d]| {
-        write(cluster, a);
-        cluster.delay(move |_, to, message| to == d && is_make(message));
-        convert(cluster, a, 2, 2);
-        !happens(cluster, 30_000, |cluster| !survives(cluster, 2))
-    });
+    is_saved_by(
+        DeletionCheck::Stray,
+        Planted::DropAtWriteQuorum,
+        copied::<4>,
+        |cluster, [a, .., d]| {
+            write(cluster, a);
+            cluster.delay(move |_, to, message| to == d && is_make(message));
+            convert(cluster, a, 2, 2);
+            !happens(cluster, 30_000, |cluster| !survives(cluster, 2))
+        },
+    );
 }
 
 #[test]
@@ -78,13 +84,18 @@ fn a_copy_that_is_being_removed_is_not_confirmed() {
 
 #[test]
 fn copies_stay_while_a_slot_is_empty() {
-    holds_only_without(Planted::EmptySlotConfirms, coded::<2, 2, 4>, |cluster, [a, .., d]| {
-        destroy(cluster, d);
-        edit(cluster, a, Remove(node_at(d)));
-        wait_for_layout(cluster, a, is_at_rest);
-        write_copies(cluster, a);
-        keeps_surviving(cluster, 2)
-    });
+    is_saved_by(
+        DeletionCheck::Stray,
+        Planted::EmptySlotConfirms,
+        coded::<2, 2, 4>,
+        |cluster, [a, .., d]| {
+            destroy(cluster, d);
+            edit(cluster, a, Remove(node_at(d)));
+            wait_for_layout(cluster, a, is_at_rest);
+            write_copies(cluster, a);
+            keeps_surviving(cluster, 2)
+        },
+    );
 }
 
 /// The newcomer to slot 1 still holds fragment 0 from an earlier layout, which the home of slot 0 lacks. If the
@@ -146,9 +157,12 @@ fn survives_late_confirmation(cluster: &mut SmallCluster, [a, b, c, d]: [usize; 
 
 #[test]
 fn confirmations_of_an_earlier_layout_do_not_count() {
-    holds_only_without(Planted::ConfirmationsKept, coded::<2, 2, 4>, |cluster, roles| {
-        survives_late_confirmation(cluster, roles, false)
-    });
+    is_saved_by(
+        DeletionCheck::Stray,
+        Planted::ConfirmationsKept,
+        coded::<2, 2, 4>,
+        |cluster, roles| survives_late_confirmation(cluster, roles, false),
+    );
 }
 
 #[test]

@@ -5,6 +5,7 @@ use holdfast_core::types::amendment::Change;
 use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::ids::SYSTEM_BUCKET;
+use holdfast_core::types::invariant::DeletionCheck;
 use holdfast_core::types::place::Place;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::Space;
@@ -13,7 +14,7 @@ use holdfast_core::wire::request::{Put, PutValue};
 
 use crate::members::MINUTE_MS;
 use crate::one_key::{chunk, has_chunk, must_put, write_chunk};
-use crate::planted::holds_only_without;
+use crate::planted::{holds_only_without, is_saved_by};
 use crate::small_cluster::{SmallCluster, chunked_value};
 use crate::versions::requests::{
     DAY_MS, LostStep, MARKER, NOTHING, amendment, break_off, by_id, compliance, current, get, marker, removal, under,
@@ -86,12 +87,17 @@ fn nothing_is_left_of_removed_versions() {
 #[test]
 fn the_version_below_a_marker_stays_hidden() {
     for versioning in [Versioning::Enabled, Versioning::Suspended] {
-        holds_only_without(Planted::MarkerCollected, with_versions, |cluster, [a, b, ..]| {
-            must_put(cluster, 1, a, version("deleted"));
-            must_put(cluster, 2, a, under(versioning, marker()));
-            cluster.pass_ms(COLLECTED_MS);
-            current(cluster, b) == MARKER
-        });
+        is_saved_by(
+            DeletionCheck::Tombstone,
+            Planted::MarkerCollected,
+            with_versions,
+            |cluster, [a, b, ..]| {
+                must_put(cluster, 1, a, version("deleted"));
+                must_put(cluster, 2, a, under(versioning, marker()));
+                cluster.pass_ms(COLLECTED_MS);
+                current(cluster, b) == MARKER
+            },
+        );
     }
 }
 

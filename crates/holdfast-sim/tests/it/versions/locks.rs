@@ -6,6 +6,7 @@ use holdfast_core::types::amendment::Change;
 use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::condition::Unmet;
 use holdfast_core::types::ids::VersionId;
+use holdfast_core::types::invariant::DeletionCheck;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::Space;
 use holdfast_core::wire::registry_change::{BucketDeletion, DeleteBucketFault};
@@ -13,7 +14,7 @@ use holdfast_core::wire::request::{Put, PutValue, WriteFault};
 
 use crate::members::MINUTE_MS;
 use crate::one_key::{bucket, damage, must_put, place, put_without, roles};
-use crate::planted::holds_only_without;
+use crate::planted::{holds_only_without, is_saved_by};
 use crate::versions::requests::{
     AHEAD_MS, DAY_MS, LostStep, NOTHING, amendment, break_off, by_id, compliance, locked_version, marker, reconnect,
     refusal, removal, settings_of, under, version, with_lock, with_one_copy, with_versions, write,
@@ -105,13 +106,18 @@ fn a_clock_that_is_ahead_ends_no_retention() {
 /// No node knows yet that the bucket has a lock, except the front end of the put. `c` has missed the put.
 #[test]
 fn a_plain_removal_loses_against_a_lock() {
-    holds_only_without(Planted::RemovalBeatsLock, with_versions, |cluster, [a, _, c, _]| {
-        let id = put_without(cluster, c, 1, a, locked_version("locked", compliance(DAY_MS))).version;
-        let is_refused = [(2, c), (3, a)].map(|(request, at)| refusal(cluster, request, at, removal(id)).is_some());
-        let is_kept = by_id(cluster, c, 3, id) == "locked";
-        assert!(!is_kept || is_refused == [true; 2], "a removal was confirmed in vain");
-        is_kept
-    });
+    is_saved_by(
+        DeletionCheck::Sibling,
+        Planted::RemovalBeatsLock,
+        with_versions,
+        |cluster, [a, _, c, _]| {
+            let id = put_without(cluster, c, 1, a, locked_version("locked", compliance(DAY_MS))).version;
+            let is_refused = [(2, c), (3, a)].map(|(request, at)| refusal(cluster, request, at, removal(id)).is_some());
+            let is_kept = by_id(cluster, c, 3, id) == "locked";
+            assert!(!is_kept || is_refused == [true; 2], "a removal was confirmed in vain");
+            is_kept
+        },
+    );
 }
 
 /// The commit of the lock reaches only `a`, and a round for another version follows. Then `a` is lost.

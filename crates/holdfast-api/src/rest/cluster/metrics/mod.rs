@@ -369,6 +369,11 @@ fn write_upkeep(page: &mut MetricsPage, view: &ClusterView, repair: &RepairRepor
         checked.differences,
     );
     page.single(
+        "holdfast_deletions_refused_total",
+        "Deletions that failed their safety check. More than 0 is a bug.",
+        garbage.refused.count,
+    );
+    page.single(
         "holdfast_fingerprints_wrong",
         "Wrong fingerprints since the start. More than 0 is a bug.",
         checked.fingerprints_wrong,

@@ -1,0 +1,59 @@
+//! Asserts what must hold between a layout and the next, however that was computed.
+
+use alloc::collections::BTreeSet;
+
+use crate::layout::{Layout, N_ALL};
+use crate::types::ids::Partition;
+
+impl Layout {
+    pub(crate) fn assert_follows(&self, before: &Self) {
+        debug_assert!(self.epoch() == before.epoch() + 1, "rule L2: no epoch is skipped");
+        debug_assert!(
+            Self::decode(&self.encode()).is_ok_and(|read| read == *self),
+            "rule L2: every member reads a layout as it was proposed"
+        );
+        debug_assert!(
+            self.codes
+                .iter()
+                .all(|codes| codes.holding_codes().iter().all(|code| codes.slots.contains_key(code))),
+            "rule E2: every code that holds in some partition has slots"
+        );
+        let serving = BTreeSet::from_iter(self.serving().map(|member| member.id));
+        for partition in self.partitions() {
+            let (old, new) = (self.old_list(partition, N_ALL), self.new_homes(partition, N_ALL));
+            debug_assert!(
+                new.iter().all(|home| serving.contains(home)) && BTreeSet::from_iter(new).len() == serving.len(),
+                "rule L1: a preference list names each serving member once"
+            );
+            debug_assert!(
+                old == before.old_list(partition, N_ALL)
+                    || !self.is_joint() && old == before.new_homes(partition, N_ALL),
+                "rule L3: homes change only when a joint layout settles"
+            );
+            self.assert_codes_follow(before, partition);
+        }
+    }
+
+    fn assert_codes_follow(&self, before: &Self, partition: Partition) {
+        for code in self.codes_in_use() {
+            let (slots, first) = (self.slots(partition, code), self.old_list(partition, code.width()));
+            debug_assert!(
+                BTreeSet::from_iter(slots.iter().flatten()) == BTreeSet::from_iter(first),
+                "rule E2: the first k + m members hold the slots"
+            );
+            let keeps_code = [before, self]
+                .iter()
+                .all(|layout| layout.codes.iter().any(|codes| codes.steady_codes().contains(&code)));
+            let mut pairs = before.slots(partition, code).iter().zip(slots);
+            debug_assert!(
+                !keeps_code || pairs.all(|(was, is)| was == is || was.is_none_or(|home| !first.contains(&home))),
+                "rule E2: a member keeps its slot while it stays among the first k + m"
+            );
+        }
+        let default = |layout: &Self| layout.codes.as_ref()?.choice_in(None, partition.0.into()).code();
+        debug_assert!(
+            default(self) == default(before) || self.is_converting_in(partition),
+            "rule E9: the default code changes only in the partitions of the step"
+        );
+    }
+}
