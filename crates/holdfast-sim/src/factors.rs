@@ -145,20 +145,13 @@ impl From<FaultKind> for Factor {
 }
 
 impl FaultKind {
-    /// Whether the fault needs more than one member.
+    /// Whether the fault strikes the links between members.
     #[must_use]
     pub const fn needs_peers(self) -> bool {
         use FaultKind::{Deaf, Duplication, FalseNews, LateDelivery, Loss, OneWayCut, Partition, Reorder};
         matches!(
             self,
-            Loss | LateDelivery
-                | Duplication
-                | Reorder
-                | Partition
-                | OneWayCut
-                | FalseNews
-                | Deaf
-                | Self::ShiftingOutage
+            Loss | LateDelivery | Duplication | Reorder | Partition | OneWayCut | FalseNews | Deaf
         )
     }
 }
@@ -195,10 +188,9 @@ impl Factor {
             Self::Fault(Fault::HostLost) => 800,
             Self::Feature(Feature::Copies | Feature::DeadMember) => 400,
             Self::Feature(Feature::Locks | Feature::DeletedBuckets | Feature::Hosts)
-            | Self::Fault(Fault::ShiftingOutage | Fault::DiskFull | Fault::Deaf | Fault::Rot | Fault::TwoDisksLost) => {
-                220
-            }
+            | Self::Fault(Fault::DiskFull | Fault::Deaf | Fault::Rot | Fault::TwoDisksLost) => 220,
             Self::Fault(Fault::DiskHangs | Fault::DiskRefusesWrites) => 100,
+            Self::Fault(Fault::ShiftingOutage) => 150,
             Self::Feature(_) => 280,
             Self::Fault(_) => 350,
         }

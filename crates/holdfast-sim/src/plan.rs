@@ -178,6 +178,8 @@ fn draw_members(seed: u64, factors: FactorSet) -> usize {
     let members = [
         1 + Rng::new(seed, Stream::Size).weighted(weights),
         2 * usize::from(factors.disks_lost_at_once()) + 1,
+        // Two homes must be able to leave, and still be a minority.
+        if factors.has(FaultKind::ShiftingOutage) { 5 } else { 1 },
         // A lost host has two disks, which must be a minority.
         if factors.has(FaultKind::HostLost) { 5 } else { 1 },
         if has_codes {

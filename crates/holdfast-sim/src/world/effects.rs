@@ -317,6 +317,13 @@ impl World {
         to_incarnation: u32,
         envelope: Envelope,
     ) {
+        if let Some(at_us) = self
+            .outage
+            .defers(self.now_us, &envelope.message)
+            .filter(|_| !self.healed)
+        {
+            return self.deliver_at(at_us, from, to, to_incarnation, envelope);
+        }
         let takes = self.takes(to, to_incarnation);
         let is_cut = self.network.is_cut(from, to);
         if takes && is_cut && self.plan.holds {

@@ -51,7 +51,7 @@ impl World {
         let kind = *self.fault_rng.pick(&self.plan.faults);
         let entrances = self.entrances();
         let member = aimed_at.unwrap_or_else(|| *self.fault_rng.pick(&entrances));
-        let lasts_us = self.fault_rng.spread(300_000, 15_000_000);
+        let mut lasts_us = self.fault_rng.spread(300_000, 15_000_000);
         monitor.coverage.note_fault(kind);
         monitor.trace.mix([self.now_us, 4, kind as u64, member as u64]);
         monitor.trace.line(self.now_us, || {
@@ -69,7 +69,10 @@ impl World {
             FaultKind::Rot => return self.rot(monitor),
             FaultKind::DiskLost => return self.lose_disk(monitor, self.victim(), lasts_us / 2),
             FaultKind::TwoDisksLost => self.lose_disk(monitor, self.victim(), lasts_us / 2),
-            FaultKind::ShiftingOutage => self.kill_minority(monitor, lasts_us + 1),
+            FaultKind::ShiftingOutage => match self.begin_outage(monitor) {
+                Some(away_us) => lasts_us = away_us,
+                None => return,
+            },
             FaultKind::OldCopy => return self.copy_disk(monitor),
             FaultKind::DiskHangs => return self.hang_disk(monitor, member, false),
             FaultKind::DiskRefusesWrites => self.members[member].refuses_writes = true,
@@ -117,10 +120,7 @@ impl World {
         member.struck_us = self.now_us;
         match fault.kind {
             FaultKind::TwoDisksLost => self.lose_second_disk(monitor),
-            FaultKind::ShiftingOutage if self.fault_rng.per_mille(500) => {
-                let lasts_us = self.fault_rng.between(1_000_000, 15_000_000);
-                self.kill_minority(monitor, lasts_us);
-            }
+            FaultKind::ShiftingOutage => self.shift_outage(monitor),
             FaultKind::WrongCodec => member.coding_errors = 0,
             FaultKind::SlowDisk => member.slowness = 1,
             FaultKind::DiskFull => member.disk.store.set_full(false),
@@ -176,17 +176,6 @@ impl World {
             for peer in (0..self.members.len()).filter(|peer| *peer != member) {
                 self.plan_detection(member, peer, 1_000, 2_000_000);
             }
-        }
-    }
-
-    /// Kills the largest minority of the members, but not the last one that runs.
-    fn kill_minority(&mut self, monitor: &mut Monitor, lasts_us: u64) {
-        let mut running = self.entrances();
-        let count = (running.len().saturating_sub(1) / 2).max(1);
-        running.retain(|member| self.members[*member].is_up());
-        for _ in 0..count.min(running.len().saturating_sub(1)) {
-            let member = running.swap_remove(self.fault_rng.below(running.len() as u64) as usize);
-            self.kill(monitor, member, false, lasts_us);
         }
     }
 

@@ -22,6 +22,7 @@ mod machine;
 mod members;
 mod network;
 mod operator;
+mod outage;
 mod pieces;
 pub(crate) mod queue;
 mod reach;
@@ -228,6 +229,7 @@ pub struct World {
     reads: reads::ReadEvidence,
     /// The completions of disk operations that hang.
     hanging: Vec<Event>,
+    outage: outage::Outage,
     gateway: Option<gateway::SimulatedGateway>,
     in_flight: BTreeMap<ClientToken, InFlight>,
     /// When each client last wanted to be woken.
@@ -281,6 +283,7 @@ impl World {
             contacts: vec![vec![reach::Contact::default(); ids.len() + 1]; ids.len() + 1],
             reads: reads::ReadEvidence::default(),
             hanging: Vec::new(),
+            outage: outage::Outage::default(),
             gateway: None,
             in_flight: BTreeMap::new(),
             wakes_us: vec![0; plan.clients],

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::ids::{BucketId, Dot, NodeId, SYSTEM_BUCKET, VersionId};
+use holdfast_core::types::paxos::ROUND_ACTOR;
 use holdfast_core::types::place::Place;
 use holdfast_core::types::record::Record;
 use holdfast_core::types::storage::{Space, Storage};
@@ -307,7 +308,33 @@ impl World {
             self.read_quorum(reader, read.settings, &write.place),
         );
         let excuse = self.excuse_for_missing(reader, read, write, &holders);
+        let excuse =
+            excuse.filter(|excuse| *excuse != Exemption::ThirdCopyNotMade || !self.lacks_older_hint(write, shown));
         monitor.report_unless(self.now_us, Promise::ReadsCurrent, Some(what), excuse);
+    }
+
+    /// Whether a read also lacks an earlier round of the key, whose hint was possible and is on no disk. The last write of
+    /// a busy key is always too young to demand its hint. Records never forget rounds (rule C7), so their context tells.
+    fn lacks_older_hint(&self, last: &AckedWrite, shown: &Shown) -> bool {
+        let Shown::Version(_, record) = shown else { return false };
+        let row = last.place.row_key();
+        let may_explain = |write: &AckedWrite, member: usize| {
+            self.has_lost_data(member, &write.place)
+                || !write.homes.contains(&self.ids[member])
+                    && self.held_at(member, &row, u64::MAX).context().covers(write.dot)
+        };
+        let mut rounds =
+            (self.reads.writes.iter()).filter(|write| write.place == last.place && write.dot.actor == ROUND_ACTOR);
+        rounds.any(|write| {
+            write.was_hint_possible
+                && !record.context().covers(write.dot)
+                && !(0..self.members.len()).any(|member| may_explain(write, member))
+        })
+    }
+
+    fn has_lost_data(&self, member: usize, place: &Place) -> bool {
+        let of = &self.members[member];
+        of.is_disk_lost || of.was_removed || of.disk.has_rotted(place)
     }
 
     fn excuse_for_missing(
@@ -345,16 +372,9 @@ impl World {
                 || self.obstacle(reader, *peer, read.begun_us).is_none()
         };
         let heard = Vec::from_iter((0..self.members.len()).filter(is_heard));
-        let (row, layout) = (
-            write.place.row_key(),
-            self.members[reader].layout.as_ref().unwrap_or(&self.layout),
-        );
+        let layout = self.members[reader].layout.as_ref().unwrap_or(&self.layout);
         let has_hint = |peer: &usize| !homes.contains(peer) && self.has_had_hint(*peer, &write.place, read.begun_us);
-        let has_lost_copy = |member: usize| {
-            let of = &self.members[member];
-            let has_lost_data = of.is_disk_lost || of.was_removed || of.disk.has_rotted(&write.place);
-            has_lost_data && self.held_at(member, &row, read.begun_us).find(write.dot).is_none()
-        };
+        let has_lost_copy = |member: usize| self.has_lost_data(member, &write.place) && !holders.contains(&member);
         if !are_silent {
             None
         } else if matches!(read.request.what, Request::Get(_)) && heard.iter().any(has_hint) {

@@ -1,9 +1,17 @@
 //! One node's disk does not answer (rules Q2, Q5). Requests go to other members, and what waited for the
 //! disk does no harm when it answers at last.
 
+use holdfast_core::node::Input;
+use holdfast_core::types::bucket::Versioning;
+use holdfast_core::types::ids::RequestId;
 use holdfast_core::types::place::Place;
 use holdfast_core::types::planted::Planted;
-use holdfast_core::wire::request::{Answer, Get, List, Listed, Request, StateChange, WantedBodies, WriteError};
+use holdfast_core::wire::effect::{ClientToken, Effect};
+use holdfast_core::wire::request::{
+    Answer, ClientRequest, Get, List, Listed, Request, StateChange, WantedBodies, WriteError,
+};
+use holdfast_sim::world::RecordingDisk;
+use holdfast_store::LoadedRows;
 
 use crate::hosts::write_chunk;
 use crate::outdated_homes::five_nodes;
@@ -133,4 +141,37 @@ fn a_slow_stand_in_counts_if_it_answers_before_its_replacement() {
         cluster.resume_disk();
         assert!(matches!(cluster.answers()[..], [Answer::ChunkWritten | Answer::Put(_)]));
     }
+}
+
+/// A sweep fell due while a get waited for the versions of its key. All scans compared as equal, so the sweep took that
+/// load for its own, and read the headers of chunks from the disk under the core's lock.
+#[test]
+fn a_sweep_does_not_take_the_load_of_a_get_for_its_own() {
+    let setting = |fault| (SmallCluster::with_fault(1, fault), ());
+    holds_only_without(Planted::ScansLookAlike, setting, |cluster, ()| {
+        let mut what = get();
+        if let Request::Get(get) = &mut what {
+            get.settings.versioning = Versioning::Enabled;
+        }
+        cluster.ask(0, what.clone());
+        let sweep_us = cluster.nodes[0].0.next_sweep_us().expect("a sweep is planned");
+        cluster.pass_ms(sweep_us / 1_000 - cluster.passed_ms() - 2);
+        let (mut now, mut disk, mut effects) = (cluster.now_at(0), RecordingDisk::default(), Vec::new());
+        let (node, store) = &mut cluster.nodes[0];
+        disk.store = store.clone();
+        let request = ClientRequest {
+            request: RequestId(1),
+            deadline_ms: 10_000,
+            what,
+        };
+        now.mono_us = sweep_us - 1;
+        node.handle(now, Input::Client(ClientToken(1), request), &mut disk, &mut effects);
+        let Some(Effect::Load(token, load)) = effects.iter().find(|effect| matches!(effect, Effect::Load(..))) else {
+            panic!("the get loads nothing");
+        };
+        now.mono_us = sweep_us;
+        disk.reads.begin_step(LoadedRows::read(store, load));
+        node.handle(now, Input::Loaded(*token, Ok(())), &mut disk, &mut Vec::new());
+        disk.reads.end_step().is_none()
+    });
 }

@@ -1,0 +1,60 @@
+//! Outages of several members at once, and the time that they then need to catch up.
+//!
+//! A simulated member has few keys, and would catch up within milliseconds. A real one stays outdated for long, because
+//! thousands of other keys come first. So after an outage the world holds back comparisons, repairs and handoffs.
+
+use holdfast_core::wire::message::{Message, WritePurpose};
+
+use super::World;
+use crate::monitor::Monitor;
+
+/// The shortest and the longest time for which members stay away.
+const AWAY_US: (u64, u64) = (2_000_000, 10_000_000);
+/// The longest time for which catching up waits.
+const BACKLOG_US_MAX: u64 = 4_000_000;
+
+#[derive(Default)]
+pub(super) struct Outage {
+    /// When the members return.
+    ends_us: u64,
+    backlog_ends_us: u64,
+}
+
+impl Outage {
+    /// The time until which a message must wait behind the backlog, if it must.
+    pub(super) fn defers(&self, now_us: u64, message: &Message) -> Option<u64> {
+        let is_catching_up = match message {
+            Message::Write(write) => write.purpose != WritePurpose::Commit && write.stands_for.is_empty(),
+            other => matches!(other, Message::Compare { .. } | Message::Read { to_merge: true, .. }),
+        };
+        (is_catching_up && (self.ends_us..self.backlog_ends_us).contains(&now_us)).then_some(self.backlog_ends_us)
+    }
+}
+
+impl World {
+    /// Returns how long the outage lasts. `None`: the last one is not over, and two would leave no quorum.
+    pub(super) fn begin_outage(&mut self, monitor: &mut Monitor) -> Option<u64> {
+        (self.outage.backlog_ends_us <= self.now_us).then(|| self.kill_minority(monitor))
+    }
+
+    /// Just before the members return, others may die in their place.
+    pub(super) fn shift_outage(&mut self, monitor: &mut Monitor) {
+        if self.fault_rng.per_mille(600) {
+            self.kill_minority(monitor);
+        }
+    }
+
+    /// Kills the largest minority of the members, and returns for how long.
+    fn kill_minority(&mut self, monitor: &mut Monitor) -> u64 {
+        let (mut running, lasts_us) = (self.entrances(), self.fault_rng.between(AWAY_US.0, AWAY_US.1));
+        let count = running.len().saturating_sub(1) / 2;
+        running.retain(|member| self.members[*member].is_up());
+        for _ in 0..count.min(running.len()) {
+            let member = running.swap_remove(self.fault_rng.below(running.len() as u64) as usize);
+            self.kill(monitor, member, false, lasts_us + 1);
+        }
+        self.outage.ends_us = self.now_us + lasts_us;
+        self.outage.backlog_ends_us = self.outage.ends_us + self.fault_rng.below(BACKLOG_US_MAX);
+        lasts_us
+    }
+}
