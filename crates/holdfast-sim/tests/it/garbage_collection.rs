@@ -20,7 +20,7 @@ use holdfast_core::wire::request::{Answer, Get, Put, PutValue, Request, WantedBo
 
 use crate::members::MINUTE_MS;
 use crate::one_key::{
-    chunk, four_nodes_with_bucket, has_chunk, must_put, place, register_bucket, roles, row_of, stored, value,
+    chunk, four_nodes_with_bucket, has_chunk, must_put, place, read, register_bucket, roles, row_of, stored, value,
 };
 use crate::planted::{holds_only_without, is_saved_by};
 use crate::small_cluster::{BEGINNING_MS, SmallCluster, chunked_value, key, node_at, put, settings};
@@ -163,6 +163,22 @@ fn deletion(name: &str) -> Put {
         value: PutValue::Deletion,
         ..value("")
     }
+}
+
+/// If age alone ended a tombstone, the home that missed the deletion would bring the object back.
+#[test]
+fn a_tombstone_stays_while_a_home_lacks_it() {
+    holds_only_without(
+        Planted::TombstonesTimed,
+        four_nodes_with_bucket,
+        |cluster, [a, _, c, _]| {
+            must_put(cluster, 1, a, value("deleted"));
+            cluster.delay(move |_, to, message| to == c && matches!(message, Message::Write(_)));
+            must_put(cluster, 2, a, deletion("k"));
+            cluster.pass_ms(9 * MINUTE_MS);
+            read(cluster, a, 3) != ["deleted"]
+        },
+    );
 }
 
 /// Lets time pass until a node is in the middle of a pass through its notes.

@@ -31,6 +31,21 @@ fn a_hint_names_every_home_that_it_counts_for() {
     );
 }
 
+/// Riak once gave up handoffs that had timed out.
+#[test]
+fn a_hint_outlasts_handoffs_that_time_out() {
+    holds_only_without(Planted::HintGivenUp, four_nodes, |cluster, [a, _, c, other]| {
+        cluster.isolate(c);
+        must_put(cluster, 1, a, sloppy_value("owed", 3));
+        cluster.loses = |_, _, message| matches!(message, Message::Write(_));
+        cluster.join(c, other);
+        cluster.pass_ms(90_000);
+        cluster.loses = |_, _, _| false;
+        cluster.pass_ms(90_000);
+        row_of(cluster, c, Space::Rows, &place("k")).is_some()
+    });
+}
+
 /// A stand-in writes the hint for a chunk before the chunk. A handoff in between did not find the
 /// chunk, and dropped the hint. The chunk never reached its home.
 #[test]
