@@ -48,6 +48,9 @@ pub enum Exemption {
     EarlierGoodbyeHeard,
     /// `GarbageRemoved`: a wrong clock has dated a tombstone in the future, so it is not old enough (rule G3).
     TombstoneFromFuture,
+    /// `GarbageRemoved`: no remaining disk has replaced this object as a home, so none has a note of its chunks. The sweep
+    /// finds them after their commit deadline, which lies beyond the run (rule D10).
+    UnnotedGarbageAwaitsSweep,
 }
 
 /// How often each exemption was used.

@@ -35,14 +35,14 @@ pub fn check(disks: &[(usize, &MemoryStore)], removed: &[(Partition, ChunkId)]) 
     found
 }
 
-/// Finds a chunk without a reference that should have been removed: its commit deadline has passed, or it belonged
-/// to an object that has been replaced or deleted since.
+/// Finds a chunk without a reference that should have been removed: its commit deadline has passed, or a home
+/// must have noted it when its object was replaced.
 #[must_use]
 pub fn check_gone(
     disks: &[&MemoryStore],
     partitions: usize,
     now_ms: u64,
-    committed: &BTreeSet<PartId>,
+    mut is_noted: impl FnMut(PartId) -> bool,
 ) -> Option<String> {
     let mut named: BTreeSet<PartId> = BTreeSet::new();
     for disk in disks {
@@ -53,8 +53,8 @@ pub fn check_gone(
     for (member, disk) in disks.iter().enumerate() {
         for partition in (0..partitions).map(|number| Partition(number as u16)) {
             for StoredChunk { header, .. } in disk.chunks(partition, None, usize::MAX).unwrap_or_default() {
-                let is_due = header.commit_deadline_ms < now_ms || committed.contains(&header.id.part);
-                if is_due && !named.contains(&header.id.part) {
+                let part = header.id.part;
+                if !named.contains(&part) && (header.commit_deadline_ms < now_ms || is_noted(part)) {
                     return Some(format!(
                         "n{member} still has chunk {} of {:?} of {:?}, which nothing names",
                         header.id.index, header.id.part, header.owner.key

@@ -54,7 +54,13 @@ impl World {
             .coverage
             .exemptions
             .grant_if(is_early, Exemption::TombstoneFromFuture);
-        forgotten::check_gone(&disks, self.layout.partition_count(), now_ms, &monitor.chunks.committed)
+        let exemptions = &mut monitor.coverage.exemptions;
+        let is_noted = |part| {
+            let is_unnoted = self.members.iter().all(|of| !of.disk.replaced_parts.contains(&part));
+            monitor.chunks.committed.contains(&part)
+                && !exemptions.grant_if(is_unnoted, Exemption::UnnotedGarbageAwaitsSweep)
+        };
+        forgotten::check_gone(&disks, self.layout.partition_count(), now_ms, is_noted)
             .or(due_tombstone)
             .or_else(|| forgotten::check_no_closed_upload(&disks))
             .or_else(|| forgotten::check_no_old_lives(&disks, LIVES_KEPT_FEW))

@@ -11,6 +11,7 @@ use holdfast_core::types::storage::{
     Batch, ChunkHeader, ChunkToken, ReadError, Space, Storage, StoredChunk, Visit, WriteSeq,
 };
 use holdfast_core::wire::format::hint::{decode_owed, row_in_hint};
+use holdfast_core::wire::format::rows::decode_manifest;
 use holdfast_store::MemoryStore;
 
 use crate::checkers::loaded::ReadWatch;
@@ -25,6 +26,8 @@ pub struct RecordingDisk {
     pub stamp: Option<LayoutStamp>,
     /// The keys of all rows that have rotted on it.
     pub(super) rotted: Vec<Vec<u8>>,
+    /// The parts of the siblings that its node has replaced as a home. It owes a note of garbage for each (rule D10).
+    pub(super) replaced_parts: BTreeSet<PartId>,
     changes: Vec<RowChange>,
     new_pieces: Vec<(ChunkId, PieceBody)>,
     /// The chunks of each pending removal, and the stamp under which it began.
@@ -98,6 +101,17 @@ impl RecordingDisk {
         self.drops.remove(&token)
     }
 
+    /// Notes the parts of a body that goes while its record stays. In a handover the record goes, too.
+    fn note_replaced_body(&mut self, body_key: &[u8], batch: &Batch) {
+        let mut written = batch.changes.iter().filter(|(_, _, value)| value.is_some());
+        if written.any(|(space, key, _)| *space == Space::Rows && body_key.starts_with(key))
+            && let Ok(Some(body)) = self.store.get(Space::Bodies, body_key)
+            && let Ok(manifest) = decode_manifest(body)
+        {
+            self.replaced_parts.extend(manifest.parts.iter().map(|part| part.id));
+        }
+    }
+
     fn begin_removal(&mut self, token: ChunkToken, chunks: &[(Partition, ChunkId)]) {
         self.chunk_operations.push(token);
         for chunk in chunks {
@@ -145,6 +159,9 @@ impl Storage for RecordingDisk {
         let seq = WriteSeq(self.store.last_write().0 + 1);
         for (space, key, value) in &batch.changes {
             self.reads.written(*space, key);
+            if *space == Space::Bodies && value.is_none() {
+                self.note_replaced_body(key, &batch);
+            }
             if *space == Space::ChunkHints {
                 self.hinted.insert(key.clone());
             }
