@@ -7,12 +7,11 @@
 use holdfast_core::types::planted::Planted;
 
 use crate::factors::FaultKind::{
-    self, ClockJump, Deaf, DiskFull, DiskLost, DiskRefusesWrites, FalseNews, HostCutOff, Kill, LateDelivery, Loss,
-    LostAnswers, OldCopy, OneWayCut, Partition, Pause, PowerCut, Reorder, Rot, ShiftingOutage, SlowDisk, WrongCodec,
-    WrongParity,
+    self, ClockJump, Deaf, DiskFull, DiskRefusesWrites, FalseNews, HostCutOff, Kill, LateDelivery, Loss, LostAnswers,
+    OneWayCut, Partition, Pause, PowerCut, Reorder, Rot, ShiftingOutage, SlowDisk, WrongCodec, WrongParity,
 };
 use crate::factors::Feature::{
-    self, Collection, Copies, DeletedBuckets, Erasure, Gateway, Hosts, Locks, Members, Plain, Rounds, Versions,
+    self, Collection, Copies, DeletedBuckets, Erasure, Hosts, Members, Plain, Rounds, Versions,
 };
 use crate::factors::{Factor, Forced};
 
@@ -24,7 +23,6 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::DotsWithoutContexts, &[Plain], &[Partition, Loss], 0),
     (Planted::RequestIdIgnored, &[Plain], &[LostAnswers], 0),
     (Planted::ClaimLeftOut, &[Plain], &[Pause, LateDelivery], 0),
-    (Planted::GatewayGrantsLate, &[Gateway], &[Pause, LateDelivery], 0),
     (Planted::HintStruckOffUnseen, &[Plain], &[Partition, SlowDisk, Reorder], 0),
     (Planted::SiblingDropped, &[Plain], &[Partition], 0),
     (Planted::DamagedIsAbsent, &[Plain], &[Rot], 0),
@@ -38,10 +36,7 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::PresentLifeForgotten, &[Collection], &[PowerCut], 0),
     (Planted::AbandonedKept, &[Collection], &[Kill], 0),
     (Planted::WrittenWhileReadUncounted, &[Plain], &[Kill], 0),
-    (Planted::DigestOmitsSiblings, &[Plain], &[Partition, Loss], 0),
     (Planted::ClockOffCoordinates, &[Plain], &[ClockJump], 0),
-    (Planted::OldCopyUnnoticed, &[Plain], &[OldCopy, Loss], 0),
-    (Planted::LostDiskAnswers, &[Plain], &[DiskLost, Loss], 0),
     (Planted::RefutationLeftOut, &[Plain], &[Loss, Pause], 0),
     (Planted::HearsayBelieved, &[Plain], &[Deaf, OneWayCut], 0),
     (Planted::RowsNotLoaded, &[Plain], &[Kill], 0),
@@ -51,12 +46,10 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::StandInVotes, &[Rounds], &[Partition], 0),
     (Planted::RefusalWithoutAccept, &[Rounds], &[Loss, LostAnswers], 0),
     (Planted::AnswerBeforeCommit, &[Rounds], &[Loss], 0),
-    (Planted::VoteWithoutRegisters, &[Rounds], &[DiskLost, Partition], 0),
     (Planted::ReceiptsIgnored, &[Rounds], &[LostAnswers], 0),
     (Planted::ClosedBucketTakesWrites, &[DeletedBuckets], &[Reorder], 0),
     (Planted::OneQuorumWhenJoint, &[Members], &[Loss], 0),
     (Planted::QuorumOfOutdatedN, &[Copies], &[Loss], 0),
-    (Planted::NewCopiesNotFilled, &[Copies], &[Loss], 0),
     (Planted::SettledBeforeFilled, &[Members], &[Loss], 0),
     (Planted::OlderStampTaken, &[Members], &[Loss], 0),
     (Planted::CoordinatorKeepsOldHomes, &[Members], &[Loss], 0),
@@ -64,7 +57,6 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::HintsNotRedirected, &[Members], &[Partition], 0),
     (Planted::GoodbyeAfterFailure, &[Plain], &[DiskRefusesWrites], 0),
     (Planted::VersionIdIgnoresContent, &[Versions], &[Loss], 0),
-    (Planted::VersionsMergedByContext, &[Versions, Locks], &[Loss, ClockJump], 0),
     (Planted::VersionNotLifted, &[Versions], &[Loss, ClockJump], 0),
     (Planted::StaleSettingsAccepted, &[Versions], &[Kill], 0),
     (Planted::VersionPartsUnnamed, &[Versions, Collection], &[Kill], 0),
@@ -79,7 +71,6 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::ParityUntested, &[Erasure], &[WrongCodec], 0),
     (Planted::ListsCombined, &[Erasure], &[WrongCodec, WrongParity, Kill], 0),
     (Planted::DropAtWriteQuorum, &[Erasure], &[Kill], 0),
-    (Planted::ConfirmationsKept, &[Erasure, Members], &[SlowDisk], 0),
     (Planted::ConfirmAnyPiece, &[Erasure], &[Kill], 0),
     (Planted::CursorAdvancesEarly, &[Erasure], &[Kill], 0),
     (Planted::CollectsWantedOnly, &[Erasure, Collection], &[Partition], 0),

@@ -166,8 +166,8 @@ impl World {
         if !of.syncing && seq > of.disk.store.last_synced() {
             of.syncing = true;
             let mut latency_us = (self.plan.sync_us + self.rng.below(self.plan.sync_us)) * of.slowness;
-            if of.doomed_us.is_some() {
-                // The last sync before a power cut is slow, so that several batches depend on it.
+            if of.doomed_us.is_some() || of.refuses_writes {
+                // The last sync before a power cut or a failure is slow, so that several batches depend on it.
                 latency_us *= 1 + self.rng.below(100);
             }
             let latency_us = latency_us.min(DISK_US_MAX);

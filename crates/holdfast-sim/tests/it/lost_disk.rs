@@ -70,6 +70,33 @@ fn a_node_that_lost_its_disk_says_of_nothing_that_it_is_not_there() {
     assert!(is_found(&cluster.ask(1, get("photo"))), "now it is");
 }
 
+/// Of the two homes that can be asked, one has missed the write and the other has lost it.
+#[test]
+fn an_empty_disk_completes_no_read_quorum() {
+    holds_only_without(Planted::LostDiskAnswers, four_nodes, |cluster, [a, b, c, _]| {
+        cluster.isolate(c);
+        must_put(cluster, 1, a, value("acknowledged"));
+        cluster.wipe(b, true);
+        cluster.isolate(a);
+        matches!(cluster.ask(c, get("k")), Answer::ReadFailed(_))
+    });
+}
+
+/// The same with a backup from before the write.
+#[test]
+fn an_old_copy_completes_no_read_quorum() {
+    holds_only_without(Planted::OldCopyUnnoticed, four_nodes, |cluster, [a, b, c, _]| {
+        let backup = cluster.nodes[b].1.clone();
+        cluster.restart(b);
+        cluster.isolate(c);
+        must_put(cluster, 1, a, value("acknowledged"));
+        cluster.nodes[b].1 = backup;
+        cluster.restart(b);
+        cluster.isolate(a);
+        matches!(cluster.ask(c, get("k")), Answer::ReadFailed(_))
+    });
+}
+
 #[test]
 fn writes_go_on_with_a_disk_being_filled_and_another_node_away() {
     let mut cluster = SmallCluster::new(3);

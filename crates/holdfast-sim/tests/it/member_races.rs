@@ -19,6 +19,7 @@ use holdfast_core::wire::round_message::RoundRequest;
 use crate::members::{
     BUCKET, MINUTE_MS, cluster, edits, exists, members, object, replace, wait_minutes, with_bucket_and_spares, write,
 };
+use crate::one_key::stored_at;
 use crate::planted::holds_only_without;
 use crate::small_cluster::{COMPARE_EVERY_MS, PARTITION_BITS, SmallCluster, collect_soon, node_at};
 
@@ -248,4 +249,21 @@ fn a_spare_that_is_starting_becomes_a_home_when_it_can_answer() {
     cluster.add_spare();
     cluster.change(0, edits(&[replace(1, 3)])).expect("chosen");
     assert!(exists(&mut cluster, 0, "k"));
+}
+
+/// Otherwise the two new homes, and an old one that missed a write, would be a read quorum.
+#[test]
+fn more_copies_count_only_once_their_homes_are_filled() {
+    let five_nodes = |fault| (cluster(5, 0, fault), ());
+    holds_only_without(Planted::NewCopiesNotFilled, five_nodes, |cluster, ()| {
+        write(cluster, 0, object("k"));
+        cluster.loses_comparisons = true;
+        let (bucket, from) = (BUCKET.id, BUCKET.n);
+        cluster
+            .change(0, edits(&[Copies { bucket, from, to: 5 }]))
+            .expect("chosen");
+        cluster.pass_ms(MINUTE_MS);
+        assert!(!cluster.nodes[0].0.layout().is_joint());
+        (0..5).all(|at| stored_at(cluster, at, &Place::of(&BUCKET, "k", PARTITION_BITS)).is_some())
+    });
 }

@@ -5,12 +5,16 @@
 use bytes::Bytes;
 use holdfast_core::bodies::placement::chunk_partition;
 use holdfast_core::types::bucket::BucketSettings;
+use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::{BucketId, ChunkId, ObjectKey, PartId};
 use holdfast_core::types::place::Place;
+use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::{ChunkHeader, ChunkToken, ReadError, Space, Storage, Visit};
 use holdfast_core::wire::message::{Comparison, Message};
 use holdfast_core::wire::request::{Answer, Put, Request};
 
+use crate::one_key::{etags, four_nodes_with_bucket, must_put, stored, value};
+use crate::planted::holds_only_without;
 use crate::small_cluster::{
     COMPARE_EVERY_MS, PARTITION_BITS, SCRUB_EVERY_MS, SmallCluster, key, node_at, put, settings,
 };
@@ -379,4 +383,35 @@ fn a_question_about_few_chunks_does_not_make_the_member_read_all_of_its_own() {
     }
     // A list of all chunks would take 800 kB.
     assert!(cluster.compared_bytes < 300_000, "{} bytes", cluster.compared_bytes);
+}
+
+/// All homes have the same newest sibling, and one lacks a concurrent one.
+#[test]
+fn a_comparison_finds_a_missing_older_sibling() {
+    holds_only_without(
+        Planted::DigestOmitsSiblings,
+        four_nodes_with_bucket,
+        |cluster, [a, _, c, _]| {
+            cluster.delay(move |_, to, message| to == c && matches!(message, Message::Write(_)));
+            must_put(cluster, 1, a, value("older"));
+            cluster.pass_ms(2_000);
+            let context = Some(Context::default());
+            must_put(
+                cluster,
+                2,
+                c,
+                Put {
+                    context,
+                    ..value("newer")
+                },
+            );
+            cluster.pass_ms(30_000);
+            cluster.delayed.clear();
+            cluster.end_delays();
+            cluster.loses_comparisons = false;
+            cluster.repair(c);
+            cluster.pass_ms(30_000);
+            stored(cluster, c, "k").is_some_and(|record| etags(&record) == ["older", "newer"])
+        },
+    );
 }

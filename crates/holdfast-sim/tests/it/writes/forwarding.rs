@@ -6,13 +6,15 @@
 //! seconds.
 
 use bytes::Bytes;
+use holdfast_core::gateway::{Gateway, GatewayEffect, GatewayInput};
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::ids::{PartId, UploadId};
 use holdfast_core::types::place::Place;
 use holdfast_core::types::planted::Planted;
+use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::{Answer, Get, Put, PutValue, Request, Upload, UploadPart, UploadStep, WantedBodies};
 
-use crate::small_cluster::{PARTITION_BITS, SmallCluster, key, settings};
+use crate::small_cluster::{CLUSTER, PARTITION_BITS, SmallCluster, key, settings};
 
 fn put(body: &'static [u8]) -> Request {
     Request::Put(Put {
@@ -125,6 +127,29 @@ fn without_asking_back_it_would_be() {
         [&b"old"[..]],
         "the fault is not planted where it matters"
     );
+}
+
+/// The late home's question reaches a gateway that no longer waits for the write.
+#[test]
+fn a_gateway_grants_no_lease_for_a_write_that_it_has_given_up() {
+    for fault in [None, Some(Planted::GatewayGrantsLate)] {
+        let Five {
+            mut cluster,
+            homes,
+            other,
+        } = five(None);
+        cluster.hold(homes[0], other);
+        cluster.begin(1, other, put(b"old"));
+        let (now, mut effects) = (cluster.now_at(other), Vec::new());
+        let mut gateway = Gateway::new(now, CLUSTER, 1, &[], fault);
+        for (home, envelope) in cluster.copy_held(homes[0], other) {
+            gateway.handle(now, GatewayInput::Peer(home, envelope), &mut effects);
+        }
+        let is_granted = effects.iter().any(|effect| {
+            matches!(effect, GatewayEffect::Send(_, sent) if matches!(sent.message, Message::LeaseGrant { .. }))
+        });
+        assert_eq!(is_granted, fault.is_some());
+    }
 }
 
 #[test]

@@ -260,6 +260,19 @@ fn a_lost_register_is_replaced_only_when_its_votes_have_expired() {
     });
 }
 
+/// `b` has helped to choose the first value, and forgets that with its disk.
+#[test]
+fn a_home_on_a_new_disk_does_not_vote() {
+    holds_only_without(Planted::VoteWithoutRegisters, cluster, |cluster, [a, b, c]| {
+        cluster.loses_comparisons = true;
+        cluster.isolate(c);
+        assert!(wins(&cluster.ask_as(1, a, create("first"))));
+        cluster.wipe(b, true);
+        cluster.isolate(a);
+        !wins(&cluster.ask_as(2, c, create("second")))
+    });
+}
+
 #[test]
 fn a_damaged_register_is_copied_from_the_other_homes() {
     let (mut cluster, [a, b, c]) = cluster(None);
