@@ -5,6 +5,7 @@
 //! among the R. The answer names those that stayed silent. Gossip reports hints late, so after a home's
 //! return a read also asks the other homes and the likely stand-ins. Usually there is nobody to ask.
 
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use crate::coordinators::CoordinatorStep;
@@ -58,6 +59,18 @@ pub(crate) fn likely_holders(
     layout.homes(partition, n).filter(is_asked).chain(stand_ins).collect()
 }
 
+/// How many members are down that hold hints for a partition, or usually take them. Beside these, fewer slow members
+/// suffice to hide a write.
+pub(crate) fn absent_stand_ins(step: &CoordinatorStep<'_>, settings: &BucketSettings, partition: Partition) -> usize {
+    if !settings.sloppy || step.is_planted(Planted::AbsentStandInIgnored) {
+        return 0;
+    }
+    let (layout, n) = (step.layout(), settings.copies());
+    let others = (layout.preference_list(partition)).filter(|node| !layout.is_home(*node, partition, n));
+    let stand_ins = BTreeSet::from_iter(others.take(settings.w.into()).chain(holders_of(step, partition, n)));
+    stand_ins.into_iter().filter(|node| !step.is_up(*node)).count()
+}
+
 /// The hint holders of one read.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct HintHolders {
@@ -102,6 +115,11 @@ impl HintHolders {
 
     pub(crate) fn heard(&self) -> &[NodeId] {
         &self.heard
+    }
+
+    /// How many holders are up, but have refused to answer or were not asked.
+    pub(crate) fn refused_count(&self, step: &CoordinatorStep<'_>) -> usize {
+        self.unheard.iter().filter(|node| step.is_up(**node)).count()
     }
 
     /// Nodes that have not answered yet.

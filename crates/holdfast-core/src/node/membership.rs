@@ -24,12 +24,6 @@ impl Node {
         self.membership.is_up(node)
     }
 
-    /// Whether a member has lately left requests unanswered, so that this node prefers others (rule Q2).
-    #[must_use]
-    pub fn is_unresponsive(&self, now: Now, node: NodeId) -> bool {
-        self.membership.is_unresponsive(now, node)
-    }
-
     /// Members that may lack writes of this node, or the reverse: they are down, or no comparison
     /// has succeeded since one of the two was away (rule A1). Those that are up come first.
     #[must_use]

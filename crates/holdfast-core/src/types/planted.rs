@@ -15,6 +15,8 @@ pub enum Planted {
     OutdatedHomeBelieved,
     /// Q3: R homes answer a read alone, although they have just returned.
     ReturnedHomesSuffice,
+    /// Q3: a read does without a slow home, although the stand-in with the only other copy is down.
+    AbsentStandInIgnored,
     /// H4: rounds, completions and puts beside a frozen home leave no hint.
     MissedWriteNotHinted,
     /// Q2: a write waits for a stand-in whose disk hangs, although another member could take its place.

@@ -319,7 +319,7 @@ impl World {
     ) {
         if let Some(at_us) = self
             .outage
-            .defers(self.now_us, &envelope.message)
+            .defers(self.now_us, from, &envelope.message)
             .filter(|_| !self.healed)
         {
             return self.deliver_at(at_us, from, to, to_incarnation, envelope);

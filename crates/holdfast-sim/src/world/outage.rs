@@ -1,7 +1,8 @@
 //! Outages of several members at once, and the time that they then need to catch up.
 //!
 //! A simulated member has few keys, and would catch up within milliseconds. A real one stays outdated for long, because
-//! thousands of other keys come first. So after an outage the world holds back comparisons, repairs and handoffs.
+//! thousands of other keys come first. So after an outage the world holds back comparisons, repairs and handoffs,
+//! and the members that have stayed may be so busy with them that they answer reads late.
 
 use holdfast_core::wire::message::{Message, WritePurpose};
 
@@ -11,23 +12,33 @@ use crate::monitor::Monitor;
 /// The shortest and the longest time for which members stay away.
 const AWAY_US: (u64, u64) = (2_000_000, 10_000_000);
 /// The longest time for which catching up waits.
-const BACKLOG_US_MAX: u64 = 4_000_000;
+const BACKLOG_US_MAX: u64 = 6_000_000;
+/// A busy member answers reads only at multiples of this time.
+const BUSY_US: u64 = 400_000;
 
 #[derive(Default)]
 pub(super) struct Outage {
     /// When the members return.
     ends_us: u64,
     backlog_ends_us: u64,
+    busy: Vec<usize>,
 }
 
 impl Outage {
     /// The time until which a message must wait behind the backlog, if it must.
-    pub(super) fn defers(&self, now_us: u64, message: &Message) -> Option<u64> {
-        let is_catching_up = match message {
-            Message::Write(write) => write.purpose != WritePurpose::Commit && write.stands_for.is_empty(),
-            other => matches!(other, Message::Compare { .. } | Message::Read { to_merge: true, .. }),
+    pub(super) fn defers(&self, now_us: u64, from: usize, message: &Message) -> Option<u64> {
+        if !(self.ends_us..self.backlog_ends_us).contains(&now_us) {
+            return None;
+        }
+        let until_us = match message {
+            Message::Write(write) if write.purpose == WritePurpose::Commit || !write.stands_for.is_empty() => now_us,
+            Message::Write(_) | Message::Compare { .. } | Message::Read { to_merge: true, .. } => self.backlog_ends_us,
+            Message::ReadReply { .. } | Message::ListReply { .. } if self.busy.contains(&from) => {
+                now_us.next_multiple_of(BUSY_US)
+            }
+            _ => now_us,
         };
-        (is_catching_up && (self.ends_us..self.backlog_ends_us).contains(&now_us)).then_some(self.backlog_ends_us)
+        (until_us > now_us).then_some(until_us)
     }
 }
 
@@ -53,6 +64,11 @@ impl World {
             let member = running.swap_remove(self.fault_rng.below(running.len() as u64) as usize);
             self.kill(monitor, member, false, lasts_us + 1);
         }
+        self.outage.busy = if self.fault_rng.per_mille(700) {
+            running
+        } else {
+            Vec::new()
+        };
         self.outage.ends_us = self.now_us + lasts_us;
         self.outage.backlog_ends_us = self.outage.ends_us + self.fault_rng.below(BACKLOG_US_MAX);
         lasts_us

@@ -248,6 +248,27 @@ fn two_homes_that_return_wait_for_those_that_have_the_write() {
     }
 }
 
+/// Stand-ins that were down did not count as silent, so the read gave up on the only other holder within milliseconds.
+#[test]
+fn a_slow_home_is_waited_for_if_the_stand_ins_are_down() {
+    for read in [get(settings(2)), list(settings(2))] {
+        holds_only_without(Planted::AbsentStandInIgnored, five_nodes, |cluster, [a, b, c, d, e]| {
+            cluster.isolate(a);
+            cluster.isolate(b);
+            must_put(cluster, 1, c, sloppy_value("new", 2));
+            stall_catching_up(cluster);
+            start(cluster, &[a, b], &[c, d, e]);
+            cluster.isolate(d);
+            cluster.isolate(e);
+            cluster.hold(c, a);
+            cluster.begin(2, a, read.clone());
+            cluster.pass_ms(1_500);
+            cluster.release(c, a);
+            shown(cluster.answer()) == "new"
+        });
+    }
+}
+
 /// Kills and starts nodes, never more than two at once, and returns how often a read was answered and how often wrongly.
 fn reads_through_outages(seed: u64, fault: Option<Planted>) -> (usize, usize) {
     let (mut rng, (mut cluster, roles)) = (Rng::new(seed, Stream::Faults), five_nodes(fault));

@@ -12,6 +12,7 @@
 //! damaged copy is never *not found*.
 
 mod own;
+mod patience;
 mod proof;
 mod versions;
 
@@ -24,7 +25,6 @@ use crate::coordinators::get::versions::VersionsAsked;
 use crate::coordinators::hint_holders::{HintHolders, likely_holders};
 use crate::coordinators::survey::HintSurvey;
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
-use crate::membership::READ_PATIENCE_US;
 use crate::origin::Origin;
 use crate::replica::parts::Parts;
 use crate::replica::rows::held::Held;
@@ -352,25 +352,6 @@ impl GetOp {
         // Back off: a frozen node finds every retry queued when it resumes.
         let wait_us = (hedge_us(step) << self.hedges.min(8)).min(RESEND_MS * 1_000);
         Progress::Until(step.now().after_us(wait_us).min(self.deadline_us))
-    }
-
-    /// Whether a get that has its quorum still waits for members that may have a newer write. It waits as for a slow
-    /// home, and longer if so many are silent that a write could lie on them alone.
-    fn waits_for_holders(&self, step: &CoordinatorStep<'_>) -> bool {
-        let homes = || self.tally.with(Vote::Asked).filter(|_| self.asks_all_homes);
-        let own_hint = (self.loading == Some(OwnRead::Hint)).then(|| step.me());
-        let holders = || self.holders.asked().iter().copied().chain(own_hint);
-        let awaited = || homes().chain(holders());
-        let waited_us = step.now().mono_us.saturating_sub(self.asked_us);
-        if self.asks_all_homes
-            && awaited().count() + self.tally.count(Vote::Down) >= self.settings.w.into()
-            && awaited().any(|node| !step.membership().is_long_silent(step.now(), node))
-        {
-            return waited_us < READ_PATIENCE_US.min(self.deadline_us.saturating_sub(self.asked_us) / 2);
-        }
-        // This node's own disk has had its time before the others were asked.
-        let is_prompt = |home| home != step.me() && !step.is_unresponsive(home);
-        (holders().next().is_some() || homes().any(is_prompt)) && waited_us < hedge_us(step)
     }
 
     /// Merges the records and answers. Asks again if the merged record needs a body that nobody

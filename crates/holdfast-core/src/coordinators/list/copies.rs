@@ -3,7 +3,7 @@
 use alloc::vec::Vec;
 
 use crate::coordinators::CoordinatorStep;
-use crate::coordinators::hint_holders::{HOLDERS_MAX, holders_of, likely_holders};
+use crate::coordinators::hint_holders::{HOLDERS_MAX, absent_stand_ins, holders_of, likely_holders};
 use crate::coordinators::list::ListOp;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
@@ -65,6 +65,25 @@ impl ListOp {
         self.avoid.contains(&node) || self.silent_holders.contains(&node) || step.is_unresponsive(node)
     }
 
+    /// Whether a home or a stand-in of a shard cannot be asked, so that one slow member may have the only other copy.
+    fn lacks_a_holder(&self, step: &CoordinatorStep<'_>, shard: usize) -> bool {
+        let (settings, partition) = (&self.list.settings, self.partitions[shard]);
+        (step.layout().homes(partition, settings.copies())).any(|home| !step.is_up(home))
+            || self.abstaining.iter().any(|(of, _)| *of == partition)
+            || absent_stand_ins(step, settings, partition) > 0
+    }
+
+    /// Whether the first member that has timed out is asked once more, although the quorum does not need it (rule Q3).
+    pub(super) fn retries_holder(&self, step: &CoordinatorStep<'_>, node: NodeId, fetches: &[usize]) -> bool {
+        self.slow == 1
+            && self.whole.is_none()
+            && !self.is_counted(node, fetches)
+            && !step.membership().is_long_silent(step.now(), node)
+            && fetches
+                .iter()
+                .any(|at| self.lacks_a_holder(step, self.fetch[*at].shard))
+    }
+
     /// Whether a node can be asked about a shard.
     pub(super) fn can_be_asked(&self, step: &CoordinatorStep<'_>, shard: usize, node: NodeId) -> bool {
         step.is_up(node) && !self.abstaining.contains(&(self.partitions[shard], node))
@@ -85,7 +104,7 @@ impl ListOp {
         holders.truncate(HOLDERS_MAX);
         let mut likely = likely_holders(step, &self.list.settings, partition);
         // One silent member cannot hide a write, so the listing need not wait for its timeout.
-        if likely.iter().filter(|node| self.is_slow(step, **node)).count() == 1 {
+        if likely.iter().filter(|node| self.is_slow(step, **node)).count() == 1 && !self.lacks_a_holder(step, shard) {
             likely.retain(|node| !self.is_slow(step, *node));
         }
         holders.extend(likely);

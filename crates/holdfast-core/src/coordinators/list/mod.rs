@@ -497,7 +497,7 @@ impl Operation<CoordinatorLayer> for ListOp {
                     step.note_unanswered(&[slow], self.asked_us);
                 }
                 self.slow += 1;
-                if self.needs_slow_member(step) {
+                if self.needs_slow_member(step) || self.retries_holder(step, slow, &fetches) {
                     return self.advance(step);
                 }
                 self.avoid.retain(|node| *node != slow);

@@ -1,0 +1,35 @@
+//! How long a get that has R answers waits for further members (rule Q3).
+
+use crate::coordinators::CoordinatorStep;
+use crate::coordinators::get::{GetOp, OwnRead, hedge_us};
+use crate::coordinators::hint_holders::absent_stand_ins;
+use crate::membership::READ_PATIENCE_US;
+use crate::replica::step::Step;
+use crate::types::quorum::Vote;
+
+impl GetOp {
+    /// Whether a get that has its quorum still waits for members that may have a newer write. It waits as for a slow
+    /// home, and longer if so many are silent that a write could lie on them alone.
+    pub(super) fn waits_for_holders(&self, step: &CoordinatorStep<'_>) -> bool {
+        let homes = || self.tally.with(Vote::Asked).filter(|_| self.asks_all_homes);
+        let own_hint = (self.loading == Some(OwnRead::Hint)).then(|| step.me());
+        let holders = || self.holders.asked().iter().copied().chain(own_hint);
+        let awaited = || homes().chain(holders());
+        let waited_us = step.now().mono_us.saturating_sub(self.asked_us);
+        if self.asks_all_homes
+            && awaited().any(|node| !step.membership().is_long_silent(step.now(), node))
+            && awaited().count() + self.unavailable_count(step) >= self.settings.w.into()
+        {
+            return waited_us < READ_PATIENCE_US.min(self.deadline_us.saturating_sub(self.asked_us) / 2);
+        }
+        // This node's own disk has had its time before the others were asked.
+        let is_prompt = |home| home != step.me() && !step.is_unresponsive(home);
+        (holders().next().is_some() || homes().any(is_prompt)) && waited_us < hedge_us(step)
+    }
+
+    /// How many members that may have a newer write will not answer.
+    fn unavailable_count(&self, step: &CoordinatorStep<'_>) -> usize {
+        let stand_ins = absent_stand_ins(step, &self.settings, self.place.partition) + self.holders.refused_count(step);
+        self.tally.count(Vote::Down) + self.tally.count(Vote::No) + stand_ins
+    }
+}
