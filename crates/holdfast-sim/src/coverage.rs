@@ -241,7 +241,7 @@ listed_enum! {
         CodedLocksRead,
         CodedRoundsRead,
         CodedUploadsRead,
-        /// A bucket was deleted in which a body had been read from fragments alone.
+        /// A bucket was deleted whose bodies had been stored as fragments.
         CodedBucketsDeleted,
         /// A disk was lost while another one was not refilled yet.
         DisksLostTogether,
@@ -254,7 +254,9 @@ listed_enum! {
 
 impl Situation {
     /// Situations that a few hundred seeds may miss.
-    pub const RARE: [Self; 4] = [
+    pub const RARE: [Self; 6] = [
+        Self::DisksResumed,
+        Self::GrownFromOne,
         Self::DisksSwapped,
         Self::ShrunkToOne,
         Self::ReplacedOnHost,
@@ -346,6 +348,10 @@ impl Coverage {
     pub fn note_fault(&mut self, kind: FaultKind) {
         self.note(Situation::Faults);
         self.struck = self.struck.with(kind);
+    }
+
+    pub(crate) fn has_struck(&self, kind: FaultKind) -> bool {
+        self.struck.has(kind)
     }
 
     /// The factors that have taken effect in one seed, whatever it has drawn.

@@ -186,7 +186,9 @@ impl Factor {
             Self::Feature(Feature::Uploads) | Self::Fault(Fault::HostPowerCut | Fault::HostCutOff) => 650,
             Self::Feature(Feature::Plain | Feature::Collection | Feature::DisksLostInTurn) => 500,
             Self::Fault(Fault::HostLost) => 800,
-            Self::Feature(Feature::Copies | Feature::DeadMember) => 400,
+            Self::Feature(Feature::Copies | Feature::DeadMember) | Self::Fault(Fault::OldCopy | Fault::WrongCodec) => {
+                480
+            }
             Self::Feature(Feature::Locks | Feature::DeletedBuckets | Feature::Hosts)
             | Self::Fault(Fault::DiskFull | Fault::Deaf | Fault::Rot | Fault::TwoDisksLost) => 220,
             Self::Fault(Fault::DiskHangs | Fault::DiskRefusesWrites) => 100,

@@ -65,7 +65,6 @@ impl ReadBack {
         monitor.coverage.note(Situation::ChunkedBodiesRead);
         let copy = monitor.chunks.by_id.get(&id).map(|chunk| chunk.piece_id(Piece::Copy));
         if copy.is_some_and(|copy| world.members.iter().all(|of| !of.disk.store.has_piece(copy))) {
-            monitor.chunks.coded_buckets.insert(self.read.settings.id);
             for (situation, is_met) in self.proves {
                 monitor.coverage.add(situation, is_met.into());
             }

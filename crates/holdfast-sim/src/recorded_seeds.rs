@@ -7,8 +7,8 @@
 use holdfast_core::types::planted::Planted;
 
 use crate::factors::FaultKind::{
-    self, ClockJump, Deaf, DiskFull, DiskRefusesWrites, FalseNews, HostCutOff, Kill, LateDelivery, Loss, LostAnswers,
-    OneWayCut, Partition, Pause, PowerCut, Reorder, Rot, ShiftingOutage, SlowDisk, WrongCodec, WrongParity,
+    self, ClockJump, DiskFull, DiskRefusesWrites, FalseNews, HostCutOff, Kill, LateDelivery, Loss, LostAnswers,
+    Partition, Pause, PowerCut, Reorder, Rot, ShiftingOutage, SlowDisk, WrongCodec, WrongParity,
 };
 use crate::factors::Feature::{
     self, Collection, Copies, DeletedBuckets, Erasure, Hosts, Members, Plain, Rounds, Versions,
@@ -31,16 +31,16 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::OutdatedHomeBelieved, &[Plain, Rounds], &[Partition], 0),
     (Planted::ReturnedHomesSuffice, &[Plain, Rounds], &[ShiftingOutage], 0),
     (Planted::MissedWriteNotHinted, &[Rounds], &[ShiftingOutage], 0),
-    (Planted::DeadUnasked, &[Collection], &[Partition], 0),
+    (Planted::DeadUnasked, &[Collection], &[Loss], 0),
     (Planted::GateLeftOut, &[Collection], &[Partition, LateDelivery], 0),
     (Planted::PresentLifeForgotten, &[Collection], &[PowerCut], 0),
     (Planted::AbandonedKept, &[Collection], &[Kill], 0),
-    (Planted::WrittenWhileReadUncounted, &[Plain], &[Kill], 0),
+    (Planted::WrittenWhileReadUncounted, &[Plain], &[Kill, SlowDisk, Partition], 0),
     (Planted::ClockOffCoordinates, &[Plain], &[ClockJump], 0),
     (Planted::RefutationLeftOut, &[Plain], &[Loss, Pause], 0),
-    (Planted::HearsayBelieved, &[Plain], &[Deaf, OneWayCut], 0),
+    (Planted::HearsayBelieved, &[Rounds], &[Partition], 0),
     (Planted::RowsNotLoaded, &[Plain], &[Kill], 0),
-    (Planted::RemountTakenForKill, &[Plain], &[DiskRefusesWrites], 0),
+    (Planted::RemountTakenForKill, &[Plain], &[DiskRefusesWrites, SlowDisk, Partition], 0),
     (Planted::MajorityOfOne, &[Rounds], &[Partition], 0),
     (Planted::ProposalLeftUnfinished, &[Rounds], &[Loss, Kill], 0),
     (Planted::StandInVotes, &[Rounds], &[Partition], 0),

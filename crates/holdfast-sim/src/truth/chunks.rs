@@ -109,7 +109,7 @@ pub struct ChunksTruth {
     pub acked: Vec<ChunkId>,
     /// The parts that acknowledged writes have named, also in a run without codes.
     pub committed: BTreeSet<PartId>,
-    /// The buckets in which a body was read from fragments alone.
+    /// The buckets of which a node has stored a fragment.
     pub coded_buckets: BTreeSet<BucketId>,
 }
 

@@ -158,7 +158,7 @@ pub(super) fn choose_known(cx: &mut TaskContext<'_>, target: &TestBucket, key: K
         ContextStyle::Blind => 80,
         ContextStyle::Contexts => 850,
         ContextStyle::Mixed => 450,
-        ContextStyle::Storm => 960,
+        ContextStyle::Storm => 992,
     };
     if !cx.rng.per_mille(chance) {
         return None;

@@ -44,11 +44,21 @@ impl World {
         }
     }
 
+    /// Kinds that have not struck yet get a second chance, so that a seed meets most of the pairs that it has drawn.
+    fn draw_kind(&mut self, monitor: &Monitor) -> FaultKind {
+        let [first, second] = [(); 2].map(|()| *self.fault_rng.pick(&self.plan.faults));
+        if monitor.coverage.has_struck(first) {
+            second
+        } else {
+            first
+        }
+    }
+
     pub(super) fn begin_fault(&mut self, monitor: &mut Monitor, aimed_at: Option<usize>) {
         if self.healed {
             return;
         }
-        let kind = *self.fault_rng.pick(&self.plan.faults);
+        let kind = self.draw_kind(monitor);
         let entrances = self.entrances();
         let member = aimed_at.unwrap_or_else(|| *self.fault_rng.pick(&entrances));
         let mut lasts_us = self.fault_rng.spread(300_000, 15_000_000);

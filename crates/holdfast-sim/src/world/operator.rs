@@ -145,7 +145,8 @@ impl World {
             .filter(|node| Some(**node) != dead)
             .count()
             .saturating_sub(plan.serving_min);
-        Some(match rng.weighted(&[20, 20, 15, 10, 10, 10, 30, 3, 3]) {
+        let removals = if dead.is_some() { 150 } else { 0 };
+        Some(match rng.weighted(&[20, 20, 15, 10, 10, 10, removals, 3, 3]) {
             0 => join(self.plan.member(unborn?.0)),
             1 => (Situation::Adds, spare.map(|_| spares.into_iter().map(Add).collect())?),
             2 => (Situation::Replacements, vec![Replace { old, new: spare? }]),

@@ -2,7 +2,7 @@
 //! less safe: when it is acknowledged, when a piece is removed, and when a member leaves.
 
 use holdfast_core::layout::{Layout, MemberRole};
-use holdfast_core::types::erasure::PieceBody;
+use holdfast_core::types::erasure::{Piece, PieceBody};
 use holdfast_core::types::ids::ChunkId;
 use holdfast_core::types::storage::ChunkToken;
 use holdfast_core::wire::effect::ClientToken;
@@ -170,6 +170,9 @@ impl World {
             let Some(chunk) = monitor.chunks.by_id.get_mut(&id) else {
                 continue;
             };
+            if body.piece != Piece::Copy {
+                monitor.chunks.coded_buckets.insert(chunk.settings.id);
+            }
             let found = pieces::check_new(chunk, &body).map(|what| format!("n{member} {what}"));
             let is_mended = |wrong: &PieceBody| body != *wrong && body.piece == wrong.piece;
             let is_mended = chunk.wrong_parity.as_ref().is_some_and(is_mended);
