@@ -82,7 +82,8 @@ pub(crate) async fn source_request(
         bucket,
         region: address.region,
     };
-    Ok(Some((RemoteClient::new(connection, signer), call.to_read(&source)?)))
+    let client = RemoteClient::new(connection, signer).over(backend.server.remote_transport());
+    Ok(Some((client, call.to_read(&source)?)))
 }
 
 /// Like [`source_request`], for a bucket that need not exist here. Only a node can do this.
@@ -100,10 +101,8 @@ pub(crate) async fn client(backend: &Backend, name: &str) -> BackendResult<Optio
     if is_remote_name(name)
         && let Some(remote) = backend.client.remote(name).await?
     {
-        return Ok(Some(RemoteClient::new(
-            connection(backend, name, &remote.address)?,
-            key_of(remote),
-        )));
+        let client = RemoteClient::new(connection(backend, name, &remote.address)?, key_of(remote));
+        return Ok(Some(client.over(backend.server.remote_transport())));
     }
     Ok(None)
 }

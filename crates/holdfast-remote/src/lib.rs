@@ -9,6 +9,7 @@
 // Layer: requests and their failures.
 mod failure;
 mod request;
+mod transport;
 
 // Layer: when to give up, and when to retry.
 mod retry;
@@ -23,3 +24,4 @@ pub use failure::{FailureClass, RemoteError, StoreRefusal};
 pub use probes::{KeyOddities, probe_name};
 pub use request::{RemoteRequest, RemoteSigner, StoreKey};
 pub use retry::{RetrySchedule, backoff};
+pub use transport::{BodyPieces, RemoteTransport};

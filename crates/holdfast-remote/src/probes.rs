@@ -7,7 +7,7 @@
 
 use holdfast_s3::model::encryption::SSE_HEADER;
 use holdfast_s3::remote::RemotePage;
-use http::Method;
+use http::{Method, StatusCode};
 
 use crate::client::RemoteClient;
 use crate::failure::RemoteError;
@@ -111,7 +111,15 @@ impl RemoteClient {
     ) -> Result<bool, RemoteError> {
         let delete = request(Method::DELETE, &put.bucket, &put.key);
         put.headers.push(("content-md5".into(), MD5_OF_NOTHING.into()));
-        self.send(put).await?;
+        let is_plain = put.headers.iter().all(|(name, _)| name != SSE_HEADER);
+        match self.send(put.clone()).await {
+            // A bucket's policy may deny every put that does not ask for encryption. Other stores refuse that header.
+            Err(RemoteError::Refused(refusal)) if is_plain && refusal.status == StatusCode::FORBIDDEN => {
+                put.headers.push((SSE_HEADER.into(), "AES256".into()));
+                self.send(put).await?
+            }
+            stored => stored?,
+        };
         let found = examine.await;
         match self.send(delete).await {
             // An access key that may not delete leaves the probe behind.

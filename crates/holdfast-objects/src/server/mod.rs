@@ -35,6 +35,7 @@ use holdfast_core::wire::request::{Location, ObjectCount, ReadFault};
 use holdfast_node::cluster::ClusterClient;
 use holdfast_node::peer::PeerStatus;
 use holdfast_node::runtime::{OlderMember, RunningNode};
+use holdfast_remote::RemoteTransport;
 use holdfast_store::DiskGauge;
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
@@ -60,6 +61,11 @@ pub trait Server: Send + Sync + 'static {
     /// to.
     fn members_without_versions(&self) -> Vec<OlderMember> {
         Vec::new()
+    }
+
+    /// What carries requests to other stores. `None`: the network.
+    fn remote_transport(&self) -> Option<Arc<dyn RemoteTransport>> {
+        None
     }
 
     /// Whether load balancers should send requests here.
@@ -89,6 +95,11 @@ pub trait NodeControl: Send + Sync {
     /// The node's runtime. `None` if the node has no network.
     fn running(&self) -> Option<&RunningNode> {
         None
+    }
+
+    /// How long a message between members may be under way (rule G2). `None` if the node has no network.
+    fn message_life_ms(&self) -> Option<u64> {
+        self.running().map(RunningNode::message_life_ms)
     }
 
     /// Changes whenever this node's copy of the registry does.

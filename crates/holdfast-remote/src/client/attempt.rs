@@ -4,19 +4,21 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::{Bytes, BytesMut};
-use futures_util::StreamExt;
-use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use holdfast_s3::encoding::headers::{number, value};
 use holdfast_s3::encoding::xml;
 use holdfast_s3::model::tags;
 use http::header::{ACCEPT_ENCODING, CONTENT_LENGTH};
+use http::request::Parts;
 use http::{HeaderValue, Method};
 use parking_lot::Mutex;
-use reqwest::{Body, RequestBuilder, Response, ResponseBuilderExt};
+use reqwest::{Body, Response, ResponseBuilderExt};
 use tokio::time::Instant;
 
 use super::{AcceptedCoding, RemoteClient};
 use crate::failure::{RemoteError, StoreRefusal};
 use crate::request::RemoteRequest;
+use crate::transport::{BodyPieces, sized_body};
 
 /// A replica's page of 1,000 versions with the longest keys and headers is shorter.
 const DOCUMENT_BYTES_MAX: usize = 64 << 20;
@@ -25,26 +27,23 @@ const ERROR_BYTES_MAX: usize = 64 << 10;
 /// Request bodies are sent in slices of this size. Progress shows only between slices, so they must be short.
 const PIECE_BYTES: usize = 256 << 10;
 
-type Pieces = BoxStream<'static, std::io::Result<Bytes>>;
-
 impl RemoteClient {
     pub(super) async fn attempt(
         &self,
         request: &RemoteRequest,
         coding: AcceptedCoding,
-        streamed: Option<Pieces>,
+        streamed: Option<BodyPieces>,
     ) -> Result<Response, RemoteError> {
         let has_whole_body = streamed.is_none() && matches!(request.method, Method::PUT | Method::POST);
-        let mut http = self.signed(request, coding, has_whole_body).await?;
+        let head = self.signed(request, coding, has_whole_body).await?;
         let moved_at = Arc::new(Mutex::new(Instant::now()));
-        if let Some(body) = streamed.or_else(|| has_whole_body.then(|| pieces(request.body.clone()))) {
+        let body = streamed.or_else(|| has_whole_body.then(|| pieces(request.body.clone())));
+        let body = body.map(|body| {
             let moved_at = Arc::clone(&moved_at);
-            http = http.body(Body::wrap_stream(
-                body.inspect(move |_| *moved_at.lock() = Instant::now()),
-            ));
-        }
+            body.inspect(move |_| *moved_at.lock() = Instant::now()).boxed()
+        });
         let exchange = async {
-            let response = http.send().await?;
+            let response = self.carry(head, body).await?;
             self.connection.has_answered.store(true, Ordering::Relaxed);
             if response.status().is_success() && request.reads_object() {
                 return Ok(response);
@@ -59,7 +58,7 @@ impl RemoteClient {
         request: &RemoteRequest,
         coding: AcceptedCoding,
         has_whole_body: bool,
-    ) -> Result<RequestBuilder, RemoteError> {
+    ) -> Result<Parts, RemoteError> {
         let (origin, options) = (&self.connection.origin, &self.connection.options);
         let url = request.to_read().url(origin, &request.bucket, options.virtual_hosts);
         let url = url.ok_or(RemoteError::Unsendable)?;
@@ -81,7 +80,24 @@ impl RemoteClient {
         if coding == AcceptedCoding::Gzip {
             head.headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
         }
-        Ok(self.connection.http.request(head.method, url).headers(head.headers))
+        Ok(head)
+    }
+
+    async fn carry(&self, head: Parts, body: Option<BodyPieces>) -> Result<Response, RemoteError> {
+        if let Some(transport) = &self.transport {
+            let body = body.unwrap_or_else(|| stream::empty().boxed());
+            let response = transport.exchange(http::Request::from_parts(head, body)).await?;
+            let length = value(response.headers(), CONTENT_LENGTH).and_then(|text| number(&text));
+            let broken = |error: std::io::Error| RemoteError::no_answer(error.to_string());
+            return Ok(response
+                .map(|body| sized_body(body.map_err(broken).boxed(), length))
+                .into());
+        }
+        let mut http = self.connection.http.request(head.method, head.uri.to_string());
+        if let Some(body) = body {
+            http = http.body(Body::wrap_stream(body));
+        }
+        Ok(http.headers(head.headers).send().await?)
     }
 }
 
@@ -121,7 +137,7 @@ pub(super) fn head_of(response: &Response) -> http::Response<()> {
 }
 
 /// Cuts a body into pieces, without copying it.
-fn pieces(body: Vec<Bytes>) -> Pieces {
+fn pieces(body: Vec<Bytes>) -> BodyPieces {
     let cut = |mut rest: Bytes| {
         std::iter::from_fn(move || (!rest.is_empty()).then(|| Ok(rest.split_to(rest.len().min(PIECE_BYTES)))))
     };

@@ -7,8 +7,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
-use futures_util::stream::BoxStream;
 use holdfast_s3::remote::RemoteOptions;
 use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder, Proxy, Response};
@@ -18,6 +16,7 @@ use crate::failure::RemoteError;
 use crate::request::{RemoteRequest, RemoteSigner};
 use crate::retry::{OUTAGE_MAX, RetrySchedule};
 use crate::timeouts::IdleTimeouts;
+use crate::transport::{BodyPieces, RemoteTransport};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Shorter pauses are routine, and are not reported.
@@ -60,6 +59,8 @@ impl RemoteConnection {
 pub struct RemoteClient {
     pub connection: Arc<RemoteConnection>,
     signer: Arc<dyn RemoteSigner>,
+    /// `None`: the network.
+    transport: Option<Arc<dyn RemoteTransport>>,
     retries: bool,
     on_retry: fn(&RemoteError),
 }
@@ -76,9 +77,15 @@ impl RemoteClient {
         Self {
             connection,
             signer: Arc::new(signer),
+            transport: None,
             retries: true,
             on_retry: |_| (),
         }
+    }
+
+    #[must_use]
+    pub fn over(self, transport: Option<Arc<dyn RemoteTransport>>) -> Self {
+        Self { transport, ..self }
     }
 
     /// For jobs, which show each failure in their status and then retry by themselves. A failure is returned only when
@@ -104,11 +111,7 @@ impl RemoteClient {
     }
 
     /// Sends a body that can be read only once, so there is no retry.
-    pub async fn send_stream(
-        &self,
-        request: RemoteRequest,
-        body: BoxStream<'static, std::io::Result<Bytes>>,
-    ) -> Result<Response, RemoteError> {
+    pub async fn send_stream(&self, request: RemoteRequest, body: BodyPieces) -> Result<Response, RemoteError> {
         let outcome = Box::pin(self.attempt(&request, AcceptedCoding::Identity, Some(body))).await;
         if let Some(pause) = outcome.as_ref().err().and_then(demanded_pause) {
             sleep(pause).await;

@@ -5,19 +5,14 @@
 //! **Weak**: decompression goes unnoticed if a store then sends a length, a strong ETag and no other sign.
 
 use std::ops::Range;
-use std::pin::Pin;
-use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
-use futures_util::StreamExt;
-use futures_util::stream::{self, BoxStream};
+use futures_util::{StreamExt, stream};
 use holdfast_s3::encoding::headers::{number, value};
 use holdfast_s3::remote::offset_and_size;
 use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_RANGE, ETAG};
 use http::{HeaderMap, HeaderValue, Method};
-use http_body::{Frame, SizeHint};
-use parking_lot::Mutex;
-use reqwest::{Body, Response};
+use reqwest::Response;
 use tokio::time::{sleep, timeout};
 
 use super::attempt::head_of;
@@ -26,6 +21,7 @@ use crate::failure::RemoteError;
 use crate::request::RemoteRequest;
 use crate::retry::backoff;
 use crate::timeouts::{READ_TIMEOUT, silence};
+use crate::transport::sized_body;
 
 /// A body fails after so many resumptions in a row that brought no byte.
 const FRUITLESS_RESUMES_MAX: u32 = 5;
@@ -57,8 +53,7 @@ impl RemoteClient {
         let pieces = stream::try_unfold(read, |mut read| async move {
             Ok(read.next_piece().await?.map(|piece| (piece, read)))
         });
-        let pieces = Mutex::new(pieces.boxed());
-        Ok(head.map(|()| Body::wrap(SizedBody { pieces, bytes_left })).into())
+        Ok(head.map(|()| sized_body(pieces.boxed(), bytes_left)).into())
     }
 }
 
@@ -157,31 +152,5 @@ impl ResumedRead {
             _ => {}
         }
         Ok(piece)
-    }
-}
-
-/// Unlike `Body::wrap_stream`, this keeps `Response::content_length`. The mutex only makes the stream `Sync`.
-struct SizedBody {
-    pieces: Mutex<BoxStream<'static, Result<Bytes, RemoteError>>>,
-    bytes_left: Option<u64>,
-}
-
-impl http_body::Body for SizedBody {
-    type Data = Bytes;
-    type Error = RemoteError;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        context: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, RemoteError>>> {
-        let piece = ready!(self.pieces.get_mut().poll_next_unpin(context));
-        if let (Some(Ok(piece)), Some(left)) = (&piece, &mut self.bytes_left) {
-            *left = left.saturating_sub(piece.len() as u64);
-        }
-        Poll::Ready(piece.map(|piece| piece.map(Frame::data)))
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.bytes_left.map(SizeHint::with_exact).unwrap_or_default()
     }
 }

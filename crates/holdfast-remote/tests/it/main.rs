@@ -204,3 +204,12 @@ async fn options_change_the_address_the_route_and_the_headers() {
         );
     }
 }
+
+/// A bucket whose policy demands encryption refused the probe, and so got no key with two slashes in a row.
+#[tokio::test]
+async fn a_denied_probe_is_repeated_with_encryption() {
+    let (client, heads) = store(&["403\n\n", "200\n\n", "200\ncontent-length: 0\n\n", "204\n\n"]);
+    assert!(!client.keeps_apart("photos", "a//probe").await.unwrap());
+    let asks = |head: String| head.contains("x-amz-server-side-encryption: AES256");
+    assert_eq!(Vec::from_iter(heads.try_iter().map(asks)), [false, true, false, false]);
+}
