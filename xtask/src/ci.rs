@@ -10,7 +10,7 @@ use crate::build;
 use crate::process::{self, cargo};
 use crate::sequence::Sequence;
 use crate::step::{Outcome, Step, StepFailure};
-use crate::{containers, lint, pytest, rust_tests, setup, sim, skipped, tidy};
+use crate::{containers, lint, pytest, rust_tests, setup, sim, sim_jobs, skipped, tidy};
 
 /// The order keeps compilers away from tests that read real clocks. Only the simulator runs beside
 /// those, at the lowest priority.
@@ -62,6 +62,12 @@ const STEPS: &[Step] = &[
         proves: "the simulator's checkers see every planted fault",
         is_beside: true,
         run: sim::planted,
+    },
+    Step {
+        name: "sim-jobs",
+        proves: "the real jobs keep their promises on seeded clusters, and their oracles see every planted fault",
+        is_beside: true,
+        run: sim_jobs::smoke,
     },
     Step {
         name: "test",

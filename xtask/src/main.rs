@@ -34,6 +34,7 @@ mod lint;
 mod pytest;
 mod rust_tests;
 mod sim;
+mod sim_jobs;
 mod tidy;
 mod upgrade;
 
@@ -53,6 +54,7 @@ usage: cargo xtask COMMAND
   tidy                                      the house rules that no compiler checks
   interface                                 prints the public interface of holdfast-client, which a release records
   sim --seeds N [--from S]                  the simulator (also --seed S --trace, --planted)
+  sim-jobs --seeds N [--workload NAME]      the real jobs on simulated clusters (the same modes)
   pytest [ARGUMENT]... [--binary FILE]      tests on real processes, such as -k boto3; see tests/README.md
   clients [--only NAME]... [--long] [--binary FILE]
                                             those of them in tests/clients and tests/systems
@@ -88,6 +90,7 @@ fn main() -> ExitCode {
         "tidy" => tidy::run(),
         "interface" => tidy::print_client_interface(),
         "sim" => sim::run(rest),
+        "sim-jobs" => sim_jobs::run(rest),
         "pytest" => pytest::run(rest),
         "clients" => pytest::clients(rest),
         "console" => pytest::console(rest),

@@ -47,7 +47,7 @@ fn simulator() -> Outcome<Command> {
 }
 
 /// The last line is `seeds=N simulated_hours=H times_real=X violations=V`.
-fn judge(last_line: &str, seeds_wanted: u64) -> Outcome {
+pub fn judge(last_line: &str, seeds_wanted: u64) -> Outcome {
     let value = |name: &str| {
         let pair = last_line
             .split_whitespace()

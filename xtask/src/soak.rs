@@ -7,7 +7,7 @@ use crate::build::{self, CHECKED};
 use crate::process::{self, cargo};
 use crate::sequence::Sequence;
 use crate::step::{Outcome, Step};
-use crate::{apps, containers, faults, gauntlet, pytest, setup, sim, skipped};
+use crate::{apps, containers, faults, gauntlet, pytest, setup, sim, sim_jobs, skipped};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 const SOAK: Sequence = Sequence {
@@ -77,6 +77,12 @@ const SOAK: Sequence = Sequence {
             proves: "each parser of S3 stands ten minutes of changed requests",
             is_beside: false,
             run: fuzz,
+        },
+        Step {
+            name: "sim-jobs",
+            proves: "the real jobs keep their promises in 1,000 new seeds of each workload",
+            is_beside: false,
+            run: || sim_jobs::soak(1_000, unused_seed()),
         },
         Step {
             name: "sim",

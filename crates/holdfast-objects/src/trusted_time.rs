@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use holdfast_core::gossip::CLOCK_OFF_MS;
 use holdfast_core::trusted_time::{TIME_SETTING, TimeVerdict, TrustedTime};
+use holdfast_core::types::planted::Planted;
 use holdfast_node::clock::unix_ms;
 use http::StatusCode;
 
@@ -35,7 +36,8 @@ impl Backend {
     /// The time in Unix milliseconds, if jobs may delete by it.
     pub(crate) fn trusted_clock_ms(&self) -> Option<u64> {
         let (stored, now_ms) = (stored_ms(self.client.registry().setting(TIME_SETTING)), unix_ms());
-        (TimeVerdict::of(stored, now_ms).is_trusted() && self.is_clock_agreed()).then_some(now_ms)
+        let is_trusted = TimeVerdict::of(stored, now_ms).is_trusted() && self.is_clock_agreed();
+        (is_trusted || self.client.is_planted(Planted::OwnClockTrusted)).then_some(now_ms)
     }
 
     /// Stands in for the stored time, which releases before 0.4.0 lack: the last write of this node's previous run.

@@ -46,6 +46,8 @@ pub struct Monitor {
     pub trace: Trace,
     /// Whether real jobs write, whose rows the true history does not know. Their simulator judges them by its own oracles.
     pub has_real_jobs: bool,
+    /// Collects every change of a row, for such an oracle.
+    pub watched_rows: Option<Vec<RowChange>>,
     pub violations: Vec<Violation>,
     /// Forwarded writes by sender, to tell a second attempt from the first.
     pub forwards: BTreeSet<(usize, RequestId)>,
@@ -64,6 +66,7 @@ impl Monitor {
             coverage: Coverage::default(),
             trace,
             has_real_jobs: false,
+            watched_rows: None,
             violations: Vec::new(),
             forwards: BTreeSet::new(),
         }

@@ -58,6 +58,11 @@ const CRATES: &[Crate] = &[
         ANY,
     ),
     Crate::new("holdfast-sim", &["core", "erasure", "store"], NO_RUNTIME),
+    Crate::new(
+        "holdfast-sim-jobs",
+        &["core", "s3", "store", "node", "remote", "objects", "sim"],
+        NO_FRONT_END,
+    ),
     Crate::new("holdfast-models", &[], Libraries::Only(&[])),
     Crate::new("holdfast-bench", &[], ANY),
     Crate::new("xtask", &[], PARSERS),

@@ -308,6 +308,8 @@ pub enum Planted {
     ListingBelieved,
     /// M7: a copy may bypass governance retention.
     CopyBypassesGovernance,
+    /// V8: a copy replaces a null version that a client has locked since the copy read it.
+    CopyReplacesLockedNull,
     /// M11: a whole read asks only the holders of hints that gossip has reported.
     HoldersKnownByGossip,
     /// M11: a read counts as whole although the stand-ins that hold a write are silent.
@@ -322,6 +324,28 @@ pub enum Planted {
     EntryDroppedUnread,
     /// M12: a pass deletes at the target what the origin lacks.
     SurplusDeleted,
+    /// M12: the removal of a marker reaches a replica only if the rule sends removals.
+    MarkerRemovalUnsent,
+    /// M12: a replica does not reorder a version that has had a lock.
+    LockedVersionNotMoved,
+    /// M12: a replica ranks a null version above all versions that were written before it was read.
+    NullVersionRankedByRead,
+    /// M12: the lifting of a hold is not sent once its version is gone.
+    LiftedHoldSkipped,
+    /// J3 and M12: versions expire before they are sent, and the entry of a marker that is gone is skipped.
+    ExpiredMarkerSkipped,
+    /// J3: a version expires before it is sent.
+    UnsentVersionExpires,
+    /// Q3, Q6 and H4 together, as in release 0.3.0: any R nodes answer a read, and rounds leave no hint.
+    AnyQuorumAnswers,
+    /// J1, as in release 0.3.0: a job judges by such a read, and its expiry has no condition.
+    ExpiryByPlainRead,
+    /// V9: an expiry by tags is written although the tags have changed since its read.
+    ExpiryIgnoresRetag,
+    /// J2: a job deletes by its own clock, whatever the other hosts and the stored time say.
+    OwnClockTrusted,
+    /// J4: a move deletes any source that has the ETag of the one that it has copied.
+    MoveDeletesByEtag,
     /// E1: a home confirms and makes pieces for a member that has another layout.
     CodeOutsideLayout,
     /// E2: fragment i follows rank i of the preference list.
@@ -449,31 +473,6 @@ impl Planted {
         Self::NewestNameBelieved,
     ];
 
-    /// The same for runs with imports.
-    pub const OF_IMPORTS: [Self; 12] = [
-        Self::CopyAtPresentTime,
-        Self::CopyAtSourceTime,
-        Self::ImportedSiblingKept,
-        Self::ClientDeletionCollected,
-        Self::RemovalUnmarked,
-        Self::ImportNotFenced,
-        Self::HintTakesCopy,
-        Self::CopyGetsNewId,
-        Self::CopyBelieved,
-        Self::RemovalUntold,
-        Self::RemovalBeforeCopy,
-        Self::ListingBelieved,
-    ];
-
-    /// The same for runs with replication.
-    pub const OF_REPLICATION: [Self; 5] = [
-        Self::SilentStandInIgnored,
-        Self::ReadTimeIgnored,
-        Self::AbsentDeletionUnwritten,
-        Self::EntryDroppedUnread,
-        Self::SurplusDeleted,
-    ];
-
     /// The same for runs with erasure coding.
     pub const OF_ERASURE: [Self; 12] = [
         Self::CodeOutsideLayout,
@@ -494,9 +493,21 @@ impl Planted {
     #[allow(clippy::missing_const_for_fn, reason = "const only when the feature is off")]
     pub fn is(self, planted: Option<Self>) -> bool {
         if cfg!(feature = "planted") {
-            planted == Some(self)
+            planted.is_some_and(|planted| planted == self || planted.includes(self))
         } else {
             false
         }
+    }
+
+    /// A fault of an earlier release may need several lines.
+    const fn includes(self, part: Self) -> bool {
+        matches!(
+            (self, part),
+            (
+                Self::AnyQuorumAnswers | Self::ExpiryByPlainRead,
+                Self::OutdatedHomeBelieved | Self::ReturnedHomesSuffice | Self::MissedWriteNotHinted
+            ) | (Self::ExpiryByPlainRead, Self::ExpiryIgnoresRetag)
+                | (Self::ExpiredMarkerSkipped, Self::UnsentVersionExpires)
+        )
     }
 }

@@ -25,6 +25,7 @@ use holdfast_core::registry::{Registry, RegistryEntry};
 use holdfast_core::types::bucket::{AccessKey, Copies};
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{BucketId, PartId, RequestId, Tick};
+use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::request::{Answer, ReadFault, Request};
 use parking_lot::RwLock;
 
@@ -122,6 +123,11 @@ pub trait RequestHandler: Send + Sync + 'static {
     /// The code in which this process writes a bucket's chunks. A gateway leaves the coding to nodes.
     fn target_code(&self, n: Copies) -> Option<Code> {
         let _ = n;
+        None
+    }
+
+    /// The fault that a simulator has planted. No server has one.
+    fn planted(&self) -> Option<Planted> {
         None
     }
 
@@ -237,6 +243,18 @@ impl ClusterClient {
     /// The size of the cluster.
     pub async fn cluster_size(&self) -> Result<ClusterSize, ReadFault> {
         self.inner.handler.cluster_size().await
+    }
+
+    /// The fault that a simulator has planted.
+    #[must_use]
+    pub fn planted(&self) -> Option<Planted> {
+        self.inner.handler.planted()
+    }
+
+    /// Whether a simulator has planted this fault. Without the core's feature `planted`, that is never so.
+    #[must_use]
+    pub fn is_planted(&self, fault: Planted) -> bool {
+        fault.is(self.planted())
     }
 
     /// Buckets that are known without a request ([`RequestHandler::registry`]).

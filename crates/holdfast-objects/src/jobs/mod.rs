@@ -53,10 +53,12 @@ impl Jobs {
         let Some(node) = backend.server.node() else { return jobs };
         if let Some(node) = node.running() {
             jobs.spawn(backend, AuditAfterRemoval::new(backend, node.layouts()));
+        }
+        if let Some(message_life_ms) = node.message_life_ms() {
             jobs.spawn(backend, Lifecycle::new(backend));
             let attribute_move = AttributeMove {
                 backend: Arc::clone(backend),
-                message_life_ms: node.message_life_ms(),
+                message_life_ms,
             };
             jobs.spawn(backend, attribute_move);
             jobs.runners.spawn(timekeeper::keep_time(Arc::clone(backend)));

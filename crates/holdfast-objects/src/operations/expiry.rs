@@ -11,6 +11,7 @@
 use holdfast_core::evidence::{Confirmed, Destruction, EVIDENCE_AGE_MAX};
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::ids::Tick;
+use holdfast_core::types::planted::Planted;
 use holdfast_core::types::record::Sibling;
 use holdfast_core::types::version::VersionRank;
 use holdfast_core::wire::EVIDENCE_LEVEL;
@@ -250,7 +251,10 @@ impl ObjectRef<'_> {
             let why = "The cluster answers too slowly: the object may have changed since it was checked.";
             return Err(ServiceUnavailable.because(why).into());
         }
-        if evidence.depends_on_tags && !self.backend.server.view().has_member_below(EVIDENCE_LEVEL) {
+        if evidence.depends_on_tags
+            && !self.backend.server.view().has_member_below(EVIDENCE_LEVEL)
+            && !self.backend.client.is_planted(Planted::ExpiryIgnoresRetag)
+        {
             write = write.map(|write| write.unless_amended_since(evidence.read));
         }
         self.unjudged().destroy(write).await

@@ -8,6 +8,7 @@
 
 use holdfast_core::types::bucket::Conflict;
 use holdfast_core::types::condition::Unmet;
+use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::request::{WantedBodies, WriteError, WriteFault};
 use holdfast_s3::error::ErrorCode::InvalidRequest;
 use holdfast_s3::model::tags::Tags;
@@ -82,7 +83,8 @@ impl Backend {
         };
         let moved = self.object(&from_bucket, wanted.key).by(caller);
         let options = WriteOptions {
-            if_write: Some(write_name(source.found.sibling.request).into()),
+            if_write: (!self.client.is_planted(Planted::MoveDeletesByEtag))
+                .then(|| write_name(source.found.sibling.request).into()),
             ..moved.conditional_options(caller, "DeleteObject", unchanged)
         };
         let Err(error) = moved.delete(options).await else {

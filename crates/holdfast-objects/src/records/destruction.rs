@@ -4,7 +4,10 @@
 use holdfast_core::evidence::{Confirmed, Destruction};
 use holdfast_core::types::amendment::Change;
 use holdfast_core::types::condition::Unmet;
-use holdfast_core::wire::request::{Get, GetOutcome, PutValue, StateChange, WantedBodies, WriteError, WriteFault};
+use holdfast_core::types::planted::Planted;
+use holdfast_core::wire::request::{
+    Get, GetOutcome, PutValue, ReadGap, StateChange, WantedBodies, WriteError, WriteFault,
+};
 
 use super::{RecordRef, WriteOptions, is_met};
 use crate::error::BackendResult;
@@ -14,7 +17,13 @@ impl RecordRef<'_> {
     pub(crate) async fn read_confirmed(self, bodies: WantedBodies) -> BackendResult<Confirmed<GetOutcome>> {
         let settings = self.bucket.settings;
         let get = Get::for_evidence(settings, self.object_key(), self.version, bodies);
-        Ok(Confirmed::record(&settings, self.backend.client.whole_get(get).await?)?)
+        let client = &self.backend.client;
+        let answer = if client.is_planted(Planted::ExpiryByPlainRead) {
+            (client.get(get).await?, ReadGap::default())
+        } else {
+            client.whole_get(get).await?
+        };
+        Ok(Confirmed::record(&settings, answer)?)
     }
 
     /// Removes what was read. Returns false if that was nothing, or if a round finds it replaced or locked.

@@ -64,6 +64,8 @@ impl World {
             }
             if !monitor.has_real_jobs {
                 monitor.row_written(self.now_us, NodeIx(member), actor, cause, &change);
+            } else if let Some(watched) = &mut monitor.watched_rows {
+                watched.push(change);
             }
         }
         self.check_chunk_operations(monitor, member, layout.stamp());

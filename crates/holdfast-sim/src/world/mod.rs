@@ -209,7 +209,7 @@ pub struct World {
     /// The chunks of the last removal, which every member gets.
     removed_last: Vec<(Partition, ChunkId)>,
     awaits_rare: RareWork,
-    cluster: ClusterId,
+    pub cluster: ClusterId,
     planted: Option<Planted>,
     rng: Rng,
     fault_rng: Rng,

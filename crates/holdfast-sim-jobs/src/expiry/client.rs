@@ -1,0 +1,229 @@
+//! The client of one key. It puts, retags, locks and reads versions while the rules expire them.
+
+use holdfast_core::types::bucket::{Bucket, Versioning};
+use holdfast_core::types::ids::VersionId;
+use holdfast_core::types::lock::{Retention, RetentionMode};
+use holdfast_node::clock::unix_ms;
+use holdfast_objects::attributes::Attribute;
+use holdfast_objects::records::WriteOptions;
+use holdfast_s3::model::tags::Tags;
+use holdfast_sim::rng::Rng;
+use holdfast_sim::world::Disconnect;
+
+use super::oracle::{Folder, KeyHistory, NEVER, Rules, Version};
+use crate::objects::{self, ReadObject};
+use crate::simulation::Simulation;
+use crate::site::{DAY_MS, Site};
+
+pub(super) const BUCKET: &str = "expiry";
+
+pub(super) const RETAGGED_EARLY: &str = "a version is retagged before it is due";
+pub(super) const RETAGGED_LATE: &str = "a version is retagged when it is due";
+pub(super) const LOCKED: &str = "a version is locked";
+pub(super) const HIDDEN: &str = "a current version has expired";
+pub(super) const REMOVED: &str = "a noncurrent version has expired";
+
+pub(super) struct KeyClient {
+    pub(super) sim: Simulation,
+    pub(super) site: Site,
+    pub(super) rules: Rules,
+    pub(super) versioning: Versioning,
+    pub(super) history: KeyHistory,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Protection {
+    Tag,
+    LegalHold,
+    RetentionUntil(u64),
+}
+
+fn tags(value: &str) -> Tags {
+    Tags([("t".to_owned(), value.to_owned())].into())
+}
+
+impl KeyClient {
+    pub(super) async fn work(mut self, begins_in_ms: u64) -> Self {
+        let mut rng = self.sim.rng();
+        self.sim.sleep_ms(begins_in_ms).await;
+        for step in 0..rng.between(2, 5) {
+            let count = self.history.versions.len();
+            let retags = if self.history.folder == Folder::Tagged { 60 } else { 0 };
+            let locks = if self.versioning == Versioning::Locked { 10 } else { 0 };
+            let at = rng.below(count as u64) as usize;
+            match if count == 0 {
+                0
+            } else {
+                rng.weighted(&[20, retags, locks, locks, 20])
+            } {
+                0 => self.put(&mut rng, step).await,
+                1 => self.protect(at, Protection::Tag).await,
+                2 => self.protect(at, Protection::LegalHold).await,
+                3 => {
+                    self.protect(at, Protection::RetentionUntil(unix_ms() + rng.below(6 * DAY_MS)))
+                        .await
+                }
+                _ => drop(self.check(at).await),
+            }
+            let mut pause_ms = rng.below(2 * DAY_MS);
+            if rng.per_mille(400) {
+                // Passes begin soon after midnight, so requests at that time race with them.
+                pause_ms = (unix_ms() + pause_ms).next_multiple_of(DAY_MS) + rng.between(500, 1_500) - unix_ms();
+            }
+            self.sim.sleep_ms(pause_ms).await;
+            if self.site.is_healed() {
+                break;
+            }
+        }
+        self
+    }
+
+    async fn put(&mut self, rng: &mut Rng, step: u64) {
+        let (history, node) = (&mut self.history, self.site.any_node());
+        let is_kept = history.folder == Folder::Tagged && rng.per_mille(if step == 0 { 100 } else { 500 });
+        let body = objects::draw_body(rng, &format!("{} {step}", history.key));
+        let (key, sent, tag) = (
+            history.key.clone(),
+            body.clone(),
+            if is_kept { "keep" } else { "expire" },
+        );
+        let put = self.site.call(node, |backend| async move {
+            let bucket = objects::bucket(&backend, BUCKET).await?;
+            let headers = vec![(Tags::HEADER.to_owned(), tags(tag).encode())];
+            objects::put(backend.object(&bucket, &key), sent, headers, WriteOptions::default()).await
+        });
+        let outcome = match put.await {
+            Ok(Ok(committed)) => committed.outcome,
+            Ok(Err(error)) if objects::changed_nothing(&error) => return,
+            Err(Disconnect::Refused) => return,
+            unknown => {
+                history.is_ordered = false;
+                return self
+                    .sim
+                    .trace(format_args!("n{node} puts {}: {unknown:?}", history.key));
+            }
+        };
+        let version = Version {
+            id: outcome.version,
+            body,
+            modified_ms: outcome.dot.tick.millis(),
+            is_at_homes: outcome.hinted.is_empty(),
+            stays_visible: is_kept,
+            kept_until_ms: if is_kept { NEVER } else { 0 },
+            may_stay: is_kept,
+        };
+        self.sim.trace(format_args!(
+            "n{node} puts {} {} with t={tag}, dated {}, stand-ins {:?}",
+            history.key, version.id, version.modified_ms, outcome.hinted
+        ));
+        let follows =
+            |last: &Version| last.is_at_homes && version.is_at_homes || last.modified_ms < version.modified_ms;
+        history.is_ordered &= history.versions.last().is_none_or(follows);
+        history.versions.retain(|old| old.id != version.id);
+        history.versions.push(version);
+    }
+
+    async fn protect(&mut self, at: usize, protection: Protection) {
+        let (key, id, node) = (
+            self.history.key.clone(),
+            self.history.versions[at].id,
+            self.site.any_node(),
+        );
+        let amending = self.site.call(node, |backend| async move {
+            let bucket = objects::bucket(&backend, BUCKET).await?;
+            let object = backend.object(&bucket, &key).at(Some(id));
+            match protection {
+                Protection::Tag => object.set_tags(Some(tags("keep"))).await,
+                Protection::LegalHold => object.set_legal_hold(true).await,
+                Protection::RetentionUntil(until_ms) => {
+                    let mode = RetentionMode::Compliance;
+                    object.set_retention(Some(Retention { mode, until_ms }), false).await
+                }
+            }
+        });
+        let answer = amending.await.map(|answer| answer.map(drop));
+        self.sim.trace(format_args!(
+            "n{node} gives {} {id} {protection:?}: {answer:?}",
+            self.history.key
+        ));
+        let version = &mut self.history.versions[at];
+        version.may_stay |= !matches!(protection, Protection::RetentionUntil(_));
+        if answer != Ok(Ok(())) {
+            return;
+        }
+        version.kept_until_ms = match protection {
+            Protection::RetentionUntil(until_ms) => version.kept_until_ms.max(until_ms),
+            Protection::Tag | Protection::LegalHold => NEVER,
+        };
+        match protection {
+            Protection::Tag => self.note_retag(at).await,
+            _ => self.sim.cover(LOCKED),
+        }
+    }
+
+    /// A version that is due may have been hidden before its retag. And the expiry of a null version has no condition,
+    /// so only an early retag saves that (rule V9).
+    async fn note_retag(&mut self, at: usize) {
+        let is_early = unix_ms() < self.history.hidden_from_ms(at, self.rules, self.site.clock_lead_ms());
+        let Version { id, body, .. } = self.history.versions[at].clone();
+        let is_saved = match (is_early, id.is_null()) {
+            (true, false) => true,
+            (false, true) => false,
+            // A retag of the null version may have met the put before this one.
+            _ => {
+                (self.read(None).await.flatten()).is_some_and(|found| found.body == body && found.tags == tags("keep"))
+            }
+        };
+        if is_saved {
+            self.history.versions[at].stays_visible = true;
+            self.sim.cover(if is_early { RETAGGED_EARLY } else { RETAGGED_LATE });
+        }
+    }
+
+    /// Reads from a majority of the homes. `None`: the read has failed.
+    async fn read(&self, version: Option<VersionId>) -> Option<Option<ReadObject>> {
+        let key = self.history.key.clone();
+        let read = self.site.call(self.site.any_node(), |backend| async move {
+            let mut bucket = Bucket::clone(&*objects::bucket(&backend, BUCKET).await?);
+            bucket.settings = bucket.settings.on_majority();
+            objects::read(backend.object(&bucket, &key).at(version)).await
+        });
+        read.await.ok()?.ok()
+    }
+
+    /// Checks that a version has not expired before its time. `None`: a read has failed.
+    pub(super) async fn check(&self, at: usize) -> Option<()> {
+        let (history, version) = (&self.history, &self.history.versions[at]);
+        if !version.is_at_homes {
+            return Some(());
+        }
+        let shows_it = |found: Option<ReadObject>| found.is_some_and(|found| found.body == version.body);
+        let judge = |case, from_ms: u64| {
+            self.sim.cover(case);
+            if unix_ms() < from_ms {
+                let when = if from_ms > NEVER / 2 {
+                    "against its tag or lock".to_owned()
+                } else {
+                    format!("{} ms early", from_ms - unix_ms())
+                };
+                self.sim.violation(
+                    "ExpiresOnlyWhenDue",
+                    format_args!("{case} {when}: {} {}", history.key, version.id),
+                );
+            }
+        };
+        if !version.id.is_null() && !shows_it(self.read(Some(version.id)).await?) {
+            judge(
+                REMOVED,
+                history.removed_from_ms(at, self.rules, self.site.clock_lead_ms()),
+            );
+        }
+        if history.is_ordered && at + 1 == history.versions.len() && !shows_it(self.read(None).await?) {
+            judge(
+                HIDDEN,
+                history.hidden_from_ms(at, self.rules, self.site.clock_lead_ms()),
+            );
+        }
+        Some(())
+    }
+}

@@ -1,0 +1,111 @@
+//! The lifecycle job expires versions while clients put, retag and lock them, and while nodes and clocks fail.
+//!
+//! Nothing may expire before its time, and once the faults have ended, all that is due must go. `client.rs` makes the
+//! requests of one key, and `oracle.rs` knows its times.
+
+mod client;
+mod oracle;
+
+use holdfast_core::types::planted::Planted;
+use holdfast_node::clock::unix_ms;
+
+use crate::objects;
+use crate::simulation::Simulation;
+use crate::site::{DAY_MS, Site, SiteOptions};
+use client::{BUCKET, HIDDEN, KeyClient, LOCKED, REMOVED, RETAGGED_EARLY, RETAGGED_LATE};
+use oracle::{Folder, KeyHistory, Rules};
+
+pub const CASES: &[&str] = &[RETAGGED_EARLY, RETAGGED_LATE, LOCKED, HIDDEN, REMOVED];
+pub const PLANTED: &[(Planted, u64)] = &[
+    (Planted::ExpiryByPlainRead, 0),
+    (Planted::ExpiryIgnoresRetag, 0),
+    (Planted::OwnClockTrusted, 0),
+];
+
+const KEYS: u64 = 40;
+const FAULTS_MS: u64 = 50_000;
+/// So many days after the faults, every period and retention has ended, even by a clock that was ahead.
+const EXPIRY_DAYS_MAX: u64 = 30;
+
+pub async fn run(sim: Simulation) {
+    let (site, mut rng) = (Site::start(&sim, SiteOptions::named("site")).await, sim.rng());
+    let new = objects::draw_bucket(&mut rng);
+    let versioning = new.versioning;
+    let rules = Rules {
+        days: rng.between(1, 2),
+        noncurrent_days: rng.between(1, 2),
+        from_ms: unix_ms() + rng.spread(1_000, FAULTS_MS / 2),
+    };
+    sim.trace(format_args!("{new:?} {rules:?}"));
+    site.must("create the bucket", |backend| async move {
+        backend.client.create_bucket(BUCKET, new).await
+    })
+    .await;
+    site.begin_faults();
+    let mut working = Vec::new();
+    for number in 0..KEYS {
+        let folder = [Folder::Tagged, Folder::Scratch, Folder::Archive][rng.weighted(&[75, 17, 8])];
+        let history = KeyHistory {
+            key: format!("{folder:?}/{number:02}"),
+            folder,
+            versions: Vec::new(),
+            is_ordered: true,
+        };
+        let client = KeyClient {
+            sim: sim.clone(),
+            site: site.clone(),
+            rules,
+            versioning,
+            history,
+        };
+        working.push(tokio::spawn(client.work(rng.below(FAULTS_MS * 2 / 3))));
+    }
+    tokio::join!(set_rules(&sim, &site, rules), site.heal_after(FAULTS_MS));
+    let mut clients = Vec::new();
+    for work in working {
+        clients.push(work.await.expect("a panic ends the run"));
+    }
+    await_expiries(&sim, &site, &clients).await;
+    for mut client in clients {
+        for at in 0..client.history.versions.len() {
+            // All hints are delivered by now.
+            client.history.versions[at].is_at_homes = true;
+            if !sim
+                .wait_until(30_000, || async { client.check(at).await.is_some() })
+                .await
+            {
+                sim.violation("Responsive", format_args!("{} cannot be read", client.history.key));
+            }
+        }
+    }
+}
+
+async fn set_rules(sim: &Simulation, site: &Site, rules: Rules) {
+    sim.sleep_ms(rules.from_ms.saturating_sub(unix_ms())).await;
+    let setting = site.must("set the rules", move |backend| async move {
+        objects::set_lifecycle(&backend, BUCKET, &rules.document()).await
+    });
+    setting.await;
+}
+
+async fn await_expiries(sim: &Simulation, site: &Site, clients: &[KeyClient]) {
+    let healed_ms = unix_ms();
+    for day in 0.. {
+        sim.sleep_ms(DAY_MS).await;
+        let listing = site.must("list the versions", |backend| async move {
+            objects::versions(&backend, &*objects::bucket(&backend, BUCKET).await?).await
+        });
+        let left = listing.await.into_iter().find(|listed| {
+            let history = clients
+                .iter()
+                .map(|client| &client.history)
+                .find(|history| history.key == listed.key);
+            let mut doomed = history.expect("a client has written the key").doomed(healed_ms);
+            !listed.is_marker && doomed.any(|version| version.id == listed.version)
+        });
+        let Some(left) = left else { return };
+        if day == EXPIRY_DAYS_MAX {
+            sim.violation("DueExpires", format_args!("{left:?} does not expire"));
+        }
+    }
+}

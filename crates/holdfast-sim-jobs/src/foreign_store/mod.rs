@@ -1,0 +1,125 @@
+//! Another S3 store, in memory: the source of imports, and a target of replication.
+//!
+//! **Weak**: it has no uploads in parts, delimiters, retention or encryption.
+
+mod answers;
+mod bucket;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use futures_util::{StreamExt, TryStreamExt, stream};
+use holdfast_core::types::bucket::Versioning;
+use holdfast_objects::remotes::{Remote, RemoteAddress, RemoteOptions};
+use holdfast_remote::{BodyPieces, RemoteError, RemoteTransport};
+use holdfast_sim::rng::Rng;
+use http::header::CONTENT_LENGTH;
+use http::{Method, Request, Response, StatusCode};
+use parking_lot::Mutex;
+
+use answers::{ForeignRequest, refusal};
+pub use bucket::{ForeignBucket, ForeignVersion, NULL_ID, etag_of};
+
+/// Long enough for a copy to outlast a verification, but within the timeout of its request.
+pub const STALL_MS_MAX: u64 = 14_000;
+
+pub struct ForeignStore(Mutex<StoreState>);
+
+struct StoreState {
+    rng: Rng,
+    buckets: BTreeMap<String, ForeignBucket>,
+    page_entries_max: usize,
+    is_faulty: bool,
+    errors_per_mille: u64,
+    stalls_per_mille: u64,
+}
+
+impl ForeignStore {
+    pub fn new(mut rng: Rng) -> Arc<Self> {
+        Arc::new(Self(Mutex::new(StoreState {
+            buckets: BTreeMap::new(),
+            page_entries_max: *rng.pick(&[3, 10, 1_000]),
+            is_faulty: false,
+            errors_per_mille: *rng.pick(&[0, 10, 50]),
+            stalls_per_mille: *rng.pick(&[0, 50, 150]),
+            rng,
+        })))
+    }
+
+    /// The address is never resolved, because the store takes the place of the network.
+    pub fn remote() -> Remote {
+        Remote {
+            address: RemoteAddress {
+                url: "http://localhost".into(),
+                region: "us-east-1".into(),
+                key_id: "foreign".into(),
+                ca: None,
+                options: RemoteOptions::default(),
+            },
+            secret: "secret".into(),
+            session_token: None,
+        }
+    }
+
+    pub fn create_bucket(&self, name: &str, versioning: Versioning) {
+        self.0
+            .lock()
+            .buckets
+            .insert(name.to_owned(), ForeignBucket::new(versioning));
+    }
+
+    /// A faulty store fails some requests, and stalls some downloads.
+    pub fn set_faulty(&self, is_faulty: bool) {
+        self.0.lock().is_faulty = is_faulty;
+    }
+
+    pub fn with_bucket<T>(&self, name: &str, access: impl FnOnce(&mut ForeignBucket) -> T) -> T {
+        access(self.0.lock().buckets.get_mut(name).expect("the bucket was created"))
+    }
+}
+
+impl StoreState {
+    /// The answer, and how long it is held back.
+    fn answer(&mut self, request: &ForeignRequest) -> (Response<Bytes>, Option<Duration>) {
+        let response = match self.buckets.get_mut(&request.bucket) {
+            None => refusal(StatusCode::NOT_FOUND, "NoSuchBucket"),
+            Some(_) if self.is_faulty && self.rng.per_mille(self.errors_per_mille) => match self.rng.below(3) {
+                // The 404 of a proxy has no code, and proves no absence (rule M7).
+                0 if request.is_get_object() => refusal(StatusCode::NOT_FOUND, ""),
+                1 => refusal(StatusCode::INTERNAL_SERVER_ERROR, "InternalError"),
+                _ => refusal(StatusCode::SERVICE_UNAVAILABLE, "SlowDown"),
+            },
+            Some(bucket) => request.answer(bucket, self.page_entries_max),
+        };
+        let stalls = self.is_faulty
+            && request.is_get_object()
+            && !request.has_range()
+            && self.rng.per_mille(self.stalls_per_mille);
+        (
+            response,
+            stalls.then(|| Duration::from_millis(self.rng.spread(500, STALL_MS_MAX))),
+        )
+    }
+}
+
+impl RemoteTransport for ForeignStore {
+    fn exchange(&self, request: Request<BodyPieces>) -> BoxFuture<'_, Result<Response<BodyPieces>, RemoteError>> {
+        Box::pin(async move {
+            let (head, pieces) = request.into_parts();
+            let Ok(pieces) = pieces.try_collect::<Vec<Bytes>>().await else {
+                return Err(RemoteError::no_answer("the body of the request broke off"));
+            };
+            let request = ForeignRequest::parse(head, pieces.concat().into());
+            let (mut response, stall) = self.0.lock().answer(&request);
+            if let Some(stall) = stall {
+                tokio::time::sleep(stall).await;
+            }
+            let length = response.body().len();
+            response.headers_mut().insert(CONTENT_LENGTH, length.into());
+            Ok(response.map(|body| stream::iter((request.method != Method::HEAD).then_some(Ok(body))).boxed()))
+        })
+    }
+}

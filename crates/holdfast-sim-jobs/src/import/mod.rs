@@ -1,0 +1,244 @@
+//! Imports two buckets from the foreign store, while both sides change and faults strike the nodes, the link and the source.
+//!
+//! **Weak**: the only locks are legal holds, and the source uses no id twice, except that of the null version.
+
+mod bursts;
+mod clients;
+mod history;
+mod operator;
+mod oracle;
+mod scene;
+mod source;
+mod stray_copy;
+
+use std::collections::BTreeSet;
+use std::future::ready;
+use std::sync::Arc;
+
+use futures_util::future::{BoxFuture, join_all};
+use holdfast_core::types::bucket::Versioning;
+use holdfast_core::types::ids::BucketId;
+use holdfast_core::types::import::LINE;
+use holdfast_core::types::place::Place;
+use holdfast_core::types::planted::Planted;
+use holdfast_core::types::storage::Space;
+use holdfast_core::wire::format::record::decode_row;
+use holdfast_core::wire::request::WantedBodies;
+use holdfast_objects::error::BackendResult;
+use holdfast_objects::remotes;
+use holdfast_sim::observation::RowChange;
+use parking_lot::Mutex;
+
+use crate::foreign_store::{ForeignStore, ForeignVersion, STALL_MS_MAX};
+use crate::objects::{bucket, read};
+use crate::simulation::Simulation;
+use crate::site::{Site, SiteOptions};
+use crate::wan::WanLink;
+use bursts::BurstyLink;
+use history::id_here;
+use operator::REMOTE;
+use oracle::{Stage, require};
+use scene::{KEYS, Scene};
+use source::SourceWriter;
+
+pub const CASES: &[&str] = &[
+    "put",
+    "put if absent",
+    "deleted",
+    "removed a version",
+    "tagged",
+    "changed a hold",
+    "held a null version",
+    "listed beside the source",
+    "left a copy on one home",
+    "left out a locked key",
+    "collected a tombstone",
+    "finished during faults",
+    "compared a copy",
+];
+
+pub const PLANTED: &[(Planted, u64)] = &[
+    (Planted::CopyAtPresentTime, 0),
+    (Planted::CopyAtSourceTime, 0),
+    (Planted::ImportedSiblingKept, 0),
+    (Planted::ClientDeletionCollected, 0),
+    (Planted::RemovalUnmarked, 0),
+    (Planted::ImportNotFenced, 0),
+    (Planted::HintTakesCopy, 0),
+    (Planted::LastPassAsksQuorum, 0),
+    (Planted::CopyGetsNewId, 0),
+    (Planted::CopyBelieved, 0),
+    (Planted::RemovalUntold, 0),
+    (Planted::RemovalBeforeCopy, 0),
+    (Planted::ListingBelieved, 0),
+    (Planted::CopyReplacesLockedNull, 0),
+];
+
+/// An import must be finished this long after the last fault.
+const CUT_OVER_MS_MAX: u64 = 240_000;
+
+pub async fn run(sim: Simulation) {
+    let (mut rng, store) = (sim.rng(), ForeignStore::new(sim.rng()));
+    let link = WanLink::new(rng.next_u64(), store.clone());
+    let options = SiteOptions {
+        transport: Some(BurstyLink::start(sim.clone(), link.clone())),
+        ..SiteOptions::named("cluster")
+    };
+    let site = Site::start(&sim, options).await;
+    site.must("set the remote", |backend| async move {
+        remotes::set(&backend, REMOTE, ForeignStore::remote()).await
+    })
+    .await;
+    site.take_row_changes();
+
+    let kinds = [
+        *rng.pick(&[
+            ("plain", Versioning::Off),
+            ("suspended", Versioning::Suspended),
+            ("versioned", Versioning::Enabled),
+        ]),
+        ("locked", Versioning::Locked),
+    ];
+    let scenes = Arc::new(kinds.map(|(name, versioning)| Scene {
+        sim: sim.clone(),
+        site: site.clone(),
+        store: Arc::clone(&store),
+        name,
+        versioning,
+        keys: Mutex::default(),
+        stage: Mutex::new(Stage::Running),
+    }));
+    let changes_ms = rng.between(10_000, 50_000);
+    let (mut tasks, mut ids) = (Vec::<BoxFuture<'_, ()>>::new(), Vec::new());
+    for scene in scenes.iter() {
+        let source = SourceWriter::fill(scene);
+        ids.push(scene.start_import().await);
+        tasks.push(Box::pin(scene.migrate(source, changes_ms)));
+        tasks.push(Box::pin(scene.keep_reading()));
+        for key in KEYS {
+            tasks.push(Box::pin(scene.keep_writing(key)));
+        }
+    }
+    tokio::spawn(watch_rows(Arc::clone(&scenes), ids));
+    site.begin_faults();
+    store.set_faulty(true);
+    link.set_faulty(rng.per_mille(500));
+    tasks.push(Box::pin(async {
+        let are_finished = || ready(scenes.iter().all(|scene| scene.stage() == Stage::Finished));
+        site.heal_after(rng.between(changes_ms / 3, changes_ms + 20_000)).await;
+        sim.wait_until(changes_ms, are_finished).await;
+        store.set_faulty(false);
+        link.set_faulty(false);
+        if !sim.wait_until(CUT_OVER_MS_MAX, are_finished).await {
+            sim.violation("Responsive", "an import cannot be finished");
+        }
+    }));
+    join_all(tasks).await;
+    sim.sleep_ms(STALL_MS_MAX).await;
+    for scene in scenes.iter() {
+        scene.check_finished().await;
+    }
+}
+
+async fn watch_rows(scenes: Arc<[Scene; 2]>, ids: Vec<BucketId>) {
+    let Scene { sim, site, .. } = &scenes[0];
+    loop {
+        let stages = [scenes[0].stage(), scenes[1].stage()];
+        sim.sleep_ms(200).await;
+        for change in site.take_row_changes() {
+            if let Some((place, _)) = Place::parse(&change.key)
+                && let Some(index) = ids.iter().position(|id| *id == place.bucket)
+                && KEYS.contains(&place.key.as_str())
+            {
+                scenes[index].check_row(&place.key, &change, stages[index]);
+            }
+        }
+    }
+}
+
+impl Scene {
+    /// The operator may try a verification too early, while the source still changes.
+    async fn migrate(&self, source: SourceWriter<'_>, changes_ms: u64) {
+        let mut rng = self.sim.rng();
+        tokio::join!(source.write_until(self.sim.now_us() + changes_ms * 1_000), async {
+            if rng.per_mille(300) {
+                self.sim.sleep_ms(rng.below(changes_ms)).await;
+                self.order_verification().await;
+            }
+        });
+        if rng.per_mille(500) {
+            self.leave_stray_copy().await;
+        }
+        self.cut_over().await;
+        if !self.site.is_healed() {
+            self.sim.cover("finished during faults");
+        }
+    }
+
+    /// The import had reached `stage` before the row changed.
+    fn check_row(&self, key: &str, change: &RowChange, stage: Stage) {
+        match [&change.before, &change.after].map(|row| Some(decode_row(row.as_ref()?).ok()?.1)) {
+            [_, Some(after)] => self.check(key, |history| {
+                history.check_record(&after, change.space == Space::Hints, stage)
+            }),
+            [Some(erased), None] if change.space == Space::Rows && erased.is_tombstone() => {
+                self.sim.cover("collected a tombstone");
+                let may_go = erased.tick_max() < LINE || self.stage() > Stage::Running;
+                self.check(key, |_| {
+                    require(may_go, "DeletionsStay", || {
+                        format!("a client's tombstone is collected: {erased:?}")
+                    })
+                });
+            }
+            _ => {}
+        }
+    }
+
+    /// Compares the whole bucket with its source and with what clients have written.
+    async fn check_finished(&self) {
+        for write in self.keys.lock().values_mut().flat_map(|history| &mut history.writes) {
+            write.visible_us = write.is_acknowledged.then_some(0);
+        }
+        let listed = self.list().await;
+        let mut is_answered = listed.is_some();
+        for key in KEYS {
+            is_answered &= self.read(key).await;
+            let ids = self.history(key, |history| {
+                BTreeSet::from_iter(history.ever_at_source().map(id_here))
+            });
+            for version in ids {
+                is_answered &= self.check_hold(key, version).await;
+            }
+            for theirs in self.history(key, |history| history.at_source().to_vec()) {
+                if listed
+                    .iter()
+                    .flatten()
+                    .any(|own| !own.is_marker && own.etag == theirs.etag)
+                {
+                    self.check_copy(key, &theirs).await;
+                }
+            }
+        }
+        self.check("", |_| {
+            require(is_answered, "Responsive", || "a read fails after the end".into())
+        });
+        self.check_stray_copy().await;
+    }
+
+    async fn check_copy(&self, key: &'static str, theirs: &ForeignVersion) {
+        let (name, version) = (self.name, id_here(theirs));
+        let copy = self.site.must("read a copy", move |backend| async move {
+            let bucket = bucket(&backend, name).await?;
+            let object = backend.object(&bucket, key).at(Some(version));
+            let lock = object.get(WantedBodies::None).await?.sibling.content.lock();
+            BackendResult::Ok((read(object).await?, lock))
+        });
+        let (copy, lock) = copy.await;
+        self.sim.cover("compared a copy");
+        self.check(key, |history| match copy.filter(|copy| copy.body == theirs.body) {
+            None => Err(("ImportComplete", format!("version {} has another body", theirs.id))),
+            Some(_) if history.is_left_out => Ok(()),
+            Some(copy) => history.check_amended(theirs, copy.tags, lock.legal_hold == Some(true)),
+        });
+    }
+}

@@ -1,0 +1,111 @@
+//! The operator, who begins, verifies and finishes an import as `holdfast import` does.
+
+use holdfast_core::types::ids::BucketId;
+use holdfast_objects::admin::imports::{self, ImportChange, ImportPhase};
+use holdfast_objects::remotes::BucketSource;
+
+use super::history::id_here;
+use super::oracle::Stage;
+use super::scene::Scene;
+use crate::objects::{bucket, root};
+
+pub(super) const REMOTE: &str = "source";
+
+impl Scene {
+    pub(super) async fn start_import(&self) -> BucketId {
+        let name = self.name;
+        let started = self.site.must("start an import", move |backend| async move {
+            let source = BucketSource {
+                remote: REMOTE.to_owned(),
+                bucket: name.to_owned(),
+            };
+            imports::start(&backend, &root(), name, &source, false).await.map(drop)
+        });
+        started.await;
+        self.site
+            .must(
+                "find the bucket",
+                move |backend| async move { bucket(&backend, name).await },
+            )
+            .await
+            .settings
+            .id
+    }
+
+    /// Returns whether the order was acknowledged.
+    pub(super) async fn order_verification(&self) -> bool {
+        let name = self.name;
+        let change = ImportChange {
+            leave_out: self
+                .keys
+                .lock()
+                .iter()
+                .filter(|(_, history)| history.is_left_out)
+                .map(|(key, _)| key.clone())
+                .collect(),
+            allow_deletions: true,
+            verify: true,
+            paused: None,
+        };
+        let ordered = self.site.call(self.site.any_node(), move |backend| async move {
+            imports::change(&backend, name, &change).await.map(drop)
+        });
+        let ordered = ordered.await;
+        self.trace("", format_args!("a verification is ordered: {ordered:?}"));
+        matches!(ordered, Ok(Ok(())))
+    }
+
+    /// Verifies and finishes the import. Nothing may write to the source any more.
+    pub(super) async fn cut_over(&self) {
+        let (name, mut is_ordered) = (self.name, false);
+        loop {
+            is_ordered = is_ordered || self.order_verification().await;
+            self.sim.sleep_ms(500).await;
+            let all = self.site.call(
+                self.site.any_node(),
+                |backend| async move { imports::all(&backend).await },
+            );
+            let Ok(Ok(all)) = all.await else { continue };
+            let Some(report) = all.into_iter().find(|report| report.bucket == name) else {
+                continue;
+            };
+            let (progress, problems) = (&report.progress, &report.progress.last.problems);
+            self.trace(
+                "",
+                format_args!(
+                    "{:?} after {} passes: {:?}, {problems:?}",
+                    report.stage, progress.passes, progress.failure
+                ),
+            );
+            match report.stage {
+                ImportPhase::Verified if !is_ordered => {}
+                ImportPhase::Verified if problems.count > 0 || progress.deletions_held > 0 => {
+                    problems.first.iter().for_each(|(key, _)| self.leave_out_if_locked(key));
+                    is_ordered = false;
+                }
+                ImportPhase::Verified | ImportPhase::Finished => {
+                    *self.stage.lock() = Stage::Ending;
+                    let finished = self.site.call(self.site.any_node(), move |backend| async move {
+                        imports::finish(&backend, name, true, false).await.is_ok()
+                    });
+                    if matches!(finished.await, Ok(true)) {
+                        *self.stage.lock() = Stage::Finished;
+                        return self.trace("", "the import has ended");
+                    }
+                }
+                ImportPhase::StillChanging => is_ordered = false,
+                _ => {}
+            }
+        }
+    }
+
+    /// Only a lock excuses a key that stays different. Any other problem must end with the faults.
+    fn leave_out_if_locked(&self, key: &str) {
+        self.history(key, |history| {
+            if history.ever_at_source().any(|one| history.may_be_held(id_here(one))) {
+                history.is_left_out = true;
+                self.sim.cover("left out a locked key");
+            }
+        });
+    }
+}

@@ -1,0 +1,225 @@
+//! Judges answers and stored rows by the history of their key (rules M1 to M7, V8).
+
+use holdfast_core::types::ids::VersionId;
+use holdfast_core::types::import::LINE;
+use holdfast_core::types::record::Record;
+use holdfast_s3::model::tags::Tags;
+
+use super::history::{Action, ClientWrite, KeyHistory, id_here};
+use crate::foreign_store::ForeignVersion;
+use crate::objects::StoredVersion;
+
+/// The promise that is broken, and how.
+pub(super) type Verdict = Result<(), (&'static str, String)>;
+
+/// How far an import has come. A request may have ended it without an answer, so `Ending` allows both.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Stage {
+    Running,
+    Ending,
+    Finished,
+}
+
+pub(super) fn require(holds: bool, promise: &'static str, what: impl FnOnce() -> String) -> Verdict {
+    if holds { Ok(()) } else { Err((promise, what())) }
+}
+
+impl Stage {
+    const fn promise_of_equality(self) -> &'static str {
+        match self {
+            Self::Running => "SourceAnswers",
+            Self::Ending | Self::Finished => "ImportComplete",
+        }
+    }
+}
+
+/// The answer to a HEAD has its date in whole seconds.
+fn is_same(theirs: &ForeignVersion, version: VersionId, etag: &str, date_ms: u64) -> bool {
+    id_here(theirs) == version && theirs.etag == etag && theirs.date_ms / 1_000 == date_ms / 1_000
+}
+
+fn is_copy_of(own: &StoredVersion, theirs: &ForeignVersion) -> bool {
+    own.is_marker == theirs.is_marker && is_same(theirs, own.version, &own.etag, own.modified_ms)
+}
+
+impl KeyHistory {
+    /// Checks a record that a node has stored.
+    pub(super) fn check_record(&mut self, record: &Record, is_hint: bool, stage: Stage) -> Verdict {
+        let version = record.version();
+        for copy in record.siblings().iter().filter(|sibling| sibling.dot.is_imported()) {
+            require(record.newest() == Some(copy), "CopiesGiveWay", || {
+                format!("{copy:?} stays beside a higher sibling")
+            })?;
+            let is_new = self.copies.insert(copy.dot);
+            require(!is_new || !is_hint, "CopiesFenced", || {
+                format!("{copy:?} is copied into a hint")
+            })?;
+            require(!is_new || stage < Stage::Finished, "CopiesFenced", || {
+                format!("{copy:?} is copied after the end")
+            })?;
+        }
+        if let Some(copy) = record.shown().filter(|sibling| sibling.dot.is_imported()) {
+            let is_known = self
+                .ever_at_source()
+                .any(|theirs| is_same(theirs, version, &copy.content.etag, copy.modified_ms()));
+            require(is_known, "IdsKept", || {
+                format!("version {version} was never {copy:?} at the source")
+            })?;
+        }
+        let is_removed_by_copy =
+            record.is_tombstone() && record.tick_max() < LINE && self.writes_against(version).next().is_none();
+        require(
+            !is_removed_by_copy || self.source_has_lost(version),
+            "AbsenceProved",
+            || format!("version {version} is removed, but the source has it"),
+        )
+    }
+
+    fn is_put_by_client(&self, shown: &str) -> bool {
+        self.writes
+            .iter()
+            .any(|write| matches!(&write.action, Action::Put { etag } if etag == shown))
+    }
+
+    /// A slow copy may bring back what the source has lost, too, until the next pass.
+    fn check_not_deleted(&self, version: VersionId, begun_us: u64) -> Verdict {
+        let is_deleted = self.writes_against(version).any(|write| write.is_visible_at(begun_us));
+        require(
+            !is_deleted || !version.is_null() && self.source_has_lost(version),
+            "DeletionsStay",
+            || format!("version {version} of the source is shown, although a client has deleted it"),
+        )
+    }
+
+    /// Checks a read of the current object that ends now. `shown` is the MD5 of its body.
+    pub(super) fn check_read(&self, shown: Option<&str>, begun_us: u64, stage: Stage) -> Verdict {
+        let may_be_deleted = self.writes.iter().any(|write| write.action == Action::Delete);
+        if shown.map_or(may_be_deleted, |etag| self.is_put_by_client(etag)) {
+            return Ok(());
+        }
+        let is_written = self
+            .writes
+            .iter()
+            .any(|write| write.is_put_or_delete() && write.is_visible_at(begun_us));
+        require(!is_written, "ClientWritesWin", || {
+            format!("a read shows {shown:?} in place of a client's write")
+        })?;
+        if let Some(etag) = shown {
+            let theirs = self.ever_at_source().find(|theirs| theirs.etag == etag);
+            let theirs = theirs.ok_or_else(|| ("IdsKept", format!("nobody has written the body {etag}")))?;
+            self.check_not_deleted(id_here(theirs), begun_us)?;
+        }
+        // These reads are answered from copies, which may mix several states of the source until a verification.
+        let is_mixed = self.writes.iter().any(|write| write.action == Action::Remove) || self.may_keep_locked_copy();
+        if is_mixed && stage < Stage::Finished || self.is_left_out && stage > Stage::Running {
+            return Ok(());
+        }
+        let may_show = |state: &[ForeignVersion]| {
+            for theirs in state.iter().rev() {
+                if shown == (!theirs.is_marker).then_some(theirs.etag.as_str()) {
+                    return true;
+                }
+                if self.writes_against(id_here(theirs)).next().is_none() {
+                    return false;
+                }
+            }
+            shown.is_none()
+        };
+        require(
+            self.states_since(begun_us).any(may_show),
+            stage.promise_of_equality(),
+            || format!("a read since {begun_us} µs shows {shown:?}, which was not current at the source"),
+        )
+    }
+
+    /// Checks the key's part of a listing of versions that ends now.
+    pub(super) fn check_listing(&self, listed: &[&StoredVersion], begun_us: u64, stage: Stage) -> Verdict {
+        let may_be_deleted = self.writes.iter().any(|write| write.action == Action::Delete);
+        let is_by_client = |own: &StoredVersion| match own.is_marker {
+            false => self.is_put_by_client(&own.etag),
+            true => {
+                may_be_deleted
+                    && (own.version.is_null() || self.ever_at_source().all(|one| id_here(one) != own.version))
+            }
+        };
+        let (of_clients, copies) = listed.split_at(listed.iter().take_while(|own| is_by_client(own)).count());
+        for own in copies {
+            let is_copy = self.ever_at_source().any(|theirs| is_copy_of(own, theirs));
+            let promise = if is_by_client(own) {
+                "ClientWritesWin"
+            } else {
+                "IdsKept"
+            };
+            require(is_copy, promise, || {
+                format!("{own:?} is listed among the versions of the source")
+            })?;
+            self.check_not_deleted(own.version, begun_us)?;
+        }
+        for write in self
+            .writes
+            .iter()
+            .filter(|write| write.is_put_or_delete() && write.is_visible_at(begun_us))
+        {
+            let is_kept = of_clients.iter().any(|own| Some(own.version) == write.version)
+                || write.version == Some(VersionId::NULL) && may_be_deleted;
+            require(is_kept, "ClientWritesWin", || format!("{write:?} is not listed"))?;
+        }
+        let may_differ = stage < Stage::Finished && self.may_keep_locked_copy() || self.is_left_out;
+        if may_differ || self.states_since(begun_us).count() > 1 || self.unlisted_until_us >= begun_us {
+            return Ok(());
+        }
+        // A null marker at the top may be a client's or the source's.
+        let mut copies = copies.iter().peekable();
+        for theirs in self.at_source().iter().rev() {
+            let is_listed = copies.next_if(|own| is_copy_of(own, theirs)).is_some()
+                || of_clients.last().is_some_and(|own| is_copy_of(own, theirs));
+            require(
+                is_listed || self.writes_against(id_here(theirs)).next().is_some(),
+                stage.promise_of_equality(),
+                || format!("version {} is missing or misplaced in {listed:?}", theirs.id),
+            )?;
+        }
+        let surplus = copies.next();
+        require(surplus.is_none(), stage.promise_of_equality(), || {
+            format!("{surplus:?} is listed, but not at the source")
+        })
+    }
+
+    /// Checks the tags and the hold of a copy in a finished bucket.
+    pub(super) fn check_amended(&self, theirs: &ForeignVersion, tags: Tags, has_hold: bool) -> Verdict {
+        // An amendment belongs to one value, and the null version may have had others.
+        let first = self
+            .source
+            .iter()
+            .find(|(_, state)| state.iter().any(|one| one.etag == theirs.etag));
+        let written_us = first.map_or(0, |(since_us, _)| *since_us);
+        let version = id_here(theirs);
+        let is_certain = |write: &&ClientWrite| {
+            // Lifting a hold that the null version never had changes nothing, and a held one outlives its original.
+            write.is_acknowledged
+                && write.begun_us > written_us
+                && !(version.is_null() && (write.action == Action::Hold(false) || self.may_keep_locked_copy()))
+        };
+        for (found, at_source) in [
+            (Action::Tag(tags), Action::Tag(theirs.tags.clone())),
+            (Action::Hold(has_hold), Action::Hold(theirs.has_hold)),
+        ] {
+            let kind = std::mem::discriminant(&found);
+            let writes = || {
+                self.writes_of(version)
+                    .filter(|write| std::mem::discriminant(&write.action) == kind)
+            };
+            let last = writes().filter(is_certain).last();
+            let since_us = last.map_or(0, |write| write.begun_us);
+            let is_by_client =
+                writes().any(|write| write.action == found && (!write.is_acknowledged || write.begun_us >= since_us));
+            let (expected, promise) = last.map_or((&at_source, "ImportComplete"), |write| {
+                (&write.action, "ClientWritesWin")
+            });
+            require(is_by_client || found == *expected, promise, || {
+                format!("version {} has {found:?}, not {expected:?}", theirs.id)
+            })?;
+        }
+        Ok(())
+    }
+}

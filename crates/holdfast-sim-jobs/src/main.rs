@@ -1,0 +1,122 @@
+//! Runs the real operations and jobs of `holdfast-objects` on the simulated cores of `holdfast-sim`.
+//!
+//! A run depends only on its workload and its seed. `docs/internals/simulator-jobs.md` says what is checked.
+
+// Layer: time, randomness and the order of events.
+mod report;
+mod simulation;
+mod system;
+mod tasks;
+
+// Layer: simulated clusters, and the requests that clients make of them.
+mod foreign_store;
+mod objects;
+mod site;
+mod wan;
+
+// Layer: the workloads, each with its oracle.
+mod expiry;
+mod import;
+mod moves;
+mod reads;
+mod replication;
+
+// Layer: running seeds.
+mod many_seeds;
+mod workloads;
+
+use std::process::ExitCode;
+
+use rustix::process::{Resource, Rlimit, setrlimit};
+use tracing_subscriber::filter::LevelFilter;
+
+use simulation::{RunOptions, Simulation};
+use workloads::{WORKLOADS, Workload};
+
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+
+const USAGE: &str = "usage: holdfast-sim-jobs [--workload NAME] [--plant FAULT] MODE
+  --seeds N [--from S]                  run N seeds of each workload
+  --seed S [--trace | --trace-cores]    replay one seed of one workload
+  --planted                             show that the oracles see every planted fault";
+
+/// A loop in which no simulated time passes ends its run after so many seconds of CPU.
+const RUN_CPU_S_MAX: u64 = 60;
+
+enum Mode {
+    One,
+    Many(u64),
+    Planted,
+}
+
+fn main() -> ExitCode {
+    match run(std::env::args().skip(1)) {
+        Ok(true) => ExitCode::SUCCESS,
+        Ok(false) => ExitCode::FAILURE,
+        Err(mistake) => {
+            let names: Vec<&str> = WORKLOADS.iter().map(|workload| workload.name).collect();
+            eprintln!("{mistake}\n{USAGE}\nworkloads: {}", names.join(", "));
+            ExitCode::from(2)
+        }
+    }
+}
+
+fn run(mut arguments: impl Iterator<Item = String>) -> Result<bool, String> {
+    if !cfg!(target_os = "linux") {
+        return Err("only Linux lets this program replace its clock".to_owned());
+    }
+    let (mut options, mut mode, mut plant) = (RunOptions::default(), None, None);
+    let mut workloads: Vec<&Workload> = WORKLOADS.iter().collect();
+    while let Some(flag) = arguments.next() {
+        let mut value = || arguments.next().ok_or(format!("{flag} needs a value"));
+        let number = |text: String| text.parse::<u64>().map_err(|_| format!("{flag} needs a number"));
+        match flag.as_str() {
+            "--seed" => (options.seed, mode) = (number(value()?)?, Some(Mode::One)),
+            "--seeds" => mode = Some(Mode::Many(number(value()?)?)),
+            "--from" => options.seed = number(value()?)?,
+            "--planted" => mode = Some(Mode::Planted),
+            "--plant" => plant = Some(value()?),
+            "--trace" => options.traces = true,
+            "--trace-cores" => (options.traces, options.traces_cores) = (true, true),
+            "--workload" => {
+                let name = value()?;
+                workloads.retain(|workload| workload.name == name);
+            }
+            _ => return Err(format!("{flag} is no option")),
+        }
+    }
+    if let Some(name) = plant {
+        let mut faults = WORKLOADS.iter().flat_map(|workload| workload.planted);
+        let found = faults.find(|(fault, _)| format!("{fault:?}") == name);
+        options.planted = Some(found.ok_or(format!("no workload lists the fault {name}"))?.0);
+    }
+    match (mode.ok_or("name a mode")?, workloads.as_slice()) {
+        (_, []) => Err("there is no such workload".to_owned()),
+        (Mode::One, [workload]) => run_one(options, workload),
+        (Mode::One, _) => Err("--seed needs --workload".to_owned()),
+        (Mode::Many(count), _) => {
+            let seeds = options.seed..options.seed.saturating_add(count);
+            Ok(many_seeds::run_all(&workloads, seeds, options.planted))
+        }
+        (Mode::Planted, _) => Ok(many_seeds::find_planted(&workloads)),
+    }
+}
+
+fn run_one(options: RunOptions, workload: &Workload) -> ! {
+    let limit = Rlimit {
+        current: Some(RUN_CPU_S_MAX),
+        maximum: Some(RUN_CPU_S_MAX),
+    };
+    // This fails only where a lower limit is set already.
+    let _ = setrlimit(Resource::Cpu, limit);
+    // The logger exists in every run, because making it could draw random numbers.
+    let level = if options.traces {
+        LevelFilter::DEBUG
+    } else {
+        LevelFilter::OFF
+    };
+    let log = tracing_subscriber::fmt().with_max_level(level).with_ansi(false);
+    log.with_timer(tracing_subscriber::fmt::time::uptime()).init();
+    Simulation::run(options, workload.run)
+}

@@ -1,0 +1,105 @@
+//! Runs many seeds, each in a process of its own, and judges them together.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::process::Command;
+
+use holdfast_core::types::planted::Planted;
+
+use crate::report::RunReport;
+use crate::workloads::Workload;
+
+/// One of so many seeds runs twice, and must give the same trace.
+const REPLAY_EVERY: u64 = 50;
+/// So many seeds must meet every case of their workload.
+const COVERING_SEEDS: u64 = 500;
+/// A planted fault must show within so many seeds.
+const SEARCHED_SEEDS: u64 = 1_000;
+
+fn arguments(workload: &Workload, seed: u64, planted: Option<Planted>) -> String {
+    let plant = planted.map(|fault| format!(" --plant {fault:?}")).unwrap_or_default();
+    format!("--workload {} --seed {seed}{plant}", workload.name)
+}
+
+fn run(workload: &Workload, seed: u64, planted: Option<Planted>) -> RunReport {
+    // This path stays valid when the compiler replaces the program.
+    let output = Command::new("/proc/self/exe")
+        .args(arguments(workload, seed, planted).split(' '))
+        .output()
+        .expect("the program can start itself");
+    RunReport::parse(&String::from_utf8_lossy(&output.stdout)).unwrap_or_else(|| RunReport {
+        violation: Some(format!(
+            "NoPanic: {} {}",
+            output.status,
+            String::from_utf8_lossy(&output.stderr)
+        )),
+        ..RunReport::default()
+    })
+}
+
+/// Runs these seeds of each workload. Returns whether all promises held.
+pub fn run_all(workloads: &[&Workload], seeds: Range<u64>, planted: Option<Planted>) -> bool {
+    let (count, mut violations, mut simulated_ms) = (seeds.end - seeds.start, 0, 0);
+    for workload in workloads {
+        let mut cases: BTreeMap<String, u64> = workload.cases.iter().map(|case| ((*case).to_owned(), 0)).collect();
+        for seed in seeds.clone() {
+            let mut report = run(workload, seed, planted);
+            if (seed - seeds.start).is_multiple_of(REPLAY_EVERY) && run(workload, seed, planted) != report {
+                report.violation = Some("Replays: a second run of the seed has another trace".to_owned());
+            }
+            if let Some(violation) = report.violation {
+                violations += 1;
+                println!(
+                    "{violation}\n  cargo xtask sim-jobs {} --trace",
+                    arguments(workload, seed, planted)
+                );
+            }
+            simulated_ms += report.simulated_ms;
+            for (case, times) in report.cases {
+                *cases.entry(case).or_default() += times;
+            }
+        }
+        for (case, times) in cases {
+            let is_missed = times == 0 && count >= COVERING_SEEDS;
+            violations += u64::from(is_missed);
+            println!(
+                "{times:>9} {}: {case}{}",
+                workload.name,
+                if is_missed { " (NEVER MET)" } else { "" }
+            );
+        }
+    }
+    let hours = simulated_ms as f64 / 3_600_000.0;
+    println!("seeds={count} simulated_hours={hours:.1} violations={violations}");
+    violations == 0
+}
+
+/// Returns whether each planted fault breaks a promise in a seed that keeps them all without it.
+pub fn find_planted(workloads: &[&Workload]) -> bool {
+    let mut are_all_found = true;
+    for workload in workloads {
+        let mut is_clean = BTreeMap::new();
+        for &(fault, recorded) in workload.planted {
+            let others = (0..SEARCHED_SEEDS).filter(|seed| *seed != recorded);
+            let found = std::iter::once(recorded).chain(others).find_map(|seed| {
+                let violation = run(workload, seed, Some(fault)).violation?;
+                let is_clean = is_clean
+                    .entry(seed)
+                    .or_insert_with(|| run(workload, seed, None).violation.is_none());
+                is_clean.then_some((seed, violation))
+            });
+            are_all_found &= found.is_some();
+            match found {
+                Some((seed, violation)) if seed == recorded => println!("{fault:?}: {violation}"),
+                Some((seed, violation)) => {
+                    println!(
+                        "{fault:?}: {violation}\n  record seed {seed} in {}::PLANTED",
+                        workload.name
+                    );
+                }
+                None => println!("{fault:?}: NOT FOUND in {SEARCHED_SEEDS} seeds of {}", workload.name),
+            }
+        }
+    }
+    are_all_found
+}

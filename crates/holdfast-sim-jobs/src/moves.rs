@@ -1,0 +1,145 @@
+//! Clients move objects back and forth between a few keys, often at the same time (rule J4).
+//!
+//! A move may fail and leave two objects, but never none. So in the end each group of keys must still show every body
+//! that was put into it. Where moves replace their targets, a group has only one body.
+
+use bytes::Bytes;
+use futures_util::future::{join, join_all};
+use holdfast_core::types::planted::Planted;
+use holdfast_objects::operations::{MoveError, ObjectMove};
+use holdfast_objects::records::WriteOptions;
+
+use crate::objects;
+use crate::simulation::Simulation;
+use crate::site::{Site, SiteOptions};
+
+const MOVED: &str = "an object is moved";
+const TARGET_EXISTS: &str = "the target exists";
+const SOURCE_CHANGED: &str = "the source changes during a move";
+const HALF_DONE: &str = "a move fails between copy and deletion";
+
+pub const CASES: &[&str] = &[MOVED, TARGET_EXISTS, SOURCE_CHANGED, HALF_DONE];
+pub const PLANTED: &[(Planted, u64)] = &[(Planted::MoveDeletesByEtag, 0)];
+
+const BUCKETS: [&str; 2] = ["left", "right"];
+const GROUPS: usize = 5;
+const FAULTS_MS: u64 = 30_000;
+
+struct KeyGroup {
+    sim: Simulation,
+    site: Site,
+    /// Buckets and keys.
+    places: Vec<(&'static str, String)>,
+    bodies: Vec<Bytes>,
+    replaces: bool,
+}
+
+pub async fn run(sim: Simulation) {
+    let site = Site::start(&sim, SiteOptions::named("site")).await;
+    for name in BUCKETS {
+        let new = objects::draw_bucket(&mut sim.rng());
+        sim.trace(format_args!("{name}: {new:?}"));
+        site.must("create a bucket", move |backend| async move {
+            backend.client.create_bucket(name, new).await
+        })
+        .await;
+    }
+    let groups: Vec<KeyGroup> = (0..GROUPS).map(|number| KeyGroup::draw(&sim, &site, number)).collect();
+    join_all(groups.iter().map(KeyGroup::fill)).await;
+    site.begin_faults();
+    join(
+        join_all(groups.iter().map(KeyGroup::shuffle)),
+        site.heal_after(FAULTS_MS),
+    )
+    .await;
+    join_all(groups.iter().map(KeyGroup::check)).await;
+}
+
+impl KeyGroup {
+    fn draw(sim: &Simulation, site: &Site, number: usize) -> Self {
+        let mut rng = sim.rng();
+        let replaces = rng.per_mille(500);
+        let bodies = if replaces { 1 } else { rng.between(1, 2) };
+        let places = bodies + rng.between(1, 2);
+        Self {
+            sim: sim.clone(),
+            site: site.clone(),
+            places: (0..places)
+                .map(|at| (*rng.pick(&BUCKETS), format!("g{number}/{at}")))
+                .collect(),
+            bodies: (0..bodies)
+                .map(|at| objects::draw_body(&mut rng, &format!("{number}.{at}")))
+                .collect(),
+            replaces,
+        }
+    }
+
+    async fn fill(&self) {
+        for ((name, key), body) in self.places.clone().into_iter().zip(self.bodies.clone()) {
+            let put = self.site.must("put an object", move |backend| async move {
+                let bucket = objects::bucket(&backend, name).await?;
+                objects::put(backend.object(&bucket, &key), body, Vec::new(), WriteOptions::default()).await
+            });
+            put.await;
+        }
+    }
+
+    async fn shuffle(&self) {
+        let (mut rng, count) = (self.sim.rng(), self.places.len() as u64);
+        while !self.site.is_healed() {
+            let mut moves = Vec::new();
+            for _ in 0..rng.between(1, 4) {
+                let from = rng.below(count);
+                let to = (from + rng.between(1, count - 1)) % count;
+                moves.push(self.move_after(rng.spread(1, 100), from as usize, to as usize));
+            }
+            join_all(moves).await;
+            self.sim.sleep_ms(rng.below(4_000)).await;
+        }
+    }
+
+    async fn move_after(&self, delay_ms: u64, from: usize, to: usize) {
+        self.sim.sleep_ms(delay_ms).await;
+        let ((bucket, key), (to_bucket, to_key)) = (self.places[from].clone(), self.places[to].clone());
+        let (node, replaces) = (self.site.any_node(), self.replaces);
+        let what = format!("n{node} moves {bucket}/{key} to {to_bucket}/{to_key}");
+        self.sim.trace(&what);
+        let moving = self.site.call(node, |backend| async move {
+            let wanted = ObjectMove {
+                bucket,
+                key: &key,
+                to_bucket,
+                to_key: &to_key,
+                replaces,
+            };
+            backend.move_object(&objects::root(), wanted).await
+        });
+        let answer = moving.await;
+        self.sim.trace(format_args!("{what}: {answer:?}"));
+        match answer {
+            Ok(Ok(())) => self.sim.cover(MOVED),
+            Ok(Err(MoveError::TargetExists)) => self.sim.cover(TARGET_EXISTS),
+            Ok(Err(MoveError::SourceChanged)) => self.sim.cover(SOURCE_CHANGED),
+            Ok(Err(MoveError::NotDeleted(_))) => self.sim.cover(HALF_DONE),
+            Ok(Err(MoveError::NotCopied(_))) | Err(_) => {}
+        }
+    }
+
+    async fn check(&self) {
+        let mut shown = Vec::new();
+        for (name, key) in self.places.clone() {
+            let read = self.site.must("read an object", move |backend| async move {
+                let bucket = objects::bucket(&backend, name).await?;
+                objects::read(backend.object(&bucket, &key)).await
+            });
+            shown.extend(read.await.map(|found| found.body));
+        }
+        if let Some(lost) = self.bodies.iter().position(|body| !shown.contains(body)) {
+            let what = format!(
+                "none of {:?} shows body {lost} (moves replace: {})",
+                self.places, self.replaces
+            );
+            self.sim.violation("MovedKept", what);
+        }
+    }
+}

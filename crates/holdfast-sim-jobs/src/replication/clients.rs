@@ -1,0 +1,176 @@
+//! The clients of the origin. Each key gets bursts of random requests from concurrent writers, with pauses between them.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use holdfast_core::types::ids::VersionId;
+use holdfast_core::types::lock::{Retention, RetentionMode};
+use holdfast_node::clock::unix_ms;
+use holdfast_objects::backend::Backend;
+use holdfast_objects::error::BackendResult;
+use holdfast_objects::records::WriteOptions;
+use holdfast_objects::version_names::own_name;
+use holdfast_s3::model::tags::Tags;
+use holdfast_sim::rng::Rng;
+use holdfast_sim::world::Disconnect;
+
+use super::history::{AttemptedPut, KeyHistory, ReplicatedPair};
+use super::plan::{BUCKET, KEYS, RequestKind};
+use crate::foreign_store::etag_of;
+use crate::objects::{bucket, changed_nothing, put, root};
+
+/// The bodies of this size are stored as chunks.
+const CHUNKED_BYTES: usize = 40_000;
+
+#[derive(Clone)]
+struct ClientRequest {
+    kind: RequestKind,
+    key: &'static str,
+    number: u64,
+    version: Option<VersionId>,
+    body: Bytes,
+    retention: Retention,
+    asks_bypass: bool,
+}
+
+impl ClientRequest {
+    fn etag(&self) -> String {
+        etag_of(&self.body)
+    }
+
+    /// Returns the id of a new version.
+    async fn send(self, backend: Arc<Backend>) -> BackendResult<Option<VersionId>> {
+        let (caller, bucket) = (root(), bucket(&backend, BUCKET).await?);
+        let object = backend.object(&bucket, self.key).at(self.version).by(&caller);
+        let options = WriteOptions {
+            asks_bypass: self.asks_bypass,
+            ..WriteOptions::default()
+        };
+        let tags = Tags([("request".to_owned(), self.number.to_string())].into());
+        match self.kind {
+            RequestKind::Put => Ok(Some(put(object, self.body, Vec::new(), options).await?.outcome.version)),
+            RequestKind::Delete | RequestKind::Undelete | RequestKind::Remove => {
+                let deleted = object.delete(options).await?;
+                Ok((deleted.is_marker && self.version.is_none()).then_some(deleted.outcome.version))
+            }
+            RequestKind::Tag => object.set_tags(Some(tags)).await.map(|_| None),
+            RequestKind::Retain => object
+                .set_retention(Some(self.retention), self.asks_bypass)
+                .await
+                .map(|_| None),
+            RequestKind::Hold | RequestKind::LiftHold => object
+                .set_legal_hold(self.kind == RequestKind::Hold)
+                .await
+                .map(|_| None),
+        }
+    }
+}
+
+impl ReplicatedPair {
+    pub(super) async fn run_clients(&self, index: usize) {
+        let mut rng = self.sim.rng();
+        let pause_ms_max = *rng.pick(&[4_000, 10_000, 25_000]);
+        loop {
+            let writers = 0..rng.between(1, self.plan.writers_max);
+            join_all(writers.map(|_| self.run_writer(index))).await;
+            if !self.pause(rng.between(200, pause_ms_max)).await {
+                return;
+            }
+        }
+    }
+
+    async fn run_writer(&self, index: usize) {
+        let mut rng = self.sim.rng();
+        for _ in 0..rng.between(1, 3) {
+            let request = self.draw_request(&mut rng, KEYS[index], &mut self.keys[index].lock());
+            if let Some(request) = request {
+                self.request(index, request).await;
+                self.sim.sleep_ms(rng.spread(1, 600)).await;
+            }
+        }
+    }
+
+    /// `None`: the key has no version for the kind that was drawn.
+    fn draw_request(&self, rng: &mut Rng, key: &'static str, history: &mut KeyHistory) -> Option<ClientRequest> {
+        let kind = *rng.pick(&self.plan.requests);
+        let version = match kind {
+            RequestKind::Put | RequestKind::Delete => None,
+            RequestKind::Undelete => Some(*history.markers.last()?),
+            _ => Some(*history.objects.iter().nth_back(rng.weighted(&[6, 2, 1]))?),
+        };
+        history.begun += 1;
+        let mut body = format!("{key} {}", history.begun).into_bytes();
+        if rng.per_mille(80) {
+            body.resize(CHUNKED_BYTES, b'.');
+        }
+        let request = ClientRequest {
+            kind,
+            key,
+            number: history.begun,
+            version,
+            body: body.into(),
+            retention: Retention {
+                mode: *rng.pick(&[RetentionMode::Governance, RetentionMode::Compliance]),
+                until_ms: unix_ms() + rng.between(2_000, 20_000),
+            },
+            // A replica keeps a retention that is bypassed here, and the default one would outlast the run.
+            asks_bypass: !self.plan.has_default_retention && rng.per_mille(500),
+        };
+        match kind {
+            RequestKind::Put => {
+                let attempt = AttemptedPut {
+                    number: request.number,
+                    body: request.body.clone(),
+                    follows_rules: self.has_rules.load(Ordering::Relaxed),
+                    id: None,
+                };
+                history.puts.insert(request.etag(), attempt);
+            }
+            RequestKind::Delete => history.has_deletion = true,
+            RequestKind::Undelete | RequestKind::Remove => {
+                history.removals.extend(version.map(|id| own_name(id).to_string()))
+            }
+            _ => {}
+        }
+        Some(request)
+    }
+
+    async fn request(&self, index: usize, request: ClientRequest) {
+        let ClientRequest {
+            kind,
+            key,
+            number,
+            version,
+            ..
+        } = request;
+        let (node, etag) = (self.origin.any_node(), request.etag());
+        let name = |id: Option<VersionId>| id.map(|id| own_name(id).to_string());
+        let subject = name(version)
+            .or_else(|| (kind == RequestKind::Put).then(|| etag.clone()))
+            .unwrap_or_default();
+        self.sim.trace(format_args!(
+            "[{key}] request {number} to node {node}: {kind:?} {subject:.8}"
+        ));
+        let outcome = self.origin.call(node, move |backend| request.send(backend)).await;
+        let shown = outcome.as_ref().map(|answer| answer.as_ref().map(|new| name(*new)));
+        self.sim.trace(format_args!("[{key}] request {number}: {shown:?}"));
+        let mut history = self.keys[index].lock();
+        history.ended += 1;
+        match (outcome, kind) {
+            (Ok(Ok(new)), RequestKind::Put) => {
+                history.objects.extend(new);
+                history.puts.entry(etag).and_modify(|put| put.id = name(new));
+            }
+            (Ok(Ok(new)), RequestKind::Delete) => history.markers.extend(new),
+            (Ok(Ok(_)), RequestKind::Undelete | RequestKind::Remove) => {
+                history.objects.retain(|id| Some(*id) != version);
+                history.markers.retain(|id| Some(*id) != version);
+            }
+            (Ok(Ok(_)) | Err(Disconnect::Refused), _) => {}
+            (Ok(Err(error)), _) if changed_nothing(&error) => {}
+            _ => history.unknown_until = Some(history.begun),
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! The two ends of a run, and the truth about what its clients and its operator have done.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use bytes::Bytes;
+use holdfast_core::types::ids::VersionId;
+use holdfast_s3::portable::PortableVersion;
+use parking_lot::Mutex;
+
+use super::contents::TargetStore;
+use super::plan::{KEYS, ReplicationPlan};
+use crate::simulation::Simulation;
+use crate::site::Site;
+use crate::wan::WanLink;
+
+pub(super) struct ReplicatedPair {
+    pub(super) sim: Simulation,
+    pub(super) plan: ReplicationPlan,
+    pub(super) origin: Site,
+    pub(super) target: TargetStore,
+    pub(super) link: Arc<WanLink>,
+    /// When the clients stop.
+    pub(super) end_us: u64,
+    pub(super) has_rules: AtomicBool,
+    pub(super) has_prune_order: AtomicBool,
+    pub(super) keys: [Mutex<KeyHistory>; KEYS.len()],
+}
+
+#[derive(Default)]
+pub(super) struct KeyHistory {
+    /// Requests are numbered from 1 as they begin.
+    pub(super) begun: u64,
+    pub(super) ended: u64,
+    /// How many requests had begun when the outcome of one was last found to be unknown.
+    pub(super) unknown_until: Option<u64>,
+    /// All attempted puts, by ETag.
+    pub(super) puts: BTreeMap<String, AttemptedPut>,
+    /// The acknowledged versions that no client has removed, oldest first.
+    pub(super) objects: Vec<VersionId>,
+    pub(super) markers: Vec<VersionId>,
+    /// The ids that clients have tried to remove.
+    pub(super) removals: BTreeSet<String>,
+    pub(super) has_deletion: bool,
+    /// What the target had at the last look.
+    pub(super) seen: Vec<PortableVersion>,
+}
+
+pub(super) struct AttemptedPut {
+    pub(super) number: u64,
+    pub(super) body: Bytes,
+    pub(super) follows_rules: bool,
+    /// `None`: it was not acknowledged.
+    pub(super) id: Option<String>,
+}
+
+impl KeyHistory {
+    /// The number of the last request, unless one is running.
+    pub(super) fn idle_at(&self) -> Option<u64> {
+        (self.begun == self.ended).then_some(self.begun)
+    }
+
+    /// Whether a request that was never acknowledged may have led to this state. Its server may have died before it queued
+    /// the key, and then only a pass can notice it.
+    pub(super) fn may_be_unqueued(&self, served: Option<&PortableVersion>) -> bool {
+        let put = served.and_then(|object| self.puts.get(&object.etag));
+        self.unknown_until
+            .is_some_and(|until| put.is_none_or(|put| put.number <= until))
+    }
+}
+
+impl ReplicatedPair {
+    /// Sleeps at most until the clients stop, and returns whether they still run.
+    pub(super) async fn pause(&self, ms: u64) -> bool {
+        let left_ms = self.end_us.saturating_sub(self.sim.now_us()).div_ceil(1_000);
+        self.sim.sleep_ms(ms.min(left_ms)).await;
+        self.sim.now_us() < self.end_us
+    }
+}

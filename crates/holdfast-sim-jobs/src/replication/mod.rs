@@ -1,0 +1,184 @@
+//! Replicates a bucket to a replica at a second site, or to another store, while clients write (rules M12, M13, J3).
+//!
+//! The queue, the job and the receiver are the product's. Faults strike both ends and the link. Then all heals, and the
+//! operator waits for the queue, orders a sync, and prunes. `oracle.rs` has the promises.
+
+mod clients;
+mod contents;
+mod history;
+mod operator;
+mod oracle;
+mod plan;
+mod replica_port;
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+
+use futures_util::future::join_all;
+use holdfast_core::types::bucket::Versioning;
+use holdfast_core::types::planted::Planted;
+use holdfast_node::cluster::CreateBucket;
+use holdfast_objects::admin::replicas;
+use holdfast_objects::remotes;
+use holdfast_remote::RemoteTransport;
+
+use crate::foreign_store::ForeignStore;
+use crate::objects::{create_bucket, root};
+use crate::simulation::Simulation;
+use crate::site::{Site, SiteOptions};
+use crate::wan::{DELAY_MS_MAX, WanLink};
+use contents::TargetStore;
+use history::ReplicatedPair;
+use operator::{REMOTE, SettledStatus};
+use oracle::OpenClaims;
+use plan::{BUCKET, KEYS, ReplicationPlan};
+use replica_port::ReplicaPort;
+
+pub const CASES: &[&str] = &[
+    oracle::CLAIM_JUDGED,
+    oracle::REMOVAL_NAMED,
+    oracle::EXPIRED_KEPT,
+    oracle::SURPLUS_PRUNED,
+];
+
+pub const PLANTED: &[(Planted, u64)] = &[
+    (Planted::MarkerRemovalUnsent, 0),
+    (Planted::LockedVersionNotMoved, 0),
+    (Planted::LiftedHoldSkipped, 0),
+    (Planted::ExpiredMarkerSkipped, 0),
+    (Planted::UnsentVersionExpires, 0),
+    (Planted::ReadTimeIgnored, 0),
+    (Planted::AbsentDeletionUnwritten, 0),
+    (Planted::EntryDroppedUnread, 0),
+    (Planted::SurplusDeleted, 0),
+    (Planted::SilentStandInIgnored, 0),
+];
+
+/// An entry waits for a write that no read shows, and then for the longest backoff of its key.
+const SETTLES_WITHIN_US: u64 = 300_000_000;
+
+pub async fn run(sim: Simulation) {
+    let pair = set_up(sim).await;
+    let mut claims = OpenClaims::default();
+    let watch = async {
+        let mut rng = pair.sim.rng();
+        while pair.pause(rng.between(200, 2_000)).await {
+            pair.check_status(&mut claims).await.ok();
+        }
+    };
+    let operate = async {
+        let mut rng = pair.sim.rng();
+        pair.start_replication().await;
+        while pair.plan.prunes_early && pair.pause(rng.between(1_000, 15_000)).await {
+            pair.order_pass(true).await;
+        }
+    };
+    let clients = join_all((0..KEYS.len()).map(|index| pair.run_clients(index)));
+    tokio::join!(pair.inject_faults(), clients, watch, operate, pair.change_versioning());
+
+    pair.await_settled(0, &mut claims).await;
+    for prunes in [false, true] {
+        let order = pair.order_pass(prunes).await;
+        let Some(status) = pair.await_settled(order, &mut claims).await else {
+            return;
+        };
+        if pair.check_end(&status, prunes).await == 0 {
+            return;
+        }
+    }
+}
+
+async fn set_up(sim: Simulation) -> ReplicatedPair {
+    let plan = ReplicationPlan::draw(&mut sim.rng());
+    sim.trace(format_args!("{plan:?}"));
+    let (target, port): (_, Arc<dyn RemoteTransport>) = if plan.has_replica {
+        let site = Site::start(&sim, SiteOptions::named("replica")).await;
+        let created = site.must("create the replica", |backend| async move {
+            replicas::create(&backend, &root(), BUCKET, CreateBucket::default()).await
+        });
+        created.await;
+        (
+            TargetStore::Replica(site.clone()),
+            Arc::new(ReplicaPort { sim: sim.clone(), site }),
+        )
+    } else {
+        let store = ForeignStore::new(sim.rng());
+        store.create_bucket(BUCKET, Versioning::Off);
+        (TargetStore::Foreign(Arc::clone(&store)), store)
+    };
+    let link = WanLink::new(sim.rng().next_u64(), port);
+    let options = SiteOptions {
+        transport: Some(link.clone()),
+        day_ms: plan.day_ms,
+        ..SiteOptions::named("origin")
+    };
+    let (origin, versioning) = (Site::start(&sim, options).await, plan.first_versioning);
+    let created = origin.must("create the bucket and the remote", move |backend| async move {
+        create_bucket(&backend, BUCKET, versioning).await?;
+        remotes::set(&backend, REMOTE, ForeignStore::remote()).await
+    });
+    created.await;
+    ReplicatedPair {
+        end_us: sim.now_us() + 1_000 * plan.duration_ms,
+        sim,
+        plan,
+        origin,
+        target,
+        link,
+        has_rules: AtomicBool::new(false),
+        has_prune_order: AtomicBool::new(false),
+        keys: Default::default(),
+    }
+}
+
+impl ReplicatedPair {
+    /// Returns when the clients' time is over, and all has healed.
+    async fn inject_faults(&self) {
+        let (plan, mut rng) = (&self.plan, self.sim.rng());
+        // Without a first pass that has met no fault, the status would seldom claim anything.
+        self.pause(rng.below(15_000)).await;
+        self.link.set_faulty(plan.has_link_faults);
+        if plan.has_origin_faults {
+            self.origin.begin_faults();
+        }
+        match &self.target {
+            TargetStore::Replica(site) if plan.has_target_faults => site.begin_faults(),
+            TargetStore::Replica(_) => {}
+            TargetStore::Foreign(store) => store.set_faulty(plan.has_target_faults),
+        }
+        while self.pause(rng.between(1_000, 25_000)).await {
+            if plan.outage_ms_max > 0 {
+                let outage_ms = rng.below(plan.outage_ms_max);
+                self.sim.trace(format_args!("the link goes down for {outage_ms} ms"));
+                self.link.set_down(true);
+                self.sim.sleep_ms(outage_ms).await;
+                self.link.set_down(false);
+            }
+        }
+        self.link.set_faulty(false);
+        let heal_target = async {
+            match &self.target {
+                TargetStore::Replica(site) => site.heal().await,
+                TargetStore::Foreign(store) => store.set_faulty(false),
+            }
+        };
+        let late_requests = self.sim.sleep_ms(if plan.has_link_faults { DELAY_MS_MAX } else { 0 });
+        tokio::join!(self.origin.heal(), heal_target, late_requests);
+    }
+
+    /// Waits until the queue is empty, and a pass has carried out this order.
+    async fn await_settled(&self, order: u64, claims: &mut OpenClaims) -> Option<SettledStatus> {
+        let begun_us = self.sim.now_us();
+        loop {
+            match self.check_status(claims).await {
+                Ok(status) if status.order >= order => return Some(status),
+                status if self.sim.now_us() > begun_us + SETTLES_WITHIN_US => {
+                    self.sim
+                        .violation("ReplicaConverges", format_args!("the status stays {status:?}"));
+                    return None;
+                }
+                _ => self.sim.sleep_ms(1_000 + (self.sim.now_us() - begun_us) / 10_000).await,
+            }
+        }
+    }
+}

@@ -1,0 +1,101 @@
+//! What a seed draws before its run. Each feature, fault and kind of request is left out of some runs, because one can hide
+//! the effects of another (swarm testing: Groce et al., 2012).
+
+use holdfast_core::types::bucket::Versioning;
+use holdfast_sim::rng::Rng;
+
+use crate::site::DAY_MS;
+
+/// The bucket has this name at both ends.
+pub(super) const BUCKET: &str = "photos";
+pub(super) const KEYS: [&str; 4] = ["a", "a/b", "c", "d"];
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum RequestKind {
+    Put,
+    Delete,
+    /// Removes the newest delete marker.
+    Undelete,
+    /// Removes an object by its version id.
+    Remove,
+    Tag,
+    Retain,
+    Hold,
+    LiftHold,
+}
+
+#[derive(Debug)]
+pub(super) struct ReplicationPlan {
+    pub(super) has_replica: bool,
+    pub(super) first_versioning: Versioning,
+    pub(super) later_versioning: Versioning,
+    pub(super) has_default_retention: bool,
+    pub(super) sends_removals: bool,
+    /// Old versions expire after a day, as with `--keep-versions 1d`.
+    pub(super) expires: bool,
+    /// With a real day, no daily pass repairs what the queue has missed.
+    pub(super) day_ms: u64,
+    /// The operator also prunes while clients write.
+    pub(super) prunes_early: bool,
+    pub(super) has_origin_faults: bool,
+    pub(super) has_target_faults: bool,
+    pub(super) has_link_faults: bool,
+    /// 0: the link never goes down.
+    pub(super) outage_ms_max: u64,
+    pub(super) rules_at_ms: u64,
+    pub(super) duration_ms: u64,
+    pub(super) writers_max: u64,
+    /// A kind appears as often as its weight.
+    pub(super) requests: Vec<RequestKind>,
+}
+
+impl ReplicationPlan {
+    pub(super) fn draw(rng: &mut Rng) -> Self {
+        use RequestKind::{Delete, Hold, LiftHold, Put, Remove, Retain, Tag, Undelete};
+        use Versioning::{Enabled, Locked, Off, Suspended};
+        let (first_versioning, later_versioning) = *rng.pick(&[
+            (Off, Off),
+            (Off, Off),
+            (Off, Enabled),
+            (Off, Locked),
+            (Enabled, Enabled),
+            (Enabled, Enabled),
+            (Enabled, Suspended),
+            (Enabled, Locked),
+            (Locked, Locked),
+        ]);
+        let (has_versions, has_locks) = (later_versioning.has_versions(), later_versioning == Locked);
+        let mut requests = vec![Put; 3];
+        for kind in [Delete, Delete, Undelete, Remove, Tag, Retain, Hold, LiftHold] {
+            let is_possible = match kind {
+                Undelete | Remove => has_versions,
+                Retain | Hold | LiftHold => has_locks,
+                Put | Delete | Tag => true,
+            };
+            requests.extend(vec![kind; usize::from(is_possible) * rng.below(3) as usize]);
+        }
+        let expires = has_versions && rng.per_mille(350);
+        Self {
+            has_replica: rng.per_mille(750),
+            first_versioning,
+            later_versioning,
+            has_default_retention: has_locks && rng.per_mille(400),
+            sends_removals: rng.per_mille(350),
+            expires,
+            day_ms: if expires || rng.per_mille(100) {
+                DAY_MS
+            } else {
+                86_400_000
+            },
+            prunes_early: rng.per_mille(200),
+            has_origin_faults: rng.per_mille(500),
+            has_target_faults: rng.per_mille(400),
+            has_link_faults: rng.per_mille(500),
+            outage_ms_max: *rng.pick(&[0, 5_000, 50_000]),
+            rules_at_ms: *rng.pick(&[0, 0, 3_000, 10_000]),
+            duration_ms: rng.between(25_000, 60_000),
+            writers_max: rng.between(1, 4),
+            requests,
+        }
+    }
+}

@@ -1,0 +1,82 @@
+//! Hands the requests of an origin to a random node of the replica's site, in place of the S3 port. It checks no signature.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use futures_util::{StreamExt, stream};
+use holdfast_objects::admin::replicas::ReplicaAccess;
+use holdfast_objects::backend::Backend;
+use holdfast_objects::error::BackendResult;
+use holdfast_objects::portable::receive::receipt_frames;
+use holdfast_objects::portable::{FrameSource, encode};
+use holdfast_remote::{BodyPieces, RemoteError, RemoteTransport};
+use holdfast_s3::encoding::{headers, url};
+use holdfast_s3::portable::{REPLICA_PARAMETER, VersionFrame, VersionFrameReader};
+use holdfast_s3::response;
+use http::{Method, Request, Response};
+
+use super::plan::BUCKET;
+use crate::objects::root;
+use crate::simulation::Simulation;
+use crate::site::Site;
+
+pub(super) struct ReplicaPort {
+    pub(super) sim: Simulation,
+    pub(super) site: Site,
+}
+
+impl RemoteTransport for ReplicaPort {
+    fn exchange(&self, request: Request<BodyPieces>) -> BoxFuture<'_, Result<Response<BodyPieces>, RemoteError>> {
+        Box::pin(async move {
+            let sim = self.sim.clone();
+            let served = self
+                .site
+                .call(self.site.any_node(), move |backend| serve(sim, backend, request));
+            let served = served.await.map_err(|_| RemoteError::no_answer("the node is down"))?;
+            let response = served.unwrap_or_else(|error| response::error(&error.into(), BUCKET, ""));
+            Ok(response.map(|body| stream::iter([Ok(body)]).boxed()))
+        })
+    }
+}
+
+async fn serve(sim: Simulation, backend: Arc<Backend>, request: Request<BodyPieces>) -> BackendResult<Response<Bytes>> {
+    let (caller, (head, body)) = (root(), request.into_parts());
+    let mut replica = ReplicaAccess::open(&backend, &caller, BUCKET).await?;
+    let frames = match head.method {
+        Method::HEAD => Vec::new(),
+        Method::GET => {
+            let [prefix, after] = ["prefix=", "after="].map(|name| {
+                let mut pairs = head.uri.query().unwrap_or_default().split('&');
+                url::decode(pairs.find_map(|pair| pair.strip_prefix(name)).unwrap_or_default())
+            });
+            replica.list(&prefix?, &after?).await?.into_frames().collect()
+        }
+        _ => {
+            let pieces: Vec<_> = body.collect().await;
+            let offers = offers_in_words(&pieces);
+            let receipts = replica.write(FrameSource::new(stream::iter(pieces))).await;
+            sim.trace(format_args!("the replica answers {offers} with {receipts:?}"));
+            receipt_frames(receipts?).collect()
+        }
+    };
+    let pieces: Vec<Bytes> = encode(stream::iter(frames)).collect().await;
+    let mut response = Response::new(Bytes::from(pieces.concat()));
+    headers::set(response.headers_mut(), REPLICA_PARAMETER, "open");
+    Ok(response)
+}
+
+fn offers_in_words(pieces: &[std::io::Result<Bytes>]) -> String {
+    let (mut reader, mut words) = (VersionFrameReader::default(), Vec::new());
+    for mut piece in pieces.iter().flatten().cloned() {
+        while let Ok(Some(frame)) = reader.next(&mut piece) {
+            words.push(match frame {
+                VersionFrame::Origin(origin) => format!("read at {}", origin.read_ms),
+                VersionFrame::Version(version) => super::contents::in_words(&version),
+                VersionFrame::Deletion(address) => format!("deletion of [{}] {:.8}", address.key, address.id),
+                _ => continue,
+            });
+        }
+    }
+    words.join(", ")
+}

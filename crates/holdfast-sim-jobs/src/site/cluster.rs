@@ -1,0 +1,129 @@
+//! The state of a site that its servers, its driver and the workload share: the simulated cores, and who waits for them.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use holdfast_core::node::Node;
+use holdfast_core::types::time::Now;
+use holdfast_core::wire::effect::ClientToken;
+use holdfast_core::wire::request::{Answer, ClientRequest};
+use holdfast_objects::backend::Backend;
+use holdfast_sim::checkers::Promise;
+use holdfast_sim::monitor::Monitor;
+use holdfast_sim::plan::SeedPlan;
+use holdfast_sim::rng::Rng;
+use holdfast_sim::trace::{Trace, TraceDetail};
+use holdfast_sim::world::{ClientEvent, Process, World, WorldStep};
+use tokio::runtime::Handle;
+use tokio::sync::oneshot;
+
+use crate::simulation::Simulation;
+use crate::system;
+
+/// A core must answer this long after a request's deadline, however often it was frozen.
+const OVERDUE_US: u64 = 120_000_000;
+
+pub(super) struct Cluster {
+    pub(super) world: World,
+    pub(super) monitor: Monitor,
+    pub(super) rng: Rng,
+    /// The runtime and the backend of each node that is up.
+    pub(super) backends: Vec<Option<(Handle, Arc<Backend>)>>,
+    /// When each node was down. An outage that lasts ends at `u64::MAX`.
+    pub(super) outages_us: Vec<Vec<Range<u64>>>,
+    /// The most that a clock has been ahead, apart from jumps that the stored time reveals (rule J2).
+    pub(super) clock_lead_ms: i64,
+    pub(super) is_healed: bool,
+    waiting: BTreeMap<ClientToken, oneshot::Sender<Answer>>,
+}
+
+impl Cluster {
+    pub(super) fn new(sim: &Simulation, plan: &SeedPlan) -> Self {
+        let detail = if sim.options.traces_cores {
+            TraceDetail::Print
+        } else {
+            TraceDetail::Hash
+        };
+        let mut monitor = Monitor::new(plan.members, Trace::new(detail));
+        monitor.has_real_jobs = true;
+        let mut world = World::new(plan, plan.layout(), sim.options.planted);
+        world.await_sweeps();
+        world.await_scrubs(true);
+        let mut cluster = Self {
+            world,
+            monitor,
+            rng: sim.rng(),
+            backends: vec![None; plan.members],
+            outages_us: vec![Vec::new(); plan.members],
+            clock_lead_ms: 0,
+            is_healed: false,
+            waiting: BTreeMap::new(),
+        };
+        // Every world begins at time 0, so that the clocks of all sites agree.
+        while cluster.due_us() < system::now_us() {
+            cluster.step();
+        }
+        cluster
+    }
+
+    /// The world for an action from outside. Its own time is that of its last event.
+    pub(super) fn present(&mut self) -> (&mut World, &mut Monitor) {
+        self.world.now_us = system::now_us();
+        (&mut self.world, &mut self.monitor)
+    }
+
+    /// `None`: the node is not up.
+    pub(super) fn core(&self, node: usize) -> Option<&Node> {
+        match &self.world.members[node].process {
+            Process::Up(core) => Some(core),
+            _ => None,
+        }
+    }
+
+    pub(super) fn clock(&self, node: usize) -> Now {
+        self.world.members[node].clock.read(system::now_us())
+    }
+
+    pub(super) fn submit(&mut self, node: usize, request: ClientRequest) -> oneshot::Receiver<Answer> {
+        let patience_us = u64::from(request.deadline_ms) * 1_000 + OVERDUE_US;
+        let token = self.present().0.submit(node, request, None, patience_us);
+        let (sender, answer) = oneshot::channel();
+        self.waiting.insert(token, sender);
+        answer
+    }
+
+    pub(super) fn due_us(&self) -> u64 {
+        self.world.next_of_all_us().unwrap_or(u64::MAX)
+    }
+
+    pub(super) fn step(&mut self) {
+        match self.world.step(&mut self.monitor) {
+            WorldStep::Client(ClientEvent::Answer(token, answer)) => {
+                if let Some(client) = self.waiting.remove(&token) {
+                    let _ = client.send(*answer);
+                }
+            }
+            WorldStep::Client(ClientEvent::Timeout(token)) => {
+                let client = self.waiting.remove(&token).filter(|client| !client.is_closed());
+                let found = client.map(|_| format!("request {} is never answered", token.0));
+                self.monitor.report(self.world.now_us, Promise::Responsive, found);
+            }
+            // The client of a broken connection has died with its node.
+            _ => {}
+        }
+    }
+
+    /// Whether all nodes are up, see each other, trust their clocks and owe each other nothing.
+    pub(super) fn is_settled(&self) -> bool {
+        (0..self.backends.len()).all(|node| {
+            self.backends[node].is_some()
+                && self.core(node).is_some_and(|core| {
+                    self.world.ids.iter().all(|id| core.is_up(*id))
+                        && core.hints().is_empty()
+                        && core.not_caught_up().is_empty()
+                        && core.clock_off_ms().is_none()
+                })
+        })
+    }
+}

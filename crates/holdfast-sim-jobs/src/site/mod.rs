@@ -1,0 +1,218 @@
+//! A simulated cluster as a workload sees it: nodes to call, faults to begin and end, and the truth about them.
+//!
+//! `plan.rs` draws the cluster, `cluster.rs` holds its cores, `server.rs` joins a core to a backend, and `driver.rs`
+//! runs both.
+
+mod cluster;
+mod driver;
+mod plan;
+mod rows;
+mod server;
+
+use std::fmt::Debug;
+use std::future::ready;
+use std::ops::Range;
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use holdfast_core::node::EndCause;
+use holdfast_core::types::ids::NodeId;
+use holdfast_objects::backend::Backend;
+use holdfast_sim::world::Disconnect;
+use parking_lot::Mutex;
+
+use crate::simulation::Simulation;
+use cluster::Cluster;
+use driver::SiteDriver;
+pub use plan::{DAY_MS, SiteOptions};
+
+/// Time for a site without faults to settle, or to carry out a request.
+const RECOVERY_MS: u64 = 120_000;
+/// The world plans its faults for this long at a time.
+const FAULT_WINDOW_MS: u64 = 60_000;
+/// What the drift of a clock adds to its lead during a run.
+const DRIFT_MS: u64 = 200;
+
+/// Clones share the site.
+#[derive(Clone)]
+pub struct Site {
+    sim: Simulation,
+    name: &'static str,
+    may_silence: bool,
+    cluster: Arc<Mutex<Cluster>>,
+}
+
+impl Site {
+    /// Returns when all nodes serve.
+    pub async fn start(sim: &Simulation, options: SiteOptions) -> Self {
+        let (plan, name) = (options.draw_plan(&mut sim.rng()), options.name);
+        sim.trace(format_args!("{name} has {} nodes and {:?}", plan.members, plan.factors));
+        let site = Self {
+            sim: sim.clone(),
+            name,
+            may_silence: plan::SILENCING.into_iter().any(|kind| plan.has(kind)),
+            cluster: Arc::new(Mutex::new(Cluster::new(sim, &plan))),
+        };
+        sim.add_source(SiteDriver {
+            sim: sim.clone(),
+            options,
+            message_life_ms: plan.message_life_ms,
+            cluster: Arc::clone(&site.cluster),
+            processes: (0..plan.members).map(|_| None).collect(),
+        });
+        site.settle().await;
+        site
+    }
+
+    pub fn nodes(&self) -> usize {
+        self.cluster.lock().backends.len()
+    }
+
+    pub fn is_up(&self, node: usize) -> bool {
+        self.cluster.lock().core(node).is_some()
+    }
+
+    /// A random node, which is up if any is.
+    pub fn any_node(&self) -> usize {
+        let up: Vec<usize> = (0..self.nodes()).filter(|node| self.is_up(*node)).collect();
+        if up.is_empty() {
+            0
+        } else {
+            *self.cluster.lock().rng.pick(&up)
+        }
+    }
+
+    /// Runs a request as a task of a node. Dropping the future does not cancel it.
+    pub async fn call<T, F>(&self, node: usize, request: impl FnOnce(Arc<Backend>) -> F + Send) -> Result<T, Disconnect>
+    where
+        T: Send + 'static,
+        F: Future<Output = T> + Send + 'static,
+    {
+        let (runtime, backend) = self.cluster.lock().backends[node].clone().ok_or(Disconnect::Refused)?;
+        let (sender, answer) = tokio::sync::oneshot::channel();
+        let work = Box::pin(request(backend));
+        // With one type of task, the compiler instantiates Tokio's machinery only once.
+        let task: BoxFuture<'static, ()> = Box::pin(async { drop(sender.send(work.await)) });
+        runtime.spawn(task);
+        answer.await.map_err(|_| Disconnect::Broken)
+    }
+
+    /// Repeats a request through any nodes until it succeeds.
+    pub async fn must<T, E, F>(&self, what: &str, request: impl FnOnce(Arc<Backend>) -> F + Clone + Send) -> T
+    where
+        T: Send + 'static,
+        E: Debug + Send + 'static,
+        F: Future<Output = Result<T, E>> + Send + 'static,
+    {
+        let deadline_us = self.sim.now_us() + RECOVERY_MS * 1_000;
+        loop {
+            let attempt = request.clone();
+            let why = match self.call(self.any_node(), attempt).await {
+                Ok(Ok(answer)) => return answer,
+                Ok(Err(error)) => format!("{error:?}"),
+                Err(disconnect) => format!("{disconnect:?}"),
+            };
+            let failure = format!("{} fails to {what}: {why}", self.name);
+            if self.sim.now_us() > deadline_us {
+                self.sim.violation("Responsive", &failure);
+            }
+            self.sim.trace(failure);
+            self.sim.sleep_ms(500).await;
+        }
+    }
+
+    /// Begins the faults of the plan, and up to two rolling restarts that know nothing of each other.
+    pub fn begin_faults(&self) {
+        let site = self.clone();
+        tokio::spawn(async move {
+            while !site.is_healed() {
+                site.cluster.lock().present().0.plan_faults(FAULT_WINDOW_MS * 1_000);
+                site.sim.sleep_ms(FAULT_WINDOW_MS).await;
+            }
+        });
+        let weights = if self.nodes() > 4 { [15, 15, 70] } else { [35, 45, 20] };
+        for _ in 0..self.sim.rng().weighted(&weights) {
+            tokio::spawn(self.clone().restart_in_turn());
+        }
+    }
+
+    /// Takes one node down after the other, often without leaving the last one time to catch up.
+    async fn restart_in_turn(self) {
+        let mut rng = self.sim.rng();
+        self.sim.sleep_ms(rng.below(10_000)).await;
+        while !self.is_healed() {
+            let (node, down_ms) = (self.any_node(), rng.between(1_000, 14_000));
+            if rng.per_mille(500) {
+                self.stop_for(node, down_ms);
+            } else {
+                let mut cluster = self.cluster.lock();
+                let (world, monitor) = cluster.present();
+                world.stop(monitor, node, EndCause::Operator, down_ms * 1_000);
+            }
+            let gap_ms = if rng.per_mille(650) {
+                rng.around_zero(100)
+            } else {
+                rng.below(8_000) as i64
+            };
+            self.sim.sleep_ms(down_ms.saturating_add_signed(gap_ms)).await;
+        }
+    }
+
+    /// Kills a node, which starts again after this time.
+    pub fn stop_for(&self, node: usize, ms: u64) {
+        let mut cluster = self.cluster.lock();
+        let (world, monitor) = cluster.present();
+        world.kill(monitor, node, false, ms * 1_000);
+    }
+
+    /// Ends all faults for good, and waits until the nodes have caught up.
+    pub async fn heal(&self) {
+        self.sim.trace(format_args!("the faults of {} end", self.name));
+        {
+            let mut cluster = self.cluster.lock();
+            cluster.is_healed = true;
+            let (world, monitor) = cluster.present();
+            world.heal(monitor);
+        }
+        self.settle().await;
+    }
+
+    pub async fn heal_after(&self, ms: u64) {
+        self.sim.sleep_ms(ms).await;
+        self.heal().await;
+    }
+
+    async fn settle(&self) {
+        // Nodes need this long to notice which connections work.
+        self.sim.sleep_ms(3_000).await;
+        if !self
+            .sim
+            .wait_until(RECOVERY_MS, || ready(self.cluster.lock().is_settled()))
+            .await
+        {
+            self.sim
+                .violation("Responsive", format_args!("the nodes of {} do not catch up", self.name));
+        }
+    }
+
+    pub fn is_healed(&self) -> bool {
+        self.cluster.lock().is_healed
+    }
+
+    /// Whether the site's faults can keep a node that is up from being heard.
+    pub const fn may_silence(&self) -> bool {
+        self.may_silence
+    }
+
+    /// When a node was down. An outage that lasts ends at `u64::MAX`.
+    pub fn outages_us(&self, node: NodeId) -> Vec<Range<u64>> {
+        let cluster = self.cluster.lock();
+        let at = cluster.world.ids.iter().position(|id| *id == node);
+        cluster.outages_us[at.expect("it is a member")].clone()
+    }
+
+    /// The most that a clock has been ahead so far, apart from jumps that the stored time reveals (rule J2).
+    pub fn clock_lead_ms(&self) -> u64 {
+        self.cluster.lock().clock_lead_ms.unsigned_abs() + DRIFT_MS
+    }
+}

@@ -1,0 +1,63 @@
+//! Lets a workload see the rows that nodes store, and have a single home store a record.
+
+use holdfast_core::node::Input;
+use holdfast_core::types::bucket::BucketSettings;
+use holdfast_core::types::place::Place;
+use holdfast_core::types::record::Record;
+use holdfast_core::wire::message::{Envelope, Message, MessageHeader, OpId, RecordCopy, ReplicaWrite, WritePurpose};
+use holdfast_sim::observation::RowChange;
+
+use super::Site;
+
+impl Site {
+    /// The rows that nodes have written or erased since the last call. The first call begins to collect them.
+    pub fn take_row_changes(&self) -> Vec<RowChange> {
+        self.cluster
+            .lock()
+            .monitor
+            .watched_rows
+            .replace(Vec::new())
+            .unwrap_or_default()
+    }
+
+    /// Sends a record without bodies to the key's last home, as from a first home that has lost it in a power cut.
+    /// Returns whether the last home was running.
+    pub fn write_to_last_home(&self, settings: &BucketSettings, key: &str, record: Record) -> bool {
+        let mut cluster = self.cluster.lock();
+        let (world, monitor) = cluster.present();
+        let place = Place::of(settings, key, world.layout.partition_bits());
+        let homes = Vec::from_iter(world.layout.homes(place.partition, settings.copies()));
+        let last = world
+            .ids
+            .iter()
+            .position(|id| Some(id) == homes.last())
+            .expect("a home is a member");
+        if world.members[last].runs_since(world.now_us).is_none() {
+            return false;
+        }
+        let header = MessageHeader {
+            cluster: world.cluster,
+            era: world.layout.stamp().era,
+            epoch: world.layout.epoch(),
+            settings_version: settings.version,
+            content_ms: world.members[last].clock.read(world.now_us).wall_ms,
+            deadline_ms: 1_000,
+            ..MessageHeader::default()
+        };
+        let message = Message::Write(ReplicaWrite {
+            op: OpId(0),
+            place,
+            own_context: record.context().clone(),
+            copy: RecordCopy {
+                record,
+                bodies: Vec::new(),
+            },
+            multipart: Vec::new(),
+            purpose: WritePurpose::Commit,
+            stands_for: Vec::new(),
+            becomes_current: false,
+        });
+        world.feed(monitor, last, Input::Peer(homes[0], Envelope { header, message }));
+        true
+    }
+}

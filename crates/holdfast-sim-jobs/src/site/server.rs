@@ -1,0 +1,244 @@
+//! A simulated core as the [`Server`] of a real backend.
+//!
+//! **Weak**: it has no lease of the whole registry, so each row is leased by itself, as beside an earlier release. What
+//! only operators and front ends ask of a node is not simulated.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use futures_util::stream::BoxStream;
+use holdfast_core::chord::ChordTable;
+use holdfast_core::chord::lookup::LookupResult;
+use holdfast_core::layout::{Layout, LayoutChange, LayoutRefusal, LayoutStamp};
+use holdfast_core::node::{HandoverStage, MoveStats, Node, RoundStats};
+use holdfast_core::registry::Registry;
+use holdfast_core::types::bucket::{Bucket, Copies};
+use holdfast_core::types::erasure::{Code, PieceStats};
+use holdfast_core::types::ids::{BucketId, ChunkId, NodeId, Position, RequestId};
+use holdfast_core::types::place::{partition_of, shard_of, shard_position};
+use holdfast_core::types::planted::Planted;
+use holdfast_core::types::repair::RepairReport;
+use holdfast_core::wire::request::{Answer, ClientRequest, Location, ObjectCount, ReadFault, Request};
+use holdfast_node::cluster::{ClusterClient, ClusterSize, RequestHandler};
+use holdfast_node::peer::PeerStatus;
+use holdfast_objects::server::{ClusterView, EventStream, MemberStatus, NodeControl, NotReady, Server};
+use holdfast_remote::RemoteTransport;
+use holdfast_store::DiskGauge;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+
+use super::cluster::Cluster;
+
+/// One process's way to its core.
+pub(super) struct CoreHandle {
+    pub(super) cluster: Arc<Mutex<Cluster>>,
+    pub(super) node: usize,
+    pub(super) planted: Option<Planted>,
+    pub(super) registry: Mutex<Arc<Registry>>,
+    pub(super) registry_changes: watch::Sender<()>,
+}
+
+pub(super) struct SimulatedServer {
+    pub(super) core: Arc<CoreHandle>,
+    pub(super) client: ClusterClient,
+    pub(super) cluster_id: String,
+    pub(super) message_life_ms: u64,
+    pub(super) transport: Option<Arc<dyn RemoteTransport>>,
+}
+
+impl CoreHandle {
+    fn ask<T>(&self, question: impl FnOnce(&Node) -> T) -> T {
+        question(self.cluster.lock().core(self.node).expect("tasks end with their node"))
+    }
+}
+
+#[async_trait]
+impl RequestHandler for CoreHandle {
+    async fn handle(&self, request: RequestId, deadline_ms: u32, what: Request) -> Option<Answer> {
+        let request = ClientRequest {
+            request,
+            deadline_ms,
+            what,
+        };
+        let answer = self.cluster.lock().submit(self.node, request);
+        answer.await.ok()
+    }
+
+    fn registry(&self) -> Arc<Registry> {
+        self.registry.lock().clone()
+    }
+
+    fn target_code(&self, n: Copies) -> Option<Code> {
+        self.ask(|core| core.layout().target_code(n))
+    }
+
+    fn planted(&self) -> Option<Planted> {
+        self.planted
+    }
+
+    async fn cluster_size(&self) -> Result<ClusterSize, ReadFault> {
+        Ok(self.ask(|core| ClusterSize {
+            members: core.layout().serving().count(),
+            partitions: core.layout().partition_count(),
+        }))
+    }
+}
+
+/// An invented answer could hide a fault, so a job that begins to ask such a question fails its run.
+#[track_caller]
+fn only_for_front_ends() -> ! {
+    panic!("only front ends ask this of a server, and they are not simulated")
+}
+
+#[async_trait]
+impl Server for SimulatedServer {
+    fn client(&self) -> &ClusterClient {
+        &self.client
+    }
+
+    fn node(&self) -> Option<&dyn NodeControl> {
+        Some(self)
+    }
+
+    fn view(&self) -> ClusterView {
+        let (id, now) = {
+            let cluster = self.core.cluster.lock();
+            (cluster.world.ids[self.core.node], cluster.clock(self.core.node))
+        };
+        self.core.ask(|core| {
+            let hints = core.hints();
+            let members = core.members(now).into_iter().map(|seen| MemberStatus {
+                state: seen.state,
+                since_ms: seen.since_ms,
+                clock_ahead_ms: seen.clock_ahead_ms,
+                hints_owed: hints
+                    .iter()
+                    .find(|owed| owed.home == seen.node)
+                    .map_or(0, |owed| owed.count),
+                facts: seen.facts,
+                ..MemberStatus::at(seen.node, String::new(), core.is_up(seen.node))
+            });
+            let partitions = core.layout().partition_count() as u32;
+            ClusterView {
+                epoch: core.layout().epoch(),
+                clock_off_ms: core.clock_off_ms(),
+                soundness: core.trust(),
+                not_caught_up: core.not_caught_up(),
+                ..ClusterView::without_disk(id, self.cluster_id.clone(), partitions, members.collect())
+            }
+        })
+    }
+
+    fn remote_transport(&self) -> Option<Arc<dyn RemoteTransport>> {
+        self.transport.clone()
+    }
+
+    async fn locate(&self, bucket: &Bucket, key: &str) -> Result<Location, ReadFault> {
+        let (layout, settings) = (self.layout(), bucket.settings);
+        let position = shard_position(settings.id, shard_of(key, settings.shards), settings.shards);
+        let partition = partition_of(position, layout.partition_bits());
+        Ok(Location {
+            position,
+            partition,
+            preference_list: layout.preference_list(partition).collect(),
+            homes: layout.homes(partition, settings.copies()).count() as u8,
+        })
+    }
+
+    fn ready(&self) -> Result<(), NotReady> {
+        only_for_front_ends()
+    }
+
+    fn events(&self) -> EventStream {
+        only_for_front_ends()
+    }
+
+    async fn chord_lookup(&self, _: Position) -> Option<LookupResult> {
+        only_for_front_ends()
+    }
+}
+
+#[async_trait]
+impl NodeControl for SimulatedServer {
+    fn layout(&self) -> Arc<Layout> {
+        self.core.ask(|core| core.layout().clone())
+    }
+
+    fn message_life_ms(&self) -> Option<u64> {
+        Some(self.message_life_ms)
+    }
+
+    fn registry_changes(&self) -> watch::Receiver<()> {
+        self.core.registry_changes.subscribe()
+    }
+
+    fn preview(&self, change: &LayoutChange) -> Result<Layout, LayoutRefusal> {
+        self.core.ask(|core| core.preview(change))
+    }
+
+    fn move_progress(&self) -> (HandoverStage, MoveStats) {
+        self.core.ask(Node::move_progress)
+    }
+
+    fn chord_table(&self) -> ChordTable {
+        self.core.ask(|core| core.chord().clone())
+    }
+
+    fn repair_report(&self) -> RepairReport {
+        self.core.ask(|core| core.repair().clone())
+    }
+
+    fn rounds(&self) -> RoundStats {
+        self.core.ask(Node::rounds)
+    }
+
+    fn piece_stats(&self) -> PieceStats {
+        self.core.ask(Node::piece_stats)
+    }
+
+    fn disk(&self) -> Option<DiskGauge> {
+        None
+    }
+
+    async fn change_layout(&self, _: LayoutChange) -> Result<LayoutStamp, LayoutRefusal> {
+        only_for_front_ends()
+    }
+
+    fn set_maintenance(&self, _: NodeId, _: bool) {
+        only_for_front_ends()
+    }
+
+    fn start_repair(&self) {
+        only_for_front_ends()
+    }
+
+    fn orphans(&self) -> Option<BTreeMap<BucketId, ObjectCount>> {
+        only_for_front_ends()
+    }
+
+    fn free_space(&self) -> u64 {
+        only_for_front_ends()
+    }
+
+    fn chunk_homes(&self, _: &Bucket, _: ChunkId, _: u32) -> Vec<NodeId> {
+        only_for_front_ends()
+    }
+
+    fn grant_code(&self, _: &[u8]) -> [u8; 16] {
+        only_for_front_ends()
+    }
+
+    fn send_datagram(&self, _: Option<NodeId>, _: &[u8]) {
+        only_for_front_ends()
+    }
+
+    fn datagrams(&self) -> BoxStream<'static, (NodeId, Bytes)> {
+        only_for_front_ends()
+    }
+
+    fn peers(&self) -> Vec<PeerStatus> {
+        only_for_front_ends()
+    }
+}

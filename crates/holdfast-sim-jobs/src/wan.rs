@@ -1,0 +1,151 @@
+//! The wide-area link between a site and another store. It delays and loses requests and answers, cuts bodies, and goes down.
+//!
+//! A request that has left its sender travels on, even if the sender dies or its connection breaks. So it can arrive
+//! after a later one.
+//!
+//! **Weak**: a body is buffered, so a slow receiver does not slow its sender.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use futures_util::future::BoxFuture;
+use futures_util::{StreamExt, stream};
+use holdfast_remote::{BodyPieces, RemoteError, RemoteTransport};
+use holdfast_sim::rng::{Rng, Stream};
+use http::{Request, Response};
+use parking_lot::Mutex;
+use tokio::runtime::Handle;
+use tokio::time::sleep;
+
+/// No request is under way for longer than this.
+pub const DELAY_MS_MAX: u64 = 6_000;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum LinkFault {
+    RequestLost,
+    RequestCut,
+    RequestSlow,
+    /// The sender's connection breaks at once, but a proxy delivers the request later.
+    RequestLate,
+    AnswerLost,
+    AnswerCut,
+    AnswerSlow,
+}
+
+pub struct WanLink {
+    to: Arc<dyn RemoteTransport>,
+    /// The workload's runtime, which outlives every node.
+    runtime: Handle,
+    rng: Mutex<Rng>,
+    latency_ms: u64,
+    /// Each fault with its chance per mille.
+    chances: [(LinkFault, u64); 7],
+    is_faulty: AtomicBool,
+    is_down: AtomicBool,
+}
+
+impl WanLink {
+    /// Must be called by the workload, and not by a node. The link begins without faults.
+    pub fn new(seed: u64, to: Arc<dyn RemoteTransport>) -> Arc<Self> {
+        use LinkFault::{AnswerCut, AnswerLost, AnswerSlow, RequestCut, RequestLate, RequestLost, RequestSlow};
+        let mut rng = Rng::new(seed, Stream::World);
+        let faults = [
+            RequestLost,
+            RequestCut,
+            RequestSlow,
+            RequestLate,
+            AnswerLost,
+            AnswerCut,
+            AnswerSlow,
+        ];
+        Arc::new(Self {
+            to,
+            runtime: Handle::current(),
+            latency_ms: rng.spread(1, 100),
+            chances: faults.map(|fault| (fault, *rng.pick(&[0, 0, 20, 100]))),
+            rng: Mutex::new(rng),
+            is_faulty: AtomicBool::new(false),
+            is_down: AtomicBool::new(false),
+        })
+    }
+
+    pub fn set_faulty(&self, is_faulty: bool) {
+        self.is_faulty.store(is_faulty, Ordering::Relaxed);
+    }
+
+    pub fn set_down(&self, is_down: bool) {
+        self.is_down.store(is_down, Ordering::Relaxed);
+    }
+
+    fn draw_fault(&self) -> Option<LinkFault> {
+        let drawn = self
+            .chances
+            .iter()
+            .find(|(_, chance)| self.rng.lock().per_mille(*chance));
+        Some(drawn.filter(|_| self.is_faulty.load(Ordering::Relaxed))?.0)
+    }
+
+    fn draw_delay(&self, is_long: bool) -> Duration {
+        let longest_ms = if is_long { DELAY_MS_MAX } else { 2 * self.latency_ms };
+        Duration::from_millis(self.rng.lock().between(self.latency_ms, longest_ms))
+    }
+
+    /// Reads a body to its end or its failure, and returns what arrives of it, in two pieces.
+    async fn carry_body(&self, mut body: BodyPieces, is_cut: bool) -> BodyPieces {
+        let (mut bytes, mut failure) = (BytesMut::new(), None);
+        while failure.is_none()
+            && let Some(piece) = body.next().await
+        {
+            failure = piece.map(|piece| bytes.extend_from_slice(&piece)).err();
+        }
+        let mut pieces: Vec<io::Result<Bytes>> = Vec::new();
+        if !bytes.is_empty() {
+            let first = bytes.split_to(self.rng.lock().below(bytes.len() as u64) as usize);
+            pieces.extend((!first.is_empty()).then(|| Ok(first.freeze())));
+            pieces.push(if is_cut {
+                Err(io::ErrorKind::ConnectionReset.into())
+            } else {
+                Ok(bytes.freeze())
+            });
+        }
+        stream::iter(pieces.into_iter().chain(failure.map(Err))).boxed()
+    }
+
+    async fn carry(&self, request: Request<BodyPieces>) -> Result<Response<BodyPieces>, RemoteError> {
+        use LinkFault::{AnswerCut, AnswerLost, AnswerSlow, RequestCut, RequestLate, RequestLost, RequestSlow};
+        let (fault, reset) = (self.draw_fault(), || RemoteError::no_answer("the connection was reset"));
+        if self.is_down.load(Ordering::Relaxed) || fault == Some(RequestLost) {
+            sleep(self.draw_delay(false)).await;
+            return Err(reset());
+        }
+        let (head, body) = request.into_parts();
+        let request = Request::from_parts(head, self.carry_body(body, fault == Some(RequestCut)).await);
+        let (to, delay) = (
+            Arc::clone(&self.to),
+            self.draw_delay(matches!(fault, Some(RequestSlow | RequestLate))),
+        );
+        let delivery = self.runtime.spawn(async move {
+            sleep(delay).await;
+            to.exchange(request).await
+        });
+        if fault == Some(RequestLate) {
+            return Err(reset());
+        }
+        let (head, body) = delivery.await.map_err(|_| reset())??.into_parts();
+        let body = self.carry_body(body, fault == Some(AnswerCut)).await;
+        sleep(self.draw_delay(fault == Some(AnswerSlow))).await;
+        if self.is_down.load(Ordering::Relaxed) || matches!(fault, Some(RequestCut | AnswerLost)) {
+            return Err(reset());
+        }
+        Ok(Response::from_parts(head, body))
+    }
+}
+
+impl RemoteTransport for WanLink {
+    fn exchange(&self, request: Request<BodyPieces>) -> BoxFuture<'_, Result<Response<BodyPieces>, RemoteError>> {
+        Box::pin(self.carry(request))
+    }
+}

@@ -1,0 +1,29 @@
+//! The table of workloads.
+
+use futures_util::future::BoxFuture;
+use holdfast_core::types::planted::Planted;
+
+use crate::simulation::Simulation;
+use crate::{expiry, import, moves, reads, replication};
+
+pub struct Workload {
+    pub name: &'static str,
+    pub run: fn(Simulation) -> BoxFuture<'static, ()>,
+    /// What a long run must meet.
+    pub cases: &'static [&'static str],
+    /// The faults that its oracle must see, each with a seed that has shown it.
+    pub planted: &'static [(Planted, u64)],
+}
+
+macro_rules! workloads {
+    ($($module:ident),*) => {
+        &[$(Workload {
+            name: stringify!($module),
+            run: |sim| Box::pin($module::run(sim)),
+            cases: $module::CASES,
+            planted: $module::PLANTED,
+        }),*]
+    };
+}
+
+pub const WORKLOADS: &[Workload] = workloads![expiry, reads, moves, import, replication];

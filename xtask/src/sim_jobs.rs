@@ -1,0 +1,33 @@
+//! Runs the real jobs on simulated clusters. `cargo xtask sim-jobs` passes its arguments on.
+
+use crate::build::{self, CHECKED};
+use crate::process::{self, command};
+use crate::step::Outcome;
+use crate::{sim, skipped};
+use std::process::Command;
+
+/// Seeds of each workload in `ci`.
+const SMOKE_SEEDS: u64 = 5;
+
+pub fn run(arguments: &[String]) -> Outcome {
+    process::run(simulator()?.args(arguments))
+}
+
+pub fn smoke() -> Outcome {
+    soak(SMOKE_SEEDS, 0)
+}
+
+/// Runs so many seeds of each workload, and then every planted fault.
+pub fn soak(count: u64, from: u64) -> Outcome {
+    if !cfg!(target_os = "linux") {
+        return skipped::note("the jobs in simulation", "they need Linux");
+    }
+    let mut seeds = simulator()?;
+    seeds.args(["--seeds", &count.to_string(), "--from", &from.to_string()]);
+    sim::judge(&process::run_for_last_line(&mut process::in_spare_time(&seeds))?, count)?;
+    process::run(&mut process::in_spare_time(simulator()?.arg("--planted")))
+}
+
+fn simulator() -> Outcome<Command> {
+    Ok(command(build::program("holdfast-sim-jobs", CHECKED)?))
+}
