@@ -97,7 +97,10 @@ impl ObjectMover {
         };
         let headers = uncopied_headers(&source);
         let copied = if self.may_replace {
-            copy(None, headers).replace(progress).await
+            // No object has this ETag, but a condition orders the copy with the deletion of an opposite move, which could
+            // otherwise hide it. Other stores take only `*` here.
+            let always = header(&source, WRITE_HEADER).map(|_| ("if-none-match", "\"none\"".to_owned()));
+            copy(always, headers).replace(progress).await
         } else {
             let free = ("if-none-match", "*".to_owned());
             copy(Some(free), headers).write(progress).await

@@ -328,8 +328,6 @@ pub enum Planted {
     MarkerRemovalUnsent,
     /// M12: a replica does not reorder a version that has had a lock.
     LockedVersionNotMoved,
-    /// M12: a replica ranks a null version above all versions that were written before it was read.
-    NullVersionRankedByRead,
     /// M12: the lifting of a hold is not sent once its version is gone.
     LiftedHoldSkipped,
     /// J3 and M12: versions expire before they are sent, and the entry of a marker that is gone is skipped.
@@ -346,6 +344,8 @@ pub enum Planted {
     OwnClockTrusted,
     /// J4: a move deletes any source that has the ETag of the one that it has copied.
     MoveDeletesByEtag,
+    /// J4: a move that may replace its target copies by a plain write.
+    MoveCopiesWithoutRound,
     /// E1: a home confirms and makes pieces for a member that has another layout.
     CodeOutsideLayout,
     /// E2: fragment i follows rank i of the preference list.

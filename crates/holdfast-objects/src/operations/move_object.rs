@@ -1,7 +1,7 @@
 //! Moves an object to another key or bucket: a faithful copy, and then a conditional deletion of the source.
 //!
 //! **Invariants**: the source is deleted only after its copy is durable, and only if it is still the very write that
-//! was copied (rule J4). Without `replaces`, a Paxos round decides that the target is free (rule C4).
+//! was copied (rule J4). The copy is a Paxos round, which without `replaces` decides that the target is free (rule C4).
 //!
 //! **Weak**: a move is not atomic, so a failure can leave both objects. If the client disconnects while an object of
 //! several parts is copied, the copy's upload stays open.
@@ -63,8 +63,11 @@ impl Backend {
         };
         let deletion = WantedAction::delete(wanted.key).with_conditions(&unchanged);
         let from_bucket = self.bucket(caller, wanted.bucket, deletion).await?;
+        // This condition always holds, but makes the copy a round. A plain write could be concurrent with the deletion
+        // of an opposite move, which would hide it.
+        let always = (!self.client.is_planted(Planted::MoveCopiesWithoutRound)).then(|| EtagList::OneOf(Vec::new()));
         let free = WriteConditions {
-            if_none_match: (!wanted.replaces).then_some(EtagList::Any),
+            if_none_match: if wanted.replaces { always } else { Some(EtagList::Any) },
             ..WriteConditions::default()
         };
         let request = encryption_request(&content.headers);

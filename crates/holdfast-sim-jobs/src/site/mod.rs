@@ -26,7 +26,9 @@ use cluster::Cluster;
 use driver::SiteDriver;
 pub use plan::{DAY_MS, SiteOptions};
 
-/// Time for a site without faults to settle, or to carry out a request.
+/// Time for the regular comparisons to come round to every member.
+const CATCH_UP_MS: u64 = 400_000;
+/// Time for a site to carry out a request.
 const RECOVERY_MS: u64 = 120_000;
 /// The world plans its faults for this long at a time.
 const FAULT_WINDOW_MS: u64 = 60_000;
@@ -183,15 +185,21 @@ impl Site {
     }
 
     async fn settle(&self) {
+        let is_settled = || ready(self.cluster.lock().is_settled());
         // Nodes need this long to notice which connections work.
         self.sim.sleep_ms(3_000).await;
-        if !self
-            .sim
-            .wait_until(RECOVERY_MS, || ready(self.cluster.lock().is_settled()))
-            .await
+        if self.sim.wait_until(5_000, is_settled).await {
+            return;
+        }
         {
-            self.sim
-                .violation("Responsive", format_args!("the nodes of {} do not catch up", self.name));
+            // A comparison that a fault has broken waits for its regular turn, or for a new connection (rule A1).
+            let mut cluster = self.cluster.lock();
+            let (world, monitor) = cluster.present();
+            world.reconnect_all(monitor);
+        }
+        if !self.sim.wait_until(CATCH_UP_MS, is_settled).await {
+            let what = format!("the nodes of {} do not catch up", self.name);
+            self.sim.violation("Responsive", what);
         }
     }
 
