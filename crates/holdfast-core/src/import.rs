@@ -1,5 +1,5 @@
 //! The decisions of an import: what a copy of one key writes and removes (rules M1, M5, M7), and who answers a read
-//! meanwhile (rule M6). The job of `holdfast-objects` and the simulator both follow them.
+//! meanwhile (rule M6). The job of `holdfast-objects` follows them.
 //!
 //! **Invariant**: a plan may rest on outdated reads. Its writes rank below those of clients, so the worst that it
 //! leaves is a difference from the source, which the next pass finds.

@@ -83,8 +83,12 @@ impl Put {
     #[must_use]
     pub const fn needs_round(&self) -> bool {
         let by_value = match self.value {
-            // A round would give it another dot, and let it replace what clients have written (rule M1).
-            PutValue::Imported(_) => return false,
+            // A copy ranks below what clients write (rule M1). It can conflict only with their lock on an earlier copy.
+            PutValue::Imported(ref imported) => {
+                return imported.version.is_null()
+                    && self.settings.is_importing()
+                    && matches!(self.settings.versioning, Versioning::Locked);
+            }
             PutValue::Amendment(_) => true,
             PutValue::Removal { .. } | PutValue::Expiry => matches!(self.settings.versioning, Versioning::Locked),
             _ => false,

@@ -8,6 +8,7 @@ use holdfast_core::registry::bucket_setting_name;
 use holdfast_core::types::bucket::{Bucket, Versioning};
 use holdfast_core::types::import::ImportState;
 use holdfast_core::types::member::facts::Trust;
+use holdfast_core::types::planted::Planted;
 use holdfast_node::cluster::CreateBucket;
 use holdfast_remote::RetrySchedule;
 use http::StatusCode;
@@ -158,7 +159,7 @@ pub async fn change(backend: &Backend, name: &str, change: &ImportChange) -> Req
             (orders.deletions_allowed, orders.permission) = (held, orders.permission + 1);
         }
         if change.verify {
-            orders.fence = bucket.versions.changed_in;
+            orders.fence = bucket.versions.changed_in.max(orders.fence + 1);
         }
     };
     ImportOrders::change(backend, bucket.settings.id, edit).await?;
@@ -255,7 +256,10 @@ fn require_verified(report: &ImportReport, accepts_conflicts: bool) -> RequestRe
 pub(crate) async fn fence(backend: &Backend, bucket: &Bucket, state: ImportState) -> BackendResult<Arc<Bucket>> {
     let raise = |row: &mut Bucket| {
         if row.settings.has_source() {
-            (row.settings.import, row.versions.changed_in) = (state, row.settings.version + 1);
+            row.settings.import = state;
+            if !backend.client.is_planted(Planted::ImportNotFenced) {
+                row.versions.changed_in = row.settings.version + 1;
+            }
         }
     };
     Ok(backend.client.change_bucket_everywhere(bucket, raise).await?)

@@ -13,6 +13,7 @@ use holdfast_core::types::content::Content;
 use holdfast_core::types::ids::{KEY_BYTES_MAX, Tick, VersionId};
 use holdfast_core::types::import::{ImportedValue, LINE};
 use holdfast_core::types::lock::Lock;
+use holdfast_core::types::planted::Planted;
 use holdfast_core::types::record::Record;
 use holdfast_core::wire::format::encoded::EncodedRecord;
 use holdfast_core::wire::format::limit::ETAG_BYTES_MAX;
@@ -355,7 +356,9 @@ impl KeyCopy<'_> {
             return Ok(());
         };
         let id = id_at_source(version, &sibling.content);
-        if !self.source.is_absent(self.target.key, Some(&id)).await? {
+        if !self.source.is_absent(self.target.key, Some(&id)).await?
+            && !self.target.backend.client.is_planted(Planted::ListingBelieved)
+        {
             outcome.unlisted += 1;
             // Release 0.3.0 copied `a` as `/a` for a client that asked for it, past any policy that denies `a`.
             if self.target.key.starts_with('/') {

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use holdfast_core::import::HeldVersion;
 use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::request::ReadFault;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use holdfast_s3::remote::RemoteWalk;
@@ -91,7 +92,7 @@ impl Pass {
         // A verified bucket may wait for hours until others are verified, and a lock may be set meanwhile.
         let inspects = verifies || progress.verdict == Some(Verdict::Equal);
         let mut bucket = bucket.clone();
-        if verifies {
+        if verifies && !backend.client.is_planted(Planted::LastPassAsksQuorum) {
             bucket.settings = bucket.settings.on_all_homes();
         }
         let context = Arc::new(PassContext {

@@ -19,6 +19,7 @@ use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::content::{BodyForm, Content, DATE_HEADER, SiblingKind, StoredBody};
 use holdfast_core::types::ids::{ActorId, RequestId, Tick, VersionId};
 use holdfast_core::types::import::{ImportedValue, ImportedVersion, LINE, imported_dot, tick_of_date};
+use holdfast_core::types::planted::Planted;
 use holdfast_core::types::record::{Record, Sibling};
 use holdfast_core::wire::format::encoded::EncodedRecord;
 use holdfast_core::wire::request::{GetOutcome, ReadFault, WantedBodies};
@@ -125,6 +126,11 @@ impl RecordRef<'_> {
         match self.authority(&got.record) {
             ReadAuthority::Cluster => return Ok(got),
             ReadAuthority::ClusterAfterCopy => {}
+            ReadAuthority::Source
+                if self.backend.client.is_planted(Planted::CopyBelieved) && got.record.shown().is_some() =>
+            {
+                return Ok(got);
+            }
             ReadAuthority::Source => {
                 let theirs = in_time(self.differing_record(&got.record)).await?;
                 let is_confirmed = theirs.is_none() && got.record.visible().is_some();
@@ -151,6 +157,10 @@ impl RecordRef<'_> {
             Source::of(self.backend, self.bucket).await?,
             id_at_source(own.version(), &shown.content),
         );
+        if own.version().is_null() && is_locked_copy(own, unix_ms()) {
+            // A marker may have taken its id.
+            return Ok(source.head(self.key, Some(&id)).await?.is_none());
+        }
         let locked = |record: &EncodedRecord| is_locked_copy(&record.decode(), unix_ms()).then_some(());
         Ok(source.is_absent(self.key, Some(&id)).await? && !self.held_versions(locked).await?.is_empty())
     }
@@ -163,7 +173,7 @@ impl RecordRef<'_> {
         }
     }
 
-    /// What the source has, unless the record here is a current copy of it.
+    /// What the source has, unless the record here is a current copy of it, or a locked one that outlives its original.
     async fn differing_record(self, own: &Record) -> ImportResult<Option<Record>> {
         let source = Source::of(self.backend, self.bucket).await?;
         let id = match (self.version, own.visible()) {
@@ -198,6 +208,11 @@ impl RecordRef<'_> {
             return Ok((self.version.is_some() || own.visible().is_some()).then(Record::new));
         };
         let summary = &theirs.version.summary;
+        let is_replaced =
+            own.version() == summary.version && own.visible().is_some_and(|own| own.content.etag != summary.etag);
+        if is_replaced && is_locked_copy(own, unix_ms()) {
+            return Ok(None);
+        }
         let is_same = HeldVersion::of(&EncodedRecord::of(own)).is_some_and(|held| held.summary.is_same(summary));
         let same = own.visible().filter(|_| is_same);
         let can_lock = can_lock(self.bucket);

@@ -223,13 +223,15 @@ async fn versions(
         }
     }
     if !locked.is_empty() {
+        let kept = BTreeSet::from_iter(locked.iter().map(EncodedRecord::version));
+        records.retain(|record| !kept.contains(&record.version()));
         records.extend(locked);
         records.sort_by_cached_key(|record| Reverse(record.rank()));
     }
     Ok(records)
 }
 
-/// The locked copies that the source no longer lists.
+/// The locked copies that the source no longer lists, or has replaced.
 async fn locked_only_here(
     key: RecordRef<'_>,
     sides: &BothSides,
@@ -238,9 +240,15 @@ async fn locked_only_here(
     if key.bucket.settings.versioning != Versioning::Locked {
         return Ok(Vec::new());
     }
-    let listed = BTreeSet::from_iter(sides.theirs.iter().map(|theirs| theirs.summary.version));
+    let listed = BTreeSet::from_iter(
+        sides
+            .theirs
+            .iter()
+            .map(|theirs| (theirs.summary.version, theirs.summary.etag.as_str())),
+    );
     let select = |record: &EncodedRecord| {
-        let is_due = !listed.contains(&record.version()) && below.is_none_or(|below| record.rank() < Some(below));
+        let is_due = !listed.contains(&(record.version(), record.shown()?.content.etag))
+            && below.is_none_or(|below| record.rank() < Some(below));
         (is_due && is_locked_copy(&record.decode(), unix_ms())).then(|| record.clone())
     };
     if sides.has_more_copies {

@@ -37,8 +37,8 @@ pub(crate) struct ImportOrders {
     pub(crate) deletions_allowed: u64,
     /// Rises with each such permission, which counts only once.
     pub(crate) permission: u64,
-    /// The version of the bucket's settings that fenced off earlier copies for the last verification (rule M4). 0: none
-    /// was asked for.
+    /// Rises with each verification, at least to the version of the settings that fenced off earlier copies (rule M4).
+    /// 0: none was asked for.
     pub(crate) fence: u64,
 }
 

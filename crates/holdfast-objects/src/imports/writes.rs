@@ -61,8 +61,9 @@ impl RecordRef<'_> {
         Ok(())
     }
 
-    /// A copy replaces the null version without a round, so this must succeed first. It fails as [`is_locked`] if a lock
-    /// protects that version. An empty object may renew another one, because MinIO rewrites its locked folder objects.
+    /// Fails as [`is_locked`] if a lock protects the null version. Only an import's write is a round, which checks that
+    /// again, because only there can a client lock the version meanwhile (rule V8).
+    /// An empty object may renew another one, because MinIO rewrites its locked folder objects.
     async fn release_null(self, next: &ImportedValue) -> BackendResult<()> {
         let got = self
             .at(Some(VersionId::NULL))
@@ -128,7 +129,10 @@ impl RecordRef<'_> {
     pub(super) async fn drop_copy(self, read: &Confirmed<GetOutcome>, tick: Tick) -> BackendResult<()> {
         let version = read.record.version();
         if version.is_null() {
-            return self.put_copy(version, tick, 0, ImportedValue::Deletion).await;
+            return match self.put_copy(version, tick, 0, ImportedValue::Deletion).await {
+                Err(error) if is_locked(&error) => Ok(()),
+                written => written,
+            };
         }
         self.remove_copy(version).await.map(drop)
     }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use holdfast_core::registry::{Registry, bucket_setting_name};
 use holdfast_core::types::bucket::{Bucket, Versioning};
 use holdfast_core::types::import::ImportState;
+use holdfast_core::types::planted::Planted;
 use holdfast_node::clock::unix_ms;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep_until, timeout};
@@ -280,6 +281,7 @@ impl ImportRun {
         if progress.position.is_none() || progress.is_unsorted {
             if verifies
                 && std::mem::replace(&mut progress.fence_used, bucket.versions.changed_in) == bucket.versions.changed_in
+                && !backend.client.is_planted(Planted::ImportNotFenced)
             {
                 progress.position = None;
                 progress.write(backend, bucket.settings.id).await?;

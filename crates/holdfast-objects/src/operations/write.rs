@@ -9,6 +9,7 @@ use holdfast_core::types::amendment::{Amender, Amendment, Change};
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::VersionId;
+use holdfast_core::types::planted::Planted;
 use holdfast_core::types::record::Sibling;
 use holdfast_core::wire::request::{PutOutcome, PutValue, StateChange, WantedBodies, WriteError, WriteFault};
 use holdfast_s3::error::ErrorCode::InvalidRequest;
@@ -48,6 +49,7 @@ impl ObjectRef<'_> {
         let record = self.unjudged();
         match &value {
             PutValue::Amendment(amendment) => record.at(Some(amendment.version)).copy_first().await?,
+            PutValue::Removal { .. } if self.backend.client.is_planted(Planted::RemovalBeforeCopy) => {}
             PutValue::Removal { version, .. } => record.at(Some(*version)).copy_first().await?,
             _ if options.condition.is_some() => record.at(None).copy_first().await?,
             _ => {}

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use holdfast_core::import::{Unwritten, VersionFacts, admit_write};
+use holdfast_core::types::amendment::{Amender, Amendment, Change};
 use holdfast_core::types::bucket::{BucketSettings, Versioning};
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::ids::VersionId;
@@ -11,6 +12,7 @@ use holdfast_core::types::planted::Planted;
 use holdfast_core::types::record::Record;
 use holdfast_core::wire::message::{Message, WritePurpose};
 use holdfast_core::wire::request::{Answer, Get, Put, PutValue, Request, WantedBodies};
+use holdfast_core::wire::round_message::RoundRequest;
 
 use crate::members::MINUTE_MS;
 use crate::one_key::{bucket, etags, four_nodes, must_put, read, register, register_bucket, stored, value};
@@ -255,5 +257,52 @@ fn a_copy_never_bypasses_governance() {
         must_put(cluster, 1, a, write(Versioning::Locked, imported(ID, 1, headers)));
         cluster.ask_as(2, a, Request::Put(removal(Versioning::Locked, true)));
         record_of(cluster, a, ID).visible().is_some()
+    });
+}
+
+fn copy_of_locked_null(date_ms: u64) -> Put {
+    write(Versioning::Locked, imported(VersionId::NULL, date_ms, Vec::new()))
+}
+
+/// A copy had found the null version without a lock. A client's hold came before its write, and was lost with the version.
+#[test]
+fn a_slow_copy_replaces_no_held_null_version() {
+    holds_only_without(Planted::CopyReplacesLockedNull, locked, |cluster, [a, b, ..]| {
+        must_put(cluster, 1, a, copy_of_locked_null(1_000));
+        must_put(cluster, 2, b, copy_of_locked_null(2_000));
+        let shown = |cluster: &mut SmallCluster| {
+            record_of(cluster, a, VersionId::NULL)
+                .visible()
+                .cloned()
+                .expect("a copy")
+        };
+        let hold = Amendment {
+            version: VersionId::NULL,
+            sibling: shown(cluster).request,
+            change: Change::LegalHold(true),
+            bypasses_governance: false,
+            by: Amender::Client,
+        };
+        must_put(
+            cluster,
+            3,
+            a,
+            write(Versioning::Locked, PutValue::Amendment(Box::new(hold))),
+        );
+        cluster.ask_as(4, b, Request::Put(copy_of_locked_null(3_000)));
+        let kept = shown(cluster);
+        kept.dot.is_imported() && kept.modified_ms() == 2_000 && kept.content.lock().legal_hold == Some(true)
+    });
+}
+
+/// The homes would otherwise commit it by themselves, after the verification.
+#[test]
+fn a_read_of_all_homes_finds_a_copy_that_is_only_accepted() {
+    holds_only_without(Planted::ReadIgnoresProposals, locked, |cluster, [a, ..]| {
+        cluster.loses =
+            |_, _, message| matches!(message, Message::Round { ask, .. } if matches!(**ask, RoundRequest::Commit(..)));
+        cluster.ask_as(1, a, Request::Put(copy_of_locked_null(1_000)));
+        cluster.loses = |_, _, _| false;
+        record_of(cluster, a, VersionId::NULL).visible().is_some()
     });
 }

@@ -224,6 +224,9 @@ impl Draft {
         }
         match &write.put.value {
             PutValue::Amendment(amendment) => return self.versions.amend(amendment, copy).map(|()| dot),
+            PutValue::Imported(imported) => {
+                return self.versions.import_null(step, write, imported, copy).map(|()| dot);
+            }
             PutValue::Removal {
                 version,
                 bypasses_governance,

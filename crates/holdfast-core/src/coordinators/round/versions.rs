@@ -16,9 +16,10 @@ use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::amendment::{Amender, Amendment, Change};
 use crate::types::condition::Unmet;
+use crate::types::context::Context;
 use crate::types::ids::{Dot, RequestId, Tick, VersionId};
-use crate::types::import::{ImportState, LINE};
-use crate::types::paxos::{ROUND_ACTOR, Receipt};
+use crate::types::import::{ImportState, ImportedVersion, LINE};
+use crate::types::paxos::{ROUND_ACTOR, Receipt, round_dot};
 use crate::types::planted::Planted;
 use crate::types::record::{Record, Sibling};
 use crate::types::version::{VersionQuestion, VersionRank};
@@ -301,6 +302,37 @@ impl DraftVersions {
         let bypasses = matches!(write.put.value, PutValue::Removal { bypasses_governance, .. } if bypasses_governance);
         let is_free = |own: &Sibling| own.content.lock().allows_removal(self.earliest_ms, bypasses);
         null.siblings().iter().all(is_free).then_some(()).ok_or(Unmet::Locked)
+    }
+
+    /// Merges a copy into the null version as a plain write would, unless it replaces a locked sibling (rules M2, V8).
+    pub(super) fn import_null(
+        &self,
+        step: &CoordinatorStep<'_>,
+        write: &RoundWrite,
+        imported: &ImportedVersion,
+        null: &mut RecordCopy,
+    ) -> Result<(), Unmet> {
+        let (dot, new) = (imported.dot(write.request), &write.content);
+        let is_protected = |own: &Sibling| {
+            let (old, lock) = (&own.content, own.content.lock());
+            // MinIO rewrites its locked folder objects, which are empty.
+            let is_renewed = (old.size, new.size, &old.etag) == (0, 0, &new.etag)
+                && lock.legal_hold != Some(true)
+                && new.lock().is_as_strong_as(&lock, self.earliest_ms);
+            own.dot < dot && lock.is_active(self.earliest_ms) && !is_renewed
+        };
+        if null.record.siblings().iter().any(is_protected) && !step.is_planted(Planted::CopyReplacesLockedNull) {
+            return Err(Unmet::Locked);
+        }
+        // A home notices by the round's tick that it has lost this commit.
+        let mut context = Context::new();
+        context.add(round_dot(dot.tick));
+        let (request, content) = (imported.sibling_request(), new.clone());
+        null.merge(RecordCopy {
+            record: Record::from_parts(context, alloc::vec![Sibling { dot, request, content }]),
+            bodies: Vec::from_iter((!write.body.is_empty()).then(|| (dot, write.body.clone()))),
+        });
+        Ok(())
     }
 
     /// Amends a sibling of the null version, or another version.

@@ -239,7 +239,8 @@ impl Acceptor<'_> {
         self.read_decoded(Space::Proposals, &place.row_key())
     }
 
-    /// Whether reads of a bucket may have to wait for rounds. An unknown bucket may be strict.
+    /// Whether reads of a bucket may have to wait for rounds. An unknown bucket may be strict. The verification of an
+    /// import must not miss a copy that a home has only accepted (rule M4).
     pub(crate) fn may_delay_reads(&self, bucket: BucketId) -> bool {
         let may_be_strict = || {
             bucket == SYSTEM_BUCKET
@@ -247,7 +248,7 @@ impl Acceptor<'_> {
                     .buckets()
                     .registry()
                     .bucket_by_id(bucket)
-                    .is_none_or(|bucket| bucket.settings.strict)
+                    .is_none_or(|bucket| bucket.settings.strict || bucket.settings.is_importing())
         };
         !self.state.unfinished.is_empty() && may_be_strict() && !self.is_planted(Planted::ReadIgnoresProposals)
     }

@@ -117,7 +117,10 @@ impl Acceptor<'_> {
                 .buckets()
                 .refuse_if_versioning_changed(round.place.bucket, settings_version)
                 .and_then(|()| self.promise(round, *known, requests, versions.as_ref())),
-            RoundRequest::Accept(round, proposal) => self.accept(round, proposal),
+            RoundRequest::Accept(round, proposal) => self
+                .buckets()
+                .refuse_if_fenced(round.place.bucket, settings_version)
+                .and_then(|()| self.accept(round, proposal)),
             RoundRequest::Copy(cursor) => self
                 .read_page(from, cursor)
                 .map(|page| (RoundReply::Page(Box::new(page)), self.io().storage.last_write())),

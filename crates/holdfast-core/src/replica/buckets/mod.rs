@@ -15,6 +15,7 @@ use crate::replica::step::{Io, Step};
 use crate::trusted_time::{TIME_SETTING, TrustedTime};
 use crate::types::bucket::{BucketSettings, BucketState, Copies};
 use crate::types::ids::{BucketId, NodeId, ObjectKey, Partition, SYSTEM_BUCKET};
+use crate::types::import::ImportState;
 use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::types::quorum::{Tally, majority};
@@ -101,6 +102,16 @@ impl Buckets<'_> {
             return Err(Refusal::SettingsChanged);
         }
         Ok(())
+    }
+
+    /// Refuses a proposal that was prepared before the last fence of an import, because it may hold a copy (rule M4).
+    pub(crate) fn refuse_if_fenced(&self, id: BucketId, settings_version: u64) -> Result<(), Refusal> {
+        match self.registry().bucket_by_id(id).map(|bucket| bucket.settings.import) {
+            Some(ImportState::Running | ImportState::Finished) => {
+                self.refuse_if_versioning_changed(id, settings_version)
+            }
+            _ => Ok(()),
+        }
     }
 
     /// The version of a bucket's settings in which its versioning last changed, or 0.
