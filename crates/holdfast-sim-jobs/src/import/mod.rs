@@ -108,7 +108,7 @@ pub async fn run(sim: Simulation) {
         keys: Mutex::default(),
         stage: Mutex::new(Stage::Running),
     }));
-    let changes_ms = rng.between(10_000, 50_000);
+    let changes_ms = rng.between(8_000, 35_000);
     let (mut tasks, mut ids) = (Vec::<BoxFuture<'_, ()>>::new(), Vec::new());
     for scene in scenes.iter() {
         let source = SourceWriter::fill(scene);
@@ -120,13 +120,15 @@ pub async fn run(sim: Simulation) {
         }
     }
     tokio::spawn(watch_rows(Arc::clone(&scenes), ids));
-    site.begin_faults();
     store.set_faulty(true);
-    link.set_faulty(rng.per_mille(500));
+    link.set_faulty(rng.per_mille(300));
     tasks.push(Box::pin(async {
         let are_finished = || ready(scenes.iter().all(|scene| scene.stage() == Stage::Finished));
-        site.heal_after(rng.between(changes_ms / 3, changes_ms + 20_000)).await;
-        sim.wait_until(changes_ms, are_finished).await;
+        // A verification begins only while all nodes are up, so in some runs the faults wait for it.
+        sim.sleep_ms(*rng.pick(&[0, 0, changes_ms / 2, changes_ms])).await;
+        site.begin_faults();
+        site.heal_after(rng.between(5_000, 30_000)).await;
+        sim.wait_until(15_000, are_finished).await;
         store.set_faulty(false);
         link.set_faulty(false);
         if !sim.wait_until(CUT_OVER_MS_MAX, are_finished).await {
@@ -161,8 +163,8 @@ impl Scene {
     async fn migrate(&self, source: SourceWriter<'_>, changes_ms: u64) {
         let mut rng = self.sim.rng();
         tokio::join!(source.write_until(self.sim.now_us() + changes_ms * 1_000), async {
-            if rng.per_mille(300) {
-                self.sim.sleep_ms(rng.below(changes_ms)).await;
+            for _ in 0..rng.below(3) {
+                self.sim.sleep_ms(rng.below(changes_ms / 2)).await;
                 self.order_verification().await;
             }
         });

@@ -60,7 +60,7 @@ impl Scene {
         let (name, mut is_ordered) = (self.name, false);
         loop {
             is_ordered = is_ordered || self.order_verification().await;
-            self.sim.sleep_ms(500).await;
+            self.sim.sleep_ms(if is_ordered { 500 } else { 2_000 }).await;
             let all = self.site.call(
                 self.site.any_node(),
                 |backend| async move { imports::all(&backend).await },
