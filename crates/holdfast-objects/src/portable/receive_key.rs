@@ -10,6 +10,7 @@ use holdfast_core::types::content::{AmendedHeader, BodyForm, Content, StoredBody
 use holdfast_core::types::ids::{Tick, VersionId};
 use holdfast_core::types::import::ImportedValue;
 use holdfast_core::types::lock::{LOCK_HEADER, Lock};
+use holdfast_core::types::planted::Planted;
 use holdfast_core::types::record::{Record, Sibling};
 use holdfast_core::types::sealed::SEALED_HEADER;
 use holdfast_core::wire::format::rows::decode_manifest;
@@ -58,12 +59,13 @@ impl<'a, 'q> KeyWriter<'a, 'q> {
         rights: Option<WriteRights<'a>>,
         frames: KeyFrames<'q>,
     ) -> Self {
+        let ranks_by_arrival = target.backend.client.is_planted(Planted::ReadTimeIgnored);
         Self {
             target,
             reception,
             rights,
             frames,
-            chain: VersionChain::new(reception.read_ms),
+            chain: VersionChain::new(reception.read_ms.filter(|_| !ranks_by_arrival)),
             broken: None,
             awaits_hidden: false,
         }
@@ -100,6 +102,10 @@ impl<'a, 'q> KeyWriter<'a, 'q> {
         outcome
     }
 
+    fn is_planted(&self, fault: Planted) -> bool {
+        self.target.backend.client.is_planted(fault)
+    }
+
     fn require_right(&self, deletes: bool) -> BackendResult<()> {
         self.rights.map_or(Ok(()), |require| require(self.target.key, deletes))
     }
@@ -125,6 +131,11 @@ impl<'a, 'q> KeyWriter<'a, 'q> {
         };
         let tick = match (step, own) {
             (ReceiveStep::Present, Some(own)) => return self.amend(version, own).await,
+            (ReceiveStep::Move(_), Some(own))
+                if self.is_planted(Planted::LockedVersionNotMoved) && own.content.header(LOCK_HEADER).is_some() =>
+            {
+                return Err(refused("Its lock forbids moving it."));
+            }
             (ReceiveStep::Move(tick), _) if !version.facts.is_marker => {
                 return Box::pin(self.move_up(version, tick)).await;
             }
@@ -250,6 +261,9 @@ impl<'a, 'q> KeyWriter<'a, 'q> {
             return Ok(VersionReceipt::Present);
         }
         let record = self.record(id).await?;
+        if record.shown().is_none() && self.is_planted(Planted::AbsentDeletionUnwritten) {
+            return Ok(VersionReceipt::Present);
+        }
         if id.is_null() {
             let tick = tick_of(self.chain.delete_null(&record))?;
             self.target.put_copy(id, tick, 0, ImportedValue::Deletion).await?;

@@ -12,6 +12,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_core::replication::{QueuedChange, QueuedWrite, SendStep};
 use holdfast_core::types::bucket::{Bucket, Versioning};
 use holdfast_core::types::ids::{Tick, VersionId};
+use holdfast_core::types::planted::Planted;
 use holdfast_core::types::record::Record;
 use holdfast_core::wire::request::{ReadGap, WantedBodies};
 use holdfast_node::clock::unix_ms;
@@ -19,6 +20,7 @@ use holdfast_s3::configuration::replication::ReplicationRule;
 use holdfast_s3::model::versions::VersionName;
 use holdfast_s3::portable::{PortableVersion, VersionAddress, VersionFrame};
 
+use super::deletions::{TargetDeletions, version_id};
 use super::differences::version_lock;
 use super::queue::QueueEntry;
 use super::target::{SendError, SendResult, shortened};
@@ -27,7 +29,6 @@ use crate::backend::Backend;
 use crate::dots::parse_dot;
 use crate::portable::export;
 use crate::records::RecordRef;
-use crate::version_names::id_of;
 
 /// How many versions of one key are read at once.
 const READS_AT_ONCE: usize = 8;
@@ -52,8 +53,7 @@ pub(super) struct KeyWork {
 pub(super) struct KeyState {
     /// Oldest first. A store that is no replica gets at most the current one.
     pub(super) versions: Vec<PortableVersion>,
-    /// The ids to delete. Any id makes a store that is no replica delete the key.
-    pub(super) deletions: BTreeSet<String>,
+    pub(super) deletions: TargetDeletions,
     /// The target probably lacks the versions from this tick on.
     pub(super) missing_from: u64,
     /// No client's write has asked for this state, so it must not replace a newer object.
@@ -88,10 +88,6 @@ pub(super) fn is_null(version: &PortableVersion) -> bool {
 pub(super) fn newer_at_target() -> SendError {
     let why = "the target has a newer object, which this cluster may have lost; copy it back, or write the key again";
     SendError::Refused(why.into())
-}
-
-fn version_id(name: &str) -> VersionId {
-    VersionName::parse(name).map_or(VersionId::NULL, |name| id_of(&name))
 }
 
 fn unsettled() -> SendError {
@@ -145,6 +141,10 @@ fn vanished_marker(entry: &QueueEntry, current: Option<&PortableVersion>) -> Opt
 }
 
 impl KeyReader {
+    pub(super) fn is_planted(&self, fault: Planted) -> bool {
+        self.backend.client.is_planted(fault)
+    }
+
     /// Whether the rule covers a version that no entry names.
     pub(super) const fn is_covered(&self, rule: &ReplicationRule, version: &PortableVersion) -> bool {
         (rule.sends_markers || !version.is_marker) && (rule.sends_existing || version.date_ms >= self.since_ms)
@@ -153,6 +153,9 @@ impl KeyReader {
     /// `None`: the current version.
     async fn read(&self, key: &str, version: Option<VersionId>) -> SendResult<(Record, ReadGap)> {
         let record = RecordRef::new(&self.backend, &self.bucket, key).at(version);
+        if self.is_planted(Planted::EntryDroppedUnread) {
+            return Ok((record.read(None, WantedBodies::None).await?.record, ReadGap::default()));
+        }
         let (got, gap) = record.read_whole(WantedBodies::None).await?;
         Ok((got.record, gap))
     }
@@ -196,8 +199,8 @@ impl KeyReader {
                 _ => rule.sends_markers,
             };
             match step_of(entry, &records) {
-                SendStep::Wait => return Err(unsettled()),
-                SendStep::SendDeletion if may_delete => drop(state.deletions.insert(entry.write.version.clone())),
+                SendStep::Wait if !self.is_planted(Planted::EntryDroppedUnread) => return Err(unsettled()),
+                SendStep::SendDeletion if may_delete => state.deletions.add_queued(entry),
                 _ => {}
             }
         }
@@ -260,11 +263,14 @@ impl KeyReader {
             let id = &entry.write.version;
             // A tombstone keeps the tick of its version (rule V2), so most expired versions need no check.
             state.may_differ |= !(1..current.as_ref().map_or(0, tick_of)).contains(&record.tick_max().0);
-            if versioning == Versioning::Locked && proves_lifted_hold(entry, record, rule.sends_removals) {
+            if versioning == Versioning::Locked
+                && proves_lifted_hold(entry, record, rule.sends_removals)
+                && !self.is_planted(Planted::LiftedHoldSkipped)
+            {
                 state.lifted_holds.insert(id.clone());
             }
-            let is_removed_there = state.deletions.contains(id) || rule.sends_removals && record.is_tombstone();
-            if !is_removed_there {
+            let is_removed_there = state.deletions.ids().contains(id) || rule.sends_removals && record.is_tombstone();
+            if !is_removed_there && !self.is_planted(Planted::ExpiredMarkerSkipped) {
                 marker = vanished_marker(entry, current.as_ref()).or(marker);
             }
         }
@@ -349,12 +355,14 @@ impl KeyReader {
             .iter()
             .filter(|entry| entry.write.kind == ChangeKind::Marker);
         // A marker that has been removed since has still deleted the object.
-        let has_existed = |entry: &QueueEntry| {
+        let has_existed = |entry: &&QueueEntry| {
             let read = named.get(&version_id(&entry.write.version));
             is_hidden || entry.write.dot.is_some() || read.is_some_and(|(record, _)| record.is_tombstone())
         };
-        if rule.sends_markers && markers.any(has_existed) {
-            state.deletions.insert(VersionName::NULL.to_string());
+        if rule.sends_markers
+            && let Some(marker) = markers.find(has_existed)
+        {
+            state.deletions.add_queued(marker);
         } else if is_hidden && !rule.sends_markers {
             state.deletions.clear();
         }
@@ -369,24 +377,25 @@ impl KeyReader {
         keeps_versions: bool,
     ) -> SendResult<KeyState> {
         let mut state = KeyState::default();
+        if !self.bucket.settings.versioning.has_versions() && ids.iter().any(|name| !version_id(name).is_null()) {
+            // By outdated settings, every version with an id would seem to be gone.
+            let bucket = self.backend.client.read_bucket(&self.bucket.name).await;
+            if !matches!(bucket, Ok(Some(bucket)) if !bucket.settings.versioning.has_versions()) {
+                return Err(unsettled());
+            }
+        }
         for name in ids {
             let id = version_id(name);
-            // A bucket without versioning would answer with its object for any id.
-            let can_exist = id.is_null() || self.bucket.settings.versioning.has_versions();
             let version = RecordRef::new(&self.backend, &self.bucket, key).at(keeps_versions.then_some(id));
             let Ok(read) = version.read_confirmed(WantedBodies::None).await else {
                 return Err(SendError::Retry(
                     "it stays at the target, because nodes that may hold it here are down".into(),
                 ));
             };
-            let record = &read.record;
-            let held = if keeps_versions {
-                record.shown()
+            if keeps_versions {
+                state.deletions.add_surplus_version(name, &read);
             } else {
-                record.visible()
-            };
-            if held.is_none() || !can_exist {
-                state.deletions.insert(name.clone());
+                state.deletions.add_surplus_object(&read);
             }
         }
         Ok(state)

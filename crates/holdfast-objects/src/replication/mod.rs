@@ -6,6 +6,7 @@
 //! | `state.rs`, `queue.rs` | store the orders and the progress, and read the queue |
 //! | `target.rs` | signs and sends requests, and finds out what kind of store the target is |
 //! | `key_state.rs` | reads a key, and decides what the target must get |
+//! | `deletions.rs` | demands the evidence for each deletion at the target |
 //! | `to_replica.rs`, `to_store.rs` | send that to a Holdfast replica, or to another store |
 //! | `replica_key.rs` | lifts the holds and removes the markers that only a replica still has |
 //! | `store_probes.rs` | finds out whether another store keeps keys apart, and encrypts |
@@ -13,12 +14,13 @@
 //! | `sender.rs` | batches keys, and keeps large ones apart |
 //! | `run.rs` | holds the state of a running job, and reports it |
 //! | `backlog.rs`, `drain.rs` | take entries from the queue, and delete them when the target has confirmed them |
-//! | `pass.rs` | walks both listings, sends what differs, and prunes |
+//! | `pass.rs`, `surplus.rs` | walk both listings, send what differs, and count or prune what only the target has |
 //! | `status.rs` | answers operators, and derives `x-amz-replication-status` |
 //!
 //! `records/replication_queue.rs` fills the queue, and `jobs/replication.rs` runs the job on one node for each bucket.
 
 mod backlog;
+mod deletions;
 pub mod differences;
 mod drain;
 mod key_state;
@@ -31,6 +33,7 @@ mod sender;
 pub mod state;
 pub mod status;
 mod store_probes;
+mod surplus;
 pub mod target;
 mod to_replica;
 mod to_store;

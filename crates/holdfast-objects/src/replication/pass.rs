@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use futures_util::FutureExt;
 use futures_util::future::join_all;
+use holdfast_core::types::planted::Planted;
 use holdfast_node::clock::unix_ms;
 use holdfast_s3::configuration::replication::ReplicationRule;
 use holdfast_s3::model::versions::VersionName;
@@ -75,6 +76,7 @@ fn due_pass(
 
 impl ReplicationRun {
     fn begin_pass(&self, pass: &PassProgress) {
+        self.sender.surplus.lock().begin_pass();
         let mut progress = self.progress.lock();
         progress.pass = Some(pass.clone());
         if pass.after.is_empty() {
@@ -256,6 +258,8 @@ impl<'a> Comparison<'a> {
                 None => self.compare_listed().await,
             }
         }
+        let deleted = run.sender.surplus.lock().end_pass();
+        self.pass.surplus = self.pass.surplus.saturating_sub(deleted).max(self.pass.pruned);
         let PassProgress {
             compared,
             sent,
@@ -375,6 +379,9 @@ impl<'a> Comparison<'a> {
             self.run.sender.keeps_versions(),
         );
         self.pass.surplus += surplus.len() as u64;
+        for id in &surplus {
+            self.run.sender.surplus.lock().note_counted(key, id);
+        }
         let work = |surplus| KeyWork {
             key: key.to_owned(),
             entries: Vec::new(),
@@ -390,6 +397,9 @@ impl<'a> Comparison<'a> {
     }
 
     async fn prune(&mut self, mut works: Vec<KeyWork>) {
+        if self.run.backend.client.is_planted(Planted::SurplusDeleted) {
+            self.pass.pruned += self.send_all(std::mem::take(&mut works)).await.versions;
+        }
         let mut reserved = self.pass.pruned;
         works.retain_mut(|work| {
             let allowed = self.pass.prune_max.saturating_sub(reserved);

@@ -7,6 +7,7 @@ use std::ops::ControlFlow;
 
 use holdfast_core::types::ids::KEY_BYTES_MAX;
 use holdfast_core::types::lock::{LOCK_HEADER, Lock};
+use holdfast_core::types::planted::Planted;
 use holdfast_s3::portable::PortableVersion;
 
 use super::differences::{KeyDifference, version_lock};
@@ -87,21 +88,28 @@ impl ReplicaWrites<'_> {
         self.send_alone(key, state).await.map(drop)
     }
 
-    /// Compares the current versions. After a queued removal, it first removes the markers that hide our object only there.
-    pub(super) async fn reconcile(&self, key: &str, follows_removal: bool) -> SendResult<Option<KeyDifference>> {
-        let (ours, mut removed) = (self.reader.current(key).await?, BTreeSet::new());
+    /// Compares the current versions. After a queued removal, it first removes the markers that hide our object only there,
+    /// and adds their ids to `removed`.
+    pub(super) async fn reconcile(
+        &self,
+        key: &str,
+        follows_removal: bool,
+        removed: &mut BTreeSet<String>,
+    ) -> SendResult<Option<KeyDifference>> {
+        let ours = self.reader.current(key).await?;
+        let undeletes = follows_removal && !self.reader.is_planted(Planted::MarkerRemovalUnsent);
         loop {
             let theirs = self.newest(key).await?;
             let difference = KeyDifference::at_replica(ours.as_ref(), &theirs);
-            if difference != Some(KeyDifference::DeletedThere) || !follows_removal {
+            if difference != Some(KeyDifference::DeletedThere) || !undeletes {
                 return Ok(difference);
             }
             let markers = Vec::from_iter(theirs.into_iter().map_while(|held| held.is_marker.then_some(held.id)));
             let state = self.reader.confirmed_surplus(key, &markers, true).await?;
-            if state.deletions.is_subset(&removed) {
+            if state.deletions.ids().is_subset(removed) {
                 return Ok(difference);
             }
-            removed.clone_from(&state.deletions);
+            removed.extend(state.deletions.ids().iter().cloned());
             self.send_alone(key, state).await?;
         }
     }

@@ -3,7 +3,7 @@
 //! **Invariant**: on one node, only one request at a time reads and sends a key. Otherwise a pass could put an older
 //! object after the queue has sent a newer one.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -21,6 +21,7 @@ use super::differences::KeyDifference;
 use super::key_state::{KeyReader, KeyState, KeyWork};
 use super::state::ReplicationProgress;
 use super::store_probes::StoreProbes;
+use super::surplus::SurplusVersions;
 use super::target::{ReplicationTarget, SendError, SendResult};
 use super::to_replica::{BATCH_KEYS, BATCHED_BYTES_MAX, ReplicaWrites};
 use super::to_store::StoreWrites;
@@ -68,8 +69,25 @@ pub(super) struct KeySender {
     latest_read_ms: AtomicU64,
     busy_keys: Mutex<HashSet<String>>,
     pub(super) probes: StoreProbes,
+    pub(super) surplus: Mutex<SurplusVersions>,
     lookups: Semaphore,
     progress: Arc<Mutex<ReplicationProgress>>,
+}
+
+/// What remains to be done once the target has confirmed a key's state.
+#[derive(Default)]
+struct SentState {
+    may_differ: bool,
+    deleted: BTreeSet<String>,
+}
+
+impl SentState {
+    fn of(state: &KeyState) -> Self {
+        Self {
+            may_differ: state.may_differ,
+            deleted: state.deletions.ids().clone(),
+        }
+    }
 }
 
 struct KeyClaim<'a>(&'a KeySender, &'a str);
@@ -89,6 +107,7 @@ impl KeySender {
             latest_read_ms: AtomicU64::new(0),
             busy_keys: Mutex::default(),
             probes: StoreProbes::default(),
+            surplus: Mutex::default(),
             lookups: Semaphore::new(LOOKUP_SLOTS),
             progress,
         }
@@ -191,6 +210,27 @@ impl KeySender {
         Ok(state)
     }
 
+    async fn conclude(&self, reader: &KeyReader, work: &KeyWork, sent: SentState) -> SendResult<()> {
+        // A pass counts what it prunes.
+        if work.surplus.is_empty() {
+            self.note_deleted(&work.key, &sent.deleted);
+        }
+        if sent.may_differ {
+            self.check(reader, work).boxed().await?;
+        }
+        Ok(())
+    }
+
+    fn note_deleted(&self, key: &str, ids: &BTreeSet<String>) {
+        for id in ids {
+            let id = if self.keeps_versions() { id.as_str() } else { "null" };
+            let was_counted = self.surplus.lock().note_deleted(key, id);
+            if was_counted && let Some(last) = &mut self.progress.lock().last_pass {
+                last.surplus = last.surplus.saturating_sub(1).max(last.pruned);
+            }
+        }
+    }
+
     /// Records whether the target serves something else for a key that has been sent, and is still claimed.
     async fn check(&self, reader: &KeyReader, work: &KeyWork) -> SendResult<()> {
         let (key, _slot) = (&work.key, self.lookups.acquire().await);
@@ -199,7 +239,13 @@ impl KeySender {
             return Ok(());
         }
         let difference = if self.keeps_versions() {
-            self.to_replica(reader).reconcile(key, follows_removal).await?
+            let mut removed = BTreeSet::new();
+            let difference = self
+                .to_replica(reader)
+                .reconcile(key, follows_removal, &mut removed)
+                .await?;
+            self.note_deleted(key, &removed);
+            difference
         } else {
             self.to_store(reader, key).difference().await?
         };
@@ -230,10 +276,10 @@ impl KeySender {
             claims.push(claim);
         }
         let states = Vec::from_iter(keys.into_iter().zip(join_all(reads).await));
-        let doubts = Vec::from_iter(
+        let sent = Vec::from_iter(
             states
                 .iter()
-                .map(|(_, state)| state.as_ref().is_ok_and(|it| it.may_differ)),
+                .map(|(_, state)| state.as_ref().map(SentState::of).unwrap_or_default()),
         );
         let outcomes = if self.keeps_versions() {
             replica.send_batch(states).await
@@ -241,10 +287,10 @@ impl KeySender {
             self.send_to_store(&reader, states).await
         };
         let (reader, mut checks) = (&reader, Vec::new());
-        for ((work, may_differ), outcome) in batch.iter().zip(doubts).zip(outcomes) {
+        for ((work, sent), outcome) in batch.iter().zip(sent).zip(outcomes) {
             checks.push(async move {
-                if may_differ && outcome.is_ok() {
-                    self.check(reader, work).boxed().await?;
+                if outcome.is_ok() {
+                    self.conclude(reader, work, sent).await?;
                 }
                 outcome
             });
@@ -284,14 +330,14 @@ impl KeySender {
             let reader = self.reader();
             let replica = self.to_replica(&reader);
             let state = self.prepare(&replica, work, true).await?;
-            let may_differ = state.may_differ;
+            let sent = SentState::of(&state);
             let mut outcome = if self.keeps_versions() {
                 replica.send_alone(&work.key, state).await
             } else {
                 self.to_store(&reader, &work.key).send(state).await
             };
-            if may_differ && outcome.is_ok() {
-                outcome = self.check(&reader, work).await.and(outcome);
+            if outcome.is_ok() {
+                outcome = self.conclude(&reader, work, sent).await.and(outcome);
             }
             if outcome != Err(SendError::Alone) {
                 return outcome;

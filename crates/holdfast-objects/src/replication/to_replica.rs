@@ -70,7 +70,7 @@ impl KeyOffers {
             id,
             ..PortableVersion::default()
         };
-        let deletions = state.deletions.into_iter().map(|id| offer(deleted(id), true));
+        let deletions = state.deletions.ids().iter().map(|id| offer(deleted(id.clone()), true));
         let versions = state.versions.into_iter().map(|version| offer(version, false));
         Self {
             offers: deletions.chain(versions).collect(),

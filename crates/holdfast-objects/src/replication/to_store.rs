@@ -140,7 +140,7 @@ impl StoreWrites<'_> {
                        it, or replicate to a Holdfast replica";
             return Err(SendError::Refused(why.into()));
         }
-        if version.is_none() && state.deletions.is_empty() {
+        if version.is_none() && state.deletions.ids().is_empty() {
             return Ok(Amount::default());
         }
         let held = self.head().await?;

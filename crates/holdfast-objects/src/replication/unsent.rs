@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::ids::Tick;
+use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::request::WantedBodies;
 use holdfast_s3::configuration::replication::{REPLICATION, ReplicationRules};
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
@@ -43,7 +44,7 @@ pub(crate) struct UnsentVersions {
 impl UnsentVersions {
     /// The bucket's rules of replication, if it has any.
     pub(crate) async fn document_of(backend: &Backend, bucket: &Bucket) -> BackendResult<Option<Arc<str>>> {
-        if !BucketFeature::Replication.is_in(bucket) {
+        if !BucketFeature::Replication.is_in(bucket) || backend.client.is_planted(Planted::UnsentVersionExpires) {
             return Ok(None);
         }
         backend.configuration_document(bucket, REPLICATION).await

@@ -1,0 +1,48 @@
+//! The gate for deletions at a target. Each needs a queued write or a confirmed read (rules J1, M12).
+
+use std::collections::BTreeSet;
+
+use holdfast_core::evidence::Confirmed;
+use holdfast_core::types::ids::VersionId;
+use holdfast_core::wire::request::GetOutcome;
+use holdfast_s3::model::versions::VersionName;
+
+use super::queue::QueueEntry;
+use crate::version_names::id_of;
+
+/// The ids to delete of one key. Any id makes a store that is no replica delete the key.
+#[derive(Default, Debug)]
+pub(super) struct TargetDeletions(BTreeSet<String>);
+
+pub(super) fn version_id(name: &str) -> VersionId {
+    VersionName::parse(name).map_or(VersionId::NULL, |name| id_of(&name))
+}
+
+impl TargetDeletions {
+    pub(super) const fn ids(&self) -> &BTreeSet<String> {
+        &self.0
+    }
+
+    pub(super) fn clear(&mut self) {
+        self.0.clear();
+    }
+
+    pub(super) fn add_queued(&mut self, entry: &QueueEntry) {
+        self.0.insert(entry.write.version.clone());
+    }
+
+    /// Adds a replica's version, if the read of that version does not show it.
+    pub(super) fn add_surplus_version(&mut self, id: &str, read: &Confirmed<GetOutcome>) {
+        // A bucket without versioning answers with its object for any id.
+        if read.record.shown().is_none() || read.record.version().is_null() && !version_id(id).is_null() {
+            self.0.insert(id.to_owned());
+        }
+    }
+
+    /// Adds another store's object, if the read of the current version shows none.
+    pub(super) fn add_surplus_object(&mut self, read: &Confirmed<GetOutcome>) {
+        if read.record.visible().is_none() {
+            self.0.insert(VersionName::NULL.to_string());
+        }
+    }
+}
