@@ -1,9 +1,9 @@
 //! Reads after conditional writes and completed uploads, in which stand-ins have no vote (rules Q3, Q6, H4).
 //!
 //! Each key has one writer, so its values have one order. A get or a listing must show the last value that was
-//! acknowledged before it began, or a later one, or fail.
+//! acknowledged before it began, or a later one, or fail. The manual's exceptions depend on what the disks hold, so
+//! the world decides whether one applies.
 
-use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -28,6 +28,7 @@ const REPLACED: &str = "a put with If-Match is acknowledged";
 const COMPLETED: &str = "an upload is completed";
 const REFUSED: &str = "a read is refused";
 const BY_ONE_HOME: &str = "a read is right although two homes are down";
+const EXCUSED: &str = "exemption: an outdated read is one of the manual's exceptions";
 
 pub const CASES: &[&str] = &[CREATED, REPLACED, COMPLETED, REFUSED, BY_ONE_HOME];
 pub const PLANTED: &[(Planted, u64)] = &[
@@ -50,15 +51,20 @@ struct Value {
 
 #[derive(Clone)]
 struct Ack {
-    during_us: Range<u64>,
+    at_us: u64,
     etag: String,
     homes: Vec<NodeId>,
+}
+
+#[derive(Clone, Copy)]
+struct ReadStart {
+    at_us: u64,
+    excused_reads: u64,
 }
 
 struct Clients {
     sim: Simulation,
     site: Site,
-    is_sloppy: bool,
     /// The values of each key, oldest first. A key's name is its index.
     keys: Mutex<Vec<Vec<Value>>>,
 }
@@ -67,16 +73,15 @@ pub async fn run(sim: Simulation) {
     let site = Site::start(&sim, SiteOptions::named("site")).await;
     let new = objects::draw_bucket(&mut sim.rng());
     sim.trace(format_args!("{new:?}"));
-    let is_sloppy = new.sloppy == Some(true);
     site.must("create the bucket", |backend| async move {
         backend.client.create_bucket(BUCKET, new).await
     })
     .await;
+    site.judge_reads();
     site.begin_faults();
     let clients = &Clients {
         sim,
         site,
-        is_sloppy,
         keys: Mutex::default(),
     };
     let work = join_all((0..3).map(|_| join(clients.write_keys(), clients.read_keys())));
@@ -135,7 +140,7 @@ impl Clients {
                     body: body.clone(),
                     ack: None,
                 });
-                let (node, begun_us) = (self.site.any_node(), sim.now_us());
+                let node = self.site.any_node();
                 let request = |backend| write(backend, key.to_string(), body, condition, is_upload);
                 let answer = self.site.call(node, request).await;
                 let Ok(Ok(outcome)) = answer else {
@@ -157,7 +162,7 @@ impl Clients {
                 });
                 etag = Some(outcome.etag.clone());
                 self.keys.lock()[key][number].ack = Some(Ack {
-                    during_us: begun_us..sim.now_us(),
+                    at_us: sim.now_us(),
                     etag: outcome.etag,
                     homes: outcome.preference_list,
                 });
@@ -181,8 +186,15 @@ impl Clients {
         }
     }
 
+    fn start_read(&self) -> ReadStart {
+        ReadStart {
+            at_us: self.sim.now_us(),
+            excused_reads: self.site.excused_reads(),
+        }
+    }
+
     async fn get(&self, key: usize) -> bool {
-        let (node, begun_us) = (self.site.any_node(), self.sim.now_us());
+        let (node, start) = (self.site.any_node(), self.start_read());
         let answer = self.site.call(node, |backend| async move {
             let bucket = objects::bucket(&backend, BUCKET).await?;
             objects::read(backend.object(&bucket, &key.to_string())).await
@@ -193,12 +205,12 @@ impl Clients {
             self.sim
                 .violation("BytesMatch", format_args!("key {key} has bytes that nobody wrote"));
         }
-        self.judge(&format!("a get through n{node}"), key, shown.flatten(), begun_us);
+        self.judge(&format!("a get through n{node}"), key, shown.flatten(), start);
         true
     }
 
     async fn list(&self) -> bool {
-        let (node, begun_us) = (self.site.any_node(), self.sim.now_us());
+        let (node, start) = (self.site.any_node(), self.start_read());
         let answer = self.site.call(node, |backend| async move {
             let bucket = objects::bucket(&backend, BUCKET).await?;
             BackendResult::Ok(page_of_keys(&backend.client, &bucket, "", "").await?)
@@ -212,23 +224,28 @@ impl Clients {
         }
         for (key, shown) in shown.into_iter().enumerate() {
             if page.next.as_ref().is_none_or(|last| key.to_string() <= *last) {
-                self.judge(&format!("a listing through n{node}"), key, shown, begun_us);
+                self.judge(&format!("a listing through n{node}"), key, shown, start);
             }
         }
         true
     }
 
     /// `shown` is the number of the value that a read has just returned.
-    fn judge(&self, read: &str, key: usize, shown: Option<usize>, begun_us: u64) {
+    fn judge(&self, read: &str, key: usize, shown: Option<usize>, start: ReadStart) {
         let keys = self.keys.lock();
         let mut acks = keys[key]
             .iter()
             .enumerate()
             .filter_map(|(number, value)| Some((number, value.ack.as_ref()?)));
-        let Some((owed, ack)) = acks.rfind(|(_, ack)| ack.during_us.end < begun_us) else {
+        let Some((owed, ack)) = acks.rfind(|(_, ack)| ack.at_us < start.at_us) else {
             return;
         };
-        let was_down = |home: &&NodeId| self.site.outages_us(**home).iter().any(|outage| outage.end > begun_us);
+        let was_down = |home: &&NodeId| {
+            self.site
+                .outages_us(**home)
+                .iter()
+                .any(|outage| outage.end > start.at_us)
+        };
         let homes_down = ack.homes.iter().filter(was_down).count();
         if shown >= Some(owed) {
             if homes_down > 1 {
@@ -236,12 +253,12 @@ impl Clients {
             }
             return;
         }
+        if self.site.excused_reads() > start.excused_reads {
+            return self.sim.cover(EXCUSED);
+        }
         let what = format!(
-            "{read} shows value {shown:?} of key {key}, but value {owed} was acknowledged at {} ms; {homes_down} of the homes {:?} are down; sloppy {} silence {}",
-            ack.during_us.end / 1_000,
-            ack.homes,
-            self.is_sloppy,
-            self.site.may_silence()
+            "{read} shows value {shown:?} of key {key}, but value {owed} was acknowledged at {} ms",
+            ack.at_us / 1_000,
         );
         self.sim.violation("ReadsCurrent", what);
     }

@@ -70,6 +70,10 @@ impl ExemptionCounts {
         applies
     }
 
+    pub fn iter(&self) -> impl Iterator<Item = (Exemption, u64)> {
+        self.0.iter().map(|(exemption, count)| (*exemption, *count))
+    }
+
     pub fn merge(&mut self, other: &Self) {
         for (exemption, count) in &other.0 {
             *self.0.entry(*exemption).or_default() += count;

@@ -46,6 +46,8 @@ pub struct Monitor {
     pub trace: Trace,
     /// Whether real jobs write, whose rows the true history does not know. Their simulator judges them by its own oracles.
     pub has_real_jobs: bool,
+    /// Whether `ReadsCurrent` and `HomesFirst` apply. They know neither expiries nor imported versions.
+    pub judges_reads: bool,
     /// Collects every change of a row, for such an oracle.
     pub watched_rows: Option<Vec<RowChange>>,
     pub violations: Vec<Violation>,
@@ -66,6 +68,7 @@ impl Monitor {
             coverage: Coverage::default(),
             trace,
             has_real_jobs: false,
+            judges_reads: true,
             watched_rows: None,
             violations: Vec::new(),
             forwards: BTreeSet::new(),

@@ -164,6 +164,9 @@ impl KeyClient {
     /// A version that is due may have been hidden before its retag. And the expiry of a null version has no condition,
     /// so only an early retag saves that (rule V9).
     async fn note_retag(&mut self, at: usize) {
+        if self.history.versions[at].stays_visible {
+            return;
+        }
         let is_early = unix_ms() < self.history.hidden_from_ms(at, self.rules, self.site.clock_lead_ms());
         let Version { id, body, .. } = self.history.versions[at].clone();
         let is_saved = match (is_early, id.is_null()) {
@@ -176,7 +179,9 @@ impl KeyClient {
         };
         if is_saved {
             self.history.versions[at].stays_visible = true;
-            self.sim.cover(if is_early { RETAGGED_EARLY } else { RETAGGED_LATE });
+            let case = if is_early { RETAGGED_EARLY } else { RETAGGED_LATE };
+            self.sim.trace(format_args!("{case}: {} {id}", self.history.key));
+            self.sim.cover(case);
         }
     }
 

@@ -46,7 +46,7 @@ impl Cluster {
             TraceDetail::Hash
         };
         let mut monitor = Monitor::new(plan.members, Trace::new(detail));
-        monitor.has_real_jobs = true;
+        (monitor.has_real_jobs, monitor.judges_reads) = (true, false);
         let mut world = World::new(plan, plan.layout(), sim.options.planted);
         world.await_sweeps();
         world.await_scrubs(true);

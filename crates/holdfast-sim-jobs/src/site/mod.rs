@@ -18,6 +18,7 @@ use futures_util::future::BoxFuture;
 use holdfast_core::node::EndCause;
 use holdfast_core::types::ids::NodeId;
 use holdfast_objects::backend::Backend;
+use holdfast_sim::exemptions::Exemption;
 use holdfast_sim::world::Disconnect;
 use parking_lot::Mutex;
 
@@ -40,7 +41,6 @@ const DRIFT_MS: u64 = 200;
 pub struct Site {
     sim: Simulation,
     name: &'static str,
-    may_silence: bool,
     cluster: Arc<Mutex<Cluster>>,
 }
 
@@ -52,7 +52,6 @@ impl Site {
         let site = Self {
             sim: sim.clone(),
             name,
-            may_silence: plan::SILENCING.into_iter().any(|kind| plan.has(kind)),
             cluster: Arc::new(Mutex::new(Cluster::new(sim, &plan))),
         };
         sim.add_source(SiteDriver {
@@ -207,9 +206,18 @@ impl Site {
         self.cluster.lock().is_healed
     }
 
-    /// Whether the site's faults can keep a node that is up from being heard.
-    pub const fn may_silence(&self) -> bool {
-        self.may_silence
+    /// Has the world judge each read by what the disks hold, and by whom its coordinator can reach.
+    pub fn judge_reads(&self) {
+        self.cluster.lock().monitor.judges_reads = true;
+    }
+
+    /// How many outdated reads the world has excused by an exception of `docs/use/consistency.md`.
+    pub fn excused_reads(&self) -> u64 {
+        use Exemption::{HintsBeyondPartition, OlderHintServed, ThirdCopyNotMade};
+        let cluster = self.cluster.lock();
+        let used = cluster.monitor.coverage.exemptions.iter();
+        let of_reads = used.filter(|(why, _)| matches!(why, HintsBeyondPartition | OlderHintServed | ThirdCopyNotMade));
+        of_reads.map(|(_, count)| count).sum()
     }
 
     /// When a node was down. An outage that lasts ends at `u64::MAX`.

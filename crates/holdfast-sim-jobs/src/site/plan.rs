@@ -12,7 +12,8 @@ use holdfast_sim::rng::Rng;
 pub const DAY_MS: u64 = 5_000;
 
 /// These faults leave a node either down or in reach of all others.
-const OF_MACHINES: [FaultKind; 4] = [
+const OF_MACHINES: [FaultKind; 5] = [
+    FaultKind::ShiftingOutage,
     FaultKind::Kill,
     FaultKind::PowerCut,
     FaultKind::CleanRestart,
@@ -20,7 +21,7 @@ const OF_MACHINES: [FaultKind; 4] = [
 ];
 
 /// These faults can silence a node that is up.
-pub(super) const SILENCING: [FaultKind; 10] = [
+const SILENCING: [FaultKind; 10] = [
     FaultKind::Partition,
     FaultKind::OneWayCut,
     FaultKind::Deaf,

@@ -114,7 +114,7 @@ impl World {
         token: ClientToken,
         answer: &Answer,
     ) {
-        let Some(open) = self.reads.open.remove(&token).filter(|_| !monitor.has_real_jobs) else {
+        let Some(open) = self.reads.open.remove(&token).filter(|_| monitor.judges_reads) else {
             return;
         };
         let last_writes = self.reads.last_writes.get(&open.settings.id);
