@@ -1996,11 +1996,11 @@ class Checked(TypedDict):
 
 FindingKind: TypeAlias = Literal[
     "data_loss", "chunk_short", "unavailable", "master_key_missing", "certificate_expired", "master_key_file_changed", "checksums_differ",
-    "node_down", "disk_failed", "disk_stalled", "disk_full", "change_stuck", "refilling", "empty_slots", "clock_off", "clock_jumped",
-    "event_queue_full", "maintenance", "changing", "copies_missing", "fragments_missing", "catching_up", "writes_waiting", "strays_stay",
-    "coding_mismatch", "events_waiting", "audit_failing", "audit_dropped", "replication_behind", "import_stalled", "restore_unfinished",
-    "backup_old", "disk_low", "garbage_backlog", "certificate_expiring", "unsafe_no_sync", "versions_differ", "repairing", "single_copy",
-    "converting", "strays", "disk_unused", "space_held", "all_nodes_needed", "fewer_nodes_than_copies",
+    "deletion_refused", "node_down", "disk_failed", "disk_stalled", "disk_full", "change_stuck", "refilling", "empty_slots", "clock_off",
+    "clock_jumped", "event_queue_full", "maintenance", "changing", "copies_missing", "fragments_missing", "catching_up", "writes_waiting",
+    "strays_stay", "coding_mismatch", "events_waiting", "audit_failing", "audit_dropped", "replication_behind", "import_stalled",
+    "restore_unfinished", "backup_old", "disk_low", "garbage_backlog", "certificate_expiring", "unsafe_no_sync", "versions_differ",
+    "repairing", "single_copy", "converting", "strays", "disk_unused", "space_held", "all_nodes_needed", "fewer_nodes_than_copies",
 ]
 
 

@@ -114,7 +114,10 @@ fn a_plain_removal_loses_against_a_lock() {
             let id = put_without(cluster, c, 1, a, locked_version("locked", compliance(DAY_MS))).version;
             let is_refused = [(2, c), (3, a)].map(|(request, at)| refusal(cluster, request, at, removal(id)).is_some());
             let is_kept = by_id(cluster, c, 3, id) == "locked";
-            assert!(!is_kept || is_refused == [true; 2], "a removal was confirmed in vain");
+            assert!(
+                cluster.fault.is_some() || is_refused == [true; 2],
+                "a removal was confirmed in vain"
+            );
             is_kept
         },
     );
