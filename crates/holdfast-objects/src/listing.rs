@@ -67,7 +67,7 @@ pub(crate) async fn confirmed_page_of_keys(
     Confirmed::page(&settings, client.whole_list(list).await?)
 }
 
-fn key_listing(bucket: &Bucket, prefix: &str, after: &str) -> List {
+pub(crate) fn key_listing(bucket: &Bucket, prefix: &str, after: &str) -> List {
     List {
         settings: bucket.settings,
         prefix: prefix.to_owned(),

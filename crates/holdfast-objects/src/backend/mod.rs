@@ -24,6 +24,7 @@ use holdfast_core::types::bucket::BucketOwnership;
 use holdfast_core::types::ids::BucketId;
 use holdfast_core::wire::SHARING_LEVEL;
 use holdfast_core::wire::request::{StateChange, WriteError, WriteFault};
+use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::ClusterClient;
 use http::StatusCode;
 use parking_lot::Mutex;
@@ -118,6 +119,11 @@ impl Backend {
             upload_headers: UploadHeaders::default(),
             cluster_id: OnceLock::new(),
         }
+    }
+
+    /// The time in Unix milliseconds. A node whose clock is wrong goes by those of the other members (rule S4).
+    pub(crate) fn agreed_ms(&self) -> u64 {
+        unix_ms().saturating_add_signed(self.server.clock_off_ms().unwrap_or(0).saturating_neg())
     }
 
     /// The name of the bucket with this id, if this server knows it.

@@ -10,7 +10,6 @@ use futures_util::FutureExt;
 use holdfast_core::registry::{Registry, bucket_setting_name};
 use holdfast_core::types::bucket::{Bucket, BucketState};
 use holdfast_core::types::ids::BucketId;
-use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::remotes::REPLICATION_ORDERS;
 use holdfast_s3::configuration::replication::REPLICATION;
 use tokio::time::sleep;
@@ -140,7 +139,7 @@ impl Replications {
     async fn clear(&self, plan: &ReplicationPlan) -> BackendResult<()> {
         let (backend, id) = (&*self.0, plan.id);
         sleep(CLEAR_AFTER).await;
-        let (setting, confirmed_ms) = (bucket_setting_name(id, REPLICATION.name), unix_ms());
+        let (setting, confirmed_ms) = (bucket_setting_name(id, REPLICATION.name), backend.agreed_ms());
         if backend.client.confirmed_setting(&setting).await?.is_some() {
             if backend
                 .client

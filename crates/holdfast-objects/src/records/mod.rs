@@ -6,7 +6,7 @@
 
 mod body_key;
 mod destruction;
-mod replication_queue;
+pub(crate) mod replication_queue;
 pub(crate) mod side_records;
 
 use holdfast_core::types::amendment::Amendment;

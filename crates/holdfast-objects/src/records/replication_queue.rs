@@ -5,13 +5,12 @@
 //!
 //! **Weak**: if a server dies between a write and its entry, only the client's retry or the next pass sends the write.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use holdfast_core::registry::bucket_setting_name;
 use holdfast_core::types::amendment::Change;
 use holdfast_core::types::ids::{BucketId, Dot, Tick, VersionId};
-use holdfast_core::wire::request::{PutOutcome, PutValue, StateChange, WantedBodies};
-use holdfast_node::clock::unix_ms;
+use holdfast_core::wire::request::{PutOutcome, PutValue, StateChange, WantedBodies, WriteError, WriteFault};
 use holdfast_node::cluster::ClusterClient;
 use holdfast_node::random::unique_id;
 use holdfast_s3::configuration::replication::{REPLICATION, ReplicationRules};
@@ -29,7 +28,11 @@ use crate::version_names::{own_name, record_name};
 /// A write with an unknown outcome is queued after each of these pauses. The second one outlasts the write's deadline.
 const UNKNOWN_OUTCOME_PAUSES: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(35)];
 /// Homes refuse the ticks of a clock that differs by more than this (rule S4).
-const CLOCK_OFFSET_MAX_MS: u64 = 60_000;
+pub(crate) const CLOCK_OFFSET_MAX_MS: u64 = 60_000;
+/// An acknowledged write has an entry that was stored within this time of its position. So a count of the queue need not
+/// look further back.
+pub(crate) const QUEUED_WITHIN_MS: u64 = 10_000;
+const QUEUE_ATTEMPTS_MAX: usize = 2;
 
 /// A write to a replicated bucket that is under way. If it is dropped before it is queued, for example because its
 /// client has disconnected, a background task queues it.
@@ -37,6 +40,8 @@ pub(crate) struct UnqueuedWrite {
     client: ClusterClient,
     bucket: BucketId,
     change: Option<QueuedKey>,
+    /// When the write began, by the monotonic clock and in Unix milliseconds.
+    begun: (Instant, u64),
 }
 
 impl UnqueuedWrite {
@@ -67,21 +72,21 @@ impl Drop for UnqueuedWrite {
         let Some((change, runtime)) = self.change.take().zip(tokio::runtime::Handle::try_current().ok()) else {
             return;
         };
-        let (client, bucket) = (self.client.clone(), self.bucket);
+        let (client, bucket, (begun, begun_ms)) = (self.client.clone(), self.bucket, self.begun);
         runtime.spawn(async move {
             for pause in UNKNOWN_OUTCOME_PAUSES {
                 tokio::time::sleep(pause).await;
                 if let Ok(Some(_)) = client.setting(&bucket_setting_name(bucket, REPLICATION.name)).await {
                     // The client was never told of a success, and the next pass repairs what is missed here.
-                    let _ = enqueue(&client, bucket, &change).await;
+                    let _ = enqueue(&client, bucket, &change, begun_ms + begun.elapsed().as_millis() as u64).await;
                 }
             }
         });
     }
 }
 
-async fn enqueue(client: &ClusterClient, bucket: BucketId, change: &QueuedKey) -> BackendResult<()> {
-    let position = queue_position(&bucket.to_string(), unix_ms());
+async fn enqueue(client: &ClusterClient, bucket: BucketId, change: &QueuedKey, now_ms: u64) -> BackendResult<()> {
+    let position = queue_position(&bucket.to_string(), now_ms);
     let key = format!("{position}-{:032X}", unique_id());
     write_queue(client, REPLICATION_BUCKET, &key, queue_entry(change)).await
 }
@@ -114,6 +119,7 @@ impl RecordRef<'_> {
             client: self.backend.client.clone(),
             bucket: self.bucket.settings.id,
             change: Some(self.change(kind, version, None)),
+            begun: (Instant::now(), self.backend.agreed_ms()),
         })
     }
 
@@ -126,7 +132,7 @@ impl RecordRef<'_> {
     }
 
     fn change(self, kind: ChangeKind, version: &VersionName, dot: Option<Dot>) -> QueuedKey {
-        let earliest = Tick::from_millis(unix_ms().saturating_sub(CLOCK_OFFSET_MAX_MS));
+        let earliest = Tick::from_millis(self.backend.agreed_ms().saturating_sub(CLOCK_OFFSET_MAX_MS));
         QueuedKey {
             key: self.key.to_owned(),
             kind,
@@ -144,10 +150,21 @@ impl RecordRef<'_> {
         if rule
             .is_some_and(|rule| rule.sends_markers || !matches!(change.kind, ChangeKind::Marker | ChangeKind::Deletion))
         {
-            let queued = enqueue(&self.backend.client, self.bucket.settings.id, change).await;
-            queued.map_err(unqueued)?;
+            self.enqueue_in_time(change).await.map_err(unqueued)?;
         }
         Ok(())
+    }
+
+    async fn enqueue_in_time(self, change: &QueuedKey) -> BackendResult<()> {
+        for _ in 0..QUEUE_ATTEMPTS_MAX {
+            let at_ms = self.backend.agreed_ms();
+            enqueue(&self.backend.client, self.bucket.settings.id, change, at_ms).await?;
+            if self.backend.agreed_ms() < at_ms + QUEUED_WITHIN_MS {
+                return Ok(());
+            }
+        }
+        let (state, fault) = (StateChange::Unknown, WriteFault::Overloaded);
+        Err(WriteError { state, fault }.into())
     }
 
     /// The target knows an imported version by the name that it had at its source, which a removal destroys here.

@@ -107,10 +107,18 @@ impl ReplicationBacklog {
         }
     }
 
+    /// Keeps the entries of a key that has been sent, so that it is sent again from `due` on. That is no failure.
+    pub(super) fn repeat(&mut self, work: KeyWork, due: Instant) {
+        let key = work.key.clone();
+        self.finish(work, Some(SendError::Alone), due);
+        if let Some(retry) = self.retries.get_mut(&key) {
+            (retry.failures, retry.due) = (0, due);
+        }
+    }
+
     /// Forgets the failures that an outage of the target has caused.
     pub(super) fn target_is_back(&mut self) {
-        self.retries
-            .retain(|_, retry| !matches!(retry.error, SendError::Target(_)));
+        self.retries.retain(|_, retry| !retry.error.blames_target());
     }
 
     /// Lets the next scan offer all keys that have failed.
@@ -134,6 +142,7 @@ impl ReplicationBacklog {
 mod tests {
     use super::*;
     use crate::attributes::QueuedKey;
+    use crate::replication::late_requests::LateRequests;
 
     fn entries(written: &[(u64, &str)]) -> Vec<QueueEntry> {
         let entry = |(queued_ms, key): &(u64, &str)| QueueEntry {
@@ -159,6 +168,28 @@ mod tests {
         backlog.offer(entries(&[(1, "a")]), now);
         let [second] = <[KeyWork; 1]>::try_from(backlog.take_batch(9)).unwrap();
         assert_eq!((second.entries.len(), second.entries[0].queued_ms), (1, 3));
+    }
+
+    /// A put whose connection had broken arrived after the key's deletion, and the target served the object for good.
+    #[test]
+    fn a_key_is_sent_again_once_an_unanswered_write_can_no_longer_arrive() {
+        let (mut backlog, mut late, now) = (ReplicationBacklog::default(), LateRequests::default(), Instant::now());
+        late.note_unanswered("a", now);
+        let due = late.possible_until("a", now).unwrap();
+        assert_eq!(
+            [late.possible_until("a", due), late.possible_until("b", now)],
+            [None; 2]
+        );
+        for number in 1..9 {
+            backlog.offer(entries(&[(number, "a")]), now);
+            let work = backlog.take_batch(1).remove(0);
+            backlog.repeat(work, due);
+        }
+        assert_eq!(backlog.problems(now).count, 0);
+        for (at, sent) in [(now, 0), (due, 1)] {
+            backlog.offer(entries(&[(1, "a")]), at);
+            assert_eq!(backlog.take_batch(1).len(), sent);
+        }
     }
 
     #[test]

@@ -83,6 +83,9 @@ struct FoundDifference {
     found_ms: u64,
     /// The running pass has not found it again yet.
     is_stale: bool,
+    /// Another node has found it, maybe before this one sent the key again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_hearsay: bool,
 }
 
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -110,7 +113,37 @@ impl DifferingKeys {
             kind,
             found_ms: earlier.map_or(now_ms, |earlier| earlier.found_ms),
             is_stale: false,
+            is_hearsay: false,
         };
+        self.insert(key, found);
+    }
+
+    pub(super) fn merge(&mut self, other: &Self) {
+        for (key, found) in &other.named {
+            if self
+                .named
+                .get(key)
+                .is_none_or(|own| own.is_stale && own.found_ms != found.found_ms)
+            {
+                self.insert(
+                    key,
+                    FoundDifference {
+                        is_stale: false,
+                        is_hearsay: true,
+                        ..*found
+                    },
+                );
+            }
+        }
+        self.unnamed = self.unnamed.or(other.unnamed);
+    }
+
+    /// A key that must be compared again.
+    pub(super) fn hearsay(&self) -> Option<String> {
+        Some(self.named.iter().find(|(_, found)| found.is_hearsay)?.0.clone())
+    }
+
+    fn insert(&mut self, key: &str, found: FoundDifference) {
         self.named.insert(key.to_owned(), found);
         if self.named.len() > 1 && serde_json::to_vec(&self.named).is_ok_and(|json| json.len() > LIST_BYTES_MAX) {
             self.unnamed = self.named.remove(key);
@@ -186,6 +219,20 @@ mod tests {
         );
         keys.end_pass();
         assert!(keys.names("a") && !keys.names("b"));
+    }
+
+    /// A node that took the job over replaced the last progress of its predecessor, and the status said *up to date*.
+    #[test]
+    fn the_differences_of_another_node_are_kept_until_they_are_checked() {
+        let (mut own, mut other) = (DifferingKeys::default(), DifferingKeys::default());
+        other.record("a", Some(OnlyThere), 10);
+        other.begin_pass();
+        own.merge(&other);
+        own.end_pass();
+        assert_eq!((own.settled(None).count(), own.hearsay()), (1, Some("a".into())));
+        own.record("a", Some(OnlyThere), 20);
+        own.merge(&other);
+        assert_eq!((own.settled(None).count(), own.hearsay()), (1, None));
     }
 
     #[test]

@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt, StreamExt};
-use holdfast_node::clock::unix_ms;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
 use tokio::time::sleep;
 use tracing::{debug, warn};
@@ -58,17 +57,19 @@ impl ReplicationRun {
 impl QueueDrain<'_> {
     fn offer(&self, entries: Vec<QueueEntry>) {
         if !entries.is_empty() {
-            self.run.active_ms.fetch_max(unix_ms(), Ordering::Relaxed);
+            self.run
+                .active_ms
+                .fetch_max(self.run.backend.agreed_ms(), Ordering::Relaxed);
             self.run.backlog.lock().offer(entries, Instant::now());
             self.has_work.notify_one();
         }
     }
 
     async fn poll_forever(&self) {
-        let (queue, mut from_ms) = (self.run.queue(), unix_ms());
+        let (queue, mut from_ms) = (self.run.queue(), self.run.backend.agreed_ms());
         loop {
             self.run.await_connection().await;
-            let (begun, begun_ms) = (Instant::now(), unix_ms());
+            let (begun, begun_ms) = (Instant::now(), self.run.backend.agreed_ms());
             // The scan takes what was queued during an outage, because it waits for room.
             from_ms = from_ms.max(begun_ms.saturating_sub(IDLE_AFTER_MS));
             let mut next = Some(queue.position(from_ms.saturating_sub(OVERLAP_MS)));
@@ -112,7 +113,7 @@ impl QueueDrain<'_> {
 
     /// Offers the entries from this time on, and adds the duration of its listings to `listing`.
     async fn scan(&self, from_ms: u64, listing: &mut Duration) -> BackendResult<()> {
-        let (run, queue, begun_ms) = (self.run, self.run.queue(), unix_ms());
+        let (run, queue, begun_ms) = (self.run, self.run.queue(), self.run.backend.agreed_ms());
         let stale_before_ms = begun_ms.saturating_sub(run.backend.lifecycle_day_ms);
         let is_away = || run.has_failure(FailedLoop::Contact);
         let mut next = Some(queue.position(from_ms));
@@ -142,7 +143,10 @@ impl QueueDrain<'_> {
     async fn replace_by_pass(&self, mut entries: Vec<QueueEntry>, before_ms: u64) -> BackendResult<()> {
         entries.retain(|entry| entry.write.kind == ChangeKind::Put && entry.queued_ms < before_ms);
         if let Some(newest_ms) = entries.last().map(|entry| entry.queued_ms) {
-            self.run.owe_pass(newest_ms + lateness_ms(&self.run.backend));
+            // An entry may have appeared long after its time, and after the last pass.
+            let backend = &self.run.backend;
+            self.run
+                .owe_pass((newest_ms + lateness_ms(backend)).max(backend.agreed_ms()));
             self.run
                 .progress
                 .lock()
@@ -182,11 +186,15 @@ impl QueueDrain<'_> {
     }
 
     async fn send<'a>(&'a self, slot: Option<SemaphorePermit<'a>>, batch: Vec<KeyWork>) {
-        let mut keys = Vec::new();
+        let (mut keys, begun) = (Vec::new(), Instant::now());
         for key in self.run.sender.send(&self.slots, slot, batch).await {
             keys.push(async move {
                 let (work, outcome) = key.await;
-                self.finish(work, outcome.map(drop)).await;
+                match self.run.sender.undoable_until(&work, begun).filter(|_| outcome.is_ok()) {
+                    Some(until) => self.run.backlog.lock().repeat(work, until),
+                    None => self.finish(work, outcome.map(drop)).await,
+                }
+                self.has_work.notify_one();
             });
         }
         join_all(keys).await;
@@ -229,7 +237,6 @@ impl QueueDrain<'_> {
             outcome = join_all(deletions).await.into_iter().collect();
         }
         self.run.backlog.lock().finish(work, outcome.err(), Instant::now());
-        self.has_work.notify_one();
     }
 
     async fn delete(&self, name: &str) -> SendResult<()> {

@@ -15,7 +15,6 @@ use holdfast_core::types::ids::{Tick, VersionId};
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::record::Record;
 use holdfast_core::wire::request::{ReadGap, WantedBodies};
-use holdfast_node::clock::unix_ms;
 use holdfast_s3::configuration::replication::ReplicationRule;
 use holdfast_s3::model::versions::VersionName;
 use holdfast_s3::portable::{PortableVersion, VersionAddress, VersionFrame};
@@ -94,7 +93,7 @@ fn unsettled() -> SendError {
     SendError::Retry("the write cannot be read yet, or nodes that may hold it are down".into())
 }
 
-fn step_of(entry: &QueueEntry, records: &NamedRecords) -> SendStep {
+fn step_of(entry: &QueueEntry, records: &NamedRecords, now_ms: u64) -> SendStep {
     let (version, dot) = (
         version_id(&entry.write.version),
         entry.write.dot.as_deref().and_then(parse_dot),
@@ -111,7 +110,7 @@ fn step_of(entry: &QueueEntry, records: &NamedRecords) -> SendStep {
         queued_ms: dot.map_or(0, |_| entry.queued_ms),
     };
     let (record, gap) = &records[&version];
-    write.next_step(record, gap, unix_ms())
+    write.next_step(record, gap, now_ms)
 }
 
 /// Whether the entry proves that its version, which is gone, had no legal hold in the end. A removal that has left no
@@ -198,7 +197,7 @@ impl KeyReader {
                 ChangeKind::Removal => rule.sends_removals,
                 _ => rule.sends_markers,
             };
-            match step_of(entry, &records) {
+            match step_of(entry, &records, self.backend.agreed_ms()) {
                 SendStep::Wait if !self.is_planted(Planted::EntryDroppedUnread) => return Err(unsettled()),
                 SendStep::SendDeletion if may_delete => state.deletions.add_queued(entry),
                 _ => {}
@@ -234,7 +233,7 @@ impl KeyReader {
             state.may_differ |= state
                 .versions
                 .iter()
-                .any(|version| version_lock(version).is_active(unix_ms()));
+                .any(|version| version_lock(version).is_active(self.backend.agreed_ms()));
         }
         let is_queued = |version: &PortableVersion| {
             new_from.is_some_and(|from| tick_of(version) >= from) && (rule.sends_markers || !version.is_marker)

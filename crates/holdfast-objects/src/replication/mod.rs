@@ -12,6 +12,7 @@
 //! | `store_probes.rs` | finds out whether another store keeps keys apart, and encrypts |
 //! | `differences.rs` | names the keys for which the target serves something else |
 //! | `sender.rs` | batches keys, and keeps large ones apart |
+//! | `late_requests.rs` | remembers the writes that may still reach the target |
 //! | `run.rs` | holds the state of a running job, and reports it |
 //! | `backlog.rs`, `drain.rs` | take entries from the queue, and delete them when the target has confirmed them |
 //! | `pass.rs`, `surplus.rs` | walk both listings, send what differs, and count or prune what only the target has |
@@ -24,6 +25,7 @@ mod deletions;
 pub mod differences;
 mod drain;
 mod key_state;
+mod late_requests;
 mod pass;
 pub(crate) mod queue;
 mod replica_key;

@@ -12,7 +12,6 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
 use holdfast_core::types::planted::Planted;
-use holdfast_node::clock::unix_ms;
 use holdfast_s3::configuration::replication::ReplicationRule;
 use holdfast_s3::model::versions::VersionName;
 use holdfast_s3::portable::PortableVersion;
@@ -90,18 +89,31 @@ impl ReplicationRun {
         }
     }
 
+    async fn check_hearsay(&self) {
+        let Some(key) = self.progress.lock().differing.hearsay() else {
+            return;
+        };
+        let work = KeyWork {
+            key,
+            is_check: true,
+            ..KeyWork::default()
+        };
+        send_batch(self, &SendSlots::new(), vec![work]).boxed().await;
+    }
+
     pub(crate) async fn run_passes(&self) {
         let due = || {
             due_pass(
                 &self.progress.lock(),
                 self.orders(),
                 self.backend.lifecycle_day_ms,
-                unix_ms(),
+                self.backend.agreed_ms(),
             )
         };
         loop {
             self.await_connection().await;
             let Some(pass) = due() else {
+                self.check_hearsay().await;
                 sleep(DUE_POLL).await;
                 continue;
             };
@@ -210,11 +222,12 @@ fn may_differ(
     (ours, theirs): (&[PortableVersion], &[PortableVersion]),
     rule: &ReplicationRule,
     keeps_versions: bool,
+    now_ms: u64,
 ) -> bool {
     match ours.first().filter(|current| !current.is_marker) {
         None => rule.sends_markers && theirs.first().is_some_and(|held| !held.is_marker),
         Some(current) if keeps_versions => KeyDifference::at_replica(Some(current), theirs).is_some(),
-        Some(current) => version_lock(current).is_active(unix_ms()),
+        Some(current) => version_lock(current).is_active(now_ms),
     }
 }
 
@@ -279,7 +292,7 @@ impl<'a> Comparison<'a> {
         progress.differing.end_pass();
         progress.pass = None;
         progress.last_pass = Some(PassProgress {
-            ended_ms: Some(unix_ms()),
+            ended_ms: Some(run.backend.agreed_ms()),
             after: String::new(),
             target_after: String::new(),
             ..self.pass
@@ -327,6 +340,7 @@ impl<'a> Comparison<'a> {
     /// Compares the keys that both listings have passed, sends and prunes them, and publishes the position.
     async fn compare_listed(&mut self) {
         let (run, reader) = (self.run, self.run.sender.reader());
+        let now_ms = run.backend.agreed_ms();
         let (mut differing, mut surplus, mut checks) = (Vec::new(), Vec::new(), Vec::new());
         while self.ours.wanted_page().is_none() && self.theirs.wanted_page().is_none() {
             let Some(key) = self
@@ -345,7 +359,7 @@ impl<'a> Comparison<'a> {
                 let (to_send, to_prune) = self.works_of(&key, (&ours, &theirs), &reader, rule);
                 differing.extend(to_send);
                 surplus.extend(to_prune);
-                if may_differ((&ours, &theirs), rule, run.sender.keeps_versions()) {
+                if may_differ((&ours, &theirs), rule, run.sender.keeps_versions(), now_ms) {
                     checks.push(KeyWork {
                         key: key.clone(),
                         is_check: true,
@@ -407,7 +421,7 @@ impl<'a> Comparison<'a> {
             reserved += work.surplus.len() as u64;
             !work.surplus.is_empty()
         });
-        if works.is_empty() || unix_ms() > self.run.orders().prune_until_ms {
+        if works.is_empty() || self.run.backend.agreed_ms() > self.run.orders().prune_until_ms {
             return;
         }
         // The count is stored first, so that a node that takes over cannot exceed the limit.
@@ -524,6 +538,19 @@ mod tests {
         (progress.pass, progress.last_pass) = (None, Some(again));
         assert_eq!(due_pass(&progress, orders, 1_000, 1_000), None);
         assert_eq!(due_pass(&progress, orders, 1_000, 1_021).unwrap().prune_max, 0);
+    }
+
+    /// One member's clock was a year ahead for some seconds, and no pass ran afterwards.
+    #[test]
+    fn a_time_from_a_wrong_clock_does_not_stop_the_passes() {
+        let mut progress = ReplicationProgress {
+            unqueued_until_ms: 1 << 40,
+            floor_ms: 1 << 40,
+            ..ReplicationProgress::default()
+        };
+        progress.forget_future(10);
+        assert!(due_pass(&progress, ReplicationOrders::default(), 1_000, 11).is_some());
+        assert_eq!(progress.floor_ms, 0);
     }
 
     #[test]

@@ -2,19 +2,18 @@
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_core::types::ids::BucketId;
-use holdfast_core::wire::request::PutValue;
+use holdfast_core::wire::request::{ListOutcome, PutValue};
 
 use crate::attributes::{Attributes, QueuedKey};
 use crate::backend::Backend;
 use crate::error::BackendResult;
 use crate::hidden_buckets::REPLICATION_BUCKET;
-use crate::listing::{page_of_keys, visible_in};
+use crate::listing::{key_listing, page_of_keys, visible_in};
 use crate::queues::{hidden_bucket, queue_position, write_queue};
+use crate::records::replication_queue::{CLOCK_OFFSET_MAX_MS, QUEUED_WITHIN_MS};
 
 /// A count lists at most this many pages, so that it stays quick behind a backlog of any size.
 const COUNTED_PAGES_MAX: usize = 10;
-/// We assume that a write is stored and queued within this time. Only a scan of the whole queue finds a later entry.
-const QUEUED_WITHIN_MS: u64 = 10_000;
 /// Enough to share disk syncs, but too few to crowd out clients.
 pub(super) const DELETIONS_AT_ONCE: usize = 64;
 
@@ -38,6 +37,8 @@ pub struct QueueCount {
     pub waiting: u64,
     /// The count has not reached the end of the queue.
     pub has_more: bool,
+    /// Silent members may hold further entries (rule M11).
+    pub(super) has_gap: bool,
     /// The time of the oldest entry, or the time up to which an incomplete count has found none.
     pub(super) oldest_ms: Option<u64>,
     /// The same without the entries of the excepted keys.
@@ -48,11 +49,26 @@ pub struct QueueCount {
 pub(super) fn lateness_ms(backend: &Backend) -> u64 {
     let members = backend.server.view().members;
     let offsets = members.iter().filter_map(|member| member.clock_ahead_ms);
-    QUEUED_WITHIN_MS + 2 * offsets.map(i64::unsigned_abs).max().unwrap_or(0)
+    // A member whose clock is further off goes by the others (rule S4).
+    QUEUED_WITHIN_MS
+        + 2 * offsets
+            .map(i64::unsigned_abs)
+            .max()
+            .unwrap_or(0)
+            .min(CLOCK_OFFSET_MAX_MS)
 }
 
 fn time_of(name: &str) -> Option<u64> {
     name.split(['/', '-']).nth(1)?.parse().ok()
+}
+
+fn entries_of(page: &ListOutcome) -> Vec<QueueEntry> {
+    let entries = visible_in(page).map(|object| QueueEntry {
+        name: object.key.to_owned(),
+        queued_ms: time_of(object.key).unwrap_or(object.modified_ms),
+        write: Attributes::listed(&object.content).get(),
+    });
+    entries.collect()
 }
 
 impl ReplicationQueue<'_> {
@@ -65,20 +81,19 @@ impl ReplicationQueue<'_> {
         let client = &self.backend.client;
         let queues = hidden_bucket(client, REPLICATION_BUCKET).await?;
         let page = page_of_keys(client, &queues, &format!("{}/", self.bucket), after).await?;
-        let entries = visible_in(&page).map(|object| QueueEntry {
-            name: object.key.to_owned(),
-            queued_ms: time_of(object.key).unwrap_or(object.modified_ms),
-            write: Attributes::listed(&object.content).get(),
-        });
-        Ok((entries.collect(), page.next.clone()))
+        Ok((entries_of(&page), page.next))
     }
 
     /// Counts the entries, of which none was older than `floor_ms` at an earlier count.
     pub(super) async fn count(self, floor_ms: u64, excepted: &[(String, String)]) -> BackendResult<QueueCount> {
         let mut after = self.position(floor_ms.saturating_sub(lateness_ms(self.backend)));
         let mut count = QueueCount::default();
+        let (client, prefix) = (&self.backend.client, format!("{}/", self.bucket));
+        let queues = hidden_bucket(client, REPLICATION_BUCKET).await?;
         for _ in 0..COUNTED_PAGES_MAX {
-            let (entries, next) = self.page(&after).await?;
+            let (page, gap) = client.whole_list(key_listing(&queues, &prefix, &after)).await?;
+            let (entries, next) = (entries_of(&page), page.next);
+            count.has_gap |= !gap.is_empty();
             let other = (entries.iter()).find(|entry| excepted.iter().all(|(key, _)| *key != entry.write.key));
             count.oldest_ms = count.oldest_ms.or(entries.first().map(|entry| entry.queued_ms));
             count.oldest_other_ms = count.oldest_other_ms.or(other.map(|entry| entry.queued_ms));

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use holdfast_core::types::bucket::{Bucket, BucketState};
 use holdfast_core::wire::request::{StateChange, WriteError, WriteFault};
-use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::CreateBucket;
 use holdfast_s3::configuration::replication::{REPLICATION, ReplicationRules};
 use holdfast_s3::error::ErrorCode::{InvalidArgument, InvalidBucketState, NotImplemented};
@@ -64,7 +63,7 @@ pub async fn change_replication(
     fence(backend, bucket).await?;
 
     let same_target = stored.is_some_and(|old| old.remote == rules.remote && old.target_bucket == rules.target_bucket);
-    let (id, now_ms) = (bucket.settings.id, unix_ms());
+    let (id, now_ms) = (bucket.settings.id, backend.agreed_ms());
     let renewed = |old: Option<ReplicationOrders>| {
         let new = ReplicationOrders {
             since_ms: now_ms,
@@ -129,7 +128,7 @@ pub async fn order_pass(backend: &Backend, name: &str, prune_max: u64) -> Reques
         .since_ms;
     let last = ReplicationProgress::read(backend, id, since_ms).await?.last_pass;
     let pass_ms = last.map_or(0, |last| last.ended_ms.unwrap_or(0).saturating_sub(last.began_ms));
-    let prune_until_ms = unix_ms() + PRUNE_WITHIN_MS + PRUNE_WITHIN_PASSES * pass_ms;
+    let prune_until_ms = backend.agreed_ms() + PRUNE_WITHIN_MS + PRUNE_WITHIN_PASSES * pass_ms;
     let raise = |old: Option<ReplicationOrders>| {
         old.map(|old| ReplicationOrders {
             order: old.order + 1,

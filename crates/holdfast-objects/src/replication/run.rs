@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::ids::BucketId;
-use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::remotes::{REMOTE_ADDRESSES, RemoteAddress};
 use holdfast_s3::configuration::replication::ReplicationRules;
 use metrics::{counter, describe_counter};
@@ -93,7 +92,7 @@ impl ReplicationRun {
         let saved = ReplicationProgress::read(backend, bucket.settings.id, since_ms).await?;
         let (mut progress, digest) = (saved.clone(), rules_digest(document));
         if progress.rules != digest {
-            (progress.rules, progress.unqueued_until_ms) = (digest, unix_ms() + RULES_SPREAD_MS);
+            (progress.rules, progress.unqueued_until_ms) = (digest, backend.agreed_ms() + RULES_SPREAD_MS);
         }
         let target = ReplicationTarget {
             backend: Arc::clone(backend),
@@ -105,17 +104,21 @@ impl ReplicationRun {
             since_ms,
         };
         let progress = Arc::new(Mutex::new(progress));
+        let sender = KeySender::new(target, reader, Arc::clone(&progress));
+        if !saved.rules.is_empty() {
+            sender.late_requests.lock().note_takeover(Instant::now());
+        }
         Ok(Self {
             backend: Arc::clone(backend),
             id: bucket.settings.id,
             name: bucket.name.clone(),
-            sender: KeySender::new(target, reader, Arc::clone(&progress)),
+            sender,
             backlog: Mutex::default(),
             progress,
             saved: tokio::sync::Mutex::new(saved),
             is_connected: watch::Sender::new(false),
             failures: Mutex::default(),
-            active_ms: AtomicU64::new(unix_ms()),
+            active_ms: AtomicU64::new(backend.agreed_ms()),
             scanned_ms: AtomicU64::new(u64::MAX),
         })
     }
@@ -143,7 +146,7 @@ impl ReplicationRun {
 
     /// Stops all requests until the next contact, if this error blames the target.
     pub(super) fn note_error(&self, error: &SendError) {
-        if matches!(error, SendError::Target(_)) {
+        if error.blames_target() {
             self.is_connected.send_replace(false);
         }
     }
@@ -168,10 +171,26 @@ impl ReplicationRun {
     }
 
     pub(super) async fn save(&self) -> BackendResult<()> {
+        self.merge_and_save(false).await
+    }
+
+    /// With `always_reads`, it notices the writes of another node even if nothing has changed here.
+    async fn merge_and_save(&self, always_reads: bool) -> BackendResult<()> {
         let mut saved = self.saved.lock().await;
+        if !always_reads && *self.progress.lock() == *saved {
+            return Ok(());
+        }
+        let read = ReplicationProgress::read_record(&self.backend, self.id).await?;
+        let stored = ReplicationProgress::siblings_in(&read, saved.since_ms);
+        for other in stored.iter().filter(|other| **other != *saved) {
+            self.progress.lock().merge(other);
+        }
+        self.progress.lock().forget_future(self.backend.agreed_ms());
         let progress = self.progress.lock().clone();
-        if progress != *saved {
-            progress.write(&self.backend, self.id).await?;
+        if progress != *saved || stored != std::slice::from_ref(&progress) {
+            progress
+                .write(&self.backend, self.id, read.record.context().clone())
+                .await?;
             *saved = progress;
         }
         Ok(())
@@ -211,7 +230,7 @@ impl ReplicationRun {
             TargetKind::Replica => true,
             TargetKind::Missing => {
                 // A bucket that is made anew will be empty.
-                self.owe_pass(unix_ms());
+                self.owe_pass(self.backend.agreed_ms());
                 return fail("the target bucket does not exist; create it, in Holdfast by `holdfast mb --replica`");
             }
             TargetKind::Promoted => return fail(super::target::PROMOTED),
@@ -249,14 +268,18 @@ impl ReplicationRun {
         loop {
             let begun = Instant::now();
             let mut outcome = Ok(());
+            let now_ms = self.backend.agreed_ms();
+            self.active_ms.fetch_min(now_ms, Ordering::Relaxed);
             self.follow_address();
-            let is_active = count.oldest_ms.is_some() || self.progress.lock().confirmed_ms < self.horizon_ms();
-            if is_active || counted_at.is_none_or(|at| at.elapsed() >= IDLE_COUNT_EVERY) {
+            let is_active =
+                count.oldest_ms.is_some() || count.has_gap || self.progress.lock().confirmed_ms < self.horizon_ms();
+            let counts = is_active || counted_at.is_none_or(|at| at.elapsed() >= IDLE_COUNT_EVERY);
+            if counts {
                 outcome = self.count().await.map(|new| count = new);
                 counted_at = Some(Instant::now());
             }
             self.publish(&count);
-            let saved = self.save().await;
+            let saved = self.merge_and_save(counts).await;
             self.set_failure(FailedLoop::Count, outcome.and(saved).err().map(SendError::from));
             sleep(REPORT_EVERY.max(begun.elapsed() * PAUSE_FACTOR)).await;
         }
@@ -273,7 +296,7 @@ impl ReplicationRun {
         let former = std::mem::replace(&mut self.progress.lock().address, url.clone());
         if former != url {
             self.sender.probes.forget();
-            self.owe_pass(unix_ms() + RULES_SPREAD_MS);
+            self.owe_pass(self.backend.agreed_ms() + RULES_SPREAD_MS);
             self.is_connected.send_replace(false);
         }
     }
@@ -284,7 +307,7 @@ impl ReplicationRun {
     }
 
     async fn count(&self) -> BackendResult<QueueCount> {
-        let (begun_ms, problems) = (unix_ms(), self.backlog.lock().problems(Instant::now()));
+        let (begun_ms, problems) = (self.backend.agreed_ms(), self.backlog.lock().problems(Instant::now()));
         let floor_ms = {
             let mut progress = self.progress.lock();
             progress.floor_ms = progress.floor_ms.min(self.scanned_ms.swap(u64::MAX, Ordering::Relaxed));
@@ -298,6 +321,12 @@ impl ReplicationRun {
         let mut progress = self.progress.lock();
         progress.floor_ms = count.oldest_ms.unwrap_or(latest_ms).min(latest_ms);
         progress.confirmed_ms = count.oldest_other_ms.unwrap_or(latest_ms).min(latest_ms);
+        if count.has_gap {
+            progress.gap_since_ms.get_or_insert(floor_ms);
+        } else if let Some(since_ms) = progress.gap_since_ms.take() {
+            progress.floor_ms = progress.floor_ms.min(since_ms);
+            progress.confirmed_ms = progress.confirmed_ms.min(since_ms);
+        }
         progress.problems = problems;
         Ok(count)
     }

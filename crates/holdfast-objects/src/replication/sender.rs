@@ -6,12 +6,11 @@
 use std::collections::{BTreeSet, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use futures_core::future::BoxFuture;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
-use holdfast_node::clock::unix_ms;
 use metrics::counter;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -19,6 +18,7 @@ use tokio::time::sleep;
 
 use super::differences::KeyDifference;
 use super::key_state::{KeyReader, KeyState, KeyWork};
+use super::late_requests::LateRequests;
 use super::state::ReplicationProgress;
 use super::store_probes::StoreProbes;
 use super::surplus::SurplusVersions;
@@ -70,6 +70,7 @@ pub(super) struct KeySender {
     busy_keys: Mutex<HashSet<String>>,
     pub(super) probes: StoreProbes,
     pub(super) surplus: Mutex<SurplusVersions>,
+    pub(super) late_requests: Mutex<LateRequests>,
     lookups: Semaphore,
     progress: Arc<Mutex<ReplicationProgress>>,
 }
@@ -108,6 +109,7 @@ impl KeySender {
             busy_keys: Mutex::default(),
             probes: StoreProbes::default(),
             surplus: Mutex::default(),
+            late_requests: Mutex::default(),
             lookups: Semaphore::new(LOOKUP_SLOTS),
             progress,
         }
@@ -139,7 +141,7 @@ impl KeySender {
     /// Must be called before the keys are read. Each call gets a higher time, also after a clock has gone back.
     fn to_replica<'a>(&'a self, reader: &'a KeyReader) -> ReplicaWrites<'a> {
         self.latest_read_ms
-            .fetch_max(unix_ms().saturating_sub(1), Ordering::Relaxed);
+            .fetch_max(reader.backend.agreed_ms().saturating_sub(1), Ordering::Relaxed);
         ReplicaWrites {
             target: &self.target,
             reader,
@@ -210,15 +212,34 @@ impl KeySender {
         Ok(state)
     }
 
-    async fn conclude(&self, reader: &KeyReader, work: &KeyWork, sent: SentState) -> SendResult<()> {
+    /// Until when a late request can undo what was sent for these entries from `begun` on. A replica orders objects and
+    /// their deletions itself, but neither amendments nor a marker that has been removed here.
+    pub(super) fn undoable_until(&self, work: &KeyWork, begun: Instant) -> Option<Instant> {
+        let mut kinds = work.entries.iter().map(|entry| entry.write.kind);
+        let is_unordered = kinds.any(|kind| matches!(kind, ChangeKind::Amendment | ChangeKind::Removal));
+        let until = self.late_requests.lock().possible_until(&work.key, begun);
+        until.filter(|_| is_unordered || !self.keeps_versions())
+    }
+
+    /// Must be called while the key is still claimed.
+    async fn conclude(
+        &self,
+        reader: &KeyReader,
+        work: &KeyWork,
+        sent: SentState,
+        mut outcome: SendResult<Amount>,
+    ) -> SendResult<Amount> {
         // A pass counts what it prunes.
-        if work.surplus.is_empty() {
+        if outcome.is_ok() && work.surplus.is_empty() {
             self.note_deleted(&work.key, &sent.deleted);
         }
-        if sent.may_differ {
-            self.check(reader, work).boxed().await?;
+        if outcome.is_ok() && sent.may_differ {
+            outcome = self.check(reader, work).boxed().await.and(outcome);
         }
-        Ok(())
+        if matches!(outcome, Err(SendError::Unanswered(_))) {
+            self.late_requests.lock().note_unanswered(&work.key, Instant::now());
+        }
+        outcome
     }
 
     fn note_deleted(&self, key: &str, ids: &BTreeSet<String>) {
@@ -252,7 +273,10 @@ impl KeySender {
         // A rule without delete markers asks for a target that keeps deleted objects.
         let sends_markers = self.target.rules.rule_for(key).is_some_and(|rule| rule.sends_markers);
         let difference = difference.filter(|kind| sends_markers || *kind != KeyDifference::OnlyThere);
-        self.progress.lock().differing.record(key, difference, unix_ms());
+        self.progress
+            .lock()
+            .differing
+            .record(key, difference, reader.backend.agreed_ms());
         Ok(())
     }
 
@@ -288,12 +312,7 @@ impl KeySender {
         };
         let (reader, mut checks) = (&reader, Vec::new());
         for ((work, sent), outcome) in batch.iter().zip(sent).zip(outcomes) {
-            checks.push(async move {
-                if outcome.is_ok() {
-                    self.conclude(reader, work, sent).await?;
-                }
-                outcome
-            });
+            checks.push(self.conclude(reader, work, sent, outcome));
         }
         join_all(checks).await
     }
@@ -331,14 +350,12 @@ impl KeySender {
             let replica = self.to_replica(&reader);
             let state = self.prepare(&replica, work, true).await?;
             let sent = SentState::of(&state);
-            let mut outcome = if self.keeps_versions() {
+            let outcome = if self.keeps_versions() {
                 replica.send_alone(&work.key, state).await
             } else {
                 self.to_store(&reader, &work.key).send(state).await
             };
-            if outcome.is_ok() {
-                outcome = self.conclude(&reader, work, sent).await.and(outcome);
-            }
+            let outcome = self.conclude(&reader, work, sent, outcome).await;
             if outcome != Err(SendError::Alone) {
                 return outcome;
             }

@@ -1,12 +1,18 @@
 //! What is stored of a replication besides its rules and its queue: the orders in a setting, and the progress in a hidden
 //! bucket, which takes frequent writes without a round. Both are JSON.
+//!
+//! **Invariant**: a write of the progress replaces only what its writer has read. Two nodes run the job while they
+//! disagree about who is up. Their versions stay as siblings, and every reader merges them (Dynamo §4.4).
 
 use std::sync::Arc;
 
+use holdfast_core::types::content::StoredBody;
+use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::BucketId;
-use holdfast_core::wire::request::PutValue;
+use holdfast_core::wire::request::{GetOutcome, PutValue, WantedBodies};
 use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::remotes::REPLICATION_ORDERS;
+use holdfast_node::random::unique_id;
 use serde::{Deserialize, Serialize};
 
 use super::differences::DifferingKeys;
@@ -14,8 +20,12 @@ use super::queue::QueueCount;
 use crate::backend::Backend;
 use crate::error::BackendResult;
 use crate::hidden_buckets::REPLICATION_BUCKET;
-use crate::imports::state::{Amount, KeyList, read_entry, write_entry};
+use crate::imports::state::{Amount, KeyList};
 use crate::queues::{hidden_bucket, write_queue};
+use crate::records::{RecordRef, WriteOptions};
+
+/// No pass is owed this far ahead, so a later time stems from a wrong clock.
+const AHEAD_MS_MAX: u64 = 240_000;
 
 /// The setting outlives the rules and the bucket, until the job has deleted their queue.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -73,6 +83,8 @@ pub struct ReplicationProgress {
     pub(crate) address: String,
     /// No entry of the queue was older than this at the last count. Listings begin here, which skips most tombstones.
     pub(crate) floor_ms: u64,
+    /// The floor when counts began to have gaps. Silent members may hold entries from then on, so the floor returns here.
+    pub(crate) gap_since_ms: Option<u64>,
     /// Like `floor_ms`, without the entries of the keys that `problems` names.
     pub(crate) confirmed_ms: u64,
     /// Writes before this time may be neither queued nor sent, so a pass must begin after it. 0: no pass is owed.
@@ -116,19 +128,68 @@ impl ReplicationProgress {
         format!("/progress/{bucket}")
     }
 
-    /// The progress that was stored for another target is ignored.
-    pub(crate) async fn read(backend: &Backend, bucket: BucketId, since_ms: u64) -> BackendResult<Self> {
-        let entries = hidden_bucket(&backend.client, REPLICATION_BUCKET).await?;
-        let stored: Option<Self> = read_entry(backend, &entries, &Self::key(bucket)).await?;
-        Ok(stored.filter(|stored| stored.since_ms == since_ms).unwrap_or(Self {
-            since_ms,
-            ..Self::default()
-        }))
+    pub(super) async fn read_record(backend: &Backend, bucket: BucketId) -> BackendResult<GetOutcome> {
+        let (entries, key) = (
+            hidden_bucket(&backend.client, REPLICATION_BUCKET).await?,
+            Self::key(bucket),
+        );
+        Ok(RecordRef::new(backend, &entries, &key)
+            .read_whole(WantedBodies::All)
+            .await?
+            .0)
     }
 
-    pub(crate) async fn write(&self, backend: &Backend, bucket: BucketId) -> BackendResult<()> {
+    /// Oldest first. The progress that was stored for another target is ignored.
+    pub(super) fn siblings_in(got: &GetOutcome, since_ms: u64) -> Vec<Self> {
+        let siblings = got.record.siblings().iter();
+        let bodies = siblings.filter_map(|sibling| got.bodies.iter().find(|(dot, _)| *dot == sibling.dot));
+        let parsed = bodies.filter_map(|(_, json)| serde_json::from_slice::<Self>(json).ok());
+        parsed.filter(|stored| stored.since_ms == since_ms).collect()
+    }
+
+    pub(super) fn merged(got: &GetOutcome, since_ms: u64) -> Self {
+        let mut siblings = Self::siblings_in(got, since_ms);
+        let mut newest = siblings.pop().unwrap_or(Self {
+            since_ms,
+            ..Self::default()
+        });
+        for other in &siblings {
+            newest.merge(other);
+        }
+        newest
+    }
+
+    /// Adds what another node has found to differ, or to be owed.
+    pub(super) fn merge(&mut self, other: &Self) {
+        self.differing.merge(&other.differing);
+        self.gap_since_ms = self.gap_since_ms.into_iter().chain(other.gap_since_ms).min();
+        if other.unqueued_until_ms > 0 && !self.cover_by_pass(other.unqueued_until_ms) {
+            self.replaced_since_ms = self.replaced_since_ms.or(other.replaced_since_ms);
+        }
+    }
+
+    pub(crate) async fn read(backend: &Backend, bucket: BucketId, since_ms: u64) -> BackendResult<Self> {
+        Ok(Self::merged(&Self::read_record(backend, bucket).await?, since_ms))
+    }
+
+    pub(super) async fn write(&self, backend: &Backend, bucket: BucketId, read: Context) -> BackendResult<()> {
         let entries = hidden_bucket(&backend.client, REPLICATION_BUCKET).await?;
-        write_entry(backend, &entries, &Self::key(bucket), self).await
+        let value = PutValue::Object {
+            etag: format!("{:032x}", unique_id()),
+            headers: Vec::new(),
+            body: StoredBody::Inline(serde_json::to_vec(self).unwrap_or_default().into()),
+        };
+        let (key, options) = (
+            Self::key(bucket),
+            WriteOptions {
+                context: Some(read),
+                ..WriteOptions::default()
+            },
+        );
+        RecordRef::new(backend, &entries, &key)
+            .write(value, options)
+            .await
+            .map(drop)
     }
 
     pub(crate) async fn delete(backend: &Backend, bucket: BucketId) -> BackendResult<()> {
@@ -139,6 +200,24 @@ impl ReplicationProgress {
             PutValue::Deletion,
         )
         .await
+    }
+
+    /// Takes back the times that a wrong clock has stored, which would stop all passes until they come.
+    pub(super) fn forget_future(&mut self, now_ms: u64) {
+        let is_ahead = |ms: u64| ms > now_ms + AHEAD_MS_MAX;
+        let is_of_future = |pass: &PassProgress| is_ahead(pass.began_ms.max(pass.ended_ms.unwrap_or(0)));
+        for pass in self.pass.iter_mut().chain(&mut self.last_pass) {
+            if is_of_future(pass) {
+                (pass.began_ms, pass.ended_ms) = (now_ms, pass.ended_ms.map(|_| now_ms));
+                self.unqueued_until_ms = self.unqueued_until_ms.max(now_ms);
+            }
+        }
+        if is_ahead(self.unqueued_until_ms) {
+            self.unqueued_until_ms = now_ms;
+        }
+        if is_ahead(self.floor_ms.max(self.confirmed_ms)) {
+            (self.floor_ms, self.confirmed_ms) = (0, 0);
+        }
     }
 
     /// The age of the oldest write that the target has not confirmed, or of the need for a further pass.

@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::import::ImportState;
-use holdfast_node::clock::unix_ms;
 use holdfast_s3::configuration::replication::{REPLICATION, ReplicationRules};
 use tokio::time::timeout;
 
@@ -59,15 +58,21 @@ async fn report(backend: &Backend, bucket: &Bucket) -> BackendResult<Option<Repl
     let (mut progress, mut queue) = (ReplicationProgress::default(), QueueCount::default());
     let read = async {
         progress = ReplicationProgress::read(backend, id, orders.since_ms).await?;
+        progress.forget_future(backend.agreed_ms());
+        let had_gap = progress.gap_since_ms.is_some();
         queue = ReplicationQueue { backend, bucket: id }
             .count(progress.floor_ms, &progress.problems.first)
             .await?;
         // The job stores a difference before it deletes the entry, so only a read after the count is sure to show one of them.
         progress = ReplicationProgress::read(backend, id, orders.since_ms).await?;
+        if let Some(last) = &mut progress.last_pass {
+            // Command lines of all releases withhold *up to date* for this flag.
+            last.has_gaps |= queue.has_gap || had_gap;
+        }
         let document = backend.configuration_document(bucket, REPLICATION).await?;
         if document.is_some_and(|document| rules_digest(&document) != progress.rules) {
             // The job has not seen these rules yet, and will owe a pass for them.
-            progress.unqueued_until_ms = unix_ms();
+            progress.unqueued_until_ms = backend.agreed_ms();
         }
         BackendResult::Ok(())
     };

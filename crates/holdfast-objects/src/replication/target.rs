@@ -39,6 +39,9 @@ pub(crate) enum SendError {
     /// The failure probably concerns all keys.
     #[error("{0}")]
     Target(String),
+    /// Like `Target`, for a write that may still take effect.
+    #[error("{0}")]
+    Unanswered(String),
     #[error("{0}")]
     Retry(String),
     /// No retry of this key will succeed until somebody acts.
@@ -47,6 +50,12 @@ pub(crate) enum SendError {
     /// The key is too large for a batch, or must be read again.
     #[error("the key changes while it is sent")]
     Alone,
+}
+
+impl SendError {
+    pub(super) const fn blames_target(&self) -> bool {
+        matches!(self, Self::Target(_) | Self::Unanswered(_))
+    }
 }
 
 impl From<OperationError> for SendError {
@@ -190,8 +199,18 @@ async fn client(backend: &Backend, rules: &ReplicationRules) -> SendResult<Remot
     client.ok_or_else(|| SendError::Target(format!("the remote {} is gone; set it again", rules.remote)))
 }
 
+/// A proxy answers 502 or 504 when it has lost the store's answer.
+fn may_take_effect(error: &RemoteError) -> bool {
+    match error {
+        RemoteError::Unsendable => false,
+        RemoteError::NoAnswer { may_have_arrived, .. } => *may_have_arrived,
+        RemoteError::Refused(refusal) => matches!(refusal.status.as_u16(), 502 | 504),
+    }
+}
+
 async fn exchange(backend: &Backend, rules: &ReplicationRules, call: TargetCall<'_>) -> SendResult<TargetAnswer> {
     let client = client(backend, rules).await?;
+    let is_write = !call.method.is_safe();
     let is_of_upload = !call.pieces.is_empty() && call.query.iter().any(|(name, _)| *name == "uploadId");
     let request = RemoteRequest {
         method: call.method,
@@ -218,6 +237,9 @@ async fn exchange(backend: &Backend, rules: &ReplicationRules, call: TargetCall<
             headers: std::mem::take(response.headers_mut()),
             body: response.bytes().await.map_err(RemoteError::from)?,
         }),
+        Err(error) if is_write && may_take_effect(&error) => {
+            Err(SendError::Unanswered(SendError::from(error).to_string()))
+        }
         Err(RemoteError::Refused(refusal)) if !refusal.status.is_success() => {
             let StoreRefusal {
                 status,

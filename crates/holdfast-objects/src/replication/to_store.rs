@@ -10,7 +10,6 @@ use bytes::Bytes;
 use futures_core::stream::BoxStream;
 use futures_util::TryStreamExt;
 use holdfast_digest::{Digest, Md5};
-use holdfast_node::clock::unix_ms;
 use holdfast_s3::encoding::time::parse_http_date;
 use holdfast_s3::encoding::url::encode_component;
 use holdfast_s3::encoding::{binary, headers, xml};
@@ -199,7 +198,10 @@ impl StoreWrites<'_> {
             // A store may show the date in whole seconds.
             retention.until_ms = retention.until_ms.saturating_add(999);
         }
-        Ok((!theirs.is_as_strong_as(&version_lock(&ours), unix_ms())).then_some(KeyDifference::WeakerLock))
+        Ok(
+            (!theirs.is_as_strong_as(&version_lock(&ours), self.reader.backend.agreed_ms()))
+                .then_some(KeyDifference::WeakerLock),
+        )
     }
 
     async fn require_encryption(&self) -> SendResult<()> {

@@ -23,7 +23,6 @@ use crate::backend::{Backend, ReplicationCoverage};
 use crate::configurations::BucketFeature;
 use crate::error::BackendResult;
 use crate::hidden_buckets::REPLICATION_BUCKET;
-use crate::imports::state::entry_in;
 use crate::listing::{VersionPosition, VersionQuery, confirmed_page_of_versions};
 use crate::queues::{hidden_bucket, queue_position};
 use crate::records::RecordRef;
@@ -90,8 +89,8 @@ impl UnsentVersions {
         let read = RecordRef::new(backend, &queues, &key)
             .read_confirmed(WantedBodies::All)
             .await?;
-        let progress = entry_in::<ReplicationProgress>(&read)
-            .filter(|progress| progress.since_ms == orders.since_ms && progress.rules == rules_digest(&document));
+        let progress = Some(ReplicationProgress::merged(&read, orders.since_ms))
+            .filter(|progress| progress.rules == rules_digest(&document));
         let mut coverage = coverage_of(&progress.unwrap_or_default(), late_ms);
         coverage.dates.end = coverage.dates.end.min(until_ms);
         Ok(Self {

@@ -63,6 +63,11 @@ pub trait Server: Send + Sync + 'static {
         Vec::new()
     }
 
+    /// [`ClusterView::clock_off_ms`], without the cost of a view.
+    fn clock_off_ms(&self) -> Option<i64> {
+        None
+    }
+
     /// What carries requests to other stores. `None`: the network.
     fn remote_transport(&self) -> Option<Arc<dyn RemoteTransport>> {
         None

@@ -49,6 +49,10 @@ impl Server for NodeServer {
         Some(self)
     }
 
+    fn clock_off_ms(&self) -> Option<i64> {
+        self.running.clock_off_ms()
+    }
+
     fn view(&self) -> ClusterView {
         let node = &self.running;
         let layout = node.layout();

@@ -88,11 +88,19 @@ pub async fn run(sim: Simulation) {
     }
 }
 
+/// Without faults, further nodes would only cost time.
+fn site_options(name: &'static str, has_faults: bool) -> SiteOptions {
+    SiteOptions {
+        nodes: 3..=if has_faults { 5 } else { 3 },
+        ..SiteOptions::named(name)
+    }
+}
+
 async fn set_up(sim: Simulation) -> ReplicatedPair {
     let plan = ReplicationPlan::draw(&mut sim.rng());
     sim.trace(format_args!("{plan:?}"));
     let (target, port): (_, Arc<dyn RemoteTransport>) = if plan.has_replica {
-        let site = Site::start(&sim, SiteOptions::named("replica")).await;
+        let site = Site::start(&sim, site_options("replica", plan.has_target_faults)).await;
         let created = site.must("create the replica", |backend| async move {
             replicas::create(&backend, &root(), BUCKET, CreateBucket::default()).await
         });
@@ -110,7 +118,7 @@ async fn set_up(sim: Simulation) -> ReplicatedPair {
     let options = SiteOptions {
         transport: Some(link.clone()),
         day_ms: plan.day_ms,
-        ..SiteOptions::named("origin")
+        ..site_options("origin", plan.has_origin_faults)
     };
     let (origin, versioning) = (Site::start(&sim, options).await, plan.first_versioning);
     let created = origin.must("create the bucket and the remote", move |backend| async move {
@@ -171,7 +179,7 @@ impl ReplicatedPair {
         let begun_us = self.sim.now_us();
         loop {
             match self.check_status(claims).await {
-                Ok(status) if status.order >= order => return Some(status),
+                Ok(status) if order == 0 || status.order >= order && !status.has_gaps => return Some(status),
                 status if self.sim.now_us() > begun_us + SETTLES_WITHIN_US => {
                     self.sim
                         .violation("ReplicaConverges", format_args!("the status stays {status:?}"));

@@ -34,15 +34,17 @@ impl SettledStatus {
     /// The conditions are those of `holdfast replication status`.
     fn of(ReplicationReport { progress, queue, .. }: &ReplicationReport) -> Option<Self> {
         let last = progress.last_pass.as_ref()?;
-        (queue.waiting == 0 && progress.lag_ms(queue) == 0 && progress.failure.is_none()).then(|| Self {
-            named: progress
-                .differences(queue)
-                .chain(progress.problems().cloned())
-                .collect(),
-            order: last.order,
-            has_gaps: last.has_gaps,
-            surplus: last.surplus.saturating_sub(last.pruned),
-        })
+        (queue.waiting == 0 && (progress.lag_ms(queue) == 0 || last.has_gaps) && progress.failure.is_none()).then(
+            || Self {
+                named: progress
+                    .differences(queue)
+                    .chain(progress.problems().cloned())
+                    .collect(),
+                order: last.order,
+                has_gaps: last.has_gaps,
+                surplus: last.surplus.saturating_sub(last.pruned),
+            },
+        )
     }
 }
 

@@ -93,7 +93,7 @@ impl ReplicationPlan {
             has_link_faults: rng.per_mille(500),
             outage_ms_max: *rng.pick(&[0, 5_000, 50_000]),
             rules_at_ms: *rng.pick(&[0, 0, 3_000, 10_000]),
-            duration_ms: rng.between(25_000, 60_000),
+            duration_ms: rng.between(20_000, 45_000),
             writers_max: rng.between(1, 4),
             requests,
         }

@@ -102,6 +102,10 @@ impl Server for SimulatedServer {
         Some(self)
     }
 
+    fn clock_off_ms(&self) -> Option<i64> {
+        self.view().clock_off_ms
+    }
+
     fn view(&self) -> ClusterView {
         let (id, now) = {
             let cluster = self.core.cluster.lock();

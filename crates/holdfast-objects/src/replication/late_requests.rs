@@ -1,0 +1,38 @@
+//! Remembers for which keys a write may still be on its way to the target, although its sender has given up or died.
+//!
+//! Such a write can overtake a later one, and bring back a deleted object or lift a legal hold. So the key's entries stay
+//! queued, and the key is sent once more when that can no longer happen (rule M12).
+//!
+//! **Weak**: only a pass notices a write that is later than [`ARRIVES_WITHIN`].
+
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+const ARRIVES_WITHIN: Duration = Duration::from_secs(10);
+
+#[derive(Default)]
+pub(super) struct LateRequests {
+    until: HashMap<String, Instant>,
+    all_until: Option<Instant>,
+}
+
+impl LateRequests {
+    /// The node that has run the job before may have been sending any key.
+    pub(super) fn note_takeover(&mut self, now: Instant) {
+        self.all_until = Some(now + ARRIVES_WITHIN);
+    }
+
+    pub(super) fn note_unanswered(&mut self, key: &str, now: Instant) {
+        self.until.retain(|_, until| now < *until);
+        self.until.insert(key.to_owned(), now + ARRIVES_WITHIN);
+    }
+
+    /// `None`: no earlier write can undo what is sent from `now` on.
+    pub(super) fn possible_until(&self, key: &str, now: Instant) -> Option<Instant> {
+        self.until
+            .get(key)
+            .copied()
+            .max(self.all_until)
+            .filter(|until| now < *until)
+    }
+}
