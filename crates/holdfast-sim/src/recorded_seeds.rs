@@ -29,7 +29,7 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::StandInCountsBesideHome, &[Plain], &[Pause, SlowDisk, FalseNews], 0),
     (Planted::StandInOnCountedHost, &[Hosts], &[HostCutOff], 0),
     (Planted::OutdatedHomeBelieved, &[Plain, Rounds], &[Partition], 0),
-    (Planted::ReturnedHomesSuffice, &[Plain, Rounds], &[ShiftingOutage], 0),
+    (Planted::ReturnedHomesSuffice, &[Plain], &[ShiftingOutage], 22),
     (Planted::MissedWriteNotHinted, &[Rounds], &[ShiftingOutage], 0),
     (Planted::DeadUnasked, &[Collection], &[Loss], 0),
     (Planted::GateLeftOut, &[Collection], &[Partition, LateDelivery], 0),
