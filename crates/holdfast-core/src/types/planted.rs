@@ -17,6 +17,8 @@ pub enum Planted {
     ReturnedHomesSuffice,
     /// Q3: a read does without a slow home, although the stand-in with the only other copy is down.
     AbsentStandInIgnored,
+    /// Q6: a minority serves a former home's row as if it had been written on its side.
+    FormerRowTakenForHint,
     /// H4: rounds, completions and puts beside a frozen home leave no hint.
     MissedWriteNotHinted,
     /// Q2: a write waits for a stand-in whose disk hangs, although another member could take its place.

@@ -13,7 +13,7 @@ use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::layout_message::LayoutRequest;
 use holdfast_core::wire::layout_message::LayoutRequest::{Accept, Adopt, Lacks, Report};
 use holdfast_core::wire::message::Message;
-use holdfast_core::wire::request::{Answer, Put, PutValue, Request, WriteFault};
+use holdfast_core::wire::request::{Answer, Get, Put, PutValue, Request, WantedBodies, WriteFault};
 use holdfast_core::wire::round_message::RoundRequest;
 
 use crate::members::{
@@ -265,5 +265,48 @@ fn more_copies_count_only_once_their_homes_are_filled() {
         cluster.pass_ms(MINUTE_MS);
         assert!(!cluster.nodes[0].0.layout().is_joint());
         (0..5).all(|at| stored_at(cluster, at, &Place::of(&BUCKET, "k", PARTITION_BITS)).is_some())
+    });
+}
+
+/// The former home held hints for another key, so its outdated row passed for something that the minority had written.
+#[test]
+fn a_minority_does_not_serve_the_row_of_a_former_home() {
+    let setting = |fault| (cluster(5, 0, fault), ());
+    holds_only_without(Planted::FormerRowTakenForHint, setting, |cluster, ()| {
+        let partition_of = |name: &str| Place::of(&BUCKET, name, PARTITION_BITS).partition;
+        write(cluster, 0, object("k"));
+        for to in [5, 3] {
+            if to == 3 {
+                cluster.loses = |_, _, message| matches!(asked(message), Some(Lacks(..)));
+            }
+            let (bucket, from) = (BUCKET.id, BUCKET.n);
+            cluster
+                .change(0, edits(&[Copies { bucket, from, to }]))
+                .expect("chosen");
+            cluster.pass_ms(20_000);
+        }
+        let list = Vec::from_iter(cluster.nodes[0].0.layout().preference_list(partition_of("k")));
+        let [a, b, c, d, e] = [0, 1, 2, 3, 4].map(|rank| list[rank].0 as usize - 1);
+        for outside in [b, c, e] {
+            cluster.part(a, outside);
+            cluster.part(d, outside);
+        }
+        let mut names = (0..1_000).map(|number| number.to_string());
+        let mut hinted = object(
+            &names
+                .find(|name| partition_of(name) == partition_of("k"))
+                .expect("a neighbour"),
+        );
+        hinted.settings.sloppy = true;
+        let get = Get {
+            settings: hinted.settings,
+            key: object("k").key,
+            r: None,
+            bodies: WantedBodies::None,
+            version: None,
+        };
+        write(cluster, a, hinted);
+        write(cluster, b, object("k"));
+        matches!(cluster.ask(a, Request::Get(get)), Answer::ReadFailed(_))
     });
 }

@@ -50,6 +50,10 @@ pub(super) fn load_for_gc_request(ask: &GcRequest) -> Load {
         GcRequest::Tombstones(tombstones) => tombstones.iter().map(Tombstone::load).collect(),
         GcRequest::Erase(tombstones) => tombstones.iter().map(Tombstone::load_for_erasure).collect(),
         GcRequest::Forget(keys) => load_for_forgetting(keys),
+        GcRequest::Testimony(partitions) if partitions.len() == 1 => {
+            let from = partitions[0].0.to_be_bytes();
+            Load::range(Space::Rows, &from, &after_prefix(from.into()), 1)
+        }
         GcRequest::Hints(_) | GcRequest::Testimony(_) | GcRequest::Remove(_) => Load::NONE,
     }
 }
@@ -100,7 +104,14 @@ fn answer_gc_request(step: &mut ReplicaStep<'_>, ask: &GcRequest) -> Result<(GcR
         GcRequest::Named(parts) => (GcReply::Named(named_parts(step, parts)), step.io().storage.last_write()),
         GcRequest::Hints(partitions) => (GcReply::Hints(hints_held(step, partitions)), WriteSeq(0)),
         GcRequest::Testimony(partitions) => {
-            let owed = step.hints().index().all().map(|owed| owed.home);
+            // A get, which asks about one partition, could not tell a former home's row from a hint (rule Q6).
+            let is_ambiguous = matches!(partitions[..], [partition] if may_serve_former_rows(step, partition));
+            let owed = step
+                .hints()
+                .index()
+                .all()
+                .filter(|_| !is_ambiguous)
+                .map(|owed| owed.home);
             let testimony = step.membership().witness.testimony(owed.collect());
             (GcReply::Testimony(hints_held(step, partitions), testimony), WriteSeq(0))
         }
@@ -212,10 +223,8 @@ fn parts_of_open_uploads(step: &ReplicaStep<'_>, place: &Place) -> Result<Vec<Pa
 }
 
 fn hints_held(step: &ReplicaStep<'_>, partitions: &[Partition]) -> HintsHeld {
-    // A row on a former home could bring back what was deleted, as a hint could (rule G3). A joint
-    // layout drops no rows, even if its handover has gone on to the chunks.
-    let may_hold_strays = (step.layout().is_joint() || step.layouts().handover() <= HandoverStage::Rows)
-        && !step.is_planted(Planted::CollectedBesideFormerHomes)
+    // A row on a former home could bring back what was deleted, as a hint could (rule G3).
+    let may_hold_strays = is_handing_over_rows(step) && !step.is_planted(Planted::CollectedBesideFormerHomes)
         || step.is_planted(Planted::StraysShutGate) && step.chunks().pieces().facts().holds_strays;
     let held = partitions.iter().map(|partition| {
         (
@@ -229,4 +238,25 @@ fn hints_held(step: &ReplicaStep<'_>, partitions: &[Partition]) -> HintsHeld {
         wall_ms: step.now().wall_ms,
         partitions: held.collect(),
     }
+}
+
+/// A joint layout drops no rows, even if its handover has gone on to the chunks.
+fn is_handing_over_rows(step: &ReplicaStep<'_>) -> bool {
+    step.layout().is_joint() || step.layouts().handover() <= HandoverStage::Rows
+}
+
+/// Whether this node may still hold rows of a partition from a time when it was their home.
+fn may_serve_former_rows(step: &ReplicaStep<'_>, partition: Partition) -> bool {
+    if !is_handing_over_rows(step) || step.is_planted(Planted::FormerRowTakenForHint) {
+        return false;
+    }
+    let (from, mut has_rows) = (partition.0.to_be_bytes(), false);
+    let scanned = step
+        .io()
+        .storage
+        .scan(Space::Rows, &from, &after_prefix(from.into()), &mut |_, _| {
+            has_rows = true;
+            Visit::Stop
+        });
+    has_rows || scanned.is_err()
 }

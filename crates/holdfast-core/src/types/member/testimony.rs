@@ -11,6 +11,6 @@ pub struct Testimony {
     pub compared: Vec<NodeId>,
     /// The members that went down after such a comparison. They may be up again.
     pub seen_leaving: Vec<NodeId>,
-    /// The homes for which it holds hints.
+    /// The homes for which it holds hints. It names none while it may also answer with the rows of a former home.
     pub owed: Vec<NodeId>,
 }
