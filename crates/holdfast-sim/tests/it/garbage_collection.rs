@@ -168,17 +168,15 @@ fn deletion(name: &str) -> Put {
 /// If age alone ended a tombstone, the home that missed the deletion would bring the object back.
 #[test]
 fn a_tombstone_stays_while_a_home_lacks_it() {
-    holds_only_without(
-        Planted::TombstonesTimed,
-        four_nodes_with_bucket,
-        |cluster, [a, _, c, _]| {
+    for fault in [Planted::TombstonesTimed, Planted::DeadUnasked] {
+        holds_only_without(fault, four_nodes_with_bucket, |cluster, [a, _, c, _]| {
             must_put(cluster, 1, a, value("deleted"));
             cluster.delay(move |_, to, message| to == c && matches!(message, Message::Write(_)));
             must_put(cluster, 2, a, deletion("k"));
             cluster.pass_ms(9 * MINUTE_MS);
-            read(cluster, a, 3) != ["deleted"]
-        },
-    );
+            stored(cluster, a, "k").is_some() && read(cluster, a, 3) != ["deleted"]
+        });
+    }
 }
 
 /// Lets time pass until a node is in the middle of a pass through its notes.

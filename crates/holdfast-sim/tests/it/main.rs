@@ -9,6 +9,7 @@ mod determinism;
 mod dynamo;
 mod erasure;
 mod garbage_collection;
+mod hearsay;
 mod hosts;
 mod imports;
 mod invariants;
