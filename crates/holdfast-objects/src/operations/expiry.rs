@@ -16,7 +16,6 @@ use holdfast_core::types::record::Sibling;
 use holdfast_core::types::version::VersionRank;
 use holdfast_core::wire::EVIDENCE_LEVEL;
 use holdfast_core::wire::request::{GetOutcome, WantedBodies};
-use holdfast_node::clock::unix_ms;
 use holdfast_s3::configuration::lifecycle::{AgingObject, Expiration, LifecycleRules, Noncurrent};
 use holdfast_s3::configuration::notification::EventName;
 use holdfast_s3::error::ErrorCode::ServiceUnavailable;
@@ -160,7 +159,7 @@ impl ObjectRef<'_> {
             return Ok(self.is_only_version(rank).await? && self.remove_expired(evidence, sibling).await?);
         }
         if self.bucket.settings.versioning.has_versions() {
-            return self.hide_expired(evidence, rank).await;
+            return self.hide_expired(evidence, rank, now_ms).await;
         }
         self.remove_expired(evidence, sibling).await
     }
@@ -260,12 +259,14 @@ impl ObjectRef<'_> {
         self.unjudged().destroy(write).await
     }
 
-    async fn hide_expired(self, evidence: Evidence<'_>, above: VersionRank) -> BackendResult<bool> {
+    async fn hide_expired(self, evidence: Evidence<'_>, above: VersionRank, judged_ms: u64) -> BackendResult<bool> {
         let marker = own_name(self.bucket.settings.expiry_marker_id(above));
         self.announce_expiry(EventName::EXPIRE_MARK, above.dot.tick, &marker)
             .await?;
         let (settings, key) = (self.bucket.settings, self.unjudged().object_key());
-        let hiding = evidence.read.hiding(settings, key, unix_ms());
+        // The hidden version's remaining days count from this date, and the clock may have jumped since the pass began.
+        let date_ms = self.backend.trusted_clock_ms().unwrap_or(judged_ms).max(judged_ms);
+        let hiding = evidence.read.hiding(settings, key, date_ms);
         let is_written = self.write_expiry(evidence, hiding).await?;
         if is_written {
             self.log_expiry(Some(&marker), "S3.CREATE.DELETEMARKER");
@@ -320,6 +321,7 @@ mod tests {
 
     #[tokio::test]
     async fn an_expiry_needs_evidence_that_is_recent_and_still_true() {
+        const JUDGED_MS: u64 = 1_700_000_000_000;
         let backend = Backend::new(MemoryNode::start("key", "secret"), &BackendConfig::default());
         let new = CreateBucket {
             versioning: Versioning::Enabled,
@@ -350,10 +352,14 @@ mod tests {
                 began,
                 depends_on_tags: true,
             };
-            let hidden = object.hide_expired(evidence, read.record.rank().unwrap()).await;
+            let hidden = object
+                .hide_expired(evidence, read.record.rank().unwrap(), JUDGED_MS)
+                .await;
             let removed = object.remove_expired(evidence, read.record.shown().unwrap()).await;
             assert_eq!([hidden.ok(), removed.ok()], [expected; 2]);
             assert_eq!(object.get(WantedBodies::None).await.is_err(), expected == Some(true));
         }
+        // This node has no trusted time. A marker once took its date from such a clock.
+        assert_eq!(confirm().await.record.shown().unwrap().modified_ms(), JUDGED_MS);
     }
 }
