@@ -47,6 +47,9 @@ pub async fn run(sim: Simulation) {
     let groups: Vec<KeyGroup> = (0..GROUPS).map(|number| KeyGroup::draw(&sim, &site, number)).collect();
     join_all(groups.iter().map(KeyGroup::fill)).await;
     site.begin_faults();
+    if sim.rng().per_mille(300) {
+        site.stall_deletions();
+    }
     join(
         join_all(groups.iter().map(KeyGroup::shuffle)),
         site.heal_after(FAULTS_MS),

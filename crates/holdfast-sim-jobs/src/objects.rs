@@ -55,16 +55,6 @@ pub async fn bucket(backend: &Backend, name: &str) -> BackendResult<Arc<Bucket>>
     bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))
 }
 
-pub async fn create_bucket(backend: &Backend, name: &str, versioning: Versioning) -> BackendResult<()> {
-    let new = CreateBucket {
-        owner: ROOT_KEY_ID.to_owned(),
-        versioning,
-        ..CreateBucket::default()
-    };
-    backend.client.create_bucket(name, new).await?;
-    Ok(())
-}
-
 /// The settings of a bucket of any kind. Most have stand-ins, as by default.
 pub fn draw_bucket(rng: &mut Rng) -> CreateBucket {
     let kinds = [
@@ -160,7 +150,7 @@ pub async fn versions(backend: &Backend, bucket: &Bucket) -> BackendResult<Vec<S
 pub async fn set_lifecycle(backend: &Backend, name: &str, rules: &str) -> BackendResult<()> {
     let document = format!("<LifecycleConfiguration>{rules}</LifecycleConfiguration>");
     let bucket = bucket(backend, name).await?;
-    backend.set_configuration(&bucket, &LIFECYCLE, Some(&document)).await
+    backend.set_configuration(&bucket, LIFECYCLE, Some(&document)).await
 }
 
 /// Whether a client may conclude from this error that its write never takes effect.

@@ -31,11 +31,7 @@ const BY_ONE_HOME: &str = "a read is right although two homes are down";
 const EXCUSED: &str = "exemption: an outdated read is one of the manual's exceptions";
 
 pub const CASES: &[&str] = &[CREATED, REPLACED, COMPLETED, REFUSED, BY_ONE_HOME];
-pub const PLANTED: &[(Planted, u64)] = &[
-    (Planted::AnyQuorumAnswers, 0),
-    (Planted::OutdatedHomeBelieved, 0),
-    (Planted::MissedWriteNotHinted, 0),
-];
+pub const PLANTED: &[(Planted, u64)] = &[(Planted::AnyQuorumAnswers, 10)];
 
 const BUCKET: &str = "reads";
 const FAULTS_MS: u64 = 45_000;
@@ -78,7 +74,11 @@ pub async fn run(sim: Simulation) {
     })
     .await;
     site.judge_reads();
-    site.begin_faults();
+    if sim.rng().per_mille(250) {
+        tokio::spawn(site.clone().roll_outage());
+    } else {
+        site.begin_faults();
+    }
     let clients = &Clients {
         sim,
         site,

@@ -65,17 +65,28 @@ impl KeyClient {
                 }
                 _ => drop(self.check(at).await),
             }
-            let mut pause_ms = rng.below(2 * DAY_MS);
-            if rng.per_mille(400) {
-                // Passes begin soon after midnight, so requests at that time race with them.
-                pause_ms = (unix_ms() + pause_ms).next_multiple_of(DAY_MS) + rng.between(500, 1_500) - unix_ms();
-            }
-            self.sim.sleep_ms(pause_ms).await;
+            self.sim.sleep_ms(self.draw_pause_ms(&mut rng)).await;
             if self.site.is_healed() {
                 break;
             }
         }
         self
+    }
+
+    /// Many pauses end just after a version has become due, so that the next request races with its expiry.
+    fn draw_pause_ms(&self, rng: &mut Rng) -> u64 {
+        let (history, now_ms) = (&self.history, unix_ms());
+        let at = rng.below(history.versions.len() as u64) as usize;
+        let due_ms = match rng.below(4) {
+            0 if at < history.versions.len() => history.hidden_from_ms(at, self.rules, 0),
+            1 if at < history.versions.len() => history.removed_from_ms(at, self.rules, 0),
+            _ => NEVER,
+        };
+        if (now_ms..now_ms + 6 * DAY_MS).contains(&due_ms) {
+            due_ms - now_ms + rng.between(600, 1_600)
+        } else {
+            rng.below(DAY_MS)
+        }
     }
 
     async fn put(&mut self, rng: &mut Rng, step: u64) {
@@ -111,6 +122,7 @@ impl KeyClient {
             stays_visible: is_kept,
             kept_until_ms: if is_kept { NEVER } else { 0 },
             may_stay: is_kept,
+            is_retagged_early: false,
         };
         self.sim.trace(format_args!(
             "n{node} puts {} {} with t={tag}, dated {}, stand-ins {:?}",
@@ -179,9 +191,8 @@ impl KeyClient {
         };
         if is_saved {
             self.history.versions[at].stays_visible = true;
-            let case = if is_early { RETAGGED_EARLY } else { RETAGGED_LATE };
-            self.sim.trace(format_args!("{case}: {} {id}", self.history.key));
-            self.sim.cover(case);
+            self.history.versions[at].is_retagged_early = is_early;
+            self.sim.cover(if is_early { RETAGGED_EARLY } else { RETAGGED_LATE });
         }
     }
 
@@ -206,7 +217,9 @@ impl KeyClient {
         let judge = |case, from_ms: u64| {
             self.sim.cover(case);
             if unix_ms() < from_ms {
-                let when = if from_ms > NEVER / 2 {
+                let when = if version.is_retagged_early {
+                    "although it was retagged before it was due".to_owned()
+                } else if from_ms > NEVER / 2 {
                     "against its tag or lock".to_owned()
                 } else {
                     format!("{} ms early", from_ms - unix_ms())

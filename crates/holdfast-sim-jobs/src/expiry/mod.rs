@@ -6,6 +6,7 @@
 mod client;
 mod oracle;
 
+use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::planted::Planted;
 use holdfast_node::clock::unix_ms;
 
@@ -22,26 +23,52 @@ pub const PLANTED: &[(Planted, u64)] = &[
     (Planted::OwnClockTrusted, 0),
 ];
 
-const KEYS: u64 = 40;
-const FAULTS_MS: u64 = 50_000;
+const KEYS: u64 = 80;
+const FAULTS_MS: u64 = 65_000;
 /// So many days after the faults, every period and retention has ended, even by a clock that was ahead.
 const EXPIRY_DAYS_MAX: u64 = 30;
 
 pub async fn run(sim: Simulation) {
-    let (site, mut rng) = (Site::start(&sim, SiteOptions::named("site")).await, sim.rng());
-    let new = objects::draw_bucket(&mut rng);
+    let mut rng = sim.rng();
+    // Only among five nodes can a job run while two homes are down.
+    let nodes = if rng.per_mille(600) { 5..=5 } else { 3..=5 };
+    let site = Site::start(
+        &sim,
+        SiteOptions {
+            nodes,
+            ..SiteOptions::named("site")
+        },
+    )
+    .await;
+    let mut new = objects::draw_bucket(&mut rng);
+    if matches!(new.versioning, Versioning::Off | Versioning::Suspended) {
+        // Most of the job is about versions, so those buckets get a second chance.
+        new = objects::draw_bucket(&mut rng);
+    }
     let versioning = new.versioning;
     let rules = Rules {
         days: rng.between(1, 2),
         noncurrent_days: rng.between(1, 2),
-        from_ms: unix_ms() + rng.spread(1_000, FAULTS_MS / 2),
+        from_ms: unix_ms() + rng.below(FAULTS_MS / 3),
     };
     sim.trace(format_args!("{new:?} {rules:?}"));
     site.must("create the bucket", |backend| async move {
         backend.client.create_bucket(BUCKET, new).await
     })
     .await;
-    site.begin_faults();
+    // With all of these at once, the job would rarely have a majority and a clock, and so could do no harm.
+    match rng.weighted(&[45, 30, 15, 10]) {
+        0 => drop(tokio::spawn(site.clone().roll_outage())),
+        1 => site.begin_faults(),
+        2 => drop(tokio::spawn(site.clone().jump_clocks())),
+        _ => {
+            site.begin_faults();
+            tokio::spawn(site.clone().jump_clocks());
+        }
+    }
+    if rng.per_mille(500) {
+        site.stall_deletions();
+    }
     let mut working = Vec::new();
     for number in 0..KEYS {
         let folder = [Folder::Tagged, Folder::Scratch, Folder::Archive][rng.weighted(&[75, 17, 8])];
@@ -58,7 +85,7 @@ pub async fn run(sim: Simulation) {
             versioning,
             history,
         };
-        working.push(tokio::spawn(client.work(rng.below(FAULTS_MS * 2 / 3))));
+        working.push(tokio::spawn(client.work(rng.below(FAULTS_MS * 3 / 4))));
     }
     tokio::join!(set_rules(&sim, &site, rules), site.heal_after(FAULTS_MS));
     let mut clients = Vec::new();

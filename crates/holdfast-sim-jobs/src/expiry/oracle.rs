@@ -44,6 +44,8 @@ pub(super) struct Version {
     pub(super) kept_until_ms: u64,
     /// A tag or a legal hold may protect it, so it need not expire.
     pub(super) may_stay: bool,
+    /// If such a version expires, the job has not lost a race, but believed an outdated read.
+    pub(super) is_retagged_early: bool,
 }
 
 pub(super) struct KeyHistory {

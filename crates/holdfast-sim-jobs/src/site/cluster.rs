@@ -18,6 +18,7 @@ use holdfast_sim::world::{ClientEvent, Process, World, WorldStep};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 
+use super::stalls::WriteStalls;
 use crate::simulation::Simulation;
 use crate::system;
 
@@ -35,6 +36,8 @@ pub(super) struct Cluster {
     /// The most that a clock has been ahead, apart from jumps that the stored time reveals (rule J2).
     pub(super) clock_lead_ms: i64,
     pub(super) is_healed: bool,
+    pub(super) write_stalls: WriteStalls,
+    pub(super) stalls_deletions: bool,
     waiting: BTreeMap<ClientToken, oneshot::Sender<Answer>>,
 }
 
@@ -58,6 +61,8 @@ impl Cluster {
             outages_us: vec![Vec::new(); plan.members],
             clock_lead_ms: 0,
             is_healed: false,
+            stalls_deletions: false,
+            write_stalls: WriteStalls::default(),
             waiting: BTreeMap::new(),
         };
         // Every world begins at time 0, so that the clocks of all sites agree.

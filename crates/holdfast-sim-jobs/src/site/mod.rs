@@ -8,6 +8,7 @@ mod driver;
 mod plan;
 mod rows;
 mod server;
+mod stalls;
 
 use std::fmt::Debug;
 use std::future::ready;
@@ -26,6 +27,7 @@ use crate::simulation::Simulation;
 use cluster::Cluster;
 use driver::SiteDriver;
 pub use plan::{DAY_MS, SiteOptions};
+pub use stalls::WriteStalls;
 
 /// Time for the regular comparisons to come round to every member.
 const CATCH_UP_MS: u64 = 400_000;
@@ -157,6 +159,51 @@ impl Site {
             };
             self.sim.sleep_ms(down_ms.saturating_add_signed(gap_ms)).await;
         }
+    }
+
+    /// Keeps the largest minority down: whenever the node that left first returns, a random other one has just gone.
+    /// In place of [`Self::begin_faults`] it leaves a majority, so jobs go on while homes are outdated.
+    pub async fn roll_outage(self) {
+        // A node that returns while others are down abstains for 5 s (rule S1).
+        let (turn_ms, minority) = (self.sim.rng().between(8_000, 11_000), (self.nodes() as u64 - 1) / 2);
+        let (mut rng, mut order) = (self.sim.rng(), Vec::from_iter(0..self.nodes()));
+        order.sort_by_cached_key(|_| rng.next_u64());
+        while !self.is_healed() {
+            let node = order.remove(rng.below(2) as usize);
+            order.push(node);
+            self.stop_for(node, minority * turn_ms + 5);
+            self.sim.sleep_ms(turn_ms).await;
+        }
+    }
+
+    /// Until the faults end, deletions and expiries are held up after the read on which they rest.
+    pub fn stall_deletions(&self) {
+        self.cluster.lock().stalls_deletions = true;
+    }
+
+    /// Until the faults end, one clock after the other is off by weeks or years for a few seconds (rule J2).
+    pub async fn jump_clocks(self) {
+        const REAL_DAY_MS: u64 = 86_400_000;
+        let mut rng = self.sim.rng();
+        while !self.is_healed() {
+            let node = self.any_node();
+            let set = |offset_ms: i64| {
+                self.sim.trace(format_args!(
+                    "the clock of {} n{node} is off by {offset_ms} ms",
+                    self.name
+                ));
+                let machine = &mut self.cluster.lock().world.members[node];
+                (machine.clock.offset_ms, machine.struck_us) = (offset_ms, self.sim.now_us());
+            };
+            set((rng.between(14, 700) * REAL_DAY_MS) as i64 * rng.pick(&[-1, 1]));
+            self.sim.sleep_ms(rng.between(500, 6_000)).await;
+            set(0);
+            self.sim.sleep_ms(rng.below(3_000)).await;
+        }
+    }
+
+    pub fn stall_writes(&self, stalls: WriteStalls) {
+        self.cluster.lock().write_stalls = stalls;
     }
 
     /// Kills a node, which starts again after this time.

@@ -30,6 +30,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::cluster::Cluster;
+use super::stalls::stall_of_deletion;
 
 /// One process's way to its core.
 pub(super) struct CoreHandle {
@@ -57,6 +58,17 @@ impl CoreHandle {
 #[async_trait]
 impl RequestHandler for CoreHandle {
     async fn handle(&self, request: RequestId, deadline_ms: u32, what: Request) -> Option<Answer> {
+        let stall = {
+            let cluster = &mut *self.cluster.lock();
+            if cluster.stalls_deletions && !cluster.is_healed {
+                stall_of_deletion(&what, &mut cluster.rng)
+            } else {
+                cluster.write_stalls.draw(&what, &mut cluster.rng)
+            }
+        };
+        if let Some(stall) = stall {
+            tokio::time::sleep(stall).await;
+        }
         let request = ClientRequest {
             request,
             deadline_ms,
