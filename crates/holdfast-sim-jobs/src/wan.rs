@@ -65,7 +65,16 @@ impl WanLink {
             to,
             runtime: Handle::current(),
             latency_ms: rng.spread(1, 100),
-            chances: faults.map(|fault| (fault, *rng.pick(&[0, 0, 20, 100]))),
+            chances: faults.map(|fault| {
+                (
+                    fault,
+                    *rng.pick(if fault == RequestLate {
+                        &[0, 100, 200, 300]
+                    } else {
+                        &[0, 0, 20, 100]
+                    }),
+                )
+            }),
             rng: Mutex::new(rng),
             is_faulty: AtomicBool::new(false),
             is_down: AtomicBool::new(false),

@@ -198,7 +198,12 @@ impl ReplicationRun {
 
     /// Must precede the deletion of entries, or a crash would leave no trace of the differences that they have caused.
     pub(super) async fn save_differences(&self) -> BackendResult<()> {
-        let is_saved = self.saved.lock().await.differing == self.progress.lock().differing;
+        let surplus = |progress: &ReplicationProgress| progress.last_pass.as_ref().map(|last| last.surplus);
+        let is_saved = {
+            let saved = self.saved.lock().await;
+            let progress = self.progress.lock();
+            saved.differing == progress.differing && surplus(&saved) == surplus(&progress)
+        };
         if is_saved { Ok(()) } else { self.save().await }
     }
 

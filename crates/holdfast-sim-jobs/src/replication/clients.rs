@@ -16,7 +16,7 @@ use holdfast_s3::model::tags::Tags;
 use holdfast_sim::rng::Rng;
 use holdfast_sim::world::Disconnect;
 
-use super::history::{AttemptedPut, KeyHistory, ReplicatedPair};
+use super::history::{AttemptedPut, ReplicatedPair};
 use super::plan::{BUCKET, KEYS, RequestKind};
 use crate::foreign_store::etag_of;
 use crate::objects::{bucket, changed_nothing, put, root};
@@ -71,11 +71,17 @@ impl ClientRequest {
 impl ReplicatedPair {
     pub(super) async fn run_clients(&self, index: usize) {
         let mut rng = self.sim.rng();
-        let pause_ms_max = *rng.pick(&[4_000, 10_000, 25_000]);
+        let pause_ms_max = *rng.pick(&[1_000, 2_000, 4_000]);
+        // Some keys rest early, so that no later write mends what a fault has done to them.
+        let (begun_us, period_ms) = (self.sim.now_us(), self.plan.period_ms);
+        let active_ms = 20_000 + rng.below(2 * self.plan.duration_ms);
         loop {
-            let writers = 0..rng.between(1, self.plan.writers_max);
-            join_all(writers.map(|_| self.run_writer(index))).await;
-            if !self.pause(rng.between(200, pause_ms_max)).await {
+            let elapsed_ms = (self.sim.now_us() - begun_us) / 1_000;
+            if elapsed_ms % period_ms < period_ms / 3 {
+                let writers = if rng.per_mille(250) { self.plan.writers_max } else { 1 };
+                join_all((0..writers).map(|_| self.run_writer(index))).await;
+            }
+            if elapsed_ms > active_ms || !self.pause(rng.between(200, pause_ms_max)).await {
                 return;
             }
         }
@@ -83,23 +89,43 @@ impl ReplicatedPair {
 
     async fn run_writer(&self, index: usize) {
         let mut rng = self.sim.rng();
-        for _ in 0..rng.between(1, 3) {
-            let request = self.draw_request(&mut rng, KEYS[index], &mut self.keys[index].lock());
-            if let Some(request) = request {
+        for _ in 0..=rng.weighted(&[5, 2, 1]) {
+            let mut next = self.draw_subject(&mut rng, index);
+            while let Some((kind, version)) = next {
+                let request = self.begin_request(&mut rng, index, kind, version);
                 self.request(index, request).await;
                 self.sim.sleep_ms(rng.spread(1, 600)).await;
+                // An undelete removes every marker above the object, and a hold is often lifted for a removal.
+                let marker = self.keys[index].lock().markers.last().copied();
+                next = match kind {
+                    RequestKind::Undelete if marker.is_some() && marker != version => Some((kind, marker)),
+                    RequestKind::LiftHold if rng.per_mille(500) => Some((RequestKind::Remove, version)),
+                    _ => None,
+                };
             }
         }
     }
 
     /// `None`: the key has no version for the kind that was drawn.
-    fn draw_request(&self, rng: &mut Rng, key: &'static str, history: &mut KeyHistory) -> Option<ClientRequest> {
-        let kind = *rng.pick(&self.plan.requests);
+    fn draw_subject(&self, rng: &mut Rng, index: usize) -> Option<(RequestKind, Option<VersionId>)> {
+        let (kind, mut history) = (*rng.pick(&self.plan.requests), self.keys[index].lock());
         let version = match kind {
             RequestKind::Put | RequestKind::Delete => None,
             RequestKind::Undelete => Some(*history.markers.last()?),
+            RequestKind::LiftHold => Some(history.held.pop()?),
             _ => Some(*history.objects.iter().nth_back(rng.weighted(&[6, 2, 1]))?),
         };
+        Some((kind, version))
+    }
+
+    fn begin_request(
+        &self,
+        rng: &mut Rng,
+        index: usize,
+        kind: RequestKind,
+        version: Option<VersionId>,
+    ) -> ClientRequest {
+        let (key, mut history) = (KEYS[index], self.keys[index].lock());
         history.begun += 1;
         let mut body = format!("{key} {}", history.begun).into_bytes();
         if rng.per_mille(80) {
@@ -128,13 +154,14 @@ impl ReplicatedPair {
                 };
                 history.puts.insert(request.etag(), attempt);
             }
+            RequestKind::Hold => history.held.extend(version),
             RequestKind::Delete => history.has_deletion = true,
             RequestKind::Undelete | RequestKind::Remove => {
                 history.removals.extend(version.map(|id| own_name(id).to_string()))
             }
             _ => {}
         }
-        Some(request)
+        request
     }
 
     async fn request(&self, index: usize, request: ClientRequest) {
@@ -161,6 +188,7 @@ impl ReplicatedPair {
         match (outcome, kind) {
             (Ok(Ok(new)), RequestKind::Put) => {
                 history.objects.extend(new);
+                history.markers.clear();
                 history.puts.entry(etag).and_modify(|put| put.id = name(new));
             }
             (Ok(Ok(new)), RequestKind::Delete) => history.markers.extend(new),

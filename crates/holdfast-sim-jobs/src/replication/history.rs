@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bytes::Bytes;
 use holdfast_core::types::ids::VersionId;
@@ -22,7 +22,7 @@ pub(super) struct ReplicatedPair {
     pub(super) target: TargetStore,
     pub(super) link: Arc<WanLink>,
     /// When the clients stop.
-    pub(super) end_us: u64,
+    pub(super) end_us: AtomicU64,
     pub(super) has_rules: AtomicBool,
     pub(super) has_prune_order: AtomicBool,
     pub(super) keys: [Mutex<KeyHistory>; KEYS.len()],
@@ -39,7 +39,9 @@ pub(super) struct KeyHistory {
     pub(super) puts: BTreeMap<String, AttemptedPut>,
     /// The acknowledged versions that no client has removed, oldest first.
     pub(super) objects: Vec<VersionId>,
+    /// Those since the last put.
     pub(super) markers: Vec<VersionId>,
+    pub(super) held: Vec<VersionId>,
     /// The ids that clients have tried to remove.
     pub(super) removals: BTreeSet<String>,
     pub(super) has_deletion: bool,
@@ -73,8 +75,12 @@ impl KeyHistory {
 impl ReplicatedPair {
     /// Sleeps at most until the clients stop, and returns whether they still run.
     pub(super) async fn pause(&self, ms: u64) -> bool {
-        let left_ms = self.end_us.saturating_sub(self.sim.now_us()).div_ceil(1_000);
+        let left_ms = self
+            .end_us
+            .load(Ordering::Relaxed)
+            .saturating_sub(self.sim.now_us())
+            .div_ceil(1_000);
         self.sim.sleep_ms(ms.min(left_ms)).await;
-        self.sim.now_us() < self.end_us
+        self.sim.now_us() < self.end_us.load(Ordering::Relaxed)
     }
 }

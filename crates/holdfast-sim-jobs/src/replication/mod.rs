@@ -12,18 +12,19 @@ mod plan;
 mod replica_port;
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use futures_util::future::join_all;
 use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::planted::Planted;
 use holdfast_node::cluster::CreateBucket;
 use holdfast_objects::admin::replicas;
+use holdfast_objects::buckets::ownership::create_bucket;
 use holdfast_objects::remotes;
 use holdfast_remote::RemoteTransport;
 
 use crate::foreign_store::ForeignStore;
-use crate::objects::{create_bucket, root};
+use crate::objects::root;
 use crate::simulation::Simulation;
 use crate::site::{Site, SiteOptions};
 use crate::wan::{DELAY_MS_MAX, WanLink};
@@ -120,14 +121,19 @@ async fn set_up(sim: Simulation) -> ReplicatedPair {
         day_ms: plan.day_ms,
         ..site_options("origin", plan.has_origin_faults)
     };
-    let (origin, versioning) = (Site::start(&sim, options).await, plan.first_versioning);
+    let origin = Site::start(&sim, options).await;
+    let new = CreateBucket {
+        versioning: plan.first_versioning,
+        r: Some(plan.read_quorum),
+        ..CreateBucket::default()
+    };
     let created = origin.must("create the bucket and the remote", move |backend| async move {
-        create_bucket(&backend, BUCKET, versioning).await?;
+        create_bucket(&backend, &root(), BUCKET, new, None).await?;
         remotes::set(&backend, REMOTE, ForeignStore::remote()).await
     });
     created.await;
     ReplicatedPair {
-        end_us: sim.now_us() + 1_000 * plan.duration_ms,
+        end_us: AtomicU64::new(u64::MAX),
         sim,
         plan,
         origin,
@@ -143,8 +149,11 @@ impl ReplicatedPair {
     /// Returns when the clients' time is over, and all has healed.
     async fn inject_faults(&self) {
         let (plan, mut rng) = (&self.plan, self.sim.rng());
-        // Without a first pass that has met no fault, the status would seldom claim anything.
-        self.pause(rng.below(15_000)).await;
+        if plan.awaits_first_pass {
+            self.await_first_pass().await;
+        }
+        self.end_us
+            .store(self.sim.now_us() + 1_000 * plan.duration_ms, Ordering::Relaxed);
         self.link.set_faulty(plan.has_link_faults);
         if plan.has_origin_faults {
             self.origin.begin_faults();
@@ -154,9 +163,9 @@ impl ReplicatedPair {
             TargetStore::Replica(_) => {}
             TargetStore::Foreign(store) => store.set_faulty(plan.has_target_faults),
         }
-        while self.pause(rng.between(1_000, 25_000)).await {
+        while self.pause(rng.between(500, plan.duration_ms / 2)).await {
             if plan.outage_ms_max > 0 {
-                let outage_ms = rng.below(plan.outage_ms_max);
+                let outage_ms = rng.between(plan.outage_ms_max / 3, plan.outage_ms_max);
                 self.sim.trace(format_args!("the link goes down for {outage_ms} ms"));
                 self.link.set_down(true);
                 self.sim.sleep_ms(outage_ms).await;

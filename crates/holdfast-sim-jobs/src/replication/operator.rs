@@ -98,6 +98,16 @@ impl ReplicatedPair {
             .trace(format_args!("the operator has set the versioning to {versioning:?}"));
     }
 
+    pub(super) async fn await_first_pass(&self) {
+        let ended = self.origin.must("end its first pass", |backend| async move {
+            let report = status::all(&backend).await.ok().and_then(|mut reports| reports.pop());
+            report
+                .and_then(|report| report.progress.last_pass)
+                .ok_or("it has not ended")
+        });
+        ended.await;
+    }
+
     /// Returns the number of the order.
     pub(super) async fn order_pass(&self, prunes: bool) -> u64 {
         self.sim.trace(format_args!(

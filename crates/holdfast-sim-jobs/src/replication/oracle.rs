@@ -4,13 +4,14 @@
 //! |---|---|
 //! | `UpToDateMeansEqual` | a settled status names every key whose current object differs, or has a weaker lock |
 //! | `ReplicaConverges` | without faults the status settles, and the target has the origin's versions in their order |
-//! | `DeletionsReplicated` | in the end, a key differs only for a reason that the manual gives |
+//! | `DeletionsReplicated` | with an empty queue, a key differs only for a reason that the manual gives |
 //! | `LossesStayLocal` | the target loses only what the rules or a prune allow |
 //! | `SentBeforeExpiry` | a replica gets every version that no client has removed (rule J3) |
 
 use std::sync::atomic::Ordering;
 
 use holdfast_node::clock::unix_ms;
+use holdfast_objects::replication::differences::is_difference;
 use holdfast_s3::portable::PortableVersion;
 
 use super::contents::{BucketContents, contents_of, in_words, is_among, lock_of, served, tags_of};
@@ -25,9 +26,15 @@ pub(super) const REMOVAL_NAMED: &str = "the status names a removed object that t
 pub(super) const EXPIRED_KEPT: &str = "the replica has a version that has expired";
 pub(super) const SURPLUS_PRUNED: &str = "a prune deletes an object";
 
-/// What the target held of each key when the status did not name it, with the number of the key's last request. It waits
-/// here until the origin can be read.
-pub(super) type OpenClaims = [Option<(u64, Vec<PortableVersion>)>; KEYS.len()];
+/// What a settled status has said of a key, and what the target held then.
+pub(super) struct KeyClaim {
+    last_request: u64,
+    is_named: bool,
+    theirs: Vec<PortableVersion>,
+}
+
+/// Claims wait here until the origin can be read.
+pub(super) type OpenClaims = [Option<KeyClaim>; KEYS.len()];
 
 /// The versions of one key at both ends, newest first.
 #[derive(Clone, Copy)]
@@ -71,11 +78,18 @@ impl ReplicatedPair {
         if let (Ok(status), Some(theirs)) = (&status, &theirs)
             && !status.has_gaps
         {
-            for index in (0..KEYS.len()).filter(|index| !status.named.contains_key(KEYS[*index])) {
+            for (index, key) in KEYS.into_iter().enumerate() {
                 let earlier = claims[index]
                     .take()
-                    .filter(|(number, _)| Some(*number) == idle_at[index]);
-                claims[index] = earlier.or_else(|| Some((idle_at[index]?, theirs[index].clone())));
+                    .filter(|claim| Some(claim.last_request) == idle_at[index]);
+                claims[index] = earlier.or_else(|| {
+                    Some(KeyClaim {
+                        last_request: idle_at[index]
+                            .filter(|_| status.named.get(key).is_none_or(|why| is_difference(why)))?,
+                        is_named: status.named.contains_key(key),
+                        theirs: theirs[index].clone(),
+                    })
+                });
             }
         }
         for (index, ours) in contents_of(&self.origin).await.iter().flatten().enumerate() {
@@ -89,9 +103,13 @@ impl ReplicatedPair {
                     },
                 );
             }
-            if let Some((_, theirs)) = &claims[index].take().filter(|(number, _)| *number == history.begun) {
+            if let Some(KeyClaim { is_named, theirs, .. }) =
+                &claims[index].take().filter(|claim| claim.last_request == history.begun)
+            {
                 let pair = KeyPair { ours, theirs };
-                if pair.serves_the_same() {
+                if *is_named {
+                    self.check_current(&history, pair, false);
+                } else if pair.serves_the_same() {
                     self.sim.cover(CLAIM_JUDGED);
                 } else if history.may_be_unqueued(served(ours)) {
                     self.sim.cover(UNQUEUED_WRITE);

@@ -8,13 +8,13 @@ use crate::site::DAY_MS;
 
 /// The bucket has this name at both ends.
 pub(super) const BUCKET: &str = "photos";
-pub(super) const KEYS: [&str; 4] = ["a", "a/b", "c", "d"];
+pub(super) const KEYS: [&str; 8] = ["a", "a/b", "c", "d", "e", "f", "g", "h"];
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum RequestKind {
     Put,
     Delete,
-    /// Removes the newest delete marker.
+    /// Removes a delete marker above the newest object.
     Undelete,
     /// Removes an object by its version id.
     Remove,
@@ -43,7 +43,14 @@ pub(super) struct ReplicationPlan {
     /// 0: the link never goes down.
     pub(super) outage_ms_max: u64,
     pub(super) rules_at_ms: u64,
+    /// The faults begin after the first pass. Until then the status claims nothing, and that pass mends much.
+    pub(super) awaits_first_pass: bool,
+    /// With R = 1, a plain read of the origin often lacks a write.
+    pub(super) read_quorum: u8,
+    /// Counted from the beginning of the faults.
     pub(super) duration_ms: u64,
+    /// Clients begin requests only in the first third of each period, so that the queue can run empty.
+    pub(super) period_ms: u64,
     pub(super) writers_max: u64,
     /// A kind appears as often as its weight.
     pub(super) requests: Vec<RequestKind>,
@@ -65,8 +72,8 @@ impl ReplicationPlan {
             (Locked, Locked),
         ]);
         let (has_versions, has_locks) = (later_versioning.has_versions(), later_versioning == Locked);
-        let mut requests = vec![Put; 3];
-        for kind in [Delete, Delete, Undelete, Remove, Tag, Retain, Hold, LiftHold] {
+        let mut requests = vec![Put, Put, Put, Delete, Delete];
+        for kind in [Delete, Undelete, Undelete, Remove, Tag, Retain, Hold, LiftHold] {
             let is_possible = match kind {
                 Undelete | Remove => has_versions,
                 Retain | Hold | LiftHold => has_locks,
@@ -88,12 +95,19 @@ impl ReplicationPlan {
                 86_400_000
             },
             prunes_early: rng.per_mille(200),
-            has_origin_faults: rng.per_mille(500),
-            has_target_faults: rng.per_mille(400),
-            has_link_faults: rng.per_mille(500),
-            outage_ms_max: *rng.pick(&[0, 5_000, 50_000]),
-            rules_at_ms: *rng.pick(&[0, 0, 3_000, 10_000]),
-            duration_ms: rng.between(20_000, 45_000),
+            has_origin_faults: rng.per_mille(400),
+            has_target_faults: rng.per_mille(250),
+            has_link_faults: rng.per_mille(450),
+            outage_ms_max: *rng.pick(if expires {
+                &[5_000, 40_000, 40_000]
+            } else {
+                &[0, 0, 10_000]
+            }),
+            rules_at_ms: *rng.pick(&[0, 0, 1_000, 4_000]),
+            awaits_first_pass: rng.per_mille(850),
+            read_quorum: *rng.pick(&[1, 2]),
+            duration_ms: rng.between(15_000, 35_000),
+            period_ms: rng.between(6_000, 12_000),
             writers_max: rng.between(1, 4),
             requests,
         }
