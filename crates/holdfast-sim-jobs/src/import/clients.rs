@@ -48,10 +48,17 @@ impl Scene {
     pub(super) async fn keep_reading(&self) {
         let mut rng = self.sim.rng();
         while self.stage() < Stage::Finished {
-            self.sim.sleep_ms(rng.below(1_000)).await;
+            let is_busy = self.history(FOLDER, |history| {
+                history
+                    .states_since(self.sim.now_us().saturating_sub(2_000_000))
+                    .count()
+                    > 1
+            });
+            self.sim.sleep_ms(rng.below(if is_busy { 500 } else { 2_000 })).await;
             match rng.below(10) {
                 0 => drop(self.list().await),
                 1..=3 => drop(self.read(FOLDER).await),
+                4..=6 if self.versioning == Versioning::Locked => drop(self.read(FOLDER).await),
                 _ => drop(self.read(*rng.pick(&KEYS)).await),
             }
         }
@@ -118,7 +125,9 @@ impl Scene {
             _ => return,
         };
         while self.stage() < Stage::Finished {
-            let due_us = self.sim.now_us() + 1_000 * rng.below(pause_max_ms);
+            // A hold must last long enough for a stalled copy to meet it.
+            let is_held = self.history(key, |history| history.is_held_by_client(VersionId::NULL));
+            let due_us = self.sim.now_us() + 1_000 * (rng.below(pause_max_ms) + if is_held { 1_500 } else { 0 });
             while self.sim.now_us() < due_us && self.stage() < Stage::Finished {
                 self.sim.sleep_ms(200).await;
             }

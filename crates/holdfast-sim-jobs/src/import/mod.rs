@@ -32,7 +32,7 @@ use parking_lot::Mutex;
 use crate::foreign_store::{ForeignStore, ForeignVersion, STALL_MS_MAX};
 use crate::objects::{bucket, read};
 use crate::simulation::Simulation;
-use crate::site::{Site, SiteOptions};
+use crate::site::{Site, SiteOptions, WriteStalls};
 use crate::wan::WanLink;
 use bursts::BurstyLink;
 use history::id_here;
@@ -53,7 +53,7 @@ pub const CASES: &[&str] = &[
     "left a copy on one home",
     "left out a locked key",
     "collected a tombstone",
-    "finished during faults",
+    "finished before the nodes had settled",
     "compared a copy",
 ];
 
@@ -120,14 +120,21 @@ pub async fn run(sim: Simulation) {
         }
     }
     tokio::spawn(watch_rows(Arc::clone(&scenes), ids));
+    tasks.push(Box::pin(stall_writes(&sim, &site, changes_ms)));
     store.set_faulty(true);
     link.set_faulty(rng.per_mille(300));
     tasks.push(Box::pin(async {
         let are_finished = || ready(scenes.iter().all(|scene| scene.stage() == Stage::Finished));
         // A verification begins only while all nodes are up, so in some runs the faults wait for it.
         sim.sleep_ms(*rng.pick(&[0, 0, changes_ms / 2, changes_ms])).await;
-        site.begin_faults();
-        site.heal_after(rng.between(5_000, 30_000)).await;
+        // Other runs have none, because reads ask all homes after an outage, and a slow cut-over outlasts every stall.
+        if rng.per_mille(750) {
+            site.begin_faults();
+            site.heal_after(rng.between(5_000, 30_000)).await;
+            if scenes.iter().any(|scene| scene.stage() == Stage::Finished) {
+                sim.cover("finished before the nodes had settled");
+            }
+        }
         sim.wait_until(15_000, are_finished).await;
         store.set_faulty(false);
         link.set_faulty(false);
@@ -140,6 +147,17 @@ pub async fn run(sim: Simulation) {
     for scene in scenes.iter() {
         scene.check_finished().await;
     }
+}
+
+/// Long stalls begin shortly before the cut-over, so that they can outlast it.
+async fn stall_writes(sim: &Simulation, site: &Site, changes_ms: u64) {
+    let mut rng = sim.rng();
+    let (short, long) = (*rng.pick(&[0, 200, 400]), *rng.pick(&[0, 400]));
+    for (long, lasts_ms) in [(0, changes_ms - 4_000), (long, 4_000)] {
+        site.stall_writes(WriteStalls { short, long });
+        sim.sleep_ms(lasts_ms).await;
+    }
+    site.stall_writes(WriteStalls::default());
 }
 
 async fn watch_rows(scenes: Arc<[Scene; 2]>, ids: Vec<BucketId>) {
@@ -168,13 +186,7 @@ impl Scene {
                 self.order_verification().await;
             }
         });
-        if rng.per_mille(500) {
-            self.leave_stray_copy().await;
-        }
         self.cut_over().await;
-        if !self.site.is_healed() {
-            self.sim.cover("finished during faults");
-        }
     }
 
     /// The import had reached `stage` before the row changed.

@@ -57,8 +57,11 @@ impl Scene {
 
     /// Verifies and finishes the import. Nothing may write to the source any more.
     pub(super) async fn cut_over(&self) {
-        let (name, mut is_ordered) = (self.name, false);
+        let (name, mut is_ordered, mut rng) = (self.name, false, self.sim.rng());
         loop {
+            if !is_ordered && self.stage() == Stage::Running && rng.per_mille(500) {
+                self.leave_stray_copy().await;
+            }
             is_ordered = is_ordered || self.order_verification().await;
             self.sim.sleep_ms(if is_ordered { 500 } else { 2_000 }).await;
             let all = self.site.call(
@@ -89,6 +92,12 @@ impl Scene {
                         imports::finish(&backend, name, true, false).await.is_ok()
                     });
                     if matches!(finished.await, Ok(true)) {
+                        if report.stage == ImportPhase::Verified && progress.last.left_out == 0 {
+                            self.keys
+                                .lock()
+                                .values_mut()
+                                .for_each(|history| history.is_left_out = false);
+                        }
                         *self.stage.lock() = Stage::Finished;
                         return self.trace("", "the import has ended");
                     }

@@ -51,7 +51,8 @@ impl KeyHistory {
                 format!("{copy:?} stays beside a higher sibling")
             })?;
             let is_new = self.copies.insert(copy.dot);
-            require(!is_new || !is_hint, "CopiesFenced", || {
+            // The hint of a client's amendment has the whole record, with the copy.
+            require(!is_hint || !is_new && !self.writes.is_empty(), "CopiesFenced", || {
                 format!("{copy:?} is copied into a hint")
             })?;
             require(!is_new || stage < Stage::Finished, "CopiesFenced", || {

@@ -13,7 +13,7 @@ pub(super) struct SourceWriter<'a> {
     scene: &'a Scene,
     rng: Rng,
     clock_offset_ms: i64,
-    /// The source's clock stands still for this long, so that dates repeat.
+    /// The source's clock stands still for this long, so that dates repeat. An outdated copy can then outrank a newer one.
     clock_step_ms: u64,
 }
 
@@ -25,7 +25,7 @@ impl<'a> SourceWriter<'a> {
         let mut writer = Self {
             scene,
             clock_offset_ms: rng.around_zero(offset_max_ms),
-            clock_step_ms: *rng.pick(&[1, 1_000, 20_000]),
+            clock_step_ms: *rng.pick(&[1, 1_000, 60_000, 3_600_000]),
             rng,
         };
         scene.store.create_bucket(scene.name, Versioning::Off);

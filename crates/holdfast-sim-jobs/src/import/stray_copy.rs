@@ -23,7 +23,7 @@ impl Scene {
         });
         let Ok(Ok(bucket)) = found.await else { return };
         let copy = Sibling {
-            dot: imported_dot(ActorId(1), tick_of_date(1)),
+            dot: imported_dot(ActorId(1), tick_of_date(self.sim.now_us())),
             request: RequestId(1),
             content: Content {
                 kind: SiblingKind::Value,

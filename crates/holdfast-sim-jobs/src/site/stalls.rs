@@ -22,7 +22,7 @@ impl WriteStalls {
             return Some(Duration::from_millis(rng.between(10_000, 45_000)));
         }
         (self.short > 0 && may_stall && rng.per_mille(self.short))
-            .then(|| Duration::from_millis(rng.between(50, 3_000)))
+            .then(|| Duration::from_millis(rng.between(50, 5_000)))
     }
 }
 
