@@ -127,7 +127,7 @@ impl Scene {
         while self.stage() < Stage::Finished {
             // A hold must last long enough for a stalled copy to meet it.
             let is_held = self.history(key, |history| history.is_held_by_client(VersionId::NULL));
-            let due_us = self.sim.now_us() + 1_000 * (rng.below(pause_max_ms) + if is_held { 1_500 } else { 0 });
+            let due_us = self.sim.now_us() + 1_000 * (rng.below(pause_max_ms) + if is_held { 500 } else { 0 });
             while self.sim.now_us() < due_us && self.stage() < Stage::Finished {
                 self.sim.sleep_ms(200).await;
             }

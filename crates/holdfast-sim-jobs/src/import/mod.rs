@@ -152,7 +152,7 @@ pub async fn run(sim: Simulation) {
 /// Long stalls begin shortly before the cut-over, so that they can outlast it.
 async fn stall_writes(sim: &Simulation, site: &Site, changes_ms: u64) {
     let mut rng = sim.rng();
-    let (short, long) = (*rng.pick(&[0, 200, 400]), *rng.pick(&[0, 400]));
+    let (short, long) = (*rng.pick(&[0, 200, 1_000]), *rng.pick(&[0, 400]));
     for (long, lasts_ms) in [(0, changes_ms - 4_000), (long, 4_000)] {
         site.stall_writes(WriteStalls { short, long });
         sim.sleep_ms(lasts_ms).await;
