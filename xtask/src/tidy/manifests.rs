@@ -60,7 +60,7 @@ const CRATES: &[Crate] = &[
     Crate::new("holdfast-sim", &["core", "erasure", "store"], NO_RUNTIME),
     Crate::new(
         "holdfast-sim-jobs",
-        &["core", "s3", "store", "node", "remote", "objects", "sim"],
+        &["core", "digest", "s3", "store", "node", "remote", "objects", "sim"],
         NO_FRONT_END,
     ),
     Crate::new("holdfast-models", &[], Libraries::Only(&[])),
