@@ -7,6 +7,7 @@ use alloc::vec::Vec;
 use crate::replica::layouts::HandoverStage;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::rows::multipart::upload_key_of;
+use crate::replica::scan_skipping_corruption::END;
 use crate::replica::serve::tombstones::{differing_tombstones, erase_tombstones, load_for_tombstone, read_tombstone};
 use crate::replica::step::Step;
 use crate::types::content::BodyForm;
@@ -52,7 +53,7 @@ pub(super) fn load_for_gc_request(ask: &GcRequest) -> Load {
         GcRequest::Forget(keys) => load_for_forgetting(keys),
         GcRequest::Testimony(partitions) if partitions.len() == 1 => {
             let from = partitions[0].0.to_be_bytes();
-            Load::range(Space::Rows, &from, &after_prefix(from.into()), 1)
+            Load::range(Space::Rows, &from, &[&from[..], &END].concat(), 1)
         }
         GcRequest::Hints(_) | GcRequest::Testimony(_) | GcRequest::Remove(_) => Load::NONE,
     }
@@ -254,7 +255,7 @@ fn may_serve_former_rows(step: &ReplicaStep<'_>, partition: Partition) -> bool {
     let scanned = step
         .io()
         .storage
-        .scan(Space::Rows, &from, &after_prefix(from.into()), &mut |_, _| {
+        .scan(Space::Rows, &from, &[&from[..], &END].concat(), &mut |_, _| {
             has_rows = true;
             Visit::Stop
         });
