@@ -32,3 +32,10 @@ impl WriteStalls {
         })
     }
 }
+
+/// The stall is short, because a job pauses for three times as long as its step took.
+pub(super) fn stall_of_deletion(request: &Request, rng: &mut Rng) -> Option<Duration> {
+    let Request::Put(put) = request else { return None };
+    let deletes = !matches!(put.value, PutValue::Object { .. } | PutValue::Amendment(_));
+    deletes.then(|| Duration::from_millis(rng.below(800)))
+}
