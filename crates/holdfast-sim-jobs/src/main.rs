@@ -30,8 +30,8 @@ use std::process::ExitCode;
 use rustix::process::{Resource, Rlimit, setrlimit};
 use tracing_subscriber::filter::LevelFilter;
 
-use simulation::{RunOptions, Simulation};
-use workloads::{WORKLOADS, Workload};
+use simulation::{Simulation, SimulationOptions};
+use workloads::{JobWorkload, WORKLOADS};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -66,8 +66,8 @@ fn run(mut arguments: impl Iterator<Item = String>) -> Result<bool, String> {
     if !cfg!(target_os = "linux") {
         return Err("only Linux lets this program replace its clock".to_owned());
     }
-    let (mut options, mut mode, mut plant) = (RunOptions::default(), None, None);
-    let mut workloads: Vec<&Workload> = WORKLOADS.iter().collect();
+    let (mut options, mut mode, mut plant) = (SimulationOptions::default(), None, None);
+    let mut workloads: Vec<&JobWorkload> = WORKLOADS.iter().collect();
     while let Some(flag) = arguments.next() {
         let mut value = || arguments.next().ok_or(format!("{flag} needs a value"));
         let number = |text: String| text.parse::<u64>().map_err(|_| format!("{flag} needs a number"));
@@ -103,7 +103,7 @@ fn run(mut arguments: impl Iterator<Item = String>) -> Result<bool, String> {
     }
 }
 
-fn run_one(options: RunOptions, workload: &Workload) -> ! {
+fn run_one(options: SimulationOptions, workload: &JobWorkload) -> ! {
     let limit = Rlimit {
         current: Some(RUN_CPU_S_MAX),
         maximum: Some(RUN_CPU_S_MAX),

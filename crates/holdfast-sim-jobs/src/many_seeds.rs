@@ -7,7 +7,7 @@ use std::process::Command;
 use holdfast_core::types::planted::Planted;
 
 use crate::report::RunReport;
-use crate::workloads::Workload;
+use crate::workloads::JobWorkload;
 
 /// One of so many seeds runs twice, and must give the same trace.
 const REPLAY_EVERY: u64 = 50;
@@ -16,12 +16,12 @@ const COVERING_SEEDS: u64 = 500;
 /// A planted fault must show within so many seeds.
 const SEARCHED_SEEDS: u64 = 1_000;
 
-fn arguments(workload: &Workload, seed: u64, planted: Option<Planted>) -> String {
+fn arguments(workload: &JobWorkload, seed: u64, planted: Option<Planted>) -> String {
     let plant = planted.map(|fault| format!(" --plant {fault:?}")).unwrap_or_default();
     format!("--workload {} --seed {seed}{plant}", workload.name)
 }
 
-fn run(workload: &Workload, seed: u64, planted: Option<Planted>) -> RunReport {
+fn run(workload: &JobWorkload, seed: u64, planted: Option<Planted>) -> RunReport {
     // This path stays valid when the compiler replaces the program.
     let output = Command::new("/proc/self/exe")
         .args(arguments(workload, seed, planted).split(' '))
@@ -38,7 +38,7 @@ fn run(workload: &Workload, seed: u64, planted: Option<Planted>) -> RunReport {
 }
 
 /// Runs these seeds of each workload. Returns whether all promises held.
-pub fn run_all(workloads: &[&Workload], seeds: Range<u64>, planted: Option<Planted>) -> bool {
+pub fn run_all(workloads: &[&JobWorkload], seeds: Range<u64>, planted: Option<Planted>) -> bool {
     let (count, mut violations, mut simulated_ms) = (seeds.end - seeds.start, 0, 0);
     for workload in workloads {
         let mut cases: BTreeMap<String, u64> = workload.cases.iter().map(|case| ((*case).to_owned(), 0)).collect();
@@ -75,7 +75,7 @@ pub fn run_all(workloads: &[&Workload], seeds: Range<u64>, planted: Option<Plant
 }
 
 /// Returns whether each planted fault breaks a promise in a seed that keeps them all without it.
-pub fn find_planted(workloads: &[&Workload]) -> bool {
+pub fn find_planted(workloads: &[&JobWorkload]) -> bool {
     let mut are_all_found = true;
     for workload in workloads {
         let mut is_clean = BTreeMap::new();

@@ -23,7 +23,7 @@ use crate::tasks::Tasks;
 const RUN_US_MAX: u64 = 3_600_000_000;
 
 #[derive(Clone, Copy, Default, Debug)]
-pub struct RunOptions {
+pub struct SimulationOptions {
     pub seed: u64,
     pub planted: Option<Planted>,
     /// Whether to print what clients do, and what the product logs.
@@ -42,7 +42,7 @@ pub trait EventSource: Send {
 /// Clones share the run.
 #[derive(Clone)]
 pub struct Simulation {
-    pub options: RunOptions,
+    pub options: SimulationOptions,
     state: Arc<Mutex<RunState>>,
 }
 
@@ -57,7 +57,7 @@ struct RunState {
 
 impl Simulation {
     /// Runs a workload to its end or to the first violation, prints the report, and ends the process.
-    pub fn run(options: RunOptions, workload: fn(Self) -> BoxFuture<'static, ()>) -> ! {
+    pub fn run(options: SimulationOptions, workload: fn(Self) -> BoxFuture<'static, ()>) -> ! {
         system::seed_randomness(options.seed);
         let detail = if options.traces {
             TraceDetail::Print

@@ -6,7 +6,7 @@ use holdfast_core::types::planted::Planted;
 use crate::simulation::Simulation;
 use crate::{expiry, import, moves, reads, replication};
 
-pub struct Workload {
+pub struct JobWorkload {
     pub name: &'static str,
     pub run: fn(Simulation) -> BoxFuture<'static, ()>,
     /// What a long run must meet.
@@ -17,7 +17,7 @@ pub struct Workload {
 
 macro_rules! workloads {
     ($($module:ident),*) => {
-        &[$(Workload {
+        &[$(JobWorkload {
             name: stringify!($module),
             run: |sim| Box::pin($module::run(sim)),
             cases: $module::CASES,
@@ -26,4 +26,4 @@ macro_rules! workloads {
     };
 }
 
-pub const WORKLOADS: &[Workload] = workloads![expiry, reads, moves, import, replication];
+pub const WORKLOADS: &[JobWorkload] = workloads![expiry, reads, moves, import, replication];

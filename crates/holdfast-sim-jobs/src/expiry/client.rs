@@ -158,6 +158,7 @@ impl KeyClient {
             "n{node} gives {} {id} {protection:?}: {answer:?}",
             self.history.key
         ));
+        let was_removable = unix_ms() >= self.history.removed_from_ms(at, self.rules, self.site.clock_lead_ms());
         let version = &mut self.history.versions[at];
         version.may_stay |= !matches!(protection, Protection::RetentionUntil(_));
         if answer != Ok(Ok(())) {
@@ -168,14 +169,14 @@ impl KeyClient {
             Protection::Tag | Protection::LegalHold => NEVER,
         };
         match protection {
-            Protection::Tag => self.note_retag(at).await,
+            Protection::Tag => self.note_retag(at, was_removable).await,
             _ => self.sim.cover(LOCKED),
         }
     }
 
     /// A version that is due may have been hidden before its retag. And the expiry of a null version has no condition,
     /// so only an early retag saves that (rule V9).
-    async fn note_retag(&mut self, at: usize) {
+    async fn note_retag(&mut self, at: usize, was_removable: bool) {
         if self.history.versions[at].stays_visible {
             return;
         }
@@ -191,7 +192,7 @@ impl KeyClient {
         };
         if is_saved {
             self.history.versions[at].stays_visible = true;
-            self.history.versions[at].is_retagged_early = is_early;
+            self.history.versions[at].is_retagged_early = is_early && !was_removable;
             self.sim.cover(if is_early { RETAGGED_EARLY } else { RETAGGED_LATE });
         }
     }
