@@ -31,7 +31,7 @@ const BY_ONE_HOME: &str = "a read is right although two homes are down";
 const EXCUSED: &str = "exemption: an outdated read is one of the manual's exceptions";
 
 pub const CASES: &[&str] = &[CREATED, REPLACED, COMPLETED, REFUSED, BY_ONE_HOME];
-pub const PLANTED: &[(Planted, u64)] = &[(Planted::AnyQuorumAnswers, 10)];
+pub const PLANTED: &[(Planted, u64)] = &[(Planted::AnyQuorumAnswers, 14)];
 
 const BUCKET: &str = "reads";
 const FAULTS_MS: u64 = 45_000;

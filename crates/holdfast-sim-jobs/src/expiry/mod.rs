@@ -18,9 +18,9 @@ use oracle::{Folder, KeyHistory, Rules};
 
 pub const CASES: &[&str] = &[RETAGGED_EARLY, RETAGGED_LATE, LOCKED, HIDDEN, REMOVED];
 pub const PLANTED: &[(Planted, u64)] = &[
-    (Planted::ExpiryByPlainRead, 0),
-    (Planted::ExpiryIgnoresRetag, 0),
-    (Planted::OwnClockTrusted, 0),
+    (Planted::ExpiryByPlainRead, 3),
+    (Planted::ExpiryIgnoresRetag, 12),
+    (Planted::OwnClockTrusted, 2),
 ];
 
 const KEYS: u64 = 80;
