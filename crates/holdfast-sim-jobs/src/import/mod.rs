@@ -80,8 +80,12 @@ const CUT_OVER_MS_MAX: u64 = 240_000;
 pub async fn run(sim: Simulation) {
     let (mut rng, store) = (sim.rng(), ForeignStore::new(sim.rng()));
     let link = WanLink::new(rng.next_u64(), store.clone());
+    // Some races need a sound cluster: the first lock of a null version needs all nodes, reads ask all homes after an
+    // outage, and a slow cut-over outlasts every stall.
+    let only_stalls = rng.per_mille(300);
+    let bursty = BurstyLink::start(sim.clone(), link.clone());
     let options = SiteOptions {
-        transport: Some(BurstyLink::start(sim.clone(), link.clone())),
+        transport: if only_stalls { Some(store.clone()) } else { Some(bursty) },
         ..SiteOptions::named("cluster")
     };
     let site = Site::start(&sim, options).await;
@@ -120,15 +124,14 @@ pub async fn run(sim: Simulation) {
         }
     }
     tokio::spawn(watch_rows(Arc::clone(&scenes), ids));
-    tasks.push(Box::pin(stall_writes(&sim, &site, changes_ms)));
-    store.set_faulty(true);
+    tasks.push(Box::pin(stall_writes(&sim, &site, changes_ms, only_stalls)));
+    store.set_faulty(!only_stalls);
     link.set_faulty(rng.per_mille(300));
     tasks.push(Box::pin(async {
         let are_finished = || ready(scenes.iter().all(|scene| scene.stage() == Stage::Finished));
         // A verification begins only while all nodes are up, so in some runs the faults wait for it.
         sim.sleep_ms(*rng.pick(&[0, 0, changes_ms / 2, changes_ms])).await;
-        // Other runs have none, because reads ask all homes after an outage, and a slow cut-over outlasts every stall.
-        if rng.per_mille(750) {
+        if !only_stalls {
             site.begin_faults();
             site.heal_after(rng.between(5_000, 30_000)).await;
             if scenes.iter().any(|scene| scene.stage() == Stage::Finished) {
@@ -150,9 +153,13 @@ pub async fn run(sim: Simulation) {
 }
 
 /// Long stalls begin shortly before the cut-over, so that they can outlast it.
-async fn stall_writes(sim: &Simulation, site: &Site, changes_ms: u64) {
+async fn stall_writes(sim: &Simulation, site: &Site, changes_ms: u64, stalls_all: bool) {
     let mut rng = sim.rng();
-    let (short, long) = (*rng.pick(&[0, 200, 1_000]), *rng.pick(&[0, 400]));
+    let (short, long) = if stalls_all {
+        (1_000, 400)
+    } else {
+        (*rng.pick(&[0, 200]), *rng.pick(&[0, 400]))
+    };
     for (long, lasts_ms) in [(0, changes_ms - 4_000), (long, 4_000)] {
         site.stall_writes(WriteStalls { short, long });
         sim.sleep_ms(lasts_ms).await;
