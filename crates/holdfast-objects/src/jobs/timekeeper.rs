@@ -1,8 +1,9 @@
 //! Stores the trusted time once an hour, and reports a clock that has jumped away from it (rule J2).
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use holdfast_core::gossip::CLOCK_OFF_MS;
 use holdfast_core::registry::Registry;
 use holdfast_core::trusted_time::{TIME_SETTING, TimeVerdict, TrustedTime};
 use holdfast_core::types::bucket::Versioning;
@@ -21,8 +22,35 @@ use crate::trusted_time::stored_ms;
 const POLL_EVERY: Duration = Duration::from_secs(10);
 /// Nothing expires while the stored time is missing or far off, so the next poll follows sooner.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// Gossip compares a clock with those of the other hosts within this time.
+const COMPARED_WITHIN: Duration = Duration::from_secs(5);
+
+/// Notices a jump of the wall clock by the monotonic one. Right after a jump, the other hosts still seem to agree.
+struct JumpDetector {
+    /// The last reading of both clocks.
+    last: (u64, Instant),
+    jumped_at: Option<Instant>,
+}
+
+impl JumpDetector {
+    const fn new(wall_ms: u64, now: Instant) -> Self {
+        Self {
+            last: (wall_ms, now),
+            jumped_at: None,
+        }
+    }
+
+    fn has_just_jumped(&mut self, wall_ms: u64, now: Instant) -> bool {
+        let (last_ms, last) = std::mem::replace(&mut self.last, (wall_ms, now));
+        if wall_ms.abs_diff(last_ms + (now - last).as_millis() as u64) > CLOCK_OFF_MS {
+            self.jumped_at = Some(now);
+        }
+        self.jumped_at.is_some_and(|at| now - at < COMPARED_WITHIN)
+    }
+}
 
 pub(super) async fn keep_time(backend: Arc<Backend>) {
+    let mut jumps = JumpDetector::new(unix_ms(), Instant::now());
     await_registry(&backend, |registry| registry.buckets().next().is_some()).await;
     let mut was_due = false;
     loop {
@@ -33,7 +61,7 @@ pub(super) async fn keep_time(backend: Arc<Backend>) {
         if !is_due || !backend.is_clock_agreed() || backend.server.view().has_outdated_member() {
             report(&backend, None);
         } else if (was_due || is_mine(&backend, TIME_SETTING))
-            && let Ok(jumped_from_ms) = advance(&backend).await
+            && let Ok(jumped_from_ms) = advance(&backend, &mut jumps).await
         {
             report(&backend, jumped_from_ms);
         }
@@ -43,18 +71,20 @@ pub(super) async fn keep_time(backend: Arc<Backend>) {
 }
 
 /// Stores the present time unless the clock has jumped. If it has, returns the time that stays.
-async fn advance(backend: &Backend) -> BackendResult<Option<u64>> {
+async fn advance(backend: &Backend, jumps: &mut JumpDetector) -> BackendResult<Option<u64>> {
     let client = &backend.client;
     let before = client.setting(TIME_SETTING).await?;
     let time = TrustedTime::parse(before.as_ref());
     let stored = time.map(|time| time.stored_ms);
     let now_ms = unix_ms();
+    let is_unconfirmed = jumps.has_just_jumped(now_ms, Instant::now()) && backend.server.view().members.len() > 1;
     match TimeVerdict::of(stored, now_ms) {
         TimeVerdict::Fresh => return Ok(None),
         TimeVerdict::Behind => return Ok(stored),
         TimeVerdict::Ahead if depends_on_time(&client.registry()) || is_time_needed_by_majority(backend).await? => {
             return Ok(stored);
         }
+        _ if is_unconfirmed => return Ok(None),
         TimeVerdict::Unknown | TimeVerdict::Stale | TimeVerdict::Ahead => {}
     }
     let next = match time {
@@ -106,5 +136,27 @@ fn report(backend: &Backend, jumped_from_ms: Option<u64>) {
             "the clock is far from the last stored time, so nothing expires; set the clock, or run `holdfast cluster \
              accept-clock` if it is right"
         );
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// One node stored its clock just after a jump of two years, and nothing expired any more.
+    #[test]
+    fn a_clock_that_has_jumped_waits_for_gossip() {
+        let start = Instant::now();
+        let mut jumps = JumpDetector::new(0, start);
+        for (wall_s, passed_s, expected) in [
+            (60, 60, false),
+            (900, 61, true),
+            (904, 65, true),
+            (905, 66, false),
+            (67, 67, true),
+        ] {
+            let now = start + Duration::from_secs(passed_s);
+            assert_eq!(jumps.has_just_jumped(wall_s * 1_000, now), expected, "{passed_s}");
+        }
     }
 }
