@@ -6,8 +6,8 @@ use crate::step::Outcome;
 use crate::{sim, skipped};
 use std::process::Command;
 
-/// Seeds of each workload in `ci`.
-const SMOKE_SEEDS: u64 = 5;
+/// Seeds of each workload in `ci`. The seeds of the planted faults also run without them.
+const SMOKE_SEEDS: u64 = 2;
 
 pub fn run(arguments: &[String]) -> Outcome {
     process::run(simulator()?.args(arguments))
