@@ -301,8 +301,7 @@ fn a_read_of_all_homes_finds_a_copy_that_is_only_accepted() {
     holds_only_without(Planted::ReadIgnoresProposals, locked, |cluster, [a, b, ..]| {
         cluster.loses =
             |_, _, message| matches!(message, Message::Round { ask, .. } if matches!(**ask, RoundRequest::Accept(..)));
-        cluster.begin(1, a, Request::Put(copy_of_locked_null(1_000)));
-        cluster.pass_ms(10);
+        cluster.ask_as(1, a, Request::Put(copy_of_locked_null(1_000)));
         cluster.loses = |_, _, _| false;
         record_of(cluster, b, VersionId::NULL).visible().is_some()
     });
