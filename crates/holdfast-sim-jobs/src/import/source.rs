@@ -4,6 +4,7 @@ use holdfast_core::types::bucket::Versioning;
 use holdfast_node::clock::unix_ms;
 use holdfast_sim::rng::Rng;
 
+use super::history::Action;
 use super::scene::{FOLDER, KEYS, Scene, UNLISTED, draw_body, draw_tags};
 use crate::foreign_store::{ForeignBucket, ForeignVersion, NULL_ID};
 
@@ -48,8 +49,18 @@ impl<'a> SourceWriter<'a> {
     pub(super) async fn write_until(mut self, end_us: u64) {
         let (sim, pause_max_ms) = (&self.scene.sim, *self.rng.pick(&[400, 1_200]));
         while sim.now_us() < end_us {
+            let awake_us = sim.now_us();
             sim.sleep_ms(self.rng.below(pause_max_ms)).await;
-            let key = if self.rng.per_mille(300) {
+            let is_being_locked = self.scene.history(FOLDER, |history| {
+                let last = history.writes.last();
+                last.is_some_and(|write| write.action == Action::Hold(true) && write.begun_us >= awake_us)
+            });
+            // Chance alone rarely lets a lock, a rewrite and the read that starts its copy coincide.
+            if is_being_locked && self.rng.per_mille(600) {
+                self.change(FOLDER);
+                self.scene.read(FOLDER).await;
+            }
+            let key = if self.scene.versioning != Versioning::Locked && self.rng.per_mille(300) {
                 FOLDER
             } else {
                 *self.rng.pick(&KEYS)
