@@ -63,15 +63,15 @@ pub const PLANTED: &[(Planted, u64)] = &[
     (Planted::ImportedSiblingKept, 0),
     (Planted::ClientDeletionCollected, 0),
     (Planted::RemovalUnmarked, 0),
-    (Planted::ImportNotFenced, 0),
+    (Planted::ImportNotFenced, 1),
     (Planted::HintTakesCopy, 0),
-    (Planted::LastPassAsksQuorum, 0),
+    (Planted::LastPassAsksQuorum, 1),
     (Planted::CopyGetsNewId, 0),
     (Planted::CopyBelieved, 0),
     (Planted::RemovalUntold, 0),
     (Planted::RemovalBeforeCopy, 0),
     (Planted::ListingBelieved, 0),
-    (Planted::CopyReplacesLockedNull, 0),
+    (Planted::CopyReplacesLockedNull, 3),
 ];
 
 /// An import must be finished this long after the last fault.
