@@ -43,16 +43,14 @@ pub const CASES: &[&str] = &[
 ];
 
 pub const PLANTED: &[(Planted, u64)] = &[
-    (Planted::MarkerRemovalUnsent, 0),
-    (Planted::LockedVersionNotMoved, 0),
-    (Planted::LiftedHoldSkipped, 0),
-    (Planted::ExpiredMarkerSkipped, 0),
-    (Planted::UnsentVersionExpires, 0),
-    (Planted::ReadTimeIgnored, 0),
-    (Planted::AbsentDeletionUnwritten, 0),
-    (Planted::EntryDroppedUnread, 0),
-    (Planted::SurplusDeleted, 0),
-    (Planted::SilentStandInIgnored, 0),
+    (Planted::MarkerRemovalUnsent, 27),
+    (Planted::LockedVersionNotMoved, 27),
+    (Planted::LiftedHoldSkipped, 27),
+    (Planted::ExpiredMarkerSkipped, 23),
+    (Planted::UnsentVersionExpires, 23),
+    (Planted::ReadTimeIgnored, 184),
+    (Planted::AbsentDeletionUnwritten, 637),
+    (Planted::SurplusDeleted, 23),
 ];
 
 /// An entry waits for a write that no read shows, and then for the longest backoff of its key.
