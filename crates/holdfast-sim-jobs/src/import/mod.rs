@@ -61,8 +61,8 @@ pub const PLANTED: &[(Planted, u64)] = &[
     (Planted::CopyAtPresentTime, 0),
     (Planted::CopyAtSourceTime, 0),
     (Planted::ImportedSiblingKept, 0),
-    (Planted::ClientDeletionCollected, 0),
-    (Planted::RemovalUnmarked, 0),
+    (Planted::ClientDeletionCollected, 25),
+    (Planted::RemovalUnmarked, 4),
     (Planted::ImportNotFenced, 1),
     (Planted::HintTakesCopy, 0),
     (Planted::LastPassAsksQuorum, 1),
@@ -70,7 +70,7 @@ pub const PLANTED: &[(Planted, u64)] = &[
     (Planted::CopyBelieved, 0),
     (Planted::RemovalUntold, 0),
     (Planted::RemovalBeforeCopy, 0),
-    (Planted::ListingBelieved, 0),
+    (Planted::ListingBelieved, 3),
     (Planted::CopyReplacesLockedNull, 3),
 ];
 
