@@ -51,7 +51,11 @@ impl JumpDetector {
 
 pub(super) async fn keep_time(backend: Arc<Backend>) {
     let mut jumps = JumpDetector::new(unix_ms(), Instant::now());
-    await_registry(&backend, |registry| registry.buckets().next().is_some()).await;
+    // The sweep needs the time even after the last bucket has been deleted.
+    await_registry(&backend, |registry| {
+        registry.buckets().next().is_some() || registry.setting(TIME_SETTING).is_some()
+    })
+    .await;
     let mut was_due = false;
     loop {
         let stored = stored_ms(backend.client.registry().setting(TIME_SETTING));
