@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use holdfast_core::layout::N_ALL;
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::ids::{BucketId, Dot, NodeId, SYSTEM_BUCKET, VersionId};
 use holdfast_core::types::paxos::ROUND_ACTOR;
@@ -52,6 +53,8 @@ struct AckedWrite {
     acked_us: u64,
     /// Nothing kept its coordinator from leaving hints (rule H4).
     was_hint_possible: bool,
+    /// Its coordinator reached most members meanwhile.
+    was_in_majority: bool,
 }
 
 /// What the world remembers in order to judge reads.
@@ -165,6 +168,7 @@ impl World {
             begun_us: open.begun_us,
             acked_us: self.now_us,
             was_hint_possible: false,
+            was_in_majority: false,
         };
         let of_bucket = self.reads.last_writes.entry(open.settings.id).or_default();
         of_bucket.insert(key.to_owned(), self.reads.writes.len());
@@ -184,12 +188,16 @@ impl World {
                 let is_disconnected = self.members[from].connected_to[to].is_none() && contact.connected_us < since_us;
                 is_disconnected || is_home(to) && contact.heard_us < since_us
             };
-            let serving = || (0..self.members.len()).filter(|to| self.layout.is_serving(self.ids[*to]));
+            let preference_list = self.layout.new_homes(write.place.partition, N_ALL);
+            let serving = || preference_list.iter().filter_map(|id| self.number_of(*id));
+            let asked = || serving().filter(|to| !is_plainly_away(*to));
             let was_possible = self.members[from].adopted_us < since_us
                 && is_well(from)
-                && serving().all(|to| is_well(to) || is_plainly_away(to))
-                && serving().any(|to| !is_home(to) && is_well(to));
-            self.reads.writes[self.reads.aged_count].was_hint_possible = was_possible;
+                && asked().filter(|to| is_home(*to)).all(is_well)
+                && asked().find(|to| !is_home(*to)).is_some_and(is_well);
+            let was_in_majority = 2 * serving().filter(|to| is_well(*to)).count() > preference_list.len();
+            let write = &mut self.reads.writes[self.reads.aged_count];
+            (write.was_hint_possible, write.was_in_majority) = (was_possible, was_in_majority);
             self.reads.aged_count += 1;
         }
     }
@@ -389,7 +397,8 @@ impl World {
         } else if 2 * heard.len() < layout.serving().count() {
             None
         } else if stand_ins.next().is_some() {
-            Some(Exemption::HintsBeyondPartition)
+            let have_died = holders.iter().all(|holder| self.members[*holder].is_down());
+            (!have_died || !write.was_in_majority).then_some(Exemption::HintsBeyondPartition)
         } else if write.was_hint_possible {
             (0..self.members.len())
                 .any(has_lost_copy)
