@@ -156,7 +156,7 @@ class Run:
     def play_faults(self):
         tally, minutes = self.tally, self.options.minutes
         required = KINDS if minutes >= FULL_MINUTES else ()
-        nemesis = Nemesis(self.options.seed, self.cluster, self.replica, self.new_server, self.excluded)
+        nemesis = Nemesis(self.options.seed, self.cluster, self.replica, self.new_server)
         with self.under_load():
             nemesis.upgrade(self.options.binary)
             self.use_remaining_features()

@@ -33,8 +33,6 @@ WEIGHTS = {
 }
 # Release 0.3.0 keeps the chunks of an interrupted part for eight days, so these operations wait for the end of the upgrade.
 WITH_PARTS = {"upload", "abort_upload", "delete_bucket"}
-# A round can miss a plain write that only one home and a stand-in hold ("Plain writes beside conditional ones").
-ROUNDS_AFTER_PLAIN_WRITES = {"move", "set_tag", "expire", "set_hold", "retain", "remove_locked"}
 
 
 class Inapplicable(Exception):

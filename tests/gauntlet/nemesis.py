@@ -12,7 +12,6 @@ import signal
 import time
 from contextlib import ExitStack, contextmanager, suppress
 
-from gauntlet.clients import ROUNDS_AFTER_PLAIN_WRITES
 from gauntlet.sites import FOUNDERS, OFFSITE, wait_for
 
 CHANGES = ("add_node", "wipe_node", "drain_node", "add_disk", "wipe_disk", "swap_disk", "drain_disk", "convert")
@@ -31,9 +30,8 @@ def signal_all(pids, number):
 
 
 class Nemesis:
-    def __init__(self, seed, cluster, replica, new_server, excluded):
-        """`excluded` is the set of operations that the clients leave out for now."""
-        self.cluster, self.replica, self.new_server, self.excluded = cluster, replica, new_server, excluded
+    def __init__(self, seed, cluster, replica, new_server):
+        self.cluster, self.replica, self.new_server = cluster, replica, new_server
         self.random, self.tally, self.hosts = random.Random(seed), cluster.tally, cluster.servers[0].hosts
         self.changes, self.outages, self.newcomer, self.code = [], [], None, CODES[0]
         self.cut_links = set()
@@ -63,13 +61,10 @@ class Nemesis:
         with getattr(self, change)(target):
             self.tally.fault(change, self.newcomer.host if change == "add_node" else getattr(target, "host", target))
             with ExitStack() as outages:
-                for number in range(outage_count):
-                    if number or change in LOSSES:
-                        self.excluded |= ROUNDS_AFTER_PLAIN_WRITES
+                for _ in range(outage_count):
                     outages.enter_context(self.outage(*self.deal_outage(servers)))
                     time.sleep(self.random.uniform(*OUTAGE_S))
         self.cluster.settle()
-        self.excluded -= ROUNDS_AFTER_PLAIN_WRITES
 
     def targets(self, change):
         servers, surplus = self.cluster.servers, self.cluster.disk_count() - MEMBERS_MIN
