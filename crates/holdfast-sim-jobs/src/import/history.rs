@@ -39,6 +39,8 @@ pub(super) struct KeyHistory {
     pub(super) copies: BTreeSet<Dot>,
     /// A verification has named the key, and the operator has left it out.
     pub(super) is_left_out: bool,
+    /// A verification has reported that a lock here refuses a change.
+    pub(super) has_lock_refusal: bool,
     /// Until when the source's listings have lacked the key.
     pub(super) unlisted_until_us: u64,
 }
@@ -105,6 +107,11 @@ impl KeyHistory {
         let is_gone = |old: &&ForeignVersion| self.at_source().iter().all(|one| one.etag != old.etag);
         let mut gone = self.ever_at_source().filter(|old| !old.is_marker).filter(is_gone);
         gone.any(|old| self.may_be_held(id_here(old)))
+    }
+
+    /// Whether the key is left out, and a lock explains why it differs.
+    pub(super) fn is_excused(&self) -> bool {
+        self.is_left_out && (self.has_lock_refusal || self.may_keep_locked_copy())
     }
 
     /// Whether a client's legal hold must be in force now.

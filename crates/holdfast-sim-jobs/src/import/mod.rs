@@ -258,7 +258,6 @@ impl Scene {
         self.sim.cover("compared a copy");
         self.check(key, |history| match copy.filter(|copy| copy.body == theirs.body) {
             None => Err(("ImportComplete", format!("version {} has another body", theirs.id))),
-            Some(_) if history.is_left_out => Ok(()),
             Some(copy) => history.check_amended(theirs, copy.tags, lock.legal_hold == Some(true)),
         });
     }

@@ -83,7 +83,10 @@ impl Scene {
             match report.stage {
                 ImportPhase::Verified if !is_ordered => {}
                 ImportPhase::Verified if problems.count > 0 || progress.deletions_held > 0 => {
-                    problems.first.iter().for_each(|(key, _)| self.leave_out_if_locked(key));
+                    problems
+                        .first
+                        .iter()
+                        .for_each(|(key, why)| self.leave_out_if_locked(key, why));
                     is_ordered = false;
                 }
                 ImportPhase::Verified | ImportPhase::Finished => {
@@ -109,10 +112,11 @@ impl Scene {
     }
 
     /// Only a lock excuses a key that stays different. Any other problem must end with the faults.
-    fn leave_out_if_locked(&self, key: &str) {
+    fn leave_out_if_locked(&self, key: &str, problem: &str) {
         self.history(key, |history| {
             if history.ever_at_source().any(|one| history.may_be_held(id_here(one))) {
                 history.is_left_out = true;
+                history.has_lock_refusal |= problem.ends_with("is locked here");
                 self.sim.cover("left out a locked key");
             }
         });

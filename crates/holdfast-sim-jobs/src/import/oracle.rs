@@ -112,7 +112,7 @@ impl KeyHistory {
         }
         // These reads are answered from copies, which may mix several states of the source until a verification.
         let is_mixed = self.writes.iter().any(|write| write.action == Action::Remove) || self.may_keep_locked_copy();
-        if is_mixed && stage < Stage::Finished || self.is_left_out && stage > Stage::Running {
+        if is_mixed && stage < Stage::Finished || self.is_excused() && stage > Stage::Running {
             return Ok(());
         }
         let may_show = |state: &[ForeignVersion]| {
@@ -165,7 +165,7 @@ impl KeyHistory {
                 || write.version == Some(VersionId::NULL) && may_be_deleted;
             require(is_kept, "ClientWritesWin", || format!("{write:?} is not listed"))?;
         }
-        let may_differ = stage < Stage::Finished && self.may_keep_locked_copy() || self.is_left_out;
+        let may_differ = stage < Stage::Finished && self.may_keep_locked_copy() || self.is_excused();
         if may_differ || self.states_since(begun_us).count() > 1 || self.unlisted_until_us >= begun_us {
             return Ok(());
         }
@@ -205,6 +205,9 @@ impl KeyHistory {
             (Action::Tag(tags), Action::Tag(theirs.tags.clone())),
             (Action::Hold(has_hold), Action::Hold(theirs.has_hold)),
         ] {
+            if matches!(found, Action::Tag(_)) && self.is_excused() {
+                continue;
+            }
             let kind = std::mem::discriminant(&found);
             let writes = || {
                 self.writes_of(version)

@@ -191,8 +191,15 @@ impl ReplicatedPair {
                 history.markers.clear();
                 history.puts.entry(etag).and_modify(|put| put.id = name(new));
             }
-            (Ok(Ok(new)), RequestKind::Delete) => history.markers.extend(new),
+            (Ok(Ok(new)), RequestKind::Delete) => {
+                history.markers.extend(new);
+                history.last_deletion = history.last_deletion.max(Some(number));
+            }
+            (Ok(Ok(_)), RequestKind::LiftHold) => history.last_lifts.extend(name(version).map(|id| (id, number))),
             (Ok(Ok(_)), RequestKind::Undelete | RequestKind::Remove) => {
+                if kind == RequestKind::Undelete {
+                    history.last_deletion = None;
+                }
                 history.objects.retain(|id| Some(*id) != version);
                 history.markers.retain(|id| Some(*id) != version);
             }

@@ -35,6 +35,10 @@ pub(super) struct KeyHistory {
     pub(super) ended: u64,
     /// How many requests had begun when the outcome of one was last found to be unknown.
     pub(super) unknown_until: Option<u64>,
+    /// The number of the last acknowledged deletion, unless an undelete has followed it.
+    pub(super) last_deletion: Option<u64>,
+    /// The number of the last acknowledged lift of a hold, by version id.
+    pub(super) last_lifts: BTreeMap<String, u64>,
     /// All attempted puts, by ETag.
     pub(super) puts: BTreeMap<String, AttemptedPut>,
     /// The acknowledged versions that no client has removed, oldest first.
@@ -66,9 +70,20 @@ impl KeyHistory {
     /// Whether a request that was never acknowledged may have led to this state. Its server may have died before it queued
     /// the key, and then only a pass can notice it.
     pub(super) fn may_be_unqueued(&self, served: Option<&PortableVersion>) -> bool {
-        let put = served.and_then(|object| self.puts.get(&object.etag));
+        let request = served.map_or(self.last_deletion, |object| {
+            self.puts.get(&object.etag).map(|put| put.number)
+        });
+        self.unknown_may_follow(request)
+    }
+
+    /// Whether a request that was never acknowledged may have left this version held at the target.
+    pub(super) fn lift_may_be_unqueued(&self, id: &str) -> bool {
+        self.unknown_may_follow(self.last_lifts.get(id).copied())
+    }
+
+    fn unknown_may_follow(&self, request: Option<u64>) -> bool {
         self.unknown_until
-            .is_some_and(|until| put.is_none_or(|put| put.number <= until))
+            .is_some_and(|until| request.is_none_or(|number| number <= until))
     }
 }
 

@@ -222,7 +222,7 @@ impl ReplicatedPair {
             if !is_held && (lock.retention.is_some() || self.plan.expires || !is_pruned) {
                 continue;
             }
-            if is_held && history.unknown_until.is_some() {
+            if is_held && history.lift_may_be_unqueued(&kept.id) {
                 self.sim.cover(UNQUEUED_WRITE);
             } else {
                 self.accuse(
