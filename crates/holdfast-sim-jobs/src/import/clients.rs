@@ -59,7 +59,7 @@ impl Scene {
                 0 => drop(self.list().await),
                 1..=3 => drop(self.read(FOLDER).await),
                 4..=6 if self.versioning == Versioning::Locked => drop(self.read(FOLDER).await),
-                _ => drop(self.read(*rng.pick(&KEYS)).await),
+                _ => drop(self.read(rng.pick::<&str>(&KEYS)).await),
             }
         }
     }
