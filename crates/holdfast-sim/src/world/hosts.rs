@@ -72,12 +72,9 @@ impl World {
             && cause != Cause::Other
         {
             monitor.coverage.note(Situation::TooFewHosts);
-            let now = self.members[member].clock.read(self.now_us);
-            // The node's own view can accuse it, but never excuses it.
             let is_up = |other: NodeId| {
                 let number = self.number_of(other);
-                node.is_up(other) && !node.is_unresponsive(now, other)
-                    || number.is_some_and(|other| other == member || self.has_long_reached(member, other, self.now_us))
+                number.is_some_and(|other| other == member || self.has_long_reached(member, other, self.now_us))
             };
             let found = hosts::check_refusal(node.layout(), self.ids[member], is_up, *needed);
             monitor.report(self.now_us, Promise::HostsSuffice, found);
