@@ -147,7 +147,10 @@ mod tests {
         assert_eq!(names("--only tidy").unwrap(), ["tidy"]);
         assert_eq!(names("--only fmt --only tidy").unwrap(), ["fmt", "tidy"]);
         assert_eq!(names("--only features").unwrap(), ["features"]);
-        assert_eq!(names("--from planted").unwrap(), ["planted", "test", "guards"]);
+        assert_eq!(
+            names("--from planted").unwrap(),
+            ["planted", "sim-jobs", "test", "guards"]
+        );
         assert_eq!(
             names("--all --from guards").unwrap(),
             ["guards", "others", "containers", "features"]
