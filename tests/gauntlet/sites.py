@@ -140,4 +140,6 @@ class Deployment:
 
     def settle(self, tolerated=("replication_behind",)):
         """Waits until every machine reports full redundancy. Only then does the cluster promise to survive a further lost disk."""
+        if len({server.binary for server in self.servers}) > 1:
+            tolerated = (*tolerated, "versions_differ")
         wait_for("a green status", lambda: self.obstacles(tolerated))
