@@ -214,9 +214,7 @@ impl WriteChunkOp {
                     invariant!(
                         step,
                         step.layout()
-                            .has_quorum(&self.tally, self.header.partition, self.settings.copies(), |_| self
-                                .tally
-                                .needed_of_each_set()),
+                            .confirms_quorum(&self.tally, self.header.partition, self.settings.copies()),
                         "rules D9, L4: a chunk is acknowledged by W nodes for the homes of the present layout"
                     );
                     self.origin.answer(step, Answer::ChunkWritten);

@@ -136,6 +136,11 @@ impl Layout {
         })
     }
 
+    /// [`Self::has_quorum`] for the R or W that the tally itself needs.
+    pub(crate) fn confirms_quorum(&self, tally: &Tally, partition: Partition, n: Copies) -> bool {
+        self.has_quorum(tally, partition, n, |_| tally.needed_of_each_set())
+    }
+
     /// Whether a node must copy these keys from the old homes before the layout is settled (rule L5).
     /// Where the set shrinks, a write may lie on too few of the homes that stay.
     pub(crate) fn must_fill(&self, node: NodeId, partition: Partition, n: Copies) -> bool {

@@ -164,6 +164,8 @@ impl ChooseOp {
         step.work.steering -= 1;
         if let Some((token, _)) = self.operator {
             step.emit(Effect::LayoutAnswer(token, result));
+        } else {
+            step.note_vote_ended(result.as_ref().err());
         }
         Progress::Done
     }

@@ -10,7 +10,7 @@ use alloc::vec::Vec;
 
 use crate::gossip::MemberView;
 use crate::layout::duty::{DiskDuty, DutyObstacle};
-use crate::layout::{Layout, LayoutChange, LayoutEdit, Member, MemberRole};
+use crate::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal, Member, MemberRole};
 use crate::layout_change::{AutopilotObstacle, CHECK_MS, ChooseOp, LayoutStep};
 use crate::replica::step::Step;
 use crate::types::ids::NodeId;
@@ -27,6 +27,10 @@ pub(super) struct DutyProgress {
     plan_us: u64,
     pause_ms: u64,
     has_proposed: bool,
+    /// The vote on its last proposal is under way.
+    is_voting: bool,
+    /// Why that vote failed, until this is reported.
+    failed_vote: Option<LayoutRefusal>,
     reported: Option<DutyObstacle>,
 }
 
@@ -44,9 +48,17 @@ impl LayoutStep<'_> {
         self.check_layout_soon();
     }
 
+    /// Notes the end of a vote that no operator has asked for.
+    pub(super) fn note_vote_ended(&mut self, refusal: Option<&LayoutRefusal>) {
+        for progress in self.work.duties.values_mut().filter(|progress| progress.is_voting) {
+            (progress.is_voting, progress.failed_vote) = (false, refusal.cloned());
+        }
+    }
+
     /// Proposes what the duties demand, and reports each new obstacle.
     pub(super) fn pursue_duties(&mut self) {
         for (duty, mut progress) in core::mem::take(&mut self.work.duties) {
+            let failed_vote = progress.failed_vote.take().map(DutyObstacle::Refused);
             let obstacle = match self.next_step(duty) {
                 DutyStep::Done => {
                     if progress.has_proposed {
@@ -55,7 +67,7 @@ impl LayoutStep<'_> {
                     continue;
                 }
                 DutyStep::Wait(obstacle) => Some(obstacle),
-                DutyStep::Propose(change) => self.propose_if_due(&change, &mut progress).err(),
+                DutyStep::Propose(change) => self.propose_if_due(&change, &mut progress).err().or(failed_vote),
             };
             if let Some(obstacle) = obstacle.filter(|obstacle| progress.reported.as_ref() != Some(obstacle)) {
                 progress.reported = Some(obstacle.clone());
@@ -92,7 +104,7 @@ impl LayoutStep<'_> {
             next.era() == self.layout().era() && (!next.gives_up() || self.layout().gives_up()),
             "rule L2: only an operator forces a layout or gives up writes"
         );
-        progress.has_proposed = true;
+        (progress.has_proposed, progress.is_voting) = (true, true);
         ChooseOp::propose(self, next);
         Ok(())
     }

@@ -1,10 +1,11 @@
 //! The autopilot replaces a member whose disk has failed, and says what keeps it from a replacement.
 
 use holdfast_core::layout::duty::{DiskDuty, DutyObstacle};
-use holdfast_core::layout::{LayoutEdit, Member, MemberRole};
+use holdfast_core::layout::{LayoutEdit, LayoutRefusal, Member, MemberRole};
 use holdfast_core::node::{AutopilotObstacle, EndCause, Input};
 use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::effect::Notice;
+use holdfast_core::wire::message::Message;
 
 use crate::members::{MINUTE_MS, cluster, edits, exists, members, object, wait_minutes, write};
 use crate::planted::{holds_only_without, must_be_caught};
@@ -241,4 +242,14 @@ fn members_become_disks_once_however_many_declare_it() {
         let layout = cluster.nodes[0].0.layout();
         assert_eq!((layout.settings().members_are_disks, layout.epoch()), (true, epoch + 1));
     }
+}
+
+#[test]
+fn a_failed_vote_on_a_duty_is_reported_once() {
+    let (mut cluster, duty) = (cluster(3, 1, None), DiskDuty::Replace(node_at(9)));
+    cluster.loses = |_, _, message| matches!(message, Message::LayoutReply { .. });
+    cluster.feed(3, Input::Duty(duty));
+    cluster.pass_ms(MINUTE_MS);
+    let obstacle = DutyObstacle::Refused(LayoutRefusal::NoMajority);
+    assert_eq!(cluster.notices, [Notice::DutyDelayed(duty, obstacle)]);
 }

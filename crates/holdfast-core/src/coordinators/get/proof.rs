@@ -69,9 +69,7 @@ impl GetOp {
         invariant!(
             step,
             step.layout()
-                .has_quorum(&self.tally, self.place.partition, self.settings.copies(), |_| self
-                    .tally
-                    .needed_of_each_set()),
+                .confirms_quorum(&self.tally, self.place.partition, self.settings.copies()),
             "rules Q3, L4: a read is answered by R nodes for the homes of the present layout"
         );
         invariant!(

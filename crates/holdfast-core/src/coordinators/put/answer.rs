@@ -31,12 +31,8 @@ impl PutOp {
     pub(super) fn answer_done(&mut self, step: &mut CoordinatorStep<'_>) {
         invariant!(
             step,
-            step.layout().has_quorum(
-                &self.pass.tally,
-                self.place.partition,
-                self.request.settings.copies(),
-                |_| self.pass.tally.needed_of_each_set()
-            ),
+            step.layout()
+                .confirms_quorum(&self.pass.tally, self.place.partition, self.request.settings.copies()),
             "rules Q1, L3, L4: a write is acknowledged by W nodes for the homes of the present layout"
         );
         invariant!(

@@ -300,9 +300,7 @@ impl UploadOp {
                 invariant!(
                     step,
                     step.layout()
-                        .has_quorum(&self.tally, self.place.partition, self.settings.copies(), |_| self
-                            .tally
-                            .needed_of_each_set()),
+                        .confirms_quorum(&self.tally, self.place.partition, self.settings.copies()),
                     "rules D9, L4: a step of an upload is acknowledged by W homes of the present layout"
                 );
                 let answer = match self.goal {
