@@ -16,6 +16,7 @@ use crate::types::bucket::BucketSettings;
 use crate::types::garbage::{GcReply, GcRequest};
 use crate::types::ids::{NodeId, Partition};
 use crate::types::member::testimony::Testimony;
+use crate::types::place::Place;
 use crate::types::quorum::{Vote, majority};
 use crate::wire::EVIDENCE_LEVEL;
 use crate::wire::message::{Message, OpId};
@@ -36,13 +37,16 @@ impl HintSurvey {
     }
 
     pub(super) fn holds_no_hints(&self, node: NodeId, partition: Partition) -> bool {
-        self.answers.contains_key(&node) && !self.holds_hints(node, partition)
+        self.has_answered(node) && !self.holds_hints(node, partition)
     }
 
-    /// Whether a member may hold hints for this home.
-    pub(super) fn may_owe(&self, node: NodeId, home: NodeId) -> bool {
-        let testimony = self.answers.get(&node).and_then(Option::as_ref);
-        testimony.is_none_or(|testimony| testimony.owed.contains(&home))
+    /// `None`: the member has not answered, or runs a release before 0.4.0.
+    pub(super) fn testimony_of(&self, node: NodeId) -> Option<&Testimony> {
+        self.answers.get(&node)?.as_ref()
+    }
+
+    pub(super) fn has_answered(&self, node: NodeId) -> bool {
+        self.answers.contains_key(&node)
     }
 
     /// Fails unless the members that a read has `heard` are R homes, or are known to lack no acknowledged write. The
@@ -116,6 +120,8 @@ type NextRead = Box<dyn FnOnce(HintSurvey) -> Box<dyn Operation<CoordinatorLayer
 pub(super) struct HintSurveyOp {
     id: OpId,
     partitions: Vec<Partition>,
+    /// The record that a get wants.
+    place: Option<Box<Place>>,
     /// `None`: the read has begun.
     pending: Option<(HintSurvey, NextRead)>,
 }
@@ -125,6 +131,7 @@ impl HintSurveyOp {
         step: &mut CoordinatorStep<'_>,
         settings: &BucketSettings,
         partitions: Vec<Partition>,
+        place: Option<Box<Place>>,
         deadline_us: u64,
         next: NextRead,
     ) {
@@ -140,6 +147,7 @@ impl HintSurveyOp {
         step.spawned.push(Box::new(Self {
             id,
             partitions,
+            place,
             pending,
         }));
     }
@@ -150,7 +158,7 @@ impl HintSurveyOp {
             let ask = if facts.is_some_and(|facts| facts.format_level < EVIDENCE_LEVEL) {
                 GcRequest::Hints(self.partitions.clone())
             } else {
-                GcRequest::Testimony(self.partitions.clone())
+                GcRequest::Testimony(self.partitions.clone(), self.place.clone())
             };
             step.send(*node, Message::GcRequest { op: self.id, ask }, About::default());
         }

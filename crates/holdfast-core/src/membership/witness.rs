@@ -6,7 +6,6 @@
 //! **Weak:** none of this is stored, because a node cannot testify to the time in which it did not run.
 
 use alloc::collections::{BTreeMap, BTreeSet};
-use alloc::vec::Vec;
 
 use crate::types::ids::NodeId;
 use crate::types::member::testimony::Testimony;
@@ -49,11 +48,11 @@ impl Witness {
         since_us.is_some_and(|since_us| now.mono_us < since_us + HINT_NEWS_US || !self.compared.contains(&member))
     }
 
-    pub(crate) fn testimony(&self, owed: Vec<NodeId>) -> Testimony {
+    pub(crate) fn testimony(&self) -> Testimony {
         Testimony {
             compared: self.compared.iter().copied().collect(),
             seen_leaving: self.seen_leaving.iter().copied().collect(),
-            owed,
+            ..Testimony::default()
         }
     }
 }

@@ -5,6 +5,7 @@
 //! be committed any more, and no hint or message that may name it is left. Only then are its chunks
 //! removed. No time alone decides it: a member that cannot be asked keeps all garbage.
 
+use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use crate::types::content::Manifest;
@@ -68,8 +69,9 @@ pub enum GcRequest {
     Named(Vec<(Place, PartId)>),
     /// Do you hold hints of these partitions?
     Hints(Vec<Partition>),
-    /// The same question from a read, which also wants your testimony (rule Q6). It needs format level 7.
-    Testimony(Vec<Partition>),
+    /// The same question from a read, which also wants your testimony (rule Q6). A get names its record.
+    /// It needs format level 7.
+    Testimony(Vec<Partition>, Option<Box<Place>>),
     /// Do you hold exactly these tombstones?
     Tombstones(Vec<Tombstone>),
     Remove(Vec<ChunkRange>),

@@ -1,5 +1,6 @@
 //! An example of every message of garbage collection.
 
+use holdfast_core::types::context::Context;
 use holdfast_core::types::fingerprint::Digest;
 use holdfast_core::types::garbage::{ChunkRange, GcReply, GcRequest, HintsHeld, Tombstone, TombstoneKind};
 use holdfast_core::types::ids::{ActorId, NodeId, PartId, Partition, Tick, UploadId};
@@ -68,7 +69,10 @@ pub fn messages() -> Vec<(&'static str, Message)> {
                 partitions: vec![(Partition(1), true, 3), (Partition(513), false, 4)],
             })),
         ),
-        ("testimony", ask(GcRequest::Testimony(vec![Partition(513)]))),
+        (
+            "testimony",
+            ask(GcRequest::Testimony(vec![Partition(513)], Some(place().into()))),
+        ),
         (
             "testimony-reply",
             reply(GcReply::Testimony(
@@ -81,6 +85,7 @@ pub fn messages() -> Vec<(&'static str, Message)> {
                     compared: vec![NodeId(1), NodeId(2)],
                     seen_leaving: vec![NodeId(2)],
                     owed: vec![NodeId(3)],
+                    hinted: Context::new(),
                 },
             )),
         ),

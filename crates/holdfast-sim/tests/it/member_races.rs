@@ -270,7 +270,7 @@ fn more_copies_count_only_once_their_homes_are_filled() {
 
 /// The former home held hints for another key, so its outdated row passed for something that the minority had written.
 #[test]
-fn a_minority_does_not_serve_the_row_of_a_former_home() {
+fn a_minority_serves_its_own_write_but_not_the_row_of_a_former_home() {
     let setting = |fault| (cluster(5, 0, fault), ());
     holds_only_without(Planted::FormerRowTakenForHint, setting, |cluster, ()| {
         let partition_of = |name: &str| Place::of(&BUCKET, name, PARTITION_BITS).partition;
@@ -305,7 +305,18 @@ fn a_minority_does_not_serve_the_row_of_a_former_home() {
             bodies: WantedBodies::None,
             version: None,
         };
+        let own = Get {
+            key: hinted.key.clone(),
+            ..get.clone()
+        };
         write(cluster, a, hinted);
+        for at in [a, d] {
+            let answer = cluster.ask(at, Request::Get(own.clone()));
+            assert!(
+                matches!(&answer, Answer::Got(got) if got.record.visible().is_some()),
+                "{answer:?}"
+            );
+        }
         write(cluster, b, object("k"));
         matches!(cluster.ask(a, Request::Get(get)), Answer::ReadFailed(_))
     });

@@ -2,18 +2,20 @@
 //!
 //! In every story A, B and C are the homes of the key, and D and E are the other members.
 
-use holdfast_core::layout::{Layout, Member};
+use holdfast_core::layout::{Layout, LayoutEdit, Member};
 use holdfast_core::types::bucket::{BucketSettings, Versioning};
 use holdfast_core::types::condition::WriteCondition;
+use holdfast_core::types::place::Place;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::record::Record;
 use holdfast_core::wire::message::{Message, WritePurpose};
 use holdfast_core::wire::request::{Answer, Get, List, Listed, PageEntry, Put, PutValue, Request, WantedBodies};
 use holdfast_sim::rng::{Rng, Stream};
 
+use crate::members::{BUCKET, edits, with_bucket_and_spares};
 use crate::one_key::{must_put, place, sloppy_value};
 use crate::planted::holds_only_without;
-use crate::small_cluster::{PARTITION_BITS, SmallCluster, key, member, settings};
+use crate::small_cluster::{PARTITION_BITS, SmallCluster, key, member, node_at, settings};
 use crate::writes::uploads::{complete, create};
 
 const ABSENT: &str = "not found";
@@ -183,6 +185,60 @@ fn a_minority_reads_only_what_it_has_written() {
                 .iter()
                 .all(|at| shown(cluster.ask(*at, get(settings(2)))) == "own")
     });
+}
+
+/// The stand-in no longer counted as one, so the get lacked a second answer for the old homes.
+#[test]
+fn a_minority_reads_its_write_from_a_stand_in_that_has_become_a_new_home() {
+    for (versioning, is_hinted) in [
+        (Versioning::Off, true),
+        (Versioning::Enabled, true),
+        (Versioning::Off, false),
+    ] {
+        let settings = BucketSettings {
+            sloppy: true,
+            versioning,
+            ..BUCKET
+        };
+        let mut cluster = with_bucket_and_spares(SmallCluster::new(5), 0);
+        let partition = Place::of(&settings, "k", PARTITION_BITS).partition;
+        let list = Vec::from_iter(
+            cluster
+                .layout
+                .preference_list(partition)
+                .map(|node| node.0 as usize - 1),
+        );
+        let (a, c) = (list[0], list[2]);
+        let change = edits(&[LayoutEdit::Drain(node_at(c))]);
+        let joint = cluster.nodes[a].0.preview(&change).expect("valid");
+        let d = joint.homes(partition, 3).nth(3).expect("a new home").0 as usize - 1;
+        let put = |text| Put {
+            settings,
+            ..sloppy_value(text, 2)
+        };
+        must_put(&mut cluster, 1, a, put("old"));
+        // The majority chooses the layout, and the news is all that crosses the partition.
+        let majority = Vec::from_iter((0..5).filter(|node| ![a, d].contains(node)));
+        majority
+            .iter()
+            .for_each(|outside| [a, d].into_iter().for_each(|inside| cluster.part(inside, *outside)));
+        if is_hinted {
+            must_put(&mut cluster, 2, a, put("own"));
+        }
+        cluster.loses = |_, _, message| !matches!(message, Message::Layout { .. } | Message::LayoutReply { .. });
+        [a, d].into_iter().for_each(|inside| cluster.join(inside, c));
+        cluster.change(c, change).expect("chosen");
+        [a, d].into_iter().for_each(|inside| cluster.part(inside, c));
+        cluster.loses = |_, _, _| false;
+        cluster.pass_ms(1_000);
+        for at in [a, d] {
+            assert!(cluster.nodes[at].0.layout().is_joint());
+            assert_eq!(
+                shown(cluster.ask(at, get(settings))),
+                if is_hinted { "own" } else { UNAVAILABLE }
+            );
+        }
+    }
 }
 
 #[test]

@@ -40,7 +40,6 @@ use crate::types::planted::Planted;
 use crate::types::quorum::{QuorumState, Tally, Vote};
 use crate::types::record::Record;
 use crate::types::storage::ReadError;
-use crate::wire::fault::read_fault;
 use crate::wire::load::{KeyRows, Load};
 use crate::wire::message::{Message, OpId, ReadResult, RecordCopy, Refusal};
 use crate::wire::operation::{Operation, Progress, RESEND_MS};
@@ -253,6 +252,8 @@ impl GetOp {
                 stand_ins.extend(self.stand_ins.seat(step, partition, &mut self.tally, &[home]));
             }
         }
+        // The stand-in that took a write may have become a new home since.
+        self.tally.seat_homes_of_other_set();
         stand_ins.dedup();
         for node in stand_ins {
             if node == me {
@@ -336,13 +337,7 @@ impl GetOp {
             QuorumState::Met if self.waits_for_holders(step) => self.next_wake(step),
             QuorumState::Met => self.finish(step),
             QuorumState::Unreachable => {
-                let down: Vec<NodeId> = self.tally.with(Vote::Down).collect();
-                let reached = (self.tally.homes().len() - down.len()) as u8;
-                let needed = self.tally.needed() as u8;
-                let fault = self
-                    .refusal
-                    .map_or(ReadFault::Unavailable { needed, reached, down }, read_fault);
-                self.origin.answer(step, Answer::ReadFailed(fault));
+                self.origin.answer(step, Answer::ReadFailed(self.unreachable_fault()));
                 Progress::Done
             }
         }

@@ -8,12 +8,15 @@ use crate::coordinators::CoordinatorStep;
 use crate::coordinators::get::GetOp;
 use crate::coordinators::hint_holders::HintHolders;
 use crate::coordinators::roll_call::storing_members;
-use crate::coordinators::survey::HintSurveyOp;
+use crate::coordinators::survey::{HintSurvey, HintSurveyOp};
 use crate::replica::step::Step;
 use crate::types::ids::NodeId;
 use crate::types::invariant::invariant;
+use crate::types::member::facts::Trust;
 use crate::types::planted::Planted;
 use crate::types::quorum::{Vote, majority};
+use crate::types::record::Record;
+use crate::wire::fault::read_fault;
 use crate::wire::message::Refusal;
 use crate::wire::operation::Progress;
 use crate::wire::request::{Get, ReadFault};
@@ -38,6 +41,7 @@ impl GetOp {
             step,
             &self.settings,
             alloc::vec![self.place.partition],
+            Some(Box::new(self.place.clone())),
             self.deadline_us,
             Box::new(move |survey| {
                 next.survey = Some(Box::new(survey));
@@ -85,21 +89,51 @@ impl GetOp {
             return Some(ReadFault::Damaged);
         }
         let survey = self.survey.as_ref()?;
-        let mut heard: Vec<NodeId> = self.tally.with(Vote::Yes).collect();
-        // What was written while the silent homes were away stays readable on this side of a partition. A hint for
-        // fewer homes is from another outage, and a majority may have replaced it since.
-        let holders = || {
-            self.copies
-                .iter()
-                .filter(|(node, record)| record.is_some() && !heard.contains(node))
-        };
-        let homes = Vec::from_iter(step.layout().old_homes(self.place.partition, self.settings.copies()));
-        let is_covered =
-            |home: &NodeId| heard.contains(home) || holders().any(|(node, _)| survey.may_owe(*node, *home));
-        if holders().next().is_some() && homes.iter().filter(|home| !is_covered(home)).count() < majority(homes.len()) {
+        if self.is_written_on_this_side(step, survey) {
             return None;
         }
+        // Where homes must stand in for each other, no member was there to take hints, and the proof relies on hints.
+        if (self.tally.stand_ins(Vote::Yes)).any(|(_, node)| self.tally.homes().any(|home| home == node)) {
+            return Some(self.unreachable_fault());
+        }
+        let mut heard: Vec<NodeId> = self.tally.with(Vote::Yes).collect();
         heard.extend(self.holders.heard());
         (survey.require_proof(step, &self.settings, self.place.partition, &heard)).err()
+    }
+
+    pub(super) fn unreachable_fault(&self) -> ReadFault {
+        let down: Vec<NodeId> = self.tally.with(Vote::Down).collect();
+        let needed = self.tally.needed() as u8;
+        let reached = (self.tally.homes().len() - down.len()) as u8;
+        (self.refusal).map_or(ReadFault::Unavailable { needed, reached, down }, read_fault)
+    }
+
+    /// Whether the record was written while the silent homes were away, so that it stays readable on this side of a
+    /// partition. A hint for fewer homes is from another outage, and a majority may have replaced it since.
+    fn is_written_on_this_side(&self, step: &CoordinatorStep<'_>, survey: &HintSurvey) -> bool {
+        let (layout, partition, n) = (step.layout(), self.place.partition, self.settings.copies());
+        let homes = Vec::from_iter(layout.old_homes(partition, n));
+        let owed_by = |node: NodeId, record: &Record| match survey.testimony_of(node) {
+            _ if step.is_planted(Planted::FormerRowTakenForHint) => Some(&homes),
+            // A former home answers a search for the current version from its hints alone.
+            Some(testimony) if self.versions.is_some() => Some(&testimony.owed),
+            Some(testimony) => (!testimony.hinted.is_empty() && record.context().includes(&testimony.hinted))
+                .then_some(&testimony.owed),
+            // An earlier release does not say what it holds. A member that refills a lost disk refuses the survey, but
+            // has no former rows either.
+            None => {
+                let facts = step.membership().gossip.facts_of(node);
+                let is_believed = survey.has_answered(node) || facts.is_some_and(|facts| facts.trust == Trust::Filling);
+                (is_believed && !layout.is_home(node, partition, n)).then_some(&homes)
+            }
+        };
+        let others = self.copies.iter().filter(|(node, _)| !homes.contains(node));
+        let owed = Vec::from_iter(
+            others
+                .filter_map(|(node, record)| owed_by(*node, record.as_ref()?))
+                .flatten(),
+        );
+        let is_uncovered = |home: &&NodeId| self.tally.get(**home) != Some(Vote::Yes) && !owed.contains(home);
+        !owed.is_empty() && homes.iter().filter(is_uncovered).count() < majority(homes.len())
     }
 }

@@ -49,7 +49,7 @@ impl ListOp {
             }));
             self as _
         };
-        HintSurveyOp::spawn(step, &settings, partitions, deadline_us, Box::new(next));
+        HintSurveyOp::spawn(step, &settings, partitions, None, deadline_us, Box::new(next));
     }
 
     /// Starts a plain listing again as a whole one, because some shard has fewer than R homes.

@@ -7,13 +7,13 @@ use alloc::vec::Vec;
 use crate::replica::layouts::HandoverStage;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::rows::multipart::upload_key_of;
-use crate::replica::scan_skipping_corruption::END;
 use crate::replica::serve::tombstones::{differing_tombstones, erase_tombstones, load_for_tombstone, read_tombstone};
 use crate::replica::step::Step;
 use crate::types::content::BodyForm;
 use crate::types::garbage::{GcReply, GcRequest, HintsHeld, Tombstone};
 use crate::types::ids::{NodeId, PartId, Partition};
-use crate::types::place::{Place, after_prefix};
+use crate::types::member::testimony::Testimony;
+use crate::types::place::{Place, VERSION_TAG, after_prefix};
 use crate::types::planted::Planted;
 use crate::types::storage::{Batch, ReadError, Space, Visit, WriteSeq};
 use crate::wire::format::garbage::decode_garbage;
@@ -33,7 +33,7 @@ pub(crate) fn load_for_forgetting(keys: &[Vec<u8>]) -> Load {
 }
 
 /// What [`serve_gc_request`] reads.
-pub(super) fn load_for_gc_request(ask: &GcRequest) -> Load {
+pub(super) fn load_for_gc_request(step: &ReplicaStep<'_>, ask: &GcRequest) -> Load {
     match ask {
         GcRequest::Named(parts) => {
             // The rows of a change include the manifests, and no small bodies.
@@ -51,11 +51,11 @@ pub(super) fn load_for_gc_request(ask: &GcRequest) -> Load {
         GcRequest::Tombstones(tombstones) => tombstones.iter().map(Tombstone::load).collect(),
         GcRequest::Erase(tombstones) => tombstones.iter().map(Tombstone::load_for_erasure).collect(),
         GcRequest::Forget(keys) => load_for_forgetting(keys),
-        GcRequest::Testimony(partitions) if partitions.len() == 1 => {
-            let from = partitions[0].0.to_be_bytes();
-            Load::range(Space::Rows, &from, &[&from[..], &END].concat(), 1)
+        GcRequest::Testimony(_, Some(place)) if step.hints().index().are_of(place.partition) => {
+            let [from, to] = version_range(place);
+            Load::row(Space::Hints, &place.row_key()).and(Load::range(Space::Hints, &from, &to, 1))
         }
-        GcRequest::Hints(_) | GcRequest::Testimony(_) | GcRequest::Remove(_) => Load::NONE,
+        GcRequest::Hints(_) | GcRequest::Testimony(..) | GcRequest::Remove(_) => Load::NONE,
     }
 }
 
@@ -104,16 +104,11 @@ fn answer_gc_request(step: &mut ReplicaStep<'_>, ask: &GcRequest) -> Result<(GcR
     Ok(match ask {
         GcRequest::Named(parts) => (GcReply::Named(named_parts(step, parts)), step.io().storage.last_write()),
         GcRequest::Hints(partitions) => (GcReply::Hints(hints_held(step, partitions)), WriteSeq(0)),
-        GcRequest::Testimony(partitions) => {
-            // A get, which asks about one partition, could not tell a former home's row from a hint (rule Q6).
-            let is_ambiguous = matches!(partitions[..], [partition] if may_serve_former_rows(step, partition));
-            let owed = step
-                .hints()
-                .index()
-                .all()
-                .filter(|_| !is_ambiguous)
-                .map(|owed| owed.home);
-            let testimony = step.membership().witness.testimony(owed.collect());
+        GcRequest::Testimony(partitions, place) => {
+            let mut testimony = step.membership().witness.testimony();
+            if let Some(place) = place {
+                add_hints_of_key(step, place, &mut testimony)?;
+            }
             (GcReply::Testimony(hints_held(step, partitions), testimony), WriteSeq(0))
         }
         GcRequest::Tombstones(tombstones) => (
@@ -224,8 +219,10 @@ fn parts_of_open_uploads(step: &ReplicaStep<'_>, place: &Place) -> Result<Vec<Pa
 }
 
 fn hints_held(step: &ReplicaStep<'_>, partitions: &[Partition]) -> HintsHeld {
-    // A row on a former home could bring back what was deleted, as a hint could (rule G3).
-    let may_hold_strays = is_handing_over_rows(step) && !step.is_planted(Planted::CollectedBesideFormerHomes)
+    // A row on a former home could bring back what was deleted, as a hint could (rule G3). A joint
+    // layout drops no rows, even if its handover has gone on to the chunks.
+    let may_hold_strays = (step.layout().is_joint() || step.layouts().handover() <= HandoverStage::Rows)
+        && !step.is_planted(Planted::CollectedBesideFormerHomes)
         || step.is_planted(Planted::StraysShutGate) && step.chunks().pieces().facts().holds_strays;
     let held = partitions.iter().map(|partition| {
         (
@@ -241,23 +238,30 @@ fn hints_held(step: &ReplicaStep<'_>, partitions: &[Partition]) -> HintsHeld {
     }
 }
 
-/// A joint layout drops no rows, even if its handover has gone on to the chunks.
-fn is_handing_over_rows(step: &ReplicaStep<'_>) -> bool {
-    step.layout().is_joint() || step.layouts().handover() <= HandoverStage::Rows
+/// The row keys of all versions of a key but the null version.
+fn version_range(place: &Place) -> [Vec<u8>; 2] {
+    let from = place.tagged_key(VERSION_TAG);
+    [from.clone(), after_prefix(from)]
 }
 
-/// Whether this node may still hold rows of a partition from a time when it was their home.
-fn may_serve_former_rows(step: &ReplicaStep<'_>, partition: Partition) -> bool {
-    if !is_handing_over_rows(step) || step.is_planted(Planted::FormerRowTakenForHint) {
-        return false;
+/// Tells a get whether this node holds its key as a hint, and for which homes (rule Q6).
+fn add_hints_of_key(step: &ReplicaStep<'_>, place: &Place, testimony: &mut Testimony) -> Result<(), ReadError> {
+    // A new home answers from its rows, which include its hints only once it has redirected them (rule H2).
+    let is_redirecting =
+        step.layouts().handover() == HandoverStage::Hints && step.buckets().is_home_of(step.me(), place);
+    if is_redirecting || !step.hints().index().are_of(place.partition) {
+        return Ok(());
     }
-    let (from, mut has_rows) = (partition.0.to_be_bytes(), false);
-    let scanned = step
-        .io()
-        .storage
-        .scan(Space::Rows, &from, &[&from[..], &END].concat(), &mut |_, _| {
-            has_rows = true;
-            Visit::Stop
-        });
-    has_rows || scanned.is_err()
+    if let Some(hint) = step.hints().read(place)? {
+        (testimony.owed, testimony.hinted) = (hint.owed, hint.record.context().clone());
+    }
+    if !place.version.is_null() {
+        return Ok(());
+    }
+    // The get may be for the current version. A key can have too many hints to read them all, so the index names the homes.
+    let [from, to] = version_range(place);
+    step.io().storage.scan(Space::Hints, &from, &to, &mut |_, _| {
+        testimony.owed = step.hints().index().all().map(|owed| owed.home).collect();
+        Visit::Stop
+    })
 }

@@ -59,7 +59,7 @@ pub(crate) fn load_for_request(step: &ReplicaStep<'_>, from: NodeId, message: &M
             Load::row(Space::ChunkHints, &chunk_key(header.partition, header.id))
         }
         Message::Count { bucket, partitions, .. } => step.rows().load_for_counts(*bucket, partitions),
-        Message::GcRequest { ask, .. } => load_for_gc_request(ask),
+        Message::GcRequest { ask, .. } => load_for_gc_request(step, ask),
         Message::Round { ask, .. } => ask.load(),
         Message::Layout { ask, .. } => load_for_layout_request(step, from, ask),
         _ => Load::NONE,

@@ -2,6 +2,7 @@
 
 use alloc::vec::Vec;
 
+use crate::types::context::Context;
 use crate::types::ids::NodeId;
 
 /// What a member has seen of the other members since its start.
@@ -11,6 +12,8 @@ pub struct Testimony {
     pub compared: Vec<NodeId>,
     /// The members that went down after such a comparison. They may be up again.
     pub seen_leaving: Vec<NodeId>,
-    /// The homes for which it holds hints. It names none while it may also answer with the rows of a former home.
+    /// The homes to which it may owe a hint of the key that a get has named. It is empty without such a hint.
     pub owed: Vec<NodeId>,
+    /// The context of its hint for the named record. By this a get tells that hint from the row of a former home.
+    pub hinted: Context,
 }

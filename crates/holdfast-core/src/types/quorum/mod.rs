@@ -190,6 +190,25 @@ impl Tally {
         }
     }
 
+    /// Where a set of a joint layout lacks stand-ins, seats the homes that belong only to the other set, with their
+    /// present votes. That is for reads alone, because a home takes no hint.
+    pub(crate) fn seat_homes_of_other_set(&mut self) {
+        let reach = |tally: &Self| [0, 1].map(|set| tally.filled_in(set, Vote::may_be_yes).min(tally.needed[set]));
+        let mut spares = self.seats.clone();
+        spares.retain(|seat| seat.sets[0] != seat.sets[1] && matches!(seat.vote, Vote::Yes | Vote::Asked));
+        for spare in spares {
+            for at in 0..self.seats.len() {
+                let mut trial = self.clone();
+                let seat = &mut trial.seats[at];
+                (seat.stand_in, seat.hosts[1]) = (Some((spare.home, spare.vote)), spare.hosts[0]);
+                let [before, after] = [reach(self), reach(&trial)];
+                if self.seats[at].vote == Vote::Down && after != before && (0..2).all(|set| after[set] >= before[set]) {
+                    *self = trial;
+                }
+            }
+        }
+    }
+
     /// Allows a home that has answered *no* to answer again.
     pub fn ask_again(&mut self, home: NodeId) {
         let refused = self.seats.iter_mut().filter(|seat| seat.vote == Vote::No);

@@ -112,7 +112,7 @@ impl Field for HintsHeld {
 }
 
 in_order! {
-    Testimony, 3: compared, seen_leaving, owed;
+    Testimony, 4: compared, seen_leaving, owed, hinted;
 }
 
 impl Field for GcRequest {
@@ -128,9 +128,10 @@ impl Field for GcRequest {
                 to.u8(1);
                 write_list(to, partitions);
             }
-            Self::Testimony(partitions) => {
+            Self::Testimony(partitions, place) => {
                 to.u8(8);
                 write_list(to, partitions);
+                place.write(to);
             }
             Self::Remove(chunks) => {
                 to.u8(2);
@@ -164,7 +165,7 @@ impl Field for GcRequest {
             })?),
             6 => Self::Tombstones(Field::read(from)?),
             7 => Self::Erase(Field::read(from)?),
-            8 => Self::Testimony(Field::read(from)?),
+            8 => Self::Testimony(Field::read(from)?, Field::read(from)?),
             tag => {
                 return Err(DecodeError::BadTag {
                     what: "question of a collector",
