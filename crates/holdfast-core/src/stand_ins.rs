@@ -129,6 +129,24 @@ impl StandIns {
         replacements
     }
 
+    /// Replaces each stand-in that has not answered by any other member, whatever its host. That is for hints on which no
+    /// quorum depends. The new stand-ins must be asked.
+    pub(crate) fn replace_silent<'a>(&mut self, step: &impl Step<'a>, partition: Partition, tally: &mut Tally) {
+        let homes = Vec::from_iter(tally.stand_ins(Vote::Asked).map(|(home, _)| home));
+        let has_stored = |node: &NodeId| tally.stand_ins(Vote::Yes).any(|(_, seated)| seated == *node);
+        let silent = Vec::from_iter(self.owes.keys().copied().filter(|node| !has_stored(node)));
+        for home in homes {
+            let excluded_count = self.excluded.len();
+            let tried = self
+                .owes
+                .iter()
+                .filter(|(node, owes)| owes.contains(&home) || silent.contains(node));
+            self.excluded.extend(tried.map(|(node, _)| *node));
+            self.seat(step, partition, tally, &[home]);
+            self.excluded.truncate(excluded_count);
+        }
+    }
+
     /// Counts a node that has stored the write. A stand-in that was replaced as overdue gets its seat back, or else a
     /// write among slow disks would always wait for the one that was asked last.
     pub(crate) fn count_stored<'a>(&self, step: &impl Step<'a>, tally: &mut Tally, node: NodeId) {

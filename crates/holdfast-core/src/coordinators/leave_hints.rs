@@ -14,34 +14,69 @@ use crate::stand_ins::StandIns;
 use crate::types::ids::NodeId;
 use crate::types::place::Place;
 use crate::types::planted::Planted;
-use crate::types::quorum::{Tally, Vote};
+use crate::types::quorum::{QuorumState, Tally, Vote, majority};
 use crate::wire::message::{Message, OpId, RecordCopy, repair_write};
 use crate::wire::operation::{Operation, Progress, RESEND_MS};
 
 /// How long a hint is retried, in milliseconds. Gossip declares a frozen stand-in down sooner, and another takes over.
 const RETRY_FOR_MS: u64 = 20_000;
 
-/// A stand-in for which no client waits is replaced after this long, in milliseconds. Replacing one that is merely slow
-/// would add to the load.
-pub(super) const HINT_PATIENCE_MS: u64 = 5_000;
+/// A home that lags behind the quorum by this long, in milliseconds, gets a hint. With the next two constants, three
+/// stand-ins are tried within the second that the manual promises.
+const HOME_PATIENCE_MS: u64 = 400;
+
+/// The first silent stand-ins are replaced after this long, in milliseconds.
+const QUICK_PATIENCE_MS: u64 = 200;
+const QUICK_REPLACEMENTS: u32 = 2;
+
+/// Further ones are replaced after this long, in milliseconds. Probably all disks are slow then, and more hints would add
+/// to their load.
+const SLOW_PATIENCE_MS: u64 = 5_000;
 
 /// The homes for which one write has left hints.
 #[derive(Default)]
-pub(super) struct MissedHomes(Vec<NodeId>);
+pub(super) struct MissedHomes {
+    hinted: Vec<NodeId>,
+    /// When the patience with slow homes ends, in monotonic microseconds. `None`: the write has no quorum yet.
+    overdue_us: Option<u64>,
+}
 
 impl MissedHomes {
-    /// Returns the homes that have neither the write nor a stand-in, each only once. A home that is merely slow counts
-    /// when the write `is_ending`, because hints would add to the load that makes it slow.
+    /// Returns the homes that need a hint now, each only once. Slow homes and stand-ins are waited for until they are
+    /// overdue, or the write `is_ending`.
     pub(super) fn take_new(&mut self, step: &CoordinatorStep<'_>, tally: &Tally, is_ending: bool) -> Vec<NodeId> {
+        if tally.verdict() == QuorumState::Met {
+            self.overdue_us.get_or_insert(step.now().after_ms(HOME_PATIENCE_MS));
+        }
+        let is_overdue = is_ending || self.overdue_us.is_some_and(|at_us| at_us <= step.now().mono_us);
         let is_missed = |home: &NodeId| match tally.get(*home) {
-            Some(Vote::Asked) => is_ending || step.is_unresponsive(*home),
-            vote => vote != Some(Vote::Yes),
+            Some(Vote::Yes) => false,
+            _ if is_overdue => tally.stand_ins(Vote::Yes).all(|(covered, _)| covered != *home),
+            _ if tally.has_stand_in(*home) => false,
+            vote => vote != Some(Vote::Asked) || step.is_unresponsive(*home),
         };
-        let is_new = |home: &NodeId| !self.0.contains(home) && !tally.has_stand_in(*home);
-        let missed: Vec<NodeId> = tally.homes().filter(is_missed).filter(is_new).collect();
-        self.0.extend(&missed);
+        let missed = Vec::from_iter(
+            tally
+                .homes()
+                .filter(is_missed)
+                .filter(|home| !self.hinted.contains(home)),
+        );
+        self.hinted.extend(&missed);
         missed
     }
+}
+
+/// When a write next retries, or finds its slow homes overdue.
+pub(super) fn next_retry_us(step: &CoordinatorStep<'_>, missed: Option<&MissedHomes>) -> u64 {
+    let overdue_us = missed.and_then(|missed| missed.overdue_us);
+    (overdue_us.filter(|at_us| *at_us > step.now().mono_us)).unwrap_or(step.now().after_ms(RESEND_MS))
+}
+
+/// A tally of the present homes, in which those that need a hint count as down.
+fn tally_of_missed(step: &CoordinatorStep<'_>, place: &Place, n: u8, missed: &[NodeId]) -> Tally {
+    let mut tally = step.layout().tally(place.partition, place.copies(n), majority);
+    missed.iter().for_each(|home| tally.set(*home, Vote::Down));
+    tally
 }
 
 /// Stores one record on stand-ins.
@@ -49,33 +84,37 @@ pub(super) struct LeaveHintsOp {
     id: OpId,
     place: Place,
     copy: RecordCopy,
-    /// The homes that need a hint count as down.
+    n: u8,
     tally: Tally,
     stand_ins: StandIns,
     content_ms: u64,
+    /// When silent stand-ins are replaced next, and how often they have been.
+    replace_us: u64,
+    replacements: u32,
     until_us: u64,
 }
 
 impl LeaveHintsOp {
-    /// `homes` is the tally of the write, and `content_ms` the time at which its record was read (rule G2).
+    /// `n` is that of the bucket, and `content_ms` the time at which the record was read (rule G2).
     pub(super) fn spawn(
         step: &mut CoordinatorStep<'_>,
         key: &Place,
         copy: &RecordCopy,
-        homes: &Tally,
+        n: u8,
         missed: &[NodeId],
         content_ms: u64,
     ) {
         if missed.is_empty() || copy.record.context().is_empty() || step.is_planted(Planted::MissedWriteNotHinted) {
             return;
         }
-        let mut tally = homes.anew();
-        missed.iter().for_each(|home| tally.set(*home, Vote::Down));
         let op = Self {
             id: step.new_op(),
             place: key.of_version(copy.record.version()),
             copy: copy.clone(),
-            tally,
+            n,
+            tally: tally_of_missed(step, key, n, missed),
+            replace_us: step.now().after_ms(QUICK_PATIENCE_MS),
+            replacements: 0,
             stand_ins: StandIns::default(),
             content_ms,
             until_us: step.now().after_ms(RETRY_FOR_MS),
@@ -106,7 +145,7 @@ impl LeaveHintsOp {
         if self.tally.is_settled() || step.now().mono_us >= self.until_us {
             return Progress::Done;
         }
-        Progress::Until(step.now().after_ms(RESEND_MS))
+        Progress::Until(step.now().after_ms(RESEND_MS).min(self.replace_us))
     }
 }
 
@@ -141,16 +180,25 @@ impl Operation<CoordinatorLayer> for LeaveHintsOp {
     }
 
     fn timer(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
-        self.stand_ins
-            .replace_overdue(step, self.place.partition, &mut self.tally, HINT_PATIENCE_MS);
+        if step.now().mono_us >= self.replace_us {
+            self.stand_ins
+                .replace_silent(step, self.place.partition, &mut self.tally);
+            self.replacements += 1;
+            let is_quick = self.replacements < QUICK_REPLACEMENTS;
+            self.replace_us = step
+                .now()
+                .after_ms(if is_quick { QUICK_PATIENCE_MS } else { SLOW_PATIENCE_MS });
+        }
         for node in self.tally.asked() {
             self.send_to(step, node);
         }
         self.next_wake(step)
     }
 
-    /// The homes may be others now, and the change of the layout brings the record to them (rule L5).
-    fn layout_changed(&mut self, _: &mut CoordinatorStep<'_>) -> Option<Progress> {
+    /// A new home is filled with the record (rule L5), but one that stays still needs its hint.
+    fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Option<Progress> {
+        let missed = Vec::from_iter(self.tally.with(Vote::Down));
+        Self::spawn(step, &self.place, &self.copy, self.n, &missed, self.content_ms);
         Some(Progress::Done)
     }
 

@@ -153,6 +153,32 @@ fn a_write_is_found_that_a_briefly_frozen_home_has_missed() {
     }
 }
 
+/// The home still gossiped, so it got no hint before the write's deadline, and a silent stand-in was kept for 5 s.
+#[test]
+fn a_write_is_found_that_faulty_links_kept_from_a_home_and_its_first_stand_in() {
+    for (put, is_home_down) in [
+        (sloppy_value("new", 2), false),
+        (sloppy_value("new", 2), true),
+        (conditional("new"), false),
+    ] {
+        holds_only_without(Planted::MissedWriteNotHinted, five_nodes, |cluster, [b, c, a, d, e]| {
+            cluster.delay(move |_, to, message| {
+                [a, d].contains(&to) && matches!(message, Message::Write(_) | Message::Round { .. })
+            });
+            if is_home_down {
+                cluster.lose(b, a);
+            }
+            cluster.begin(1, b, Request::Put(put.clone()));
+            cluster.pass_ms(1_000);
+            assert!(matches!(cluster.answer(), Answer::Put(_)));
+            cluster.freeze(b);
+            cluster.isolate(b);
+            cluster.isolate(c);
+            all_show(cluster, &[d, e, a], "new")
+        });
+    }
+}
+
 #[test]
 fn a_home_is_not_believed_if_no_member_ran_during_its_absence() {
     holds_only_without(Planted::OutdatedHomeBelieved, five_nodes, |cluster, [a, b, c, d, e]| {

@@ -18,6 +18,7 @@ use crate::types::planted::Planted;
 use crate::types::quorum::{Tally, Vote};
 use crate::types::storage::Batch;
 use crate::wire::message::{Message, MultipartRow, Refusal, ReplicaWrite, WritePurpose};
+use crate::wire::operation::RESEND_MS;
 
 impl PutOp {
     /// Starts the count again, with the same homes and the stand-ins that are needed now.
@@ -100,9 +101,9 @@ impl PutOp {
     }
 
     /// Asks other members in place of stand-ins that look alive, but whose disks may hang (rule Q2).
-    pub(super) fn replace_overdue(&mut self, step: &mut CoordinatorStep<'_>, patience_ms: u64) {
+    pub(super) fn replace_overdue(&mut self, step: &mut CoordinatorStep<'_>) {
         let Pass { stand_ins, tally, .. } = &mut self.pass;
-        let seated = stand_ins.replace_overdue(step, self.place.partition, tally, patience_ms);
+        let seated = stand_ins.replace_overdue(step, self.place.partition, tally, RESEND_MS);
         self.send_to_stand_ins(step, seated);
     }
 
@@ -117,11 +118,17 @@ impl PutOp {
     }
 
     /// Leaves hints for the homes that have missed this write, once it is acknowledged (rule H4).
-    pub(super) fn leave_hints(&mut self, step: &mut CoordinatorStep<'_>) {
+    pub(super) fn leave_hints(&mut self, step: &mut CoordinatorStep<'_>, is_ending: bool) {
         if let Some(missed) = &mut self.missed {
-            let tally = &self.pass.tally;
-            let missed = missed.take_new(step, tally, step.now().mono_us >= self.request.deadline_us);
-            LeaveHintsOp::spawn(step, &self.place, &self.copy, tally, &missed, self.request.content_ms);
+            let missed = missed.take_new(step, &self.pass.tally, is_ending);
+            LeaveHintsOp::spawn(
+                step,
+                &self.place,
+                &self.copy,
+                self.request.settings.n,
+                &missed,
+                self.request.content_ms,
+            );
         }
     }
 

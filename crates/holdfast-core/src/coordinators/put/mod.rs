@@ -18,7 +18,7 @@ pub(crate) mod version;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-use crate::coordinators::leave_hints::{HINT_PATIENCE_MS, MissedHomes};
+use crate::coordinators::leave_hints::{MissedHomes, next_retry_us};
 use crate::coordinators::put::ask::is_sloppy;
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
 use crate::origin::Origin;
@@ -42,7 +42,7 @@ use crate::types::storage::{Batch, WriteSeq};
 use crate::wire::fault::{timed_out_write, unavailable_write, unchanged, unknown, write_fault};
 use crate::wire::load::{KeyRows, Load};
 use crate::wire::message::{Message, MultipartRow, OpId, RecordCopy, Refusal, WriteReceipt};
-use crate::wire::operation::{Operation, OperationEvent, Progress, RESEND_MS};
+use crate::wire::operation::{Operation, OperationEvent, Progress};
 use crate::wire::request::WriteFault;
 
 pub(crate) use crate::coordinators::put::begin::{IncomingPut, NotBegun};
@@ -368,7 +368,7 @@ impl PutOp {
                 }
             }
         }
-        self.leave_hints(step);
+        self.leave_hints(step, false);
         // Slow homes are sent the write again until they have it, or until the deadline.
         if self.is_answered() && self.pass.tally.is_settled() {
             Progress::Done
@@ -382,7 +382,7 @@ impl PutOp {
     }
 
     fn next_wake(&self, step: &CoordinatorStep<'_>) -> Progress {
-        Progress::Until(step.now().after_ms(RESEND_MS).min(self.request.deadline_us))
+        Progress::Until(next_retry_us(step, self.missed.as_ref()).min(self.request.deadline_us))
     }
 
     fn note(&mut self, step: &CoordinatorStep<'_>, from: NodeId, result: Result<WriteReceipt, Refusal>) {
@@ -491,7 +491,7 @@ impl Operation<CoordinatorLayer> for PutOp {
     fn timer(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         if step.now().mono_us >= self.request.deadline_us {
             if self.is_answered() {
-                self.leave_hints(step);
+                self.leave_hints(step, true);
                 return Progress::Done;
             }
             if self.pass.tally.verdict() == QuorumState::Met
@@ -499,7 +499,7 @@ impl Operation<CoordinatorLayer> for PutOp {
                 && !self.awaits_uncounted_copy(step)
             {
                 self.answer_done(step);
-                self.leave_hints(step);
+                self.leave_hints(step, true);
                 return Progress::Done;
             }
             return self.fail(step, timed_out_write(&self.pass.tally));
@@ -511,13 +511,10 @@ impl Operation<CoordinatorLayer> for PutOp {
         if !self.is_answered() && self.pass.tally.verdict() == QuorumState::Pending {
             // A slow home is not down, but the client does not wait for it (rule Q2).
             self.ask_stand_ins(step, Vote::Asked);
-            self.replace_overdue(step, RESEND_MS);
+            self.replace_overdue(step);
             self.ask_abstaining(step);
         }
-        if self.missed.is_some() {
-            self.replace_overdue(step, HINT_PATIENCE_MS);
-        }
-        self.leave_hints(step);
+        self.leave_hints(step, false);
         self.ask_all(step);
         self.say_still_at_it(step);
         self.next_wake(step)
@@ -525,6 +522,7 @@ impl Operation<CoordinatorLayer> for PutOp {
 
     fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Option<Progress> {
         if self.is_answered() {
+            self.leave_hints(step, true);
             return Some(Progress::Done);
         }
         if let Some(fault) = begin::too_late(step, &self.sibling.content, self.request.content_ms) {

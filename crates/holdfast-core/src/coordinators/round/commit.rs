@@ -7,7 +7,7 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use crate::coordinators::leave_hints::{LeaveHintsOp, MissedHomes};
+use crate::coordinators::leave_hints::{LeaveHintsOp, MissedHomes, next_retry_us};
 use crate::coordinators::round::decide::{Decision, Written};
 use crate::coordinators::round::write::{Intent, RoundWrite};
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
@@ -20,7 +20,7 @@ use crate::types::planted::Planted;
 use crate::types::quorum::{Tally, Vote, majority};
 use crate::wire::fault::{unchanged, unknown, write_fault};
 use crate::wire::message::{Message, OpId, Refusal};
-use crate::wire::operation::{Operation, Progress, RESEND_MS};
+use crate::wire::operation::{Operation, Progress};
 use crate::wire::request::{Answer, PutOutcome, WriteFault};
 use crate::wire::round_message::{Proposal, RoundId, RoundRequest};
 
@@ -92,7 +92,7 @@ impl CommitOp {
         {
             let missed = missed.take_new(step, &self.tally, step.now().mono_us >= self.until_us);
             for copy in proposal.copies() {
-                LeaveHintsOp::spawn(step, &round.place, copy, &self.tally, &missed, content_ms);
+                LeaveHintsOp::spawn(step, &round.place, copy, round.n, &missed, content_ms);
             }
         }
     }
@@ -109,7 +109,7 @@ impl CommitOp {
         if deadline_us.is_none() && (self.tally.is_settled() || step.now().mono_us >= self.until_us) {
             return Progress::Done;
         }
-        Progress::Until(step.now().after_ms(RESEND_MS).min(deadline_us.unwrap_or(self.until_us)))
+        Progress::Until(next_retry_us(step, self.missed.as_ref()).min(deadline_us.unwrap_or(self.until_us)))
     }
 
     fn is_committed_by_majority(&self, step: &CoordinatorStep<'_>) -> bool {
