@@ -14,7 +14,7 @@ pub enum Exemption {
     /// `Converged`: no client was told of an upload, and the only home with its row lost its disk. Another member keeps
     /// the row until its deadline (rule D10).
     UnopenedUploadLeft,
-    /// `ReadsCurrent`, exception 1 of the manual: the write and its hints lie on members that the reader cannot reach.
+    /// `ReadsCurrent`, exception 1 of the manual: the writer was cut off from all members that the reader hears.
     HintsBeyondPartition,
     /// `ReadsCurrent`, exception 1: a stand-in still holds a value that the absent homes have replaced.
     OlderHintServed,
@@ -23,8 +23,10 @@ pub enum Exemption {
     /// `ReadsCurrent`, exception 2: R homes missed the write without losing their connection to the reader, and gossip has
     /// not had the time to report the hints.
     HintsNotYetGossiped,
-    /// `ReadsCurrent`, exception 3: a fault hindered the coordinator in the second after the write.
+    /// `ReadsCurrent`, exception 3: the coordinator failed, or the reader lost the holders, within a second of the write.
     ThirdCopyNotMade,
+    /// `ReadsCurrent`, exception 3: in that second, no stand-in that the coordinator could try was reachable and sound.
+    NoSoundStandIn,
     /// `ReadsCurrent`, exception 3: a member that may have had the third copy has lost data.
     ThirdCopyLost,
     /// `ReadsCurrent`: the disks of a single machine serve without a witness (rule Q6).

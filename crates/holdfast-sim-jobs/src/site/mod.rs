@@ -260,10 +260,15 @@ impl Site {
 
     /// How many outdated reads the world has excused by an exception of `docs/use/consistency.md`.
     pub fn excused_reads(&self) -> u64 {
-        use Exemption::{HintsBeyondPartition, OlderHintServed, ThirdCopyNotMade};
+        use Exemption::{HintsBeyondPartition, NoSoundStandIn, OlderHintServed, ThirdCopyNotMade};
         let cluster = self.cluster.lock();
         let used = cluster.monitor.coverage.exemptions.iter();
-        let of_reads = used.filter(|(why, _)| matches!(why, HintsBeyondPartition | OlderHintServed | ThirdCopyNotMade));
+        let of_reads = used.filter(|(why, _)| {
+            matches!(
+                why,
+                HintsBeyondPartition | NoSoundStandIn | OlderHintServed | ThirdCopyNotMade
+            )
+        });
         of_reads.map(|(_, count)| count).sum()
     }
 

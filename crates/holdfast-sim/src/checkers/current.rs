@@ -1,12 +1,13 @@
 //! *A read sees every acknowledged write or fails*, also where stand-ins take part (rules Q3, Q6, H4).
 //!
-//! This file says whether an answer lacks the last acknowledged write of a key. `world/reads.rs` decides whether the
-//! faults of that moment excuse it.
+//! This file says whether an answer lacks the last write of a key that was acknowledged before the read began.
+//! `world/reads.rs` decides whether the faults of that moment excuse it.
 //!
-//! **Weak:** a write is not judged once any disk has replaced it. Neither are amendments, listings of versions, common
-//! prefixes, and keys that a listing of a bucket with versions leaves out. Other checkers judge those where homes answer.
+//! **Weak:** amendments, listings of versions and common prefixes are not judged. Other checkers judge those where homes
+//! answer.
 
-use holdfast_core::types::ids::{Dot, VersionId};
+use holdfast_core::types::context::Context;
+use holdfast_core::types::ids::{Dot, RequestId, VersionId};
 use holdfast_core::types::record::Record;
 use holdfast_core::wire::request::{List, ListOutcome, PageEntry};
 
@@ -16,7 +17,7 @@ pub enum Shown {
     Version(VersionId, Record),
     /// The record of the current version.
     Current(Record),
-    /// A listing of a bucket without versioning has left the key out.
+    /// A listing has left the key out.
     Unlisted,
 }
 
@@ -34,24 +35,47 @@ impl Shown {
             _ => None,
         });
         if list.settings.versioning.has_versions() {
-            return listed.map(Self::Current);
+            return Some(listed.map_or(Self::Unlisted, Self::Current));
         }
         Some(listed.map_or(Self::Unlisted, |record| Self::Version(VersionId::NULL, record)))
     }
 
-    /// Whether the read lacks the write with this dot. `merged` returns its version's record as all disks together have it.
+    /// Whether the read shows no trace of the key, so that only a later deletion can explain it.
+    #[must_use]
+    pub fn is_empty(&self, version: VersionId) -> bool {
+        match self {
+            Self::Version(asked, _) if *asked != version => false,
+            Self::Version(_, record) | Self::Current(record) => record.siblings().is_empty(),
+            Self::Unlisted => true,
+        }
+    }
+
+    /// Whether the read shows a value that a write of the null version, with this context, has replaced. No later write can
+    /// explain that.
+    #[must_use]
+    pub fn has_replaced_value(&self, request: RequestId, dot: Dot, context: &Context) -> bool {
+        let (Self::Version(_, record) | Self::Current(record)) = self else {
+            return false;
+        };
+        let shown = record.visible().filter(|_| record.version().is_null());
+        shown.is_some_and(|old| old.request != request && old.dot.tick < dot.tick && context.covers(old.dot))
+    }
+
+    /// Whether the shown record lacks the write with this dot, although no disk has replaced that write.
+    /// `merged` returns its version's record as all disks together have it.
     #[must_use]
     pub fn lacks(&self, version: VersionId, dot: Dot, merged: impl FnOnce() -> Record) -> bool {
         match self {
             Self::Version(asked, _) if *asked != version => return false,
             Self::Version(_, record) | Self::Current(record) if record.find(dot).is_some() => return false,
+            Self::Unlisted => return false,
             _ => {}
         }
         let merged = merged();
         let Some(written) = merged.find(dot) else { return false };
         let is_alone = merged.sibling_count() == 1;
         match self {
-            Self::Unlisted => version.is_null() && is_alone && merged.visible().is_some(),
+            Self::Unlisted => false,
             Self::Current(record) if record.version() != version => is_alone && record.rank() < merged.rank(),
             // Some homes may have collected a tombstone already.
             Self::Version(_, record) | Self::Current(record) if written.content.is_deletion() => {

@@ -1,7 +1,7 @@
 //! Whether one member could really have heard another during a request.
 //!
-//! The world owns the connections, links and disks, so it knows. Two obstacles come from the nodes: a verdict of gossip,
-//! which counts only shortly after a real fault, and the refusal of a node that has not yet confirmed its disk.
+//! The world owns the connections, links and disks, so it knows. Two obstacles are decisions of a node: a verdict of
+//! gossip, and the refusal to answer for a disk. Each counts only while the world knows a cause for it.
 
 use holdfast_core::types::member::state::MemberState;
 
@@ -53,10 +53,23 @@ impl World {
                 return Some(Obstacle::StillHeldDown);
             }
         }
-        if self.members[to].abstained_us >= since_us {
+        if self.members[to].abstained_us >= since_us && self.may_abstain(to, since_us) {
             return Some(Obstacle::Abstaining);
         }
         (self.delayed_until_us(from, to) >= since_us).then_some(Obstacle::Delayed)
+    }
+
+    /// Whether a member had a cause to distrust its disk: the disk was lost or restored, the member was removed, or it has
+    /// not yet reached a majority for long enough since its start or its join (rules S1, S2).
+    fn may_abstain(&self, member: usize, since_us: u64) -> bool {
+        let of = &self.members[member];
+        let voters = Vec::from_iter(of.layout.as_ref().unwrap_or(&self.layout).voters());
+        let could_confirm = |peer: &usize| {
+            self.has_long_reached(member, *peer, since_us)
+                && self.delayed_until_us(member, *peer) + RECOVERED_US <= since_us
+        };
+        let confirmers = voters.iter().filter_map(|id| self.number_of(*id)).filter(could_confirm);
+        of.is_disk_lost || of.was_removed || 2 * confirmers.count() <= voters.len()
     }
 
     /// The last time at which a fault could delay an answer.

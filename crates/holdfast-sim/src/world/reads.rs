@@ -6,9 +6,9 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use holdfast_core::layout::N_ALL;
-use holdfast_core::types::bucket::BucketSettings;
-use holdfast_core::types::ids::{BucketId, Dot, NodeId, SYSTEM_BUCKET, VersionId};
-use holdfast_core::types::paxos::ROUND_ACTOR;
+use holdfast_core::types::bucket::{BucketSettings, Copies};
+use holdfast_core::types::context::Context;
+use holdfast_core::types::ids::{BucketId, Dot, RequestId, SYSTEM_BUCKET, VersionId};
 use holdfast_core::types::place::Place;
 use holdfast_core::types::record::Record;
 use holdfast_core::types::storage::{Space, Storage};
@@ -31,7 +31,10 @@ use crate::trace_text::name;
 const HINTED_WITHIN_US: u64 = 1_000_000;
 /// A read may do without a member that has been silent for this long.
 const SILENT_US: u64 = 2_000_000;
-/// Gossip reports hints within this time.
+/// So many stand-ins are tried in that time (rule H4).
+const STAND_INS_TRIED: usize = 3;
+/// The "few seconds" in which gossip reports hints. Gossip picks its receivers at random and guarantees no such bound, but
+/// each member exchanges two datagrams a second, and simulated clusters are small.
 const GOSSIPED_WITHIN_US: u64 = 5_000_000;
 /// No read lasts this long, even if its coordinator is frozen meanwhile.
 const READ_US_MAX: u64 = 60_000_000;
@@ -47,14 +50,26 @@ struct OpenRequest {
 struct AckedWrite {
     place: Place,
     dot: Dot,
+    request: RequestId,
+    /// What it has replaced.
+    context: Context,
+    is_object: bool,
     coordinator: usize,
-    homes: Vec<NodeId>,
+    copies: Copies,
     begun_us: u64,
     acked_us: u64,
-    /// Nothing kept its coordinator from leaving hints (rule H4).
-    was_hint_possible: bool,
-    /// Its coordinator reached most members meanwhile.
-    was_in_majority: bool,
+    /// What kept its coordinator from leaving hints (rule H4).
+    hindrance: Option<Exemption>,
+    /// The members from which its coordinator was not cut off meanwhile.
+    reached: Vec<usize>,
+}
+
+impl AckedWrite {
+    /// Why its hints need not have existed when a read began.
+    fn excuse_for_no_hint(&self, read: &OpenRequest) -> Option<Exemption> {
+        let is_young = read.begun_us < self.acked_us + HINTED_WITHIN_US;
+        is_young.then_some(Exemption::ThirdCopyNotMade).or(self.hindrance)
+    }
 }
 
 /// What the world remembers in order to judge reads.
@@ -64,7 +79,8 @@ pub(super) struct ReadEvidence {
     writes: Vec<AckedWrite>,
     /// How many of the writes have had their time to leave hints.
     aged_count: usize,
-    last_writes: BTreeMap<BucketId, BTreeMap<String, usize>>,
+    /// The indices of the writes of each key, oldest first.
+    by_key: BTreeMap<BucketId, BTreeMap<String, Vec<usize>>>,
     /// Recent changes with their time and member. They tell what a disk held when a read began.
     changes: VecDeque<(u64, usize, RowChange)>,
     /// The rows of each load that a disk has refused, with its time and member.
@@ -120,7 +136,7 @@ impl World {
         let Some(open) = self.reads.open.remove(&token).filter(|_| monitor.judges_reads) else {
             return;
         };
-        let last_writes = self.reads.last_writes.get(&open.settings.id);
+        let by_key = self.reads.by_key.get(&open.settings.id);
         match (&open.request.what, answer) {
             (Request::Put(put), Answer::Put(outcome)) => self.note_acked(&open, &put.key.key, outcome),
             (Request::Upload(upload), Answer::Put(outcome)) => self.note_acked(&open, &upload.key.key, outcome),
@@ -141,17 +157,17 @@ impl World {
                     Some(version) => Shown::Version(version, got.record.clone()),
                     None => Shown::Current(got.record.clone()),
                 };
-                if let Some(write) = last_writes.and_then(|writes| writes.get(&get.key.key)) {
-                    self.check_current(monitor, reader, &open, &self.reads.writes[*write], &shown);
+                if let Some(writes) = by_key.and_then(|keys| keys.get(&get.key.key)) {
+                    self.check_key(monitor, reader, &open, writes, &shown);
                 }
             }
             (Request::List(list), Answer::Page(page)) => {
                 // A gateway passes on the page that it has just received.
                 let sender = (0..self.members.len()).max_by_key(|peer| self.contacts[member][*peer].heard_us);
                 let reader = sender.filter(|_| self.is_gateway(member)).unwrap_or(member);
-                for (key, write) in last_writes.into_iter().flatten() {
+                for (key, writes) in by_key.into_iter().flatten() {
                     if let Some(shown) = Shown::in_page(list, page, key) {
-                        self.check_current(monitor, reader, &open, &self.reads.writes[*write], &shown);
+                        self.check_key(monitor, reader, &open, writes, &shown);
                     }
                 }
             }
@@ -164,14 +180,20 @@ impl World {
             place: Place::of(&open.settings, key, self.layout.partition_bits()).of_version(outcome.version),
             dot: outcome.dot,
             coordinator: self.number_of(outcome.coordinator).expect("members are machines"),
-            homes: outcome.preference_list.clone(),
+            copies: open.settings.copies(),
             begun_us: open.begun_us,
             acked_us: self.now_us,
-            was_hint_possible: false,
-            was_in_majority: false,
+            request: open.request.request,
+            context: outcome.context.clone(),
+            is_object: !matches!(&open.request.what, Request::Put(put) if !matches!(put.value, PutValue::Object { .. })),
+            hindrance: None,
+            reached: Vec::new(),
         };
-        let of_bucket = self.reads.last_writes.entry(open.settings.id).or_default();
-        of_bucket.insert(key.to_owned(), self.reads.writes.len());
+        let of_bucket = self.reads.by_key.entry(open.settings.id).or_default();
+        of_bucket
+            .entry(key.to_owned())
+            .or_default()
+            .push(self.reads.writes.len());
         self.reads.writes.push(write);
     }
 
@@ -180,26 +202,36 @@ impl World {
         while let Some(write) = self.reads.writes.get(self.reads.aged_count)
             && write.acked_us + HINTED_WITHIN_US <= self.now_us
         {
-            let (from, since_us) = (write.coordinator, write.begun_us);
-            let is_home = |to: usize| write.homes.contains(&self.ids[to]);
-            let is_well = |to: usize| self.obstacle(from, to, since_us).is_none() && self.members[to].has_sound_disk();
-            let is_plainly_away = |to: usize| {
-                let contact = self.contacts[from][to];
-                let is_disconnected = self.members[from].connected_to[to].is_none() && contact.connected_us < since_us;
-                is_disconnected || is_home(to) && contact.heard_us < since_us
+            let is_reached = |to: &usize| {
+                let obstacle = self.obstacle(write.coordinator, *to, write.begun_us);
+                !matches!(obstacle, Some(Obstacle::Unreachable | Obstacle::StillHeldDown))
             };
-            let preference_list = self.layout.new_homes(write.place.partition, N_ALL);
-            let serving = || preference_list.iter().filter_map(|id| self.number_of(*id));
-            let asked = || serving().filter(|to| !is_plainly_away(*to));
-            let was_possible = self.members[from].adopted_us < since_us
-                && is_well(from)
-                && asked().filter(|to| is_home(*to)).all(is_well)
-                && asked().find(|to| !is_home(*to)).is_some_and(is_well);
-            let was_in_majority = 2 * serving().filter(|to| is_well(*to)).count() > preference_list.len();
+            let aged = (
+                self.hindrance_of(write),
+                (0..self.members.len()).filter(is_reached).collect(),
+            );
             let write = &mut self.reads.writes[self.reads.aged_count];
-            (write.was_hint_possible, write.was_in_majority) = (was_possible, was_in_majority);
+            (write.hindrance, write.reached) = aged;
             self.reads.aged_count += 1;
         }
+    }
+
+    /// No fault of the third home is a hindrance, because the coordinator does not wait for that home.
+    fn hindrance_of(&self, write: &AckedWrite) -> Option<Exemption> {
+        let (from, since_us, partition) = (write.coordinator, write.begun_us, write.place.partition);
+        let of = &self.members[from];
+        if !of.is_up() || of.is_disk_hung || of.up_since_us.max(of.paused_until_us) > since_us {
+            return Some(Exemption::ThirdCopyNotMade);
+        }
+        let layout = of.layout.as_ref().unwrap_or(&self.layout);
+        let others =
+            (layout.new_homes(partition, N_ALL).iter()).filter(|id| !layout.is_home(**id, partition, write.copies));
+        let may_be_tried = |to: &usize| {
+            *to == from || of.connected_to[*to].is_some() || self.contacts[from][*to].connected_us >= since_us
+        };
+        let (sound, faulty): (Vec<_>, Vec<_>) = (others.filter_map(|id| self.number_of(*id)).filter(may_be_tried))
+            .partition(|to| self.obstacle(from, *to, since_us).is_none() && self.members[*to].has_sound_disk());
+        (sound.is_empty() || faulty.len() >= STAND_INS_TRIED).then_some(Exemption::NoSoundStandIn)
     }
 
     /// What a member held of a place at a recent time, as a home or as a stand-in.
@@ -270,32 +302,79 @@ impl World {
         self.reads.was_refused(member, place, since_us) || self.members[member].disk.has_rotted(place)
     }
 
-    fn check_current(
-        &self,
-        monitor: &mut Monitor,
-        reader: usize,
-        read: &OpenRequest,
-        write: &AckedWrite,
-        shown: &Shown,
-    ) {
-        let members = || {
-            self.present()
-                .into_iter()
-                .filter(|member| !self.members[*member].is_old_copy)
+    /// Judges a read by the last write that was acknowledged before it began. That of a busy key is always too young to
+    /// demand its hints, so a read that lacks it is also judged by the last write that must have them.
+    fn check_key(&self, monitor: &mut Monitor, reader: usize, read: &OpenRequest, writes: &[usize], shown: &Shown) {
+        let newest_first = writes.iter().rev().map(|at| &self.reads.writes[*at]);
+        let mut owed = newest_first.filter(|write| write.acked_us < read.begun_us);
+        let is_missing = |write: &&AckedWrite| self.is_missing(read, write, shown);
+        let Some(last) = owed.next().filter(is_missing) else {
+            return;
         };
+        self.report_missing(monitor, reader, read, last);
+        if last.excuse_for_no_hint(read).is_some()
+            && let Some(older) = owed
+                .find(|write| write.excuse_for_no_hint(read).is_none())
+                .filter(is_missing)
+        {
+            self.report_missing(monitor, reader, read, older);
+        }
+    }
+
+    /// The members whose disks count. What an old copy holds may rightly be gone.
+    fn current_disks(&self) -> impl Iterator<Item = usize> {
+        self.present()
+            .into_iter()
+            .filter(|member| !self.members[*member].is_old_copy)
+    }
+
+    /// The members that had a write, or what has replaced it, when a read began.
+    fn holders_of(&self, read: &OpenRequest, write: &AckedWrite) -> Vec<usize> {
+        let row = write.place.row_key();
+        let holds = |member: &usize| self.held_at(*member, &row, read.begun_us).context().covers(write.dot);
+        self.current_disks().filter(holds).collect()
+    }
+
+    fn is_missing(&self, read: &OpenRequest, write: &AckedWrite, shown: &Shown) -> bool {
+        let version = write.place.version;
         let merged = || {
             let (mut merged, row) = (Record::new(), write.place.row_key());
-            for member in members() {
+            for member in self.current_disks() {
                 merged.merge(&self.held_at(member, &row, u64::MAX));
             }
             merged
         };
-        if write.acked_us >= read.begun_us || !shown.lacks(write.place.version, write.dot, merged) {
-            return;
-        }
-        let row = write.place.row_key();
-        let holds = |member: &usize| self.held_at(*member, &row, read.begun_us).find(write.dot).is_some();
-        let holders: Vec<usize> = members().filter(holds).collect();
+        let is_outdated = version.is_null() && shown.has_replaced_value(write.request, write.dot, &write.context)
+            || write.is_object && shown.is_empty(version) && !self.may_be_deleted(write, read.begun_us);
+        is_outdated && !self.holders_of(read, write).is_empty() || shown.lacks(version, write.dot, merged)
+    }
+
+    /// Whether any disk has held a deletion or a marker since then that can hide a write.
+    fn may_be_deleted(&self, write: &AckedWrite, since_us: u64) -> bool {
+        let key = write.place.of_key();
+        let is_of_key = |row: &[u8]| Place::parse(row).is_some_and(|(place, _)| place.of_key() == key);
+        let hides = |record: Record| {
+            let mut deletions = record.siblings().iter().filter(|sibling| sibling.content.is_deletion());
+            if record.version() == write.place.version {
+                deletions.any(|deletion| !record.version().is_null() || !write.context.covers(deletion.dot))
+            } else {
+                deletions.any(|deletion| deletion.content.is_marker() && deletion.dot.tick >= write.dot.tick)
+            }
+        };
+        let recent = (self.reads.changes.iter().rev()).take_while(|(at_us, ..)| *at_us >= since_us);
+        let replaced = recent.filter(|(.., change)| is_of_key(&change.key));
+        let holds_one = |member: usize| {
+            let rows = [Space::Rows, Space::Hints].map(|space| self.members[member].disk.store.rows(space));
+            (rows.into_iter().flatten()).any(|(row, _)| is_of_key(row) && hides(self.held_at(member, row, u64::MAX)))
+        };
+        replaced
+            .filter_map(|(.., change)| Some(decode_row(change.before.as_ref()?).ok()?.1))
+            .any(hides)
+            || (0..self.members.len()).any(holds_one)
+    }
+
+    fn report_missing(&self, monitor: &mut Monitor, reader: usize, read: &OpenRequest, write: &AckedWrite) {
+        let holders = self.holders_of(read, write);
         let obstacles = Vec::from_iter(
             holders
                 .iter()
@@ -316,28 +395,7 @@ impl World {
             self.read_quorum(reader, read.settings, &write.place),
         );
         let excuse = self.excuse_for_missing(reader, read, write, &holders);
-        let excuse =
-            excuse.filter(|excuse| *excuse != Exemption::ThirdCopyNotMade || !self.lacks_older_hint(write, shown));
         monitor.report_unless(self.now_us, Promise::ReadsCurrent, Some(what), excuse);
-    }
-
-    /// Whether a read also lacks an earlier round of the key, whose hint was possible and is on no disk. The last write of
-    /// a busy key is always too young to demand its hint. Records never forget rounds (rule C7), so their context tells.
-    fn lacks_older_hint(&self, last: &AckedWrite, shown: &Shown) -> bool {
-        let Shown::Version(_, record) = shown else { return false };
-        let row = last.place.row_key();
-        let may_explain = |write: &AckedWrite, member: usize| {
-            self.has_lost_data(member, &write.place)
-                || !write.homes.contains(&self.ids[member])
-                    && self.held_at(member, &row, u64::MAX).context().covers(write.dot)
-        };
-        let mut rounds =
-            (self.reads.writes.iter()).filter(|write| write.place == last.place && write.dot.actor == ROUND_ACTOR);
-        rounds.any(|write| {
-            write.was_hint_possible
-                && !record.context().covers(write.dot)
-                && !(0..self.members.len()).any(|member| may_explain(write, member))
-        })
     }
 
     fn has_lost_data(&self, member: usize, place: &Place) -> bool {
@@ -396,15 +454,18 @@ impl World {
             Some(Exemption::SingleMachineServes)
         } else if 2 * heard.len() < layout.serving().count() {
             None
-        } else if stand_ins.next().is_some() {
-            let have_died = holders.iter().all(|holder| self.members[*holder].is_down());
-            (!have_died || !write.was_in_majority).then_some(Exemption::HintsBeyondPartition)
-        } else if write.was_hint_possible {
-            (0..self.members.len())
-                .any(has_lost_copy)
-                .then_some(Exemption::ThirdCopyLost)
-        } else {
+        } else if stand_ins.next().is_none() {
+            let is_lost = (0..self.members.len()).any(has_lost_copy);
+            write
+                .excuse_for_no_hint(read)
+                .or(is_lost.then_some(Exemption::ThirdCopyLost))
+        } else if write.excuse_for_no_hint(read) == Some(Exemption::ThirdCopyNotMade) {
             Some(Exemption::ThirdCopyNotMade)
+        } else {
+            let was_cut_off = heard
+                .iter()
+                .all(|peer| holders.contains(peer) || !write.reached.contains(peer));
+            was_cut_off.then_some(Exemption::HintsBeyondPartition)
         }
     }
 
