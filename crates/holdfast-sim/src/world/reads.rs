@@ -439,7 +439,10 @@ impl World {
         };
         let heard = Vec::from_iter((0..self.members.len()).filter(is_heard));
         let layout = self.members[reader].layout.as_ref().unwrap_or(&self.layout);
-        let has_hint = |peer: &usize| !homes.contains(peer) && self.has_had_hint(*peer, &write.place, read.begun_us);
+        let old_homes = Vec::from_iter(layout.old_homes(write.place.partition, write.copies));
+        let has_hint = |peer: &usize| {
+            !old_homes.contains(&self.ids[*peer]) && self.has_had_hint(*peer, &write.place, read.begun_us)
+        };
         let has_lost_copy = |member: usize| self.has_lost_data(member, &write.place) && !holders.contains(&member);
         if !are_silent {
             None
