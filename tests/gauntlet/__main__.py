@@ -30,14 +30,14 @@ from gauntlet.s3 import NAMED_KEY, Unknown
 from gauntlet.sites import DISKS, FOUNDERS, OFFSITE, Deployment, Server, patiently
 from gauntlet.tally import Tally
 
-# The pause leaves the CPU to repairs, and to other runs on the same machine.
+# Clients pause between operations, so that repairs and other runs on the same machine get enough CPU.
 CLIENTS, CLIENT_PAUSE_S = 4, 0.5
 BACKUP_PAUSE_S = 40
 ARCHIVE = ("archive", "--key-file", "backup-key")
-# A run of this length must have every kind. On a busy machine its faults go on for that, up to a multiple of its time.
+# A run of this length must cover every kind of operation and fault. It is extended until it has, by at most this factor.
 FULL_MINUTES, OVERTIME_FACTOR = 5, 3
 KINDS = (*WEIGHTS, *CHANGES, *OUTAGES, "upgrade", "import", "backup")
-# The time that the ending may take, even if each of its waits ends just in time.
+# The final checks have this overall timeout, in addition to the timeout of each wait.
 ENDING_S_MAX = 900
 LIFECYCLE = f"""<LifecycleConfiguration><Rule><ID>tagged</ID><Status>Enabled</Status>
 <Filter><Tag><Key>t</Key><Value>{EXPIRING_TAG}</Value></Tag></Filter><Expiration><Days>1</Days></Expiration>
@@ -90,15 +90,15 @@ class Run:
         command("remote", "set", "offsite", offsite, "--access-key", ACCESS_KEY, "--secret-key-file", secret)
         self.replicate("plain", "strict")
         command("backup", "key", "backup-key")
-        # This object in parts is written by the last release, and stays until the end.
+        # No client changes this multipart object, so the final checks read parts that the last release has stored.
         patiently("an upload", partial(self.new_client("early", self.cluster, self.buckets).upload, is_large=True))
 
     def fill_source(self):
-        """The clients begin at the source of the import, and then move to the cluster."""
+        """Each client first writes to the source of the import, so that it later overwrites imported keys in the cluster."""
         self.replica.command("mb", "hf://imported")
         self.replica.command("bucket", "set", "imported", "--versioning", "--yes")
         for client in self.clients:
-            # An import cannot read objects under a customer's key, so the keys are made here and not drawn.
+            # An import cannot read SSE-C objects. With enough existing keys, the client creates none with SSE-C.
             for _ in range(8):
                 client.new_key("imported")
             for write in [client.put] * 8 + [client.upload, client.delete, client.set_tag]:
@@ -111,7 +111,7 @@ class Run:
             self.cluster.command("bucket", "set", bucket, f"--replicate-to=offsite/{bucket}-replica", "--replicate-removals", "--yes")
 
     def use_remaining_features(self):
-        """Release 0.3.0 expires objects by outdated reads, and replicates locks and removals of versions wrongly."""
+        """These start after the upgrade, because 0.3.0 expires objects by stale reads, and replicates locks and removals wrongly."""
         self.excluded -= WITH_PARTS
         self.replicate("versioned", "locked")
         for bucket in WITH_LIFECYCLE:
@@ -126,7 +126,7 @@ class Run:
         self.replicate("imported")
 
     def back_up(self):
-        """The last backup reuses the bodies that these have read under faults, so its restore judges them too."""
+        """Backups are incremental, so the final restore also verifies the bodies that were backed up during faults."""
         try:
             self.cluster.attempt("backup", "create", *ARCHIVE, ok=(0, 6))
             self.tally.count(self.tally.acknowledged, "backup")

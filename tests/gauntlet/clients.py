@@ -16,7 +16,7 @@ WITH_VERSIONS = ("versioned", "locked", "imported")
 WITH_LIFECYCLE = ("plain", "versioned")
 EXPIRING_TAG = "expire"
 LIMITED_BUCKET, QUOTA_BYTES = "limited", 50_000
-# Bodies in a row, in a shared file, in a chunk that stays copies, and in one that each code cuts into fragments.
+# The sizes cover each way to store a body: inline, in a shared file, as a replicated chunk, and as erasure-coded fragments.
 SIZES = (0, 300, 300, 5_000, 5_000, 40_000, 200_001, 270_000)
 PART_BYTES_MIN = 5 << 20
 KEYS_PER_BUCKET, VERSIONS_MAX = 3, 4
@@ -41,7 +41,7 @@ class Inapplicable(Exception):
 
 @contextmanager
 def writing(key, state):
-    """The block's request leads to this state if it takes effect."""
+    """Tells the oracle the outcome of the enclosed request. `state` is the key's state if the request takes effect."""
     try:
         yield
     except Unknown:
@@ -91,7 +91,7 @@ class Client:
         return [key for key in self.keys if not key.is_retired and key.bucket in (buckets or self.buckets)]
 
     def target(self, is_conditional=False):
-        """A key for a new version. There are few, so that most writes replace something."""
+        """Chooses the key for a new version from a small set, so that most writes are overwrites."""
         bucket = self.random.choice(self.buckets)
         keys = [key for key in self.writable([bucket]) if key.name.endswith(CONDITIONAL_SUFFIX) == is_conditional]
         keys = [key for key in keys if len(key.state) < VERSIONS_MAX]
@@ -127,7 +127,7 @@ class Client:
         with writing(key, key.after_put(version)):
             reply = request()
         etag = reply.headers["etag"] or reply.xml().findtext("ETag")
-        # A late status 200 is sent before the version's id is known.
+        # A slow copy or completion sends its headers before the version id is known.
         version_id = reply.headers.get("x-amz-version-id", key.state[-1].id)
         key.acknowledge((*key.state[:-1], version._replace(id=version_id, etag=etag)))
 
@@ -153,7 +153,7 @@ class Client:
         try:
             self.create(key, version, lambda: self.store.send("PUT", key, headers=headers | headers_of(version)))
         except Unknown:
-            # The copy may still read its source.
+            # The copy may still be running, so a later write to its source could change what it copies.
             source.doubt()
             raise
 
@@ -203,7 +203,7 @@ class Client:
 
     def remove_locked(self):
         key, version = self.stored_version(["locked"], lambda version: is_locked(version, time.time() + COMPLIANCE_S / 2))
-        # A request that arrives late may find a compliance lock ended.
+        # A delayed request may arrive after a compliance lock has expired, and then removes the version.
         late = key.state if is_locked(version, time.time() + COMPLIANCE_S) else replaced(key.state, version)
         try:
             self.store.send("DELETE", key, ok=(403,), versionId=version.id)
@@ -289,13 +289,13 @@ class Client:
         key.doubt()
 
     def exceed_quota(self):
-        """A server that cannot measure may admit a whole quota, so only a larger object must be refused under every fault."""
+        """During faults a server may not know the bucket's usage, so only an object larger than the quota must always be refused."""
         key = f"{LIMITED_BUCKET}/{self.name}"
         self.store.send("PUT", key, b"fits")
         self.store.send("PUT", key, bytes(QUOTA_BYTES + 1), ok=(403,))
 
     def delete_bucket(self):
-        """The whole life of a bucket. Its name is used again, unless an outcome was unknown."""
+        """Creates, fills, empties and deletes a bucket. Its name is reused, unless an outcome was unknown."""
         bucket, self.scratch_bucket = self.scratch_bucket, self.new_name()
         send, key = self.store.send, f"{bucket}/{self.new_name()}"
         self.oracle.deleted_buckets.discard(bucket)

@@ -29,7 +29,7 @@ def listed(store, buckets):
 
 
 def await_expiry(store, oracle):
-    """A tag whose outcome was unknown may have been set, too. Its version must then go before the sites are compared."""
+    """Waits until no version has the expiring tag, even if the request that set it was never acknowledged."""
     oracle.end_expiry()
 
     def unexpired():
@@ -45,12 +45,12 @@ def await_expiry(store, oracle):
 
 
 def inventory(store, buckets):
-    """The state of every key, with every byte read."""
+    """Returns the state of every key. It downloads each version to hash its body."""
 
     def read_key(place):
         key = "/".join(place)
         state = tuple(store.whole_version(key, *version) for version in found[place])
-        # A get without a version id finds the current version in another way than a listing.
+        # A get without a version id resolves the current version by other code than a listing, so both are checked.
         head = store.send("HEAD", key, headers=customer_headers(key), ok=(200,) if current(state) else (404,))
         if current(state) and head.version_id() != state[-1].id:
             raise Violation(f"{key}: {head.version_id()} is current, but the listing has {state}")

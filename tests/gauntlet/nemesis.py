@@ -144,7 +144,7 @@ class Nemesis:
         return self.cut([link for slot in others for link in ((slot, server.slot), (server.slot, slot))])
 
     def cut_link(self, server):
-        """One machine does not hear one other, while the rest hear both."""
+        """Drops the packets from one other machine to this one. All other links keep working."""
         return self.cut([(self.random.choice([other.slot for other in self.cluster.servers if other is not server]), server.slot)])
 
     @contextmanager

@@ -4,7 +4,7 @@ A *state* is the tuple of a key's versions, oldest first. A key has one writer, 
 answered. A write with an unknown outcome may take effect at any later time. Its key therefore keeps both states and is *retired*:
 clients go on reading it, but write other keys. So doubts never accumulate, and never excuse the loss of an acknowledged write.
 
-**Weak**: only the retry of a conditional write follows an unknown outcome in the same key. `tests/faults` overwrites such keys.
+**Weak**: no key is overwritten after an unknown outcome, except by the retry of a conditional write. `tests/faults` covers that case.
 """
 
 from typing import NamedTuple
@@ -75,7 +75,7 @@ class Key:
         self.states, self.is_retired = [*self.states, *states], True
 
     def expire(self, version):
-        """A lifecycle rule selects this version of the last state. It hides a current version first, and then removes it."""
+        """Allows the states of an expiry: a delete marker above the version if it is current, and then the version's removal."""
         self.expiring, self.must_expire = version, not self.is_retired
         if self.has_versions and version == self.states[-1][-1]:
             self.doubt((*self.states[-1], MARKER))
@@ -106,7 +106,7 @@ class Oracle:
                 key.acknowledge(key.states[-1])
 
     def resolve(self, found):
-        """The cluster has decided all unknown outcomes, and a copy that is made from now on must agree with it."""
+        """Settles each unknown outcome by what the cluster holds, so that replica and backup must match that exact state."""
         for place, key in self.keys.items():
             key.acknowledge(found.get(place, ()))
 

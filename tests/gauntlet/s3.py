@@ -1,4 +1,4 @@
-"""Single S3 requests, and their answers in the oracle's terms. No SDK stands between, because the oracle must see each retry."""
+"""Single S3 requests, and their answers in the oracle's terms. An SDK would retry by itself, and hide unknown outcomes."""
 
 import base64
 import hashlib
@@ -17,7 +17,7 @@ from gauntlet.oracle import MARKER, Version, Violation
 
 TIMEOUT_S = 15
 SIGNER = S3(ACCESS_KEY, SECRET_KEY)
-# These say "try again", although their status is below 500.
+# These errors are retryable, although their status is below 500.
 TRANSIENT = (b"ConditionalRequestConflict", b"OperationAborted", b"RequestTimeout")
 NAMED_KEY, CUSTOMER_KEY = "gauntlet", bytes(range(32))
 SSE = "x-amz-server-side-encryption"
@@ -37,7 +37,7 @@ ENCRYPTIONS = {
         f"{SSE}-customer-key-md5": md5(CUSTOMER_KEY),
     },
 }
-# All versions of a key with this suffix have the customer's key, so a reader knows when to send it.
+# All versions of a key with this suffix use SSE-C, so a reader knows when to send the encryption key.
 CUSTOMER_SUFFIX = ".customer"
 
 

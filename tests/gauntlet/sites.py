@@ -15,19 +15,19 @@ from gauntlet.oracle import Violation
 from gauntlet.s3 import Store, Unknown
 
 FOUNDERS, DISKS = 3, 2
-# The other sites share the last namespace.
+# The replica and the cluster for the restore share the last network namespace.
 OFFSITE = NODES - 1
 # Waits of hours and days take seconds, so that expiry, collections and sweeps run among the faults.
 SETTINGS = ["--dead-wait-s=1", "--commit-within-s=20", "--unsafe-lifecycle-day-s=15", "--compare-every-s=3"]
-# An idle machine needs a tenth of this for any step.
+# The timeout of each wait is generous, so that several runs can share a machine.
 PATIENCE_S = 240
 POLL_S = 1
-# Like a load balancer that is slow to notice, clients send this share of their requests to any machine, whatever its state.
+# This share of the requests may go to an impaired machine, as behind a load balancer with slow health checks.
 CARELESS_SHARE = 0.2
 
 
 def patiently(what, attempt):
-    """Repeats an attempt until it has an outcome, and returns its result."""
+    """Retries after unknown outcomes and connection errors, and returns the first result. A timeout is a violation."""
     deadline = time.monotonic() + PATIENCE_S
     while True:
         try:

@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 
 from gauntlet.oracle import Violation
 
-# An idle machine acknowledges several times as much, so a busy one passes too.
+# This minimum is far below the throughput of an idle machine, so that a busy one passes too.
 ACKNOWLEDGED_PER_MINUTE_MIN = 100
 # Clients also ask nodes that are paused or cut off, so some outcomes are always unknown.
 UNKNOWN_SHARE_MAX = 1 / 3
