@@ -16,6 +16,7 @@ import sys
 import threading
 from contextlib import contextmanager, suppress
 from functools import partial
+from itertools import compress
 from pathlib import Path
 
 from faults import hosts
@@ -27,7 +28,7 @@ from gauntlet.clients import BUCKETS, EXPIRING_TAG, LIMITED_BUCKET, QUOTA_BYTES,
 from gauntlet.nemesis import AT_ONCE, CHANGES, CODES, OUTAGES, Nemesis
 from gauntlet.oracle import Oracle, Violation
 from gauntlet.s3 import NAMED_KEY, Unknown
-from gauntlet.sites import DISKS, FOUNDERS, OFFSITE, Deployment, Server, patiently
+from gauntlet.sites import DISKS, FOUNDERS, OFFSITE, REAL_DAY_S, SHORT_DAY_S, Deployment, Server, patiently
 from gauntlet.tally import Tally
 
 # Clients pause between operations, so that repairs and other runs on the same machine get enough CPU.
@@ -38,7 +39,7 @@ ARCHIVE = ("archive", "--key-file", "backup-key")
 FULL_MINUTES, OVERTIME_FACTOR = 5, 3
 KINDS = (*WEIGHTS, *CHANGES, *OUTAGES, "upgrade", "import", "backup")
 # The final checks have this overall timeout, in addition to the timeout of each wait.
-ENDING_S_MAX = 900
+ENDING_S_MAX = 900 + ending.QUEUE_WAIT_S
 LIFECYCLE = f"""<LifecycleConfiguration><Rule><ID>tagged</ID><Status>Enabled</Status>
 <Filter><Tag><Key>t</Key><Value>{EXPIRING_TAG}</Value></Tag></Filter><Expiration><Days>1</Days></Expiration>
 <NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration></Rule></LifecycleConfiguration>"""
@@ -51,6 +52,7 @@ class Run:
         self.tally, self.oracle, self.hosts = Tally(directory), Oracle(), hosts.Hosts()
         self.servers, self.figures = [], {}
         self.cluster = Deployment(self.tally, [self.new_server(slot, binary=options.old, disk_count=DISKS) for slot in range(FOUNDERS)])
+        self.cluster.store.is_upgraded = False
         # The second site is also the source of the import.
         self.replica = Deployment(self.tally, [self.new_server(OFFSITE, "replica")])
         self.buckets, self.excluded = [bucket for bucket in BUCKETS if bucket != "imported"], set(WITH_PARTS)
@@ -157,27 +159,48 @@ class Run:
         tally, minutes = self.tally, self.options.minutes
         required = KINDS if minutes >= FULL_MINUTES else ()
         nemesis = Nemesis(self.options.seed, self.cluster, self.replica, self.new_server)
+
+        def play_rounds(share, lacks_kinds):
+            while not tally.violations and tally.seconds() < 60 * minutes * share * (OVERTIME_FACTOR if required and lacks_kinds() else 1):
+                nemesis.play_round()
+
         with self.under_load():
             nemesis.upgrade(self.options.binary)
             self.use_remaining_features()
             nemesis.play_round()
             self.finish_import()
-            while not tally.violations and tally.seconds() < 60 * minutes * (OVERTIME_FACTOR if tally.missing(required) else 1):
+            play_rounds(1 / 2, lambda: len(tally.missing(CHANGES)) > len(CHANGES) / 2)
+            if not tally.violations:
+                # In the second half no daily pass runs, so writes reach the replica only through the queue.
+                self.cluster.restart(REAL_DAY_S)
                 nemesis.play_round()
+            play_rounds(1, lambda: tally.missing(required))
         if required and not tally.violations:
             for problem in tally.shortfalls(required, minutes):
                 tally.violation(problem)
 
-    def compare_sites(self):
+    def check_queues(self):
         self.tally.say("the faults have ended")
+        ending.await_queues(self.cluster)
+        ending.compare("the replica before a pass", self.replica, self.oracle, "-replica")
+
+    def compare_sites(self):
+        self.cluster.restart(SHORT_DAY_S)
         # A write with an unknown outcome may lie on one home. The repair spreads it, so that all later reads agree.
         self.cluster.command("repair")
         ending.await_expiry(self.cluster.store, self.oracle)
         found = ending.compare("the cluster", self.cluster, self.oracle)
         self.figures["versions"] = sum(map(len, found.values()))
-        ending.in_parallel(lambda bucket: self.cluster.command("replication", "sync", bucket, ok=(0, 6)), BUCKETS)
-        ending.compare("the replica", self.replica, self.oracle, "-replica")
+        surpluses = ending.in_parallel(partial(ending.sync, self.cluster, self.oracle), BUCKETS)
+        ending.compare("the replica after a pass", self.replica, self.oracle, "-replica")
+        # A deletion with an unknown outcome may never have been queued, and only a prune repeats it (rule M12).
+        for bucket in compress(BUCKETS, surpluses):
+            self.cluster.command("replication", "prune", bucket, "--yes")
         self.oracle.resolve(found)
+        ending.compare("the replica with all outcomes resolved", self.replica, self.oracle, "-replica")
+        self.cluster.settle(tolerated=())
+
+    def check_backup(self):
         restored = Deployment(self.tally, [self.new_server(OFFSITE, "restored", port=9100)])
         restored.found()
         self.cluster.command("backup", "create", *ARCHIVE)
@@ -199,7 +222,7 @@ class Run:
 
     def play(self):
         try:
-            for phase in (self.set_up, self.play_faults, self.compare_sites, self.free_space):
+            for phase in (self.set_up, self.play_faults, self.check_queues, self.compare_sites, self.check_backup, self.free_space):
                 if not self.tally.violations:
                     with self.tally.catching():
                         phase()

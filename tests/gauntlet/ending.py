@@ -1,5 +1,7 @@
 """The end of a run: every site must equal the oracle. Then all is deleted, and the space must return."""
 
+import json
+import time
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
@@ -8,11 +10,13 @@ from fixtures.pieces import allocated_bytes, pieces_in
 from gauntlet.clients import BUCKETS, WITH_LIFECYCLE
 from gauntlet.oracle import Violation, current
 from gauntlet.s3 import Unknown, customer_headers
-from gauntlet.sites import patiently, wait_for
+from gauntlet.sites import PATIENCE_S, patiently, wait_for
 
 REQUESTS_AT_ONCE = 6
 # An empty segment keeps its header, and the file system some blocks for its extents.
 EMPTY_SEGMENT_BYTES_MAX = 64 << 10
+# A write with an unknown outcome is queued up to 36 s later, and its entry then waits three minutes for it to appear (rule M12).
+QUEUE_WAIT_S = 36 + 180
 
 
 def in_parallel(function, items):
@@ -42,6 +46,28 @@ def await_expiry(store, oracle):
         ]
 
     wait_for("the lifecycle rules", unexpired)
+
+
+def await_queues(cluster):
+    def last_passes():
+        buckets = json.loads(cluster.store.send("GET", "v1/replication", is_rest=True).body)["buckets"]
+        if unsent := [one for one in buckets if one["writes_waiting"] or one["lag_ms"] or one["failure"] or not one["last_pass"]]:
+            raise Unknown(unsent)
+        return [bucket["last_pass"] for bucket in buckets]
+
+    passes = patiently("empty replication queues", last_passes, QUEUE_WAIT_S + PATIENCE_S)
+    age_s = time.time() - max(one["ended_ms"] for one in passes) / 1_000
+    cluster.tally.say(f"the replication queues are empty, and no pass has run for {age_s:.0f} s")
+
+
+def sync(cluster, oracle, bucket):
+    """Runs a pass, and returns how many versions only the replica has. Only a key with an unknown outcome may still differ."""
+    done = cluster.command("replication", "sync", bucket, "--json", ok=(0, 6))
+    status = json.loads(done.stdout)
+    named, last_pass = {problem["key"] for problem in status["problems"]}, status["last_pass"]
+    if done.returncode and (not named or named - oracle.doubted(bucket) or last_pass["has_gaps"]):
+        raise Violation(f"`replication sync {bucket}` ends with {done.returncode}, which no unknown outcome explains: {status}")
+    return last_pass["surplus"]
 
 
 def inventory(store, buckets):

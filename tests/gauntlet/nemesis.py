@@ -2,7 +2,7 @@
 
 Both are dealt from shuffled decks, so every kind comes up before any is repeated. The seed alone decides kinds, targets and durations.
 
-**Invariants**: at most one disk is lost between two green statuses (P1), and at most two machines are impaired at once.
+**Invariants**: only one machine loses disks between two green statuses (P1, K6), and at most two machines are impaired at once.
 """
 
 import os
@@ -15,8 +15,10 @@ from contextlib import ExitStack, contextmanager, suppress
 from gauntlet.sites import FOUNDERS, OFFSITE, wait_for
 
 CHANGES = ("add_node", "wipe_node", "drain_node", "add_disk", "wipe_disk", "swap_disk", "drain_disk", "convert")
-OUTAGES = ("kill_node", "pause_node", "cut_node", "kill_disk", "pause_disk", "cut_link", "kill_replica")
+NODE_OUTAGES = ("kill_node", "pause_node", "cut_node")
+OUTAGES = (*NODE_OUTAGES, "kill_disk", "pause_disk", "cut_link", "kill_replica")
 LOSSES = ("wipe_node", "wipe_disk", "swap_disk")
+DRAINS = ("drain_node", "drain_disk")
 CODES, MEMBERS_MIN = ("2+2", "3+2", "off"), 5
 # The shortest outage ends before gossip declares a member down, and the longest after it.
 OUTAGE_S = (2, 8)
@@ -33,7 +35,7 @@ class Nemesis:
     def __init__(self, seed, cluster, replica, new_server):
         self.cluster, self.replica, self.new_server = cluster, replica, new_server
         self.random, self.tally, self.hosts = random.Random(seed), cluster.tally, cluster.servers[0].hosts
-        self.changes, self.outages, self.newcomer, self.code = [], [], None, CODES[0]
+        self.changes, self.outages, self.code = [], [], CODES[0]
         self.cut_links = set()
 
     def upgrade(self, binary):
@@ -43,6 +45,7 @@ class Nemesis:
             self.tally.fault("upgrade", server.host)
             server.power_off() if server is servers[0] else server.stop()
             server.binary = binary
+            self.cluster.store.is_upgraded = server is servers[-1]
             server.power_on()
             self.cluster.settle()
             if server is servers[0]:
@@ -55,16 +58,27 @@ class Nemesis:
         change = next((kind for kind in self.changes if self.targets(kind)), "add_disk")
         target = self.random.choice(self.targets(change))
         self.changes = [kind for kind in self.changes if kind != change]
-        # A refilling disk impairs its machine already. A leaving member ends by itself, which a restart would race with.
-        servers = [server for server in self.cluster.servers if server is not target or change in ("add_disk", "convert")]
-        outage_count = 1 if change in LOSSES else 2
         with getattr(self, change)(target):
-            self.tally.fault(change, self.newcomer.host if change == "add_node" else getattr(target, "host", target))
+            self.tally.fault(change, self.cluster.servers[-1].host if change == "add_node" else getattr(target, "host", target))
             with ExitStack() as outages:
-                for _ in range(outage_count):
-                    outages.enter_context(self.outage(*self.deal_outage(servers)))
+                for kind, server in self.outages_during(change, target):
+                    outages.enter_context(self.outage(kind, server))
                     time.sleep(self.random.uniform(*OUTAGE_S))
         self.cluster.settle()
+
+    def outages_during(self, change, target):
+        """Yields two outages. A draining or refilling machine is impaired already, so it gets one of them."""
+        others = [server for server in self.cluster.servers if server is not target]
+        if change in DRAINS:
+            # A drain can end within seconds, so its machine comes first.
+            yield self.random.choice(NODE_OUTAGES), target
+            yield self.deal_outage(others)
+        elif change in LOSSES:
+            yield self.deal_outage(others)
+            yield self.random.choice(NODE_OUTAGES), target
+        else:
+            yield self.deal_outage(self.cluster.servers)
+            yield self.deal_outage(self.cluster.servers)
 
     def targets(self, change):
         servers, surplus = self.cluster.servers, self.cluster.disk_count() - MEMBERS_MIN
@@ -73,11 +87,12 @@ class Nemesis:
             case "add_node":
                 return [min(set(range(OFFSITE)) - {server.slot for server in servers})]
             case "wipe_node":
-                return [self.newcomer] if self.newcomer else []
+                # With three hosts or more and a majority of the disks elsewhere, no code here puts three fragments on one host (E2).
+                return [server for server in several if 2 * len(server.disks) < self.cluster.disk_count()]
             case "drain_node":
-                return [server for server in servers if len(server.disks) <= surplus and "wipe_node" not in self.changes]
+                return [server for server in servers if len(server.disks) <= surplus and len(servers) > FOUNDERS]
             case "add_disk":
-                return [min((server for server in servers if server is not self.newcomer), key=lambda server: len(server.disks))]
+                return [min(servers, key=lambda server: len(server.disks))]
             case "drain_disk":
                 return [max(several, key=lambda server: len(server.disks))] if surplus else []
             case "convert":
@@ -160,7 +175,8 @@ class Nemesis:
 
     @contextmanager
     def add_node(self, slot):
-        server = self.newcomer = self.new_server(slot)
+        server = self.new_server(slot)
+        server.day_s = self.cluster.servers[0].day_s
         seeds = ",".join(other.node_address for other in self.cluster.servers)
         server.flags = [f"--join={seeds}", f"--token={self.cluster.command('cluster', 'token').stdout.strip()}"]
         server.power_on()
@@ -179,18 +195,24 @@ class Nemesis:
     def add(self, server):
         self.cluster.command("cluster", "add", self.cluster.member(server, server.disks[-1])["name"], *AT_ONCE)
 
-    @contextmanager
     def wipe_disk(self, server):
-        """The member loses its store, and keeps its identity."""
-        server.power_off()
-        shutil.rmtree(self.random.choice(server.disks) / "store")
-        server.power_on("--disk-lost=fill")
-        yield
+        return self.wiped(server, [self.random.choice(server.disks)])
 
     def wipe_node(self, server):
-        """The new node has one disk. A coded write is not promised to survive the loss of two."""
-        self.newcomer = None
-        return self.wipe_disk(server)
+        """The repair completes the stripes of earlier rounds. Newer writes must survive the loss of a host by rules E3 and K6."""
+        self.cluster.command("repair")
+        return self.wiped(server, server.disks)
+
+    @contextmanager
+    def wiped(self, server, disks):
+        """The members lose their stores, and keep their identities."""
+        server.power_off()
+        for disk in disks:
+            shutil.rmtree(disk / "store")
+        server.power_on("--disk-lost=fill")
+        # An outage restarts the machine without that flag, which a member without a store would refuse.
+        wait_for("the new stores", lambda: [disk for disk in disks if not (disk / "store/FORMAT").exists()])
+        yield
 
     @contextmanager
     def swap_disk(self, server):

@@ -99,6 +99,10 @@ class Oracle:
         key = self.keys[bucket, name] = Key(bucket, name, has_versions)
         return key
 
+    def doubted(self, bucket):
+        """The names of the keys that may be in more than one state."""
+        return {key.name for key in self.keys.values() if key.bucket == bucket and len(key.states) > 1}
+
     def end_expiry(self):
         """From now on, a version that should have expired is a violation."""
         for key in self.keys.values():

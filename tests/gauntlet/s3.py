@@ -87,12 +87,14 @@ class Store:
 
     def __init__(self, tally, machines):
         self.tally, self.machines = tally, machines
+        # While a machine runs the last release, an internal error only counts as an unknown outcome.
+        self.is_upgraded = True
 
     def send(self, method, path, body=b"", headers=None, ok=(200, 204), is_rest=False, **parameters):
         query = urlencode({name: value for name, value in parameters.items() if value is not None}, quote_via=quote)
         body = body.encode() if isinstance(body, str) else body
         for machine in self.machines():
-            port, began = machine.port + is_rest, time.monotonic()
+            port, began, is_upgraded = machine.port + is_rest, time.monotonic(), self.is_upgraded
             request = f"{machine.host} {method} {path}?{query}"
             sent = {"host": f"{machine.address}:{port}", **(headers or {})}
             if is_rest:
@@ -113,6 +115,9 @@ class Store:
             error = reply.body if reply.status >= 300 or has_failed_late else b""
             answer = f"{reply.status} {error[:600] or reply.version_id()}"
             self.tally.record(f"{request} {headers or ''} -> {answer} after {time.monotonic() - began:.2f} s")
+            # No fault of the gauntlet damages data beyond repair, so none explains an internal error.
+            if is_upgraded and (reply.status == 500 or b"<Code>InternalError<" in error):
+                raise Violation(f"{request} is answered with {answer}")
             if reply.status >= 500 or has_failed_late or any(code in error for code in TRANSIENT):
                 raise Unknown(f"{request}: {answer}")
             if reply.status not in ok:

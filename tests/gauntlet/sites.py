@@ -17,8 +17,10 @@ from gauntlet.s3 import Store, Unknown
 FOUNDERS, DISKS = 3, 2
 # The replica and the cluster for the restore share the last network namespace.
 OFFSITE = NODES - 1
-# Waits of hours and days take seconds, so that expiry, collections and sweeps run among the faults.
-SETTINGS = ["--dead-wait-s=1", "--commit-within-s=20", "--unsafe-lifecycle-day-s=15", "--compare-every-s=3"]
+# Delays of hours are shortened to seconds, so that garbage collection and anti-entropy run during the faults.
+SETTINGS = ["--dead-wait-s=1", "--commit-within-s=20", "--compare-every-s=3"]
+# A short day lets objects expire. It also runs replication's daily pass, which would hide the writes that the queue has dropped.
+SHORT_DAY_S, REAL_DAY_S = 15, 86_400
 # The timeout of each wait is generous, so that several runs can share a machine.
 PATIENCE_S = 240
 POLL_S = 1
@@ -26,15 +28,15 @@ POLL_S = 1
 CARELESS_SHARE = 0.2
 
 
-def patiently(what, attempt):
+def patiently(what, attempt, timeout_s=PATIENCE_S):
     """Retries after unknown outcomes and connection errors, and returns the first result. A timeout is a violation."""
-    deadline = time.monotonic() + PATIENCE_S
+    deadline = time.monotonic() + timeout_s
     while True:
         try:
             return attempt()
         except (Unknown, OSError, http.client.HTTPException) as error:
             if time.monotonic() > deadline:
-                raise Violation(f"waited {PATIENCE_S} s for {what}: {error}") from None
+                raise Violation(f"waited {timeout_s} s for {what}: {error}") from None
         time.sleep(POLL_S)
 
 
@@ -51,6 +53,7 @@ class Server(Machine):
         super().__init__(binary, work, name, port, hosts.address(slot), hosts.inside(slot))
         self.hosts, self.slot, self.disk_numbers = hosts, slot, count(1)
         self.disks, self.flags, self.is_away, self.killed_workers = [], [], False, 0
+        self.day_s = SHORT_DAY_S
         for _ in range(disk_count):
             self.mount_disk()
 
@@ -59,7 +62,7 @@ class Server(Machine):
         self.disks[-1].mkdir(parents=True)
 
     def power_on(self, *flags):
-        self.launch(self.disks, "--allow-shared-disk", *SETTINGS, *self.flags, *flags)
+        self.launch(self.disks, "--allow-shared-disk", *SETTINGS, f"--unsafe-lifecycle-day-s={self.day_s}", *self.flags, *flags)
         self.hosts.started(self.launcher.pid)
         self.killed_workers = 0
 
@@ -86,6 +89,16 @@ class Deployment:
         for server in self.servers:
             server.flags = [f"--cluster-of={self.disk_count()}", f"--join={seeds}", f"--cluster-secret-file={secret}"]
             server.power_on()
+
+    def restart(self, day_s):
+        """Cuts the power of all machines at once, and starts them with another length of the day."""
+        self.tally.fault("power_cut", f"all machines; a day now lasts {day_s} s")
+        for server in self.servers:
+            server.power_off()
+        for server in self.servers:
+            server.day_s = day_s
+            server.power_on()
+        self.settle()
 
     def disk_count(self):
         return sum(len(server.disks) for server in self.servers)
@@ -140,6 +153,6 @@ class Deployment:
 
     def settle(self, tolerated=("replication_behind",)):
         """Waits until every machine reports full redundancy. Only then does the cluster promise to survive a further lost disk."""
-        if len({server.binary for server in self.servers}) > 1:
+        if not self.store.is_upgraded:
             tolerated = (*tolerated, "versions_differ")
         wait_for("a green status", lambda: self.obstacles(tolerated))
