@@ -207,6 +207,8 @@ impl Operation<ReplicaLayer> for RejoinOp {
     }
 
     fn load(&self, _: &ReplicaStep<'_>, event: &OperationEvent) -> Load {
+        // Any event can end the repair of a damaged state, which then reads that state again.
+        let own = (self.damaged.as_ref()).map_or(Load::NONE, |damaged| Load::key(&damaged.place, KeyRows::ROUNDS));
         match event {
             OperationEvent::Reply(
                 _,
@@ -214,8 +216,8 @@ impl Operation<ReplicaLayer> for RejoinOp {
                     result: Ok(RoundReply::Page(page)),
                     ..
                 },
-            ) => page.load(),
-            _ => Load::NONE,
+            ) => page.load().and(own),
+            _ => own,
         }
     }
 
