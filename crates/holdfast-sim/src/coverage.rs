@@ -247,6 +247,9 @@ listed_enum! {
         DisksLostTogether,
         /// Another disk was lost after the first was refilled.
         DisksLostInTurn,
+        /// Two dead disks of a repaired cluster were replaced with `--give-up`, or removed with `--force`.
+        DeadDisksGivenUp,
+        LayoutsForced,
         /// Clients worked with a layout whose members are disks.
         RunsOnHosts,
     }
@@ -254,7 +257,8 @@ listed_enum! {
 
 impl Situation {
     /// Situations that a few hundred seeds may miss.
-    pub const RARE: [Self; 6] = [
+    pub const RARE: [Self; 7] = [
+        Self::LayoutsForced,
         Self::DisksResumed,
         Self::GrownFromOne,
         Self::DisksSwapped,
@@ -293,6 +297,7 @@ const fn evidence_of(factor: Factor) -> &'static [Situation] {
         Factor::Fault(FaultKind::OldCopy) => &[Situation::CopiesPutBack],
         Factor::Fault(FaultKind::DiskHangs) => &[Situation::DisksTimedOut, Situation::DisksResumed],
         Factor::Fault(FaultKind::DiskRefusesWrites) => &[Situation::SyncsFailed],
+        Factor::Fault(FaultKind::HostLost) => &[Situation::HostsLost],
         Factor::Fault(FaultKind::WrongCodec) => &[Situation::CodecErred],
         Factor::Fault(FaultKind::WrongParity) => &[Situation::ParityFalsified],
         Factor::Fault(FaultKind::TwoDisksLost) => &[Situation::DisksLostTogether],
@@ -350,10 +355,6 @@ impl Coverage {
         self.struck = self.struck.with(kind);
     }
 
-    pub(crate) fn has_struck(&self, kind: FaultKind) -> bool {
-        self.struck.has(kind)
-    }
-
     /// The factors that have taken effect in one seed, whatever it has drawn.
     #[must_use]
     pub fn factors_met(&self) -> FactorSet {
@@ -367,12 +368,12 @@ impl Coverage {
 
     /// Adds the pairs of one seed to a table.
     pub fn note_pairs(&self, table: &mut PairTable) {
-        let lacks_coded_read = |one, other| {
+        let lacks_coded_evidence = |one, other| {
             one == Factor::Feature(Feature::Erasure)
                 && evidence_with_codes(other).is_some_and(|what| self.count(what) == 0)
         };
         for (one, other) in pairs_of(&self.factors_met().iter().collect::<Vec<_>>()) {
-            if !lacks_coded_read(one, other) && !lacks_coded_read(other, one) {
+            if !lacks_coded_evidence(one, other) && !lacks_coded_evidence(other, one) {
                 table.note(one.name(), other.name());
             }
         }

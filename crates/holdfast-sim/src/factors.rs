@@ -37,7 +37,7 @@ listed_enum! {
         Gateway,
         /// Messages live briefly, so that garbage is collected and lost disks are refilled within the run.
         Collection,
-        /// Once a lost disk is refilled and the cluster is repaired, another machine loses its disk.
+        /// Once a lost disk is refilled and the cluster is repaired, another machine loses its disk, or two disks die.
         DisksLostInTurn,
     }
 }
@@ -112,14 +112,10 @@ pub enum Factor {
 }
 
 const HOST_LOST: Factor = Factor::Fault(FaultKind::HostLost);
-const NO_HOST_SPREAD: &str = "operators change zones and drain disks, which may put two homes on one host";
 const BEYOND_QUORUM: &str = "no quorum or code promises to survive a host and a disk of another host";
 
 /// Pairs that no promise covers. A seed that draws both keeps the second.
-pub const EXCLUSIONS: [(Factor, Factor, &str); 5] = [
-    (HOST_LOST, Factor::Feature(Feature::Members), NO_HOST_SPREAD),
-    (HOST_LOST, Factor::Feature(Feature::Copies), NO_HOST_SPREAD),
-    (HOST_LOST, Factor::Feature(Feature::DeadMember), NO_HOST_SPREAD),
+pub const EXCLUSIONS: [(Factor, Factor, &str); 2] = [
     (HOST_LOST, Factor::Fault(FaultKind::TwoDisksLost), BEYOND_QUORUM),
     (HOST_LOST, Factor::Fault(FaultKind::WrongParity), BEYOND_QUORUM),
 ];
@@ -185,7 +181,7 @@ impl Factor {
         match self {
             Self::Feature(Feature::Uploads) | Self::Fault(Fault::HostPowerCut | Fault::HostCutOff) => 650,
             Self::Feature(Feature::Plain | Feature::Collection | Feature::DisksLostInTurn) => 500,
-            Self::Fault(Fault::HostLost) => 800,
+            Self::Fault(Fault::HostLost) => 900,
             Self::Feature(Feature::Copies | Feature::DeadMember) | Self::Fault(Fault::OldCopy | Fault::WrongCodec) => {
                 480
             }

@@ -1,9 +1,10 @@
 //! The plan of a seed: its factors, and a cluster whose promises cover them. It is drawn before anything runs.
 
 mod erasure;
+mod hosts;
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use holdfast_core::config::MESSAGE_LIFE_MS;
@@ -17,11 +18,15 @@ use crate::rng::{Rng, Stream};
 
 pub use crate::factors::FaultKind;
 pub use erasure::ErasurePlan;
+pub(crate) use hosts::most_on_one_host;
 
 /// Message life in runs that collect garbage, in milliseconds.
 const SHORT_LIFE_MS: u64 = 6_000;
 
 const JOINERS_MAX: u64 = 3;
+
+/// Machines that replace two dead disks.
+const NEW_DISKS: usize = 2;
 
 /// Founders and joiners together.
 const MACHINES_MAX: usize = 8;
@@ -121,6 +126,8 @@ pub struct SeedPlan {
     pub round_loss: u64,
     /// So many of a thousand loads of rows must wait for the disk. The others find their rows cached.
     pub cold_loads: u64,
+    /// Whether `DisksLostInTurn` takes two disks at once, provided that all stored objects must survive that.
+    pub has_two_dead_disks: bool,
     /// `None`: the founding layout stays.
     pub changes: Option<ChangePlan>,
     /// `None`: no code is ever set.
@@ -194,33 +201,6 @@ fn draw_members(seed: u64, factors: FactorSet) -> usize {
         .min(MACHINES_MAX - usize::from(changes))
 }
 
-/// Draws the host of each founder and joiner. There are one to four, and at least one has several disks.
-fn draw_hosts(seed: u64, factors: FactorSet, members: usize) -> Vec<u64> {
-    if !factors.has(Feature::Hosts) {
-        return Vec::new();
-    }
-    let (mut rng, members) = (Rng::new(seed, Stream::Hosts), members as u64);
-    let loses_host = factors.has(FaultKind::HostLost);
-    let count_min = if loses_host {
-        3
-    } else {
-        1 + u64::from(factors.has(FaultKind::HostCutOff))
-    };
-    let count = (1 + rng.weighted(&[25, 5, 48, 22]) as u64).clamp(count_min, members - 1);
-    let is_even = rng.per_mille(400) || loses_host;
-    let host_of = |disk| {
-        if disk >= members {
-            // A joiner may bring a new host.
-            rng.below(count + 1)
-        } else if disk < count || is_even {
-            disk % count
-        } else {
-            rng.below(count)
-        }
-    };
-    (0..members + JOINERS_MAX).map(host_of).collect()
-}
-
 impl SeedPlan {
     #[must_use]
     pub fn draw(seed: u64) -> Self {
@@ -242,7 +222,7 @@ impl SeedPlan {
             seed,
             factors,
             members,
-            hosts: draw_hosts(seed, factors, members),
+            hosts: hosts::draw_hosts(seed, factors, members),
             partition_bits: rng.between(0, 4) as u8,
             faults,
             fault_count: rng.between(6, 24),
@@ -275,6 +255,8 @@ impl SeedPlan {
             } else {
                 MESSAGE_LIFE_MS
             },
+            has_two_dead_disks: factors.has(Feature::DisksLostInTurn)
+                && Rng::numbered(seed, Stream::Faults, 1).per_mille(600),
             changes: None,
             erasure: None,
         };
@@ -302,7 +284,7 @@ impl SeedPlan {
         let mut rng = Rng::new(self.seed, Stream::FewHomes);
         let (n, losses) = (rng.between(1, 2) as u8, self.factors.disks_lost_at_once());
         let changes = self.uses(Feature::Members);
-        let is_enough = losses == 0 || losses < n && !changes;
+        let is_enough = losses == 0 || losses < n && !changes && !self.has_two_dead_disks;
         if let Some(bucket) = self
             .buckets
             .last_mut()
@@ -313,10 +295,10 @@ impl SeedPlan {
         }
     }
 
-    /// A change of a code is a change of the layout, too.
+    /// Setting a code and replacing dead disks change the layout, too.
     fn draw_changes(&mut self) {
         let (changes_members, has_codes) = (self.uses(Feature::Members), self.uses(Feature::Erasure));
-        if !changes_members && !has_codes {
+        if !changes_members && !has_codes && !self.has_two_dead_disks {
             return;
         }
         let mut rng = Rng::new(self.seed, Stream::ChangePlan);
@@ -378,24 +360,7 @@ impl SeedPlan {
     /// The machine that dies, rots or loses its disk.
     pub(crate) fn victim(&self) -> usize {
         // Only the first joiner is a member for long enough.
-        (self.seed % self.machines().min(self.members + 1) as u64) as usize
-    }
-
-    /// The machines of a machine's host, itself included.
-    pub(crate) fn disks_beside(&self, machine: usize) -> Vec<usize> {
-        let is_beside = |other: &usize| self.hosts[*other] == self.hosts[machine];
-        (0..self.machines()).filter(is_beside).collect()
-    }
-
-    /// Whether the cluster must survive the loss of this machine's host. That takes two other hosts, which
-    /// together hold a majority of the members.
-    pub(crate) fn survives_host_of(&self, machine: usize) -> bool {
-        let hosts: BTreeSet<&u64> = self.hosts.iter().take(self.members).collect();
-        hosts.len() > 2
-            && !self.changes_members()
-            && !self.has(FaultKind::TwoDisksLost)
-            && 2 * self.disks_beside(machine).len() < self.members
-            && self.buckets.iter().all(|bucket| bucket.n > 1)
+        (self.seed % self.machines_under_faults().min(self.members + 1) as u64) as usize
     }
 
     /// The member with this id.
@@ -440,16 +405,21 @@ impl SeedPlan {
     }
 
     pub(crate) fn changes_members(&self) -> bool {
-        self.changes.is_some() && self.erasure.as_ref().is_none_or(|erasure| erasure.changes_members)
+        self.changes.is_some() && self.uses(Feature::Members)
     }
 
     pub(crate) fn block_bytes(&self) -> u32 {
         self.erasure.as_ref().map_or(BLOCK_BYTES, |erasure| erasure.block_bytes)
     }
 
-    /// Founders and joiners.
+    /// Founders, joiners, and the replacements of two dead disks.
     #[must_use]
     pub fn machines(&self) -> usize {
+        self.machines_under_faults() + if self.has_two_dead_disks { NEW_DISKS } else { 0 }
+    }
+
+    /// Founders and joiners.
+    pub(crate) fn machines_under_faults(&self) -> usize {
         self.members + self.changes.map_or(0, |changes| changes.joiners)
     }
 
@@ -577,7 +547,7 @@ mod tests {
         }
         for plan in &plans {
             assert!(plan.fault_count >= 5 || plan.is_calm());
-            assert!(!plan.has(FaultKind::HostLost) || plan.survives_host_of(plan.victim()));
+            assert!(!plan.has(FaultKind::HostLost) || plan.survives_host_of(plan.victim(), &plan.layout()));
             for bucket in &plan.buckets {
                 let n = usize::from(bucket.n).min(plan.members);
                 let (r, w) = (usize::from(bucket.r).min(n), usize::from(bucket.w).min(n));

@@ -180,6 +180,9 @@ impl Run {
         }
         self.heal_rot();
         if self.plan.uses(Feature::DisksLostInTurn) && self.world.lose_disk_in_turn(&mut self.monitor) {
+            if self.plan.has_two_dead_disks && !self.end_changes() {
+                return;
+            }
             self.until("refill the next disk", FILLING_US_MAX, |run| run.world.are_all_sound());
             self.converge_and_read(within_us);
         }

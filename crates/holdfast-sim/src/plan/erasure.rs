@@ -18,8 +18,6 @@ pub struct ErasurePlan {
     pub codes: Vec<Code>,
     /// Longest time between two changes of a code.
     pub pause_us_max: u64,
-    /// Whether operators change the members, too.
-    pub changes_members: bool,
 }
 
 /// The parity fragments that survive all losses of a run together. Object lock needs two (rule E1).
@@ -32,12 +30,15 @@ impl ErasurePlan {
     pub(super) fn draw(plan: &SeedPlan) -> Self {
         let mut rng = Rng::new(plan.seed, Stream::ErasurePlan);
         let layout = plan.layout();
-        let all: Vec<Code> = (2..=6)
+        let mut all: Vec<Code> = (2..=6)
             .flat_map(|k| (parity_min(plan.factors)..=3).filter_map(move |m| Code::new(k, m)))
             .filter(|code| usize::from(code.width()) <= plan.members)
             .filter(|code| plan.buckets.iter().any(|bucket| bucket.takes(*code)))
             .filter(|code| !plan.has(FaultKind::HostLost) || layout.survival_of(*code).hosts > 0)
             .collect();
+        if plan.has_two_dead_disks && all.iter().any(|code| code.m() > 1) {
+            all.retain(|code| code.m() > 1);
+        }
         let codes: BTreeSet<Code> = (0..3).map(|_| *rng.pick(&all)).collect();
         let fits_default = |code: &Code| {
             let mut following = plan.buckets.iter().filter(|bucket| bucket.n == N_DEFAULT);
@@ -48,7 +49,6 @@ impl ErasurePlan {
             founding_code: Some(*rng.pick(&all)).filter(|code| fits_default(code) && rng.per_mille(700)),
             codes: codes.into_iter().collect(),
             pause_us_max: rng.between(8_000_000, 40_000_000),
-            changes_members: plan.uses(Feature::Members),
         }
     }
 }

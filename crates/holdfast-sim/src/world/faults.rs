@@ -11,6 +11,9 @@ const NEAR_MS: u64 = 20_000;
 /// A few jump to within two years of it.
 const FAR_MS: u64 = 2 * 365 * 86_400_000;
 
+/// A machine encodes a chunk only every few seconds, so a shorter fault of its codec would mostly hit nothing.
+const WRONG_CODEC_US_MIN: u64 = 15_000_000;
+
 /// A fault that will end.
 #[derive(Clone, Debug)]
 pub struct ActiveFault {
@@ -28,6 +31,12 @@ impl World {
             self.queue.push(at_us, Event::BeginFault(None));
         }
         self.faults_from_us = Some(self.now_us);
+        // A backup must age before it is restored, so the first one is taken early, and a doomed victim dies later.
+        let has_backup = self.plan.has(FaultKind::OldCopy);
+        if has_backup {
+            let at_us = self.now_us + self.fault_rng.below(over_us / 8);
+            self.queue.push(at_us, Event::AdvanceBackup);
+        }
         if let Some(changes) = self.plan.changes {
             let connected_us = self.now_us + super::members::CONNECTED_US;
             if self.plan.changes_members() {
@@ -38,20 +47,20 @@ impl World {
                 self.queue.push(at_us, Event::ChangeCode);
             }
             if changes.has_death {
-                self.queue
-                    .push(self.now_us + self.change_rng.below(over_us * 2 / 3), Event::VictimDies);
+                let earliest_us = if has_backup { over_us / 3 } else { 0 };
+                let at_us = self.now_us + self.change_rng.between(earliest_us, over_us * 2 / 3);
+                self.queue.push(at_us, Event::VictimDies);
             }
         }
     }
 
-    /// Kinds that have not struck yet get a second chance, so that a seed meets most of the pairs that it has drawn.
+    /// Prefers kinds that have not taken effect yet, so that a seed meets most of the pairs that it has drawn.
     fn draw_kind(&mut self, monitor: &Monitor) -> FaultKind {
-        let [first, second] = [(); 2].map(|()| *self.fault_rng.pick(&self.plan.faults));
-        if monitor.coverage.has_struck(first) {
-            second
-        } else {
-            first
-        }
+        let (met, kinds) = (
+            monitor.coverage.factors_met(),
+            [(); 3].map(|()| *self.fault_rng.pick(&self.plan.faults)),
+        );
+        kinds.into_iter().find(|kind| !met.has(*kind)).unwrap_or(kinds[0])
     }
 
     pub(super) fn begin_fault(&mut self, monitor: &mut Monitor, aimed_at: Option<usize>) {
@@ -83,14 +92,17 @@ impl World {
                 Some(away_us) => lasts_us = away_us,
                 None => return,
             },
-            FaultKind::OldCopy => return self.copy_disk(monitor),
+            FaultKind::OldCopy => return self.advance_backup(monitor),
             FaultKind::DiskHangs => return self.hang_disk(monitor, member, false),
             FaultKind::DiskRefusesWrites => self.members[member].refuses_writes = true,
             FaultKind::Pause => return self.pause(member, lasts_us),
             FaultKind::SlowDisk => self.members[member].slowness = self.fault_rng.spread(10, 500),
             FaultKind::DiskFull => self.members[member].disk.store.set_full(true),
             FaultKind::ChunkErrors => self.members[member].chunk_errors = self.fault_rng.between(100, 900),
-            FaultKind::WrongCodec => self.members[member].coding_errors = self.fault_rng.between(300, 1_000),
+            FaultKind::WrongCodec => {
+                self.members[member].coding_errors = self.fault_rng.between(300, 1_000);
+                lasts_us += WRONG_CODEC_US_MIN;
+            }
             FaultKind::WrongParity => return self.falsify_parity(monitor, member),
             FaultKind::LostAnswers => self.lost_answers = self.fault_rng.between(50, 600),
             FaultKind::HostPowerCut => return self.cut_power_of_host(monitor, member, lasts_us),
@@ -98,11 +110,7 @@ impl World {
             FaultKind::HostCutOff => links = self.links_of_host(member),
             FaultKind::Partition => links = self.two_sides(member),
             FaultKind::Deaf => links = self.links_into(member),
-            FaultKind::OneWayCut => {
-                let to =
-                    (member + 1 + self.fault_rng.below(self.members.len() as u64 - 1) as usize) % self.members.len();
-                links = vec![(member, to)];
-            }
+            FaultKind::OneWayCut => links = vec![(member, self.draw_peer(member))],
             FaultKind::Loss | FaultKind::LateDelivery | FaultKind::Duplication | FaultKind::Reorder => {
                 links = self.some_links(member);
                 self.change_faults(kind, &links);
@@ -254,10 +262,14 @@ impl World {
         }
     }
 
+    fn draw_peer(&mut self, member: usize) -> usize {
+        let count = self.plan.machines_under_faults();
+        (member + 1 + self.fault_rng.below(count as u64 - 1) as usize) % count
+    }
+
     fn false_news(&mut self, monitor: &mut Monitor, member: usize) {
         use holdfast_core::node::Input;
-        let peers = self.members.len() as u64;
-        let peer = (member + 1 + self.fault_rng.below(peers - 1) as usize) % self.members.len();
+        let peer = self.draw_peer(member);
         let id = self.ids[peer];
         if self.fault_rng.per_mille(700) {
             self.members[member].connected_to[peer] = None;
@@ -281,7 +293,7 @@ impl World {
 
     /// Both directions of every link between two groups of members. `member` is in the first group.
     fn two_sides(&mut self, member: usize) -> Vec<(usize, usize)> {
-        let count = self.members.len();
+        let count = self.plan.machines_under_faults();
         let mut side: Vec<bool> = (0..count).map(|_| self.fault_rng.per_mille(400)).collect();
         side[member] = true;
         if side.iter().all(|side| *side) {

@@ -11,7 +11,6 @@ use crate::checkers::{Promise, hosts};
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
 use crate::observation::Cause;
-use crate::plan::FaultKind;
 
 impl World {
     pub(super) fn cut_power_of_host(&mut self, monitor: &mut Monitor, member: usize, lasts_us: u64) {
@@ -31,22 +30,34 @@ impl World {
             .collect()
     }
 
-    /// The victim's host returns with empty disks.
+    /// The victim's host returns with empty disks, if the cluster must survive that.
     pub(super) fn lose_host(&mut self, monitor: &mut Monitor, restart_after_us: u64) {
+        let mut disks = self.plan.disks_beside(self.victim());
+        disks.retain(|disk| self.members[*disk].first_layout.is_some() && !self.members[*disk].has_left);
+        if disks.is_empty() || !self.members[self.victim()].is_host_expendable {
+            return;
+        }
         monitor.coverage.note(Situation::HostsLost);
-        for disk in self.plan.disks_beside(self.victim()) {
+        for disk in disks {
             self.replace_disk(monitor, disk, MemoryStore::default(), None, restart_after_us);
+        }
+    }
+
+    /// Follows the newest layout. A host stays indispensable once it was, because a write of that time may still be
+    /// on its disks alone.
+    pub(super) fn update_expendable_hosts(&mut self) {
+        for (machine, of) in self.members.iter_mut().enumerate() {
+            of.is_host_expendable = of.is_host_expendable && self.plan.survives_host_of(machine, &self.layout);
         }
     }
 
     /// Checks for each host that may be lost what its loss would cost now.
     pub(super) fn check_loss_of_hosts(&self, monitor: &mut Monitor) {
-        let loses_disks =
-            [FaultKind::DiskLost, FaultKind::OldCopy, FaultKind::HostLost].map(|kind| self.plan.has(kind));
-        for member in (0..self.plan.members).filter(|member| self.plan.survives_host_of(*member)) {
+        let has_lost_disk = self.members.iter().any(|of| of.is_disk_lost || of.was_removed);
+        for member in (0..self.members.len()).filter(|member| self.members[*member].is_host_expendable) {
             let lost = self.plan.disks_beside(member);
             // The loss of another host would be the second failure.
-            if lost[0] == member && (lost.contains(&self.victim()) || !loses_disks.contains(&true)) {
+            if lost[0] == member && (lost.contains(&self.victim()) || !has_lost_disk) {
                 let found = hosts::check_loss(&monitor.truth, &lost);
                 monitor.report(self.now_us, Promise::HostLossSurvived, found);
             }
@@ -72,9 +83,13 @@ impl World {
             && cause != Cause::Other
         {
             monitor.coverage.note(Situation::TooFewHosts);
+            // The node's own view can accuse it if the world confirms that view, but never excuses it.
             let is_up = |other: NodeId| {
-                let number = self.number_of(other);
-                number.is_some_and(|other| other == member || self.has_long_reached(member, other, self.now_us))
+                self.number_of(other).is_some_and(|other| {
+                    other == member
+                        || self.has_long_reached(member, other, self.now_us)
+                        || node.is_up(self.ids[other]) && self.obstacle(member, other, self.now_us).is_none()
+                })
             };
             let found = hosts::check_refusal(node.layout(), self.ids[member], is_up, *needed);
             monitor.report(self.now_us, Promise::HostsSuffice, found);

@@ -10,12 +10,13 @@ use holdfast_store::MemoryStore;
 use super::{Event, Process, RecordingDisk, World};
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
+use crate::plan::FaultKind;
 use crate::truth::DurableCopies;
 
 /// Shortest and longest age of a backup when it is restored, in microseconds.
-const COPY_AGE_US: (u64, u64) = (15_000_000, 45_000_000);
-/// Time until the next attempt if a backup cannot be restored yet, in microseconds.
-const TRY_AGAIN_US: u64 = 3_000_000;
+const COPY_AGE_US: (u64, u64) = (10_000_000, 25_000_000);
+/// Time until the next attempt if a backup cannot be taken or restored yet, in microseconds.
+const TRY_AGAIN_US: u64 = 1_000_000;
 
 /// An old copy of a disk, with what a checker knows about it.
 #[derive(Debug)]
@@ -25,6 +26,8 @@ pub struct DiskBackup {
     actor: ActorId,
     boot: u64,
     bound: Tick,
+    /// The earliest time at which it is restored.
+    due_us: u64,
 }
 
 impl World {
@@ -53,8 +56,8 @@ impl World {
         self.lose_disk(monitor, second, restart_after_us);
     }
 
-    /// In a repaired cluster, takes the disk of a member that still has its first one. Returns whether it did:
-    /// a removal may have left too few members.
+    /// In a repaired cluster, takes the disks of one or two members that still have their first ones. Returns whether
+    /// it did: a removal may have left too few members.
     pub fn lose_disk_in_turn(&mut self, monitor: &mut Monitor) -> bool {
         let mut others = self.present();
         others.retain(|other| !self.members[*other].is_disk_lost && self.layout.is_serving(self.ids[*other]));
@@ -62,8 +65,13 @@ impl World {
             self.members[self.victim()].is_disk_lost && self.layout.serving().count() > 2 && !others.is_empty();
         if is_due {
             monitor.coverage.note(Situation::DisksLostInTurn);
-            let next = *self.fault_rng.pick(&others);
-            self.lose_disk(monitor, next, 100_000);
+            let next = others.swap_remove(self.fault_rng.below(others.len() as u64) as usize);
+            if self.plan.has_two_dead_disks && !others.is_empty() && self.must_survive_two_disks(monitor) {
+                let second = *self.fault_rng.pick(&others);
+                self.kill_two_disks(monitor, [next, second]);
+            } else {
+                self.lose_disk(monitor, next, 100_000);
+            }
         }
         is_due
     }
@@ -101,59 +109,56 @@ impl World {
         }
     }
 
-    /// Takes a backup, without what is not synced.
-    pub(super) fn copy_disk(&mut self, monitor: &Monitor) {
-        let victim = self.victim();
-        let of = &self.members[victim];
-        let Process::Up(node) = &of.process else { return };
-        if self.old_copy.is_some() {
+    /// Takes a backup of the victim's disk and restores it later. Retries until that is done or the faults end.
+    pub(super) fn advance_backup(&mut self, monitor: &mut Monitor) {
+        if self.healed {
             return;
         }
-        let Some(facts) = self.facts_at(victim, of.id) else {
-            return;
-        };
+        let victim = self.victim();
+        if let Process::Up(node) = &self.members[victim].process {
+            self.old_copy = match self.old_copy.take().filter(|copy| copy.actor == node.actor()) {
+                Some(copy) if copy.due_us <= self.now_us && self.is_known_as_old(&copy) => {
+                    monitor.coverage.note_fault(FaultKind::OldCopy);
+                    monitor.coverage.note(Situation::CopiesPutBack);
+                    let restart_after_us = self.fault_rng.between(1_000, 5_000_000);
+                    return self.replace_disk(monitor, victim, copy.store, Some(&copy.copies), restart_after_us);
+                }
+                Some(copy) => Some(copy),
+                None => self.copy_disk(monitor),
+            };
+        }
+        self.queue.push(self.now_us + TRY_AGAIN_US, Event::AdvanceBackup);
+    }
+
+    /// Takes a backup, without what is not synced.
+    fn copy_disk(&mut self, monitor: &Monitor) -> Option<DiskBackup> {
+        let victim = self.victim();
+        let of = &self.members[victim];
+        let Process::Up(node) = &of.process else { return None };
+        let facts = self.facts_at(victim, of.id)?;
         let mut store = of.disk.store.clone();
         store.crash_keeping(0, 0);
-        self.old_copy = Some(DiskBackup {
+        Some(DiskBackup {
             store,
             copies: monitor.truth.copies[victim].clone(),
             actor: node.actor(),
             boot: node.boot(),
             bound: facts.tick_bound,
-        });
-        let age_us = self.fault_rng.between(COPY_AGE_US.0, COPY_AGE_US.1);
-        self.queue.push(self.now_us + age_us, Event::RestoreBackup);
+            due_us: self.now_us + self.fault_rng.between(COPY_AGE_US.0, COPY_AGE_US.1),
+        })
     }
 
-    /// Restores the backup if every other member knows of later writes. Without that knowledge no
-    /// rule can detect the old copy.
-    pub(super) fn restore_backup(&mut self, monitor: &mut Monitor) {
-        if self.healed {
-            return;
-        }
+    /// Whether every other member knows of later writes. Without that knowledge no rule can detect the old copy.
+    fn is_known_as_old(&self, copy: &DiskBackup) -> bool {
         let victim = self.victim();
-        let id = self.members[victim].id;
-        let Some(copy) = self.old_copy.take() else { return };
-        let is_known = self
-            .present()
+        self.present()
             .into_iter()
             .filter(|other| *other != victim)
             .all(|other| {
-                self.facts_at(other, id)
-                    .is_some_and(|facts| facts.boot > copy.boot || facts.tick_bound > copy.bound)
-            });
-        let is_same = matches!(&self.members[victim].process, Process::Up(node) if node.actor() == copy.actor);
-        if !is_same {
-            return;
-        }
-        if !is_known {
-            self.old_copy = Some(copy);
-            self.queue.push(self.now_us + TRY_AGAIN_US, Event::RestoreBackup);
-            return;
-        }
-        monitor.coverage.note(Situation::CopiesPutBack);
-        let restart_after_us = self.fault_rng.between(1_000, 5_000_000);
-        self.replace_disk(monitor, victim, copy.store, Some(&copy.copies), restart_after_us);
+                self.facts_at(other, self.ids[victim]).is_some_and(|facts| {
+                    facts.actor == copy.actor && (facts.boot > copy.boot || facts.tick_bound > copy.bound)
+                })
+            })
     }
 
     /// What a running member knows about another.

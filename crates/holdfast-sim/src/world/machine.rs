@@ -30,6 +30,8 @@ pub struct SimulatedMachine {
     /// Whether its disk is an old backup and the node has not noticed yet. What such a disk names
     /// may rightly be gone.
     pub is_old_copy: bool,
+    /// Whether every layout so far has promised to survive the loss of its host (rule K6).
+    pub is_host_expendable: bool,
     /// The layout that it starts with on an empty disk. `None`: it has not joined.
     pub first_layout: Option<Arc<Layout>>,
     /// The newest layout that it has had with this disk.
@@ -46,7 +48,7 @@ pub struct SimulatedMachine {
     pub removal_based_on: Option<LayoutStamp>,
     /// A layout has removed it while it was dead.
     pub was_removed: bool,
-    /// It has found itself outside the layout.
+    /// It has found itself outside the layout, or its disk has died for good.
     pub has_left: bool,
     /// A power cut has taken batches that were not synced.
     pub has_lost_batches: bool,
@@ -101,6 +103,7 @@ impl SimulatedMachine {
             disk: RecordingDisk::default(),
             is_disk_lost: false,
             is_old_copy: false,
+            is_host_expendable: true,
             has_lost_batches: false,
             first_layout: None,
             layout: None,

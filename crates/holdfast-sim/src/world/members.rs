@@ -86,6 +86,7 @@ impl World {
                 );
             }
         }
+        self.update_expendable_hosts();
         self.check_successor(monitor, &before);
         self.check_departures(monitor, &before);
         if self.healed {
@@ -230,6 +231,7 @@ impl World {
         };
         self.members.iter().filter(|of| of.may_run()).all(is_done)
             && !self.awaits_replacement()
+            && self.dead_disks.is_none()
             && self.has_conversion_ended()
     }
 

@@ -8,6 +8,7 @@
 mod chunks;
 mod clock;
 mod codes;
+mod dead_disks;
 mod disk;
 mod effects;
 mod failing_disk;
@@ -154,8 +155,8 @@ enum Event {
     VictimDies,
     VictimReturns,
     EndFault(Box<ActiveFault>),
-    /// Restores the backup of a disk, if that is possible now.
-    RestoreBackup,
+    /// Takes or restores the backup of a disk, if that is possible now.
+    AdvanceBackup,
     /// Moves a node's data aside, if the process is still the same.
     MoveDataAside {
         member: usize,
@@ -243,6 +244,8 @@ pub struct World {
     faults_left: u64,
     /// A backup of the victim's disk, to be restored.
     old_copy: Option<lost_disk::DiskBackup>,
+    /// Two disks that have died together, until the operator has replaced them.
+    dead_disks: Option<[NodeId; 2]>,
     /// Events processed, to notice a run that would never end.
     pub events: u64,
 }
@@ -294,6 +297,7 @@ impl World {
             healed_us: None,
             faults_left: plan.fault_count,
             old_copy: None,
+            dead_disks: None,
             events: 0,
             ids,
             plan: plan.clone(),
@@ -305,6 +309,7 @@ impl World {
             let at = world.rng.below(200_000);
             world.queue.push(at, Event::Start { member });
         }
+        world.update_expendable_hosts();
         world.plan_inspections();
         world.plan_gateway(plan);
         world
@@ -488,7 +493,7 @@ impl World {
             Event::VictimDies => self.doom_victim(monitor),
             Event::VictimReturns => self.victim_returns(monitor),
             Event::EndFault(fault) => self.end_fault(monitor, &fault),
-            Event::RestoreBackup => self.restore_backup(monitor),
+            Event::AdvanceBackup => self.advance_backup(monitor),
             Event::MoveDataAside { member, incarnation } => self.move_data_aside(monitor, member, incarnation),
             Event::StartAgain { member, incarnation } => self.start_again(monitor, member, incarnation),
             Event::DiskTimesOut {
@@ -566,7 +571,7 @@ fn addressee(event: &Event) -> Option<usize> {
         | Event::VictimDies
         | Event::VictimReturns
         | Event::EndFault(_)
-        | Event::RestoreBackup
+        | Event::AdvanceBackup
         | Event::MoveDataAside { .. }
         | Event::StartAgain { .. }
         | Event::DiskTimesOut { .. }

@@ -12,7 +12,7 @@ use super::{Event, Process, World};
 use crate::checkers::Promise;
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
-use crate::plan::ChangePlan;
+use crate::plan::{ChangePlan, FaultKind};
 
 /// The autopilot's wait in milliseconds: longer than a fault, and shorter than a run.
 pub(super) const REPLACE_AFTER_MS: u64 = 16_000;
@@ -24,13 +24,16 @@ pub(super) struct AskedChange {
     preview: Option<Layout>,
 }
 
-fn join(member: Member) -> (Situation, Vec<LayoutEdit>) {
+pub(super) fn join(member: Member) -> (Situation, Vec<LayoutEdit>) {
     let address = format!("{}:9002", member.id);
     (Situation::Joins, vec![LayoutEdit::Join(member, address)])
 }
 
 impl World {
     pub(super) fn operate(&mut self, monitor: &mut Monitor) {
+        if let Some(dead) = self.dead_disks {
+            return self.replace_dead_disks(monitor, dead);
+        }
         let Some(plan) = self.plan.changes.filter(|_| !self.healed) else {
             return;
         };
@@ -70,9 +73,19 @@ impl World {
         let change = LayoutChange {
             based_on,
             edits,
-            ..LayoutChange::default()
+            gives_up: kind == Situation::DeadDisksGivenUp,
+            force: (kind == Situation::LayoutsForced).then(|| self.change_rng.next_u64() as u16),
         };
         let preview = based_on.and_then(|_| node.preview(&change).ok());
+        // Where a host may be lost, operators read the preview and keep the spread. A dead member must go in any case.
+        let keeps_spread = self.plan.has(FaultKind::HostLost) && !self.healed && kind != Situation::Removals;
+        if keeps_spread
+            && preview
+                .as_ref()
+                .is_some_and(|next| !self.plan.survives_host_of(self.victim(), next))
+        {
+            return;
+        }
         for of in &mut self.members {
             if change.edits.contains(&LayoutEdit::Remove(of.id)) {
                 of.removal_based_on = of.removal_based_on.max(based_on);
@@ -109,7 +122,8 @@ impl World {
             .iter()
             .find(|of| of.is_dead && layout.role(of.id).is_some())
             .map(|of| of.id);
-        let unborn = self.members.iter().find(|of| of.first_layout.is_none()).map(|of| of.id);
+        let machines = &self.members[..self.plan.machines_under_faults()];
+        let unborn = machines.iter().find(|of| of.first_layout.is_none()).map(|of| of.id);
         let entrances: Vec<NodeId> = self.entrances().into_iter().map(|member| self.ids[member]).collect();
         let (serving, mut spares) = (
             layout.with_role(MemberRole::Serving),

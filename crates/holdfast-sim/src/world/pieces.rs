@@ -1,7 +1,9 @@
 //! Shows the checkers of a run with codes what happens to chunks. A chunk is checked only when it can have become
 //! less safe: when it is acknowledged, when a piece is removed, and when a member leaves.
 
-use holdfast_core::layout::{Layout, MemberRole};
+use std::collections::BTreeSet;
+
+use holdfast_core::layout::{Layout, Member, MemberRole};
 use holdfast_core::types::erasure::{Piece, PieceBody};
 use holdfast_core::types::ids::ChunkId;
 use holdfast_core::types::storage::ChunkToken;
@@ -15,6 +17,7 @@ use crate::checkers::{Promise, pieces};
 use crate::coverage::Situation;
 use crate::exemptions::Exemption;
 use crate::monitor::Monitor;
+use crate::plan::most_on_one_host;
 use crate::trace_text;
 use crate::truth::chunks::{ChunkTruth, HeldPiece};
 
@@ -105,16 +108,16 @@ impl World {
             let may_take = chunk.settings.sloppy || self.layout.is_home(member.id, chunk.partition, copies);
             may_take && self.number_of(member.id).is_some_and(is_good)
         });
-        let mut hosts: Vec<&String> = takers.map(|member| &member.host).collect();
-        hosts.sort_unstable();
-        hosts.dedup();
-        hosts.len()
-            >= self
-                .layout
-                .settled_settings(chunk.settings)
-                .w
-                .max(chunk.settings.w)
-                .into()
+        let takers: Vec<&Member> = takers.collect();
+        let w = usize::from(self.layout.settled_settings(chunk.settings).w.max(chunk.settings.w));
+        let homes = self.layout.new_homes(chunk.partition, copies);
+        // Rule K6: any W disks suffice where W homes share a host, as on a single server. W homes always suffice.
+        let is_any_disk_enough = most_on_one_host(&self.layout, homes) >= w;
+        let disks = takers
+            .iter()
+            .filter(|member| is_any_disk_enough || homes.contains(&member.id));
+        let hosts: BTreeSet<&String> = takers.iter().map(|member| &member.host).collect();
+        disks.count() >= w || hosts.len() >= w
     }
 
     fn chunk_acknowledged(&self, monitor: &mut Monitor, id: ChunkId) {
@@ -129,8 +132,9 @@ impl World {
         let is_placement_known =
             !self.plan.changes_members() && layouts().all(|of| code_in(of) == code_in(&self.layout));
         let found = pieces::check_disks(chunk, &held, losses).or_else(|| {
-            let members = is_placement_known.then(|| self.layout.members())?;
-            pieces::check_sites(chunk, &held, &self.layout, members, !self.plan.hosts.is_empty())
+            let members = is_placement_known.then(|| self.ids.iter().map(|id| self.plan.member(id.0)))?;
+            let members: Vec<Member> = members.collect();
+            pieces::check_sites(chunk, &held, &self.layout, &members, !self.plan.hosts.is_empty())
         });
         chunk.losses_owed = Some(losses);
         monitor.chunks.acked.push(id);
