@@ -53,6 +53,9 @@ pub enum Exemption {
     /// `GarbageRemoved`: no remaining disk has replaced this object as a home, so none has a note of its chunks. The sweep
     /// finds them after their commit deadline, which lies beyond the run (rule D10).
     UnnotedGarbageAwaitsSweep,
+    /// `GarbageRemoved`: the network delayed the write of a chunk for longer than a whole collection takes, which is over an
+    /// hour in a real cluster. The sweep finds that chunk after its commit deadline (rule D10).
+    LateChunkAwaitsSweep,
 }
 
 /// How often each exemption was used.

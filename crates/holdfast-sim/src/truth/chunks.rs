@@ -109,6 +109,8 @@ pub struct ChunksTruth {
     pub acked: Vec<ChunkId>,
     /// The parts that acknowledged writes have named, also in a run without codes.
     pub committed: BTreeSet<PartId>,
+    /// The parts of which a write was in transit for longer than a collection takes, also in a run without codes.
+    pub late_parts: BTreeSet<PartId>,
     /// The buckets of which a node has stored a fragment.
     pub coded_buckets: BTreeSet<BucketId>,
 }

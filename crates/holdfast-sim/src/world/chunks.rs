@@ -4,6 +4,8 @@ use holdfast_core::layout::LayoutStamp;
 use holdfast_core::node::Input;
 use holdfast_core::types::ids::{ChunkId, Partition};
 use holdfast_core::types::storage::ChunkToken;
+use holdfast_core::wire::message::Message;
+use holdfast_core::wire::piece_message::PieceRequest;
 use holdfast_store::MemoryStore;
 use holdfast_store::memory::{ChunkFault, StoreEvent};
 
@@ -15,7 +17,24 @@ use crate::exemptions::Exemption;
 use crate::monitor::Monitor;
 use crate::truth::EPOCH_MS;
 
+/// A collection waits at the gate for this many message lives (rule G1).
+const GATE_LIVES: u64 = 5;
+
 impl World {
+    /// Notes the write of a piece that is in transit for so long that the chunk's collection can overtake it.
+    pub(super) fn note_late_piece(&self, monitor: &mut Monitor, message: &Message, arrival_us: Option<u64>) {
+        if arrival_us <= Some(self.now_us + GATE_LIVES * self.plan.message_life_ms * 1_000) {
+            return;
+        }
+        if let Message::WriteChunk { header, .. } = message {
+            monitor.chunks.late_parts.insert(header.id.part);
+        } else if let Message::Piece { ask, .. } = message
+            && let PieceRequest::Write(header, _) = &**ask
+        {
+            monitor.chunks.late_parts.insert(header.id.part);
+        }
+    }
+
     /// Checks the chunk operations that a node has begun in a step under this stamp.
     pub(super) fn check_chunk_operations(&mut self, monitor: &mut Monitor, member: usize, stamp: LayoutStamp) {
         for mut chunks in self.members[member].disk.take_removals() {
@@ -59,6 +78,10 @@ impl World {
             let is_unnoted = self.members.iter().all(|of| !of.disk.replaced_parts.contains(&part));
             monitor.chunks.committed.contains(&part)
                 && !exemptions.grant_if(is_unnoted, Exemption::UnnotedGarbageAwaitsSweep)
+                && !exemptions.grant_if(
+                    monitor.chunks.late_parts.contains(&part),
+                    Exemption::LateChunkAwaitsSweep,
+                )
         };
         forgotten::check_gone(&disks, self.layout.partition_count(), now_ms, is_noted)
             .or(due_tombstone)

@@ -287,6 +287,7 @@ impl World {
             envelope
         };
         let to_incarnation = self.incarnation_of(to);
+        self.note_late_piece(monitor, &envelope.message, fate.arrival_us.max(fate.again_us));
         if fate.late {
             monitor.coverage.note(Situation::MessagesLate);
         }
