@@ -39,9 +39,9 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 const USAGE: &str = "usage: holdfast-sim-jobs [--workload NAME] [--plant FAULT] MODE
   --seeds N [--from S]                  run N seeds of each workload
   --seed S [--trace | --trace-cores]    replay one seed of one workload
-  --planted                             show that the oracles see every planted fault";
+  --planted                             check that the oracles catch every planted fault";
 
-/// A loop in which no simulated time passes ends its run after so many seconds of CPU.
+/// The CPU limit of one run. It ends a busy loop, in which no simulated time passes and so no timeout fires.
 const RUN_CPU_S_MAX: u64 = 60;
 
 enum Mode {
@@ -54,9 +54,9 @@ fn main() -> ExitCode {
     match run(std::env::args().skip(1)) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
-        Err(mistake) => {
+        Err(error) => {
             let names: Vec<&str> = WORKLOADS.iter().map(|workload| workload.name).collect();
-            eprintln!("{mistake}\n{USAGE}\nworkloads: {}", names.join(", "));
+            eprintln!("{error}\n{USAGE}\nworkloads: {}", names.join(", "));
             ExitCode::from(2)
         }
     }
@@ -64,7 +64,7 @@ fn main() -> ExitCode {
 
 fn run(mut arguments: impl Iterator<Item = String>) -> Result<bool, String> {
     if !cfg!(target_os = "linux") {
-        return Err("only Linux lets this program replace its clock".to_owned());
+        return Err("this program needs Linux, where it can override libc's clock".to_owned());
     }
     let (mut options, mut mode, mut plant) = (SimulationOptions::default(), None, None);
     let mut workloads: Vec<&JobWorkload> = WORKLOADS.iter().collect();
@@ -83,7 +83,7 @@ fn run(mut arguments: impl Iterator<Item = String>) -> Result<bool, String> {
                 let name = value()?;
                 workloads.retain(|workload| workload.name == name);
             }
-            _ => return Err(format!("{flag} is no option")),
+            _ => return Err(format!("unknown option {flag}")),
         }
     }
     if let Some(name) = plant {
@@ -91,8 +91,11 @@ fn run(mut arguments: impl Iterator<Item = String>) -> Result<bool, String> {
         let found = faults.find(|(fault, _)| format!("{fault:?}") == name);
         options.planted = Some(found.ok_or(format!("no workload lists the fault {name}"))?.0);
     }
-    match (mode.ok_or("name a mode")?, workloads.as_slice()) {
-        (_, []) => Err("there is no such workload".to_owned()),
+    match (
+        mode.ok_or("one of --seeds, --seed and --planted is required")?,
+        workloads.as_slice(),
+    ) {
+        (_, []) => Err("unknown workload".to_owned()),
         (Mode::One, [workload]) => run_one(options, workload),
         (Mode::One, _) => Err("--seed needs --workload".to_owned()),
         (Mode::Many(count), _) => {
@@ -110,7 +113,7 @@ fn run_one(options: SimulationOptions, workload: &JobWorkload) -> ! {
     };
     // This fails only where a lower limit is set already.
     let _ = setrlimit(Resource::Cpu, limit);
-    // The logger exists in every run, because making it could draw random numbers.
+    // The logger is created even without `--trace`, because creating it may consume random numbers.
     let level = if options.traces {
         LevelFilter::DEBUG
     } else {

@@ -1,4 +1,4 @@
-//! Runs many seeds, each in a process of its own, and judges them together.
+//! Runs many seeds, each in its own process, and sums up their reports.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -9,11 +9,11 @@ use holdfast_core::types::planted::Planted;
 use crate::report::RunReport;
 use crate::workloads::JobWorkload;
 
-/// One of so many seeds runs twice, and must give the same trace.
+/// Every n-th seed runs twice, to check that runs are deterministic.
 const REPLAY_EVERY: u64 = 50;
-/// So many seeds must meet every case of their workload.
+/// A run of at least this many seeds fails unless it covers every case of its workload.
 const COVERING_SEEDS: u64 = 500;
-/// A planted fault must show within so many seeds.
+/// The search for a seed that catches a planted fault gives up after this many seeds.
 const SEARCHED_SEEDS: u64 = 1_000;
 
 fn arguments(workload: &JobWorkload, seed: u64, planted: Option<Planted>) -> String {
@@ -45,7 +45,7 @@ pub fn run_all(workloads: &[&JobWorkload], seeds: Range<u64>, planted: Option<Pl
         for seed in seeds.clone() {
             let mut report = run(workload, seed, planted);
             if (seed - seeds.start).is_multiple_of(REPLAY_EVERY) && run(workload, seed, planted) != report {
-                report.violation = Some("Replays: a second run of the seed has another trace".to_owned());
+                report.violation = Some("Replays: two runs of the same seed produced different traces".to_owned());
             }
             if let Some(violation) = report.violation {
                 violations += 1;
@@ -65,7 +65,7 @@ pub fn run_all(workloads: &[&JobWorkload], seeds: Range<u64>, planted: Option<Pl
             println!(
                 "{times:>9} {}: {case}{}",
                 workload.name,
-                if is_missed { " (NEVER MET)" } else { "" }
+                if is_missed { " (NOT COVERED)" } else { "" }
             );
         }
     }
@@ -74,7 +74,7 @@ pub fn run_all(workloads: &[&JobWorkload], seeds: Range<u64>, planted: Option<Pl
     violations == 0
 }
 
-/// Returns whether each planted fault breaks a promise in a seed that keeps them all without it.
+/// Returns whether each planted fault is caught by a seed that passes without the fault.
 pub fn find_planted(workloads: &[&JobWorkload]) -> bool {
     let mut are_all_found = true;
     for workload in workloads {

@@ -1,7 +1,7 @@
 //! Clients move objects back and forth between a few keys, often at the same time (rule J4).
 //!
-//! A move may fail and leave two objects, but never none. So in the end each group of keys must still show every body
-//! that was put into it. Where moves replace their targets, a group has only one body.
+//! A failed move may leave the object under both keys, but must never lose it. So at the end, each group of keys must
+//! still hold every body that was put into it. A group whose moves overwrite their targets has only one body.
 
 use bytes::Bytes;
 use futures_util::future::{join, join_all};
@@ -28,7 +28,7 @@ const FAULTS_MS: u64 = 30_000;
 struct KeyGroup {
     sim: Simulation,
     site: Site,
-    /// Buckets and keys.
+    /// Pairs of bucket and key.
     places: Vec<(&'static str, String)>,
     bodies: Vec<Bytes>,
     replaces: bool,
@@ -39,7 +39,7 @@ pub async fn run(sim: Simulation) {
     for name in BUCKETS {
         let new = objects::draw_bucket(&mut sim.rng());
         sim.trace(format_args!("{name}: {new:?}"));
-        site.must("create a bucket", move |backend| async move {
+        site.retry("create a bucket", move |backend| async move {
             backend.client.create_bucket(name, new).await
         })
         .await;
@@ -51,7 +51,7 @@ pub async fn run(sim: Simulation) {
         site.stall_deletions();
     }
     join(
-        join_all(groups.iter().map(KeyGroup::shuffle)),
+        join_all(groups.iter().map(KeyGroup::keep_moving)),
         site.heal_after(FAULTS_MS),
     )
     .await;
@@ -79,7 +79,7 @@ impl KeyGroup {
 
     async fn fill(&self) {
         for ((name, key), body) in self.places.clone().into_iter().zip(self.bodies.clone()) {
-            let put = self.site.must("put an object", move |backend| async move {
+            let put = self.site.retry("put an object", move |backend| async move {
                 let bucket = objects::bucket(&backend, name).await?;
                 objects::put(backend.object(&bucket, &key), body, Vec::new(), WriteOptions::default()).await
             });
@@ -87,7 +87,7 @@ impl KeyGroup {
         }
     }
 
-    async fn shuffle(&self) {
+    async fn keep_moving(&self) {
         let (mut rng, count) = (self.sim.rng(), self.places.len() as u64);
         while !self.site.is_healed() {
             let mut moves = Vec::new();
@@ -104,7 +104,7 @@ impl KeyGroup {
     async fn move_after(&self, delay_ms: u64, from: usize, to: usize) {
         self.sim.sleep_ms(delay_ms).await;
         let ((bucket, key), (to_bucket, to_key)) = (self.places[from].clone(), self.places[to].clone());
-        let (node, replaces) = (self.site.any_node(), self.replaces);
+        let (node, replaces) = (self.site.random_node(), self.replaces);
         let what = format!("n{node} moves {bucket}/{key} to {to_bucket}/{to_key}");
         self.sim.trace(&what);
         let moving = self.site.call(node, |backend| async move {
@@ -131,7 +131,7 @@ impl KeyGroup {
     async fn check(&self) {
         let mut shown = Vec::new();
         for (name, key) in self.places.clone() {
-            let read = self.site.must("read an object", move |backend| async move {
+            let read = self.site.retry("read an object", move |backend| async move {
                 let bucket = objects::bucket(&backend, name).await?;
                 objects::read(backend.object(&bucket, &key)).await
             });
@@ -139,7 +139,7 @@ impl KeyGroup {
         }
         if let Some(lost) = self.bodies.iter().position(|body| !shown.contains(body)) {
             let what = format!(
-                "none of {:?} shows body {lost} (moves replace: {})",
+                "body {lost} is lost: none of {:?} has it (moves overwrite: {})",
                 self.places, self.replaces
             );
             self.sim.violation("MovedKept", what);

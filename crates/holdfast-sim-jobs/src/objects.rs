@@ -1,4 +1,4 @@
-//! The requests that workloads make of a backend, in place of a front end. They must run as tasks of its node.
+//! Helpers with which workloads call a backend, as the S3 front end would. They must run inside `Site::call`.
 
 use std::sync::Arc;
 
@@ -55,7 +55,7 @@ pub async fn bucket(backend: &Backend, name: &str) -> BackendResult<Arc<Bucket>>
     bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))
 }
 
-/// The settings of a bucket of any kind. Most have stand-ins, as by default.
+/// Draws the settings of a bucket. Most buckets use sloppy quorums, which are the default.
 pub fn draw_bucket(rng: &mut Rng) -> CreateBucket {
     let kinds = [
         Versioning::Off,
@@ -73,7 +73,7 @@ pub fn draw_bucket(rng: &mut Rng) -> CreateBucket {
     }
 }
 
-/// A body that no other label gives. A few are long enough to be stored as chunks.
+/// Draws a body that is unique to its label. A few are large enough to be stored as chunks.
 pub fn draw_body(rng: &mut Rng, label: &str) -> Bytes {
     let line = format!("{label}\n");
     line.repeat(if rng.per_mille(80) { 34_000 / line.len() } else { 1 })
@@ -98,7 +98,7 @@ pub async fn put(
     object.put(incoming(body), headers, options).await
 }
 
-/// `None`: there is no such object, or it is a delete marker.
+/// Returns `None` if the object does not exist or is a delete marker.
 pub async fn read(object: ObjectRef<'_>) -> BackendResult<Option<ReadObject>> {
     let changed = object.changed_tags().await?;
     let found = match object.get(WantedBodies::Newest).await {
@@ -123,7 +123,7 @@ pub async fn read(object: ObjectRef<'_>) -> BackendResult<Option<ReadObject>> {
     }))
 }
 
-/// All versions and markers by key, the newest of a key first.
+/// Lists all versions and delete markers, ordered by key and then newest first.
 pub async fn versions(backend: &Backend, bucket: &Bucket) -> BackendResult<Vec<StoredVersion>> {
     let (mut all, mut next) = (Vec::new(), Some(VersionPosition::default()));
     while let Some(after) = next {
@@ -146,7 +146,7 @@ pub async fn versions(backend: &Backend, bucket: &Bucket) -> BackendResult<Vec<S
     Ok(all)
 }
 
-/// `rules` are the `Rule` elements of S3's document.
+/// `rules` are the `Rule` elements of an S3 lifecycle configuration.
 pub async fn set_lifecycle(backend: &Backend, name: &str, rules: &str) -> BackendResult<()> {
     let document = format!("<LifecycleConfiguration>{rules}</LifecycleConfiguration>");
     let bucket = bucket(backend, name).await?;

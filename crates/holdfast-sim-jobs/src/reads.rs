@@ -1,8 +1,9 @@
-//! Reads after conditional writes and completed uploads, in which stand-ins have no vote (rules Q3, Q6, H4).
+//! Checks read-after-write consistency for conditional puts and multipart uploads (rules Q3, Q6, H4). Only homes vote
+//! on these writes, so no sloppy quorum acknowledges them.
 //!
-//! Each key has one writer, so its values have one order. A get or a listing must show the last value that was
-//! acknowledged before it began, or a later one, or fail. The manual's exceptions depend on what the disks hold, so
-//! the world decides whether one applies.
+//! Each key has one writer, so its values are totally ordered. A get or a listing must fail, or return at least the
+//! last value that was acknowledged before it began. The exceptions in `docs/use/consistency.md` depend on what the
+//! disks hold, so `holdfast-sim` decides whether one applies.
 
 use std::sync::Arc;
 
@@ -27,21 +28,21 @@ const CREATED: &str = "a put with If-None-Match is acknowledged";
 const REPLACED: &str = "a put with If-Match is acknowledged";
 const COMPLETED: &str = "an upload is completed";
 const REFUSED: &str = "a read is refused";
-const BY_ONE_HOME: &str = "a read is right although two homes are down";
-const EXCUSED: &str = "exemption: an outdated read is one of the manual's exceptions";
+const BY_ONE_HOME: &str = "a read is current although two homes are down";
+const EXCUSED: &str = "exemption: a stale read falls under a documented exception";
 
 pub const CASES: &[&str] = &[CREATED, REPLACED, COMPLETED, REFUSED, BY_ONE_HOME];
 pub const PLANTED: &[(Planted, u64)] = &[(Planted::AnyQuorumAnswers, 14)];
 
 const BUCKET: &str = "reads";
 const FAULTS_MS: u64 = 45_000;
-/// Readers choose among so many of the newest keys.
+/// Readers pick among this many of the newest keys, whose copies are the most likely to differ.
 const RECENT_KEYS: u64 = 16;
 
 #[derive(Clone)]
 struct Value {
     body: Bytes,
-    /// `None`: the write is under way, or its outcome is unknown.
+    /// `None` while the write is in flight, or if its outcome is unknown.
     ack: Option<Ack>,
 }
 
@@ -69,13 +70,13 @@ pub async fn run(sim: Simulation) {
     let site = Site::start(&sim, SiteOptions::named("site")).await;
     let new = objects::draw_bucket(&mut sim.rng());
     sim.trace(format_args!("{new:?}"));
-    site.must("create the bucket", |backend| async move {
+    site.retry("create the bucket", |backend| async move {
         backend.client.create_bucket(BUCKET, new).await
     })
     .await;
-    site.judge_reads();
+    site.enable_read_checker();
     if sim.rng().per_mille(250) {
-        tokio::spawn(site.clone().roll_outage());
+        tokio::spawn(site.clone().rolling_outage());
     } else {
         site.begin_faults();
     }
@@ -120,7 +121,7 @@ async fn write(
 }
 
 impl Clients {
-    /// Writes a key a few times, and goes on to a new one. A failure ends the key, too.
+    /// Writes each key up to three times. A key is abandoned after a failed write, because its ETag is then unknown.
     async fn write_keys(&self) {
         let (sim, mut rng) = (&self.sim, self.sim.rng());
         while !self.site.is_healed() {
@@ -140,7 +141,7 @@ impl Clients {
                     body: body.clone(),
                     ack: None,
                 });
-                let node = self.site.any_node();
+                let node = self.site.random_node();
                 let request = |backend| write(backend, key.to_string(), body, condition, is_upload);
                 let answer = self.site.call(node, request).await;
                 let Ok(Ok(outcome)) = answer else {
@@ -150,7 +151,7 @@ impl Clients {
                     break;
                 };
                 sim.trace(format_args!(
-                    "n{node} writes value {number} of key {key}, without {:?}",
+                    "n{node} writes value {number} of key {key}, with {:?} down",
                     outcome.down
                 ));
                 sim.cover(if is_upload {
@@ -194,7 +195,7 @@ impl Clients {
     }
 
     async fn get(&self, key: usize) -> bool {
-        let (node, start) = (self.site.any_node(), self.start_read());
+        let (node, start) = (self.site.random_node(), self.start_read());
         let answer = self.site.call(node, |backend| async move {
             let bucket = objects::bucket(&backend, BUCKET).await?;
             objects::read(backend.object(&bucket, &key.to_string())).await
@@ -202,15 +203,17 @@ impl Clients {
         let Ok(Ok(found)) = answer.await else { return false };
         let shown = found.map(|found| self.keys.lock()[key].iter().position(|value| value.body == found.body));
         if shown == Some(None) {
-            self.sim
-                .violation("BytesMatch", format_args!("key {key} has bytes that nobody wrote"));
+            self.sim.violation(
+                "BytesMatch",
+                format_args!("key {key} returned a body that was never written"),
+            );
         }
-        self.judge(&format!("a get through n{node}"), key, shown.flatten(), start);
+        self.check_freshness(&format!("a get through n{node}"), key, shown.flatten(), start);
         true
     }
 
     async fn list(&self) -> bool {
-        let (node, start) = (self.site.any_node(), self.start_read());
+        let (node, start) = (self.site.random_node(), self.start_read());
         let answer = self.site.call(node, |backend| async move {
             let bucket = objects::bucket(&backend, BUCKET).await?;
             BackendResult::Ok(page_of_keys(&backend.client, &bucket, "", "").await?)
@@ -224,20 +227,20 @@ impl Clients {
         }
         for (key, shown) in shown.into_iter().enumerate() {
             if page.next.as_ref().is_none_or(|last| key.to_string() <= *last) {
-                self.judge(&format!("a listing through n{node}"), key, shown, start);
+                self.check_freshness(&format!("a listing through n{node}"), key, shown, start);
             }
         }
         true
     }
 
-    /// `shown` is the number of the value that a read has just returned.
-    fn judge(&self, read: &str, key: usize, shown: Option<usize>, start: ReadStart) {
+    /// Reports a stale read. `shown` is the index of the value that the read has just returned.
+    fn check_freshness(&self, read: &str, key: usize, shown: Option<usize>, start: ReadStart) {
         let keys = self.keys.lock();
         let mut acks = keys[key]
             .iter()
             .enumerate()
             .filter_map(|(number, value)| Some((number, value.ack.as_ref()?)));
-        let Some((owed, ack)) = acks.rfind(|(_, ack)| ack.at_us < start.at_us) else {
+        let Some((expected, ack)) = acks.rfind(|(_, ack)| ack.at_us < start.at_us) else {
             return;
         };
         let was_down = |home: &&NodeId| {
@@ -247,7 +250,7 @@ impl Clients {
                 .any(|outage| outage.end > start.at_us)
         };
         let homes_down = ack.homes.iter().filter(was_down).count();
-        if shown >= Some(owed) {
+        if shown >= Some(expected) {
             if homes_down > 1 {
                 self.sim.cover(BY_ONE_HOME);
             }
@@ -257,7 +260,7 @@ impl Clients {
             return self.sim.cover(EXCUSED);
         }
         let what = format!(
-            "{read} shows value {shown:?} of key {key}, but value {owed} was acknowledged at {} ms",
+            "{read} shows value {shown:?} of key {key}, but value {expected} was acknowledged at {} ms",
             ack.at_us / 1_000,
         );
         self.sim.violation("ReadsCurrent", what);

@@ -1,11 +1,11 @@
-//! What one run has found, as the lines that its process prints and its parent reads.
+//! The result of one run. The child process prints it, and the parent parses it.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct RunReport {
-    /// How often each case was met.
+    /// How often the run covered each case.
     pub cases: BTreeMap<String, u64>,
     pub violation: Option<String>,
     pub simulated_ms: u64,
@@ -25,7 +25,7 @@ impl fmt::Display for RunReport {
 }
 
 impl RunReport {
-    /// `None`: the run has not reached its end.
+    /// Returns `None` if the process died before it printed its report.
     pub fn parse(text: &str) -> Option<Self> {
         let values = |name: &'static str| text.lines().filter_map(move |line| line.strip_prefix(name));
         let case = |line: &str| {

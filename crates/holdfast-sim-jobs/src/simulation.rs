@@ -1,4 +1,4 @@
-//! One run: its seed, its trace, and the scheduler that orders the workload and all sites by true time.
+//! One run: its seed, its trace, and the discrete-event scheduler that interleaves the workload and all sites.
 //!
 //! **Invariant**: a process has one run, on one thread. Statics of the product and its libraries would otherwise carry
 //! state from one seed to the next.
@@ -19,7 +19,7 @@ use crate::report::RunReport;
 use crate::system;
 use crate::tasks::Tasks;
 
-/// A workload that takes longer hangs.
+/// A workload that exceeds this simulated time is reported as hanging.
 const RUN_US_MAX: u64 = 3_600_000_000;
 
 #[derive(Clone, Copy, Default, Debug)]
@@ -32,14 +32,14 @@ pub struct SimulationOptions {
     pub traces_cores: bool,
 }
 
-/// Something that the scheduler runs beside the workload.
+/// A producer of timed events, such as a site, which the scheduler interleaves with the workload.
 pub trait EventSource: Send {
     /// When the next step is due. It may be in the past.
     fn due_us(&self) -> u64;
     fn step(&mut self);
 }
 
-/// Clones share the run.
+/// A shared handle to the run.
 #[derive(Clone)]
 pub struct Simulation {
     pub options: SimulationOptions,
@@ -50,7 +50,7 @@ struct RunState {
     trace: Trace,
     cases: BTreeMap<String, u64>,
     streams: u64,
-    /// When sleeps of the workload end.
+    /// The deadlines of pending `sleep_ms` calls, so that the scheduler can wake the workload on time.
     wakes_us: BTreeSet<u64>,
     new_sources: Vec<Box<dyn EventSource>>,
 }
@@ -79,9 +79,9 @@ impl Simulation {
         while !work.is_finished() {
             let (mut due_us, mut next) = (clients.due_us().min(wake_us), None);
             for source in &mut sources {
-                let its_us = source.due_us();
-                if its_us < due_us {
-                    (due_us, next) = (its_us, Some(source));
+                let source_due_us = source.due_us();
+                if source_due_us < due_us {
+                    (due_us, next) = (source_due_us, Some(source));
                 }
             }
             system::advance_to(due_us);
@@ -91,7 +91,7 @@ impl Simulation {
             }
             let now_us = sim.now_us();
             if now_us > RUN_US_MAX {
-                sim.violation("Responsive", "the workload does not end");
+                sim.violation("Responsive", "the workload did not finish within a simulated hour");
             }
             clients.run(EPOCH_MS + now_us / 1_000);
             let mut state = sim.state.lock();
@@ -104,7 +104,7 @@ impl Simulation {
         sim.end(None)
     }
 
-    /// Tokio would catch the panic of a task, and the job runner would begin its pass again.
+    /// Turns any panic into a violation. Otherwise Tokio would catch it, and the job runner would silently retry.
     fn report_panics(&self) {
         let (sim, print) = (self.clone(), std::panic::take_hook());
         std::panic::set_hook(Box::new(move |panic| {
@@ -118,7 +118,7 @@ impl Simulation {
         let report = RunReport {
             violation,
             simulated_ms: self.now_us() / 1_000,
-            // The random number shows whether the product has drawn the same ones.
+            // Including a random number detects a replay in which the product consumed randomness differently.
             hash: state.trace.hash() ^ holdfast_node::random::random_u64(),
             cases: state.cases.clone(),
         };
@@ -137,7 +137,7 @@ impl Simulation {
         Rng::numbered(self.options.seed, Stream::Workload, state.streams)
     }
 
-    /// True time since the start.
+    /// The simulated time since the start of the run, unaffected by any node's clock skew.
     pub fn now_us(&self) -> u64 {
         system::now_us()
     }
@@ -149,7 +149,7 @@ impl Simulation {
         tokio::time::sleep(Duration::from_millis(ms)).await;
     }
 
-    /// Asks twice a second. Returns whether the condition came true in time.
+    /// Polls the condition twice a second. Returns whether it became true before the timeout.
     pub async fn wait_until<F: Future<Output = bool>>(&self, within_ms: u64, mut holds: impl FnMut() -> F) -> bool {
         let deadline_us = self.now_us() + within_ms * 1_000;
         while !holds().await {
@@ -176,7 +176,7 @@ impl Simulation {
         self.end(Some(format!("{promise} at {} ms: {what}", self.now_us() / 1_000)));
     }
 
-    /// Counts a case that the run has met, or an exemption that an oracle has used.
+    /// Increments the coverage counter of a case, or of an exemption that an oracle has used.
     pub fn cover(&self, case: &'static str) {
         *self.state.lock().cases.entry(case.to_owned()).or_default() += 1;
     }

@@ -1,7 +1,7 @@
 //! The clocks and the randomness of this process. The program defines libc's `clock_gettime` and `getrandom` itself.
 //!
-//! So the product runs as it ships, and a later `Instant::now`, hash map or `select!` in it, or in a library, cannot
-//! keep a seed from replaying. The idea is that of madsim.
+//! The product therefore runs unmodified, and a new `Instant::now`, hash map or `select!` in it or in a library cannot
+//! break deterministic replay. madsim uses the same technique.
 //!
 //! **Weak**: it needs Linux, and does not reach code that makes these system calls without libc.
 
@@ -18,7 +18,7 @@ static NOW_US: AtomicU64 = AtomicU64::new(0);
 static WALL_MS: AtomicU64 = AtomicU64::new(0);
 static NEXT_SEED: AtomicU64 = AtomicU64::new(0);
 
-/// True time since the start of the run.
+/// The simulated time since the start of the run.
 pub fn now_us() -> u64 {
     NOW_US.load(Relaxed)
 }

@@ -1,8 +1,8 @@
-//! The tasks of one simulated process, on a Tokio runtime that runs only when the scheduler says so. Dropping it ends
-//! them all at their present await, as a kill does.
+//! The tasks of one simulated process, on a Tokio runtime that only the scheduler drives. Dropping the runtime cancels
+//! every task at its current await point, which simulates a kill.
 //!
-//! **Weak**: Tokio does not tell when its next timer is due. So an idle runtime is polled at growing intervals, and a
-//! timer fires up to [`POLL_US_MAX`] late.
+//! **Weak**: Tokio does not expose the deadline of its next timer. So an idle runtime is polled with exponential
+//! backoff, and a timer fires up to [`POLL_US_MAX`] late.
 
 use std::sync::Arc;
 
@@ -18,7 +18,7 @@ pub struct Tasks {
     runtime: Runtime,
     metrics: RuntimeMetrics,
     idle: Arc<Notify>,
-    /// When a task was last woken from outside.
+    /// When a task was last woken from outside this runtime. The backoff restarts then.
     woken_us: u64,
     poll_at_us: u64,
 }
@@ -30,9 +30,9 @@ impl Tasks {
         let runtime = Builder::new_current_thread()
             .enable_time()
             .on_thread_park(move || on_idle.notify_waiters())
-            .thread_name_fn(|| panic!("`spawn_blocking` starts a thread, with which the seed would not replay"))
+            .thread_name_fn(|| panic!("`spawn_blocking` would start a thread, which breaks deterministic replay"))
             .build()
-            .expect("a runtime without IO needs nothing of the system");
+            .expect("building a runtime without IO cannot fail");
         Self {
             metrics: runtime.metrics(),
             runtime,
@@ -54,7 +54,7 @@ impl Tasks {
         }
     }
 
-    /// Runs the tasks until all of them wait. No time passes meanwhile.
+    /// Runs the tasks until all are blocked. No simulated time passes meanwhile.
     pub fn run(&mut self, wall_ms: u64) {
         let now_us = system::now_us();
         if self.due_us() == 0 {

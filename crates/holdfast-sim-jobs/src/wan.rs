@@ -1,9 +1,9 @@
-//! The wide-area link between a site and another store. It delays and loses requests and answers, cuts bodies, and goes down.
+//! The wide-area link between a site and another store. It delays and drops requests and responses, truncates bodies,
+//! and has outages.
 //!
-//! A request that has left its sender travels on, even if the sender dies or its connection breaks. So it can arrive
-//! after a later one.
+//! A request in flight is still delivered if its sender dies or its connection is reset, so requests can be reordered.
 //!
-//! **Weak**: a body is buffered, so a slow receiver does not slow its sender.
+//! **Weak**: bodies are buffered, so there is no backpressure.
 
 use std::io;
 use std::sync::Arc;
@@ -20,18 +20,18 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
 
-/// No request is under way for longer than this.
+/// The longest time for which a request can be in flight.
 pub const DELAY_MS_MAX: u64 = 6_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum LinkFault {
     RequestLost,
-    RequestCut,
+    RequestTruncated,
     RequestSlow,
     /// The sender's connection breaks at once, but a proxy delivers the request later.
     RequestLate,
     AnswerLost,
-    AnswerCut,
+    AnswerTruncated,
     AnswerSlow,
 }
 
@@ -48,17 +48,19 @@ pub struct WanLink {
 }
 
 impl WanLink {
-    /// Must be called by the workload, and not by a node. The link begins without faults.
+    /// Must be called on the workload's runtime, which then delivers the requests. Faults are disabled at first.
     pub fn new(seed: u64, to: Arc<dyn RemoteTransport>) -> Arc<Self> {
-        use LinkFault::{AnswerCut, AnswerLost, AnswerSlow, RequestCut, RequestLate, RequestLost, RequestSlow};
+        use LinkFault::{
+            AnswerLost, AnswerSlow, AnswerTruncated, RequestLate, RequestLost, RequestSlow, RequestTruncated,
+        };
         let mut rng = Rng::new(seed, Stream::World);
         let faults = [
             RequestLost,
-            RequestCut,
+            RequestTruncated,
             RequestSlow,
             RequestLate,
             AnswerLost,
-            AnswerCut,
+            AnswerTruncated,
             AnswerSlow,
         ];
         Arc::new(Self {
@@ -102,8 +104,8 @@ impl WanLink {
         Duration::from_millis(self.rng.lock().between(self.latency_ms, longest_ms))
     }
 
-    /// Reads a body to its end or its failure, and returns what arrives of it, in two pieces.
-    async fn carry_body(&self, mut body: BodyPieces, is_cut: bool) -> BodyPieces {
+    /// Buffers a body and splits it at a random offset. With `truncates`, a connection reset replaces the second piece.
+    async fn carry_body(&self, mut body: BodyPieces, truncates: bool) -> BodyPieces {
         let (mut bytes, mut failure) = (BytesMut::new(), None);
         while failure.is_none()
             && let Some(piece) = body.next().await
@@ -114,7 +116,7 @@ impl WanLink {
         if !bytes.is_empty() {
             let first = bytes.split_to(self.rng.lock().below(bytes.len() as u64) as usize);
             pieces.extend((!first.is_empty()).then(|| Ok(first.freeze())));
-            pieces.push(if is_cut {
+            pieces.push(if truncates {
                 Err(io::ErrorKind::ConnectionReset.into())
             } else {
                 Ok(bytes.freeze())
@@ -124,14 +126,16 @@ impl WanLink {
     }
 
     async fn carry(&self, request: Request<BodyPieces>) -> Result<Response<BodyPieces>, RemoteError> {
-        use LinkFault::{AnswerCut, AnswerLost, AnswerSlow, RequestCut, RequestLate, RequestLost, RequestSlow};
+        use LinkFault::{
+            AnswerLost, AnswerSlow, AnswerTruncated, RequestLate, RequestLost, RequestSlow, RequestTruncated,
+        };
         let (fault, reset) = (self.draw_fault(), || RemoteError::no_answer("the connection was reset"));
         if self.is_down.load(Ordering::Relaxed) || fault == Some(RequestLost) {
             sleep(self.draw_delay(false)).await;
             return Err(reset());
         }
         let (head, body) = request.into_parts();
-        let request = Request::from_parts(head, self.carry_body(body, fault == Some(RequestCut)).await);
+        let request = Request::from_parts(head, self.carry_body(body, fault == Some(RequestTruncated)).await);
         let (to, delay) = (
             Arc::clone(&self.to),
             self.draw_delay(matches!(fault, Some(RequestSlow | RequestLate))),
@@ -144,9 +148,9 @@ impl WanLink {
             return Err(reset());
         }
         let (head, body) = delivery.await.map_err(|_| reset())??.into_parts();
-        let body = self.carry_body(body, fault == Some(AnswerCut)).await;
+        let body = self.carry_body(body, fault == Some(AnswerTruncated)).await;
         sleep(self.draw_delay(fault == Some(AnswerSlow))).await;
-        if self.is_down.load(Ordering::Relaxed) || matches!(fault, Some(RequestCut | AnswerLost)) {
+        if self.is_down.load(Ordering::Relaxed) || matches!(fault, Some(RequestTruncated | AnswerLost)) {
             return Err(reset());
         }
         Ok(Response::from_parts(head, body))

@@ -9,9 +9,9 @@ use crate::{expiry, import, moves, reads, replication};
 pub struct JobWorkload {
     pub name: &'static str,
     pub run: fn(Simulation) -> BoxFuture<'static, ()>,
-    /// What a long run must meet.
+    /// The cases that a long run must cover.
     pub cases: &'static [&'static str],
-    /// The faults that its oracle must see, each with a seed that has shown it.
+    /// The planted faults that the oracle must catch, each with a seed that is known to catch it.
     pub planted: &'static [(Planted, u64)],
 }
 

@@ -90,7 +90,7 @@ impl KeyClient {
     }
 
     async fn put(&mut self, rng: &mut Rng, step: u64) {
-        let (history, node) = (&mut self.history, self.site.any_node());
+        let (history, node) = (&mut self.history, self.site.random_node());
         let is_kept = history.folder == Folder::Tagged && rng.per_mille(if step == 0 { 100 } else { 500 });
         let body = objects::draw_body(rng, &format!("{} {step}", history.key));
         let (key, sent, tag) = (
@@ -118,10 +118,10 @@ impl KeyClient {
             id: outcome.version,
             body,
             modified_ms: outcome.dot.tick.millis(),
-            is_at_homes: outcome.hinted.is_empty(),
+            has_home_quorum: outcome.hinted.is_empty(),
             stays_visible: is_kept,
             kept_until_ms: if is_kept { NEVER } else { 0 },
-            may_stay: is_kept,
+            may_be_protected: is_kept,
             is_retagged_early: false,
         };
         self.sim.trace(format_args!(
@@ -129,7 +129,7 @@ impl KeyClient {
             history.key, version.id, version.modified_ms, outcome.hinted
         ));
         let follows =
-            |last: &Version| last.is_at_homes && version.is_at_homes || last.modified_ms < version.modified_ms;
+            |last: &Version| last.has_home_quorum && version.has_home_quorum || last.modified_ms < version.modified_ms;
         history.is_ordered &= history.versions.last().is_none_or(follows);
         history.versions.retain(|old| old.id != version.id);
         history.versions.push(version);
@@ -139,7 +139,7 @@ impl KeyClient {
         let (key, id, node) = (
             self.history.key.clone(),
             self.history.versions[at].id,
-            self.site.any_node(),
+            self.site.random_node(),
         );
         let amending = self.site.call(node, |backend| async move {
             let bucket = objects::bucket(&backend, BUCKET).await?;
@@ -155,12 +155,12 @@ impl KeyClient {
         });
         let answer = amending.await.map(|answer| answer.map(drop));
         self.sim.trace(format_args!(
-            "n{node} gives {} {id} {protection:?}: {answer:?}",
+            "n{node} protects {} {id} with {protection:?}: {answer:?}",
             self.history.key
         ));
         let was_removable = unix_ms() >= self.history.removed_from_ms(at, self.rules, self.site.clock_lead_ms());
         let version = &mut self.history.versions[at];
-        version.may_stay |= !matches!(protection, Protection::RetentionUntil(_));
+        version.may_be_protected |= !matches!(protection, Protection::RetentionUntil(_));
         if answer != Ok(Ok(())) {
             return;
         }
@@ -169,14 +169,15 @@ impl KeyClient {
             Protection::Tag | Protection::LegalHold => NEVER,
         };
         match protection {
-            Protection::Tag => self.note_retag(at, was_removable).await,
+            Protection::Tag => self.record_retag(at, was_removable).await,
             _ => self.sim.cover(LOCKED),
         }
     }
 
-    /// A version that is due may have been hidden before its retag. And the expiry of a null version has no condition,
-    /// so only an early retag saves that (rule V9).
-    async fn note_retag(&mut self, at: usize, was_removable: bool) {
+    /// Records whether a retag protects the version from expiry. If the version was already due, a delete marker may
+    /// have come first. A null version expires unconditionally, so only a retag before its due time protects it (rule
+    /// V9).
+    async fn record_retag(&mut self, at: usize, was_removable: bool) {
         if self.history.versions[at].stays_visible {
             return;
         }
@@ -185,7 +186,7 @@ impl KeyClient {
         let is_saved = match (is_early, id.is_null()) {
             (true, false) => true,
             (false, true) => false,
-            // A retag of the null version may have met the put before this one.
+            // Only a read can decide: the expiry may have won, or the retag may have hit an earlier null version.
             _ => {
                 (self.read(None).await.flatten()).is_some_and(|found| found.body == body && found.tags == tags("keep"))
             }
@@ -197,10 +198,10 @@ impl KeyClient {
         }
     }
 
-    /// Reads from a majority of the homes. `None`: the read has failed.
+    /// Reads from a majority of the homes. The outer `None` means that the read failed.
     async fn read(&self, version: Option<VersionId>) -> Option<Option<ReadObject>> {
         let key = self.history.key.clone();
-        let read = self.site.call(self.site.any_node(), |backend| async move {
+        let read = self.site.call(self.site.random_node(), |backend| async move {
             let mut bucket = Bucket::clone(&*objects::bucket(&backend, BUCKET).await?);
             bucket.settings = bucket.settings.on_majority();
             objects::read(backend.object(&bucket, &key).at(version)).await
@@ -208,20 +209,20 @@ impl KeyClient {
         read.await.ok()?.ok()
     }
 
-    /// Checks that a version has not expired before its time. `None`: a read has failed.
+    /// Checks that a version has not expired early. Returns `None` if a read failed.
     pub(super) async fn check(&self, at: usize) -> Option<()> {
         let (history, version) = (&self.history, &self.history.versions[at]);
-        if !version.is_at_homes {
+        if !version.has_home_quorum {
             return Some(());
         }
-        let shows_it = |found: Option<ReadObject>| found.is_some_and(|found| found.body == version.body);
-        let judge = |case, from_ms: u64| {
+        let is_this_version = |found: Option<ReadObject>| found.is_some_and(|found| found.body == version.body);
+        let check_due = |case, from_ms: u64| {
             self.sim.cover(case);
             if unix_ms() < from_ms {
                 let when = if version.is_retagged_early {
                     "although it was retagged before it was due".to_owned()
                 } else if from_ms > NEVER / 2 {
-                    "against its tag or lock".to_owned()
+                    "although a tag or lock protects it".to_owned()
                 } else {
                     format!("{} ms early", from_ms - unix_ms())
                 };
@@ -231,14 +232,14 @@ impl KeyClient {
                 );
             }
         };
-        if !version.id.is_null() && !shows_it(self.read(Some(version.id)).await?) {
-            judge(
+        if !version.id.is_null() && !is_this_version(self.read(Some(version.id)).await?) {
+            check_due(
                 REMOVED,
                 history.removed_from_ms(at, self.rules, self.site.clock_lead_ms()),
             );
         }
-        if history.is_ordered && at + 1 == history.versions.len() && !shows_it(self.read(None).await?) {
-            judge(
+        if history.is_ordered && at + 1 == history.versions.len() && !is_this_version(self.read(None).await?) {
+            check_due(
                 HIDDEN,
                 history.hidden_from_ms(at, self.rules, self.site.clock_lead_ms()),
             );

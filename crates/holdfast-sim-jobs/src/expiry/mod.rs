@@ -1,7 +1,7 @@
 //! The lifecycle job expires versions while clients put, retag and lock them, and while nodes and clocks fail.
 //!
-//! Nothing may expire before its time, and once the faults have ended, all that is due must go. `client.rs` makes the
-//! requests of one key, and `oracle.rs` knows its times.
+//! No version may expire early, and after the faults every version that is due must expire. `client.rs` makes the
+//! requests for one key, and `oracle.rs` computes when its versions are due.
 
 mod client;
 mod oracle;
@@ -25,12 +25,12 @@ pub const PLANTED: &[(Planted, u64)] = &[
 
 const KEYS: u64 = 80;
 const FAULTS_MS: u64 = 65_000;
-/// So many days after the faults, every period and retention has ended, even by a clock that was ahead.
+/// The timeout for due versions to expire after the faults. It exceeds every rule and retention, plus the clock skew.
 const EXPIRY_DAYS_MAX: u64 = 30;
 
 pub async fn run(sim: Simulation) {
     let mut rng = sim.rng();
-    // Only among five nodes can a job run while two homes are down.
+    // The job needs a majority of the nodes, so it takes five for it to run while two homes are down.
     let nodes = if rng.per_mille(600) { 5..=5 } else { 3..=5 };
     let site = Site::start(
         &sim,
@@ -42,7 +42,7 @@ pub async fn run(sim: Simulation) {
     .await;
     let mut new = objects::draw_bucket(&mut rng);
     if matches!(new.versioning, Versioning::Off | Versioning::Suspended) {
-        // Most of the job is about versions, so those buckets get a second chance.
+        // Most of the job's code handles versions, so a second draw makes versioned buckets more likely.
         new = objects::draw_bucket(&mut rng);
     }
     let versioning = new.versioning;
@@ -52,13 +52,13 @@ pub async fn run(sim: Simulation) {
         from_ms: unix_ms() + rng.below(FAULTS_MS / 3),
     };
     sim.trace(format_args!("{new:?} {rules:?}"));
-    site.must("create the bucket", |backend| async move {
+    site.retry("create the bucket", |backend| async move {
         backend.client.create_bucket(BUCKET, new).await
     })
     .await;
-    // With all of these at once, the job would rarely have a majority and a clock, and so could do no harm.
+    // With all faults at once, the job would rarely have both a majority and a trusted clock, and would hardly run.
     match rng.weighted(&[45, 30, 15, 10]) {
-        0 => drop(tokio::spawn(site.clone().roll_outage())),
+        0 => drop(tokio::spawn(site.clone().rolling_outage())),
         1 => site.begin_faults(),
         2 => drop(tokio::spawn(site.clone().jump_clocks())),
         _ => {
@@ -96,7 +96,7 @@ pub async fn run(sim: Simulation) {
     for mut client in clients {
         for at in 0..client.history.versions.len() {
             // All hints are delivered by now.
-            client.history.versions[at].is_at_homes = true;
+            client.history.versions[at].has_home_quorum = true;
             if !sim
                 .wait_until(30_000, || async { client.check(at).await.is_some() })
                 .await
@@ -109,7 +109,7 @@ pub async fn run(sim: Simulation) {
 
 async fn set_rules(sim: &Simulation, site: &Site, rules: Rules) {
     sim.sleep_ms(rules.from_ms.saturating_sub(unix_ms())).await;
-    let setting = site.must("set the rules", move |backend| async move {
+    let setting = site.retry("set the rules", move |backend| async move {
         objects::set_lifecycle(&backend, BUCKET, &rules.document()).await
     });
     setting.await;
@@ -119,7 +119,7 @@ async fn await_expiries(sim: &Simulation, site: &Site, clients: &[KeyClient]) {
     let healed_ms = unix_ms();
     for day in 0.. {
         sim.sleep_ms(DAY_MS).await;
-        let listing = site.must("list the versions", |backend| async move {
+        let listing = site.retry("list the versions", |backend| async move {
             objects::versions(&backend, &*objects::bucket(&backend, BUCKET).await?).await
         });
         let left = listing.await.into_iter().find(|listed| {
@@ -127,8 +127,8 @@ async fn await_expiries(sim: &Simulation, site: &Site, clients: &[KeyClient]) {
                 .iter()
                 .map(|client| &client.history)
                 .find(|history| history.key == listed.key);
-            let mut doomed = history.expect("a client has written the key").doomed(healed_ms);
-            !listed.is_marker && doomed.any(|version| version.id == listed.version)
+            let mut due_versions = history.expect("a client has written the key").due_versions(healed_ms);
+            !listed.is_marker && due_versions.any(|version| version.id == listed.version)
         });
         let Some(left) = left else { return };
         if day == EXPIRY_DAYS_MAX {

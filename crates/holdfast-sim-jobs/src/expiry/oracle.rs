@@ -1,6 +1,6 @@
-//! What lifecycle rules may and must do to a key, judged by what its client was told (rules V8, V9, J1, J2).
+//! Computes when a key's versions may and must expire, from the responses that its client got (rules V8, V9, J1, J2).
 //!
-//! All times are Unix milliseconds. The rules are computed here again, without the product's code.
+//! All times are Unix milliseconds. The lifecycle rules are reimplemented here, independently of the product.
 
 use bytes::Bytes;
 use holdfast_core::types::ids::VersionId;
@@ -8,7 +8,7 @@ use holdfast_core::types::ids::VersionId;
 use crate::site::DAY_MS;
 
 pub(super) const NEVER: u64 = u64::MAX;
-/// No run reaches this age, but a clock that has jumped does.
+/// No object reaches this age within a run, except by a clock that has jumped.
 const ARCHIVE_DAYS: u64 = 100_000;
 
 /// The prefix of a key, which selects its rule.
@@ -18,6 +18,7 @@ pub(super) enum Folder {
     Tagged,
     /// All versions expire.
     Scratch,
+    /// No version becomes due within a run.
     Archive,
 }
 
@@ -25,7 +26,7 @@ pub(super) enum Folder {
 pub(super) struct Rules {
     pub(super) days: u64,
     pub(super) noncurrent_days: u64,
-    /// When the operator begins to set them.
+    /// The earliest time at which the rules can be in force.
     pub(super) from_ms: u64,
 }
 
@@ -36,15 +37,15 @@ pub(super) struct Version {
     pub(super) body: Bytes,
     /// Its `Last-Modified`, from which its age counts.
     pub(super) modified_ms: u64,
-    /// Whether a majority of the homes has acknowledged it, so that every majority knows it.
-    pub(super) is_at_homes: bool,
-    /// No rule may hide it any more.
+    /// Whether it was acknowledged without stand-ins, so that every majority of the homes has it.
+    pub(super) has_home_quorum: bool,
+    /// Its tag matches no rule, so it must not expire while it is current.
     pub(super) stays_visible: bool,
     /// A lock or a tag forbids its removal until this time.
     pub(super) kept_until_ms: u64,
     /// A tag or a legal hold may protect it, so it need not expire.
-    pub(super) may_stay: bool,
-    /// If such a version expires, the job has not lost a race, but believed an outdated read.
+    pub(super) may_be_protected: bool,
+    /// It was retagged before it was due. Its expiry would therefore indicate a stale read, and not a race.
     pub(super) is_retagged_early: bool,
 }
 
@@ -53,7 +54,7 @@ pub(super) struct KeyHistory {
     pub(super) folder: Folder,
     /// Oldest first. Without versioning there is only the last one.
     pub(super) versions: Vec<Version>,
-    /// False once a put has an unknown outcome, or has no order with another one because stand-ins took either.
+    /// Whether the order of the versions is certain. An unknown outcome, or a sloppy quorum with clock skew, clears it.
     pub(super) is_ordered: bool,
 }
 
@@ -88,7 +89,7 @@ impl Rules {
 }
 
 impl KeyHistory {
-    /// From when on a rule may expire this version while it is current. Clocks may be `lead_ms` ahead.
+    /// The earliest time at which this version may expire while it is current, if clocks are up to `lead_ms` ahead.
     pub(super) fn hidden_from_ms(&self, at: usize, rules: Rules, lead_ms: u64) -> u64 {
         let version = &self.versions[at];
         if version.stays_visible {
@@ -97,7 +98,7 @@ impl KeyHistory {
         (after_days(version.modified_ms, rules.days_in(self.folder).0) - lead_ms).max(rules.from_ms)
     }
 
-    /// From when on a version with an id may be gone for good.
+    /// The earliest time at which a version other than the null version may be permanently deleted.
     pub(super) fn removed_from_ms(&self, at: usize, rules: Rules, lead_ms: u64) -> u64 {
         let (version, (days, noncurrent_days)) = (&self.versions[at], rules.days_in(self.folder));
         let noncurrent_ms = if self.is_ordered {
@@ -109,11 +110,13 @@ impl KeyHistory {
         (after_days(noncurrent_ms, noncurrent_days).max(version.kept_until_ms) - lead_ms).max(rules.from_ms)
     }
 
-    /// The versions that must go. A key that a clock has dated after `until_ms` is too young.
-    pub(super) fn doomed(&self, until_ms: u64) -> impl Iterator<Item = &Version> {
+    /// The versions that must expire. A key is skipped if a fast clock has dated one of its versions after `until_ms`.
+    pub(super) fn due_versions(&self, until_ms: u64) -> impl Iterator<Item = &Version> {
         let is_due = self.folder != Folder::Archive
             && self.is_ordered
             && self.versions.iter().all(|version| version.modified_ms <= until_ms);
-        self.versions.iter().filter(move |version| is_due && !version.may_stay)
+        self.versions
+            .iter()
+            .filter(move |version| is_due && !version.may_be_protected)
     }
 }

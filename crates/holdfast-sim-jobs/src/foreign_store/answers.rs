@@ -1,4 +1,4 @@
-//! Answers S3 requests from a bucket of the foreign store. It checks no signature, and its keys need no escaping.
+//! The S3 API of the foreign store. It checks no signatures, and does not escape keys in XML.
 
 use std::collections::BTreeMap;
 
@@ -171,7 +171,7 @@ impl ForeignRequest {
         }
     }
 
-    /// The entries after the request's markers, each with its key, and whether it is the latest of that key.
+    /// The entries after the request's pagination markers, as key, version and `IsLatest`.
     fn entries<'a>(&self, bucket: &'a ForeignBucket) -> Vec<(&'a str, &'a ForeignVersion, bool)> {
         let markers = ["key-marker", "continuation-token", "start-after"];
         let after = markers.iter().find_map(|name| self.parameter(name)).unwrap_or_default();
@@ -180,7 +180,7 @@ impl ForeignRequest {
             let end = match self.parameter("version-id-marker") {
                 _ if !key.starts_with(prefix) || bucket.unlisted.contains(key) => 0,
                 _ if key.as_str() > after => versions.len(),
-                // If the marker's version is gone, the key begins again.
+                // If the version named by the marker was deleted, the listing restarts at the key's newest version.
                 Some(id) if key == after => versions.iter().position(|one| one.id == id).unwrap_or(versions.len()),
                 _ => 0,
             };

@@ -68,7 +68,7 @@ impl ForeignBucket {
         self.keys.get(key)?.last().filter(|version| !version.is_marker)
     }
 
-    /// Ids alternate between Holdfast's form and another, which an import must hash (rule M5).
+    /// Version ids alternate between Holdfast's format and a foreign one, which an import must hash (rule M5).
     pub fn new_id(&mut self) -> String {
         self.ids_used += 1;
         match self.ids_used {
@@ -77,7 +77,7 @@ impl ForeignBucket {
         }
     }
 
-    /// Makes a version current. If its id is empty, it gets one by the bucket's versioning.
+    /// Stores a version as the current one. An empty id is filled in according to the bucket's versioning.
     pub fn write(&mut self, key: &str, mut version: ForeignVersion) {
         if version.id.is_empty() {
             version.id = if self.versioning.is_enabled() {

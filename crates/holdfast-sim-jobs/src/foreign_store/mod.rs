@@ -1,6 +1,6 @@
 //! Another S3 store, in memory: the source of imports, and a target of replication.
 //!
-//! **Weak**: it has no uploads in parts, delimiters, retention or encryption.
+//! **Weak**: it supports no multipart uploads, delimiters, retention or encryption.
 
 mod answers;
 mod bucket;
@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 use answers::{ForeignRequest, refusal};
 pub use bucket::{ForeignBucket, ForeignVersion, NULL_ID, etag_of};
 
-/// Long enough for a copy to outlast a verification, but within the timeout of its request.
+/// The longest stall of a download. It can outlast an import's verification, but stays below the request timeout.
 pub const STALL_MS_MAX: u64 = 14_000;
 
 pub struct ForeignStore(Mutex<StoreState>);
@@ -49,7 +49,7 @@ impl ForeignStore {
         })))
     }
 
-    /// The address is never resolved, because the store takes the place of the network.
+    /// The URL is a placeholder, because requests reach the store through `RemoteTransport` and never through a socket.
     pub fn remote() -> Remote {
         Remote {
             address: RemoteAddress {
@@ -82,12 +82,12 @@ impl ForeignStore {
 }
 
 impl StoreState {
-    /// The answer, and how long it is held back.
+    /// Returns the response, and how long to delay it.
     fn answer(&mut self, request: &ForeignRequest) -> (Response<Bytes>, Option<Duration>) {
         let response = match self.buckets.get_mut(&request.bucket) {
             None => refusal(StatusCode::NOT_FOUND, "NoSuchBucket"),
             Some(_) if self.is_faulty && self.rng.per_mille(self.errors_per_mille) => match self.rng.below(3) {
-                // The 404 of a proxy has no code, and proves no absence (rule M7).
+                // A 404 without an S3 error code, as from a proxy, does not prove that the object is absent (rule M7).
                 0 if request.is_get_object() => refusal(StatusCode::NOT_FOUND, ""),
                 1 => refusal(StatusCode::INTERNAL_SERVER_ERROR, "InternalError"),
                 _ => refusal(StatusCode::SERVICE_UNAVAILABLE, "SlowDown"),
@@ -110,7 +110,7 @@ impl RemoteTransport for ForeignStore {
         Box::pin(async move {
             let (head, pieces) = request.into_parts();
             let Ok(pieces) = pieces.try_collect::<Vec<Bytes>>().await else {
-                return Err(RemoteError::no_answer("the body of the request broke off"));
+                return Err(RemoteError::no_answer("the request body was truncated"));
             };
             let request = ForeignRequest::parse(head, pieces.concat().into());
             let (mut response, stall) = self.0.lock().answer(&request);

@@ -1,5 +1,5 @@
-//! A link that holds some answers back, and releases them together. The requests that wait for them then race each other
-//! inside the cluster, where a step takes only a millisecond.
+//! A link that buffers some responses and releases them in a burst. The waiting requests then resume together, and hit
+//! race windows inside the cluster that are only a millisecond wide.
 
 use std::sync::Arc;
 

@@ -13,9 +13,9 @@ use holdfast_s3::model::versions::VersionName;
 use holdfast_sim::rng::Rng;
 use holdfast_sim::world::Disconnect;
 
+use super::bucket_import::{AMENDED, BucketImport, FOLDER, KEYS, REMOVED, WRITTEN, WRITTEN_LATE, draw_body, draw_tags};
 use super::history::{Action, ClientWrite};
 use super::oracle::{Stage, require};
-use super::scene::{AMENDED, FOLDER, KEYS, REMOVED, Scene, WRITTEN, WRITTEN_LATE, draw_body, draw_tags};
 use crate::foreign_store::etag_of;
 use crate::objects::{StoredVersion, bucket, changed_nothing, put, read, versions};
 
@@ -28,7 +28,7 @@ struct WriteRequest {
 }
 
 impl WriteRequest {
-    /// An amendment has no outcome.
+    /// Returns `None` for a change of tags or of a legal hold, which creates no version.
     async fn send(self, object: ObjectRef<'_>) -> BackendResult<Option<PutOutcome>> {
         let object = object.named(self.name.as_ref());
         let options = WriteOptions {
@@ -44,7 +44,7 @@ impl WriteRequest {
     }
 }
 
-impl Scene {
+impl BucketImport {
     pub(super) async fn keep_reading(&self) {
         let mut rng = self.sim.rng();
         while self.stage() < Stage::Finished {
@@ -64,7 +64,7 @@ impl Scene {
         }
     }
 
-    /// The stage by which a request is judged that began in this one.
+    /// The stage against which to check a request. If the stage changed during the request, either behaviour is valid.
     fn stage_since(&self, begun_in: Stage) -> Stage {
         if self.stage() == begun_in {
             begun_in
@@ -75,7 +75,7 @@ impl Scene {
 
     /// Reads and checks the current object. Returns whether the read was answered.
     pub(super) async fn read(&self, key: &'static str) -> bool {
-        let (name, node, begun_us, stage) = (self.name, self.site.any_node(), self.sim.now_us(), self.stage());
+        let (name, node, begun_us, stage) = (self.name, self.site.random_node(), self.sim.now_us(), self.stage());
         let answer = self.site.call(node, move |backend| async move {
             let bucket = bucket(&backend, name).await?;
             BackendResult::Ok(
@@ -94,20 +94,23 @@ impl Scene {
 
     /// Lists and checks all versions.
     pub(super) async fn list(&self) -> Option<Vec<StoredVersion>> {
-        let (name, node, begun_us, stage) = (self.name, self.site.any_node(), self.sim.now_us(), self.stage());
+        let (name, node, begun_us, stage) = (self.name, self.site.random_node(), self.sim.now_us(), self.stage());
         let answer = self.site.call(node, move |backend| async move {
             let bucket = bucket(&backend, name).await?;
             versions(&backend, &bucket).await
         });
         let listed = answer.await.ok()?.ok()?;
         let stage = self.stage_since(stage);
-        self.trace("", format_args!("node {node} has listed since {begun_us} µs"));
+        self.trace(
+            "",
+            format_args!("node {node} completes a listing begun at {begun_us} µs"),
+        );
         for key in KEYS {
             let of_key = Vec::from_iter(listed.iter().filter(|version| version.key == key));
             self.check(key, |history| history.check_listing(&of_key, begun_us, stage));
         }
         if stage == Stage::Running {
-            self.sim.cover("listed beside the source");
+            self.sim.cover("listed during the import");
         }
         Some(listed)
     }
@@ -125,7 +128,7 @@ impl Scene {
             _ => return,
         };
         while self.stage() < Stage::Finished {
-            // A hold must last long enough for a stalled copy to meet it.
+            // A legal hold stays on for a while, so that a stalled copy can arrive while it is in force.
             let is_held = self.history(key, |history| history.is_held_by_client(VersionId::NULL));
             let due_us = self.sim.now_us() + 1_000 * (rng.below(pause_max_ms) + if is_held { 500 } else { 0 });
             while self.sim.now_us() < due_us && self.stage() < Stage::Finished {
@@ -147,14 +150,14 @@ impl Scene {
                 .states_since(self.sim.now_us().saturating_sub(2_000_000))
                 .flatten();
             let recent = Vec::from_iter(recent);
-            let theirs = if rng.per_mille(500) {
+            let original = if rng.per_mille(500) {
                 recent.last()
             } else {
                 recent.get(rng.below(recent.len() as u64 + 1) as usize)
             };
             let name = match kind {
                 0 | 1 => None,
-                _ => Some(VersionName::parse(&theirs?.id).expect("a valid id")),
+                _ => Some(VersionName::parse(&original?.id).expect("a valid id")),
             };
             let version = name.as_ref().map(id_of).unwrap_or_default();
             let last_hold = history
@@ -164,7 +167,7 @@ impl Scene {
             let action = match kind {
                 0 => Action::Put { etag: etag_of(&body) },
                 1 => Action::Delete,
-                // Clients remove only the source's versions, and this one may be their own.
+                // Clients remove only imported versions, and this null version may have been written by a client.
                 2 if key == WRITTEN && version.is_null() && !self.versioning.is_enabled() => return None,
                 2 => Action::Remove,
                 3 => Action::Tag(draw_tags(rng)),
@@ -180,7 +183,7 @@ impl Scene {
     }
 
     async fn write(&self, key: &'static str, request: WriteRequest) {
-        let (name, node, begun_us, stage) = (self.name, self.site.any_node(), self.sim.now_us(), self.stage());
+        let (name, node, begun_us, stage) = (self.name, self.site.random_node(), self.sim.now_us(), self.stage());
         let (action, if_absent) = (request.action.clone(), request.if_absent);
         let version = request
             .name
@@ -200,8 +203,8 @@ impl Scene {
             Action::Delete => "deleted",
             Action::Remove => "removed a version",
             Action::Tag(_) => "tagged",
-            Action::Hold(true) if version == Some(VersionId::NULL) => "held a null version",
-            Action::Hold(_) => "changed a hold",
+            Action::Hold(true) if version == Some(VersionId::NULL) => "set a legal hold on a null version",
+            Action::Hold(_) => "changed a legal hold",
         };
         let write = ClientWrite {
             action,
@@ -219,7 +222,7 @@ impl Scene {
         let (now_us, stage) = (self.sim.now_us(), self.stage_since(stage));
         let mut write = self
             .history(key, |history| history.writes.pop())
-            .expect("the write is noted");
+            .expect("the write was recorded above");
         match answer {
             Ok(Ok(outcome)) => {
                 self.sim.cover(case);
@@ -240,13 +243,13 @@ impl Scene {
         self.history(key, |history| history.writes.push(write));
     }
 
-    /// Checks that a client's hold is in force, if it must be. Returns false if the cluster does not answer.
+    /// Checks that a legal hold that a client has set is still in force. Returns false if the read failed.
     pub(super) async fn check_hold(&self, key: &'static str, version: VersionId) -> bool {
         if !self.history(key, |history| history.is_held_by_client(version)) {
             return true;
         }
         let name = self.name;
-        let answer = self.site.call(self.site.any_node(), move |backend| async move {
+        let answer = self.site.call(self.site.random_node(), move |backend| async move {
             let bucket = bucket(&backend, name).await?;
             backend.object(&bucket, key).at(Some(version)).lock().await
         });
@@ -258,7 +261,7 @@ impl Scene {
         let is_held = lock.is_some_and(|lock| lock.legal_hold == Some(true));
         self.check(key, |_| {
             require(is_held, "LocksHold", || {
-                format!("a client holds version {version}, but its lock is {lock:?}")
+                format!("a client has set a legal hold on version {version}, but its lock is {lock:?}")
             })
         });
         true

@@ -1,6 +1,6 @@
-//! What has truly happened to one key, at the source and by clients here.
+//! The ground truth of one key: its states at the source, and the clients' writes to the cluster.
 //!
-//! A write without a certain answer may take effect at any later time, or never.
+//! A write with an unknown outcome may take effect at any later time, or never.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +25,7 @@ pub(super) struct ClientWrite {
     pub(super) version: Option<VersionId>,
     pub(super) begun_us: u64,
     pub(super) is_acknowledged: bool,
-    /// From when every read must see it. A partition may hide what stand-ins have taken, until the faults end.
+    /// The time from which every read must see the write. `None` after a sloppy quorum, whose hints a partition may hide.
     pub(super) visible_us: Option<u64>,
 }
 
@@ -33,19 +33,19 @@ pub(super) struct ClientWrite {
 pub(super) struct KeyHistory {
     /// Each state of the key at the source, and when it began. Versions are oldest first.
     pub(super) source: Vec<(u64, Vec<ForeignVersion>)>,
-    /// One client writes the key, one request after the other. Refused writes are left out.
+    /// The sequential writes of the key's only client, without those that were definitely refused.
     pub(super) writes: Vec<ClientWrite>,
     /// The imported siblings that any node has stored.
     pub(super) copies: BTreeSet<Dot>,
-    /// A verification has named the key, and the operator has left it out.
+    /// A verification has reported the key, and the operator has excluded it from the import.
     pub(super) is_left_out: bool,
-    /// A verification has reported that a lock here refuses a change.
+    /// A verification has reported that an object lock in the cluster prevents an update of the key.
     pub(super) has_lock_refusal: bool,
-    /// Until when the source's listings have lacked the key.
+    /// The time until which the source omitted the key from its listings.
     pub(super) unlisted_until_us: u64,
 }
 
-pub(super) fn id_here(version: &ForeignVersion) -> VersionId {
+pub(super) fn local_id(version: &ForeignVersion) -> VersionId {
     VersionId::of_source(&version.id)
 }
 
@@ -80,11 +80,11 @@ impl KeyHistory {
         self.states_since(0).flatten()
     }
 
-    /// Whether the source has lacked this id at some time after it had it.
-    pub(super) fn source_has_lost(&self, version: VersionId) -> bool {
+    /// Whether the source has ever deleted the version with this id.
+    pub(super) fn source_has_deleted(&self, version: VersionId) -> bool {
         let has = self
             .states_since(0)
-            .map(|state| state.iter().any(|one| id_here(one) == version));
+            .map(|state| state.iter().any(|one| local_id(one) == version));
         has.skip_while(|has| !has).any(|has| !has)
     }
 
@@ -93,23 +93,25 @@ impl KeyHistory {
     }
 
     /// The writes that replace or remove this version of the source.
-    pub(super) fn writes_against(&self, version: VersionId) -> impl Iterator<Item = &ClientWrite> {
+    pub(super) fn writes_replacing(&self, version: VersionId) -> impl Iterator<Item = &ClientWrite> {
         self.writes_of(version).filter(|write| write.changes_versions())
     }
 
     pub(super) fn may_be_held(&self, version: VersionId) -> bool {
         self.writes_of(version).any(|write| write.action == Action::Hold(true))
-            || self.ever_at_source().any(|one| one.has_hold && id_here(one) == version)
+            || self
+                .ever_at_source()
+                .any(|one| one.has_hold && local_id(one) == version)
     }
 
-    /// Whether a lock here may keep a version that the source has removed or replaced (rule M7).
+    /// Whether a lock in the cluster may preserve a version that the source has removed or replaced (rule M7).
     pub(super) fn may_keep_locked_copy(&self) -> bool {
         let is_gone = |old: &&ForeignVersion| self.at_source().iter().all(|one| one.etag != old.etag);
         let mut gone = self.ever_at_source().filter(|old| !old.is_marker).filter(is_gone);
-        gone.any(|old| self.may_be_held(id_here(old)))
+        gone.any(|old| self.may_be_held(local_id(old)))
     }
 
-    /// Whether the key is left out, and a lock explains why it differs.
+    /// Whether the operator has excluded the key, and a lock explains why it differs from the source.
     pub(super) fn is_excused(&self) -> bool {
         self.is_left_out && (self.has_lock_refusal || self.may_keep_locked_copy())
     }

@@ -1,13 +1,13 @@
 //! Imports two buckets from the foreign store, while both sides change and faults strike the nodes, the link and the source.
 //!
-//! **Weak**: the only locks are legal holds, and the source uses no id twice, except that of the null version.
+//! **Weak**: the only locks are legal holds, and the source never reuses a version id other than `null`.
 
+mod bucket_import;
 mod bursts;
 mod clients;
 mod history;
 mod operator;
 mod oracle;
-mod scene;
 mod source;
 mod stray_copy;
 
@@ -34,11 +34,11 @@ use crate::objects::{bucket, read};
 use crate::simulation::Simulation;
 use crate::site::{Site, SiteOptions, WriteStalls};
 use crate::wan::WanLink;
+use bucket_import::{BucketImport, KEYS};
 use bursts::BurstyLink;
-use history::id_here;
+use history::local_id;
 use operator::REMOTE;
 use oracle::{Stage, require};
-use scene::{KEYS, Scene};
 use source::SourceWriter;
 
 pub const CASES: &[&str] = &[
@@ -47,14 +47,14 @@ pub const CASES: &[&str] = &[
     "deleted",
     "removed a version",
     "tagged",
-    "changed a hold",
-    "held a null version",
-    "listed beside the source",
-    "left a copy on one home",
-    "left out a locked key",
+    "changed a legal hold",
+    "set a legal hold on a null version",
+    "listed during the import",
+    "injected a copy into one home",
+    "excluded a locked key",
     "collected a tombstone",
     "finished before the nodes had settled",
-    "compared a copy",
+    "compared a copy with the source",
 ];
 
 pub const PLANTED: &[(Planted, u64)] = &[
@@ -80,8 +80,8 @@ const CUT_OVER_MS_MAX: u64 = 240_000;
 pub async fn run(sim: Simulation) {
     let (mut rng, store) = (sim.rng(), ForeignStore::new(sim.rng()));
     let link = WanLink::new(rng.next_u64(), store.clone());
-    // Some races need a sound cluster: the first lock of a null version needs all nodes, reads ask all homes after an
-    // outage, and a slow cut-over outlasts every stall.
+    // Some races occur only in a healthy cluster. The first lock on a null version needs all nodes, reads contact all
+    // homes after an outage, and faults delay the cut-over until every stalled write has arrived.
     let only_stalls = rng.per_mille(300);
     let bursty = BurstyLink::start(sim.clone(), link.clone());
     let options = SiteOptions {
@@ -89,7 +89,7 @@ pub async fn run(sim: Simulation) {
         ..SiteOptions::named("cluster")
     };
     let site = Site::start(&sim, options).await;
-    site.must("set the remote", |backend| async move {
+    site.retry("set the remote", |backend| async move {
         remotes::set(&backend, REMOTE, ForeignStore::remote()).await
     })
     .await;
@@ -103,7 +103,7 @@ pub async fn run(sim: Simulation) {
         ]),
         ("locked", Versioning::Locked),
     ];
-    let scenes = Arc::new(kinds.map(|(name, versioning)| Scene {
+    let imports = Arc::new(kinds.map(|(name, versioning)| BucketImport {
         sim: sim.clone(),
         site: site.clone(),
         store: Arc::clone(&store),
@@ -114,27 +114,27 @@ pub async fn run(sim: Simulation) {
     }));
     let changes_ms = rng.between(8_000, 35_000);
     let (mut tasks, mut ids) = (Vec::<BoxFuture<'_, ()>>::new(), Vec::new());
-    for scene in scenes.iter() {
-        let source = SourceWriter::fill(scene);
-        ids.push(scene.start_import().await);
-        tasks.push(Box::pin(scene.migrate(source, changes_ms)));
-        tasks.push(Box::pin(scene.keep_reading()));
+    for import in imports.iter() {
+        let source = SourceWriter::fill(import);
+        ids.push(import.start_import().await);
+        tasks.push(Box::pin(import.migrate(source, changes_ms)));
+        tasks.push(Box::pin(import.keep_reading()));
         for key in KEYS {
-            tasks.push(Box::pin(scene.keep_writing(key)));
+            tasks.push(Box::pin(import.keep_writing(key)));
         }
     }
-    tokio::spawn(watch_rows(Arc::clone(&scenes), ids));
+    tokio::spawn(watch_rows(Arc::clone(&imports), ids));
     tasks.push(Box::pin(stall_writes(&sim, &site, changes_ms, only_stalls)));
     store.set_faulty(!only_stalls);
     link.set_faulty(rng.per_mille(300));
     tasks.push(Box::pin(async {
-        let are_finished = || ready(scenes.iter().all(|scene| scene.stage() == Stage::Finished));
-        // A verification begins only while all nodes are up, so in some runs the faults wait for it.
+        let are_finished = || ready(imports.iter().all(|import| import.stage() == Stage::Finished));
+        // A verification starts only while all nodes are up, so some runs postpone the faults until it is under way.
         sim.sleep_ms(*rng.pick(&[0, 0, changes_ms / 2, changes_ms])).await;
         if !only_stalls {
             site.begin_faults();
             site.heal_after(rng.between(5_000, 30_000)).await;
-            if scenes.iter().any(|scene| scene.stage() == Stage::Finished) {
+            if imports.iter().any(|import| import.stage() == Stage::Finished) {
                 sim.cover("finished before the nodes had settled");
             }
         }
@@ -147,12 +147,12 @@ pub async fn run(sim: Simulation) {
     }));
     join_all(tasks).await;
     sim.sleep_ms(STALL_MS_MAX).await;
-    for scene in scenes.iter() {
-        scene.check_finished().await;
+    for import in imports.iter() {
+        import.check_finished().await;
     }
 }
 
-/// Long stalls begin shortly before the cut-over, so that they can outlast it.
+/// Long stalls start shortly before the cut-over, so that stalled copies arrive after the import has finished.
 async fn stall_writes(sim: &Simulation, site: &Site, changes_ms: u64, stalls_all: bool) {
     let mut rng = sim.rng();
     let (short, long) = if stalls_all {
@@ -167,24 +167,24 @@ async fn stall_writes(sim: &Simulation, site: &Site, changes_ms: u64, stalls_all
     site.stall_writes(WriteStalls::default());
 }
 
-async fn watch_rows(scenes: Arc<[Scene; 2]>, ids: Vec<BucketId>) {
-    let Scene { sim, site, .. } = &scenes[0];
+async fn watch_rows(imports: Arc<[BucketImport; 2]>, ids: Vec<BucketId>) {
+    let BucketImport { sim, site, .. } = &imports[0];
     loop {
-        let stages = [scenes[0].stage(), scenes[1].stage()];
+        let stages = [imports[0].stage(), imports[1].stage()];
         sim.sleep_ms(200).await;
         for change in site.take_row_changes() {
             if let Some((place, _)) = Place::parse(&change.key)
                 && let Some(index) = ids.iter().position(|id| *id == place.bucket)
                 && KEYS.contains(&place.key.as_str())
             {
-                scenes[index].check_row(&place.key, &change, stages[index]);
+                imports[index].check_row(&place.key, &change, stages[index]);
             }
         }
     }
 }
 
-impl Scene {
-    /// The operator may try a verification too early, while the source still changes.
+impl BucketImport {
+    /// Changes the source for `changes_ms`, and then cuts over. The operator may also order verifications prematurely.
     async fn migrate(&self, source: SourceWriter<'_>, changes_ms: u64) {
         let mut rng = self.sim.rng();
         tokio::join!(source.write_until(self.sim.now_us() + changes_ms * 1_000), async {
@@ -196,7 +196,7 @@ impl Scene {
         self.cut_over().await;
     }
 
-    /// The import had reached `stage` before the row changed.
+    /// Checks a row that a node has written or erased. `stage` was sampled before the change.
     fn check_row(&self, key: &str, change: &RowChange, stage: Stage) {
         match [&change.before, &change.after].map(|row| Some(decode_row(row.as_ref()?).ok()?.1)) {
             [_, Some(after)] => self.check(key, |history| {
@@ -204,9 +204,9 @@ impl Scene {
             }),
             [Some(erased), None] if change.space == Space::Rows && erased.is_tombstone() => {
                 self.sim.cover("collected a tombstone");
-                let may_go = erased.tick_max() < LINE || self.stage() > Stage::Running;
+                let may_be_collected = erased.tick_max() < LINE || self.stage() > Stage::Running;
                 self.check(key, |_| {
-                    require(may_go, "DeletionsStay", || {
+                    require(may_be_collected, "DeletionsStay", || {
                         format!("a client's tombstone is collected: {erased:?}")
                     })
                 });
@@ -225,40 +225,42 @@ impl Scene {
         for key in KEYS {
             is_answered &= self.read(key).await;
             let ids = self.history(key, |history| {
-                BTreeSet::from_iter(history.ever_at_source().map(id_here))
+                BTreeSet::from_iter(history.ever_at_source().map(local_id))
             });
             for version in ids {
                 is_answered &= self.check_hold(key, version).await;
             }
-            for theirs in self.history(key, |history| history.at_source().to_vec()) {
+            for original in self.history(key, |history| history.at_source().to_vec()) {
                 if listed
                     .iter()
                     .flatten()
-                    .any(|own| !own.is_marker && own.etag == theirs.etag)
+                    .any(|own| !own.is_marker && own.etag == original.etag)
                 {
-                    self.check_copy(key, &theirs).await;
+                    self.check_copy(key, &original).await;
                 }
             }
         }
         self.check("", |_| {
-            require(is_answered, "Responsive", || "a read fails after the end".into())
+            require(is_answered, "Responsive", || {
+                "a read failed after the import had finished".into()
+            })
         });
         self.check_stray_copy().await;
     }
 
-    async fn check_copy(&self, key: &'static str, theirs: &ForeignVersion) {
-        let (name, version) = (self.name, id_here(theirs));
-        let copy = self.site.must("read a copy", move |backend| async move {
+    async fn check_copy(&self, key: &'static str, original: &ForeignVersion) {
+        let (name, version) = (self.name, local_id(original));
+        let copy = self.site.retry("read a copy", move |backend| async move {
             let bucket = bucket(&backend, name).await?;
             let object = backend.object(&bucket, key).at(Some(version));
             let lock = object.get(WantedBodies::None).await?.sibling.content.lock();
             BackendResult::Ok((read(object).await?, lock))
         });
         let (copy, lock) = copy.await;
-        self.sim.cover("compared a copy");
-        self.check(key, |history| match copy.filter(|copy| copy.body == theirs.body) {
-            None => Err(("ImportComplete", format!("version {} has another body", theirs.id))),
-            Some(copy) => history.check_amended(theirs, copy.tags, lock.legal_hold == Some(true)),
+        self.sim.cover("compared a copy with the source");
+        self.check(key, |history| match copy.filter(|copy| copy.body == original.body) {
+            None => Err(("ImportComplete", format!("version {} has the wrong body", original.id))),
+            Some(copy) => history.check_amended(original, copy.tags, lock.legal_hold == Some(true)),
         });
     }
 }

@@ -4,17 +4,17 @@ use holdfast_core::types::ids::BucketId;
 use holdfast_objects::admin::imports::{self, ImportChange, ImportPhase};
 use holdfast_objects::remotes::BucketSource;
 
-use super::history::id_here;
+use super::bucket_import::BucketImport;
+use super::history::local_id;
 use super::oracle::Stage;
-use super::scene::Scene;
 use crate::objects::{bucket, root};
 
 pub(super) const REMOTE: &str = "source";
 
-impl Scene {
+impl BucketImport {
     pub(super) async fn start_import(&self) -> BucketId {
         let name = self.name;
-        let started = self.site.must("start an import", move |backend| async move {
+        let started = self.site.retry("start an import", move |backend| async move {
             let source = BucketSource {
                 remote: REMOTE.to_owned(),
                 bucket: name.to_owned(),
@@ -23,7 +23,7 @@ impl Scene {
         });
         started.await;
         self.site
-            .must(
+            .retry(
                 "find the bucket",
                 move |backend| async move { bucket(&backend, name).await },
             )
@@ -47,7 +47,7 @@ impl Scene {
             verify: true,
             paused: None,
         };
-        let ordered = self.site.call(self.site.any_node(), move |backend| async move {
+        let ordered = self.site.call(self.site.random_node(), move |backend| async move {
             imports::change(&backend, name, &change).await.map(drop)
         });
         let ordered = ordered.await;
@@ -60,14 +60,13 @@ impl Scene {
         let (name, mut is_ordered, mut rng) = (self.name, false, self.sim.rng());
         loop {
             if !is_ordered && self.stage() == Stage::Running && rng.per_mille(500) {
-                self.leave_stray_copy().await;
+                self.inject_stray_copy().await;
             }
             is_ordered = is_ordered || self.order_verification().await;
             self.sim.sleep_ms(if is_ordered { 500 } else { 2_000 }).await;
-            let all = self.site.call(
-                self.site.any_node(),
-                |backend| async move { imports::all(&backend).await },
-            );
+            let all = self.site.call(self.site.random_node(), |backend| async move {
+                imports::all(&backend).await
+            });
             let Ok(Ok(all)) = all.await else { continue };
             let Some(report) = all.into_iter().find(|report| report.bucket == name) else {
                 continue;
@@ -91,7 +90,7 @@ impl Scene {
                 }
                 ImportPhase::Verified | ImportPhase::Finished => {
                     *self.stage.lock() = Stage::Ending;
-                    let finished = self.site.call(self.site.any_node(), move |backend| async move {
+                    let finished = self.site.call(self.site.random_node(), move |backend| async move {
                         imports::finish(&backend, name, true, false).await.is_ok()
                     });
                     if matches!(finished.await, Ok(true)) {
@@ -111,13 +110,13 @@ impl Scene {
         }
     }
 
-    /// Only a lock excuses a key that stays different. Any other problem must end with the faults.
+    /// Excludes a reported key if a lock may explain the difference. Any other problem must disappear after the faults.
     fn leave_out_if_locked(&self, key: &str, problem: &str) {
         self.history(key, |history| {
-            if history.ever_at_source().any(|one| history.may_be_held(id_here(one))) {
+            if history.ever_at_source().any(|one| history.may_be_held(local_id(one))) {
                 history.is_left_out = true;
                 history.has_lock_refusal |= problem.ends_with("is locked here");
-                self.sim.cover("left out a locked key");
+                self.sim.cover("excluded a locked key");
             }
         });
     }

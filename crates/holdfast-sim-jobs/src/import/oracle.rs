@@ -1,18 +1,18 @@
-//! Judges answers and stored rows by the history of their key (rules M1 to M7, V8).
+//! Checks responses and stored rows against the history of their key (rules M1 to M7, V8).
 
 use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::import::LINE;
 use holdfast_core::types::record::Record;
 use holdfast_s3::model::tags::Tags;
 
-use super::history::{Action, ClientWrite, KeyHistory, id_here};
+use super::history::{Action, ClientWrite, KeyHistory, local_id};
 use crate::foreign_store::ForeignVersion;
 use crate::objects::StoredVersion;
 
-/// The promise that is broken, and how.
+/// An error holds the name of the violated promise and a description.
 pub(super) type Verdict = Result<(), (&'static str, String)>;
 
-/// How far an import has come. A request may have ended it without an answer, so `Ending` allows both.
+/// The progress of an import. During `Ending` it may or may not have finished, so the oracle accepts both behaviours.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Stage {
     Running,
@@ -33,13 +33,13 @@ impl Stage {
     }
 }
 
-/// The answer to a HEAD has its date in whole seconds.
-fn is_same(theirs: &ForeignVersion, version: VersionId, etag: &str, date_ms: u64) -> bool {
-    id_here(theirs) == version && theirs.etag == etag && theirs.date_ms / 1_000 == date_ms / 1_000
+/// Dates are compared in whole seconds, which is the resolution of the `Last-Modified` header.
+fn is_same(original: &ForeignVersion, version: VersionId, etag: &str, date_ms: u64) -> bool {
+    local_id(original) == version && original.etag == etag && original.date_ms / 1_000 == date_ms / 1_000
 }
 
-fn is_copy_of(own: &StoredVersion, theirs: &ForeignVersion) -> bool {
-    own.is_marker == theirs.is_marker && is_same(theirs, own.version, &own.etag, own.modified_ms)
+fn is_copy_of(own: &StoredVersion, original: &ForeignVersion) -> bool {
+    own.is_marker == original.is_marker && is_same(original, own.version, &own.etag, own.modified_ms)
 }
 
 impl KeyHistory {
@@ -48,29 +48,29 @@ impl KeyHistory {
         let version = record.version();
         for copy in record.siblings().iter().filter(|sibling| sibling.dot.is_imported()) {
             require(record.newest() == Some(copy), "CopiesGiveWay", || {
-                format!("{copy:?} stays beside a higher sibling")
+                format!("{copy:?} was not superseded by a newer sibling")
             })?;
             let is_new = self.copies.insert(copy.dot);
-            // The hint of a client's amendment has the whole record, with the copy.
+            // When a client changes tags or locks, its hint carries the whole record, including a copy that already exists.
             require(!is_hint || !is_new && !self.writes.is_empty(), "CopiesFenced", || {
                 format!("{copy:?} is copied into a hint")
             })?;
             require(!is_new || stage < Stage::Finished, "CopiesFenced", || {
-                format!("{copy:?} is copied after the end")
+                format!("{copy:?} was copied after the import had finished")
             })?;
         }
         if let Some(copy) = record.shown().filter(|sibling| sibling.dot.is_imported()) {
             let is_known = self
                 .ever_at_source()
-                .any(|theirs| is_same(theirs, version, &copy.content.etag, copy.modified_ms()));
+                .any(|original| is_same(original, version, &copy.content.etag, copy.modified_ms()));
             require(is_known, "IdsKept", || {
-                format!("version {version} was never {copy:?} at the source")
+                format!("{copy:?} matches no state of version {version} at the source")
             })?;
         }
         let is_removed_by_copy =
-            record.is_tombstone() && record.tick_max() < LINE && self.writes_against(version).next().is_none();
+            record.is_tombstone() && record.tick_max() < LINE && self.writes_replacing(version).next().is_none();
         require(
-            !is_removed_by_copy || self.source_has_lost(version),
+            !is_removed_by_copy || self.source_has_deleted(version),
             "AbsenceProved",
             || format!("version {version} is removed, but the source has it"),
         )
@@ -82,17 +82,20 @@ impl KeyHistory {
             .any(|write| matches!(&write.action, Action::Put { etag } if etag == shown))
     }
 
-    /// A slow copy may bring back what the source has lost, too, until the next pass.
+    /// Checks that no client has deleted a returned version. If the source has deleted it as well, a delayed copy may
+    /// resurrect it until the next pass.
     fn check_not_deleted(&self, version: VersionId, begun_us: u64) -> Verdict {
-        let is_deleted = self.writes_against(version).any(|write| write.is_visible_at(begun_us));
+        let is_deleted = self
+            .writes_replacing(version)
+            .any(|write| write.is_visible_at(begun_us));
         require(
-            !is_deleted || !version.is_null() && self.source_has_lost(version),
+            !is_deleted || !version.is_null() && self.source_has_deleted(version),
             "DeletionsStay",
             || format!("version {version} of the source is shown, although a client has deleted it"),
         )
     }
 
-    /// Checks a read of the current object that ends now. `shown` is the MD5 of its body.
+    /// Checks a read of the current object that has just completed. `shown` is the MD5 of the returned body.
     pub(super) fn check_read(&self, shown: Option<&str>, begun_us: u64, stage: Stage) -> Verdict {
         let may_be_deleted = self.writes.iter().any(|write| write.action == Action::Delete);
         if shown.map_or(may_be_deleted, |etag| self.is_put_by_client(etag)) {
@@ -106,21 +109,21 @@ impl KeyHistory {
             format!("a read shows {shown:?} in place of a client's write")
         })?;
         if let Some(etag) = shown {
-            let theirs = self.ever_at_source().find(|theirs| theirs.etag == etag);
-            let theirs = theirs.ok_or_else(|| ("IdsKept", format!("nobody has written the body {etag}")))?;
-            self.check_not_deleted(id_here(theirs), begun_us)?;
+            let original = self.ever_at_source().find(|original| original.etag == etag);
+            let original = original.ok_or_else(|| ("IdsKept", format!("the body {etag} was never written")))?;
+            self.check_not_deleted(local_id(original), begun_us)?;
         }
-        // These reads are answered from copies, which may mix several states of the source until a verification.
+        // Such keys are served from local copies, which may mix several states of the source until the verification.
         let is_mixed = self.writes.iter().any(|write| write.action == Action::Remove) || self.may_keep_locked_copy();
         if is_mixed && stage < Stage::Finished || self.is_excused() && stage > Stage::Running {
             return Ok(());
         }
         let may_show = |state: &[ForeignVersion]| {
-            for theirs in state.iter().rev() {
-                if shown == (!theirs.is_marker).then_some(theirs.etag.as_str()) {
+            for original in state.iter().rev() {
+                if shown == (!original.is_marker).then_some(original.etag.as_str()) {
                     return true;
                 }
-                if self.writes_against(id_here(theirs)).next().is_none() {
+                if self.writes_replacing(local_id(original)).next().is_none() {
                     return false;
                 }
             }
@@ -129,23 +132,23 @@ impl KeyHistory {
         require(
             self.states_since(begun_us).any(may_show),
             stage.promise_of_equality(),
-            || format!("a read since {begun_us} µs shows {shown:?}, which was not current at the source"),
+            || format!("a read begun at {begun_us} µs shows {shown:?}, which was not current at the source"),
         )
     }
 
-    /// Checks the key's part of a listing of versions that ends now.
+    /// Checks this key's entries in a version listing that has just completed.
     pub(super) fn check_listing(&self, listed: &[&StoredVersion], begun_us: u64, stage: Stage) -> Verdict {
         let may_be_deleted = self.writes.iter().any(|write| write.action == Action::Delete);
         let is_by_client = |own: &StoredVersion| match own.is_marker {
             false => self.is_put_by_client(&own.etag),
             true => {
                 may_be_deleted
-                    && (own.version.is_null() || self.ever_at_source().all(|one| id_here(one) != own.version))
+                    && (own.version.is_null() || self.ever_at_source().all(|one| local_id(one) != own.version))
             }
         };
         let (of_clients, copies) = listed.split_at(listed.iter().take_while(|own| is_by_client(own)).count());
         for own in copies {
-            let is_copy = self.ever_at_source().any(|theirs| is_copy_of(own, theirs));
+            let is_copy = self.ever_at_source().any(|original| is_copy_of(own, original));
             let promise = if is_by_client(own) {
                 "ClientWritesWin"
             } else {
@@ -169,15 +172,15 @@ impl KeyHistory {
         if may_differ || self.states_since(begun_us).count() > 1 || self.unlisted_until_us >= begun_us {
             return Ok(());
         }
-        // A null marker at the top may be a client's or the source's.
+        // If the newest entry is a null delete marker, either a client or the source may have written it.
         let mut copies = copies.iter().peekable();
-        for theirs in self.at_source().iter().rev() {
-            let is_listed = copies.next_if(|own| is_copy_of(own, theirs)).is_some()
-                || of_clients.last().is_some_and(|own| is_copy_of(own, theirs));
+        for original in self.at_source().iter().rev() {
+            let is_listed = copies.next_if(|own| is_copy_of(own, original)).is_some()
+                || of_clients.last().is_some_and(|own| is_copy_of(own, original));
             require(
-                is_listed || self.writes_against(id_here(theirs)).next().is_some(),
+                is_listed || self.writes_replacing(local_id(original)).next().is_some(),
                 stage.promise_of_equality(),
-                || format!("version {} is missing or misplaced in {listed:?}", theirs.id),
+                || format!("version {} is missing or misplaced in {listed:?}", original.id),
             )?;
         }
         let surplus = copies.next();
@@ -187,23 +190,24 @@ impl KeyHistory {
     }
 
     /// Checks the tags and the hold of a copy in a finished bucket.
-    pub(super) fn check_amended(&self, theirs: &ForeignVersion, tags: Tags, has_hold: bool) -> Verdict {
-        // An amendment belongs to one value, and the null version may have had others.
+    pub(super) fn check_amended(&self, original: &ForeignVersion, tags: Tags, has_hold: bool) -> Verdict {
+        // The null version can be overwritten, so only changes of tags and holds after its last put count.
         let first = self
             .source
             .iter()
-            .find(|(_, state)| state.iter().any(|one| one.etag == theirs.etag));
+            .find(|(_, state)| state.iter().any(|one| one.etag == original.etag));
         let written_us = first.map_or(0, |(since_us, _)| *since_us);
-        let version = id_here(theirs);
+        let version = local_id(original);
         let is_certain = |write: &&ClientWrite| {
-            // Lifting a hold that the null version never had changes nothing, and a held one outlives its original.
+            // On a null version, lifting an absent hold is a no-op, and a change may have hit an older value that a
+            // hold kept.
             write.is_acknowledged
                 && write.begun_us > written_us
                 && !(version.is_null() && (write.action == Action::Hold(false) || self.may_keep_locked_copy()))
         };
         for (found, at_source) in [
-            (Action::Tag(tags), Action::Tag(theirs.tags.clone())),
-            (Action::Hold(has_hold), Action::Hold(theirs.has_hold)),
+            (Action::Tag(tags), Action::Tag(original.tags.clone())),
+            (Action::Hold(has_hold), Action::Hold(original.has_hold)),
         ] {
             if matches!(found, Action::Tag(_)) && self.is_excused() {
                 continue;
@@ -221,7 +225,7 @@ impl KeyHistory {
                 (&write.action, "ClientWritesWin")
             });
             require(is_by_client || found == *expected, promise, || {
-                format!("version {} has {found:?}, not {expected:?}", theirs.id)
+                format!("version {} has {found:?}, not {expected:?}", original.id)
             })?;
         }
         Ok(())

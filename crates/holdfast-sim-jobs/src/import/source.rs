@@ -4,41 +4,41 @@ use holdfast_core::types::bucket::Versioning;
 use holdfast_node::clock::unix_ms;
 use holdfast_sim::rng::Rng;
 
+use super::bucket_import::{BucketImport, FOLDER, KEYS, UNLISTED, draw_body, draw_tags};
 use super::history::Action;
-use super::scene::{FOLDER, KEYS, Scene, UNLISTED, draw_body, draw_tags};
 use crate::foreign_store::{ForeignBucket, ForeignVersion, NULL_ID};
 
 const YEAR_MS: u64 = 365 * 24 * 3_600_000;
 
 pub(super) struct SourceWriter<'a> {
-    scene: &'a Scene,
+    import: &'a BucketImport,
     rng: Rng,
     clock_offset_ms: i64,
-    /// The source's clock stands still for this long, so that dates repeat. An outdated copy can then outrank a newer one.
+    /// The resolution of the source's clock. If it is coarse, dates repeat, and a stale copy can outrank a newer one.
     clock_step_ms: u64,
 }
 
 impl<'a> SourceWriter<'a> {
     /// Creates the bucket with some history, part of which predates its versioning.
-    pub(super) fn fill(scene: &'a Scene) -> Self {
-        let mut rng = scene.sim.rng();
+    pub(super) fn fill(import: &'a BucketImport) -> Self {
+        let mut rng = import.sim.rng();
         let offset_max_ms = *rng.pick(&[1, 30_000, YEAR_MS]);
         let mut writer = Self {
-            scene,
+            import,
             clock_offset_ms: rng.around_zero(offset_max_ms),
             clock_step_ms: *rng.pick(&[1, 1_000, 60_000, 3_600_000]),
             rng,
         };
-        scene.store.create_bucket(scene.name, Versioning::Off);
-        let earlier = if scene.versioning.has_versions() {
+        import.store.create_bucket(import.name, Versioning::Off);
+        let earlier = if import.versioning.has_versions() {
             Versioning::Enabled
         } else {
             Versioning::Off
         };
-        for versioning in [Versioning::Off, earlier, earlier, scene.versioning] {
-            scene
+        for versioning in [Versioning::Off, earlier, earlier, import.versioning] {
+            import
                 .store
-                .with_bucket(scene.name, |bucket| bucket.versioning = versioning);
+                .with_bucket(import.name, |bucket| bucket.versioning = versioning);
             for key in KEYS {
                 writer.change(key);
             }
@@ -47,20 +47,20 @@ impl<'a> SourceWriter<'a> {
     }
 
     pub(super) async fn write_until(mut self, end_us: u64) {
-        let (sim, pause_max_ms) = (&self.scene.sim, *self.rng.pick(&[400, 1_200]));
+        let (sim, pause_max_ms) = (&self.import.sim, *self.rng.pick(&[400, 1_200]));
         while sim.now_us() < end_us {
             let awake_us = sim.now_us();
             sim.sleep_ms(self.rng.below(pause_max_ms)).await;
-            let is_being_locked = self.scene.history(FOLDER, |history| {
+            let is_being_locked = self.import.history(FOLDER, |history| {
                 let last = history.writes.last();
                 last.is_some_and(|write| write.action == Action::Hold(true) && write.begun_us >= awake_us)
             });
-            // Chance alone rarely lets a lock, a rewrite and the read that starts its copy coincide.
+            // Provokes a race that is otherwise rare: a client locks the key while a read triggers the copy of a new value.
             if is_being_locked && self.rng.per_mille(600) {
                 self.change(FOLDER);
-                self.scene.read(FOLDER).await;
+                self.import.read(FOLDER).await;
             }
-            let key = if self.scene.versioning != Versioning::Locked && self.rng.per_mille(300) {
+            let key = if self.import.versioning != Versioning::Locked && self.rng.per_mille(300) {
                 FOLDER
             } else {
                 *self.rng.pick(&KEYS)
@@ -75,18 +75,18 @@ impl<'a> SourceWriter<'a> {
     }
 
     fn set_unlisted(&self, is_unlisted: bool) {
-        let scene = self.scene;
-        scene.store.with_bucket(scene.name, |bucket| {
+        let import = self.import;
+        import.store.with_bucket(import.name, |bucket| {
             bucket.unlisted = is_unlisted.then(|| UNLISTED.to_owned()).into_iter().collect()
         });
-        let until_us = if is_unlisted { u64::MAX } else { scene.sim.now_us() };
-        scene.history(UNLISTED, |history| history.unlisted_until_us = until_us);
-        scene.trace(UNLISTED, format_args!("the source lists it: {}", !is_unlisted));
+        let until_us = if is_unlisted { u64::MAX } else { import.sim.now_us() };
+        import.history(UNLISTED, |history| history.unlisted_until_us = until_us);
+        import.trace(UNLISTED, format_args!("the source lists it: {}", !is_unlisted));
     }
 
     fn change(&mut self, key: &str) {
-        let scene = self.scene;
-        let state = scene.store.with_bucket(scene.name, |bucket| {
+        let import = self.import;
+        let state = import.store.with_bucket(import.name, |bucket| {
             self.change_in(bucket, key);
             bucket.keys.get(key).cloned().unwrap_or_default()
         });
@@ -100,9 +100,9 @@ impl<'a> SourceWriter<'a> {
                 one.has_hold
             )
         });
-        scene.trace(key, format_args!("the source has {:?}", Vec::from_iter(brief)));
-        let now_us = scene.sim.now_us();
-        scene.history(key, |history| history.source.push((now_us, state)));
+        import.trace(key, format_args!("the source has {:?}", Vec::from_iter(brief)));
+        let now_us = import.sim.now_us();
+        import.history(key, |history| history.source.push((now_us, state)));
     }
 
     fn change_in(&mut self, bucket: &mut ForeignBucket, key: &str) {
@@ -141,7 +141,8 @@ impl<'a> SourceWriter<'a> {
         bucket.write(key, new);
     }
 
-    /// Dates may go back. But some stores list markers and the null version apart, so their dates must tell their place.
+    /// Draws a modification date, which may go backwards. Dates stay monotonic around delete markers and the null
+    /// version, because some stores list those separately, and an import can then order them only by date.
     fn draw_date(&mut self, new: &ForeignVersion, older: &[ForeignVersion]) -> u64 {
         let back_ms = if self.rng.per_mille(100) {
             self.rng.below(30_000)

@@ -1,6 +1,6 @@
-//! A copy has reached only one home, and the source has deleted its object since. A verification must find it (rule M4).
+//! Injects a copy that only one home has, of an object that the source has deleted. Verification must find it (rule M4).
 //!
-//! Random faults rarely leave such a copy for long, because nodes compare their records when one of them returns.
+//! Random faults rarely produce this state, because anti-entropy spreads the copy as soon as a node returns.
 
 use holdfast_core::types::content::{Content, SiblingKind};
 use holdfast_core::types::ids::{ActorId, RequestId, VersionId};
@@ -8,17 +8,17 @@ use holdfast_core::types::import::{imported_dot, tick_of_date};
 use holdfast_core::types::record::{Record, Sibling};
 use holdfast_core::wire::request::WantedBodies;
 
+use super::bucket_import::BucketImport;
 use super::oracle::require;
-use super::scene::Scene;
 use crate::foreign_store::etag_of;
 use crate::objects::bucket;
 
 const KEY: &str = "stray";
 
-impl Scene {
-    pub(super) async fn leave_stray_copy(&self) {
+impl BucketImport {
+    pub(super) async fn inject_stray_copy(&self) {
         let name = self.name;
-        let found = self.site.call(self.site.any_node(), move |backend| async move {
+        let found = self.site.call(self.site.random_node(), move |backend| async move {
             bucket(&backend, name).await
         });
         let Ok(Ok(bucket)) = found.await else { return };
@@ -36,13 +36,13 @@ impl Scene {
             .write_to_last_home(&bucket.settings, KEY, Record::of_version(VersionId::NULL, copy))
         {
             self.trace(KEY, "a copy reaches only the last home");
-            self.sim.cover("left a copy on one home");
+            self.sim.cover("injected a copy into one home");
         }
     }
 
     pub(super) async fn check_stray_copy(&self) {
         let name = self.name;
-        let read = self.site.must("read all homes", move |backend| async move {
+        let read = self.site.retry("read all homes", move |backend| async move {
             let mut bucket = bucket(&backend, name).await?.as_ref().clone();
             bucket.settings = bucket.settings.on_all_homes();
             backend.object(&bucket, KEY).record(None, WantedBodies::None).await
@@ -50,7 +50,7 @@ impl Scene {
         let is_gone = read.await.record.visible().is_none();
         self.check(KEY, |_| {
             require(is_gone, "ImportComplete", || {
-                "a copy on one home has outlasted the verification".into()
+                "a copy on one home has survived the verification".into()
             })
         });
     }

@@ -21,7 +21,7 @@ use super::plan::{BUCKET, KEYS, RequestKind};
 use crate::foreign_store::etag_of;
 use crate::objects::{bucket, changed_nothing, put, root};
 
-/// The bodies of this size are stored as chunks.
+/// A body of this size exceeds the inline limit, and is stored as chunks.
 const CHUNKED_BYTES: usize = 40_000;
 
 #[derive(Clone)]
@@ -40,7 +40,7 @@ impl ClientRequest {
         etag_of(&self.body)
     }
 
-    /// Returns the id of a new version.
+    /// Returns the version id, if the request created a version.
     async fn send(self, backend: Arc<Backend>) -> BackendResult<Option<VersionId>> {
         let (caller, bucket) = (root(), bucket(&backend, BUCKET).await?);
         let object = backend.object(&bucket, self.key).at(self.version).by(&caller);
@@ -72,7 +72,7 @@ impl ReplicatedPair {
     pub(super) async fn run_clients(&self, index: usize) {
         let mut rng = self.sim.rng();
         let pause_ms_max = *rng.pick(&[1_000, 2_000, 4_000]);
-        // Some keys rest early, so that no later write mends what a fault has done to them.
+        // Some keys go idle early, so that no later write masks a replication error.
         let (begun_us, period_ms) = (self.sim.now_us(), self.plan.period_ms);
         let active_ms = 20_000 + rng.below(2 * self.plan.duration_ms);
         loop {
@@ -90,12 +90,12 @@ impl ReplicatedPair {
     async fn run_writer(&self, index: usize) {
         let mut rng = self.sim.rng();
         for _ in 0..=rng.weighted(&[5, 2, 1]) {
-            let mut next = self.draw_subject(&mut rng, index);
+            let mut next = self.draw_request_kind(&mut rng, index);
             while let Some((kind, version)) = next {
                 let request = self.begin_request(&mut rng, index, kind, version);
                 self.request(index, request).await;
                 self.sim.sleep_ms(rng.spread(1, 600)).await;
-                // An undelete removes every marker above the object, and a hold is often lifted for a removal.
+                // An undelete continues until all delete markers are gone. Lifting a legal hold often precedes a removal.
                 let marker = self.keys[index].lock().markers.last().copied();
                 next = match kind {
                     RequestKind::Undelete if marker.is_some() && marker != version => Some((kind, marker)),
@@ -106,8 +106,8 @@ impl ReplicatedPair {
         }
     }
 
-    /// `None`: the key has no version for the kind that was drawn.
-    fn draw_subject(&self, rng: &mut Rng, index: usize) -> Option<(RequestKind, Option<VersionId>)> {
+    /// Draws a request and the version that it addresses. Returns `None` if the key has no suitable version.
+    fn draw_request_kind(&self, rng: &mut Rng, index: usize) -> Option<(RequestKind, Option<VersionId>)> {
         let (kind, mut history) = (*rng.pick(&self.plan.requests), self.keys[index].lock());
         let version = match kind {
             RequestKind::Put | RequestKind::Delete => None,
@@ -141,7 +141,8 @@ impl ReplicatedPair {
                 mode: *rng.pick(&[RetentionMode::Governance, RetentionMode::Compliance]),
                 until_ms: unix_ms() + rng.between(2_000, 20_000),
             },
-            // A replica keeps a retention that is bypassed here, and the default one would outlast the run.
+            // A governance bypass is not replicated, so the replica would keep a default retention beyond the end of
+            // the run.
             asks_bypass: !self.plan.has_default_retention && rng.per_mille(500),
         };
         match kind {
@@ -149,7 +150,7 @@ impl ReplicatedPair {
                 let attempt = AttemptedPut {
                     number: request.number,
                     body: request.body.clone(),
-                    follows_rules: self.has_rules.load(Ordering::Relaxed),
+                    is_after_rules: self.has_rules.load(Ordering::Relaxed),
                     id: None,
                 };
                 history.puts.insert(request.etag(), attempt);
@@ -172,7 +173,7 @@ impl ReplicatedPair {
             version,
             ..
         } = request;
-        let (node, etag) = (self.origin.any_node(), request.etag());
+        let (node, etag) = (self.origin.random_node(), request.etag());
         let name = |id: Option<VersionId>| id.map(|id| own_name(id).to_string());
         let subject = name(version)
             .or_else(|| (kind == RequestKind::Put).then(|| etag.clone()))

@@ -1,7 +1,7 @@
-//! Reads what the origin and the target hold, past the link and past the job.
+//! Reads the contents of the origin and the target directly, bypassing the WAN link and the replication job.
 //!
-//! A site is read by a whole listing without a gap. `holdfast-sim` checks against the disks that such a listing has every
-//! acknowledged write (rule M11).
+//! A site is read by a *whole listing*, which contains every acknowledged write unless it reports a gap (rule M11).
+//! `holdfast-sim` verifies that guarantee against the disks.
 
 use std::sync::Arc;
 
@@ -31,7 +31,7 @@ pub(super) fn served(versions: &[PortableVersion]) -> Option<&PortableVersion> {
     versions.first().filter(|current| !current.is_marker)
 }
 
-/// Each put has a body of its own, so the ETag tells null versions apart.
+/// Objects are matched by ETag, because null versions share an id, whereas every put has a unique body.
 pub(super) fn is_among(version: &PortableVersion, versions: &[PortableVersion]) -> bool {
     versions
         .iter()
@@ -46,7 +46,7 @@ pub(super) fn tags_of(version: &PortableVersion) -> Tags {
     Attributes::new(&version.headers).get()
 }
 
-pub(super) fn in_words(version: &PortableVersion) -> String {
+pub(super) fn describe_version(version: &PortableVersion) -> String {
     let PortableVersion { key, id, date_ms, .. } = version;
     let content = if version.is_marker { "marker" } else { &version.etag };
     let (tags, lock) = (tags_of(version), lock_of(version).encode());
@@ -55,9 +55,9 @@ pub(super) fn in_words(version: &PortableVersion) -> String {
         .to_owned()
 }
 
-/// `None`: too many nodes are away.
+/// Returns `None` if too many nodes are unreachable for a complete listing.
 pub(super) async fn contents_of(site: &Site) -> Option<BucketContents> {
-    let listed = site.call(site.any_node(), |backend| async move {
+    let listed = site.call(site.random_node(), |backend| async move {
         let bucket = backend.client.read_bucket(BUCKET).await.ok()??;
         export::page(&backend, &bucket, "", "").await.ok()
     });
@@ -92,7 +92,7 @@ impl TargetStore {
         match self {
             Self::Foreign(store) => store.with_bucket(BUCKET, |bucket| Some(bucket.current(key)?.body.clone())),
             Self::Replica(site) => {
-                let object = site.must("read the replica", move |backend| async move {
+                let object = site.retry("read the replica", move |backend| async move {
                     let bucket = bucket(&backend, BUCKET).await?;
                     read(backend.object(&bucket, key).at(Some(id))).await
                 });

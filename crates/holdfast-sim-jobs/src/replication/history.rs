@@ -1,4 +1,4 @@
-//! The two ends of a run, and the truth about what its clients and its operator have done.
+//! The origin and the target of a run, and the history of the clients' requests that the oracle checks them against.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -33,42 +33,42 @@ pub(super) struct KeyHistory {
     /// Requests are numbered from 1 as they begin.
     pub(super) begun: u64,
     pub(super) ended: u64,
-    /// How many requests had begun when the outcome of one was last found to be unknown.
+    /// The value of `begun` when a request last ended with an unknown outcome.
     pub(super) unknown_until: Option<u64>,
     /// The number of the last acknowledged deletion, unless an undelete has followed it.
     pub(super) last_deletion: Option<u64>,
-    /// The number of the last acknowledged lift of a hold, by version id.
+    /// For each version id, the number of the last acknowledged request that lifted its legal hold.
     pub(super) last_lifts: BTreeMap<String, u64>,
     /// All attempted puts, by ETag.
     pub(super) puts: BTreeMap<String, AttemptedPut>,
     /// The acknowledged versions that no client has removed, oldest first.
     pub(super) objects: Vec<VersionId>,
-    /// Those since the last put.
+    /// The acknowledged delete markers since the last put.
     pub(super) markers: Vec<VersionId>,
     pub(super) held: Vec<VersionId>,
     /// The ids that clients have tried to remove.
     pub(super) removals: BTreeSet<String>,
     pub(super) has_deletion: bool,
-    /// What the target had at the last look.
+    /// The target's versions at the oracle's previous poll.
     pub(super) seen: Vec<PortableVersion>,
 }
 
 pub(super) struct AttemptedPut {
     pub(super) number: u64,
     pub(super) body: Bytes,
-    pub(super) follows_rules: bool,
-    /// `None`: it was not acknowledged.
+    pub(super) is_after_rules: bool,
+    /// The version id, or `None` if the put was not acknowledged.
     pub(super) id: Option<String>,
 }
 
 impl KeyHistory {
-    /// The number of the last request, unless one is running.
-    pub(super) fn idle_at(&self) -> Option<u64> {
+    /// The number of the last request, or `None` while any request is in flight.
+    pub(super) fn last_if_idle(&self) -> Option<u64> {
         (self.begun == self.ended).then_some(self.begun)
     }
 
-    /// Whether a request that was never acknowledged may have led to this state. Its server may have died before it queued
-    /// the key, and then only a pass can notice it.
+    /// Whether an unacknowledged request may explain the origin's current object. Its server may have died between the
+    /// write and the queue entry, and then only a full pass replicates the write.
     pub(super) fn may_be_unqueued(&self, served: Option<&PortableVersion>) -> bool {
         let request = served.map_or(self.last_deletion, |object| {
             self.puts.get(&object.etag).map(|put| put.number)
@@ -76,7 +76,7 @@ impl KeyHistory {
         self.unknown_may_follow(request)
     }
 
-    /// Whether a request that was never acknowledged may have left this version held at the target.
+    /// Whether an unacknowledged request may explain why this version still has a legal hold at the target.
     pub(super) fn lift_may_be_unqueued(&self, id: &str) -> bool {
         self.unknown_may_follow(self.last_lifts.get(id).copied())
     }

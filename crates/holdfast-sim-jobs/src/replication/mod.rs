@@ -1,7 +1,7 @@
 //! Replicates a bucket to a replica at a second site, or to another store, while clients write (rules M12, M13, J3).
 //!
-//! The queue, the job and the receiver are the product's. Faults strike both ends and the link. Then all heals, and the
-//! operator waits for the queue, orders a sync, and prunes. `oracle.rs` has the promises.
+//! The queue, the job and the receiver are the product's code. Faults are injected into both ends and the link.
+//! Afterwards the operator waits for the queue to drain, orders a sync, and prunes. `oracle.rs` lists the checks.
 
 mod clients;
 mod contents;
@@ -31,13 +31,13 @@ use crate::wan::{DELAY_MS_MAX, WanLink};
 use contents::TargetStore;
 use history::ReplicatedPair;
 use operator::{REMOTE, SettledStatus};
-use oracle::OpenClaims;
+use oracle::PendingClaims;
 use plan::{BUCKET, KEYS, ReplicationPlan};
 use replica_port::ReplicaPort;
 
 pub const CASES: &[&str] = &[
-    oracle::CLAIM_JUDGED,
-    oracle::REMOVAL_NAMED,
+    oracle::CLAIM_CHECKED,
+    oracle::REMOVAL_REPORTED,
     oracle::EXPIRED_KEPT,
     oracle::SURPLUS_PRUNED,
 ];
@@ -53,12 +53,12 @@ pub const PLANTED: &[(Planted, u64)] = &[
     (Planted::SurplusDeleted, 23),
 ];
 
-/// An entry waits for a write that no read shows, and then for the longest backoff of its key.
+/// The timeout for the queue to drain. It covers an entry's wait for an unreadable write, plus the longest retry backoff.
 const SETTLES_WITHIN_US: u64 = 300_000_000;
 
 pub async fn run(sim: Simulation) {
     let pair = set_up(sim).await;
-    let mut claims = OpenClaims::default();
+    let mut claims = PendingClaims::default();
     let watch = async {
         let mut rng = pair.sim.rng();
         while pair.pause(rng.between(200, 2_000)).await {
@@ -87,7 +87,7 @@ pub async fn run(sim: Simulation) {
     }
 }
 
-/// Without faults, further nodes would only cost time.
+/// A site without faults gets only three nodes, because it never needs a stand-in.
 fn site_options(name: &'static str, has_faults: bool) -> SiteOptions {
     SiteOptions {
         nodes: 3..=if has_faults { 5 } else { 3 },
@@ -100,7 +100,7 @@ async fn set_up(sim: Simulation) -> ReplicatedPair {
     sim.trace(format_args!("{plan:?}"));
     let (target, port): (_, Arc<dyn RemoteTransport>) = if plan.has_replica {
         let site = Site::start(&sim, site_options("replica", plan.has_target_faults)).await;
-        let created = site.must("create the replica", |backend| async move {
+        let created = site.retry("create the replica", |backend| async move {
             replicas::create(&backend, &root(), BUCKET, CreateBucket::default()).await
         });
         created.await;
@@ -125,7 +125,7 @@ async fn set_up(sim: Simulation) -> ReplicatedPair {
         r: Some(plan.read_quorum),
         ..CreateBucket::default()
     };
-    let created = origin.must("create the bucket and the remote", move |backend| async move {
+    let created = origin.retry("create the bucket and the remote", move |backend| async move {
         create_bucket(&backend, &root(), BUCKET, new, None).await?;
         remotes::set(&backend, REMOTE, ForeignStore::remote()).await
     });
@@ -144,7 +144,7 @@ async fn set_up(sim: Simulation) -> ReplicatedPair {
 }
 
 impl ReplicatedPair {
-    /// Returns when the clients' time is over, and all has healed.
+    /// Injects faults until the clients stop, and then waits until both ends have recovered.
     async fn inject_faults(&self) {
         let (plan, mut rng) = (&self.plan, self.sim.rng());
         if plan.awaits_first_pass {
@@ -181,15 +181,15 @@ impl ReplicatedPair {
         tokio::join!(self.origin.heal(), heal_target, late_requests);
     }
 
-    /// Waits until the queue is empty, and a pass has carried out this order.
-    async fn await_settled(&self, order: u64, claims: &mut OpenClaims) -> Option<SettledStatus> {
+    /// Waits until the queue is empty and the pass with this order number has completed. Order 0 needs no pass.
+    async fn await_settled(&self, order: u64, claims: &mut PendingClaims) -> Option<SettledStatus> {
         let begun_us = self.sim.now_us();
         loop {
             match self.check_status(claims).await {
                 Ok(status) if order == 0 || status.order >= order && !status.has_gaps => return Some(status),
                 status if self.sim.now_us() > begun_us + SETTLES_WITHIN_US => {
                     self.sim
-                        .violation("ReplicaConverges", format_args!("the status stays {status:?}"));
+                        .violation("ReplicaConverges", format_args!("the status never settled: {status:?}"));
                     return None;
                 }
                 _ => self.sim.sleep_ms(1_000 + (self.sim.now_us() - begun_us) / 10_000).await,

@@ -22,10 +22,11 @@ const KEEP_VERSIONS: &str = "<Rule><ID>keep</ID><Status>Enabled</Status><Filter>
 /// A status with nothing left to send. It says *up to date*, or names the keys that differ.
 #[derive(Debug)]
 pub(super) struct SettledStatus {
-    pub(super) named: BTreeMap<String, String>,
-    /// The order that the last pass has carried out.
+    /// The keys that the status reports, each with its reason.
+    pub(super) reported: BTreeMap<String, String>,
+    /// The order number of the last completed pass.
     pub(super) order: u64,
-    /// The status admits that the last pass may have missed writes, so it claims nothing.
+    /// The last pass may have missed writes, so the status does not claim that the target is up to date.
     pub(super) has_gaps: bool,
     pub(super) surplus: u64,
 }
@@ -36,7 +37,7 @@ impl SettledStatus {
         let last = progress.last_pass.as_ref()?;
         (queue.waiting == 0 && (progress.lag_ms(queue) == 0 || last.has_gaps) && progress.failure.is_none()).then(
             || Self {
-                named: progress
+                reported: progress
                     .differences(queue)
                     .chain(progress.problems().cloned())
                     .collect(),
@@ -61,7 +62,7 @@ impl ReplicatedPair {
              <DeleteReplication><Status>{removals}</Status></DeleteReplication>\
              <Destination><Bucket>{BUCKET}</Bucket></Destination></Rule></ReplicationConfiguration>"
         );
-        let set = self.origin.must("set the rules", move |backend| async move {
+        let set = self.origin.retry("set the rules", move |backend| async move {
             let (bucket, document) = (bucket(&backend, BUCKET).await?, REPLICATION.document_of(&rules)?);
             change_replication(&backend, &root(), &bucket, Some(&document)).await
         });
@@ -69,7 +70,7 @@ impl ReplicatedPair {
         self.sim.trace("the operator has set the rules");
         self.has_rules.store(true, Ordering::Relaxed);
         if self.plan.expires {
-            let set = self.origin.must("set the lifecycle", |backend| async move {
+            let set = self.origin.retry("set the lifecycle", |backend| async move {
                 set_lifecycle(&backend, BUCKET, KEEP_VERSIONS).await
             });
             set.await;
@@ -90,7 +91,7 @@ impl ReplicatedPair {
             locks: versioning == Versioning::Locked,
             default_retention: Some(self.plan.has_default_retention.then_some(retention)),
         };
-        let changed = self.origin.must("change the versioning", move |backend| async move {
+        let changed = self.origin.retry("change the versioning", move |backend| async move {
             change_versioning(&backend, &*bucket(&backend, BUCKET).await?, change).await
         });
         changed.await;
@@ -99,11 +100,11 @@ impl ReplicatedPair {
     }
 
     pub(super) async fn await_first_pass(&self) {
-        let ended = self.origin.must("end its first pass", |backend| async move {
+        let ended = self.origin.retry("finish its first pass", |backend| async move {
             let report = status::all(&backend).await.ok().and_then(|mut reports| reports.pop());
             report
                 .and_then(|report| report.progress.last_pass)
-                .ok_or("it has not ended")
+                .ok_or("the pass is still running")
         });
         ended.await;
     }
@@ -116,15 +117,15 @@ impl ReplicatedPair {
         ));
         self.has_prune_order.fetch_or(prunes, Ordering::Relaxed);
         let prune_max = if prunes { 1_000 } else { 0 };
-        let ordered = self.origin.must("order a pass", move |backend| async move {
+        let ordered = self.origin.retry("order a pass", move |backend| async move {
             order_pass(&backend, BUCKET, prune_max).await
         });
         ordered.await
     }
 
-    /// The error describes any other status.
+    /// Returns the status if it is settled, and otherwise a description of it.
     pub(super) async fn settled_status(&self) -> Result<SettledStatus, String> {
-        let node = self.origin.any_node();
+        let node = self.origin.random_node();
         let asked = self.origin.call(node, |backend| async move {
             let report = status::all(&backend).await.map_err(|error| format!("{error:?}"))?.pop();
             let report = report.ok_or_else(|| "the bucket is not replicated".to_owned())?;

@@ -33,26 +33,26 @@ pub(super) struct ReplicationPlan {
     pub(super) sends_removals: bool,
     /// Old versions expire after a day, as with `--keep-versions 1d`.
     pub(super) expires: bool,
-    /// With a real day, no daily pass repairs what the queue has missed.
+    /// The length of a day for the jobs. At 24 hours, no daily pass masks a write that the queue has missed.
     pub(super) day_ms: u64,
     /// The operator also prunes while clients write.
     pub(super) prunes_early: bool,
     pub(super) has_origin_faults: bool,
     pub(super) has_target_faults: bool,
     pub(super) has_link_faults: bool,
-    /// 0: the link never goes down.
+    /// The longest outage of the link, or 0 for none.
     pub(super) outage_ms_max: u64,
     pub(super) rules_at_ms: u64,
-    /// The faults begin after the first pass. Until then the status claims nothing, and that pass mends much.
+    /// Faults start only after the first pass, which would mask errors, and before which the status claims nothing.
     pub(super) awaits_first_pass: bool,
-    /// With R = 1, a plain read of the origin often lacks a write.
+    /// With R = 1, ordinary reads of the origin are often stale.
     pub(super) read_quorum: u8,
-    /// Counted from the beginning of the faults.
+    /// How long faults and clients run, from the start of the faults.
     pub(super) duration_ms: u64,
-    /// Clients begin requests only in the first third of each period, so that the queue can run empty.
+    /// Clients start requests only in the first third of each period, so that the queue can drain in between.
     pub(super) period_ms: u64,
     pub(super) writers_max: u64,
-    /// A kind appears as often as its weight.
+    /// Clients pick uniformly from this list, so repeating a kind raises its weight.
     pub(super) requests: Vec<RequestKind>,
 }
 

@@ -1,4 +1,4 @@
-//! Hands the requests of an origin to a random node of the replica's site, in place of the S3 port. It checks no signature.
+//! Replaces the replica's S3 endpoint: routes each request of the origin to a random node, without checking signatures.
 
 use std::sync::Arc;
 
@@ -32,7 +32,7 @@ impl RemoteTransport for ReplicaPort {
             let sim = self.sim.clone();
             let served = self
                 .site
-                .call(self.site.any_node(), move |backend| serve(sim, backend, request));
+                .call(self.site.random_node(), move |backend| serve(sim, backend, request));
             let served = served.await.map_err(|_| RemoteError::no_answer("the node is down"))?;
             let response = served.unwrap_or_else(|error| response::error(&error.into(), BUCKET, ""));
             Ok(response.map(|body| stream::iter([Ok(body)]).boxed()))
@@ -54,7 +54,7 @@ async fn serve(sim: Simulation, backend: Arc<Backend>, request: Request<BodyPiec
         }
         _ => {
             let pieces: Vec<_> = body.collect().await;
-            let offers = offers_in_words(&pieces);
+            let offers = describe_frames(&pieces);
             let receipts = replica.write(FrameSource::new(stream::iter(pieces))).await;
             sim.trace(format_args!("the replica answers {offers} with {receipts:?}"));
             receipt_frames(receipts?).collect()
@@ -66,13 +66,13 @@ async fn serve(sim: Simulation, backend: Arc<Backend>, request: Request<BodyPiec
     Ok(response)
 }
 
-fn offers_in_words(pieces: &[std::io::Result<Bytes>]) -> String {
+fn describe_frames(pieces: &[std::io::Result<Bytes>]) -> String {
     let (mut reader, mut words) = (VersionFrameReader::default(), Vec::new());
     for mut piece in pieces.iter().flatten().cloned() {
         while let Ok(Some(frame)) = reader.next(&mut piece) {
             words.push(match frame {
                 VersionFrame::Origin(origin) => format!("read at {}", origin.read_ms),
-                VersionFrame::Version(version) => super::contents::in_words(&version),
+                VersionFrame::Version(version) => super::contents::describe_version(&version),
                 VersionFrame::Deletion(address) => format!("deletion of [{}] {:.8}", address.key, address.id),
                 _ => continue,
             });

@@ -1,4 +1,4 @@
-//! The state of a site that its servers, its driver and the workload share: the simulated cores, and who waits for them.
+//! The simulated cores of a site and their pending requests. The servers, the driver and the workload share this state.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -22,8 +22,8 @@ use super::stalls::WriteStalls;
 use crate::simulation::Simulation;
 use crate::system;
 
-/// A core must answer this long after a request's deadline, however often it was frozen.
-const OVERDUE_US: u64 = 120_000_000;
+/// A request counts as never answered this long after its deadline. The margin allows for paused processes.
+const ANSWER_GRACE_US: u64 = 120_000_000;
 
 pub(super) struct Cluster {
     pub(super) world: World,
@@ -31,9 +31,9 @@ pub(super) struct Cluster {
     pub(super) rng: Rng,
     /// The runtime and the backend of each node that is up.
     pub(super) backends: Vec<Option<(Handle, Arc<Backend>)>>,
-    /// When each node was down. An outage that lasts ends at `u64::MAX`.
+    /// The intervals in which each node was down. An ongoing outage ends at `u64::MAX`.
     pub(super) outages_us: Vec<Vec<Range<u64>>>,
-    /// The most that a clock has been ahead, apart from jumps that the stored time reveals (rule J2).
+    /// The largest forward clock skew so far, excluding jumps that the product must detect (rule J2).
     pub(super) clock_lead_ms: i64,
     pub(super) is_healed: bool,
     pub(super) write_stalls: WriteStalls,
@@ -65,20 +65,20 @@ impl Cluster {
             write_stalls: WriteStalls::default(),
             waiting: BTreeMap::new(),
         };
-        // Every world begins at time 0, so that the clocks of all sites agree.
+        // A site that starts late is fast-forwarded from time 0, so that the clocks of all sites agree.
         while cluster.due_us() < system::now_us() {
             cluster.step();
         }
         cluster
     }
 
-    /// The world for an action from outside. Its own time is that of its last event.
-    pub(super) fn present(&mut self) -> (&mut World, &mut Monitor) {
+    /// Returns the world with its time set to now. Otherwise an injected action would be dated at the world's last event.
+    pub(super) fn world_now(&mut self) -> (&mut World, &mut Monitor) {
         self.world.now_us = system::now_us();
         (&mut self.world, &mut self.monitor)
     }
 
-    /// `None`: the node is not up.
+    /// Returns `None` unless the node is up.
     pub(super) fn core(&self, node: usize) -> Option<&Node> {
         match &self.world.members[node].process {
             Process::Up(core) => Some(core),
@@ -91,8 +91,8 @@ impl Cluster {
     }
 
     pub(super) fn submit(&mut self, node: usize, request: ClientRequest) -> oneshot::Receiver<Answer> {
-        let patience_us = u64::from(request.deadline_ms) * 1_000 + OVERDUE_US;
-        let token = self.present().0.submit(node, request, None, patience_us);
+        let timeout_us = u64::from(request.deadline_ms) * 1_000 + ANSWER_GRACE_US;
+        let token = self.world_now().0.submit(node, request, None, timeout_us);
         let (sender, answer) = oneshot::channel();
         self.waiting.insert(token, sender);
         answer
@@ -114,12 +114,12 @@ impl Cluster {
                 let found = client.map(|_| format!("request {} is never answered", token.0));
                 self.monitor.report(self.world.now_us, Promise::Responsive, found);
             }
-            // The client of a broken connection has died with its node.
+            // A disconnect needs no handling, because the waiting task was cancelled together with its node.
             _ => {}
         }
     }
 
-    /// Whether all nodes are up, see each other, trust their clocks and owe each other nothing.
+    /// Whether all nodes are up, connected and caught up, hold no hints, and trust their clocks.
     pub(super) fn is_settled(&self) -> bool {
         (0..self.backends.len()).all(|node| {
             self.backends[node].is_some()

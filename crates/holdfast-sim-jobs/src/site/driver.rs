@@ -1,6 +1,6 @@
-//! Advances a site: its world, and beside each core that is up a real backend with its jobs.
+//! Drives a site: steps its simulated world, and runs a real backend with its jobs on top of each core that is up.
 //!
-//! **Invariant**: the tasks of a node run only while its core does. They freeze and die with it.
+//! **Invariant**: a node's tasks run only while its core does. They are paused and killed together with it.
 
 use std::sync::Arc;
 
@@ -20,7 +20,7 @@ use crate::simulation::{EventSource, Simulation};
 use crate::system;
 use crate::tasks::Tasks;
 
-/// A clock that is further ahead has jumped, whatever the other hosts say (rule J2).
+/// The product must detect a forward clock jump of this size from its stored time, even if other hosts agree (rule J2).
 const JUMP_MS: i64 = 73 * 3_600_000;
 
 pub(super) struct SiteDriver {
@@ -61,7 +61,7 @@ impl EventSource for SiteDriver {
             self.sim.violation(&promise, format_args!("in {name}, {}", found.what));
         }
         for node in 0..self.processes.len() {
-            // The product's code takes the lock itself, also when its tasks are dropped.
+            // The lock is released around product code, which acquires it too, even in the destructors of its tasks.
             match (&mut self.processes[node], cluster.core(node)) {
                 (None, None) => {}
                 (None, Some(core)) => {
@@ -122,20 +122,20 @@ impl SiteDriver {
     }
 
     fn backend_on(&self, core: &Arc<CoreHandle>) -> Backend {
-        let of_name = blake3::hash(self.options.name.as_bytes());
+        let name_hash = blake3::hash(self.options.name.as_bytes());
         let config = ClusterClientConfig {
             root: RootKey {
                 id: ROOT_KEY_ID.to_owned(),
                 secret: ROOT_SECRET.to_owned(),
             },
-            context_key: of_name.into(),
+            context_key: name_hash.into(),
             body_bytes_max: BODY_BYTES_MAX,
             commit_within_ms: GcSettings::default().commit_within_ms,
         };
         let server = SimulatedServer {
             core: Arc::clone(core),
             client: ClusterClient::new(core.clone(), config),
-            cluster_id: of_name.to_hex()[..32].to_owned(),
+            cluster_id: name_hash.to_hex()[..32].to_owned(),
             message_life_ms: self.message_life_ms,
             transport: self.options.transport.clone(),
         };

@@ -1,4 +1,4 @@
-//! A simulated cluster as a workload sees it: nodes to call, faults to begin and end, and the truth about them.
+//! A *site* is a simulated cluster. Workloads use it to call nodes, inject faults, and query the ground truth.
 //!
 //! `plan.rs` draws the cluster, `cluster.rs` holds its cores, `server.rs` joins a core to a backend, and `driver.rs`
 //! runs both.
@@ -29,16 +29,16 @@ use driver::SiteDriver;
 pub use plan::{DAY_MS, SiteOptions};
 pub use stalls::WriteStalls;
 
-/// Time for the regular comparisons to come round to every member.
-const CATCH_UP_MS: u64 = 400_000;
-/// Time for a site to carry out a request.
-const RECOVERY_MS: u64 = 120_000;
-/// The world plans its faults for this long at a time.
+/// The timeout for a healed site to converge. Periodic anti-entropy reaches every member within it.
+const CONVERGENCE_TIMEOUT_MS: u64 = 400_000;
+/// How long a request is retried before the site counts as unresponsive.
+const RETRY_TIMEOUT_MS: u64 = 120_000;
+/// Random faults are scheduled in consecutive windows of this length.
 const FAULT_WINDOW_MS: u64 = 60_000;
-/// What the drift of a clock adds to its lead during a run.
+/// The allowance for clock drift during a run, on top of the measured skew.
 const DRIFT_MS: u64 = 200;
 
-/// Clones share the site.
+/// A shared handle to a simulated cluster.
 #[derive(Clone)]
 pub struct Site {
     sim: Simulation,
@@ -47,7 +47,7 @@ pub struct Site {
 }
 
 impl Site {
-    /// Returns when all nodes serve.
+    /// Starts a site, and waits until all nodes are ready.
     pub async fn start(sim: &Simulation, options: SiteOptions) -> Self {
         let (plan, name) = (options.draw_plan(&mut sim.rng()), options.name);
         sim.trace(format_args!("{name} has {} nodes and {:?}", plan.members, plan.factors));
@@ -75,8 +75,8 @@ impl Site {
         self.cluster.lock().core(node).is_some()
     }
 
-    /// A random node, which is up if any is.
-    pub fn any_node(&self) -> usize {
+    /// Picks a random node that is up, or node 0 if all are down.
+    pub fn random_node(&self) -> usize {
         let up: Vec<usize> = (0..self.nodes()).filter(|node| self.is_up(*node)).collect();
         if up.is_empty() {
             0
@@ -100,17 +100,17 @@ impl Site {
         answer.await.map_err(|_| Disconnect::Broken)
     }
 
-    /// Repeats a request through any nodes until it succeeds.
-    pub async fn must<T, E, F>(&self, what: &str, request: impl FnOnce(Arc<Backend>) -> F + Clone + Send) -> T
+    /// Retries a request on random nodes until it succeeds. A timeout is a violation.
+    pub async fn retry<T, E, F>(&self, what: &str, request: impl FnOnce(Arc<Backend>) -> F + Clone + Send) -> T
     where
         T: Send + 'static,
         E: Debug + Send + 'static,
         F: Future<Output = Result<T, E>> + Send + 'static,
     {
-        let deadline_us = self.sim.now_us() + RECOVERY_MS * 1_000;
+        let deadline_us = self.sim.now_us() + RETRY_TIMEOUT_MS * 1_000;
         loop {
             let attempt = request.clone();
-            let why = match self.call(self.any_node(), attempt).await {
+            let why = match self.call(self.random_node(), attempt).await {
                 Ok(Ok(answer)) => return answer,
                 Ok(Err(error)) => format!("{error:?}"),
                 Err(disconnect) => format!("{disconnect:?}"),
@@ -124,32 +124,32 @@ impl Site {
         }
     }
 
-    /// Begins the faults of the plan, and up to two rolling restarts that know nothing of each other.
+    /// Starts the plan's random faults, and up to two uncoordinated rolling restarts.
     pub fn begin_faults(&self) {
         let site = self.clone();
         tokio::spawn(async move {
             while !site.is_healed() {
-                site.cluster.lock().present().0.plan_faults(FAULT_WINDOW_MS * 1_000);
+                site.cluster.lock().world_now().0.plan_faults(FAULT_WINDOW_MS * 1_000);
                 site.sim.sleep_ms(FAULT_WINDOW_MS).await;
             }
         });
         let weights = if self.nodes() > 4 { [15, 15, 70] } else { [35, 45, 20] };
         for _ in 0..self.sim.rng().weighted(&weights) {
-            tokio::spawn(self.clone().restart_in_turn());
+            tokio::spawn(self.clone().rolling_restart());
         }
     }
 
-    /// Takes one node down after the other, often without leaving the last one time to catch up.
-    async fn restart_in_turn(self) {
+    /// Restarts random nodes one by one, often before the previous node has caught up.
+    async fn rolling_restart(self) {
         let mut rng = self.sim.rng();
         self.sim.sleep_ms(rng.below(10_000)).await;
         while !self.is_healed() {
-            let (node, down_ms) = (self.any_node(), rng.between(1_000, 14_000));
+            let (node, down_ms) = (self.random_node(), rng.between(1_000, 14_000));
             if rng.per_mille(500) {
-                self.stop_for(node, down_ms);
+                self.kill_for(node, down_ms);
             } else {
                 let mut cluster = self.cluster.lock();
-                let (world, monitor) = cluster.present();
+                let (world, monitor) = cluster.world_now();
                 world.stop(monitor, node, EndCause::Operator, down_ms * 1_000);
             }
             let gap_ms = if rng.per_mille(650) {
@@ -161,9 +161,9 @@ impl Site {
         }
     }
 
-    /// Keeps the largest minority down: whenever the node that left first returns, a random other one has just gone.
-    /// In place of [`Self::begin_faults`] it leaves a majority, so jobs go on while homes are outdated.
-    pub async fn roll_outage(self) {
+    /// Keeps the largest possible minority down, by killing another node just before one returns. Unlike
+    /// [`Self::begin_faults`], this leaves a majority up, so jobs keep running while some homes are stale.
+    pub async fn rolling_outage(self) {
         // A node that returns while others are down abstains for 5 s (rule S1).
         let (turn_ms, minority) = (self.sim.rng().between(8_000, 11_000), (self.nodes() as u64 - 1) / 2);
         let (mut rng, mut order) = (self.sim.rng(), Vec::from_iter(0..self.nodes()));
@@ -171,22 +171,22 @@ impl Site {
         while !self.is_healed() {
             let node = order.remove(rng.below(2) as usize);
             order.push(node);
-            self.stop_for(node, minority * turn_ms + 5);
+            self.kill_for(node, minority * turn_ms + 5);
             self.sim.sleep_ms(turn_ms).await;
         }
     }
 
-    /// Until the faults end, deletions and expiries are held up after the read on which they rest.
+    /// Delays deletions and expiries until the site heals, so that writes can race with the read that justified them.
     pub fn stall_deletions(&self) {
         self.cluster.lock().stalls_deletions = true;
     }
 
-    /// Until the faults end, one clock after the other is off by weeks or years for a few seconds (rule J2).
+    /// Sets one random clock at a time wrong by weeks or years for a few seconds, until the site heals (rule J2).
     pub async fn jump_clocks(self) {
         const REAL_DAY_MS: u64 = 86_400_000;
         let mut rng = self.sim.rng();
         while !self.is_healed() {
-            let node = self.any_node();
+            let node = self.random_node();
             let set = |offset_ms: i64| {
                 self.sim.trace(format_args!(
                     "the clock of {} n{node} is off by {offset_ms} ms",
@@ -206,20 +206,20 @@ impl Site {
         self.cluster.lock().write_stalls = stalls;
     }
 
-    /// Kills a node, which starts again after this time.
-    pub fn stop_for(&self, node: usize, ms: u64) {
+    /// Kills a node, and restarts it after `ms`.
+    pub fn kill_for(&self, node: usize, ms: u64) {
         let mut cluster = self.cluster.lock();
-        let (world, monitor) = cluster.present();
+        let (world, monitor) = cluster.world_now();
         world.kill(monitor, node, false, ms * 1_000);
     }
 
-    /// Ends all faults for good, and waits until the nodes have caught up.
+    /// Stops all faults permanently, and waits until the nodes have converged.
     pub async fn heal(&self) {
         self.sim.trace(format_args!("the faults of {} end", self.name));
         {
             let mut cluster = self.cluster.lock();
             cluster.is_healed = true;
-            let (world, monitor) = cluster.present();
+            let (world, monitor) = cluster.world_now();
             world.heal(monitor);
         }
         self.settle().await;
@@ -232,19 +232,19 @@ impl Site {
 
     async fn settle(&self) {
         let is_settled = || ready(self.cluster.lock().is_settled());
-        // Nodes need this long to notice which connections work.
+        // Failure detection takes this long, so an earlier check could pass on stale views.
         self.sim.sleep_ms(3_000).await;
         if self.sim.wait_until(5_000, is_settled).await {
             return;
         }
         {
-            // A comparison that a fault has broken waits for its regular turn, or for a new connection (rule A1).
+            // Interrupted anti-entropy resumes only at its next period or on a reconnect, which is faster (rule A1).
             let mut cluster = self.cluster.lock();
-            let (world, monitor) = cluster.present();
+            let (world, monitor) = cluster.world_now();
             world.reconnect_all(monitor);
         }
-        if !self.sim.wait_until(CATCH_UP_MS, is_settled).await {
-            let what = format!("the nodes of {} do not catch up", self.name);
+        if !self.sim.wait_until(CONVERGENCE_TIMEOUT_MS, is_settled).await {
+            let what = format!("the nodes of {} did not converge", self.name);
             self.sim.violation("Responsive", what);
         }
     }
@@ -253,12 +253,12 @@ impl Site {
         self.cluster.lock().is_healed
     }
 
-    /// Has the world judge each read by what the disks hold, and by whom its coordinator can reach.
-    pub fn judge_reads(&self) {
+    /// Enables `holdfast-sim`'s check for stale reads, which knows the contents of all disks and the state of all links.
+    pub fn enable_read_checker(&self) {
         self.cluster.lock().monitor.judges_reads = true;
     }
 
-    /// How many outdated reads the world has excused by an exception of `docs/use/consistency.md`.
+    /// How many stale reads that check has attributed to an exception in `docs/use/consistency.md`.
     pub fn excused_reads(&self) -> u64 {
         use Exemption::{HintsBeyondPartition, NoSoundStandIn, OlderHintServed, ThirdCopyNotMade};
         let cluster = self.cluster.lock();
@@ -272,14 +272,14 @@ impl Site {
         of_reads.map(|(_, count)| count).sum()
     }
 
-    /// When a node was down. An outage that lasts ends at `u64::MAX`.
+    /// The intervals in which a node was down. An ongoing outage ends at `u64::MAX`.
     pub fn outages_us(&self, node: NodeId) -> Vec<Range<u64>> {
         let cluster = self.cluster.lock();
         let at = cluster.world.ids.iter().position(|id| *id == node);
-        cluster.outages_us[at.expect("it is a member")].clone()
+        cluster.outages_us[at.expect("the node belongs to this site")].clone()
     }
 
-    /// The most that a clock has been ahead so far, apart from jumps that the stored time reveals (rule J2).
+    /// The largest forward clock skew so far, excluding jumps that the product must detect (rule J2).
     pub fn clock_lead_ms(&self) -> u64 {
         self.cluster.lock().clock_lead_ms.unsigned_abs() + DRIFT_MS
     }

@@ -1,4 +1,4 @@
-//! What a workload asks of a site, and the cluster and faults that a seed draws for it.
+//! A workload's options for a site, and the cluster and faults that a seed draws within them.
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
@@ -11,8 +11,8 @@ use holdfast_sim::rng::Rng;
 /// The length of a day in lifecycle rules.
 pub const DAY_MS: u64 = 5_000;
 
-/// These faults leave a node either down or in reach of all others.
-const OF_MACHINES: [FaultKind; 5] = [
+/// Under these faults, a node is either down or reachable by all others.
+const CRASH_FAULTS: [FaultKind; 5] = [
     FaultKind::ShiftingOutage,
     FaultKind::Kill,
     FaultKind::PowerCut,
@@ -20,8 +20,8 @@ const OF_MACHINES: [FaultKind; 5] = [
     FaultKind::ClockJump,
 ];
 
-/// These faults can silence a node that is up.
-const SILENCING: [FaultKind; 10] = [
+/// These faults can make a running node unreachable or slow.
+const OMISSION_FAULTS: [FaultKind; 10] = [
     FaultKind::Partition,
     FaultKind::OneWayCut,
     FaultKind::Deaf,
@@ -38,7 +38,7 @@ const SILENCING: [FaultKind; 10] = [
 pub struct SiteOptions {
     pub name: &'static str,
     pub nodes: RangeInclusive<usize>,
-    /// What carries the site's requests to other stores.
+    /// The transport for the site's requests to other stores.
     pub transport: Option<Arc<dyn RemoteTransport>>,
     pub wrong_clocks: bool,
     pub day_ms: u64,
@@ -59,21 +59,21 @@ impl SiteOptions {
         // Only larger clusters have stand-ins, so they are drawn more often.
         let [low, high] = [*self.nodes.start(), *self.nodes.end()].map(|count| count as u64);
         let nodes = rng.between(low, high).max(rng.between(low, high)) as usize;
-        let silences = rng.per_mille(600);
+        let has_omissions = rng.per_mille(600);
         let may_draw = |factor: &Factor| match factor {
             Factor::Feature(feature) => matches!(feature, Feature::Erasure | Feature::Collection),
             Factor::Fault(FaultKind::ClockJump) => self.wrong_clocks,
-            Factor::Fault(kind) => OF_MACHINES.contains(kind) || silences && SILENCING.contains(kind),
+            Factor::Fault(kind) => CRASH_FAULTS.contains(kind) || has_omissions && OMISSION_FAULTS.contains(kind),
         };
         let off = Factor::all().filter(|factor| !may_draw(factor));
-        // With locks, the codes have the two parity fragments that any bucket accepts (rule E1).
+        // `Locks` restricts the draw to erasure codes with two parity fragments, which every bucket accepts (rule E1).
         let forced = off
             .fold(Forced::default(), Forced::without)
             .with(FaultKind::Kill)
             .with(Feature::Locks);
         let mut plan = std::iter::repeat_with(|| SeedPlan::draw_with(rng.next_u64(), forced))
             .find(|plan| plan.members == nodes)
-            .expect("the draws never end");
+            .expect("the iterator is infinite");
         plan.clients = 0;
         plan.partition_bits = rng.between(2, 4) as u8;
         plan.fault_count = rng.between(2, 16);
@@ -81,7 +81,7 @@ impl SiteOptions {
             plan.clock_offset_ms = 0;
         }
         if let Some(erasure) = &mut plan.erasure {
-            // Real chunks have over 32 KiB, which would take long in tiny blocks.
+            // Chunks here exceed 32 KiB, and encoding them in the simulator's tiny default blocks would be slow.
             erasure.block_bytes = 4_096;
         }
         if let Some(changes) = &mut plan.changes {

@@ -1,4 +1,4 @@
-//! Lets a workload see the rows that nodes store, and have a single home store a record.
+//! Lets a workload observe the rows that nodes store, and inject a record into a single home.
 
 use holdfast_core::node::Input;
 use holdfast_core::types::bucket::BucketSettings;
@@ -10,7 +10,7 @@ use holdfast_sim::observation::RowChange;
 use super::Site;
 
 impl Site {
-    /// The rows that nodes have written or erased since the last call. The first call begins to collect them.
+    /// Returns the rows that nodes have written or erased since the previous call. The first call starts the recording.
     pub fn take_row_changes(&self) -> Vec<RowChange> {
         self.cluster
             .lock()
@@ -20,11 +20,11 @@ impl Site {
             .unwrap_or_default()
     }
 
-    /// Sends a record without bodies to the key's last home, as from a first home that has lost it in a power cut.
-    /// Returns whether the last home was running.
+    /// Delivers a record without bodies only to the key's last home, as if the coordinator had then lost its own copy
+    /// in a power cut. Returns whether the last home was running.
     pub fn write_to_last_home(&self, settings: &BucketSettings, key: &str, record: Record) -> bool {
         let mut cluster = self.cluster.lock();
-        let (world, monitor) = cluster.present();
+        let (world, monitor) = cluster.world_now();
         let place = Place::of(settings, key, world.layout.partition_bits());
         let homes = Vec::from_iter(world.layout.homes(place.partition, settings.copies()));
         let last = world

@@ -1,7 +1,7 @@
 //! A simulated core as the [`Server`] of a real backend.
 //!
-//! **Weak**: it has no lease of the whole registry, so each row is leased by itself, as beside an earlier release. What
-//! only operators and front ends ask of a node is not simulated.
+//! **Weak**: the lease on the whole registry is not simulated, so rows are leased one by one, as in a cluster with an
+//! older release. Methods that only front ends call will panic.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ use tokio::sync::watch;
 use super::cluster::Cluster;
 use super::stalls::stall_of_deletion;
 
-/// One process's way to its core.
+/// The connection from a node's backend to its simulated core.
 pub(super) struct CoreHandle {
     pub(super) cluster: Arc<Mutex<Cluster>>,
     pub(super) node: usize,
@@ -50,8 +50,8 @@ pub(super) struct SimulatedServer {
 }
 
 impl CoreHandle {
-    fn ask<T>(&self, question: impl FnOnce(&Node) -> T) -> T {
-        question(self.cluster.lock().core(self.node).expect("tasks end with their node"))
+    fn with_core<T>(&self, read: impl FnOnce(&Node) -> T) -> T {
+        read(self.cluster.lock().core(self.node).expect("tasks end with their node"))
     }
 }
 
@@ -83,7 +83,7 @@ impl RequestHandler for CoreHandle {
     }
 
     fn target_code(&self, n: Copies) -> Option<Code> {
-        self.ask(|core| core.layout().target_code(n))
+        self.with_core(|core| core.layout().target_code(n))
     }
 
     fn planted(&self) -> Option<Planted> {
@@ -91,17 +91,17 @@ impl RequestHandler for CoreHandle {
     }
 
     async fn cluster_size(&self) -> Result<ClusterSize, ReadFault> {
-        Ok(self.ask(|core| ClusterSize {
+        Ok(self.with_core(|core| ClusterSize {
             members: core.layout().serving().count(),
             partitions: core.layout().partition_count(),
         }))
     }
 }
 
-/// An invented answer could hide a fault, so a job that begins to ask such a question fails its run.
+/// A stub value could hide a bug, so the run fails if a job ever calls one of these methods.
 #[track_caller]
-fn only_for_front_ends() -> ! {
-    panic!("only front ends ask this of a server, and they are not simulated")
+fn not_simulated() -> ! {
+    panic!("this method is not simulated, because only front ends are expected to call it")
 }
 
 #[async_trait]
@@ -123,7 +123,7 @@ impl Server for SimulatedServer {
             let cluster = self.core.cluster.lock();
             (cluster.world.ids[self.core.node], cluster.clock(self.core.node))
         };
-        self.core.ask(|core| {
+        self.core.with_core(|core| {
             let hints = core.hints();
             let members = core.members(now).into_iter().map(|seen| MemberStatus {
                 state: seen.state,
@@ -164,22 +164,22 @@ impl Server for SimulatedServer {
     }
 
     fn ready(&self) -> Result<(), NotReady> {
-        only_for_front_ends()
+        not_simulated()
     }
 
     fn events(&self) -> EventStream {
-        only_for_front_ends()
+        not_simulated()
     }
 
     async fn chord_lookup(&self, _: Position) -> Option<LookupResult> {
-        only_for_front_ends()
+        not_simulated()
     }
 }
 
 #[async_trait]
 impl NodeControl for SimulatedServer {
     fn layout(&self) -> Arc<Layout> {
-        self.core.ask(|core| core.layout().clone())
+        self.core.with_core(|core| core.layout().clone())
     }
 
     fn message_life_ms(&self) -> Option<u64> {
@@ -191,27 +191,27 @@ impl NodeControl for SimulatedServer {
     }
 
     fn preview(&self, change: &LayoutChange) -> Result<Layout, LayoutRefusal> {
-        self.core.ask(|core| core.preview(change))
+        self.core.with_core(|core| core.preview(change))
     }
 
     fn move_progress(&self) -> (HandoverStage, MoveStats) {
-        self.core.ask(Node::move_progress)
+        self.core.with_core(Node::move_progress)
     }
 
     fn chord_table(&self) -> ChordTable {
-        self.core.ask(|core| core.chord().clone())
+        self.core.with_core(|core| core.chord().clone())
     }
 
     fn repair_report(&self) -> RepairReport {
-        self.core.ask(|core| core.repair().clone())
+        self.core.with_core(|core| core.repair().clone())
     }
 
     fn rounds(&self) -> RoundStats {
-        self.core.ask(Node::rounds)
+        self.core.with_core(Node::rounds)
     }
 
     fn piece_stats(&self) -> PieceStats {
-        self.core.ask(Node::piece_stats)
+        self.core.with_core(Node::piece_stats)
     }
 
     fn disk(&self) -> Option<DiskGauge> {
@@ -219,42 +219,42 @@ impl NodeControl for SimulatedServer {
     }
 
     async fn change_layout(&self, _: LayoutChange) -> Result<LayoutStamp, LayoutRefusal> {
-        only_for_front_ends()
+        not_simulated()
     }
 
     fn set_maintenance(&self, _: NodeId, _: bool) {
-        only_for_front_ends()
+        not_simulated()
     }
 
     fn start_repair(&self) {
-        only_for_front_ends()
+        not_simulated()
     }
 
     fn orphans(&self) -> Option<BTreeMap<BucketId, ObjectCount>> {
-        only_for_front_ends()
+        not_simulated()
     }
 
     fn free_space(&self) -> u64 {
-        only_for_front_ends()
+        not_simulated()
     }
 
     fn chunk_homes(&self, _: &Bucket, _: ChunkId, _: u32) -> Vec<NodeId> {
-        only_for_front_ends()
+        not_simulated()
     }
 
     fn grant_code(&self, _: &[u8]) -> [u8; 16] {
-        only_for_front_ends()
+        not_simulated()
     }
 
     fn send_datagram(&self, _: Option<NodeId>, _: &[u8]) {
-        only_for_front_ends()
+        not_simulated()
     }
 
     fn datagrams(&self) -> BoxStream<'static, (NodeId, Bytes)> {
-        only_for_front_ends()
+        not_simulated()
     }
 
     fn peers(&self) -> Vec<PeerStatus> {
-        only_for_front_ends()
+        not_simulated()
     }
 }

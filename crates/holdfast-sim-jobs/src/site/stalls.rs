@@ -1,4 +1,4 @@
-//! Holds writes back between a backend and its core, as a busy machine does. What their writers have read is then outdated.
+//! Delays writes between a backend and its core, as an overloaded machine would. This widens read-then-write races.
 
 use std::time::Duration;
 
@@ -7,15 +7,15 @@ use holdfast_sim::rng::Rng;
 
 use crate::system;
 
-/// Short stalls end at about the same time. Otherwise the fastest of several copies would nearly always win every race.
+/// Short stalls end near multiples of this period, so that stalled writes race instead of finishing in their order.
 const SHORT_PERIOD_MS: u64 = 1_200;
 
-/// The chances are per mille.
+/// The probabilities of a stall, per mille.
 #[derive(Clone, Copy, Default)]
 pub struct WriteStalls {
-    /// A copy or an amendment waits long enough for other requests to overtake it.
+    /// An import's copy, or a change of tags or locks, is delayed long enough for other requests to overtake it.
     pub short: u64,
-    /// A copy waits long enough for its import to end.
+    /// An import's copy is delayed long enough to arrive after the import has finished.
     pub long: u64,
 }
 
@@ -33,7 +33,7 @@ impl WriteStalls {
     }
 }
 
-/// The stall is short, because a job pauses for three times as long as its step took.
+/// The stall is short, because a job throttles itself by sleeping three times the duration of each step.
 pub(super) fn stall_of_deletion(request: &Request, rng: &mut Rng) -> Option<Duration> {
     let Request::Put(put) = request else { return None };
     let deletes = !matches!(put.value, PutValue::Object { .. } | PutValue::Amendment(_));

@@ -1,4 +1,4 @@
-//! What the source's writers, the clients and the operator of one import share.
+//! The state of one bucket's import, which the source's writer, the clients and the operator share.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -17,7 +17,7 @@ use crate::foreign_store::ForeignStore;
 use crate::simulation::Simulation;
 use crate::site::Site;
 
-/// Each key is named after what happens to it. One put by a client hides the source for good, so few keys get one.
+/// Each key is named after what happens to it. A client's put shadows the source permanently, so few keys get one.
 pub(super) const KEYS: [&str; 7] = [AMENDED, FOLDER, "only-read", REMOVED, UNLISTED, WRITTEN, WRITTEN_LATE];
 pub(super) const AMENDED: &str = "amended";
 /// The source keeps only a null version of this key, whatever the versioning, as MinIO does for folder objects.
@@ -27,7 +27,7 @@ pub(super) const UNLISTED: &str = "unlisted";
 pub(super) const WRITTEN: &str = "written";
 pub(super) const WRITTEN_LATE: &str = "written-late";
 
-pub(super) struct Scene {
+pub(super) struct BucketImport {
     pub(super) sim: Simulation,
     pub(super) site: Site,
     pub(super) store: Arc<ForeignStore>,
@@ -38,7 +38,7 @@ pub(super) struct Scene {
     pub(super) stage: Mutex<Stage>,
 }
 
-impl Scene {
+impl BucketImport {
     pub(super) fn stage(&self) -> Stage {
         *self.stage.lock()
     }
@@ -58,7 +58,7 @@ impl Scene {
     }
 }
 
-/// No two bodies are equal, and a few need chunks.
+/// Draws a unique body. A few are large enough to be stored as chunks.
 pub(super) fn draw_body(rng: &mut Rng) -> Bytes {
     let repeats = if rng.per_mille(20) {
         INLINE_BYTES_MAX / 16 + 1
