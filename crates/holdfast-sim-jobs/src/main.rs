@@ -51,6 +51,9 @@ enum Mode {
 }
 
 fn main() -> ExitCode {
+    // Rust ignores SIGPIPE, so `--trace | head` would otherwise end in a panic.
+    // SAFETY: restoring the default action installs no handler.
+    unsafe { libc::signal(libc::SIGPIPE, libc::SIG_DFL) };
     match run(std::env::args().skip(1)) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,

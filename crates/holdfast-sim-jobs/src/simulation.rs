@@ -109,6 +109,10 @@ impl Simulation {
         let (sim, print) = (self.clone(), std::panic::take_hook());
         std::panic::set_hook(Box::new(move |panic| {
             print(panic);
+            // Printing holds the lock, so reporting a panic of the output itself would deadlock.
+            if sim.state.is_locked() {
+                std::process::exit(1);
+            }
             sim.violation("NoPanic", panic);
         }));
     }
