@@ -88,7 +88,9 @@ impl BucketImport {
         self.trace(key, format_args!("node {node} reads {answer:?}"));
         let Ok(Ok(shown)) = answer else { return false };
         let stage = self.stage_since(stage);
-        self.check(key, |history| history.check_read(shown.as_deref(), begun_us, stage));
+        self.check(key, |history| {
+            history.check_read(&self.sim, shown.as_deref(), begun_us, stage)
+        });
         true
     }
 
@@ -107,7 +109,9 @@ impl BucketImport {
         );
         for key in KEYS {
             let of_key = Vec::from_iter(listed.iter().filter(|version| version.key == key));
-            self.check(key, |history| history.check_listing(&of_key, begun_us, stage));
+            self.check(key, |history| {
+                history.check_listing(&self.sim, &of_key, begun_us, stage)
+            });
         }
         if stage == Stage::Running {
             self.sim.cover("listed during the import");
@@ -227,7 +231,7 @@ impl BucketImport {
             Ok(Ok(outcome)) => {
                 self.sim.cover(case);
                 if if_absent {
-                    self.check(key, |history| history.check_read(None, begun_us, stage));
+                    self.check(key, |history| history.check_read(&self.sim, None, begun_us, stage));
                 }
                 let is_on_homes = outcome
                     .as_ref()

@@ -260,7 +260,7 @@ impl BucketImport {
         self.sim.cover("compared a copy with the source");
         self.check(key, |history| match copy.filter(|copy| copy.body == original.body) {
             None => Err(("ImportComplete", format!("version {} has the wrong body", original.id))),
-            Some(copy) => history.check_amended(original, copy.tags, lock.legal_hold == Some(true)),
+            Some(copy) => history.check_amended(&self.sim, original, copy.tags, lock.legal_hold == Some(true)),
         });
     }
 }

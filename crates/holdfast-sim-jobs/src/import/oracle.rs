@@ -8,6 +8,14 @@ use holdfast_s3::model::tags::Tags;
 use super::history::{Action, ClientWrite, KeyHistory, local_id};
 use crate::foreign_store::ForeignVersion;
 use crate::objects::StoredVersion;
+use crate::simulation::Simulation;
+
+const MIXED_AFTER_REMOVAL: &str = "exemption: after a client's removal, a read returns an outdated copy";
+const LOCKED_COPY: &str = "exemption: a lock may preserve a copy that the source has deleted";
+const EXCLUDED_KEY: &str = "exemption: a locked key that the operator has excluded differs";
+const RESURRECTED: &str = "exemption: a delayed copy resurrects a version that both sides have deleted";
+const SOURCE_CHANGED: &str = "exemption: a listing differs from a source that changed during it";
+const SOURCE_OMITS: &str = "exemption: a listing differs while the source's listings omit the key";
 
 /// An error holds the name of the violated promise and a description.
 pub(super) type Verdict = Result<(), (&'static str, String)>;
@@ -22,6 +30,15 @@ pub(super) enum Stage {
 
 pub(super) fn require(holds: bool, promise: &'static str, what: impl FnOnce() -> String) -> Verdict {
     if holds { Ok(()) } else { Err((promise, what())) }
+}
+
+/// Accepts a failed check if one of the exemptions applies, and counts the first that does.
+fn unless_exempt(sim: &Simulation, verdict: Verdict, exemptions: &[(bool, &'static str)]) -> Verdict {
+    verdict.or_else(|violation| {
+        let (_, exemption) = exemptions.iter().find(|(applies, _)| *applies).ok_or(violation)?;
+        sim.cover(exemption);
+        Ok(())
+    })
 }
 
 impl Stage {
@@ -84,19 +101,19 @@ impl KeyHistory {
 
     /// Checks that no client has deleted a returned version. If the source has deleted it as well, a delayed copy may
     /// resurrect it until the next pass.
-    fn check_not_deleted(&self, version: VersionId, begun_us: u64) -> Verdict {
+    fn check_not_deleted(&self, sim: &Simulation, version: VersionId, begun_us: u64) -> Verdict {
         let is_deleted = self
             .writes_replacing(version)
             .any(|write| write.is_visible_at(begun_us));
-        require(
-            !is_deleted || !version.is_null() && self.source_has_deleted(version),
-            "DeletionsStay",
-            || format!("version {version} of the source is shown, although a client has deleted it"),
-        )
+        let verdict = require(!is_deleted, "DeletionsStay", || {
+            format!("version {version} of the source is shown, although a client has deleted it")
+        });
+        let may_return = !version.is_null() && self.source_has_deleted(version);
+        unless_exempt(sim, verdict, &[(may_return, RESURRECTED)])
     }
 
     /// Checks a read of the current object that has just completed. `shown` is the MD5 of the returned body.
-    pub(super) fn check_read(&self, shown: Option<&str>, begun_us: u64, stage: Stage) -> Verdict {
+    pub(super) fn check_read(&self, sim: &Simulation, shown: Option<&str>, begun_us: u64, stage: Stage) -> Verdict {
         let may_be_deleted = self.writes.iter().any(|write| write.action == Action::Delete);
         if shown.map_or(may_be_deleted, |etag| self.is_put_by_client(etag)) {
             return Ok(());
@@ -111,13 +128,15 @@ impl KeyHistory {
         if let Some(etag) = shown {
             let original = self.ever_at_source().find(|original| original.etag == etag);
             let original = original.ok_or_else(|| ("IdsKept", format!("the body {etag} was never written")))?;
-            self.check_not_deleted(local_id(original), begun_us)?;
+            self.check_not_deleted(sim, local_id(original), begun_us)?;
         }
         // Such keys are served from local copies, which may mix several states of the source until the verification.
-        let is_mixed = self.writes.iter().any(|write| write.action == Action::Remove) || self.may_keep_locked_copy();
-        if is_mixed && stage < Stage::Finished || self.is_excused() && stage > Stage::Running {
-            return Ok(());
-        }
+        let has_removal = self.writes.iter().any(|write| write.action == Action::Remove);
+        let exemptions = [
+            (stage < Stage::Finished && has_removal, MIXED_AFTER_REMOVAL),
+            (stage < Stage::Finished && self.may_keep_locked_copy(), LOCKED_COPY),
+            (stage > Stage::Running && self.is_excused(), EXCLUDED_KEY),
+        ];
         let may_show = |state: &[ForeignVersion]| {
             for original in state.iter().rev() {
                 if shown == (!original.is_marker).then_some(original.etag.as_str()) {
@@ -129,15 +148,22 @@ impl KeyHistory {
             }
             shown.is_none()
         };
-        require(
+        let verdict = require(
             self.states_since(begun_us).any(may_show),
             stage.promise_of_equality(),
             || format!("a read begun at {begun_us} µs shows {shown:?}, which was not current at the source"),
-        )
+        );
+        unless_exempt(sim, verdict, &exemptions)
     }
 
     /// Checks this key's entries in a version listing that has just completed.
-    pub(super) fn check_listing(&self, listed: &[&StoredVersion], begun_us: u64, stage: Stage) -> Verdict {
+    pub(super) fn check_listing(
+        &self,
+        sim: &Simulation,
+        listed: &[&StoredVersion],
+        begun_us: u64,
+        stage: Stage,
+    ) -> Verdict {
         let may_be_deleted = self.writes.iter().any(|write| write.action == Action::Delete);
         let is_by_client = |own: &StoredVersion| match own.is_marker {
             false => self.is_put_by_client(&own.etag),
@@ -157,7 +183,7 @@ impl KeyHistory {
             require(is_copy, promise, || {
                 format!("{own:?} is listed among the versions of the source")
             })?;
-            self.check_not_deleted(own.version, begun_us)?;
+            self.check_not_deleted(sim, own.version, begun_us)?;
         }
         for write in self
             .writes
@@ -168,10 +194,22 @@ impl KeyHistory {
                 || write.version == Some(VersionId::NULL) && may_be_deleted;
             require(is_kept, "ClientWritesWin", || format!("{write:?} is not listed"))?;
         }
-        let may_differ = stage < Stage::Finished && self.may_keep_locked_copy() || self.is_excused();
-        if may_differ || self.states_since(begun_us).count() > 1 || self.unlisted_until_us >= begun_us {
-            return Ok(());
-        }
+        let exemptions = [
+            (self.states_since(begun_us).count() > 1, SOURCE_CHANGED),
+            (self.unlisted_until_us >= begun_us, SOURCE_OMITS),
+            (stage < Stage::Finished && self.may_keep_locked_copy(), LOCKED_COPY),
+            (self.is_excused(), EXCLUDED_KEY),
+        ];
+        unless_exempt(
+            sim,
+            self.check_listed_copies(listed, of_clients.len(), stage),
+            &exemptions,
+        )
+    }
+
+    /// Checks that the entries from `first_copy` on are the source's current versions, in the source's order.
+    fn check_listed_copies(&self, listed: &[&StoredVersion], first_copy: usize, stage: Stage) -> Verdict {
+        let (of_clients, copies) = listed.split_at(first_copy);
         // If the newest entry is a null delete marker, either a client or the source may have written it.
         let mut copies = copies.iter().peekable();
         for original in self.at_source().iter().rev() {
@@ -190,7 +228,13 @@ impl KeyHistory {
     }
 
     /// Checks the tags and the hold of a copy in a finished bucket.
-    pub(super) fn check_amended(&self, original: &ForeignVersion, tags: Tags, has_hold: bool) -> Verdict {
+    pub(super) fn check_amended(
+        &self,
+        sim: &Simulation,
+        original: &ForeignVersion,
+        tags: Tags,
+        has_hold: bool,
+    ) -> Verdict {
         // The null version can be overwritten, so only changes of tags and holds after its last put count.
         let first = self
             .source
@@ -209,9 +253,7 @@ impl KeyHistory {
             (Action::Tag(tags), Action::Tag(original.tags.clone())),
             (Action::Hold(has_hold), Action::Hold(original.has_hold)),
         ] {
-            if matches!(found, Action::Tag(_)) && self.is_excused() {
-                continue;
-            }
+            let is_excluded = matches!(found, Action::Tag(_)) && self.is_excused();
             let kind = std::mem::discriminant(&found);
             let writes = || {
                 self.writes_of(version)
@@ -224,9 +266,10 @@ impl KeyHistory {
             let (expected, promise) = last.map_or((&at_source, "ImportComplete"), |write| {
                 (&write.action, "ClientWritesWin")
             });
-            require(is_by_client || found == *expected, promise, || {
+            let verdict = require(is_by_client || found == *expected, promise, || {
                 format!("version {} has {found:?}, not {expected:?}", original.id)
-            })?;
+            });
+            unless_exempt(sim, verdict, &[(is_excluded, EXCLUDED_KEY)])?;
         }
         Ok(())
     }
