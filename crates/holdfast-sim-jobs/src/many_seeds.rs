@@ -7,6 +7,7 @@ use std::process::Command;
 use holdfast_core::types::planted::Planted;
 
 use crate::report::RunReport;
+use crate::site::SITE_CASES;
 use crate::workloads::JobWorkload;
 
 /// Every n-th seed runs twice, to check that runs are deterministic.
@@ -42,6 +43,7 @@ pub fn run_all(workloads: &[&JobWorkload], seeds: Range<u64>, planted: Option<Pl
     let (count, mut violations, mut simulated_ms) = (seeds.end - seeds.start, 0, 0);
     for workload in workloads {
         let mut cases: BTreeMap<String, u64> = workload.cases.iter().map(|case| ((*case).to_owned(), 0)).collect();
+        cases.extend(SITE_CASES.map(|(_, case)| (case.to_owned(), 0)));
         for seed in seeds.clone() {
             let mut report = run(workload, seed, planted);
             if (seed - seeds.start).is_multiple_of(REPLAY_EVERY) && run(workload, seed, planted) != report {

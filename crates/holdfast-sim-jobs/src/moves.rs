@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use futures_util::future::{join, join_all};
+use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::planted::Planted;
 use holdfast_objects::operations::{MoveError, ObjectMove};
 use holdfast_objects::records::WriteOptions;
@@ -36,8 +37,13 @@ struct KeyGroup {
 
 pub async fn run(sim: Simulation) {
     let site = Site::start(&sim, SiteOptions::named("site")).await;
+    // A deletion can hide a concurrent copy only in a bucket without versions.
+    let has_no_versions = sim.rng().per_mille(400);
     for name in BUCKETS {
-        let new = objects::draw_bucket(&mut sim.rng());
+        let mut new = objects::draw_bucket(&mut sim.rng());
+        if has_no_versions {
+            new.versioning = Versioning::Off;
+        }
         sim.trace(format_args!("{name}: {new:?}"));
         site.retry("create a bucket", move |backend| async move {
             backend.client.create_bucket(name, new).await

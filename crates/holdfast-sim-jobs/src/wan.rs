@@ -15,7 +15,7 @@ use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
 use holdfast_remote::{BodyPieces, RemoteError, RemoteTransport};
 use holdfast_sim::rng::{Rng, Stream};
-use http::{Request, Response};
+use http::{Method, Request, Response};
 use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::sleep;
@@ -43,6 +43,7 @@ pub struct WanLink {
     latency_ms: u64,
     /// Each fault with its chance per mille.
     chances: [(LinkFault, u64); 7],
+    only_delays_posts: AtomicBool,
     is_faulty: AtomicBool,
     is_down: AtomicBool,
 }
@@ -63,24 +64,29 @@ impl WanLink {
             AnswerTruncated,
             AnswerSlow,
         ];
+        let chances = faults.map(|fault| {
+            let choices = if fault == RequestLate {
+                [0, 100, 200, 300]
+            } else {
+                [0, 0, 20, 100]
+            };
+            (fault, *rng.pick(&choices))
+        });
         Arc::new(Self {
             to,
             runtime: Handle::current(),
             latency_ms: rng.spread(1, 100),
-            chances: faults.map(|fault| {
-                (
-                    fault,
-                    *rng.pick(if fault == RequestLate {
-                        &[0, 100, 200, 300]
-                    } else {
-                        &[0, 0, 20, 100]
-                    }),
-                )
-            }),
+            chances,
+            only_delays_posts: AtomicBool::new(false),
             rng: Mutex::new(rng),
             is_faulty: AtomicBool::new(false),
             is_down: AtomicBool::new(false),
         })
+    }
+
+    /// Replaces the drawn faults with frequent POSTs that arrive after their sender has given up.
+    pub fn only_delay_posts(&self) {
+        self.only_delays_posts.store(true, Ordering::Relaxed);
     }
 
     pub fn set_faulty(&self, is_faulty: bool) {
@@ -91,11 +97,13 @@ impl WanLink {
         self.is_down.store(is_down, Ordering::Relaxed);
     }
 
-    fn draw_fault(&self) -> Option<LinkFault> {
-        let drawn = self
-            .chances
-            .iter()
-            .find(|(_, chance)| self.rng.lock().per_mille(*chance));
+    fn draw_fault(&self, method: &Method) -> Option<LinkFault> {
+        let chances: &[_] = match self.only_delays_posts.load(Ordering::Relaxed) {
+            false => &self.chances,
+            true if method == Method::POST => &[(LinkFault::RequestLate, 400)],
+            true => &[],
+        };
+        let drawn = chances.iter().find(|(_, chance)| self.rng.lock().per_mille(*chance));
         Some(drawn.filter(|_| self.is_faulty.load(Ordering::Relaxed))?.0)
     }
 
@@ -129,7 +137,9 @@ impl WanLink {
         use LinkFault::{
             AnswerLost, AnswerSlow, AnswerTruncated, RequestLate, RequestLost, RequestSlow, RequestTruncated,
         };
-        let (fault, reset) = (self.draw_fault(), || RemoteError::no_answer("the connection was reset"));
+        let (fault, reset) = (self.draw_fault(request.method()), || {
+            RemoteError::no_answer("the connection was reset")
+        });
         if self.is_down.load(Ordering::Relaxed) || fault == Some(RequestLost) {
             sleep(self.draw_delay(false)).await;
             return Err(reset());

@@ -119,7 +119,7 @@ impl BucketImport {
         Some(listed)
     }
 
-    pub(super) async fn keep_writing(&self, key: &'static str) {
+    pub(super) async fn keep_writing(&self, key: &'static str, until_us: u64) {
         let mut rng = self.sim.rng();
         let (can_lock, has_versions) = (self.versioning == Versioning::Locked, self.versioning.has_versions());
         let (hold, remove) = (u64::from(can_lock), u64::from(has_versions));
@@ -131,7 +131,7 @@ impl BucketImport {
             WRITTEN_LATE => ([2, 1, 0, 0, 0], 30_000),
             _ => return,
         };
-        while self.stage() < Stage::Finished {
+        while self.sim.now_us() < until_us && self.stage() < Stage::Finished {
             // A legal hold stays on for a while, so that a stalled copy can arrive while it is in force.
             let is_held = self.history(key, |history| history.is_held_by_client(VersionId::NULL));
             let due_us = self.sim.now_us() + 1_000 * (rng.below(pause_max_ms) + if is_held { 500 } else { 0 });

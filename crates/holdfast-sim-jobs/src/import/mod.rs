@@ -39,7 +39,7 @@ use bursts::BurstyLink;
 use history::local_id;
 use operator::REMOTE;
 use oracle::{Stage, require};
-use source::SourceWriter;
+use source::{LONG_STALLS_MS, SourceWriter};
 
 pub const CASES: &[&str] = &[
     "put",
@@ -76,16 +76,21 @@ pub const PLANTED: &[(Planted, u64)] = &[
 
 /// An import must be finished this long after the last fault.
 const CUT_OVER_MS_MAX: u64 = 240_000;
+/// Some imports stay open without writes for this long, so that garbage collection reaches the clients' tombstones.
+const TOMBSTONE_LIFE_MS: u64 = 40_000;
 
 pub async fn run(sim: Simulation) {
     let (mut rng, store) = (sim.rng(), ForeignStore::new(sim.rng()));
     let link = WanLink::new(rng.next_u64(), store.clone());
     // Some races occur only in a healthy cluster. The first lock on a null version needs all nodes, reads contact all
     // homes after an outage, and faults delay the cut-over until every stalled write has arrived.
-    let only_stalls = rng.per_mille(300);
+    let only_stalls = sim.options.seed % 3 == 1;
+    // Any outage postpones garbage collection, so that needs a healthy cluster too.
+    let outlasts_tombstones = sim.options.seed % 6 == 4;
     let bursty = BurstyLink::start(sim.clone(), link.clone());
     let options = SiteOptions {
         transport: if only_stalls { Some(store.clone()) } else { Some(bursty) },
+        collects_garbage: outlasts_tombstones,
         ..SiteOptions::named("cluster")
     };
     let site = Site::start(&sim, options).await;
@@ -117,10 +122,15 @@ pub async fn run(sim: Simulation) {
     for import in imports.iter() {
         let source = SourceWriter::fill(import);
         ids.push(import.start_import().await);
-        tasks.push(Box::pin(import.migrate(source, changes_ms)));
+        let (idle_ms, writes_until_us) = if outlasts_tombstones && import.versioning != Versioning::Locked {
+            (TOMBSTONE_LIFE_MS, sim.now_us() + changes_ms * 1_000)
+        } else {
+            (0, u64::MAX)
+        };
+        tasks.push(Box::pin(import.migrate(source, changes_ms, idle_ms)));
         tasks.push(Box::pin(import.keep_reading()));
         for key in KEYS {
-            tasks.push(Box::pin(import.keep_writing(key)));
+            tasks.push(Box::pin(import.keep_writing(key, writes_until_us)));
         }
     }
     tokio::spawn(watch_rows(Arc::clone(&imports), ids));
@@ -160,7 +170,7 @@ async fn stall_writes(sim: &Simulation, site: &Site, changes_ms: u64, stalls_all
     } else {
         (*rng.pick(&[0, 200]), *rng.pick(&[0, 400]))
     };
-    for (long, lasts_ms) in [(0, changes_ms - 4_000), (long, 4_000)] {
+    for (long, lasts_ms) in [(0, changes_ms - LONG_STALLS_MS), (long, LONG_STALLS_MS)] {
         site.stall_writes(WriteStalls { short, long });
         sim.sleep_ms(lasts_ms).await;
     }
@@ -184,8 +194,8 @@ async fn watch_rows(imports: Arc<[BucketImport; 2]>, ids: Vec<BucketId>) {
 }
 
 impl BucketImport {
-    /// Changes the source for `changes_ms`, and then cuts over. The operator may also order verifications prematurely.
-    async fn migrate(&self, source: SourceWriter<'_>, changes_ms: u64) {
+    /// Changes the source for `changes_ms`, and cuts over `idle_ms` later. The operator may also verify prematurely.
+    async fn migrate(&self, source: SourceWriter<'_>, changes_ms: u64, idle_ms: u64) {
         let mut rng = self.sim.rng();
         tokio::join!(source.write_until(self.sim.now_us() + changes_ms * 1_000), async {
             for _ in 0..rng.below(3) {
@@ -193,6 +203,7 @@ impl BucketImport {
                 self.order_verification().await;
             }
         });
+        self.sim.sleep_ms(idle_ms).await;
         self.cut_over().await;
     }
 

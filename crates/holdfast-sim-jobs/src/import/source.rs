@@ -9,6 +9,8 @@ use super::history::Action;
 use crate::foreign_store::{ForeignBucket, ForeignVersion, NULL_ID};
 
 const YEAR_MS: u64 = 365 * 24 * 3_600_000;
+/// For this long before the source's last change, copies may be stalled until after the cut-over.
+pub(super) const LONG_STALLS_MS: u64 = 4_000;
 
 pub(super) struct SourceWriter<'a> {
     import: &'a BucketImport,
@@ -66,6 +68,10 @@ impl<'a> SourceWriter<'a> {
                 *self.rng.pick(&KEYS)
             };
             self.change(key);
+            if sim.now_us() + LONG_STALLS_MS * 1_000 > end_us {
+                // The job waits for its own copies, so only one that a read has triggered can outlive the import.
+                self.import.read(key).await;
+            }
             if key == UNLISTED {
                 let is_unlisted = self.rng.per_mille(500);
                 self.set_unlisted(is_unlisted);

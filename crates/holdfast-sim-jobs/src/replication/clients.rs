@@ -17,7 +17,7 @@ use holdfast_sim::rng::Rng;
 use holdfast_sim::world::Disconnect;
 
 use super::history::{AttemptedPut, ReplicatedPair};
-use super::plan::{BUCKET, KEYS, RequestKind};
+use super::plan::{BUCKET, KEYS, ReplicationFocus, RequestKind};
 use crate::foreign_store::etag_of;
 use crate::objects::{bucket, changed_nothing, put, root};
 
@@ -71,6 +71,13 @@ impl ClientRequest {
 impl ReplicatedPair {
     pub(super) async fn run_clients(&self, index: usize) {
         let mut rng = self.sim.rng();
+        if self.plan.focus == Some(ReplicationFocus::LateRequests) {
+            // Sparse writes travel in separate requests, and no later write masks the effect of a late one.
+            while self.pause(rng.between(5_000, 25_000)).await {
+                self.run_writer(index).await;
+            }
+            return;
+        }
         let pause_ms_max = *rng.pick(&[1_000, 2_000, 4_000]);
         // Some keys go idle early, so that no later write masks a replication error.
         let (begun_us, period_ms) = (self.sim.now_us(), self.plan.period_ms);
@@ -78,7 +85,8 @@ impl ReplicatedPair {
         loop {
             let elapsed_ms = (self.sim.now_us() - begun_us) / 1_000;
             if elapsed_ms % period_ms < period_ms / 3 {
-                let writers = if rng.per_mille(250) { self.plan.writers_max } else { 1 };
+                let is_concurrent = rng.per_mille(250) || self.plan.focus == Some(ReplicationFocus::Locks);
+                let writers = if is_concurrent { self.plan.writers_max } else { 1 };
                 join_all((0..writers).map(|_| self.run_writer(index))).await;
             }
             if elapsed_ms > active_ms || !self.pause(rng.between(200, pause_ms_max)).await {
@@ -98,6 +106,11 @@ impl ReplicatedPair {
                 // An undelete continues until all delete markers are gone. Lifting a legal hold often precedes a removal.
                 let marker = self.keys[index].lock().markers.last().copied();
                 next = match kind {
+                    RequestKind::Put if self.plan.focus == Some(ReplicationFocus::LateRequests) => {
+                        // The job polls its queue every 300 ms, and should be sending the put when the deletion arrives.
+                        self.sim.sleep_ms(rng.between(100, 400)).await;
+                        Some((RequestKind::Delete, None))
+                    }
                     RequestKind::Undelete if marker.is_some() && marker != version => Some((kind, marker)),
                     RequestKind::LiftHold if rng.per_mille(500) => Some((RequestKind::Remove, version)),
                     _ => None,

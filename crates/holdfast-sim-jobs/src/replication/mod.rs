@@ -32,7 +32,7 @@ use contents::TargetStore;
 use history::ReplicatedPair;
 use operator::{REMOTE, SettledStatus};
 use oracle::PendingClaims;
-use plan::{BUCKET, KEYS, ReplicationPlan};
+use plan::{BUCKET, KEYS, ReplicationFocus, ReplicationPlan};
 use replica_port::ReplicaPort;
 
 pub const CASES: &[&str] = &[
@@ -50,6 +50,7 @@ pub const PLANTED: &[(Planted, u64)] = &[
     (Planted::UnsentVersionExpires, 23),
     (Planted::ReadTimeIgnored, 184),
     (Planted::AbsentDeletionUnwritten, 637),
+    (Planted::EntryDroppedUnread, 3),
     (Planted::SurplusDeleted, 23),
 ];
 
@@ -87,16 +88,16 @@ pub async fn run(sim: Simulation) {
     }
 }
 
-/// A site without faults gets only three nodes, because it never needs a stand-in.
-fn site_options(name: &'static str, has_faults: bool) -> SiteOptions {
+/// Nodes beyond the third serve as stand-ins, and would only cost CPU time in a site whose nodes stay up.
+fn site_options(name: &'static str, has_outages: bool) -> SiteOptions {
     SiteOptions {
-        nodes: 3..=if has_faults { 5 } else { 3 },
+        nodes: 3..=if has_outages { 5 } else { 3 },
         ..SiteOptions::named(name)
     }
 }
 
 async fn set_up(sim: Simulation) -> ReplicatedPair {
-    let plan = ReplicationPlan::draw(&mut sim.rng());
+    let plan = ReplicationPlan::draw(sim.options.seed, &mut sim.rng());
     sim.trace(format_args!("{plan:?}"));
     let (target, port): (_, Arc<dyn RemoteTransport>) = if plan.has_replica {
         let site = Site::start(&sim, site_options("replica", plan.has_target_faults)).await;
@@ -114,10 +115,15 @@ async fn set_up(sim: Simulation) -> ReplicatedPair {
         (TargetStore::Foreign(Arc::clone(&store)), store)
     };
     let link = WanLink::new(sim.rng().next_u64(), port);
+    if plan.focus == Some(ReplicationFocus::LateRequests) {
+        link.only_delay_posts();
+    }
+    let only_cuts_links = plan.focus == Some(ReplicationFocus::StaleHomes);
     let options = SiteOptions {
         transport: Some(link.clone()),
         day_ms: plan.day_ms,
-        ..site_options("origin", plan.has_origin_faults)
+        only_cuts_links,
+        ..site_options("origin", plan.has_origin_faults && !only_cuts_links)
     };
     let origin = Site::start(&sim, options).await;
     let new = CreateBucket {

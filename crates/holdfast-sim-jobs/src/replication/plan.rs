@@ -4,7 +4,7 @@
 use holdfast_core::types::bucket::Versioning;
 use holdfast_sim::rng::Rng;
 
-use crate::site::DAY_MS;
+use crate::site::{DAY_MS, REAL_DAY_MS};
 
 /// The bucket has this name at both ends.
 pub(super) const BUCKET: &str = "photos";
@@ -24,8 +24,23 @@ pub(super) enum RequestKind {
     LiftHold,
 }
 
+/// Some bugs need five or more settings to coincide, which independent draws rarely achieve. So every other seed
+/// fixes one such combination. Its requests, its faults and their timing are still random.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum ReplicationFocus {
+    /// Objects without versions are put and soon deleted, while the link reorders requests.
+    LateRequests,
+    /// The origin reads with R = 1, while cut links make its homes miss writes.
+    StaleHomes,
+    /// Concurrent clients write, lock and remove versions.
+    Locks,
+    /// Versions and delete markers expire while the link is down.
+    Expiry,
+}
+
 #[derive(Debug)]
 pub(super) struct ReplicationPlan {
+    pub(super) focus: Option<ReplicationFocus>,
     pub(super) has_replica: bool,
     pub(super) first_versioning: Versioning,
     pub(super) later_versioning: Versioning,
@@ -57,11 +72,64 @@ pub(super) struct ReplicationPlan {
 }
 
 impl ReplicationPlan {
-    pub(super) fn draw(rng: &mut Rng) -> Self {
+    pub(super) fn draw(seed: u64, rng: &mut Rng) -> Self {
+        use ReplicationFocus::{Expiry, LateRequests, Locks, StaleHomes};
+        let plan = Self::draw_independently(rng);
+        match seed % 8 {
+            1 => plan.focused_on(LateRequests),
+            3 => plan.focused_on(StaleHomes),
+            5 => Self {
+                has_default_retention: rng.per_mille(500),
+                writers_max: 4,
+                duration_ms: 15_000,
+                ..plan.focused_on(Locks)
+            },
+            7 => plan.focused_on(Expiry),
+            _ => plan,
+        }
+    }
+
+    fn focused_on(self, focus: ReplicationFocus) -> Self {
+        use ReplicationFocus::{Expiry, LateRequests, Locks, StaleHomes};
+        use RequestKind::{Delete, Hold, LiftHold, Put, Remove, Retain, Undelete};
+        let (versioning, outage_ms_max, requests) = match focus {
+            LateRequests => (Versioning::Off, 0, vec![Put]),
+            StaleHomes => (Versioning::Off, 0, vec![Put, Put, Delete]),
+            Locks => (
+                Versioning::Locked,
+                5_000,
+                vec![
+                    Put, Put, Put, Delete, Delete, Undelete, Undelete, Undelete, Remove, Retain, Hold, Hold, LiftHold,
+                    LiftHold,
+                ],
+            ),
+            Expiry => (Versioning::Enabled, 40_000, vec![Put, Put, Delete, Delete, Undelete]),
+        };
+        Self {
+            focus: Some(focus),
+            has_replica: self.has_replica || focus != StaleHomes,
+            first_versioning: versioning,
+            later_versioning: versioning,
+            has_default_retention: false,
+            sends_removals: false,
+            expires: focus == Expiry,
+            day_ms: if focus == Expiry { DAY_MS } else { REAL_DAY_MS },
+            prunes_early: false,
+            has_origin_faults: focus == StaleHomes,
+            has_target_faults: false,
+            has_link_faults: focus == LateRequests,
+            outage_ms_max,
+            awaits_first_pass: true,
+            read_quorum: if focus == StaleHomes { 1 } else { self.read_quorum },
+            requests,
+            ..self
+        }
+    }
+
+    fn draw_independently(rng: &mut Rng) -> Self {
         use RequestKind::{Delete, Hold, LiftHold, Put, Remove, Retain, Tag, Undelete};
         use Versioning::{Enabled, Locked, Off, Suspended};
         let (first_versioning, later_versioning) = *rng.pick(&[
-            (Off, Off),
             (Off, Off),
             (Off, Enabled),
             (Off, Locked),
@@ -83,6 +151,7 @@ impl ReplicationPlan {
         }
         let expires = has_versions && rng.per_mille(350);
         Self {
+            focus: None,
             has_replica: rng.per_mille(750),
             first_versioning,
             later_versioning,
@@ -92,11 +161,11 @@ impl ReplicationPlan {
             day_ms: if expires || rng.per_mille(100) {
                 DAY_MS
             } else {
-                86_400_000
+                REAL_DAY_MS
             },
             prunes_early: rng.per_mille(200),
-            has_origin_faults: rng.per_mille(400),
-            has_target_faults: rng.per_mille(250),
+            has_origin_faults: rng.per_mille(700),
+            has_target_faults: rng.per_mille(400),
             has_link_faults: rng.per_mille(450),
             outage_ms_max: *rng.pick(if expires {
                 &[5_000, 40_000, 40_000]

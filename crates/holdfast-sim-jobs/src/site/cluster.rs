@@ -10,6 +10,7 @@ use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::request::{Answer, ClientRequest};
 use holdfast_objects::backend::Backend;
 use holdfast_sim::checkers::Promise;
+use holdfast_sim::factors::{FactorSet, Feature};
 use holdfast_sim::monitor::Monitor;
 use holdfast_sim::plan::SeedPlan;
 use holdfast_sim::rng::Rng;
@@ -36,6 +37,7 @@ pub(super) struct Cluster {
     /// The largest forward clock skew so far, excluding jumps that the product must detect (rule J2).
     pub(super) clock_lead_ms: i64,
     pub(super) is_healed: bool,
+    pub(super) factors: FactorSet,
     pub(super) write_stalls: WriteStalls,
     pub(super) stalls_deletions: bool,
     waiting: BTreeMap<ClientToken, oneshot::Sender<Answer>>,
@@ -48,7 +50,7 @@ impl Cluster {
         } else {
             TraceDetail::Hash
         };
-        let mut monitor = Monitor::new(plan.members, Trace::new(detail));
+        let mut monitor = Monitor::new(plan.machines(), Trace::new(detail));
         (monitor.has_real_jobs, monitor.judges_reads) = (true, false);
         let mut world = World::new(plan, plan.layout(), sim.options.planted);
         world.await_sweeps();
@@ -57,10 +59,11 @@ impl Cluster {
             world,
             monitor,
             rng: sim.rng(),
-            backends: vec![None; plan.members],
-            outages_us: vec![Vec::new(); plan.members],
+            backends: vec![None; plan.machines()],
+            outages_us: vec![Vec::new(); plan.machines()],
             clock_lead_ms: 0,
             is_healed: false,
+            factors: plan.factors,
             stalls_deletions: false,
             write_stalls: WriteStalls::default(),
             waiting: BTreeMap::new(),
@@ -119,12 +122,16 @@ impl Cluster {
         }
     }
 
-    /// Whether all nodes are up, connected and caught up, hold no hints, and trust their clocks.
+    /// Whether membership changes have ended, and all members are connected, refilled, free of hints and sure of their clocks.
     pub(super) fn is_settled(&self) -> bool {
-        (0..self.backends.len()).all(|node| {
+        if !self.world.are_all_sound() || self.factors.has(Feature::Members) && !self.world.have_changes_ended() {
+            return false;
+        }
+        let members = self.world.present();
+        members.iter().all(|&node| {
             self.backends[node].is_some()
                 && self.core(node).is_some_and(|core| {
-                    self.world.ids.iter().all(|id| core.is_up(*id))
+                    members.iter().all(|peer| core.is_up(self.world.ids[*peer]))
                         && core.hints().is_empty()
                         && core.not_caught_up().is_empty()
                         && core.clock_off_ms().is_none()

@@ -19,14 +19,16 @@ use futures_util::future::BoxFuture;
 use holdfast_core::node::EndCause;
 use holdfast_core::types::ids::NodeId;
 use holdfast_objects::backend::Backend;
+use holdfast_sim::coverage::Situation;
 use holdfast_sim::exemptions::Exemption;
+use holdfast_sim::factors::FaultKind;
 use holdfast_sim::world::Disconnect;
 use parking_lot::Mutex;
 
 use crate::simulation::Simulation;
 use cluster::Cluster;
 use driver::SiteDriver;
-pub use plan::{DAY_MS, SiteOptions};
+pub use plan::{DAY_MS, REAL_DAY_MS, SiteOptions};
 pub use stalls::WriteStalls;
 
 /// The timeout for a healed site to converge. Periodic anti-entropy reaches every member within it.
@@ -37,6 +39,14 @@ const RETRY_TIMEOUT_MS: u64 = 120_000;
 const FAULT_WINDOW_MS: u64 = 60_000;
 /// The allowance for clock drift during a run, on top of the measured skew.
 const DRIFT_MS: u64 = 200;
+
+/// Events of the simulated world that a long run of any workload must cover.
+pub const SITE_CASES: [(Situation, &str); 4] = [
+    (Situation::DisksLost, "a disk is lost"),
+    (Situation::Joins, "a node joins"),
+    (Situation::NodesLeft, "a node leaves"),
+    (Situation::Removals, "a dead node is removed"),
+];
 
 /// A shared handle to a simulated cluster.
 #[derive(Clone)]
@@ -61,28 +71,21 @@ impl Site {
             options,
             message_life_ms: plan.message_life_ms,
             cluster: Arc::clone(&site.cluster),
-            processes: (0..plan.members).map(|_| None).collect(),
+            processes: (0..plan.machines()).map(|_| None).collect(),
         });
         site.settle().await;
         site
     }
 
-    pub fn nodes(&self) -> usize {
-        self.cluster.lock().backends.len()
-    }
-
-    pub fn is_up(&self, node: usize) -> bool {
-        self.cluster.lock().core(node).is_some()
+    fn member_count(&self) -> usize {
+        self.cluster.lock().world.present().len()
     }
 
     /// Picks a random node that is up, or node 0 if all are down.
     pub fn random_node(&self) -> usize {
-        let up: Vec<usize> = (0..self.nodes()).filter(|node| self.is_up(*node)).collect();
-        if up.is_empty() {
-            0
-        } else {
-            *self.cluster.lock().rng.pick(&up)
-        }
+        let mut cluster = self.cluster.lock();
+        let up = Vec::from_iter((0..cluster.backends.len()).filter(|node| cluster.core(*node).is_some()));
+        if up.is_empty() { 0 } else { *cluster.rng.pick(&up) }
     }
 
     /// Runs a request as a task of a node. Dropping the future does not cancel it.
@@ -133,7 +136,14 @@ impl Site {
                 site.sim.sleep_ms(FAULT_WINDOW_MS).await;
             }
         });
-        let weights = if self.nodes() > 4 { [15, 15, 70] } else { [35, 45, 20] };
+        if !self.cluster.lock().factors.has(FaultKind::Kill) {
+            return;
+        }
+        let weights = if self.member_count() > 4 {
+            [15, 15, 70]
+        } else {
+            [35, 45, 20]
+        };
         for _ in 0..self.sim.rng().weighted(&weights) {
             tokio::spawn(self.clone().rolling_restart());
         }
@@ -165,8 +175,11 @@ impl Site {
     /// [`Self::begin_faults`], this leaves a majority up, so jobs keep running while some homes are stale.
     pub async fn rolling_outage(self) {
         // A node that returns while others are down abstains for 5 s (rule S1).
-        let (turn_ms, minority) = (self.sim.rng().between(8_000, 11_000), (self.nodes() as u64 - 1) / 2);
-        let (mut rng, mut order) = (self.sim.rng(), Vec::from_iter(0..self.nodes()));
+        let (turn_ms, minority) = (
+            self.sim.rng().between(8_000, 11_000),
+            (self.member_count() as u64 - 1) / 2,
+        );
+        let (mut rng, mut order) = (self.sim.rng(), Vec::from_iter(0..self.member_count()));
         order.sort_by_cached_key(|_| rng.next_u64());
         while !self.is_healed() {
             let node = order.remove(rng.below(2) as usize);
@@ -183,7 +196,6 @@ impl Site {
 
     /// Sets one random clock at a time wrong by weeks or years for a few seconds, until the site heals (rule J2).
     pub async fn jump_clocks(self) {
-        const REAL_DAY_MS: u64 = 86_400_000;
         let mut rng = self.sim.rng();
         while !self.is_healed() {
             let node = self.random_node();
@@ -223,6 +235,11 @@ impl Site {
             world.heal(monitor);
         }
         self.settle().await;
+        for (situation, case) in SITE_CASES {
+            for _ in 0..self.cluster.lock().monitor.coverage.count(situation) {
+                self.sim.cover(case);
+            }
+        }
     }
 
     pub async fn heal_after(&self, ms: u64) {
@@ -244,7 +261,11 @@ impl Site {
             world.reconnect_all(monitor);
         }
         if !self.sim.wait_until(CONVERGENCE_TIMEOUT_MS, is_settled).await {
-            let what = format!("the nodes of {} did not converge", self.name);
+            let what = format!(
+                "the nodes of {} did not converge{}",
+                self.name,
+                self.cluster.lock().world.awaited()
+            );
             self.sim.violation("Responsive", what);
         }
     }

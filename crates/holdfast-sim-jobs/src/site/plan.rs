@@ -10,9 +10,11 @@ use holdfast_sim::rng::Rng;
 
 /// The length of a day in lifecycle rules.
 pub const DAY_MS: u64 = 5_000;
+pub const REAL_DAY_MS: u64 = 86_400_000;
 
 /// Under these faults, a node is either down or reachable by all others.
-const CRASH_FAULTS: [FaultKind; 5] = [
+const CRASH_FAULTS: [FaultKind; 6] = [
+    FaultKind::DiskLost,
     FaultKind::ShiftingOutage,
     FaultKind::Kill,
     FaultKind::PowerCut,
@@ -40,7 +42,10 @@ pub struct SiteOptions {
     pub nodes: RangeInclusive<usize>,
     /// The transport for the site's requests to other stores.
     pub transport: Option<Arc<dyn RemoteTransport>>,
-    pub wrong_clocks: bool,
+    /// Only cuts single links, so that homes miss writes but keep serving. After a restart, reads would contact all homes.
+    pub only_cuts_links: bool,
+    /// Tombstones are always collected within the run. Otherwise the seed decides.
+    pub collects_garbage: bool,
     pub day_ms: u64,
 }
 
@@ -50,7 +55,8 @@ impl SiteOptions {
             name,
             nodes: 3..=5,
             transport: None,
-            wrong_clocks: true,
+            only_cuts_links: false,
+            collects_garbage: false,
             day_ms: DAY_MS,
         }
     }
@@ -61,31 +67,41 @@ impl SiteOptions {
         let nodes = rng.between(low, high).max(rng.between(low, high)) as usize;
         let has_omissions = rng.per_mille(600);
         let may_draw = |factor: &Factor| match factor {
-            Factor::Feature(feature) => matches!(feature, Feature::Erasure | Feature::Collection),
-            Factor::Fault(FaultKind::ClockJump) => self.wrong_clocks,
+            _ if self.only_cuts_links => false,
+            Factor::Feature(feature) => matches!(
+                feature,
+                Feature::Erasure | Feature::Collection | Feature::Members | Feature::DeadMember
+            ),
             Factor::Fault(kind) => CRASH_FAULTS.contains(kind) || has_omissions && OMISSION_FAULTS.contains(kind),
+        };
+        let certain_fault = if self.only_cuts_links {
+            FaultKind::OneWayCut
+        } else {
+            FaultKind::Kill
         };
         let off = Factor::all().filter(|factor| !may_draw(factor));
         // `Locks` restricts the draw to erasure codes with two parity fragments, which every bucket accepts (rule E1).
-        let forced = off
+        let mut forced = off
             .fold(Forced::default(), Forced::without)
-            .with(FaultKind::Kill)
-            .with(Feature::Locks);
+            .with(Feature::Locks)
+            .with(certain_fault);
+        if self.collects_garbage {
+            forced = forced.with(Feature::Collection);
+        }
         let mut plan = std::iter::repeat_with(|| SeedPlan::draw_with(rng.next_u64(), forced))
             .find(|plan| plan.members == nodes)
             .expect("the iterator is infinite");
         plan.clients = 0;
         plan.partition_bits = rng.between(2, 4) as u8;
-        plan.fault_count = rng.between(2, 16);
-        if !self.wrong_clocks {
-            plan.clock_offset_ms = 0;
-        }
+        plan.fault_count = if self.only_cuts_links { 20 } else { rng.between(2, 16) };
         if let Some(erasure) = &mut plan.erasure {
             // Chunks here exceed 32 KiB, and encoding them in the simulator's tiny default blocks would be slow.
             erasure.block_bytes = 4_096;
         }
         if let Some(changes) = &mut plan.changes {
             changes.loss = 0;
+            // Locks and trusted time need three clocks, so that a wrong one is outvoted (rules V8, J2).
+            changes.serving_min = 3;
         }
         plan
     }
