@@ -123,7 +123,8 @@ impl RecordRef<'_> {
 
     async fn read_beside_source(self, r: Option<u8>, bodies: WantedBodies) -> BackendResult<GetOutcome> {
         let mut got = self.read(r, bodies).await?;
-        match self.authority(&got.record) {
+        let authority = self.authority(&got.record);
+        match authority {
             ReadAuthority::Cluster => return Ok(got),
             ReadAuthority::ClusterAfterCopy => {}
             ReadAuthority::Source
@@ -132,18 +133,31 @@ impl RecordRef<'_> {
                 return Ok(got);
             }
             ReadAuthority::Source => {
-                let theirs = in_time(self.differing_record(&got.record)).await?;
-                let is_confirmed = theirs.is_none() && got.record.visible().is_some();
-                if is_confirmed || !in_time(self.may_show_locked_copy(&got.record)).await? {
-                    if let Some(record) = theirs {
-                        (got.record, got.bodies) = (record, Vec::new());
-                    }
+                if self.follow_source(&mut got).await? {
                     return Ok(got);
                 }
             }
         }
         self.copy_and_wait(Inspected::None).await?;
-        self.read(r, bodies).await
+        got = self.read(r, bodies).await?;
+        if authority == ReadAuthority::Source && self.authority(&got.record) == ReadAuthority::Source {
+            // If the source's listings omit the key, the copy misses a delete marker, and may uncover an older version.
+            self.follow_source(&mut got).await?;
+        }
+        Ok(got)
+    }
+
+    /// Replaces the record by the source's if they differ. Returns false, and changes nothing, if a locked copy may be current.
+    async fn follow_source(self, got: &mut GetOutcome) -> BackendResult<bool> {
+        let theirs = in_time(self.differing_record(&got.record)).await?;
+        let is_confirmed = theirs.is_none() && got.record.visible().is_some();
+        if !is_confirmed && in_time(self.may_show_locked_copy(&got.record)).await? {
+            return Ok(false);
+        }
+        if let Some(record) = theirs {
+            (got.record, got.bodies) = (record, Vec::new());
+        }
+        Ok(true)
     }
 
     /// Whether the source has removed the version that is current here, from a key with locked copies. Those stay, so
