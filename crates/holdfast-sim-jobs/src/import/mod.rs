@@ -60,18 +60,18 @@ pub const CASES: &[&str] = &[
 pub const PLANTED: &[(Planted, u64)] = &[
     (Planted::CopyAtPresentTime, 0),
     (Planted::CopyAtSourceTime, 0),
-    (Planted::ImportedSiblingKept, 0),
-    (Planted::ClientDeletionCollected, 25),
+    (Planted::ImportedSiblingKept, 1),
+    (Planted::ClientDeletionCollected, 0),
     (Planted::RemovalUnmarked, 4),
-    (Planted::ImportNotFenced, 1),
+    (Planted::ImportNotFenced, 7),
     (Planted::HintTakesCopy, 0),
     (Planted::LastPassAsksQuorum, 1),
     (Planted::CopyGetsNewId, 0),
     (Planted::CopyBelieved, 0),
     (Planted::RemovalUntold, 0),
     (Planted::RemovalBeforeCopy, 0),
-    (Planted::ListingBelieved, 3),
-    (Planted::CopyReplacesLockedNull, 3),
+    (Planted::ListingBelieved, 4),
+    (Planted::CopyReplacesLockedNull, 4),
 ];
 
 /// An import must be finished this long after the last fault.

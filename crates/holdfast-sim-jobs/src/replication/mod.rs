@@ -43,14 +43,14 @@ pub const CASES: &[&str] = &[
 ];
 
 pub const PLANTED: &[(Planted, u64)] = &[
-    (Planted::MarkerRemovalUnsent, 27),
-    (Planted::LockedVersionNotMoved, 27),
-    (Planted::LiftedHoldSkipped, 27),
+    (Planted::MarkerRemovalUnsent, 5),
+    (Planted::LockedVersionNotMoved, 5),
+    (Planted::LiftedHoldSkipped, 21),
     (Planted::ExpiredMarkerSkipped, 23),
     (Planted::UnsentVersionExpires, 23),
-    (Planted::ReadTimeIgnored, 184),
-    (Planted::AbsentDeletionUnwritten, 637),
-    (Planted::EntryDroppedUnread, 3),
+    (Planted::ReadTimeIgnored, 1),
+    (Planted::AbsentDeletionUnwritten, 1),
+    (Planted::EntryDroppedUnread, 19),
     (Planted::SurplusDeleted, 23),
 ];
 
