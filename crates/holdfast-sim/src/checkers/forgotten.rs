@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 
 use holdfast_core::types::content::BodyForm;
 use holdfast_core::types::ids::{ActorId, ChunkId, Life, PartId, Partition, SYSTEM_BUCKET, Tick};
+use holdfast_core::types::paxos::round_tick;
 use holdfast_core::types::place::Place;
 use holdfast_core::types::record::{Record, Sibling};
 use holdfast_core::types::storage::{Space, Storage, StoredChunk};
@@ -95,7 +96,7 @@ pub fn check_no_tombstone(disks: &[&MemoryStore], now_ms: u64) -> Option<String>
                 && place.bucket != SYSTEM_BUCKET
                 && record.is_tombstone()
                 && record.tick_max().millis() < now_ms
-                && !has_register(disks, key)
+                && !was_used_by_round(disks, key, &record)
             {
                 return Some(format!(
                     "n{member} still has the tombstone of {:?}, version {}",
@@ -108,9 +109,11 @@ pub fn check_no_tombstone(disks: &[&MemoryStore], now_ms: u64) -> Option<String>
 }
 
 /// Whether a round has used this row, which then stays whole (rule C7). Registers belong to null versions,
-/// so the removal of any other version must go (rule V10).
-fn has_register(disks: &[&MemoryStore], row: &[u8]) -> bool {
-    disks.iter().any(|disk| disk.get(Space::Registers, row) != Ok(None))
+/// so the removal of any other version must go (rule V10). The record still shows the round if all disks with its
+/// register are lost.
+fn was_used_by_round(disks: &[&MemoryStore], row: &[u8], record: &Record) -> bool {
+    record.version().is_null() && round_tick(record.context()).0 > 0
+        || disks.iter().any(|disk| disk.get(Space::Registers, row) != Ok(None))
 }
 
 /// Finds a record with more than `kept` lives, of which some left no sibling and are not the latest
@@ -122,7 +125,8 @@ pub fn check_no_old_lives(disks: &[&MemoryStore], kept: usize) -> Option<String>
             let (Some((place, _)), Ok((_, record))) = (Place::parse(key), decode_row(row)) else {
                 continue;
             };
-            let stays_whole = place.bucket == SYSTEM_BUCKET || !place.version.is_null() || has_register(disks, key);
+            let stays_whole =
+                place.bucket == SYSTEM_BUCKET || !place.version.is_null() || was_used_by_round(disks, key, &record);
             if stays_whole || record.context().len() <= kept || record.is_tombstone() {
                 continue;
             }
