@@ -257,7 +257,8 @@ listed_enum! {
 
 impl Situation {
     /// Situations that a few hundred seeds may miss.
-    pub const RARE: [Self; 7] = [
+    pub const RARE: [Self; 8] = [
+        Self::ShortChunksMet,
         Self::LayoutsForced,
         Self::DisksResumed,
         Self::GrownFromOne,
