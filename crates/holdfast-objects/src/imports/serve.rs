@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_core::stream::BoxStream;
-use futures_util::{StreamExt, stream};
+use futures_util::{FutureExt, StreamExt, stream};
 use holdfast_core::import::{HeldVersion, ReadAuthority, authority};
 use holdfast_core::types::amendment::AmendedHeader;
 use holdfast_core::types::bucket::Versioning;
@@ -116,7 +116,7 @@ impl RecordRef<'_> {
     pub(crate) async fn read_for_client(self, r: Option<u8>, bodies: WantedBodies) -> BackendResult<GetOutcome> {
         if self.bucket.settings.is_importing() {
             // The box keeps this rarely used future from enlarging the future of every read.
-            return Box::pin(self.read_beside_source(r, bodies)).await;
+            return self.read_beside_source(r, bodies).boxed().await;
         }
         self.read(r, bodies).await
     }

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use holdfast_core::types::bucket::Conflict;
 use holdfast_core::types::content::{BodyForm, Manifest, ManifestPart};
 use holdfast_core::types::ids::{Dot, VersionId};
@@ -63,7 +64,7 @@ impl ObjectRef<'_> {
         shown: ShownSiblings,
     ) -> BackendResult<GetOutcome> {
         if let Some(pending) = self.pending {
-            return Box::pin(pending.read(self.unjudged(), r, bodies, shown)).await;
+            return pending.read(self.unjudged(), r, bodies, shown).boxed().await;
         }
         self.unjudged().read_for_client(r, bodies).await
     }

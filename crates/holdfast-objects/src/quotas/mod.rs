@@ -15,6 +15,7 @@ pub mod users;
 
 use std::sync::Arc;
 
+use futures_util::FutureExt;
 use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::{RequestId, UploadId, VersionId};
 use holdfast_core::types::record::{Record, Sibling};
@@ -186,7 +187,7 @@ impl WriteQuotas<'_> {
             return Ok(QuotaAdmission::default());
         }
         // The box keeps the quota check from enlarging the future of every write.
-        Box::pin(self.admit(demand, is_taken)).await
+        self.admit(demand, is_taken).boxed().await
     }
 
     /// The bucket's quota comes first. All writes lock the meters in this order.

@@ -9,6 +9,7 @@ mod destruction;
 pub(crate) mod replication_queue;
 pub(crate) mod side_records;
 
+use futures_util::FutureExt;
 use holdfast_core::types::amendment::Amendment;
 use holdfast_core::types::bucket::{Bucket, Versioning};
 use holdfast_core::types::condition::{Unmet, WriteCondition};
@@ -211,7 +212,7 @@ impl<'a> RecordRef<'a> {
             return Err(InternalError.because("An expiry needs a confirmed read.").into());
         }
         if self.bucket.settings.versioning == Versioning::Locked {
-            Box::pin(self.refuse_early_unlock(&value)).await?;
+            self.refuse_early_unlock(&value).boxed().await?;
         }
         let operation = match value {
             PutValue::Object { .. } | PutValue::Amendment(_) => SampledOperation::Put,
@@ -220,7 +221,7 @@ impl<'a> RecordRef<'a> {
         let mut replicated = None;
         if self.may_be_replicated() {
             // The boxes keep replication from enlarging the future of every write.
-            replicated = Some(Box::pin(self.begin_replicated(&value)).await?);
+            replicated = Some(self.begin_replicated(&value).boxed().await?);
         }
         let put = Put {
             settings: self.bucket.settings,
@@ -236,7 +237,7 @@ impl<'a> RecordRef<'a> {
         let outcome = self.backend.client.put(options.request, put).await;
         let outcome = outcome.map_err(|error| self.write_failed(error));
         if let Some(replicated) = replicated {
-            Box::pin(replicated.end(self, &outcome)).await?;
+            replicated.end(self, &outcome).boxed().await?;
         }
         let outcome = outcome?;
         if let Some(started) = sample {

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use futures_util::FutureExt;
 use holdfast_core::registry::{N_DEFAULT, RegistryEntry, bucket_id, bucket_row_key, default_shards};
 use holdfast_core::types::bucket::{
     AttributeStore, Bucket, BucketAccess, BucketOwnership, BucketSettings, BucketState, BucketVersions, Conflict,
@@ -76,7 +77,7 @@ impl ClusterClient {
             return Ok(Some(bucket));
         }
         // The future is boxed, or else that of every request would grow by the size of a deletion.
-        Box::pin(self.read_bucket(name)).await
+        self.read_bucket(name).boxed().await
     }
 
     /// Looks up a bucket for an unsigned request. Anonymous clients can invent any number of names, so
@@ -147,7 +148,7 @@ impl ClusterClient {
         let mut changed = self.change_entry(bucket_row_key(name), &change).await?;
         if existing(changed.entry.as_ref()).is_some_and(|bucket| bucket.state == BucketState::Deleting) {
             // This ends a deletion that has stalled.
-            Box::pin(self.read_bucket(name)).await.map_err(unread)?;
+            self.read_bucket(name).boxed().await.map_err(unread)?;
             changed = self.change_entry(bucket_row_key(name), &change).await?;
         }
         let ChangedEntry {

@@ -12,6 +12,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use futures_util::FutureExt;
 use holdfast_core::registry::{RegistryEntry, unwritten_entry};
 use holdfast_core::types::bucket::{BucketState, KeyState};
 use holdfast_core::types::ids::Tick;
@@ -55,7 +56,7 @@ impl ClusterClient {
             self.begin_renewal();
         }
         // The future is boxed, or else that of every request would grow by the size of a timer.
-        (lease != Lease::Ended || Box::pin(self.await_lease()).await) && self.inner.handler.is_covered(row_key)
+        (lease != Lease::Ended || self.await_lease().boxed().await) && self.inner.handler.is_covered(row_key)
     }
 
     fn registry_lease(&self) -> Lease {
@@ -138,7 +139,7 @@ impl ClusterClient {
     pub(in crate::cluster) async fn leased_row(&self, row_key: &str, known: RegistryEntry) -> EntryRead {
         let lookups = &self.inner.lookups;
         // The future is boxed, or else that of every request would grow by the size of a read.
-        let confirm = |known| Box::pin(self.clone().confirm(known));
+        let confirm = |known| self.clone().confirm(known).boxed();
         match self.inner.leases.of_row(row_key) {
             Lease::Fresh => Ok(Some(known)),
             Lease::Ending => {
@@ -152,7 +153,7 @@ impl ClusterClient {
     /// An entry as a majority knows it, unless it is deleted. Owns its client, because the request
     /// that started the read may go away while others wait for it.
     pub(in crate::cluster) async fn current_entry(self, row_key: String) -> EntryRead {
-        let (row, _) = Box::pin(self.read_entry(row_key.clone())).await?;
+        let (row, _) = self.read_entry(row_key.clone()).boxed().await?;
         Ok(match row.row.map(|row| row.entry) {
             Some(RegistryEntry::Key(key)) if key.state == KeyState::Deleted => None,
             Some(RegistryEntry::Bucket(bucket)) if bucket.state == BucketState::Deleted => None,
