@@ -25,7 +25,7 @@ use crate::types::ids::NodeId;
 use crate::types::invariant::invariant;
 use crate::types::quorum::{QuorumState, Tally, Vote};
 use crate::types::storage::{ChunkHeader, ChunkWriteError, Space, WriteSeq};
-use crate::wire::fault::{timed_out_write, unavailable_write, unchanged, write_fault};
+use crate::wire::fault::{refused_write, timed_out_write, unchanged};
 use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::operation::{Layer, Operation, OperationEvent, Progress};
@@ -221,7 +221,7 @@ impl WriteChunkOp {
                 }
                 QuorumState::Pending => {}
                 QuorumState::Unreachable => {
-                    let fault = self.refusal.map_or_else(|| unavailable_write(&self.tally), write_fault);
+                    let fault = refused_write(&self.tally, self.refusal);
                     // No sibling names this chunk, so the failed write has changed nothing.
                     self.origin.answer(step, unchanged(fault));
                     return Progress::Done;

@@ -79,7 +79,10 @@ pub(crate) const fn read_fault(refusal: Refusal) -> ReadFault {
 
 /// The error of a write that cannot reach enough homes, or enough hosts.
 pub(crate) fn unavailable_write(tally: &Tally) -> WriteFault {
-    let down: Vec<NodeId> = tally.with(Vote::Down).collect();
+    unavailable_without(tally, tally.with(Vote::Down).collect())
+}
+
+fn unavailable_without(tally: &Tally, down: Vec<NodeId>) -> WriteFault {
     if let Some((needed, reached)) = tally.lack_of_hosts() {
         let (needed, reached) = (needed as u8, reached as u8);
         return WriteFault::TooFewHosts { needed, reached, down };
@@ -89,6 +92,18 @@ pub(crate) fn unavailable_write(tally: &Tally) -> WriteFault {
         needed: tally.needed() as u8,
         reached: reached as u8,
         down,
+    }
+}
+
+/// The error of a write whose quorum is out of reach. A member that abstains, or is no home, has nothing damaged: it
+/// counts as unreachable, so that the client retries.
+pub(crate) fn refused_write(tally: &Tally, refusal: Option<Refusal>) -> WriteFault {
+    match refusal {
+        None => unavailable_write(tally),
+        Some(Refusal::Abstains | Refusal::NotHome) => {
+            unavailable_without(tally, tally.with(Vote::Down).chain(tally.with(Vote::No)).collect())
+        }
+        Some(refusal) => write_fault(refusal),
     }
 }
 

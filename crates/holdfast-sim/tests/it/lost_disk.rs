@@ -2,9 +2,10 @@
 //! machine of a run only, and tells it.
 
 use holdfast_core::config::MESSAGE_LIFE_MS;
+use holdfast_core::types::ids::UploadId;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::planted::Planted;
-use holdfast_core::wire::request::{Answer, Get, ReadFault, Request, WantedBodies};
+use holdfast_core::wire::request::{Answer, Get, ReadFault, Request, Upload, UploadStep, WantedBodies};
 use holdfast_store::MemoryStore;
 
 use crate::one_key::{four_nodes, must_put, value};
@@ -107,6 +108,25 @@ fn writes_go_on_with_a_disk_being_filled_and_another_node_away() {
         let answer = cluster.ask_as(20 + at as u128, at, put("photo"));
         assert!(matches!(answer, Answer::Put(_)), "through node {at}: {answer:?}");
     }
+}
+
+/// Clients got 500, and were told that the stored copy is damaged.
+#[test]
+fn a_home_that_abstains_is_reported_as_unavailable() {
+    let mut cluster = SmallCluster::new(3);
+    cluster.wipe(1, true);
+    cluster.part(0, 1);
+    cluster.part(0, 2);
+    let read = Request::Upload(Upload {
+        settings: settings(2),
+        key: key("photo"),
+        step: UploadStep::Read { id: UploadId(1) },
+    });
+    let answer = cluster.ask(2, read);
+    assert!(
+        matches!(answer, Answer::ReadFailed(ReadFault::Unavailable { reached: 1, .. })),
+        "{answer:?}"
+    );
 }
 
 #[test]

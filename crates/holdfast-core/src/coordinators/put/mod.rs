@@ -39,7 +39,7 @@ use crate::types::planted::Planted;
 use crate::types::quorum::{QuorumState, Tally, Vote};
 use crate::types::record::{Record, Sibling};
 use crate::types::storage::{Batch, WriteSeq};
-use crate::wire::fault::{timed_out_write, unavailable_write, unchanged, unknown, write_fault};
+use crate::wire::fault::{refused_write, timed_out_write, unchanged, unknown, write_fault};
 use crate::wire::load::{KeyRows, Load};
 use crate::wire::message::{Message, MultipartRow, OpId, RecordCopy, Refusal, WriteReceipt};
 use crate::wire::operation::{Operation, OperationEvent, Progress};
@@ -361,9 +361,7 @@ impl PutOp {
                 }
                 QuorumState::Met | QuorumState::Pending => {}
                 QuorumState::Unreachable => {
-                    let fault = self
-                        .refusal
-                        .map_or_else(|| unavailable_write(&self.pass.tally), write_fault);
+                    let fault = refused_write(&self.pass.tally, self.refusal);
                     self.answer(step, unknown(fault));
                 }
             }

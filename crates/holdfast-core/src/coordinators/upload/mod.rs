@@ -27,7 +27,7 @@ use crate::types::invariant::invariant;
 use crate::types::place::{Place, after_prefix};
 use crate::types::quorum::{QuorumState, Tally, Vote};
 use crate::types::storage::Space;
-use crate::wire::fault::{timed_out_read, timed_out_write, unavailable_write, unchanged, unknown, write_fault};
+use crate::wire::fault::{refused_write, timed_out_read, timed_out_write, unavailable_write, unchanged, unknown};
 use crate::wire::format::rows::{PartRow, decode_part, decode_upload, encode_part};
 use crate::wire::message::{Message, MultipartRange, MultipartRow, OpId, Refusal};
 use crate::wire::operation::{Operation, Progress, RESEND_MS};
@@ -291,7 +291,7 @@ impl UploadOp {
         match self.tally.verdict() {
             QuorumState::Pending => Progress::Until(step.now().after_ms(RESEND_MS).min(self.deadline_us)),
             QuorumState::Unreachable => {
-                let fault = self.refusal.map_or_else(|| unavailable_write(&self.tally), write_fault);
+                let fault = refused_write(&self.tally, self.refusal);
                 self.fail(step, fault)
             }
             QuorumState::Met if self.writing.is_empty() => self.decide(step),
@@ -322,6 +322,7 @@ impl UploadOp {
                 Answer::ReadFailed(ReadFault::Unavailable { needed, reached, down })
             }
             (Goal::Read, WriteFault::TimedOut { needed, synced }) => Answer::ReadFailed(timed_out_read(needed, synced)),
+            (Goal::Read, WriteFault::Overloaded) => Answer::ReadFailed(ReadFault::Overloaded),
             (Goal::Read, _) => Answer::ReadFailed(ReadFault::Damaged),
             (_, fault) if self.writing.is_empty() || fault == WriteFault::NoSuchUpload => unchanged(fault),
             (_, fault) => unknown(fault),
