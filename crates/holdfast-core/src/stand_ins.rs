@@ -162,9 +162,16 @@ impl StandIns {
     }
 
     /// Has a home stand in for itself: it stores the write, but may not count as a home (rule S2).
-    pub(crate) fn seat_itself(&mut self, tally: &mut Tally, home: NodeId) {
-        tally.seat(home, home);
-        self.owes.insert(home, Vec::from([home]));
+    /// It also replaces a stand-in that adds no host to the quorum (rule K6). Returns whether the home must be asked.
+    pub(crate) fn seat_itself<'a>(&mut self, step: &impl Step<'a>, tally: &mut Tally, home: NodeId) -> bool {
+        let mut trial = tally.clone();
+        seat_stand_in(step, &mut trial, home, home);
+        let is_needed = tally.vacant(Vote::No).contains(&home) || trial.possible() > tally.possible();
+        if is_needed {
+            *tally = trial;
+            self.owes.insert(home, Vec::from([home]));
+        }
+        is_needed
     }
 
     /// Keeps a member from being chosen again. The tally forgets its refusal once another has taken its seat.

@@ -80,6 +80,15 @@ fn reads(r: u8) -> [Request; 2] {
     ]
 }
 
+/// The refilling home got a stand-in on the coordinator's host, and the write failed although two hosts had stored it.
+#[test]
+fn a_refilling_disk_is_the_second_host_of_a_write() {
+    let (mut cluster, [a, b, _]) = three_hosts(None);
+    cluster.wipe(b, true);
+    cut_off(&mut cluster, &[a, beside(a), b]);
+    must_put(&mut cluster, 1, a, sloppy_value("on two hosts", 2));
+}
+
 /// A machine that was cut off found stand-ins among its own disks, and acknowledged writes that died with it.
 #[test]
 fn a_host_that_is_cut_off_refuses_writes_and_says_why() {

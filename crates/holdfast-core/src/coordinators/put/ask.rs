@@ -147,10 +147,8 @@ impl PutOp {
     /// Homes that are refilling a lost disk count as stand-ins for themselves where no other node
     /// can help (rule S2). So a write is never refused while enough nodes can be reached.
     pub(super) fn ask_abstaining(&mut self, step: &mut CoordinatorStep<'_>) {
-        let vacant = self.pass.tally.vacant(Vote::No);
         for home in core::mem::take(&mut self.pass.abstaining) {
-            if vacant.contains(&home) {
-                self.pass.stand_ins.seat_itself(&mut self.pass.tally, home);
+            if self.pass.stand_ins.seat_itself(step, &mut self.pass.tally, home) {
                 self.send_to(step, home);
             }
         }
