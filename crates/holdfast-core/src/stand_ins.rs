@@ -210,7 +210,7 @@ impl StandIns {
 }
 
 /// The host of a member, if hosts count.
-fn host_of(layout: &Layout, node: NodeId) -> Option<&str> {
+pub(crate) fn host_of(layout: &Layout, node: NodeId) -> Option<&str> {
     let member = layout.settings().members_are_disks.then(|| layout.member(node))??;
     Some(&member.host)
 }

@@ -203,6 +203,10 @@ impl Operation<ReplicaLayer> for WriteStripeOp {
         self.answered.then(bytes)
     }
 
+    fn sends_chunk(&self) -> bool {
+        true
+    }
+
     fn start(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
         if self.may_succeed(step) {
             let stripe = Stripe {

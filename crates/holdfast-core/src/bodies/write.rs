@@ -276,6 +276,10 @@ where
         self.answered.then_some(self.body.len())
     }
 
+    fn sends_chunk(&self) -> bool {
+        true
+    }
+
     /// A node that is no home may become a stand-in, and then reads its hint for the chunk.
     fn load(&self, step: &L::Step<'_>, event: &OperationEvent) -> Load {
         let step = step.replica();

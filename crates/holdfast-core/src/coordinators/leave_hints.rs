@@ -15,7 +15,7 @@ use crate::types::ids::NodeId;
 use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::types::quorum::{QuorumState, Tally, Vote, majority};
-use crate::wire::message::{Message, OpId, RecordCopy, repair_write};
+use crate::wire::message::{Message, OpId, RecordCopy, Refusal, repair_write};
 use crate::wire::operation::{Operation, Progress, RESEND_MS};
 
 /// How long a hint is retried, in milliseconds. Gossip declares a frozen stand-in down sooner, and another takes over.
@@ -42,6 +42,11 @@ pub(super) struct MissedHomes {
 }
 
 impl MissedHomes {
+    /// Gives the homes their time again, because a new layout has voided their confirmations.
+    pub(super) fn renew_patience(&mut self, step: &CoordinatorStep<'_>) {
+        self.overdue_us.take_if(|at_us| *at_us <= step.now().mono_us);
+    }
+
     /// Returns the homes that need a hint now, each only once. Slow homes and stand-ins are waited for until they are
     /// overdue, or the write `is_ending`.
     pub(super) fn take_new(&mut self, step: &CoordinatorStep<'_>, tally: &Tally, is_ending: bool) -> Vec<NodeId> {
@@ -170,7 +175,10 @@ impl Operation<CoordinatorLayer> for LeaveHintsOp {
             } if usize::from(written.stands_for) >= self.stand_ins.owed_by(from).len() => {
                 self.stand_ins.count_stored(step, &mut self.tally, from);
             }
-            Message::WriteReply { result: Err(_), .. } => {
+            // An overloaded stand-in counts as silent, or else the hint would go to all members in quick succession.
+            Message::WriteReply {
+                result: Err(refusal), ..
+            } if refusal != Refusal::Overloaded => {
                 self.tally.set(from, Vote::No);
                 self.stand_ins.exclude(from);
             }

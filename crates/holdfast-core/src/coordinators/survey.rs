@@ -12,6 +12,7 @@ use crate::coordinators::roll_call::{RollCall, copies_of_write, storing_members}
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
 use crate::replica::parts::Parts;
 use crate::replica::step::{About, Step};
+use crate::stand_ins::host_of;
 use crate::types::bucket::BucketSettings;
 use crate::types::garbage::{GcReply, GcRequest};
 use crate::types::ids::{NodeId, Partition};
@@ -96,6 +97,16 @@ impl HintSurvey {
         }
         // A majority on the other side of a partition keeps its hints there.
         if 2 * self.answers.len() < storing_members(step).count() {
+            return false;
+        }
+        // A silent member may have taken a hint that gossip has not reported yet. Stand-ins avoid the machines of the
+        // other homes (rule K6), so the disks that have failed with those homes do not count.
+        let has_failed_with_home = |node: &NodeId| {
+            let host = host_of(layout, *node);
+            let shares_host = |homes: &[NodeId]| homes.iter().any(|home| host_of(layout, *home) == host);
+            host.is_some() && shares_host(&silent_homes) && !shares_host(&heard_homes)
+        };
+        if !silent_others.iter().all(has_failed_with_home) {
             return false;
         }
         let is_vouched_for = |silent: &NodeId| {

@@ -183,10 +183,11 @@ impl Operations {
 
     fn insert(&mut self, running: Running) {
         let (id, straggling_bytes) = (running.op.id(), running.op.straggling_bytes());
+        let sends_chunk = dispatch!(&running.op, op => op.sends_chunk());
         self.timers.extend(running.timer_us().map(|timer_us| (timer_us, id)));
         self.running.insert(id, running);
         if let Some(bytes) = straggling_bytes {
-            self.stragglers.insert(id, bytes);
+            self.stragglers.insert(id, bytes, sends_chunk);
             while let Some(oldest) = self.stragglers.pop_excess() {
                 self.take(oldest);
             }

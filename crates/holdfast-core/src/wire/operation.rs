@@ -150,6 +150,11 @@ pub(crate) trait Operation<L: Layer>: Send {
         None
     }
 
+    /// Whether it sends a chunk and not a record. Such stragglers are ended first.
+    fn sends_chunk(&self) -> bool {
+        false
+    }
+
     /// Whether it is a write that begins once the lease for it is granted.
     fn begins_when_granted(&self) -> bool {
         false

@@ -179,6 +179,27 @@ fn a_write_is_found_that_faulty_links_kept_from_a_home_and_its_first_stand_in() 
     }
 }
 
+/// The home had never been away, so it vouched for itself, and gossip had not reported the hint yet.
+#[test]
+fn a_home_is_not_believed_while_a_possible_stand_in_is_down() {
+    let mut cluster = SmallCluster::with_fault(7, None);
+    cluster.pass_ms(20_000);
+    let list = cluster.layout.preference_list(place("k").partition);
+    let roles: Vec<usize> = list.map(|node| node.0 as usize - 1).collect();
+    let [b, c, a, d, ..] = roles[..] else {
+        panic!("seven members")
+    };
+    cluster.delay(move |_, to, message| to == a && matches!(message, Message::Write(_)));
+    cluster.begin(1, b, Request::Put(sloppy_value("new", 2)));
+    cluster.pass_ms(400);
+    assert!(matches!(cluster.answer(), Answer::Put(_)));
+    for node in [b, c, d] {
+        cluster.freeze(node);
+        cluster.isolate(node);
+    }
+    assert!(all_show(&mut cluster, &[a], UNAVAILABLE));
+}
+
 #[test]
 fn a_home_is_not_believed_if_no_member_ran_during_its_absence() {
     holds_only_without(Planted::OutdatedHomeBelieved, five_nodes, |cluster, [a, b, c, d, e]| {

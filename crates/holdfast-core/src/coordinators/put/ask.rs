@@ -150,6 +150,8 @@ impl PutOp {
         for home in core::mem::take(&mut self.pass.abstaining) {
             if self.pass.stand_ins.seat_itself(step, &mut self.pass.tally, home) {
                 self.send_to(step, home);
+            } else {
+                self.pass.abstaining.push(home);
             }
         }
     }

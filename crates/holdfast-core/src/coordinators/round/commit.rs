@@ -190,9 +190,9 @@ impl Operation<CoordinatorLayer> for CommitOp {
             && !matches!(result, Err(Refusal::Overloaded | Refusal::Damaged | Refusal::Io))
         {
             self.tally.set(from, if result.is_ok() { Vote::Yes } else { Vote::No });
-            self.refusal = self
-                .refusal
-                .or(result.err().filter(|refusal| *refusal != Refusal::Abstains));
+            self.refusal = self.refusal.or(result
+                .err()
+                .filter(|refusal| !matches!(refusal, Refusal::Abstains | Refusal::NotHome)));
         }
         self.judge(step)
     }
@@ -208,6 +208,9 @@ impl Operation<CoordinatorLayer> for CommitOp {
     fn layout_changed(&mut self, step: &mut CoordinatorStep<'_>) -> Option<Progress> {
         if let RoundRequest::Commit(round, _) = &self.commit {
             (self.id, self.tally) = (step.new_op(), step.voters(&round.place, round.n));
+        }
+        if let Some(missed) = &mut self.missed {
+            missed.renew_patience(step);
         }
         Some(self.timer(step))
     }

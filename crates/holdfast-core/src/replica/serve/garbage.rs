@@ -17,11 +17,15 @@ use crate::types::place::{Place, VERSION_TAG, after_prefix};
 use crate::types::planted::Planted;
 use crate::types::storage::{Batch, ReadError, Space, Visit, WriteSeq};
 use crate::wire::format::garbage::decode_garbage;
+use crate::wire::format::hint::decode_hint;
 use crate::wire::format::record::decode_row;
 use crate::wire::format::rows::{decode_manifest, decode_part, decode_upload};
 use crate::wire::load::{KeyChange, KeyRows, Load};
 use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::request::UploadState;
+
+/// A testimony reads the hints of at most so many versions of a key.
+const VERSION_HINTS_MAX: usize = 64;
 
 /// What [`forget_garbage`] reads.
 pub(crate) fn load_for_forgetting(keys: &[Vec<u8>]) -> Load {
@@ -53,7 +57,7 @@ pub(super) fn load_for_gc_request(step: &ReplicaStep<'_>, ask: &GcRequest) -> Lo
         GcRequest::Forget(keys) => load_for_forgetting(keys),
         GcRequest::Testimony(_, Some(place)) if step.hints().index().are_of(place.partition) => {
             let [from, to] = version_range(place);
-            Load::row(Space::Hints, &place.row_key()).and(Load::range(Space::Hints, &from, &to, 1))
+            Load::row(Space::Hints, &place.row_key()).and(Load::range(Space::Hints, &from, &to, VERSION_HINTS_MAX))
         }
         GcRequest::Hints(_) | GcRequest::Testimony(..) | GcRequest::Remove(_) => Load::NONE,
     }
@@ -258,10 +262,18 @@ fn add_hints_of_key(step: &ReplicaStep<'_>, place: &Place, testimony: &mut Testi
     if !place.version.is_null() {
         return Ok(());
     }
-    // The get may be for the current version. A key can have too many hints to read them all, so the index names the homes.
+    // The get may be for the current version. If the key has too many hints to read them all, the index names the homes.
     let [from, to] = version_range(place);
-    step.io().storage.scan(Space::Hints, &from, &to, &mut |_, _| {
-        testimony.owed = step.hints().index().all().map(|owed| owed.home).collect();
+    let (mut owed, mut count) = (BTreeSet::from_iter(testimony.owed.drain(..)), 0);
+    step.io().storage.scan(Space::Hints, &from, &to, &mut |_, row| {
+        owed.extend(decode_hint(row).into_iter().flat_map(|hint| hint.owed));
+        count += 1;
+        if count < VERSION_HINTS_MAX {
+            return Visit::Next;
+        }
+        owed.extend(step.hints().index().all().map(|owed| owed.home));
         Visit::Stop
-    })
+    })?;
+    testimony.owed.extend(owed);
+    Ok(())
 }
