@@ -214,11 +214,6 @@ impl BucketImport {
                 history.check_record(&after, change.space == Space::Hints, stage)
             }),
             [Some(erased), None] if change.space == Space::Rows && erased.is_tombstone() => {
-                if self.site.may_be_handed_over(change) {
-                    return self
-                        .sim
-                        .cover("exemption: an erased tombstone may have moved to a new home");
-                }
                 self.sim.cover("collected a tombstone");
                 let may_be_collected = erased.tick_max() < LINE || self.stage() > Stage::Running;
                 self.check(key, |_| {

@@ -4,9 +4,7 @@ use holdfast_core::node::Input;
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::place::Place;
 use holdfast_core::types::record::Record;
-use holdfast_core::types::storage::Storage;
 use holdfast_core::wire::message::{Envelope, Message, MessageHeader, OpId, RecordCopy, ReplicaWrite, WritePurpose};
-use holdfast_sim::factors::Feature;
 use holdfast_sim::observation::RowChange;
 
 use super::Site;
@@ -20,14 +18,6 @@ impl Site {
             .watched_rows
             .replace(Vec::new())
             .unwrap_or_default()
-    }
-
-    /// Whether a former home may have erased this row after a handover (rule L5): members change, and a disk still has it.
-    pub fn may_be_handed_over(&self, erased: &RowChange) -> bool {
-        let cluster = self.cluster.lock();
-        let mut stores = cluster.world.members.iter().map(|machine| &machine.disk.store);
-        cluster.factors.has(Feature::Members)
-            && stores.any(|store| matches!(store.get(erased.space, &erased.key), Ok(Some(_))))
     }
 
     /// Delivers a record without bodies only to the key's last home, as if the coordinator had then lost its own copy

@@ -5,6 +5,7 @@ use holdfast_core::node::{Input, Node};
 use holdfast_core::types::garbage::GcRequest;
 use holdfast_core::types::ids::{ChunkId, NodeId};
 use holdfast_core::types::member::facts::Trust;
+use holdfast_core::types::place::Place;
 use holdfast_core::types::storage::{Space, Storage, WriteSeq};
 use holdfast_core::wire::effect::{ClientToken, Effect};
 use holdfast_core::wire::format::message::{decode, encode};
@@ -65,7 +66,14 @@ impl World {
             if !monitor.has_real_jobs {
                 monitor.row_written(self.now_us, NodeIx(member), actor, cause, &change);
             } else if let Some(watched) = &mut monitor.watched_rows {
-                watched.push(change);
+                // A former home erases its rows after a handover (rule L5), which no job's oracle judges.
+                let is_former_home = Place::parse(&change.key).is_some_and(|(place, _)| {
+                    let copies = layouts::n_of_any(&registry, place.bucket);
+                    copies.is_some_and(|copies| !layout.is_home(self.ids[member], place.partition, copies))
+                });
+                if change.after.is_some() || !is_former_home {
+                    watched.push(change);
+                }
             }
         }
         self.check_chunk_operations(monitor, member, layout.stamp());
@@ -257,6 +265,9 @@ impl World {
         let found = dots::check_message(&monitor.truth, &envelope);
         monitor.report(self.now_us, Promise::OneDotOneValue, found);
         note_sent(monitor, from, &envelope);
+        if matches!(&envelope.message, Message::Write(write) if !write.stands_for.is_empty()) {
+            self.contacts[from][to].hinted_us = self.now_us;
+        }
         // Reads prefer the home that coordinates rounds. A lost one is repeated to another home.
         let is_at_risk = matches!(
             envelope.message,

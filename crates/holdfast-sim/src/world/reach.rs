@@ -21,6 +21,8 @@ pub(super) struct Contact {
     pub(super) cut_us: u64,
     /// The world dropped a message to the peer, although the link had no fault.
     pub(super) dropped_us: u64,
+    /// The peer was asked to store a hint.
+    pub(super) hinted_us: u64,
     /// Gossip reported the peer as alive again.
     pub(super) revived_us: u64,
 }

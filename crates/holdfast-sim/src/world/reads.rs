@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use holdfast_core::layout::N_ALL;
 use holdfast_core::types::bucket::{BucketSettings, Copies};
 use holdfast_core::types::context::Context;
-use holdfast_core::types::ids::{BucketId, Dot, RequestId, SYSTEM_BUCKET, VersionId};
+use holdfast_core::types::ids::{BucketId, Dot, NodeId, RequestId, SYSTEM_BUCKET, VersionId};
 use holdfast_core::types::place::Place;
 use holdfast_core::types::record::Record;
 use holdfast_core::types::storage::{Space, Storage};
@@ -231,7 +231,10 @@ impl World {
         };
         let (sound, faulty): (Vec<_>, Vec<_>) = (others.filter_map(|id| self.number_of(*id)).filter(may_be_tried))
             .partition(|to| self.obstacle(from, *to, since_us).is_none() && self.members[*to].has_sound_disk());
-        (sound.is_empty() || faulty.len() >= STAND_INS_TRIED).then_some(Exemption::NoSoundStandIn)
+        let tried = faulty
+            .iter()
+            .filter(|to| **to == from || self.contacts[from][**to].hinted_us >= since_us);
+        (sound.is_empty() || tried.count() >= STAND_INS_TRIED).then_some(Exemption::NoSoundStandIn)
     }
 
     /// What a member held of a place at a recent time, as a home or as a stand-in.
@@ -440,8 +443,10 @@ impl World {
         let heard = Vec::from_iter((0..self.members.len()).filter(is_heard));
         let layout = self.members[reader].layout.as_ref().unwrap_or(&self.layout);
         let old_homes = Vec::from_iter(layout.old_homes(write.place.partition, write.copies));
+        let absent = homes.iter().filter(|home| holders.contains(home) || !is_heard(home));
+        let absent = Vec::from_iter(absent.map(|home| self.ids[*home]));
         let has_hint = |peer: &usize| {
-            !old_homes.contains(&self.ids[*peer]) && self.has_had_hint(*peer, &write.place, read.begun_us)
+            !old_homes.contains(&self.ids[*peer]) && self.has_had_hint(*peer, &write.place, &absent, read.begun_us)
         };
         let has_lost_copy = |member: usize| self.has_lost_data(member, &write.place) && !holders.contains(&member);
         if !are_silent {
@@ -462,8 +467,6 @@ impl World {
             write
                 .excuse_for_no_hint(read)
                 .or(is_lost.then_some(Exemption::ThirdCopyLost))
-        } else if write.excuse_for_no_hint(read) == Some(Exemption::ThirdCopyNotMade) {
-            Some(Exemption::ThirdCopyNotMade)
         } else {
             let was_cut_off = heard
                 .iter()
@@ -472,16 +475,19 @@ impl World {
         }
     }
 
-    /// Whether a member has held a hint for any version of a key since then.
-    fn has_had_hint(&self, member: usize, place: &Place, since_us: u64) -> bool {
+    /// Whether a member has owed one of these homes a hint for any version of a key since then.
+    fn has_had_hint(&self, member: usize, place: &Place, homes: &[NodeId], since_us: u64) -> bool {
         let recent = self
             .reads
             .changes
             .iter()
             .rev()
             .take_while(|(at_us, ..)| *at_us >= since_us);
-        let changed = recent.filter(|(_, of, change)| *of == member && change.space == Space::Hints);
-        let stored = self.members[member].disk.store.rows(Space::Hints).map(|(row, _)| row);
+        let has_home = |owed: &[NodeId]| owed.iter().any(|home| homes.contains(home));
+        let changed = recent.filter(|(_, of, change)| *of == member && has_home(&change.settled_homes));
+        let stored = (self.members[member].disk.store.rows(Space::Hints))
+            .filter(|(_, hint)| decode_hint(hint).is_ok_and(|hint| has_home(&hint.owed)))
+            .map(|(row, _)| row);
         let mut rows = stored.chain(changed.map(|(.., change)| change.key.as_slice()));
         rows.any(|row| Place::parse(row).is_some_and(|(hinted, _)| hinted.of_key() == place.of_key()))
     }
