@@ -155,6 +155,12 @@ impl Layouts<'_> {
         self.state.has_vote_back
     }
 
+    /// Whether this node knows a newer layout that its disk has not synced yet. The members that have adopted it do not
+    /// answer this node meanwhile (rule L4), so their silence does not mean that they have failed.
+    pub(crate) const fn is_behind(&self) -> bool {
+        self.state.incoming.is_some()
+    }
+
     /// Whether this node has accepted a next layout, or is storing one.
     pub(super) const fn is_choosing(&self) -> bool {
         self.state.has_accepted() || self.state.incoming.is_some()

@@ -200,6 +200,27 @@ fn a_home_is_not_believed_while_a_possible_stand_in_is_down() {
     assert!(all_show(&mut cluster, &[a], UNAVAILABLE));
 }
 
+/// The holders of the write answered with their newer layout, and the read took that for silence.
+#[test]
+fn homes_that_cannot_store_a_newer_layout_do_not_answer_alone() {
+    let (mut cluster, [a, b, c, ..]) = five_nodes(None);
+    cluster.stall_disk(a);
+    cluster.delay(move |_, to, message| match message {
+        Message::Layout { .. } | Message::LayoutReply { .. } => to == b,
+        _ => [a, b].contains(&to) && matches!(message, Message::Write(_)),
+    });
+    let mut tuned = cluster.layout.settings();
+    tuned.move_bytes_per_s += 1 << 20;
+    cluster
+        .change(c, edits(&[LayoutEdit::Tune(tuned)]))
+        .expect("a majority chooses it");
+    must_put(&mut cluster, 1, c, sloppy_value("new", 2));
+    cluster.pass_ms(5_000);
+    assert!(all_show(&mut cluster, &[a], UNAVAILABLE));
+    cluster.resume_disk();
+    assert!(all_show(&mut cluster, &[a], "new"));
+}
+
 #[test]
 fn a_home_is_not_believed_if_no_member_ran_during_its_absence() {
     holds_only_without(Planted::OutdatedHomeBelieved, five_nodes, |cluster, [a, b, c, d, e]| {

@@ -4,6 +4,7 @@ use crate::coordinators::CoordinatorStep;
 use crate::coordinators::get::{GetOp, OwnRead, hedge_us};
 use crate::coordinators::hint_holders::absent_stand_ins;
 use crate::membership::READ_PATIENCE_US;
+use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::quorum::Vote;
 
@@ -20,7 +21,8 @@ impl GetOp {
             && awaited().any(|node| !step.membership().is_long_silent(step.now(), node))
             && awaited().count() + self.unavailable_count(step) >= self.settings.w.into()
         {
-            return waited_us < READ_PATIENCE_US.min(self.deadline_us.saturating_sub(self.asked_us) / 2);
+            return step.layouts().is_behind()
+                || waited_us < READ_PATIENCE_US.min(self.deadline_us.saturating_sub(self.asked_us) / 2);
         }
         // This node's own disk has had its time before the others were asked.
         let is_prompt = |home| home != step.me() && !step.is_unresponsive(home);

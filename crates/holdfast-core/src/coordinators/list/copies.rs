@@ -73,15 +73,17 @@ impl ListOp {
             || absent_stand_ins(step, settings, partition) > 0
     }
 
-    /// Whether the first member that has timed out is asked once more, although the quorum does not need it (rule Q3).
+    /// Whether a member that has timed out is asked again, although the quorum does not need it (rule Q3).
     pub(super) fn retries_holder(&self, step: &CoordinatorStep<'_>, node: NodeId, fetches: &[usize]) -> bool {
-        self.slow == 1
-            && self.whole.is_none()
-            && !self.is_counted(node, fetches)
-            && !step.membership().is_long_silent(step.now(), node)
-            && fetches
+        let may_be_last_holder = || {
+            fetches
                 .iter()
                 .any(|at| self.lacks_a_holder(step, self.fetch[*at].shard))
+        };
+        self.whole.is_none()
+            && !self.is_counted(node, fetches)
+            && !step.membership().is_long_silent(step.now(), node)
+            && (step.layouts().is_behind() || self.slow == 1 && may_be_last_holder())
     }
 
     /// Whether a node can be asked about a shard.
