@@ -222,7 +222,8 @@ impl Run {
         let ends_us = self.world.now_us + SCRUBBING_US;
         self.until("repair bit rot", SCRUBBING_US + 1, |run| run.world.now_us >= ends_us);
         self.world.await_scrubs(false);
-        self.until("become silent again", CONVERGING_US_MAX, |run| {
+        let gate_us = AT_THE_GATE_US * u64::from(self.plan.has(FaultKind::ClockJump) && !self.plan.forgets());
+        self.until("become silent again", CONVERGING_US_MAX + gate_us, |run| {
             run.world.next_at_us().is_none()
         });
         let found = self.world.rotten();
