@@ -163,6 +163,7 @@ impl PutOp {
                     _ => *request,
                 },
                 settings,
+                may_have_begun: incoming.may_have_begun,
                 is_blind: put.context.is_none() && !put.is_by_import(),
                 is_expiry: put.expires_null() && !step.is_planted(Planted::ExpiryAtPresentTime),
                 fixed_dot: fixed_dot(step, &put.value, *request).filter(|_| !put.expires_null()),

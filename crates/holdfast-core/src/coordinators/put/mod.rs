@@ -80,6 +80,8 @@ struct PutRequest {
     origin: Origin,
     id: RequestId,
     settings: BucketSettings,
+    /// Another node may have begun this write, so no refusal may say that nothing has changed.
+    may_have_begun: bool,
     /// The client gave no context: it wants to replace whatever is there (rule D4).
     is_blind: bool,
     /// A job deletes what it has read (rule D6).
@@ -272,7 +274,12 @@ impl PutOp {
             own = Context::new();
         }
         if !self.request.is_blind && after.record.sibling_count() > SIBLINGS_MAX {
-            self.request.origin.answer(step, unchanged(WriteFault::TooManySiblings));
+            let refusal = if self.request.may_have_begun {
+                unknown
+            } else {
+                unchanged
+            };
+            self.request.origin.answer(step, refusal(WriteFault::TooManySiblings));
             return Err(NotBegun::Answered);
         }
         let before_record = before.map(|copy| copy.record);

@@ -5,9 +5,11 @@ use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::Dot;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::message::Message;
-use holdfast_core::wire::request::{Answer, Put, Request, StateChange};
+use holdfast_core::wire::request::{Answer, Put, Request, StateChange, WriteFault};
 
-use crate::one_key::{acknowledged, etags, four_nodes, must_put, put_without, read, roles, stored, value};
+use crate::one_key::{
+    acknowledged, etags, four_nodes, must_put, put_without, read, roles, sloppy_value, stored, value,
+};
 use crate::planted::holds_only_without;
 use crate::small_cluster::{SmallCluster, node_at};
 
@@ -74,6 +76,32 @@ fn a_refusal_after_an_attempt_leaves_the_outcome_unknown() {
             assert!(stored(cluster, a, "k").is_some());
             matches!(answer, Answer::WriteFailed(error) if error.state == StateChange::Unknown)
         },
+    );
+}
+
+/// The forwarding node then stood in itself, and said *nothing changed* because its own hint was full of siblings.
+#[test]
+fn too_many_siblings_after_an_attempt_leave_the_outcome_unknown() {
+    let (mut cluster, [a, .., other]) = four_nodes(None);
+    let concurrent = |id: u128| Put {
+        context: Some(Context::new()),
+        ..sloppy_value(&id.to_string(), 1)
+    };
+    cluster.isolate(other);
+    for id in 1..=100 {
+        must_put(&mut cluster, id, other, concurrent(id));
+    }
+    cluster.delay(|_, _, message| matches!(message, Message::Write(_) | Message::ForwardReply { .. }));
+    cluster.join(a, other);
+    cluster.begin(101, other, Request::Put(concurrent(101)));
+    cluster.part(a, other);
+    let Answer::WriteFailed(error) = cluster.answer() else {
+        panic!("the hint took another sibling")
+    };
+    assert!(stored(&cluster, a, "k").is_some());
+    assert_eq!(
+        (error.fault, error.state),
+        (WriteFault::TooManySiblings, StateChange::Unknown)
     );
 }
 
