@@ -340,6 +340,11 @@ impl World {
 
     fn is_missing(&self, read: &OpenRequest, write: &AckedWrite, shown: &Shown) -> bool {
         let version = write.place.version;
+        // A simulated client retries with the settings of its first attempt, which may predate versioning and this
+        // write. A front end reads the bucket anew for each request (rule B4).
+        if !version.is_null() && !read.settings.versioning.has_versions() {
+            return false;
+        }
         let merged = || {
             let (mut merged, row) = (Record::new(), write.place.row_key());
             for member in self.current_disks() {
