@@ -241,14 +241,16 @@ impl World {
         }
     }
 
-    /// Makes every connection anew. That sends again what a lossy link has dropped (rule Q1).
+    /// Makes every connection anew. That sends again what a lossy link has dropped (rule Q1), and begins the
+    /// comparisons that a silent world never wakes a node for. Each connection is back at once, because a comparison that
+    /// meets absent members leaves its fragments to the next one.
     pub fn reconnect_all(&mut self, monitor: &mut Monitor) {
         for from in 0..self.members.len() {
             for to in (0..self.members.len()).filter(|to| *to != from) {
                 if self.members[from].is_up() && self.members[from].connected_to[to].take().is_some() {
                     self.feed(monitor, from, Input::PeerDown(self.ids[to]));
                 }
-                self.plan_detection(from, to, 1_000, 3_000_000);
+                self.detect(monitor, from, to);
             }
             self.plan_gateway_detection(from, 1_000, 3_000_000);
         }
