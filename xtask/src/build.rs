@@ -43,7 +43,10 @@ pub fn of_everything() -> Command {
     build.args(["build", "--locked", "--profile", CHECKED]).args(EVERYTHING);
     build.args(FEATURES);
     build
-        .env("RUSTC_WORKSPACE_WRAPPER", "clippy-driver")
+        .env(
+            "RUSTC_WORKSPACE_WRAPPER",
+            process::workspace_root().join("xtask/compile"),
+        )
         .env("CLIPPY_ARGS", "-Dwarnings");
     build
 }

@@ -12,7 +12,7 @@ mod connection;
 mod listen;
 mod shared_socket;
 
-pub use crate::rest::OwnMetrics;
+pub use crate::rest::{OwnMetrics, rest_routes};
 pub use crate::status::watch::FailureReporter;
 pub use listen::BindError;
 

@@ -99,13 +99,11 @@ pub(crate) struct RestState {
     authenticator: Arc<RestAuthenticator>,
 }
 
-impl RestApp {
-    /// Creates the service. Call it within a tokio runtime.
-    #[must_use]
-    pub fn new(config: &ApiConfig, backend: Arc<Backend>, tls: Option<TlsReloader>) -> Self {
-        let authenticator = Arc::new(RestAuthenticator::new(config, Arc::clone(&backend)));
-        let shared = Arc::new(RestState {
-            backend: Arc::clone(&backend),
+impl RestState {
+    fn new(config: &ApiConfig, backend: &Arc<Backend>, tls: Option<TlsReloader>) -> Arc<Self> {
+        let authenticator = Arc::new(RestAuthenticator::new(config, Arc::clone(backend)));
+        Arc::new(Self {
+            backend: Arc::clone(backend),
             root_key_id: config.root_key_id.clone(),
             region: config.region.clone(),
             s3_advertise: config.s3_advertise.clone(),
@@ -113,12 +111,27 @@ impl RestApp {
             orphans: cluster::metrics::OrphanGauge::default(),
             authenticator: Arc::clone(&authenticator),
             watch: ClusterWatch::begin(
-                Arc::clone(&backend),
+                Arc::clone(backend),
                 Arc::clone(&authenticator.sessions),
                 tls,
                 config.disks.clone(),
             ),
-        });
+        })
+    }
+}
+
+/// The routes without authentication in front of them, for the tests of the OpenAPI document.
+#[doc(hidden)]
+pub fn rest_routes(config: &ApiConfig, backend: Arc<Backend>) -> Router<()> {
+    router(RestState::new(config, &backend, None))
+}
+
+impl RestApp {
+    /// Creates the service. Call it within a tokio runtime.
+    #[must_use]
+    pub fn new(config: &ApiConfig, backend: Arc<Backend>, tls: Option<TlsReloader>) -> Self {
+        let shared = RestState::new(config, &backend, tls);
+        let authenticator = Arc::clone(&shared.authenticator);
         Self {
             watch: Arc::clone(shared.watch.state()),
             own_metrics: OwnMetrics(Arc::downgrade(&shared)),

@@ -20,6 +20,7 @@ mod http2;
 mod limits;
 mod lost_objects;
 mod minio;
+mod openapi;
 mod operations;
 mod orphans;
 mod own_keys;
