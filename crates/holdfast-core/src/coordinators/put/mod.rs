@@ -108,6 +108,16 @@ struct PutRequest {
     deadline_us: u64,
 }
 
+impl PutRequest {
+    /// Answers before this node has written anything. A lock also defeats an earlier attempt (rule V2).
+    fn refuse(&self, step: &mut CoordinatorStep<'_>, fault: WriteFault) -> NotBegun {
+        let is_unknown = self.may_have_begun && !matches!(fault, WriteFault::Unmet(_));
+        let answer = if is_unknown { unknown(fault) } else { unchanged(fault) };
+        self.origin.answer(step, answer);
+        NotBegun::Answered
+    }
+}
+
 /// The sibling that this write makes, or that an earlier attempt at it has made.
 struct OwnSibling {
     dot: Dot,
@@ -274,13 +284,7 @@ impl PutOp {
             own = Context::new();
         }
         if !self.request.is_blind && after.record.sibling_count() > SIBLINGS_MAX {
-            let refusal = if self.request.may_have_begun {
-                unknown
-            } else {
-                unchanged
-            };
-            self.request.origin.answer(step, refusal(WriteFault::TooManySiblings));
-            return Err(NotBegun::Answered);
+            return Err(self.request.refuse(step, WriteFault::TooManySiblings));
         }
         let before_record = before.map(|copy| copy.record);
         let kept = after

@@ -15,7 +15,7 @@ use crate::types::ids::Dot;
 use crate::types::planted::Planted;
 use crate::types::record::{Record, Sibling};
 use crate::types::storage::Batch;
-use crate::wire::fault::{timed_out_write, unchanged};
+use crate::wire::fault::timed_out_write;
 use crate::wire::message::RecordCopy;
 use crate::wire::operation::Progress;
 use crate::wire::request::{WantedBodies, WriteFault};
@@ -92,8 +92,7 @@ impl PutOp {
     }
 
     pub(super) fn refuse_reused(&self, step: &mut CoordinatorStep<'_>) -> Result<(), NotBegun> {
-        self.request.origin.answer(step, unchanged(WriteFault::RequestIdReused));
-        Err(NotBegun::Answered)
+        Err(self.request.refuse(step, WriteFault::RequestIdReused))
     }
 
     /// Settles a write that took effect and was then replaced by a client that had seen it. To

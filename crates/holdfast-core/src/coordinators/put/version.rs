@@ -15,7 +15,7 @@ use crate::types::ids::{Dot, RequestId, Tick};
 use crate::types::planted::Planted;
 use crate::types::record::{Record, Sibling};
 use crate::types::storage::ReadError;
-use crate::wire::fault::{unchanged, write_fault};
+use crate::wire::fault::write_fault;
 use crate::wire::request::{PutValue, WantedBodies, WriteFault};
 
 /// The dot of a write that takes no tick from the clock: the removal of a version, a job's marker, or an imported
@@ -51,8 +51,7 @@ impl PutOp {
         if self.is_removal() {
             let removal = self.version_record();
             if let Err(refusal) = refuse_removal_of_locked(step.replica(), &self.place, &self.role, &removal) {
-                self.request.origin.answer(step, unchanged(write_fault(refusal)));
-                return Err(NotBegun::Answered);
+                return Err(self.request.refuse(step, write_fault(refusal)));
             }
             return self.write_own(step, before, Context::new());
         }
