@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::types::amendment::{Amendment, Change};
 use holdfast_core::types::bucket::BucketSettings;
-use holdfast_core::types::ids::{BucketId, ObjectKey, RequestId, VersionId};
+use holdfast_core::types::ids::{BucketId, Dot, ObjectKey, RequestId, VersionId};
 use holdfast_core::types::lock::{Lock, Retention, RetentionMode};
 use holdfast_core::types::record::Sibling;
 use holdfast_core::types::version::VersionRank;
@@ -97,6 +97,8 @@ pub struct VersionsTruth {
     keys: BTreeMap<(BucketId, String), KeyHistory>,
     /// Changes of versioning that every member had synced, as the settings' version and the time.
     pub changes: BTreeMap<BucketId, Vec<(u64, u64)>>,
+    /// The puts that a coordinator has answered with stand-ins in the quorum, whether or not the answer arrived.
+    pub ranked_by_stand_ins: BTreeSet<(VersionId, Dot)>,
 }
 
 impl VersionsTruth {

@@ -281,6 +281,9 @@ pub(super) fn answered(
         return Some(Call::new(call.bucket, rest.pop()?, Task::Write(rest)));
     };
     let changes = truth(monitor).changes.get(&key.bucket).cloned().unwrap_or_default();
+    // A retry keeps the rank of the first answer, even if homes confirm it.
+    let by_homes = matches!(answer, Answer::Put(outcome) if outcome.hinted.is_empty()
+        && !truth(monitor).ranked_by_stand_ins.contains(&(outcome.version, outcome.dot)));
     let history = truth(monitor).key(&key);
     let write = &mut history.0[at];
     let Answer::Put(outcome) = answer else {
@@ -295,7 +298,6 @@ pub(super) fn answered(
         });
         return None;
     };
-    let by_homes = outcome.hinted.is_empty();
     write.fate = Fate::Acked {
         at_us: now_us,
         by_homes,

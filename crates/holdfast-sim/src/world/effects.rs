@@ -92,9 +92,8 @@ impl World {
                 },
             ) = &effect
                 && outcome.coordinator == self.ids[member]
-                && let Some(layout) = self.plan.changes.and(self.members[member].layout.clone())
             {
-                monitor.truth.answer_in(outcome, layout);
+                self.note_put_answered(monitor, member, outcome);
             }
             self.check_lack_of_hosts(monitor, member, cause, &effect);
             match effect {
@@ -128,6 +127,18 @@ impl World {
         self.plan_timer(member);
         self.plan_gossip(member);
         self.begin_loads(monitor, member, cause, loads);
+    }
+
+    fn note_put_answered(&self, monitor: &mut Monitor, coordinator: usize, outcome: &PutOutcome) {
+        if let Some(layout) = self.plan.changes.and(self.members[coordinator].layout.clone()) {
+            monitor.truth.answer_in(outcome, layout);
+        }
+        if let Some(truth) = &mut monitor.versions
+            && !outcome.hinted.is_empty()
+            && !outcome.version.is_null()
+        {
+            truth.ranked_by_stand_ins.insert((outcome.version, outcome.dot));
+        }
     }
 
     /// A broken promise, if a node whose clock is off has just begun a write.
