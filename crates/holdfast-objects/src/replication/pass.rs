@@ -6,7 +6,7 @@
 //! **Weak**: in a store that is no replica, equal ETags hide different metadata, and keys that are listed out of order
 //! are not counted as surplus.
 
-use std::collections::{BTreeSet, HashSet, VecDeque};
+use std::collections::{HashSet, VecDeque};
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -178,7 +178,8 @@ impl ListedKeys {
     }
 }
 
-/// Whether the key must be sent, and the ids that only the target has.
+/// Whether the key must be sent, and the ids that only the target has. The oldest comes first, so that a prune uncovers
+/// no version that it deletes later.
 fn compare(
     (ours, theirs): (&[PortableVersion], &[PortableVersion]),
     is_covered: impl Fn(&PortableVersion) -> bool,
@@ -207,14 +208,14 @@ fn compare(
         (&a.id, a.date_ms, a.is_marker, &a.etag, a.size, &a.headers)
             == (&b.id, b.date_ms, b.is_marker, &b.etag, b.size, &b.headers)
     };
-    let our_ids: HashSet<&String> = ours.iter().map(|version| &version.id).collect();
-    let surplus: BTreeSet<&String> = theirs
+    let mut known_ids: HashSet<&String> = ours.iter().map(|version| &version.id).collect();
+    let surplus = theirs
         .iter()
+        .rev()
         .map(|version| &version.id)
-        .filter(|id| !our_ids.contains(id))
-        .collect();
+        .filter(|id| known_ids.insert(*id));
     let differs = wanted.len() != held.len() || !wanted.iter().zip(&held).all(is_equal);
-    (differs, surplus.into_iter().cloned().collect())
+    (differs, surplus.cloned().collect())
 }
 
 /// Whether the target may serve something else for a key even after the pass has sent it.
@@ -504,6 +505,16 @@ mod tests {
         );
         assert_eq!(compared(&[("a", "1"), ("a", "2")]), (true, Vec::new()));
         assert_eq!(compared(&[("a", "2")]), (true, Vec::new()));
+    }
+
+    /// A prune deleted in the order of the ids, so the replica served an expired object once its marker was gone.
+    #[test]
+    fn the_oldest_surplus_is_pruned_first() {
+        let theirs = versions(&[("a", "marker"), ("a", "z-newer"), ("a", "oldest")]);
+        assert_eq!(
+            compare((&[], &theirs), |_| true, true).1,
+            ["oldest", "z-newer", "marker"]
+        );
     }
 
     #[test]

@@ -70,7 +70,11 @@ impl KeyOffers {
             id,
             ..PortableVersion::default()
         };
-        let deletions = state.deletions.ids().iter().map(|id| offer(deleted(id.clone()), true));
+        let deletions = state
+            .deletions
+            .in_order()
+            .iter()
+            .map(|id| offer(deleted(id.clone()), true));
         let versions = state.versions.into_iter().map(|version| offer(version, false));
         Self {
             offers: deletions.chain(versions).collect(),
