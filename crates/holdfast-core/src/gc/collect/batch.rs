@@ -24,6 +24,8 @@ pub(super) struct Candidate {
     pub(super) key: Vec<u8>,
     pub(super) place: Place,
     pub(super) parts: Vec<ManifestPart>,
+    /// The note has further parts, which a home has named.
+    pub(super) is_partial: bool,
     /// The tombstone that can go. `None` for a body, and until tombstones are read.
     pub(super) tombstone: Option<Tombstone>,
     /// How many homes the key has.
@@ -33,6 +35,12 @@ pub(super) struct Candidate {
 }
 
 impl Candidate {
+    fn retain_parts(&mut self, can_go: impl FnMut(&ManifestPart) -> bool) {
+        let count = self.parts.len();
+        self.parts.retain(can_go);
+        self.is_partial |= self.parts.len() < count;
+    }
+
     /// Whether this candidate has nothing left to collect: all its parts are still referenced, or its key
     /// has a live sibling again.
     const fn is_kept_whole(&self) -> bool {
@@ -135,7 +143,7 @@ impl GarbageBatch {
                 return gate.has_confirmed(tombstone_hash(&note, tombstone));
             }
             let has_confirmed = |part: &ManifestPart| gate.has_confirmed(part_hash(&note, part));
-            candidate.parts.retain(has_confirmed);
+            candidate.retain_parts(has_confirmed);
             !candidate.parts.is_empty()
         });
     }
@@ -176,7 +184,7 @@ impl GarbageBatch {
     pub(super) fn drop_referenced(&mut self, named: Vec<PartId>) {
         let named = BTreeSet::from_iter(named);
         for candidate in &mut self.candidates {
-            candidate.parts.retain(|part| !named.contains(&part.id));
+            candidate.retain_parts(|part| !named.contains(&part.id));
         }
     }
 
@@ -289,6 +297,8 @@ impl GarbageBatch {
             // A sweep finds bodies of keys that this node may not be a home of.
             let own = (!candidate.homes.contains(&me)).then_some(me);
             let nodes = candidate.homes.iter().copied().chain(own);
+            // A home that has named a part may have dropped it since, and noted it under the same key.
+            let nodes = nodes.filter(move |node| *node == me || !candidate.is_partial);
             nodes.map(|node| (node, candidate.key.clone()))
         });
         requests.queue_names(keys, GcRequest::Forget);

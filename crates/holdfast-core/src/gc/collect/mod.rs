@@ -213,6 +213,7 @@ impl CollectOp {
                 key,
                 place,
                 parts: body.manifest.parts,
+                is_partial: false,
                 tombstone: None,
                 n,
                 homes,

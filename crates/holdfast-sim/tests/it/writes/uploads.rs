@@ -1,19 +1,26 @@
 //! The rows of multipart uploads lie on the homes of their key, and leave them after the upload is
 //! closed (rules D9, G3, L6).
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use bytes::Bytes;
 use holdfast_core::config::MESSAGE_LIFE_MS;
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::garbage::GcRequest;
-use holdfast_core::types::ids::UploadId;
+use holdfast_core::types::ids::{PartId, UploadId};
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::{Space, Storage};
 use holdfast_core::wire::format::rows::decode_upload;
 use holdfast_core::wire::message::Message;
-use holdfast_core::wire::request::{Answer, PutValue, Request, Upload, UploadState, UploadStep};
+use holdfast_core::wire::request::{
+    Answer, PutValue, Request, Upload, UploadPart, UploadState, UploadStep, WriteChunk,
+};
 
 use crate::members::MINUTE_MS;
-use crate::one_key::{acknowledged, damage, four_nodes, four_nodes_with_bucket, place, roles, row_of};
+use crate::one_key::{
+    acknowledged, chunk, damage, four_nodes, four_nodes_with_bucket, has_chunk, place, roles, row_of,
+};
 use crate::planted::holds_only_without;
 use crate::small_cluster::{SmallCluster, chunked_value, key, settings};
 
@@ -133,4 +140,57 @@ fn a_row_that_is_damaged_during_its_removal_goes_as_well() {
             [a, b, c].iter().all(|home| !has_row(cluster, *home))
         },
     );
+}
+
+/// A home that had missed the abort named one of two parts, and noted it while the collector waited at the gate. The
+/// collector then had that note deleted with its own, and the part stayed until the sweep.
+#[test]
+fn a_part_is_collected_that_a_home_named_before_it_learned_of_the_abort() {
+    static WAS_ASKED: AtomicBool = AtomicBool::new(false);
+    let (mut cluster, [a, _, c, _]) = four_nodes_with_bucket(None);
+    let put_part = |number, part| {
+        let part = UploadPart {
+            number,
+            part,
+            size: 1,
+            chunk_bytes: 1,
+            etag: "part".into(),
+            checksums: Vec::new(),
+            modified_ms: 0,
+        };
+        upload(settings(2), UploadStep::PutPart { id: UPLOAD, part })
+    };
+    create(&mut cluster, a, settings(2));
+    let write = WriteChunk {
+        settings: settings(3),
+        owner: key("k"),
+        id: chunk(),
+        commit_deadline_ms: u64::MAX,
+        body: Bytes::from_static(b"a"),
+    };
+    assert_eq!(cluster.ask(a, Request::WriteChunk(write)), Answer::ChunkWritten);
+    cluster.ask(a, put_part(1, chunk().part));
+    cluster.loses = |_, to, message| match message {
+        Message::GcRequest {
+            ask: GcRequest::Named(_),
+            ..
+        } => {
+            WAS_ASKED.store(true, Ordering::Relaxed);
+            false
+        }
+        Message::WriteMultipart { .. } => to == roles()[2],
+        _ => matches!(message, Message::Compare { .. }),
+    };
+    cluster.ask(a, put_part(2, PartId(2_002)));
+    let abort = upload(settings(2), UploadStep::Abort { id: UPLOAD });
+    assert_eq!(cluster.ask(a, abort), Answer::UploadAborted);
+    while !WAS_ASKED.load(Ordering::Relaxed) {
+        assert!(cluster.passed_ms() < 100 * MINUTE_MS, "never asked");
+        cluster.pass_ms(5_000);
+    }
+    cluster.loses = |_, _, _| false;
+    cluster.part(a, c);
+    cluster.join(a, c);
+    cluster.pass_ms(100 * MINUTE_MS);
+    assert!((0..4).all(|at| !has_chunk(&cluster, at)));
 }
