@@ -20,7 +20,7 @@ pub const CASES: &[&str] = &[RETAGGED_EARLY, RETAGGED_LATE, LOCKED, HIDDEN, REMO
 pub const PLANTED: &[(Planted, u64)] = &[
     (Planted::ExpiryByPlainRead, 3),
     (Planted::ExpiryIgnoresRetag, 12),
-    (Planted::OwnClockTrusted, 2),
+    (Planted::OwnClockTrusted, 10),
 ];
 
 const KEYS: u64 = 80;
