@@ -56,9 +56,6 @@ pub enum Exemption {
     /// `GarbageRemoved`: the network delayed the write of a chunk for longer than a whole collection takes, which is over an
     /// hour in a real cluster. The sweep finds that chunk after its commit deadline (rule D10).
     LateChunkAwaitsSweep,
-    /// `GarbageRemoved`: a row of the chunk's key has rotted. Until its repair it counts as naming every part, so the notes
-    /// are dismissed, and the sweep finds the chunk after its commit deadline (rule D10).
-    DamagedRowAwaitsSweep,
 }
 
 /// How often each exemption was used.

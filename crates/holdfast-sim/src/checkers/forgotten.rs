@@ -9,7 +9,7 @@ use holdfast_core::types::ids::{ActorId, ChunkId, Life, PartId, Partition, SYSTE
 use holdfast_core::types::paxos::round_tick;
 use holdfast_core::types::place::Place;
 use holdfast_core::types::record::{Record, Sibling};
-use holdfast_core::types::storage::{ChunkHeader, Space, Storage, StoredChunk};
+use holdfast_core::types::storage::{Space, Storage, StoredChunk};
 use holdfast_core::wire::format::hint::decode_hint;
 use holdfast_core::wire::format::record::decode_row;
 use holdfast_core::wire::format::rows::{decode_manifest, decode_part, decode_upload};
@@ -43,7 +43,7 @@ pub fn check_gone(
     disks: &[&MemoryStore],
     partitions: usize,
     now_ms: u64,
-    mut is_noted: impl FnMut(&ChunkHeader) -> bool,
+    mut is_noted: impl FnMut(PartId) -> bool,
 ) -> Option<String> {
     let mut named: BTreeSet<PartId> = BTreeSet::new();
     for disk in disks {
@@ -55,7 +55,7 @@ pub fn check_gone(
         for partition in (0..partitions).map(|number| Partition(number as u16)) {
             for StoredChunk { header, .. } in disk.chunks(partition, None, usize::MAX).unwrap_or_default() {
                 let part = header.id.part;
-                if !named.contains(&part) && (header.commit_deadline_ms < now_ms || is_noted(&header)) {
+                if !named.contains(&part) && (header.commit_deadline_ms < now_ms || is_noted(part)) {
                     return Some(format!(
                         "n{member} still has chunk {} of {:?} of {:?}, which nothing names",
                         header.id.index, header.id.part, header.owner.key

@@ -3,8 +3,7 @@
 use holdfast_core::layout::LayoutStamp;
 use holdfast_core::node::Input;
 use holdfast_core::types::ids::{ChunkId, Partition};
-use holdfast_core::types::place::Place;
-use holdfast_core::types::storage::{ChunkHeader, ChunkToken};
+use holdfast_core::types::storage::ChunkToken;
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::piece_message::PieceRequest;
 use holdfast_store::MemoryStore;
@@ -75,15 +74,7 @@ impl World {
             .exemptions
             .grant_if(is_early, Exemption::TombstoneFromFuture);
         let exemptions = &mut monitor.coverage.exemptions;
-        let is_noted = |header: &ChunkHeader| {
-            let part = header.id.part;
-            let mut rotted = self
-                .members
-                .iter()
-                .flat_map(|of| &of.disk.rotted)
-                .filter_map(|row| Place::parse(row));
-            let has_rotted =
-                rotted.any(|(place, _)| place.bucket == header.owner.bucket && place.key == header.owner.key);
+        let is_noted = |part| {
             let is_unnoted = self.members.iter().all(|of| !of.disk.replaced_parts.contains(&part));
             monitor.chunks.committed.contains(&part)
                 && !exemptions.grant_if(is_unnoted, Exemption::UnnotedGarbageAwaitsSweep)
@@ -91,7 +82,6 @@ impl World {
                     monitor.chunks.late_parts.contains(&part),
                     Exemption::LateChunkAwaitsSweep,
                 )
-                && !exemptions.grant_if(has_rotted, Exemption::DamagedRowAwaitsSweep)
         };
         forgotten::check_gone(&disks, self.layout.partition_count(), now_ms, is_noted)
             .or(due_tombstone)
