@@ -85,6 +85,7 @@ pub enum GcRequest {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum GcReply {
     /// The parts that are named.
+    /// A part is listed twice if a damaged row leaves it open whether it is named. Earlier releases take that for a name.
     Named(Vec<PartId>),
     Hints(HintsHeld),
     Testimony(HintsHeld, Testimony),

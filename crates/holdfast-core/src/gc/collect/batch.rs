@@ -180,9 +180,13 @@ impl GarbageBatch {
         self.candidates.iter().find(is_unagreed).map(|one| one.key.as_slice())
     }
 
-    /// Drops parts that a home still names.
-    pub(super) fn drop_referenced(&mut self, named: Vec<PartId>) {
-        let named = BTreeSet::from_iter(named);
+    /// Drops parts that a home still names. If the home cannot tell, it may never note them again, so their notes wait
+    /// for a later pass.
+    pub(super) fn drop_referenced(&mut self, listed: Vec<PartId>) {
+        let mut named = BTreeSet::new();
+        let uncertain = BTreeSet::from_iter(listed.into_iter().filter(|part| !named.insert(*part)));
+        self.candidates
+            .retain(|candidate| candidate.parts.iter().all(|part| !uncertain.contains(&part.id)));
         for candidate in &mut self.candidates {
             candidate.retain_parts(|part| !named.contains(&part.id));
         }

@@ -138,13 +138,14 @@ fn by_key(parts: &[(Place, PartId)]) -> BTreeMap<Place, Vec<PartId>> {
 fn named_parts(step: &ReplicaStep<'_>, parts: &[(Place, PartId)]) -> Vec<PartId> {
     let mut named = Vec::new();
     for (place, asked) in by_key(parts) {
-        match parts_named(step, &place) {
-            Ok(mut names) => {
-                names.extend(step.rows().named_by_versions(&place, &asked));
-                named.extend(asked.into_iter().filter(|part| names.contains(part)));
-            }
-            // A row that cannot be read may name them.
-            Err(_) => named.extend(asked),
+        let by_versions = step.rows().named_by_versions(&place, &asked);
+        let asked = BTreeSet::from_iter(asked);
+        if let (Ok(mut names), Some(by_versions)) = (parts_named(step, &place), by_versions) {
+            names.extend(by_versions);
+            named.extend(asked.intersection(&names));
+        } else {
+            // A row that cannot be read may name them. `GcReply::Named` lists such parts twice.
+            named.extend(asked.iter().chain(&asked));
         }
     }
     named

@@ -19,7 +19,7 @@ use holdfast_core::wire::request::{
 
 use crate::members::MINUTE_MS;
 use crate::one_key::{
-    acknowledged, chunk, damage, four_nodes, four_nodes_with_bucket, has_chunk, place, roles, row_of,
+    acknowledged, chunk, damage, four_nodes, four_nodes_with_bucket, has_chunk, must_put, place, roles, row_of, value,
 };
 use crate::planted::holds_only_without;
 use crate::small_cluster::{SmallCluster, chunked_value, key, settings};
@@ -142,25 +142,22 @@ fn a_row_that_is_damaged_during_its_removal_goes_as_well() {
     );
 }
 
-/// A home that had missed the abort named one of two parts, and noted it while the collector waited at the gate. The
-/// collector then had that note deleted with its own, and the part stayed until the sweep.
-#[test]
-fn a_part_is_collected_that_a_home_named_before_it_learned_of_the_abort() {
-    static WAS_ASKED: AtomicBool = AtomicBool::new(false);
-    let (mut cluster, [a, _, c, _]) = four_nodes_with_bucket(None);
-    let put_part = |number, part| {
-        let part = UploadPart {
-            number,
-            part,
-            size: 1,
-            chunk_bytes: 1,
-            etag: "part".into(),
-            checksums: Vec::new(),
-            modified_ms: 0,
-        };
-        upload(settings(2), UploadStep::PutPart { id: UPLOAD, part })
+fn put_part(number: u16, part: PartId) -> Request {
+    let part = UploadPart {
+        number,
+        part,
+        size: 1,
+        chunk_bytes: 1,
+        etag: "part".into(),
+        checksums: Vec::new(),
+        modified_ms: 0,
     };
-    create(&mut cluster, a, settings(2));
+    upload(settings(2), UploadStep::PutPart { id: UPLOAD, part })
+}
+
+/// Opens the upload with one part, which no sweep would ever collect.
+fn upload_chunk(cluster: &mut SmallCluster, at: usize) {
+    create(cluster, at, settings(2));
     let write = WriteChunk {
         settings: settings(3),
         owner: key("k"),
@@ -168,8 +165,35 @@ fn a_part_is_collected_that_a_home_named_before_it_learned_of_the_abort() {
         commit_deadline_ms: u64::MAX,
         body: Bytes::from_static(b"a"),
     };
-    assert_eq!(cluster.ask(a, Request::WriteChunk(write)), Answer::ChunkWritten);
-    cluster.ask(a, put_part(1, chunk().part));
+    assert_eq!(cluster.ask(at, Request::WriteChunk(write)), Answer::ChunkWritten);
+    cluster.ask(at, put_part(1, chunk().part));
+}
+
+/// A damaged row counted as naming every part, so all homes dismissed their notes.
+#[test]
+fn a_part_is_collected_once_a_damaged_row_of_its_key_is_repaired() {
+    let (mut cluster, [a, _, c, _]) = four_nodes_with_bucket(None);
+    must_put(&mut cluster, 1, a, value("small"));
+    upload_chunk(&mut cluster, a);
+    let abort = upload(settings(2), UploadStep::Abort { id: UPLOAD });
+    assert_eq!(cluster.ask(a, abort), Answer::UploadAborted);
+    damage(&mut cluster, c, Space::Rows, &place("k"));
+    cluster.loses = |_, _, message| matches!(message, Message::Read { .. } | Message::Write(_));
+    cluster.pass_ms(100 * MINUTE_MS);
+    assert!(has_chunk(&cluster, a));
+    cluster.loses = |_, _, _| false;
+    cluster.repair(c);
+    cluster.pass_ms(30 * MINUTE_MS);
+    assert!((0..4).all(|at| !has_chunk(&cluster, at)));
+}
+
+/// A home that had missed the abort named one of two parts, and noted it while the collector waited at the gate. The
+/// collector then had that note deleted with its own, and the part stayed until the sweep.
+#[test]
+fn a_part_is_collected_that_a_home_named_before_it_learned_of_the_abort() {
+    static WAS_ASKED: AtomicBool = AtomicBool::new(false);
+    let (mut cluster, [a, _, c, _]) = four_nodes_with_bucket(None);
+    upload_chunk(&mut cluster, a);
     cluster.loses = |_, to, message| match message {
         Message::GcRequest {
             ask: GcRequest::Named(_),

@@ -244,29 +244,31 @@ impl Rows<'_> {
         })
     }
 
-    /// Returns those of `parts` that any version of the key references (rule V5). If the index is unreadable, a part
-    /// counts as referenced, so that it is not collected.
-    pub(in crate::replica) fn named_by_versions(&self, place: &Place, parts: &[PartId]) -> Vec<PartId> {
+    /// Returns those of `parts` that any version of the key references (rule V5). `None`: the index is unreadable.
+    pub(in crate::replica) fn named_by_versions(&self, place: &Place, parts: &[PartId]) -> Option<Vec<PartId>> {
         if self.is_planted(Planted::VersionPartsUnnamed) {
-            return Vec::new();
+            return Some(Vec::new());
         }
         named_parts(&mut self.io().storage(), place, parts)
     }
 }
 
-fn named_parts(source: &mut impl RowSource, place: &Place, parts: &[PartId]) -> Vec<PartId> {
+fn named_parts(source: &mut impl RowSource, place: &Place, parts: &[PartId]) -> Option<Vec<PartId>> {
     if source.row(Space::Versions, place.tagged_key(NEWEST)) == Ok(None) {
-        return Vec::new();
+        return Some(Vec::new());
     }
+    let mut is_readable = true;
     let is_named = |part: &PartId| {
         let (from, mut is_named) = (part_prefix(place, *part), false);
         let scanned = source.scan(Space::Versions, &from, &after_prefix(from.clone()), &mut |_, _| {
             is_named = true;
             Visit::Stop
         });
-        is_named || scanned.is_err()
+        is_readable &= scanned.is_ok();
+        is_named
     };
-    parts.iter().copied().filter(is_named).collect()
+    let named = parts.iter().copied().filter(is_named).collect();
+    is_readable.then_some(named)
 }
 
 /// Loads what [`Rows::highest_dot`] and [`Rows::index_version`] read, for a home and for a stand-in.
