@@ -19,7 +19,8 @@ use holdfast_core::wire::request::{
 
 use crate::members::MINUTE_MS;
 use crate::one_key::{
-    acknowledged, chunk, damage, four_nodes, four_nodes_with_bucket, has_chunk, must_put, place, roles, row_of, value,
+    acknowledged, chunk, damage, four_nodes, four_nodes_with_bucket, has_chunk, must_put, place, read, roles, row_of,
+    value,
 };
 use crate::planted::holds_only_without;
 use crate::small_cluster::{SmallCluster, chunked_value, key, settings};
@@ -182,7 +183,7 @@ fn a_part_is_collected_once_a_damaged_row_of_its_key_is_repaired() {
     cluster.pass_ms(100 * MINUTE_MS);
     assert!(has_chunk(&cluster, a));
     cluster.loses = |_, _, _| false;
-    cluster.repair(c);
+    assert_eq!(read(&mut cluster, c, 2), ["small"]);
     cluster.pass_ms(30 * MINUTE_MS);
     assert!((0..4).all(|at| !has_chunk(&cluster, at)));
 }
@@ -203,7 +204,7 @@ fn a_part_is_collected_that_a_home_named_before_it_learned_of_the_abort() {
             false
         }
         Message::WriteMultipart { .. } => to == roles()[2],
-        _ => matches!(message, Message::Compare { .. }),
+        _ => false,
     };
     cluster.ask(a, put_part(2, PartId(2_002)));
     let abort = upload(settings(2), UploadStep::Abort { id: UPLOAD });
@@ -213,6 +214,7 @@ fn a_part_is_collected_that_a_home_named_before_it_learned_of_the_abort() {
         cluster.pass_ms(5_000);
     }
     cluster.loses = |_, _, _| false;
+    cluster.loses_comparisons = false;
     cluster.part(a, c);
     cluster.join(a, c);
     cluster.pass_ms(100 * MINUTE_MS);
