@@ -68,11 +68,20 @@ const SHORTHANDS: [(&str, Feature); 5] = [
     ("--hosts", Feature::Hosts),
 ];
 
+/// The other options without a value, and those with one.
+const FLAGS: &str = "--both --chord --disks --every-pair --hashes --pairs --planted --record --trace --traffic";
+const OPTIONS: &str =
+    "--from --jobs --nodes --only --planted-fault --seed --seeds --sizes --starts --storms --with --without";
+
 /// A command line that cannot be run. The usage is printed with it.
 #[derive(Debug, thiserror::Error)]
 enum UsageError {
     #[error("say what to run, for example --seeds 100")]
     NoCommand,
+    #[error("there is no option `{0}`")]
+    UnknownOption(String),
+    #[error("give {0} once, with one value; separate names by commas")]
+    NotOneValue(String),
     #[error("{name} needs a number, not `{value}`")]
     NotANumber { name: String, value: String },
     #[error("there is no planted fault `{0}`; the faults are {faults:?}", faults = hunted_faults())]
@@ -88,6 +97,22 @@ enum UsageError {
 struct Arguments(Vec<String>);
 
 impl Arguments {
+    /// A mistyped option would otherwise turn a check off silently.
+    fn check(&self) -> Result<(), UsageError> {
+        let mut rest = self.0.iter();
+        while let Some(name) = rest.next() {
+            let mut flags = FLAGS.split(' ').chain(SHORTHANDS.map(|(flag, _)| flag));
+            if OPTIONS.split(' ').any(|option| option == name) {
+                if rest.next().is_none() || rest.as_slice().contains(name) {
+                    return Err(UsageError::NotOneValue(name.clone()));
+                }
+            } else if !flags.any(|flag| flag == name) {
+                return Err(UsageError::UnknownOption(name.clone()));
+            }
+        }
+        Ok(())
+    }
+
     fn flag(&self, name: &str) -> bool {
         self.0.iter().any(|argument| argument == name)
     }
@@ -139,7 +164,7 @@ fn main() -> ExitCode {
     let arguments = Arguments(std::env::args().skip(1).collect());
     // A panic is reported as a violation with its seed. One line is enough here.
     std::panic::set_hook(Box::new(|info| eprintln!("{info}")));
-    match act(&arguments) {
+    match arguments.check().and_then(|()| act(&arguments)) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
@@ -378,5 +403,19 @@ fn print_violations(report: &SeedReport, options: RunOptions) {
     if !report.violations.is_empty() {
         println!("seed {} met {:?}", report.seed, report.coverage.factors_met());
         println!("replay: {}", replay_command(report.seed, options));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Arguments;
+
+    #[test]
+    fn mistyped_and_repeated_options_are_refused() {
+        let is_taken = |line: &str| Arguments(line.split(' ').map(str::to_owned).collect()).check().is_ok();
+        assert!(is_taken("--seeds 9 --every-pair --hosts --with Rot,Locks"));
+        for line in ["--seeds 9 --evry-pair", "--seed 1 --with", "--with Rot --with Locks"] {
+            assert!(!is_taken(line), "{line}");
+        }
     }
 }
