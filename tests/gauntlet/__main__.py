@@ -93,7 +93,9 @@ class Run:
         self.replicate("plain", "strict")
         command("backup", "key", "backup-key")
         # No client changes this multipart object, so the final checks read parts that the last release has stored.
-        patiently("an upload", partial(self.new_client("early", self.cluster, self.buckets).upload, is_large=True))
+        # It replaces no part, because that release gives a replaced part eight days before a sweep may free it.
+        early = self.new_client("early", self.cluster, self.buckets)
+        patiently("an upload", partial(early.upload, is_large=True, may_replace=False))
 
     def fill_source(self):
         """Each client first writes to the source of the import, so that it later overwrites imported keys in the cluster."""

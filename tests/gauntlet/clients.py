@@ -181,9 +181,11 @@ class Client:
         listed = "".join(f"<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>" for number, etag in etags.items())
         return upload, f"<CompleteMultipartUpload>{listed}</CompleteMultipartUpload>"
 
-    def upload(self, is_large=False):
+    def upload(self, is_large=False, may_replace=True):
         """Some uploads replace their last part. Few have two parts, because the first must then be large."""
         key, parts = self.target(), [(2, self.body()) for _ in range(self.random.choice([1, 1, 2]))]
+        if not may_replace:
+            del parts[1:]
         if is_large or self.random.random() < 0.05:
             parts.insert(0, (1, self.random.randbytes(PART_BYTES_MIN)))
         version = self.new_version(key, digest(b"".join(dict(parts).values())))
