@@ -25,7 +25,7 @@ const RETRY_FOR_MS: u64 = 20_000;
 /// stand-ins are tried within the second that the manual promises.
 const HOME_PATIENCE_MS: u64 = 400;
 
-/// The first silent stand-ins are replaced after this long, in milliseconds.
+/// The timeout of the first attempts to store a hint, in milliseconds. After it, the next stand-in is tried.
 const QUICK_PATIENCE_MS: u64 = 200;
 const QUICK_REPLACEMENTS: u32 = 2;
 

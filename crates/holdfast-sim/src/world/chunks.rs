@@ -21,7 +21,7 @@ use crate::truth::EPOCH_MS;
 const GATE_LIVES: u64 = 5;
 
 impl World {
-    /// Notes the write of a piece that is in transit for so long that the chunk's collection can overtake it.
+    /// Records a write of a piece that the network delays until garbage collection may have deleted its chunk.
     pub(super) fn note_late_piece(&self, monitor: &mut Monitor, message: &Message, arrival_us: Option<u64>) {
         if arrival_us <= Some(self.now_us + GATE_LIVES * self.plan.message_life_ms * 1_000) {
             return;

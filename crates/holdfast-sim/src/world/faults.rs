@@ -31,7 +31,8 @@ impl World {
             self.queue.push(at_us, Event::BeginFault(None));
         }
         self.faults_from_us = Some(self.now_us);
-        // A backup must age before it is restored, so the first one is taken early, and a doomed victim dies later.
+        // `OldCopy` needs an outdated backup of the disk, so the backup is taken early. If `DeadMember` kills the same
+        // machine, that is postponed to leave time for the restore.
         let has_backup = self.plan.has(FaultKind::OldCopy);
         if has_backup {
             let at_us = self.now_us + self.fault_rng.below(over_us / 8);

@@ -60,7 +60,7 @@ struct AckedWrite {
     acked_us: u64,
     /// What kept its coordinator from leaving hints (rule H4).
     hindrance: Option<Exemption>,
-    /// The members from which its coordinator was not cut off meanwhile.
+    /// The members that the write's coordinator could reach from its start until a second after its acknowledgement.
     reached: Vec<usize>,
 }
 

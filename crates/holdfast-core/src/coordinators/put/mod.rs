@@ -109,7 +109,8 @@ struct PutRequest {
 }
 
 impl PutRequest {
-    /// Answers before this node has written anything. A lock also defeats an earlier attempt (rule V2).
+    /// Refuses a put that this node has not written. After another node's attempt the outcome is unknown, unless the
+    /// version is locked: a locked version also wins the merge against that attempt's removal (rule V2).
     fn refuse(&self, step: &mut CoordinatorStep<'_>, fault: WriteFault) -> NotBegun {
         let is_unknown = self.may_have_begun && !matches!(fault, WriteFault::Unmet(_));
         let answer = if is_unknown { unknown(fault) } else { unchanged(fault) };

@@ -180,8 +180,8 @@ impl GarbageBatch {
         self.candidates.iter().find(is_unagreed).map(|one| one.key.as_slice())
     }
 
-    /// Drops parts that a home still names. If the home cannot tell, it may never note them again, so their notes wait
-    /// for a later pass.
+    /// Drops parts that a home still names. A part that is listed twice has a damaged row on that home, which may never
+    /// report it as garbage again. So its whole note is kept for a later pass.
     pub(super) fn drop_referenced(&mut self, listed: Vec<PartId>) {
         let mut named = BTreeSet::new();
         let uncertain = BTreeSet::from_iter(listed.into_iter().filter(|part| !named.insert(*part)));
