@@ -33,11 +33,14 @@ pub(crate) struct StandIns {
 }
 
 impl StandIns {
-    /// Assigns this node to the homes `own`, and other members to homes that are down.
+    /// Assigns this node to the homes `own`, and other members to homes that are down. A member that is not serving
+    /// keeps a hint, so that reads find its copy. That hint does not count, because the member may leave at once.
     pub(crate) fn of<'a>(step: &impl Step<'a>, partition: Partition, tally: &mut Tally, own: &[NodeId]) -> Self {
         let mut stand_ins = Self::default();
         for home in own {
-            seat_stand_in(step, tally, *home, step.me());
+            if step.layout().is_serving(step.me()) || tally.homes().any(|home| home == step.me()) {
+                seat_stand_in(step, tally, *home, step.me());
+            }
             stand_ins.owes.entry(step.me()).or_default().push(*home);
         }
         let down = tally.vacant(Vote::Down);
@@ -286,11 +289,10 @@ impl<'a> HostRanking<'a> {
 }
 
 /// The home for which a coordinator stands in that is no home itself: the first one that is down, or else the
-/// first one. Where hosts count, a home on its own host comes first, and then one whose whole host is away. The
-/// copy of a member that is not serving does not count, because it may leave at once.
+/// first one. Where hosts count, a home on its own host comes first, and then one whose whole host is away.
 pub(crate) fn home_to_stand_for<'a>(step: &impl Step<'a>, tally: &Tally) -> Option<NodeId> {
     let (layout, me) = (step.layout(), step.me());
-    if tally.get(me).is_some() || !layout.is_serving(me) {
+    if tally.get(me).is_some() || !layout.is_serving(me) && step.is_planted(Planted::SpareCopyHidden) {
         return None;
     }
     tally.homes().min_by_key(|home| {

@@ -30,7 +30,7 @@ pub(super) struct RollCall {
     patience_us: u64,
 }
 
-/// The members that may hold records. A spare holds none, and an operator has accepted the loss of a given-up member.
+/// The members whose copies count. Those of a spare do not, and an operator has accepted the loss of a given-up member.
 pub(super) fn storing_members<'a>(step: &CoordinatorStep<'a>) -> impl Iterator<Item = NodeId> + use<'a> {
     let layout = step.layout();
     let members = layout.members().iter().map(|member| member.id);

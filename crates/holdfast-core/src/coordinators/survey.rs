@@ -10,6 +10,7 @@ use alloc::vec::Vec;
 use crate::coordinators::hint_holders::holders_of;
 use crate::coordinators::roll_call::{RollCall, copies_of_write, storing_members};
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
+use crate::layout::MemberRole;
 use crate::replica::parts::Parts;
 use crate::replica::step::{About, Step};
 use crate::stand_ins::host_of;
@@ -27,7 +28,7 @@ use crate::wire::request::ReadFault;
 /// What the members have answered.
 pub(super) struct HintSurvey {
     pub(super) roll: RollCall,
-    /// The members that have answered. A member of a release before 0.4.0 gives no testimony.
+    /// The members that have answered, except spares. A member of a release before 0.4.0 gives no testimony.
     answers: BTreeMap<NodeId, Option<Testimony>>,
     holders: BTreeSet<(Partition, NodeId)>,
 }
@@ -148,7 +149,10 @@ impl HintSurveyOp {
     ) {
         let left_ms = deadline_us.saturating_sub(step.now().mono_us) / 1_000;
         let mut roll = RollCall::new(step, settings, left_ms as u32);
-        roll.call(step, storing_members(step));
+        // A get may answer from a hint without proof, so it must not overlook a newer one that a spare has coordinated.
+        let mut spares = step.layout().with_role(MemberRole::Spare);
+        spares.retain(|spare| place.is_some() && step.is_up(*spare));
+        roll.call(step, storing_members(step).chain(spares));
         let survey = HintSurvey {
             roll,
             answers: BTreeMap::new(),
@@ -208,7 +212,9 @@ impl Operation<CoordinatorLayer> for HintSurveyOp {
         {
             let hinted = held.partitions.into_iter().filter(|(_, holds, _)| *holds);
             survey.holders.extend(hinted.map(|(partition, ..)| (partition, from)));
-            survey.answers.insert(from, testimony);
+            if step.layout().role(from) != Some(MemberRole::Spare) {
+                survey.answers.insert(from, testimony);
+            }
         }
         self.advance(step)
     }

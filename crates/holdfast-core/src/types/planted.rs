@@ -19,6 +19,8 @@ pub enum Planted {
     AbsentStandInIgnored,
     /// Q6: a minority serves a former home's row as if it had been written on its side.
     FormerRowTakenForHint,
+    /// Q6: a spare that coordinates a put keeps its copy where no read looks.
+    SpareCopyHidden,
     /// H4: rounds, completions and puts beside a frozen home leave no hint.
     MissedWriteNotHinted,
     /// Q2: a write waits for a stand-in whose disk hangs, although another member could take its place.

@@ -393,6 +393,38 @@ fn a_slow_home_is_waited_for_if_the_stand_ins_are_down() {
     }
 }
 
+/// A spare kept its copy as a stray row. When the counted stand-in failed, gets served an older hint beside it.
+#[test]
+fn a_get_finds_the_write_that_a_spare_has_coordinated() {
+    let setting = |fault| {
+        let (cluster, roles) = five_nodes(fault);
+        (with_bucket_and_spares(cluster, 1), roles)
+    };
+    for versioning in [Versioning::Off, Versioning::Enabled] {
+        holds_only_without(Planted::SpareCopyHidden, setting, |cluster, [a, b, c, d, e]| {
+            let spare = 5;
+            let settings = BucketSettings {
+                versioning,
+                r: 1,
+                ..settings(1)
+            };
+            let value = |text| Put {
+                settings,
+                ..sloppy_value(text, 1)
+            };
+            [a, b, c, e].into_iter().for_each(|node| cluster.isolate(node));
+            must_put(cluster, 1, d, value("old"));
+            cluster.part(d, spare);
+            cluster.join(e, spare);
+            cluster.pass_ms(10);
+            must_put(cluster, 2, spare, value("new"));
+            cluster.part(e, spare);
+            cluster.join(d, spare);
+            [spare, d].map(|at| shown(cluster.ask(at, get(settings)))) == ["new"; 2]
+        });
+    }
+}
+
 /// Kills and starts nodes, never more than two at once, and returns how often a read was answered and how often wrongly.
 fn reads_through_outages(seed: u64, fault: Option<Planted>) -> (usize, usize) {
     let (mut rng, (mut cluster, roles)) = (Rng::new(seed, Stream::Faults), five_nodes(fault));

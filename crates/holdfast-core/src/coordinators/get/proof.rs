@@ -7,7 +7,6 @@ use alloc::vec::Vec;
 use crate::coordinators::CoordinatorStep;
 use crate::coordinators::get::GetOp;
 use crate::coordinators::hint_holders::HintHolders;
-use crate::coordinators::roll_call::storing_members;
 use crate::coordinators::survey::{HintSurvey, HintSurveyOp};
 use crate::replica::step::Step;
 use crate::types::ids::NodeId;
@@ -55,7 +54,8 @@ impl GetOp {
     pub(super) fn ask_surveyed_holders(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         let partition = self.place.partition;
         let holds = |node: &NodeId| self.survey.iter().any(|survey| survey.holds_hints(*node, partition));
-        let holders = storing_members(step).filter(|node| self.tally.get(*node).is_none() && step.is_up(*node));
+        let members = step.layout().members().iter().map(|member| member.id);
+        let holders = members.filter(|node| self.tally.get(*node).is_none() && step.is_up(*node));
         self.holders = HintHolders::asking(holders.filter(holds).collect());
         self.defers_homes = true;
         self.ask_holders(step);
