@@ -9,6 +9,7 @@ use alloc::string::String;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
+pub use crate::layout::N_DEFAULT;
 use crate::layout::{Layout, N_ALL, QuorumsInUse};
 use crate::types::bucket::{
     AccessKey, Bucket, BucketAccess, BucketSettings, BucketState, Copies, KeyState, Versioning,
@@ -155,9 +156,6 @@ pub const fn system_settings(members: usize) -> BucketSettings {
 
 /// Deleted buckets of one name that are remembered, the latest. Their ids are computed.
 const PAST_OF_NAME_MAX: u32 = 10_000;
-
-/// Default number of homes of a bucket's keys (rule B1).
-pub const N_DEFAULT: u8 = 3;
 
 /// Default number of index shards of a new bucket: `min(Q, 16 × ⌈members/8⌉)` (rule B1).
 #[must_use]

@@ -160,19 +160,20 @@ pub(super) fn bucket(backend: &Backend, bucket: &Bucket) -> v1::Bucket {
     } else {
         v1::BucketMode::Available
     };
+    let quorums = backend.effective_settings(bucket);
     v1::Bucket {
         name: bucket.name.clone(),
         id: bucket.settings.id.to_string(),
         owner: bucket.owner.clone(),
         created: Some(time(bucket.created_ms)),
-        n: bucket.settings.n.into(),
-        r: bucket.settings.r.into(),
-        w: bucket.settings.w.into(),
+        n: quorums.n.into(),
+        r: quorums.r.into(),
+        w: quorums.w.into(),
         shards: bucket.settings.shards.into(),
         sloppy: bucket.settings.sloppy,
         conflict: conflict.into(),
         mode: mode.into(),
-        settings_version: bucket.settings.version,
+        settings_version: quorums.version,
         public: backend.is_public(bucket),
         user: bucket.access.ownership.user.as_deref().unwrap_or_default().to_owned(),
         object_ownership: holdfast_objects::access::ownership_of(&bucket.access).name().to_owned(),

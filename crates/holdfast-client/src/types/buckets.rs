@@ -102,6 +102,15 @@ pub struct Buckets {
     pub buckets: Vec<BucketJson>,
 }
 
+/// The quorums with which a bucket was created
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct DeclaredQuorums {
+    pub n: u8,
+    pub r: u8,
+    pub w: u8,
+}
+
 /// A bucket, its settings and its size
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]

@@ -8,6 +8,9 @@ use serde::{Deserialize, Serialize};
 use super::erasure::{ConversionProgress, ErasurePreview};
 use super::status::Success;
 
+/// In [`ChangeRequest::copies`], this name stands for the cluster's default. No bucket can have it.
+pub const DEFAULT_COPIES_KEY: &str = "*";
+
 /// The members, and how far a change is
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
@@ -128,7 +131,8 @@ pub struct ChangeRequest {
     pub remove: Vec<String>,
     pub replace: Vec<MemberReplacement>,
     pub set: Vec<MemberUpdate>,
-    /// A new number of copies, from 1 to 254, by the name of the bucket. Its `r` and `w` become the majority
+    /// A new number of copies, from 1 to 254, by the name of the bucket. Its `r` and `w` become the majority.
+    /// The name `*` sets the cluster's default, to 3 or 5
     pub copies: BTreeMap<String, u8>,
     /// A new erasure code by the name of the bucket: data and parity fragments such as `4+2`, `auto`, `off` for
     /// copies, or `default` to follow the cluster

@@ -1,7 +1,8 @@
 //! Which member holds which piece of a chunk (rules D9, E1, E2).
 //!
 //! A chunk has a position of its own on the ring. Without a code, the first N members of the partition's
-//! preference list hold a copy each. With a code, the member in each of its slots holds that fragment.
+//! preference list hold a copy each, or the first three under a raised default (rule T2). With a code, the member in
+//! each of its slots holds that fragment.
 //!
 //! **Invariant**: no other code of a node derives the homes of a chunk from the layout. Chunks and records
 //! have the same homes in a partition only because this file says so. Stand-ins are no homes:
@@ -17,6 +18,7 @@ use crate::types::bucket::{BucketSettings, Copies};
 use crate::types::erasure::{Code, Piece};
 use crate::types::ids::{BucketId, ChunkId, NodeId, Partition, Position};
 use crate::types::place::{first_u64, partition_of};
+use crate::types::planted::Planted;
 use crate::types::quorum::Tally;
 use crate::types::storage::ChunkHeader;
 
@@ -98,11 +100,18 @@ impl<'a> Placement<'a> {
         self.code
     }
 
+    fn chunk_copies(self) -> Copies {
+        self.layout.chunk_copies(self.copies)
+    }
+
     /// Each piece with its home. `None`: its slot is empty. In a joint layout, copies belong on the old and
     /// the new homes, and fragments in the old slots.
     pub fn pieces(self) -> impl Iterator<Item = (Piece, Option<NodeId>)> + 'a {
         let Self { layout, partition, .. } = self;
-        let copies = self.code.is_none().then(|| layout.homes(partition, self.copies));
+        let copies = self
+            .code
+            .is_none()
+            .then(|| layout.homes(partition, self.chunk_copies()));
         let fragments = self.code.into_iter().flat_map(move |code| {
             let slots = layout.slots(partition, code);
             let home = |index: u8| slots.get(usize::from(index)).copied().flatten();
@@ -133,14 +142,16 @@ impl<'a> Placement<'a> {
 
     /// The members that hold a copy once the layout is settled.
     pub(super) fn settled_homes(self) -> &'a [NodeId] {
-        self.layout.new_homes(self.partition, self.copies)
+        self.layout.new_homes(self.partition, self.chunk_copies())
     }
 
     /// Whether a comparison between two members covers these chunks (rule A1).
     pub(super) fn is_compared_between(self, nodes: [NodeId; 2]) -> bool {
         match self.code {
             Some(_) => nodes.iter().all(|node| self.is_home(*node)),
-            None => self.layout.are_both_old_homes(nodes, self.partition, self.copies),
+            None => self
+                .layout
+                .are_both_old_homes(nodes, self.partition, self.chunk_copies()),
         }
     }
 }
@@ -157,8 +168,14 @@ pub(crate) fn are_pieces_moving(layout: &Layout, partition: Partition) -> bool {
     layout.is_moving_chunks() || layout.is_converting_in(partition)
 }
 
-/// The homes that a write goes to, and how many of them must sync their piece (rule Q1).
+/// The members that a write may go to, and how many of them must sync their piece (rule Q1). Under a raised default
+/// these are three of five, although three keep a copy: three of three could need three hosts (rule T3).
 pub(super) fn write_quorum(buckets: &Buckets<'_>, partition: Partition, settings: &BucketSettings) -> Tally {
+    if buckets.is_planted(Planted::FallbackNeedsThreeHosts)
+        && buckets.layout().follows_raised_default(settings.copies())
+    {
+        return buckets.layout().tally(partition, settings.n, |homes| homes);
+    }
     buckets.tally(partition, settings, settings.w)
 }
 

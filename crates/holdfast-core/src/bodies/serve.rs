@@ -4,6 +4,7 @@ use alloc::collections::BTreeSet;
 use bytes::Bytes;
 
 use crate::bodies::make::{MakeCause, confirm, serve_make};
+use crate::bodies::strays::note_if_stray;
 use crate::bodies::write::write_refusal;
 use crate::replica::chunks::ChunkWaiter;
 use crate::replica::chunks::pieces::REFILLING_KEY;
@@ -43,7 +44,10 @@ pub(crate) fn serve_piece(step: &mut ReplicaStep<'_>, from: NodeId, op: OpId, as
                 },
             ),
             None => {
-                let waiter = ChunkWaiter::Member(from, op, WriteSeq(0));
+                // Only a raised default sends fragments to stand-ins (rule T3).
+                let may_stand_in = step.layout().has_raised_default();
+                let noted = may_stand_in.then(|| note_if_stray(step, &header, body.piece));
+                let waiter = ChunkWaiter::Member(from, op, noted.unwrap_or(WriteSeq(0)));
                 step.chunks_mut().write_piece(waiter, header, body);
             }
         },

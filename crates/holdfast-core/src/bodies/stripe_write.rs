@@ -3,8 +3,12 @@
 //!
 //! As soon as that is out of reach, `write.rs` writes copies instead. So a code never makes a write fail.
 //! A home that misses its fragment makes it after the next comparison (rule E5).
+//!
+//! With W=3 and two parity fragments, one absent home would cause that. So under a raised default its fragment
+//! first goes to a member outside the stripe, which keeps it as a stray (rule T3).
 
 use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use crate::bodies::gather::note_mismatch;
@@ -27,6 +31,9 @@ use crate::wire::operation::{Operation, Progress};
 use crate::wire::piece_message::PieceRequest;
 use crate::wire::request::{Answer, WriteChunk};
 
+/// The groups of members that can fail together.
+const SITES: [fn(&Member) -> &str; 2] = [|member| &member.zone, |member| &member.host];
+
 pub(crate) struct WriteStripeOp {
     id: OpId,
     origin: Origin,
@@ -34,33 +41,44 @@ pub(crate) struct WriteStripeOp {
     header: ChunkHeader,
     code: Code,
     w: usize,
-    /// The member in each slot, and its answer. Empty slots are left out.
-    homes: Vec<Home>,
+    /// Empty slots are left out.
+    holders: Vec<Holder>,
+    /// The members that were asked to stand in.
+    stand_ins: Vec<NodeId>,
     /// By index. Empty until the chunk is encoded.
     fragments: Vec<PieceBody>,
-    begun_us: u64,
     /// When the homes that have not answered are sent their fragments again.
     resend_us: u64,
     deadline_us: u64,
     answered: bool,
 }
 
-struct Home {
+/// The member that is asked to store a fragment, and its answer.
+#[derive(Clone, Copy)]
+struct Holder {
     index: usize,
+    home: NodeId,
+    /// The home, or its stand-in.
     node: NodeId,
     vote: Vote,
+    asked_us: u64,
 }
 
-/// Whether the fragments on `counted`, which are some of `homes`, are enough for a write.
+impl Holder {
+    fn may_store(&self, step: &ReplicaStep<'_>) -> bool {
+        self.vote == Vote::Yes || self.vote == Vote::Asked && !step.is_unresponsive(self.node)
+    }
+}
+
+/// Whether the fragments on `counted` are enough for a write whose stripe belongs on `homes`.
 fn is_quorum(layout: &Layout, (k, w): (usize, usize), homes: &[NodeId], counted: &[NodeId]) -> bool {
     let survives_loss_of = |site: fn(&Member) -> &str, nodes: &[NodeId]| {
         let site_of = |node: &NodeId| layout.member(*node).map(site);
         let beside = |node: &NodeId| nodes.iter().filter(|other| site_of(other) == site_of(node)).count();
         nodes.len() >= k + nodes.iter().map(beside).max().unwrap_or(0)
     };
-    let sites: [fn(&Member) -> &str; 2] = [|member| &member.host, |member| &member.zone];
     let is_spread = |site| w < 2 || survives_loss_of(site, counted) || !survives_loss_of(site, homes);
-    counted.len() + 1 >= k + w && sites.into_iter().all(is_spread)
+    counted.len() + 1 >= k + w && SITES.into_iter().all(is_spread)
 }
 
 impl WriteStripeOp {
@@ -79,13 +97,20 @@ impl WriteStripeOp {
             return Some(write);
         };
         let slots = step.layout().slots(header.partition, code).iter().enumerate();
-        let homes = slots.filter_map(|(index, slot)| {
+        let holders = slots.filter_map(|(index, slot)| {
             let node = (*slot)?;
             let vote = if step.is_up(node) { Vote::Asked } else { Vote::Down };
-            Some(Home { index, node, vote })
+            Some(Holder {
+                index,
+                home: node,
+                node,
+                vote,
+                asked_us: 0,
+            })
         });
         let op = Self {
-            homes: homes.collect(),
+            holders: holders.collect(),
+            stand_ins: Vec::new(),
             id: step.new_op(),
             origin,
             w: write_quorum(step.buckets(), header.partition, &write.settings).needed(),
@@ -93,7 +118,6 @@ impl WriteStripeOp {
             header,
             code,
             fragments: Vec::new(),
-            begun_us: step.now().mono_us,
             // The copies get at least half of the time.
             resend_us: step.now().after_ms(RESEND_MS.min(u64::from(deadline_ms) / 2)),
             deadline_us: step.now().after_ms(deadline_ms.into()),
@@ -103,71 +127,119 @@ impl WriteStripeOp {
         None
     }
 
-    fn nodes(&self, counts: impl Fn(&Home) -> bool) -> Vec<NodeId> {
-        self.homes
-            .iter()
-            .filter(|home| counts(home))
-            .map(|home| home.node)
-            .collect()
+    fn nodes(&self, counts: impl Fn(&Holder) -> bool) -> Vec<NodeId> {
+        let counted = self.holders.iter().filter(|holder| counts(holder));
+        counted.map(|holder| holder.node).collect()
     }
 
-    fn has_quorum(&self, step: &ReplicaStep<'_>, counts: impl Fn(&Home) -> bool) -> bool {
+    fn has_quorum(&self, step: &ReplicaStep<'_>, counts: impl Fn(&Holder) -> bool) -> bool {
         let w = if step.is_planted(Planted::AckAtK) { 1 } else { self.w };
-        let counted = self.nodes(counts);
-        let homes = if step.is_planted(Planted::FragmentsCountedWithoutHosts) {
-            Vec::new()
-        } else {
-            self.nodes(|_| true)
-        };
-        is_quorum(step.layout(), (self.code.k().into(), w), &homes, &counted)
+        let ignores_hosts = step.is_planted(Planted::FragmentsCountedWithoutHosts)
+            || step.is_planted(Planted::FragmentStandInIgnoresHosts) && !self.stand_ins.is_empty();
+        let homes = self.holders.iter().map(|holder| holder.home).filter(|_| !ignores_hosts);
+        is_quorum(
+            step.layout(),
+            (self.code.k().into(), w),
+            &Vec::from_iter(homes),
+            &self.nodes(counts),
+        )
     }
 
-    fn synced_in_slots(&self, step: &ReplicaStep<'_>) -> usize {
+    /// The different disks that have synced a fragment for a slot of the present layout.
+    fn synced_disks_count(&self, step: &ReplicaStep<'_>) -> usize {
         let slots = step.layout().slots(self.header.partition, self.code);
-        self.nodes(|home| home.vote == Vote::Yes && slots.get(home.index) == Some(&Some(home.node)))
-            .len()
+        let synced =
+            self.nodes(|holder| holder.vote == Vote::Yes && slots.get(holder.index) == Some(&Some(holder.home)));
+        BTreeSet::from_iter(synced).len()
     }
 
     fn may_succeed(&self, step: &ReplicaStep<'_>) -> bool {
-        self.has_quorum(step, |home| {
-            home.vote == Vote::Yes || home.vote == Vote::Asked && !step.is_unresponsive(home.node)
-        })
+        self.has_quorum(step, |holder| holder.may_store(step))
     }
 
-    fn send(&self, step: &mut ReplicaStep<'_>) {
-        for home in self.homes.iter().filter(|home| home.vote == Vote::Asked) {
-            if let Some(fragment) = self.fragments.get(home.index) {
+    /// Seats stand-ins until the quorum is in reach, and returns whether it is. If not, nothing is sent to them.
+    fn seat_stand_ins(&mut self, step: &mut ReplicaStep<'_>) -> bool {
+        let seated_before = self.stand_ins.len();
+        while !self.may_succeed(step) {
+            let absent = self.holders.iter().position(|holder| !holder.may_store(step));
+            let Some((absent, node)) = absent.zip(self.next_stand_in(step)) else {
+                return false;
+            };
+            (self.holders[absent].node, self.holders[absent].vote) = (node, Vote::Asked);
+            self.stand_ins.push(node);
+        }
+        let seated = self.stand_ins[seated_before..].to_vec();
+        self.send(step, |node| seated.contains(&node));
+        true
+    }
+
+    /// Of the members outside the stripe, one whose zone, and then whose host, has the fewest of its fragments.
+    fn next_stand_in(&self, step: &ReplicaStep<'_>) -> Option<NodeId> {
+        let layout = step.layout();
+        // A member below format level 7 would not put the fragment on its worklist.
+        if !layout.has_raised_default() || !self.write.settings.sloppy {
+            return None;
+        }
+        let is_usable = |node: &NodeId| {
+            let is_outside = self.holders.iter().all(|holder| holder.home != *node);
+            (is_outside || step.is_planted(Planted::TwoFragmentsOnOneDisk))
+                && !self.stand_ins.contains(node)
+                && layout.is_serving(*node)
+                && step.is_up(*node)
+                && !step.is_unresponsive(*node)
+        };
+        let expected = self.nodes(|holder| holder.may_store(step));
+        let fragments_beside = |node: &NodeId| {
+            SITES.map(|site| {
+                let site_of = |node: &NodeId| layout.member(*node).map(site);
+                expected.iter().filter(|other| site_of(other) == site_of(node)).count()
+            })
+        };
+        let members = layout.preference_list(self.header.partition);
+        members.filter(is_usable).min_by_key(fragments_beside)
+    }
+
+    /// Sends these members their fragments, unless they have answered or the chunk is not encoded yet.
+    fn send(&mut self, step: &mut ReplicaStep<'_>, is_meant: impl Fn(NodeId) -> bool) {
+        for holder in &mut self.holders {
+            if holder.vote == Vote::Asked
+                && is_meant(holder.node)
+                && let Some(fragment) = self.fragments.get(holder.index)
+            {
+                if !self.answered {
+                    holder.asked_us = step.now().mono_us;
+                }
                 let ask = PieceRequest::Write(self.header.clone(), fragment.clone());
-                step.ask_about_piece(home.node, self.id, ask);
+                step.ask_about_piece(holder.node, self.id, ask);
             }
         }
     }
 
     fn note(&mut self, step: &mut ReplicaStep<'_>, node: NodeId, vote: Vote) -> Progress {
-        for home in &mut self.homes {
-            if home.node == node && home.vote != Vote::Yes {
-                home.vote = vote;
+        for holder in &mut self.holders {
+            if holder.node == node && holder.vote != Vote::Yes {
+                holder.vote = vote;
             }
         }
         self.judge(step)
     }
 
     fn judge(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
-        if !self.answered && self.has_quorum(step, |home| home.vote == Vote::Yes) {
+        if !self.answered && self.has_quorum(step, |holder| holder.vote == Vote::Yes) {
             invariant!(
                 step,
-                self.synced_in_slots(step) + 1 >= usize::from(self.code.k()) + self.w,
-                "rule E3: a stripe is acknowledged by k + W - 1 slots of the present layout"
+                self.synced_disks_count(step) + 1 >= usize::from(self.code.k()) + self.w,
+                "rules E3, T3: a stripe is acknowledged by k + W - 1 disks, for the slots of the present layout"
             );
             self.answered = true;
             step.chunks_mut().pieces_mut().stats.coded_writes += 1;
             self.origin.answer(step, Answer::ChunkWritten);
         }
-        if !self.answered && self.may_succeed(step) {
+        if !self.answered && self.seat_stand_ins(step) {
             Progress::Until(step.now().after_ms(CHECK_MS).min(self.resend_us))
         } else if !self.answered {
             self.fall_back(step)
-        } else if self.homes.iter().any(|home| home.vote == Vote::Asked) {
+        } else if self.holders.iter().any(|holder| holder.vote == Vote::Asked) {
             Progress::Until(self.resend_us.min(self.deadline_us))
         } else {
             Progress::Done
@@ -183,7 +255,7 @@ impl WriteStripeOp {
         step.chunks_mut().pieces_mut().stats.fallback_writes += 1;
         let mut copies = WriteChunkOp::new(step, self.origin, self.left_ms(step), self.write.clone());
         if step.is_planted(Planted::FragmentsCountAsCopies) {
-            for home in self.nodes(|home| home.vote == Vote::Yes) {
+            for home in self.nodes(|holder| holder.vote == Vote::Yes) {
                 copies.count_as_stored(home);
             }
         }
@@ -208,7 +280,7 @@ impl Operation<ReplicaLayer> for WriteStripeOp {
     }
 
     fn start(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
-        if self.may_succeed(step) {
+        if self.seat_stand_ins(step) {
             let stripe = Stripe {
                 code: self.code,
                 chunk_length: self.header.length,
@@ -225,8 +297,8 @@ impl Operation<ReplicaLayer> for WriteStripeOp {
             note_mismatch(step, self.header.owner.bucket, self.header.id);
             return self.fall_back(step);
         };
-        (self.fragments, self.begun_us) = (fragments, step.now().mono_us);
-        self.send(step);
+        self.fragments = fragments;
+        self.send(step, |_| true);
         self.judge(step)
     }
 
@@ -239,7 +311,9 @@ impl Operation<ReplicaLayer> for WriteStripeOp {
 
     fn timer(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
         if !self.fragments.is_empty() {
-            step.note_unanswered(&self.nodes(|home| home.vote == Vote::Asked), self.begun_us);
+            for holder in self.holders.iter().filter(|holder| holder.vote == Vote::Asked) {
+                step.note_unanswered(&[holder.node], holder.asked_us);
+            }
         }
         if step.now().mono_us < self.resend_us.min(self.deadline_us) {
             return self.judge(step);
@@ -251,7 +325,7 @@ impl Operation<ReplicaLayer> for WriteStripeOp {
             return Progress::Done;
         }
         self.resend_us = step.now().after_ms(RESEND_MS);
-        self.send(step);
+        self.send(step, |_| true);
         self.judge(step)
     }
 

@@ -6,12 +6,16 @@
 //!
 //! A coded chunk comes here when too many homes of its fragments are away (rule E3). Its copies are
 //! strays, so a stand-in notes them in its worklist instead of a hint.
+//!
+//! Under a raised default, a write counts three of five homes, but sends only three copies. A further one follows for
+//! each that fails or is late, and is a stray as well (rule T3).
 
 use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::bodies::placement::{Placement, chunk_partition, write_quorum};
 use crate::bodies::strays::note_if_stray;
+use crate::layout::N_DEFAULT;
 use crate::origin::Origin;
 use crate::replica::chunks::ChunkWaiter;
 use crate::replica::chunks::keys::chunk_key;
@@ -106,18 +110,52 @@ impl WriteChunkOp {
         self.tally.set(home, Vote::Yes);
     }
 
+    /// Whether some homes of the tally keep no copy in the end. No hint may then promise them one.
+    fn leaves_strays(&self, step: &ReplicaStep<'_>) -> bool {
+        let copies = self.settings.copies();
+        step.layout().chunk_copies(copies) != copies || code_of(step, &self.header, &self.settings).is_some()
+    }
+
+    /// Whether copies beyond the third are sent only when the quorum needs them (rule T3).
+    fn sends_on_demand(&self, step: &ReplicaStep<'_>) -> bool {
+        step.layout().has_raised_default() && self.leaves_strays(step)
+    }
+
+    /// The home to ask next, if too few copies are stored or on their way to responsive homes.
+    fn next_home(&self, step: &ReplicaStep<'_>) -> Option<NodeId> {
+        let mut expected = self.tally.needing(N_DEFAULT.into());
+        for slow in self.tally.with(Vote::Asked).filter(|home| step.is_unresponsive(*home)) {
+            expected.set(slow, Vote::Down);
+        }
+        self.tally.with(Vote::Spare).find(|home| expected.wants(*home, 0))
+    }
+
+    fn ask_needed_homes(&mut self, step: &mut ReplicaStep<'_>) {
+        while let Some(home) = self.next_home(step) {
+            self.ask_home(step, home);
+        }
+    }
+
+    fn ask_remaining_homes(&mut self, step: &mut ReplicaStep<'_>) {
+        for home in Vec::from_iter(self.tally.with(Vote::Spare)) {
+            self.ask_home(step, home);
+        }
+    }
+
+    fn ask_home(&mut self, step: &mut ReplicaStep<'_>, home: NodeId) {
+        if home == step.me() && step.disk().is_full() {
+            self.note(step, home, Err(Refusal::DiskFull));
+        } else if step.is_up(home) {
+            self.tally.set(home, Vote::Asked);
+            self.send_to(step, home);
+        } else {
+            self.tally.set(home, Vote::Down);
+        }
+    }
+
     fn ask_homes(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
-        let lacks = |home: &NodeId| self.tally.get(*home) != Some(Vote::Yes);
-        let homes: Vec<NodeId> = self.tally.homes().filter(lacks).collect();
-        for home in homes {
-            if home == step.me() && step.disk().is_full() {
-                self.note(step, home, Err(Refusal::DiskFull));
-            } else if step.is_up(home) {
-                self.tally.set(home, Vote::Asked);
-                self.send_to(step, home);
-            } else {
-                self.tally.set(home, Vote::Down);
-            }
+        if !self.sends_on_demand(step) {
+            self.ask_remaining_homes(step);
         }
         self.replace_failed(step);
         self.replace_unresponsive(step);
@@ -126,7 +164,7 @@ impl WriteChunkOp {
 
     fn send_to(&mut self, step: &mut ReplicaStep<'_>, home: NodeId) {
         let mut owes = self.stand_ins.owed_by(home);
-        if code_of(step, &self.header, &self.settings).is_some() {
+        if self.leaves_strays(step) {
             owes.clear();
         }
         if home == step.me() {
@@ -164,6 +202,12 @@ impl WriteChunkOp {
 
     /// Finds stand-ins for the homes that are down or have refused, also where an earlier stand-in has failed.
     fn replace_failed(&mut self, step: &mut ReplicaStep<'_>) {
+        if self.sends_on_demand(step) {
+            self.ask_needed_homes(step);
+            if self.tally.verdict() != QuorumState::Unreachable {
+                return;
+            }
+        }
         self.ask_stand_ins(step, Vote::Down);
         self.ask_stand_ins(step, Vote::No);
     }
@@ -171,6 +215,7 @@ impl WriteChunkOp {
     /// Sends the chunk to stand-ins for unresponsive homes, if the write would have to wait for
     /// those.
     fn replace_unresponsive(&mut self, step: &mut ReplicaStep<'_>) {
+        self.ask_needed_homes(step);
         if self.settings.sloppy && !self.answered {
             let unresponsive = unresponsive_and_needed(step, &self.tally);
             self.seat_stand_ins(step, &unresponsive);
@@ -189,6 +234,11 @@ impl WriteChunkOp {
             return;
         }
         self.ask_stand_ins(step, Vote::Asked);
+        if self.sends_on_demand(step) {
+            self.ask_remaining_homes(step);
+            self.ask_stand_ins(step, Vote::Down);
+            self.ask_stand_ins(step, Vote::No);
+        }
         let partition = self.header.partition;
         let seated = self
             .stand_ins
@@ -246,7 +296,7 @@ impl WriteChunkOp {
     /// A node whose disk is full or fails the write is treated like one that is down: a stand-in takes the chunk.
     fn take_answer(&mut self, step: &mut ReplicaStep<'_>, from: NodeId, result: Result<(), Refusal>) {
         self.note(step, from, result);
-        if matches!(result, Err(Refusal::DiskFull | Refusal::Io)) {
+        if matches!(result, Err(Refusal::DiskFull | Refusal::Io)) || result.is_err() && self.sends_on_demand(step) {
             self.replace_failed(step);
         }
     }

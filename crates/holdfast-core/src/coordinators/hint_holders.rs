@@ -53,9 +53,11 @@ pub(crate) fn likely_holders(
     }
     let is_asked = |node: &NodeId| step.is_up(*node) && !members.is_long_silent(step.now(), *node);
     let others = (layout.preference_list(partition)).filter(|node| !layout.is_home(*node, partition, n));
-    let stand_ins = others
-        .filter(is_asked)
-        .take(if has_returned { settings.w.into() } else { 0 });
+    let stand_ins = others.filter(is_asked).take(if has_returned {
+        layout.settled_settings(*settings).w.into()
+    } else {
+        0
+    });
     layout.homes(partition, n).filter(is_asked).chain(stand_ins).collect()
 }
 
@@ -67,7 +69,8 @@ pub(crate) fn absent_stand_ins(step: &CoordinatorStep<'_>, settings: &BucketSett
     }
     let (layout, n) = (step.layout(), settings.copies());
     let others = (layout.preference_list(partition)).filter(|node| !layout.is_home(*node, partition, n));
-    let stand_ins = BTreeSet::from_iter(others.take(settings.w.into()).chain(holders_of(step, partition, n)));
+    let w = layout.settled_settings(*settings).w;
+    let stand_ins = BTreeSet::from_iter(others.take(w.into()).chain(holders_of(step, partition, n)));
     stand_ins.into_iter().filter(|node| !step.is_up(*node)).count()
 }
 

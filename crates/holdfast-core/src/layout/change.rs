@@ -288,10 +288,7 @@ impl Layout {
                 self.role(member.id).ok_or(LayoutRefusal::NoSuchMember(member.id))?;
                 self.put_member(member)?;
             }
-            LayoutEdit::Copies { bucket, from, to } => {
-                changing_copies.insert(*bucket, [*self.copies.get(bucket).unwrap_or(from), *to]);
-                changing_copies.retain(|_, [old, new]| old != new);
-            }
+            LayoutEdit::Copies { bucket, from, to } => self.edit_copies((*bucket, *from, *to), changing_copies, facts),
             LayoutEdit::Cancel => {
                 changing_copies.clear();
                 let old = old_homes
@@ -343,5 +340,7 @@ impl Layout {
 
 #[cfg(test)]
 mod code_tests;
+#[cfg(test)]
+mod default_tests;
 #[cfg(test)]
 mod tests;

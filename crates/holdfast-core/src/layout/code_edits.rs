@@ -6,8 +6,8 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
-use crate::layout::codes::{CodeChoice, Codes, N_OF_DEFAULT_CODE, Recoding, Scope};
-use crate::layout::{Layout, LayoutRefusal, MemberRole};
+use crate::layout::codes::{CodeChoice, Codes, Recoding, Scope, takes_default_code};
+use crate::layout::{DEFAULT_BUCKET, Layout, LayoutRefusal, MemberRole, N_DEFAULT};
 use crate::types::bucket::{BucketSettings, Copies, Versioning};
 use crate::types::erasure::Code;
 use crate::types::ids::{BucketId, NodeId, Partition, SYSTEM_BUCKET};
@@ -69,10 +69,10 @@ fn check_fit(bucket: Scope, code: Code, quorums: (u8, u8), is_locked: bool) -> R
 }
 
 impl Codes {
-    /// Gives a bucket the codes that it has through the default as its own. `n` is the N that it has now.
-    fn pin(&mut self, bucket: BucketId, n: u8) {
+    /// Gives a bucket the codes that it has through the default as its own. `takes_default` is for its present N.
+    fn pin(&mut self, bucket: BucketId, takes_default: bool) {
         let scope = Some(bucket);
-        let pinned = |own: CodeChoice, default: CodeChoice| CodeChoice::from(own.resolve(n, default));
+        let pinned = |own: CodeChoice, default: CodeChoice| CodeChoice::from(own.resolve(takes_default, default));
         let (own, default) = (self.recodings.get(&scope), self.recodings.get(&None));
         let origin = |scope, recoding: Option<&Recoding>| recoding.map_or(self.target(scope), |recoding| recoding.from);
         let recoding = Recoding {
@@ -118,12 +118,14 @@ impl Layout {
     }
 
     fn check_code_of(&self, row: &BucketSettings, code: Code) -> Result<(), LayoutRefusal> {
-        let row = self.settled_settings(*row);
+        let [_, row] = self.effective_settings(*row);
         check_fit(Some(row.id), code, (row.n, row.w), row.versioning == Versioning::Locked)
     }
 
-    pub(super) fn check_default(code: Code) -> Result<(), LayoutRefusal> {
-        check_fit(None, code, (N_OF_DEFAULT_CODE, 1), false)
+    /// The default code must also fit the buckets that keep N=3 under a raised default.
+    pub(super) fn check_default(&self, code: Code) -> Result<(), LayoutRefusal> {
+        let w = majority(self.default_n()[1].into()) as u8;
+        check_fit(None, code, (N_DEFAULT, w), false)
     }
 
     pub(super) fn check_width(&self, code: Code) -> Result<(), LayoutRefusal> {
@@ -162,16 +164,18 @@ impl Layout {
                 .filter(|code| before.target_of(*scope) != Some(*code));
             code.map_or(Ok(()), |code| self.check_width(code))?;
         }
-        self.default_code().map_or(Ok(()), Self::check_default)?;
-        self.pin_changing_buckets();
+        self.default_code().map_or(Ok(()), |code| self.check_default(code))?;
+        self.pin_changing_buckets(facts);
         for row in &facts.buckets {
             let code = self.target_code(row.copies());
-            let code = code.filter(|code| before.target_code(row.copies()) != Some(*code));
+            let gets_other_n = before.n_of(row.copies())[1] != self.n_of(row.copies())[1];
+            let code = code.filter(|code| gets_other_n || before.target_code(row.copies()) != Some(*code));
             code.map_or(Ok(()), |code| self.check_code_of(row, code))?;
         }
         for (bucket, [old, new]) in self.changing_copies() {
             for code in self.codes_of(Copies::of(bucket, old)).into_iter().flatten() {
-                check_fit(Some(bucket), code, (new, majority(new.into()) as u8), false)?;
+                let scope = Some(bucket).filter(|bucket| *bucket != DEFAULT_BUCKET);
+                check_fit(scope, code, (new, majority(new.into()) as u8), false)?;
             }
         }
         self.retarget_step();
@@ -179,10 +183,14 @@ impl Layout {
         self.check_drains(before)
     }
 
-    /// A change of N to or from 3 would otherwise convert all partitions of a bucket at once, without steps.
-    fn pin_changing_buckets(&mut self) {
-        let crosses = |[old, new]: &[u8; 2]| (*old == N_OF_DEFAULT_CODE) != (*new == N_OF_DEFAULT_CODE);
-        let changing: BTreeMap<_, _> = self.changing_copies().filter(|(_, n)| crosses(n)).collect();
+    /// A change of its N, or of the default's, could otherwise convert all partitions of a bucket at once, without steps.
+    fn pin_changing_buckets(&mut self, facts: &CodeFacts) {
+        let takes_default = |n: [u8; 2]| [0, 1].map(|set| takes_default_code(n[set], self.default_n()[set]));
+        let rows = facts.buckets.iter().map(|row| (row.id, self.n_of(row.copies())));
+        let buckets = rows
+            .chain(self.changing_copies())
+            .map(|(bucket, n)| (bucket, takes_default(n)));
+        let changing: BTreeMap<_, _> = buckets.filter(|(_, [old, new])| old != new).collect();
         let has_default = |codes: &&mut Codes| codes.targets.contains_key(&None) || codes.recodings.contains_key(&None);
         if let Some(codes) = self.codes.as_mut().filter(has_default) {
             for (bucket, [old, _]) in changing {

@@ -11,18 +11,21 @@ use alloc::vec::Vec;
 use core::ops::Range;
 
 use crate::layout::slots::Slots;
-use crate::layout::{Layout, LayoutRefusal, LayoutStamp};
+use crate::layout::{Layout, LayoutRefusal, LayoutStamp, N_DEFAULT};
 use crate::types::bucket::Copies;
 use crate::types::erasure::Code;
 use crate::types::ids::{BucketId, Partition, SYSTEM_BUCKET};
 
-/// The default code applies to the buckets with this N.
-pub(super) const N_OF_DEFAULT_CODE: u8 = 3;
+/// Whether the default code applies to a bucket with this N.
+pub(super) const fn takes_default_code(n: u8, default_n: u8) -> bool {
+    n == N_DEFAULT || n == default_n
+}
 
 /// How an operator wants the chunks of a bucket stored.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum CodeChoice {
-    /// The cluster's default code if N is 3, and copies otherwise. For the default itself this means `Off`.
+    /// The cluster's default code if N is 3 or the default's, and copies otherwise. For the default itself this means
+    /// `Off`.
     Default,
     /// N copies, whatever the default is.
     Off,
@@ -39,10 +42,10 @@ impl CodeChoice {
         }
     }
 
-    /// The code of a bucket with this choice and this N.
-    pub(super) fn resolve(self, n: u8, default: Self) -> Option<Code> {
+    /// The code of a bucket with this choice. `takes_default` is [`takes_default_code`] for its N.
+    pub(super) fn resolve(self, takes_default: bool, default: Self) -> Option<Code> {
         match self {
-            Self::Default if n == N_OF_DEFAULT_CODE => default.code(),
+            Self::Default if takes_default => default.code(),
             choice => choice.code(),
         }
     }
@@ -155,7 +158,7 @@ impl Layout {
     pub fn with_default_code(mut self, code: Code) -> Result<Self, LayoutRefusal> {
         assert_eq!(self.stamp, LayoutStamp::FOUNDING, "later layouts must convert");
         self.check_width(code)?;
-        Self::check_default(code)?;
+        self.check_default(code)?;
         self.codes = Some(Codes {
             targets: [(None, CodeChoice::Code(code))].into(),
             slots: [(code, Slots::by_rank(code, &self.lists))].into(),
@@ -197,7 +200,8 @@ impl Layout {
         let own = copies
             .bucket
             .map_or(CodeChoice::Default, |bucket| choice_of(codes, Some(bucket)));
-        own.resolve(self.n_of(copies)[0], choice_of(codes, None))
+        let takes_default = takes_default_code(self.n_of(copies)[0], self.default_n()[0]);
+        own.resolve(takes_default, choice_of(codes, None))
     }
 
     /// The default code once the conversion has ended.
@@ -209,7 +213,7 @@ impl Layout {
     /// The code that a choice gives a bucket with this N once the conversion has ended.
     #[must_use]
     pub fn resolve_choice(&self, choice: CodeChoice, n: u8) -> Option<Code> {
-        choice.resolve(n, self.default_code().into())
+        choice.resolve(takes_default_code(n, self.default_n()[0]), self.default_code().into())
     }
 
     /// The choice of a bucket once the conversion has ended.

@@ -11,9 +11,9 @@ use alloc::vec;
 use alloc::vec::Vec;
 use core::ops::Range;
 
-use crate::layout::codes::{CodeChoice, Codes, N_OF_DEFAULT_CODE, Recoding, Scope};
+use crate::layout::codes::{CodeChoice, Codes, Recoding, Scope};
 use crate::layout::slots::Slots;
-use crate::layout::{Layout, LayoutRefusal};
+use crate::layout::{Layout, LayoutRefusal, N_DEFAULT};
 use crate::types::bucket::Copies;
 use crate::types::erasure::Code;
 use crate::types::ids::{BucketId, NodeId, Partition};
@@ -210,7 +210,7 @@ impl Layout {
     pub(super) fn target_of(&self, scope: Scope) -> Option<Code> {
         self.target_code(Copies {
             bucket: scope,
-            n: N_OF_DEFAULT_CODE,
+            n: N_DEFAULT,
         })
     }
 

@@ -11,7 +11,7 @@
 //!
 //! | field | bytes |
 //! |---|---|
-//! | format version: 1, or 3 if the members are disks, or 4 with a default code | 1 |
+//! | format version: 1, or 3 if the members are disks, or 4 with a default code, or 6 with N=5 as well | 1 |
 //! | optimiser version, 1 | 1 |
 //! | era | 4 |
 //! | epoch | 8 |
@@ -21,7 +21,7 @@
 //! | … name, zone, host: length, then UTF-8 | varint, n |
 //! | … capacity in bytes | 8 |
 //! | BLAKE3 of the lists: every list's indexes in turn, 2 bytes each | 32 |
-//! | only in format 4: whether the members are disks, and the default code | 2 |
+//! | only in formats 4 and 6: whether the members are disks, and the default code | 2 |
 //!
 //! **Invariants**: a layout has exactly one encoding. Reading never panics, and takes bounded time
 //! and memory, whatever the bytes are ([`MEMBERS_MAX`], [`PARTITION_BITS_MAX`]).
@@ -47,6 +47,8 @@ const DISKS_VERSION: u8 = 3;
 /// level 6.
 const DEFAULT_CODE_VERSION: u8 = 4;
 const STORED_CODES_VERSION: u8 = 5;
+/// The version of a founding layout with a default code and a raised default. It is of format level 7.
+const RAISED_DEFAULT_VERSION: u8 = 6;
 
 /// Partition numbers have 16 bits.
 pub const PARTITION_BITS_MAX: u8 = 16;
@@ -98,6 +100,7 @@ impl Layout {
         to.raw(match (is_founding, self.has_codes(), self.settings.members_are_disks) {
             (true, false, false) => &[FORMAT_VERSION, optimise::VERSION],
             (true, false, true) => &[DISKS_VERSION, optimise::VERSION],
+            (true, true, _) if self.has_raised_default() => &[RAISED_DEFAULT_VERSION, optimise::VERSION],
             (true, true, _) => &[DEFAULT_CODE_VERSION, optimise::VERSION],
             (false, false, _) => &[STORED_LISTS_VERSION],
             (false, true, _) => &[STORED_CODES_VERSION],
@@ -127,7 +130,10 @@ impl Layout {
     pub fn decode(bytes: &[u8]) -> Result<Self, LayoutDecodeError> {
         let mut from = Decoder::over_slice(bytes);
         let version = from.u8()?;
-        let is_founding = matches!(version, FORMAT_VERSION | DISKS_VERSION | DEFAULT_CODE_VERSION);
+        let is_founding = matches!(
+            version,
+            FORMAT_VERSION | DISKS_VERSION | DEFAULT_CODE_VERSION | RAISED_DEFAULT_VERSION
+        );
         if !is_founding && !matches!(version, STORED_LISTS_VERSION | STORED_CODES_VERSION) {
             return Err(DecodeError::UnknownVersion {
                 what: "layout",
@@ -163,7 +169,7 @@ impl Layout {
     /// Reads what a founding layout has after its members.
     fn read_founding(mut self, from: &mut Decoder<'_>, version: u8) -> Result<Self, LayoutDecodeError> {
         let digest: [u8; 32] = from.array()?;
-        let has_code = version == DEFAULT_CODE_VERSION;
+        let has_code = matches!(version, DEFAULT_CODE_VERSION | RAISED_DEFAULT_VERSION);
         if version == DISKS_VERSION || (has_code && from.flag("kind of members")?) {
             self.settings = self.settings.for_disks();
         }
@@ -175,7 +181,11 @@ impl Layout {
         }
         let Some(code) = code else { return Ok(self) };
         let misfit = DecodeError::NotCanonical { what: "default code" };
-        self.with_default_code(code).map_err(|_| misfit.into())
+        match self.with_default_code(code) {
+            Ok(coded) if version == DEFAULT_CODE_VERSION => Ok(coded),
+            Ok(coded) if coded.codes_allow_raised_default() => Ok(coded.with_raised_default()),
+            _ => Err(misfit.into()),
+        }
     }
 
     /// Whether [`Layout::decode`] can read a layout of these members. The founder checks this

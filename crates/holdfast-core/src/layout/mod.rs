@@ -29,6 +29,7 @@ pub use crate::layout::code_edits::{CodeFacts, CodeMisfit};
 pub use crate::layout::codes::CodeChoice;
 use crate::layout::codes::Codes;
 pub use crate::layout::conversion::{CodeChange, Conversion, ConversionPause};
+pub use crate::layout::copies::{DEFAULT_BUCKET, DEFAULT_COPIES, N_DEFAULT, N_RAISED};
 pub use crate::layout::encode::{LayoutDecodeError, MEMBERS_MAX, PARTITION_BITS_MAX, PLACE_NAME_BYTES_MAX};
 pub use crate::layout::homes::N_ALL;
 pub use crate::layout::slots::Slots;
@@ -142,7 +143,7 @@ pub struct Layout {
     settings: LayoutSettings,
     /// For each partition, all serving members, best first.
     lists: Vec<Vec<NodeId>>,
-    /// The N of the buckets whose N was changed, as of the last settled layout.
+    /// The N of the buckets whose N was changed, and of the default, as of the last settled layout.
     copies: BTreeMap<BucketId, u8>,
     /// `None`: the layout is settled.
     old: Option<OldHomes>,

@@ -23,6 +23,8 @@ const JOINT: u8 = 1;
 const MOVING_CHUNKS: u8 = 2;
 const MEMBERS_ARE_DISKS: u8 = 4;
 const THROTTLE_PER_MEMBER: u8 = 8;
+/// Of format level 7. It makes older programs refuse the default's N, which they would take for a bucket's.
+const NAMES_DEFAULT_N: u8 = 32;
 
 const BAD_LISTS: DecodeError = DecodeError::NotCanonical {
     what: "preference list",
@@ -40,6 +42,7 @@ impl Layout {
         write_copies(to, self.copies.iter().map(|(bucket, n)| (*bucket, [*n])));
         to.u8(u8::from(self.is_joint()) * JOINT
             + u8::from(self.is_moving_chunks()) * MOVING_CHUNKS
+            + u8::from(self.names_default_n()) * NAMES_DEFAULT_N
             + u8::from(self.settings.members_are_disks) * MEMBERS_ARE_DISKS
             + u8::from(self.settings.is_throttle_per_member) * THROTTLE_PER_MEMBER);
         if let Some(moving) = self.moving {
@@ -75,7 +78,7 @@ impl Layout {
         let state = from.u8()?;
         self.settings.members_are_disks = state & MEMBERS_ARE_DISKS != 0;
         self.settings.is_throttle_per_member = state & THROTTLE_PER_MEMBER != 0;
-        if state > JOINT | MOVING_CHUNKS | MEMBERS_ARE_DISKS | THROTTLE_PER_MEMBER
+        if state & !(JOINT | MOVING_CHUNKS | MEMBERS_ARE_DISKS | THROTTLE_PER_MEMBER | NAMES_DEFAULT_N) != 0
             || (self.settings.is_throttle_per_member && !self.settings.members_are_disks)
         {
             let (what, tag) = ("state of a layout", state);
@@ -93,6 +96,9 @@ impl Layout {
                 changing_copies: read_copies(from)?,
                 gives_up,
             });
+        }
+        if self.names_default_n() != (state & NAMES_DEFAULT_N != 0) {
+            return Err(DecodeError::NotCanonical { what: "default N" }.into());
         }
         Ok(())
     }

@@ -8,7 +8,7 @@ use crate::types::erasure::Code;
 use crate::types::ids::{NodeId, Partition};
 use crate::types::quorum::majority;
 
-/// The k of the codes that `auto` tries, the widest first. Only the first eight ranks of a list are balanced.
+/// The k of the codes that `auto` tries. Only the first eight ranks of a list are balanced.
 const AUTO_DATA_COUNTS: [u8; 4] = [6, 4, 3, 2];
 /// Their m, with which they survive two lost disks as three copies do.
 const AUTO_PARITY_COUNT: u8 = 2;
@@ -75,7 +75,8 @@ impl Layout {
         }
     }
 
-    /// The widest of 2+2, 3+2, 4+2 and 6+2 that survives what the copies of a bucket survive. `None`: no code does.
+    /// Of 2+2, 3+2, 4+2 and 6+2, the code with the most room that survives what the copies of a bucket survive. `None`:
+    /// no code does, or copies have more room.
     ///
     /// The code must survive the losses after which the copies still have a majority. If one copy always survives
     /// the loss of a host or a zone, the code must survive that, too. It need not match the last copy: on three
@@ -91,13 +92,42 @@ impl Layout {
             hosts: serves.hosts.max(lasts.hosts.min(1)),
             zones: serves.zones.max(lasts.zones.min(1)),
         };
-        let mut codes = AUTO_DATA_COUNTS
+        let codes = AUTO_DATA_COUNTS
             .into_iter()
             .filter_map(|k| Code::new(k, AUTO_PARITY_COUNT));
-        codes.find(|code| {
+        let safe = codes.filter(|code| {
             (w.saturating_sub(1)..n).contains(&code.m())
                 && self.check_width(*code).is_ok()
                 && self.survival_of(*code).covers(wanted)
-        })
+        });
+        let (room, code) = safe.map(|code| (self.room(code.width(), code.k()), code)).max()?;
+        (room >= self.room(n, 1)).then_some(code)
+    }
+
+    /// Whether `auto` raises the default beside its code (rule T2). Where each host has one disk, that would end the
+    /// writes of two hosts, so the operator decides.
+    #[must_use]
+    pub fn auto_raises_default(&self) -> bool {
+        self.codes_allow_raised_default() && self.serving().any(|member| self.is_one_of_several_disks(member.id))
+    }
+
+    /// The capacity that is left on the other members when the first one is full, if chunks have `width` pieces.
+    #[must_use]
+    pub fn unusable_bytes(&self, width: u8) -> u64 {
+        let capacity: u128 = self.serving().map(|member| u128::from(member.capacity_bytes)).sum();
+        let used = self.room(width, 1) * self.homes_count(width) as u128;
+        capacity.saturating_sub(used).try_into().unwrap_or(u64::MAX)
+    }
+
+    /// The bytes of objects that fit until the first member is full, if chunks have `width` pieces of a k-th each.
+    fn room(&self, width: u8, k: u8) -> u128 {
+        let mut pieces: BTreeMap<NodeId, u128> = BTreeMap::new();
+        for home in self.partitions().flat_map(|at| self.new_homes(at, width)) {
+            *pieces.entry(*home).or_default() += 1;
+        }
+        let pieces_of_a_copy = self.partition_count() as u128 * u128::from(k);
+        let room_by =
+            |member: &Member| Some(u128::from(member.capacity_bytes) * pieces_of_a_copy / pieces.get(&member.id)?);
+        self.serving().filter_map(room_by).min().unwrap_or(0)
     }
 }

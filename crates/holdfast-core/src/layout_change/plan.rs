@@ -9,7 +9,6 @@ use crate::types::ids::NodeId;
 use crate::types::member::facts::Trust;
 use crate::types::planted::Planted;
 use crate::types::quorum::majority;
-use crate::wire::{DISKS_LEVEL, ERASURE_LEVEL};
 
 /// The layout that a change would give.
 pub(crate) fn plan(
@@ -50,12 +49,8 @@ pub(crate) fn plan(
     }
     let facts = code_facts(layout, membership, registry, planted);
     let next = layout.changed_with(change, &registry.quorums(layout), &facts)?;
-    let gets_disks = next.settings().members_are_disks && !layout.settings().members_are_disks;
-    let gets_codes = next.has_codes() && !layout.has_codes();
-    if let Some(level) = gets_codes
-        .then_some(ERASURE_LEVEL)
-        .or(gets_disks.then_some(DISKS_LEVEL))
-    {
+    let level = next.format_level();
+    if level > layout.format_level() {
         // An older member that is down could never return, so it counts as well.
         let mut staying =
             (next.members().iter().map(|member| member.id)).filter(|node| next.role(*node) != Some(MemberRole::Gone));
@@ -66,7 +61,7 @@ pub(crate) fn plan(
     // A node that gossip does not know yet is checked when it connects. It could not read this layout either.
     let is_older = |node: &NodeId| {
         let facts = membership.gossip.facts_of(*node);
-        facts.is_some_and(|facts| facts.format_level < ERASURE_LEVEL)
+        facts.is_some_and(|facts| facts.format_level < level)
     };
     let mut newcomers = change.edits.iter().filter_map(|edit| match edit {
         LayoutEdit::Join(member, _) => Some(member.id),
@@ -90,6 +85,11 @@ pub(crate) fn code_facts(
         planted,
         ..CodeFacts::default()
     };
+    if Planted::HiddenBucketKeepsThree.is(planted) {
+        let rows = registry.buckets().zip(&mut facts.buckets);
+        rows.filter(|(bucket, _)| bucket.name.starts_with('_'))
+            .for_each(|(_, row)| row.r = 1);
+    }
     if !layout.has_codes() {
         return facts;
     }

@@ -362,6 +362,18 @@ pub enum Planted {
     WriteWithOlderStamp,
     /// E3: a write counts its fragments without regard to their hosts and zones.
     FragmentsCountedWithoutHosts,
+    /// T2: a hidden bucket is taken for one with its own quorums, and keeps N=3 when the default is raised.
+    HiddenBucketKeepsThree,
+    /// T2: new homes are also filled for N=3, which no bucket has.
+    FillingWaitsForThree,
+    /// T2: a quorum with stand-ins needs three hosts if three of five homes do.
+    HostsUncapped,
+    /// T3: the copies of a chunk are counted as three of three homes.
+    FallbackNeedsThreeHosts,
+    /// T3: a member that has a fragment of the stripe takes that of an absent home as well.
+    TwoFragmentsOnOneDisk,
+    /// T3: a fragment on a stand-in counts as if it lay on the host of its home.
+    FragmentStandInIgnoresHosts,
     /// E4: a rebuilt block is served without a look at its checksum.
     RebuiltBlockUnchecked,
     /// E4: new parity is stored without its test.

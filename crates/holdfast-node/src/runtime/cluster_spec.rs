@@ -91,11 +91,15 @@ impl ClusterSpec {
         Self { layout, ..self }
     }
 
-    /// The same new cluster, whose buckets have the code that `auto` chooses. Below four members there is none.
+    /// The same new cluster, whose buckets have the code and the N that `auto` chooses. Below four members there is no code.
     #[must_use]
     pub fn coded(self) -> Self {
         let code = self.layout.auto_code(N_DEFAULT, N_DEFAULT / 2 + 1);
         match code.map(|code| self.layout.clone().with_default_code(code)) {
+            Some(Ok(layout)) if layout.auto_raises_default() => Self {
+                layout: layout.with_raised_default(),
+                ..self
+            },
             Some(Ok(layout)) => Self { layout, ..self },
             Some(Err(_)) | None => self,
         }

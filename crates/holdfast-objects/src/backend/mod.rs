@@ -20,7 +20,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use holdfast_core::types::bucket::BucketOwnership;
+use holdfast_core::types::bucket::{Bucket, BucketOwnership, BucketSettings};
 use holdfast_core::types::ids::BucketId;
 use holdfast_core::wire::SHARING_LEVEL;
 use holdfast_core::wire::request::{StateChange, WriteError, WriteFault};
@@ -140,6 +140,13 @@ impl Backend {
     pub fn ready(&self) -> Result<(), NotReady> {
         self.readiness
             .get(|| self.server.ready().and_then(|()| self.ready_to_decrypt()))
+    }
+
+    /// The N, R and W to show for a bucket, which may follow a raised default (rule T2). A gateway has no layout, so it
+    /// shows the row's.
+    pub fn effective_settings(&self, bucket: &Bucket) -> BucketSettings {
+        let layout = self.server.node().map(NodeControl::layout);
+        layout.map_or(bucket.settings, |layout| layout.settled_settings(bucket.settings))
     }
 
     /// This node. A gateway refuses the request, because it has no `what`.

@@ -1,6 +1,6 @@
 //! Makes a new node a member of a cluster: it founds one or joins one (rule L7).
 
-use holdfast_core::wire::{DISKS_LEVEL, ERASURE_LEVEL};
+use holdfast_core::wire::{DISKS_LEVEL, EVIDENCE_LEVEL};
 use holdfast_node::cluster::RootKey;
 use holdfast_node::founding::{
     FoundConfig, Founder, FoundingError, JoinConfig, NodeDescription, Registration, SettingsError, found_alone, join,
@@ -72,7 +72,7 @@ pub async fn bootstrap(
             }
             if let Some(worker) = worker {
                 founder.require_level(if is_one_machine(config) {
-                    ERASURE_LEVEL
+                    EVIDENCE_LEVEL
                 } else {
                     DISKS_LEVEL
                 });

@@ -13,10 +13,12 @@ pub(super) mod replication;
 pub(super) mod versioning;
 pub(super) mod webhooks;
 
+use std::collections::BTreeMap;
+
 use axum::body::Body;
 use axum::extract::{Path, State};
 use axum::response::IntoResponse;
-use holdfast_client::types::buckets::{BucketInfo, BucketJson, BucketMade, BucketMode, Buckets, ConflictJson};
+use holdfast_client::types::buckets::{BucketInfo, BucketJson, BucketMade, BucketMode, ConflictJson, DeclaredQuorums};
 use holdfast_client::types::cluster::NodeJson;
 use holdfast_client::types::status::Success;
 use holdfast_core::types::bucket::{self, Bucket};
@@ -154,14 +156,15 @@ pub(crate) struct BucketDeleted {
 fn bucket_json(backend: &Backend, bucket: &Bucket) -> BucketJson {
     let layout = backend.server.node().map(NodeControl::layout);
     let code = layout.and_then(|layout| layout.target_code(bucket.settings.copies()));
+    let quorums = backend.effective_settings(bucket);
     BucketJson {
         name: bucket.name.clone(),
         id: bucket.settings.id.to_string(),
         owner: bucket.owner.clone(),
         created: time(bucket.created_ms),
-        n: bucket.settings.n,
-        r: bucket.settings.r,
-        w: bucket.settings.w,
+        n: quorums.n,
+        r: quorums.r,
+        w: quorums.w,
         erasure: code.map(|code| code.to_string()),
         shards: bucket.settings.shards,
         sloppy: bucket.settings.sloppy,
@@ -170,7 +173,7 @@ fn bucket_json(backend: &Backend, bucket: &Bucket) -> BucketJson {
             bucket::Conflict::Siblings => "siblings".into(),
         },
         mode: if bucket.settings.strict { "strict" } else { "available" }.into(),
-        settings_version: bucket.settings.version,
+        settings_version: quorums.version,
         public: backend.is_public(bucket),
         importing: bucket.settings.import == ImportState::Running,
         restoring: bucket.settings.import == ImportState::Restoring,
@@ -180,6 +183,17 @@ fn bucket_json(backend: &Backend, bucket: &Bucket) -> BucketJson {
     }
 }
 
+/// All buckets
+// The client's type of this name is released, and can get no further field.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct Buckets {
+    status: Success,
+    buckets: Vec<BucketJson>,
+    /// By name, the buckets whose `n`, `r` and `w` come from the cluster's default of 5 copies. Absent if there are none
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    following_default: BTreeMap<String, DeclaredQuorums>,
+}
+
 /// List buckets
 #[utoipa::path(
     get, path = "/v1/buckets", operation_id = "list_buckets", tag = "buckets",
@@ -187,7 +201,14 @@ fn bucket_json(backend: &Backend, bucket: &Bucket) -> BucketJson {
 )]
 pub(crate) async fn list(State(app): App, caller: By) -> ApiResult<SortedJson<Buckets>> {
     let buckets = app.backend.visible_buckets(&caller).await?;
+    let layout = app.backend.server.node().map(NodeControl::layout);
+    let following = buckets.iter().filter_map(|bucket| {
+        let bucket::BucketSettings { n, r, w, .. } = bucket.settings;
+        let follows = layout.as_ref()?.follows_raised_default(bucket.settings.copies());
+        follows.then(|| (bucket.name.clone(), DeclaredQuorums { n, r, w }))
+    });
     Ok(SortedJson(Buckets {
+        following_default: following.collect(),
         status: Success::Success,
         buckets: buckets.iter().map(|bucket| bucket_json(&app.backend, bucket)).collect(),
     }))
@@ -281,7 +302,7 @@ async fn make(app: &super::RestState, caller: &Caller, settings: NewSettings) ->
         status: Success::Success,
         bucket: bucket_json(&app.backend, &created.bucket),
         created_now: created.created,
-        warning: size.and_then(|size| all_nodes_needed(created.bucket.settings, size.members)),
+        warning: size.and_then(|size| all_nodes_needed(app.backend.effective_settings(&created.bucket), size.members)),
         node: NodeNames::of(&app.backend).node(created.coordinator),
     });
     let status = if created.created {

@@ -58,7 +58,7 @@ impl ClusterHealth<'_> {
         let outdated = self
             .buckets
             .iter()
-            .find(|(_, row)| layout.settled_settings(*row) != *row);
+            .find(|(_, row)| layout.settings_for_row(*row) != *row);
         let is_up = |node| self.members_up().any(|member| member.id == node);
         let (phase, sentence) = if layout.is_joint() {
             let what = match reports().map(|report| report.left_bytes).sum() {
@@ -186,6 +186,7 @@ impl ClusterHealth<'_> {
     fn most_copies(&self) -> u8 {
         largest_n(self.layout, self.buckets)
             .into_iter()
+            .chain(self.layout.default_n())
             .fold(N_DEFAULT, u8::max)
     }
 

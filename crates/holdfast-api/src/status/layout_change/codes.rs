@@ -1,13 +1,13 @@
 //! Reads the erasure codes in an operator's request, and names codes in answers.
 
-use holdfast_client::types::layout::ChangeRequest;
-use holdfast_core::layout::{CodeChoice, Layout, LayoutEdit};
-use holdfast_core::registry::{N_DEFAULT, system_settings};
+use holdfast_client::types::layout::{ChangeRequest, DEFAULT_COPIES_KEY};
+use holdfast_core::layout::{CodeChoice, Conversion, DEFAULT_BUCKET, Layout, LayoutEdit, N_DEFAULT, N_RAISED};
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::erasure::Code;
 
+use super::NamedBucket;
+use super::auto::auto_code;
 use super::refusal::no_such_bucket;
-use super::{NamedBucket, settings_in};
 use crate::problem::{ApiResult, Problem};
 use crate::status::wording::{bounded_text, copies_text};
 
@@ -61,23 +61,32 @@ impl WantedCode {
     }
 }
 
-/// The settings by which `auto` chooses for a bucket, or without one for the cluster's default.
-pub(super) fn settings_for_auto(layout: &Layout, bucket: Option<BucketSettings>) -> BucketSettings {
-    bucket.map_or_else(|| system_settings(N_DEFAULT.into()), |row| settings_in(layout, row)[1])
+/// Whether a choice has too little parity for the W of a raised default, so that N must return to 3 (rule E1).
+fn needs_three_copies(choice: CodeChoice) -> bool {
+    choice.code().is_some_and(|code| code.m() == 1)
 }
 
+/// The edits of codes, and of the N that goes with them (rule T2). An N that the request names itself stays.
 pub(super) fn code_edits(
     request: &ChangeRequest,
     layout: &Layout,
     buckets: &[NamedBucket<'_>],
 ) -> ApiResult<Vec<LayoutEdit>> {
-    let auto = |bucket| {
-        let settings = settings_for_auto(layout, bucket);
-        layout.auto_code(settings.n, settings.w)
-    };
+    let auto = |bucket| auto_code(layout, bucket);
     let mut edits = Vec::new();
+    // One command has changed N and asked for the conversion that waits behind it, so one command cancels both.
+    let is_waiting = |conversion: Conversion| conversion.partitions_done + conversion.partitions_in_step == 0;
+    let [old_n, new_n] = layout.default_n();
+    let changes_n = old_n != new_n
+        || layout
+            .changing_copies()
+            .any(|(bucket, _)| needs_three_copies(layout.code_choice(bucket)));
+    if request.cancel && changes_n && layout.conversion().is_some_and(is_waiting) {
+        edits.push(LayoutEdit::CancelConversion);
+    }
     if let Some(text) = &request.default_erasure {
-        let choice = match WantedCode::parse(text)? {
+        let wanted = WantedCode::parse(text)?;
+        let choice = match wanted {
             WantedCode::Auto => auto(None).into(),
             WantedCode::Exactly(CodeChoice::Default) => {
                 return Err(Problem::bad_request(
@@ -88,6 +97,14 @@ pub(super) fn code_edits(
             WantedCode::Exactly(choice) => choice,
         };
         edits.push(LayoutEdit::Code { bucket: None, choice });
+        let n = match wanted {
+            WantedCode::Auto if choice.code().is_some() && layout.auto_raises_default() => N_RAISED,
+            _ if needs_three_copies(choice) => N_DEFAULT,
+            _ => new_n,
+        };
+        if n != new_n && !request.copies.contains_key(DEFAULT_COPIES_KEY) {
+            edits.push(LayoutEdit::default_copies(n));
+        }
     }
     for (name, text) in &request.erasure {
         let wanted = WantedCode::parse(text)?;
@@ -103,12 +120,30 @@ pub(super) fn code_edits(
         };
         let bucket = Some(row.id);
         edits.push(LayoutEdit::Code { bucket, choice });
+        let is_raised = new_n == N_RAISED || edits.contains(&LayoutEdit::default_copies(N_RAISED));
+        if needs_three_copies(choice)
+            && is_raised
+            && layout.follows_default(row.copies())
+            && !request.copies.contains_key(name)
+        {
+            let (bucket, from, to) = (row.id, row.n, N_DEFAULT);
+            edits.push(LayoutEdit::Copies { bucket, from, to });
+        }
     }
     Ok(edits)
 }
 
+/// The default's N moves no chunks, and is previewed with the codes.
 pub(super) const fn is_about_codes(edit: &LayoutEdit) -> bool {
-    matches!(edit, LayoutEdit::Code { .. } | LayoutEdit::CancelConversion)
+    matches!(
+        edit,
+        LayoutEdit::Code { .. }
+            | LayoutEdit::CancelConversion
+            | LayoutEdit::Copies {
+                bucket: DEFAULT_BUCKET,
+                ..
+            }
+    )
 }
 
 /// The code from which a bucket converts. If it does not convert, that is its present code.

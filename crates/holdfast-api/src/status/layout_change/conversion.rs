@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_client::types::erasure::{ByteBounds, ConvertedBucket, ErasurePreview};
 use holdfast_client::types::layout::{ChangePreview, ChangeRequest};
+use holdfast_core::layout::LayoutEdit;
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{NodeId, Partition};
@@ -13,7 +14,8 @@ use holdfast_core::wire::request::ObjectCount;
 use holdfast_objects::hidden_buckets::is_hidden;
 use holdfast_store::DiskBytes;
 
-use super::codes::{WantedCode, code_name, code_text, is_about_codes, settings_for_auto};
+use super::auto::{auto_advice, auto_code, unusable_space};
+use super::codes::{WantedCode, code_name, code_text, is_about_codes};
 use super::failure_sentence::failure_sentence;
 use super::preview::PlannedChange;
 use super::refusal::members_text;
@@ -75,10 +77,12 @@ impl PlannedChange<'_> {
         request: &ChangeRequest,
         counts: &BTreeMap<String, ObjectCount>,
     ) {
+        self.add_advice(preview);
         if !self.change.edits.iter().any(is_about_codes) {
             return;
         }
         preview.summary.extend(self.auto_sentences(request));
+        self.add_default_copies(preview);
         let (mut loads, mut buckets) = (MemberLoads::default(), Vec::new());
         for (name, row) in self.converting_buckets() {
             let (bucket, sentence) = self.convert_bucket(name, *row, counts.get(*name).copied(), &mut loads);
@@ -94,6 +98,7 @@ impl PlannedChange<'_> {
         let erasure = ErasurePreview {
             changes_nothing: self.change.edits.iter().all(is_about_codes)
                 && self.before.default_code() == self.next.default_code()
+                && self.before.default_n() == self.next.default_n()
                 && self.before.code_choices().eq(self.next.code_choices()),
             default_erasure: code_name(self.next.default_code()),
             buckets,
@@ -113,6 +118,19 @@ impl PlannedChange<'_> {
         preview.erasure = Some(erasure);
     }
 
+    /// Says where the default code does not suit the members, if the change concerns either.
+    fn add_advice(&self, preview: &mut ChangePreview) {
+        let sets_code = |edit: &LayoutEdit| matches!(edit, LayoutEdit::Code { bucket: None, .. });
+        let changes_members = !self.before.serving().eq(self.next.serving());
+        if self.change.edits.iter().any(sets_code) || changes_members && self.next.default_code().is_some() {
+            let advice = auto_advice(self.next);
+            preview
+                .warnings
+                .extend(advice.map(|why| format!("{why} Run `holdfast cluster erasure auto` afterwards.")));
+            preview.warnings.extend(unusable_space(self.next));
+        }
+    }
+
     fn auto_sentences(&self, request: &ChangeRequest) -> Vec<String> {
         let row_of = |name: &str| {
             self.buckets
@@ -127,13 +145,12 @@ impl PlannedChange<'_> {
             .map(|text| (None, text))
             .chain(of_buckets);
         let sentence = |(row, _)| {
-            let settings = settings_for_auto(self.before, row);
             let members = members_text(self.before, self.before.serving().count());
-            match self.before.auto_code(settings.n, settings.w) {
+            match auto_code(self.before, row) {
                 Some(code) => {
-                    format!("`auto` chooses {code}, the widest of its codes that is safe on {members}.")
+                    format!("`auto` chooses {code}, which has the most room of its codes that are safe on {members}.")
                 }
-                None => format!("`auto` keeps copies: none of its codes is safe on {members}."),
+                None => format!("`auto` keeps copies: none of its codes is safe on {members} and has more room."),
             }
         };
         let automatic = wanted.filter(|(_, text)| WantedCode::parse(text).is_ok_and(|code| code == WantedCode::Auto));
@@ -147,7 +164,10 @@ impl PlannedChange<'_> {
         count: Option<ObjectCount>,
         loads: &mut MemberLoads,
     ) -> (ConvertedBucket, String) {
-        let (codes, n) = (self.codes(row), self.next.homes_count(row.copies()) as u8);
+        let (codes, n) = (
+            self.codes(row),
+            self.next.homes_count(self.next.chunk_copies(row.copies())) as u8,
+        );
         // After a conversion has begun, the partitions differ.
         let mut present = BTreeMap::<Option<Code>, Vec<Partition>>::new();
         for partition in self.before.partitions() {
@@ -255,6 +275,7 @@ impl PlannedChange<'_> {
         let (mut lines, settings) = (Vec::new(), self.next.settings());
         if self.before.default_code() != self.next.default_code() {
             lines.push(match self.next.default_code() {
+                Some(code) if self.next.has_raised_default() => format!("New buckets get the code {code}."),
                 Some(code) => format!("New buckets with 3 copies get the code {code}."),
                 None => "New buckets keep copies.".to_owned(),
             });
@@ -301,7 +322,7 @@ impl PlannedChange<'_> {
         for code in &BTreeSet::from_iter(of_buckets.chain(new_default)) {
             let n = self
                 .converting_buckets()
-                .map(|(_, row)| self.next.n_of(row.copies())[1])
+                .map(|(_, row)| self.next.n_of(self.next.chunk_copies(row.copies()))[1])
                 .max();
             let (coded, copies) = (
                 self.next.survival_of(*code),
@@ -319,7 +340,7 @@ impl PlannedChange<'_> {
                 ));
             }
         }
-        if self.next.has_codes() && !self.before.has_codes() {
+        if self.next.has_codes() && !self.before.has_codes() && !self.next.names_default_n() {
             let cause = match self.next.codes_in_use().next().or(self.next.default_code()) {
                 Some(_) => "After the first code",
                 None => "The layout records `off` like a code. After that",

@@ -2,28 +2,32 @@
 //!
 //! **Weak**: only the bodies of visible objects are counted, without records and open uploads.
 
-use holdfast_client::types::layout::PreviewedBucket;
-use holdfast_core::layout::Layout;
+use holdfast_client::types::layout::{ChangePreview, PreviewedBucket};
+use holdfast_core::layout::{Layout, LayoutEdit, N_DEFAULT, N_RAISED};
 use holdfast_core::types::bucket::BucketSettings;
 
 use super::PlannedChange;
 use super::failure_sentence::tolerance_text;
 use super::tolerance::tolerances;
+use crate::problem::{ApiResult, Problem};
 use crate::status::health::all_nodes_needed;
-use crate::status::wording::{bytes_text, copies_text};
+use crate::status::wording::{bytes_text, copies_text, join_names};
 
 /// The settings of a bucket before a joint layout, and after it. The bucket's registry row is updated only
 /// later.
 pub(crate) fn settings_in(layout: &Layout, row: BucketSettings) -> [BucketSettings; 2] {
-    let row = layout.settled_settings(row);
-    layout.n_of(row.copies()).map(|n| {
-        let (r, w) = if n == row.n {
-            (row.r, row.w)
-        } else {
-            (n / 2 + 1, n / 2 + 1)
-        };
-        BucketSettings { n, r, w, ..row }
-    })
+    layout.effective_settings(row)
+}
+
+/// The edit for `cluster copies --default`. Asking for the present N again changes nothing.
+pub(super) fn default_copies_edit(to: u8) -> ApiResult<LayoutEdit> {
+    if ![N_DEFAULT, N_RAISED].contains(&to) {
+        return Err(Problem::bad_request(
+            format!("the default is {N_DEFAULT} or {N_RAISED} copies"),
+            "give other numbers to single buckets, with `holdfast cluster copies BUCKET N`",
+        ));
+    }
+    Ok(LayoutEdit::default_copies(to))
 }
 
 impl PlannedChange<'_> {
@@ -32,13 +36,50 @@ impl PlannedChange<'_> {
         self.buckets
             .iter()
             .filter(|(_, row)| self.before.n_of(row.copies())[1] != self.next.n_of(row.copies())[1])
+            .filter(|(_, row)| !self.next.follows_default(row.copies()) || !self.before.follows_default(row.copies()))
             .map(|(name, row)| self.bucket(name, *row))
             .collect()
+    }
+
+    /// Adds what another N of the default means (rule T2).
+    pub(super) fn add_default_copies(&self, preview: &mut ChangePreview) {
+        let [before, n] = [self.before, self.next].map(|layout| layout.default_n()[1]);
+        if before == n {
+            return;
+        }
+        let [had, has] = [before, n].map(|n| self.next.homes_count(n));
+        preview.summary.push(format!(
+            "By default, records and objects of up to 32 KiB get {} instead of {had}, and reads and writes need {} of them.",
+            copies_text(has),
+            has / 2 + 1
+        ));
+        let own = self
+            .buckets
+            .iter()
+            .filter(|(_, row)| !self.next.follows_default(row.copies()));
+        let own = Vec::from_iter(own.map(|(name, _)| *name));
+        if !own.is_empty() {
+            preview
+                .summary
+                .push(format!("These buckets keep their own quorums: {}.", join_names(&own)));
+        }
+        if n < before {
+            preview
+                .warnings
+                .push("New writes will survive one lost disk instead of two.".to_owned());
+        } else if !self.before.names_default_n() {
+            preview
+                .warnings
+                .push("Afterwards, no node can go back to a release before 0.4.0.".to_owned());
+        }
     }
 
     fn bucket(&self, name: &str, row: BucketSettings) -> (PreviewedBucket, Vec<String>) {
         let ([old, _], [_, new]) = (settings_in(self.before, row), settings_in(self.next, row));
         let (had, has) = (self.before.homes_count(old.n), self.next.homes_count(new.n));
+        let chunks_had = self
+            .before
+            .homes_count(self.before.n_of(self.before.chunk_copies(row.copies()))[0]);
         let bytes_of = |copies: usize| Some(self.bucket_bytes.get(&row.id)?.saturating_mul(copies as u64));
         let mut warnings = Vec::new();
         if has < had {
@@ -71,8 +112,8 @@ impl PlannedChange<'_> {
             copies: new.n,
             r: new.r,
             w: new.w,
-            added_bytes: bytes_of(has.saturating_sub(had)),
-            freed_bytes: bytes_of(had.saturating_sub(has)),
+            added_bytes: bytes_of(has.saturating_sub(chunks_had)),
+            freed_bytes: bytes_of(chunks_had.saturating_sub(has)),
             tolerates_afterwards: tolerances(self.next, &[(name, row)], self.up)[1],
         };
         (

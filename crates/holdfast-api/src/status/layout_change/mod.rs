@@ -1,9 +1,10 @@
 //! A change of the layout as an operator sees it: the request, its preview, and why it is refused.
 //! `copies`, `tolerance` and `traffic` compute parts of the preview, and `failure_sentence` also serves the status.
-//! `codes` reads requests for erasure codes, and `conversion` previews them.
+//! `codes` reads requests for erasure codes, `auto` chooses one, and `conversion` previews them.
 //! `hosts` resolves names. All functions here are pure. The core decides what is safe, and `health/moves.rs` reports
 //! the progress.
 
+mod auto;
 mod codes;
 mod conversion;
 mod copies;
@@ -27,6 +28,8 @@ use holdfast_objects::hidden_buckets::USAGE_BUCKET;
 
 use super::wording::{bytes_text, duration_text};
 
+#[allow(unused_imports, reason = "the health findings will use them")]
+pub(crate) use auto::{auto_advice, unusable_space};
 pub(crate) use codes::{code_name, code_text, former_code};
 pub(crate) use copies::settings_in;
 pub(crate) use failure_sentence::failure_sentence;
@@ -95,10 +98,12 @@ pub(crate) fn named_buckets(registry: &Registry) -> Vec<NamedBucket<'_>> {
         .collect()
 }
 
-/// The largest N of any bucket, before a joint layout and after it. Shares and bytes are counted for this
+/// The most copies of any bucket's chunks, before a joint layout and after it. Shares and bytes are counted for this
 /// N.
 pub(crate) fn largest_n(layout: &Layout, buckets: &[NamedBucket<'_>]) -> [u8; 2] {
-    let each = buckets.iter().map(|(_, row)| layout.n_of(row.copies()));
+    let each = buckets
+        .iter()
+        .map(|(_, row)| layout.n_of(layout.chunk_copies(row.copies())));
     each.reduce(|most, n| [most[0].max(n[0]), most[1].max(n[1])])
         .unwrap_or([N_DEFAULT; 2])
 }

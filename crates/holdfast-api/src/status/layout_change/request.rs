@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_client::types::layout::{ChangeRequest, MemberReplacement, MemberUpdate};
+use holdfast_client::types::layout::{ChangeRequest, DEFAULT_COPIES_KEY, MemberReplacement, MemberUpdate};
 use holdfast_core::layout::{
     Layout, LayoutChange, LayoutEdit, LayoutRefusal, LayoutSettings, Member, MemberRole, N_ALL,
 };
@@ -12,6 +12,7 @@ use holdfast_node::cluster::LOCKED_COPIES_MIN;
 use http::StatusCode;
 
 use super::codes::code_edits;
+use super::copies::default_copies_edit;
 use super::hosts::refuse_bare_host;
 use super::refusal::{explain_refusal, no_such_bucket};
 use super::{NamedBucket, NamedMembers, member_names, members_named, stamp_text};
@@ -71,6 +72,10 @@ pub(crate) fn resolve_request(
     let serving = layout.serving().map(|member| member.id).filter(stays);
     let down: Vec<NodeId> = serving.filter(|node| !up.contains(node)).collect();
     for (name, to) in &request.copies {
+        if name == DEFAULT_COPIES_KEY {
+            edits.push(default_copies_edit(*to)?);
+            continue;
+        }
         let bucket = buckets.iter().find(|(known, _)| known == name);
         edits.push(copies_edit(
             layout,

@@ -40,7 +40,7 @@ impl PlannedChange<'_> {
                 *coded.entry(code).or_default() += bytes;
                 continue;
             }
-            match self.next.n_of(row.copies()) {
+            match self.next.n_of(self.next.chunk_copies(row.copies())) {
                 [old, new] if old == new => others.push((name, *row)),
                 n => groups.push(BucketGroup {
                     n,

@@ -128,12 +128,14 @@ impl Buckets<'_> {
         Some(self.place(&bucket.settings, owner))
     }
 
+    /// The old N of all buckets, and of those that this node has not heard of yet.
     pub(super) fn copies_in_use(&self) -> BTreeSet<u8> {
         self.registry()
             .quorums(self.layout())
             .into_iter()
             .map(|(n, _)| n)
-            .chain([N_DEFAULT])
+            .chain([self.layout().default_n()[0]])
+            .chain(self.is_planted(Planted::FillingWaitsForThree).then_some(N_DEFAULT))
             .collect()
     }
 
@@ -145,7 +147,7 @@ impl Buckets<'_> {
             .map(|settings| settings.copies())
             .chain(self.registry().past_copies())
             .map(|copies| self.layout().n_of(copies)[0])
-            .fold(N_DEFAULT, u8::max)
+            .fold(self.layout().default_n()[0], u8::max)
     }
 
     /// The N of a bucket. `None`: this node has not heard of the bucket yet.
@@ -191,7 +193,11 @@ impl Buckets<'_> {
                 [(new, needed(new.len())); 2],
             );
         }
-        self.layout().tally(partition, settings.copies(), needed)
+        let tally = self.layout().tally(partition, settings.copies(), needed);
+        if self.is_planted(Planted::HostsUncapped) {
+            return tally;
+        }
+        tally.on_hosts_at_most(self.layout().hosts_max(settings.copies()))
     }
 
     pub(crate) fn copies_of(&self, bucket: BucketId) -> Copies {

@@ -25,6 +25,11 @@ impl Seat {
 }
 
 impl Tally {
+    pub(crate) const fn on_hosts_at_most(mut self, hosts_max: usize) -> Self {
+        self.hosts_max = hosts_max;
+        self
+    }
+
     /// Notes the hosts of the homes and of their present stand-ins. Without this, all count as on one host.
     pub(crate) fn locate<Host: PartialEq>(&mut self, host_of: impl Fn(NodeId) -> Host) {
         let mut known: Vec<Host> = Vec::new();
@@ -39,7 +44,7 @@ impl Tally {
         }
     }
 
-    /// The fewest hosts on which a quorum of a set's homes can lie.
+    /// The fewest hosts on which a quorum of a set's homes can lie, up to the tally's limit.
     fn hosts_needed(&self, set: usize) -> usize {
         if self.seats.iter().all(|seat| seat.hosts[0] == 0) {
             return 1;
@@ -54,7 +59,7 @@ impl Tally {
         {
             (homes, needed) = (homes + most, needed + 1);
         }
-        needed
+        needed.min(self.hosts_max)
     }
 
     /// The copies of a set that occupy different hosts, if votes like this one count.

@@ -81,6 +81,8 @@ pub struct Tally {
     needed: [usize; 2],
     /// A node that must answer *yes*: for writes, the coordinator itself (rule Q1).
     required: Option<NodeId>,
+    /// The most hosts that a quorum with stand-ins must lie on (rule T2).
+    hosts_max: usize,
     /// A planted fault: a home and its stand-in count twice.
     counts_twice: bool,
 }
@@ -104,6 +106,7 @@ impl Tally {
             seats,
             needed,
             required: None,
+            hosts_max: usize::MAX,
             counts_twice: false,
         }
     }

@@ -35,7 +35,7 @@ async fn update_rows(node: RunningNode) -> bool {
     let (layout, registry) = (node.layout(), node.client.registry());
     let outdated: Vec<_> = registry
         .buckets()
-        .filter(|bucket| layout.settled_settings(bucket.settings) != bucket.settings)
+        .filter(|bucket| layout.settings_for_row(bucket.settings) != bucket.settings)
         .collect();
     if !outdated.is_empty() {
         let earlier = layout
@@ -46,7 +46,7 @@ async fn update_rows(node: RunningNode) -> bool {
     }
     for bucket in outdated {
         let changed = node.client.change_bucket(bucket, |row| {
-            row.settings = node.layout().settled_settings(row.settings)
+            row.settings = node.layout().settings_for_row(row.settings)
         });
         if let Err(error) = changed.await {
             warn!(

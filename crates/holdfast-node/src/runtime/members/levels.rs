@@ -16,7 +16,7 @@ use holdfast_core::types::storage::Space;
 use holdfast_core::wire::format::hint::decode_hint;
 use holdfast_core::wire::format::record::{RECORD_VERSION, record_in_row};
 use holdfast_core::wire::format::rows::decode_entry;
-use holdfast_core::wire::{DISKS_LEVEL, ERASURE_LEVEL, VERSIONS_LEVEL};
+use holdfast_core::wire::{ERASURE_LEVEL, VERSIONS_LEVEL};
 use holdfast_store::{Engine, StoreFailure, StoreFormat};
 
 use crate::runtime::{Inner, RunningNode};
@@ -101,14 +101,12 @@ impl RunningNode {
 impl Inner {
     /// The lowest format level that a member may have.
     pub(in crate::runtime) fn member_level_min(&self) -> u16 {
-        let layout = self.layout();
-        match self.engine.format() {
+        let of_store = match self.engine.format() {
             StoreFormat::Fragments => ERASURE_LEVEL,
-            _ if layout.has_codes() => ERASURE_LEVEL,
             StoreFormat::Versions => VERSIONS_LEVEL,
-            StoreFormat::First if layout.settings().members_are_disks => DISKS_LEVEL,
             StoreFormat::First => 1,
-        }
+        };
+        of_store.max(self.layout().format_level())
     }
 
     /// Ends the sessions with older members. There are some if a member went back to an earlier release while it was

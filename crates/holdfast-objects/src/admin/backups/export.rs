@@ -69,7 +69,7 @@ pub async fn read_settings(backend: &Backend) -> RequestResult<ExportedSettings>
     let exports = stream::iter(buckets).map(|mut bucket| async move {
         let count = backend.client.count(bucket.settings).await.unwrap_or_default();
         // After a change of the number of copies, the layout has the new number before the bucket's row does.
-        bucket.settings = layout.settled_settings(bucket.settings);
+        bucket.settings = layout.settings_for_row(bucket.settings);
         let own_prefix = bucket_setting_name(bucket.settings.id, "");
         let own_unknown = unknown.iter().find(|name| name.starts_with(&own_prefix));
         ExportedBucket {

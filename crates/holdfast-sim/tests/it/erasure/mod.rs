@@ -4,6 +4,7 @@
 
 mod conversion;
 mod dropping;
+mod five_copies;
 mod members;
 mod one_chunk;
 mod reads;

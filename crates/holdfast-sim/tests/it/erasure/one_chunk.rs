@@ -60,18 +60,39 @@ pub(super) fn comparing<const K: u8, const M: u8, const NODES: usize>() -> (Smal
     })
 }
 
+/// Like [`on_hosts`], with members that are disks, and N=5 by default.
+pub(super) fn raised<const K: u8, const NODES: usize, const HOSTS: usize>(
+    fault: Option<Planted>,
+) -> (SmallCluster, [usize; NODES]) {
+    let layout = Layout::of_disks(members_on(NODES, HOSTS), PARTITION_BITS);
+    let layout = layout.with_default_code(Code::new(K, 2).expect("a code"));
+    started(layout.expect("the code fits").with_raised_default(), fault, configure)
+}
+
+fn members_on(count: usize, hosts: usize) -> Vec<Member> {
+    let members = (0..count).map(|at| Member {
+        host: format!("h{}", at % hosts),
+        ..member(node_at(at).0)
+    });
+    members.collect()
+}
+
 fn founded<const K: u8, const M: u8, const NODES: usize, const HOSTS: usize>(
     fault: Option<Planted>,
     configure: fn(&mut NodeConfig),
 ) -> (SmallCluster, [usize; NODES]) {
-    let members = (0..NODES).map(|at| Member {
-        host: format!("h{}", at % HOSTS),
-        ..member(node_at(at).0)
-    });
-    let mut layout = Layout::new(members.collect(), PARTITION_BITS);
+    let mut layout = Layout::new(members_on(NODES, HOSTS), PARTITION_BITS);
     if let Some(code) = Code::new(K, M) {
         layout = layout.with_default_code(code).expect("the code fits");
     }
+    started(layout, fault, configure)
+}
+
+fn started<const NODES: usize>(
+    layout: Layout,
+    fault: Option<Planted>,
+    configure: fn(&mut NodeConfig),
+) -> (SmallCluster, [usize; NODES]) {
     let list = layout.preference_list(PARTITION).map(|node| node.0 as usize - 1);
     let roles = Vec::from_iter(list).try_into().expect("all nodes");
     let mut cluster = SmallCluster::founded(layout, fault, configure);

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_client::rest::{KeySelection, RestClient};
-use holdfast_client::types::buckets::BucketJson;
+use holdfast_client::types::buckets::{BucketJson, DeclaredQuorums};
 use holdfast_client::types::versions::VersioningState;
 use holdfast_client::{Error, ErrorKind};
 use holdfast_s3::configuration::KINDS;
@@ -36,7 +36,9 @@ pub struct LiveReader<'a> {
 impl LiveReader<'_> {
     pub async fn read(&self) -> Result<LiveState, Failure> {
         // Wrong credentials must fail here, so that they are not taken for those of a user below.
-        let buckets = self.rest.buckets().await?.into_typed().buckets;
+        let listed = self.rest.buckets().await?;
+        let following = serde_json::from_value(listed.json()["following_default"].clone()).unwrap_or_default();
+        let buckets = listed.into_typed().buckets;
         let is_operator = match self.rest.roles().await {
             Err(error) if error.kind == ErrorKind::Denied => false,
             answer => answer.map(|_| true)?,
@@ -66,7 +68,8 @@ impl LiveReader<'_> {
             }
         }
         if self.wants(Section::Buckets) {
-            let entries = self.buckets(buckets, &mut live).await?;
+            let mut entries = self.buckets(buckets, &mut live).await?;
+            self.use_declared_quorums(&mut entries, following);
             live.sections.insert(Section::Buckets, entries);
         } else {
             let names = buckets
@@ -224,6 +227,22 @@ impl LiveReader<'_> {
             }
         }
         Ok(entries)
+    }
+
+    /// A bucket that was created with three copies and follows the cluster's default of five matches a file with either
+    /// number. Otherwise the second run of a file would take away the copies that the first one gave.
+    fn use_declared_quorums(&self, entries: &mut Entries, following: BTreeMap<String, DeclaredQuorums>) {
+        for (name, DeclaredQuorums { n, r, w }) in following {
+            let in_file = self.declared.and_then(|file| file[&Section::Buckets].get(&name));
+            let wanted = in_file.and_then(|entry| entry.fields["copies"].as_u64());
+            if let Some(Entry { fields, .. }) = entries.get_mut(&name)
+                && wanted.is_none_or(|wanted| wanted == u64::from(n))
+            {
+                fields["copies"] = json!(n);
+                fields["read_quorum"] = json!(r);
+                fields["write_quorum"] = json!(w);
+            }
+        }
     }
 
     async fn bucket(&self, bucket: &BucketJson) -> Result<Entry, Error> {

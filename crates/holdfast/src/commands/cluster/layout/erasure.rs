@@ -50,7 +50,10 @@ fn codes_text(status: &LayoutStatus) -> String {
     }
     lines.push(match status.default_erasure.as_str() {
         OFF => "The default is off. `holdfast cluster erasure auto --dry-run` shows what a code would save.".to_owned(),
-        code => format!("The default is {}, for buckets with 3 copies.", escape_control(code)),
+        code => format!(
+            "The default is {}, for buckets with 3 copies or the default number.",
+            escape_control(code)
+        ),
     });
     if status.progress.conversion.is_some() {
         lines.extend(progress_lines(&status.progress));

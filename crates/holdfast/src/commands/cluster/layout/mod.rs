@@ -9,8 +9,8 @@ use clap::{Args, Subcommand};
 use holdfast_client::field;
 use holdfast_client::rest::{RestAnswer, RestClient};
 use holdfast_client::types::layout::{
-    ChangePhase, ChangePreview, ChangeRequest, LayoutStatus, MemberReplacement, MemberShare, MemberUpdate,
-    PreviewedBucket, PreviewedMember,
+    ChangePhase, ChangePreview, ChangeRequest, DEFAULT_COPIES_KEY, LayoutStatus, MemberReplacement, MemberShare,
+    MemberUpdate, PreviewedBucket, PreviewedMember,
 };
 
 use crate::byte_size::ByteSize;
@@ -91,11 +91,14 @@ pub enum LayoutCommand {
     /// Change how many copies a bucket keeps of each object
     Copies {
         /// The bucket, as BUCKET or hf://BUCKET
-        #[arg(value_parser = bucket_name)]
-        bucket: String,
+        #[arg(value_parser = bucket_name, required_unless_present = "default")]
+        bucket: Option<String>,
         /// Reads and writes will need the majority of them
-        #[arg(value_name = "N", value_parser = clap::value_parser!(u8).range(1..=254))]
-        copies: u8,
+        #[arg(value_name = "N", value_parser = clap::value_parser!(u8).range(1..=254), required_unless_present = "default")]
+        copies: Option<u8>,
+        /// Set the cluster's default instead, which its own buckets follow too: 3, or 5 to survive two lost disks
+        #[arg(long, value_name = "N", conflicts_with = "bucket")]
+        default: Option<u8>,
         #[command(flatten)]
         how: ChangeArgs,
     },
@@ -228,8 +231,14 @@ pub async fn run(command: LayoutCommand, json: bool) -> Result<(), Failure> {
             request.set = names.into_iter().map(update).collect();
             how
         }
-        LayoutCommand::Copies { bucket, copies, how } => {
-            request.copies.insert(bucket, copies);
+        LayoutCommand::Copies {
+            bucket,
+            copies,
+            default,
+            how,
+        } => {
+            let default = default.map(|n| (DEFAULT_COPIES_KEY.to_owned(), n));
+            request.copies.extend(bucket.zip(copies).or(default));
             how
         }
         LayoutCommand::Erasure { code: None, how } => return erasure::show(&how.rest, json).await,
