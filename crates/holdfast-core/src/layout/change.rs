@@ -170,6 +170,9 @@ impl Layout {
         }
         next.old = (next.lists != old.lists || !old.changing_copies.is_empty()).then_some(old);
         next.forget_gone(self);
+        // A member that was still joining is no old home, but it has been a stand-in for them (rule T1).
+        let has_left = |node: &&NodeId| self.is_serving(**node) && next.role(**node).is_none();
+        next.count_as_removed(facts.stray_holders.iter().filter(has_left).count());
         if next.voters().next().is_none() {
             return Err(LayoutRefusal::NoMemberLeft);
         }

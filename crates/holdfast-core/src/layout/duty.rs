@@ -16,7 +16,7 @@ pub enum DiskDuty {
 pub enum DutyObstacle {
     AutopilotOff,
     ChangeUnderWay,
-    /// This member is away as well, and may be acknowledging writes together with the predecessor.
+    /// This member is away or refilling as well, and the budget does not allow a replacement without it (rule T4).
     OtherMemberAway(NodeId),
     PredecessorNotDown,
     PredecessorInMaintenance,

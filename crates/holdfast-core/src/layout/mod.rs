@@ -3,6 +3,7 @@
 //!
 //! A layout never changes. The members of one layout choose the next (`change.rs`).
 
+mod budget;
 mod change;
 mod code_edits;
 mod codes;
@@ -16,6 +17,7 @@ pub(crate) mod optimise;
 pub mod rebalance;
 mod risk;
 mod slots;
+mod spares;
 mod stored_codes;
 mod stored_lists;
 mod survival;
@@ -24,6 +26,8 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+pub(crate) use crate::layout::budget::Cover;
+pub use crate::layout::budget::{Budget, Losses, Service};
 pub use crate::layout::change::{LayoutChange, LayoutEdit, LayoutRefusal, QuorumsInUse};
 pub use crate::layout::code_edits::{CodeFacts, CodeMisfit};
 pub use crate::layout::codes::CodeChoice;
@@ -156,7 +160,7 @@ pub struct Layout {
 /// Chunks follow a settled layout. Until then any member may be the former home that holds one.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 struct MovingChunks {
-    /// Dead members that were removed since all chunks were last on their homes.
+    /// Dead members that were removed since all chunks were last on their homes, plus any raise of W (rule T1).
     removed: u8,
 }
 

@@ -1,5 +1,8 @@
 //! Finds the partitions in which removing members could lose an acknowledged write (rules G4, E8).
 //!
+//! Nothing is at risk within the budget (rule T1). Beyond it, an operator may still remove members that share no
+//! partition, such as a whole zone.
+//!
 //! A write survives W - 1 losses, as W copies or as k + W - 1 fragments. During a conversion a chunk is complete in
 //! its old form until it is complete in the new one, so each form is counted by itself.
 
@@ -30,6 +33,10 @@ impl Layout {
     /// As [`Layout::at_risk`], and counts refilling members and the holders of strays as well.
     #[must_use]
     pub fn at_risk_with(&self, gone: &[NodeId], quorums: &QuorumsInUse, facts: &CodeFacts) -> Vec<Partition> {
+        let lost = self.lost_members(&gone.iter().copied().collect(), facts);
+        if self.cover(&lost, quorums, facts.planted).is_some() {
+            return Vec::new();
+        }
         let loses_copies = self.loses_copies(gone, quorums);
         let counts_slots = !Planted::RemovalCountsNHomes.is(facts.planted);
         let steady = self

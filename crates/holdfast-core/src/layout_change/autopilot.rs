@@ -1,27 +1,27 @@
-//! Replaces a member that has been dead for an hour (rule L2). `duties.rs` does it at once for a disk that was swapped.
+//! Replaces members that have been dead for an hour (rules L2, T4). `duties.rs` does it at once for swapped disks.
 //!
-//! The autopilot acts only if one member that holds data is down, and no other. Two that are cut off together
-//! may be acknowledging writes that no other member has. It leaves a node alone that was stopped in order
-//! or is in maintenance, and never lowers the number of copies, or of their zones or hosts. Neither does it leave a
-//! slot empty, or lower what the fragments of a code survive (rule E8).
+//! The autopilot acts only if the budget covers all members that are away. More of them may be cut off together, and
+//! be acknowledging writes that no other member has. It leaves alone a node that was stopped in order or is in
+//! maintenance, and the disks of a silent host. It never lowers the number of copies, or of their zones or hosts.
+//! Neither does it leave a slot empty, or lower what the fragments of a code survive (rule E8).
 //!
-//! **Weak**: in a joint layout it waits for the operator, also if the dead member keeps that layout from settling.
+//! **Weak**: every member that goes down or returns begins the wait again.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
-use core::cmp::Reverse;
 
-use crate::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal, Member, MemberRole, N_ALL};
+use crate::layout::{Cover, Layout, LayoutChange, LayoutEdit, LayoutRefusal, Member, MemberRole, N_ALL};
 use crate::layout_change::LayoutStep;
 use crate::registry::N_DEFAULT;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::erasure::Code;
+use crate::types::event::ClusterEvent;
 use crate::types::ids::{NodeId, Partition};
 use crate::types::member::facts::Hinted;
 use crate::types::member::state::MemberState;
 
-/// Spares that are tried for one dead member. Each costs a new set of lists, computed under the core's lock.
+/// Choices of spares that are tried for one outage. Each costs a new set of lists, computed under the core's lock.
 const SPARES_TRIED_MAX: usize = 3;
 
 /// Why the autopilot does not replace a member whose time is up.
@@ -54,7 +54,11 @@ pub enum AutopilotObstacle {
         incoming_bytes: u64,
         total_bytes: u64,
     },
-    /// The dead member may hold the only copies of some writes (rule G4).
+    /// The replacement would have to wait for this member, which is stopped, refilling or in maintenance.
+    MemberAway {
+        member: NodeId,
+    },
+    /// The members that are away may hold the only copies of some writes (rule T1).
     OnlyCopies,
     /// An operator's removal would be refused as well, or a member's disk is not known yet.
     Refused,
@@ -65,40 +69,59 @@ impl AutopilotObstacle {
     pub const USED_PERCENT_MAX: u64 = 80;
 }
 
+/// The members with data that are down.
+#[derive(Clone, PartialEq, Eq)]
+pub(super) struct Outage {
+    down: BTreeSet<NodeId>,
+    /// Those that nobody expects back. There is at least one.
+    dead: Vec<NodeId>,
+}
+
 impl LayoutStep<'_> {
-    /// The member whose time is up. A restart of this node begins the wait again.
-    pub(super) fn member_to_replace(&mut self) -> Option<NodeId> {
-        let (layout, gossip) = (self.layout(), &self.membership().gossip);
-        let mut down = layout
-            .members()
-            .iter()
-            .map(|member| member.id)
-            .filter(|node| !self.is_up(*node) && !self.holds_nothing(*node));
-        let is_dead = |node| match gossip.state_of(self.now(), node, false) {
-            // Its host has started again without it, as when a disk dies during a reboot.
-            MemberState::Stopped => layout.is_one_of_several_disks(node),
-            state => state == MemberState::Down,
-        };
-        let dead = down.next().filter(|node| {
-            down.next().is_none()
-                && layout.role(*node) == Some(MemberRole::Serving)
-                && is_dead(*node)
-                && !gossip.is_in_maintenance(*node)
-        });
-        let now_us = self.now().mono_us;
-        let known = self.work.down_since_us.take().filter(|(node, _)| Some(*node) == dead);
-        let wait_ms = layout.settings().replace_after_ms;
+    /// The outage whose time is up. A timer for each member would remove the last one to return from a long
+    /// partition, seconds before it does. A restart of this node begins the wait again, too.
+    pub(super) fn overdue_members(&mut self) -> Option<Outage> {
+        let (outage, now_us) = (self.outage(), self.now().mono_us);
+        let known = self.work.outage.take().filter(|(known, _)| Some(known) == outage.as_ref());
+        let wait_ms = self.layout().settings().replace_after_ms;
+        let since_us = known.as_ref().map_or(now_us, |(_, since_us)| *since_us);
+        let is_due = wait_ms > 0 && (now_us - since_us) / 1_000 >= wait_ms;
         if known.is_none() || wait_ms == 0 {
             self.work.stats.autopilot_blocked = None;
         }
-        let (dead, since_us) = known.unwrap_or((dead?, now_us));
-        let is_due = wait_ms > 0 && (now_us - since_us) / 1_000 >= wait_ms;
+        // A running change keeps this node busy with surveys, which must not use up the attempt.
+        if !is_due || self.work.steering > 0 || self.waits_while_joint() {
+            self.work.outage = outage.map(|outage| (outage, since_us));
+            return None;
+        }
         // Planning is costly, so a replacement that is not possible is retried only after a tenth of the
         // wait. The other nine tenths count as served.
         let served_us = wait_ms.saturating_mul(1_000) / 10 * 9;
-        let since_us = if is_due { now_us - served_us } else { since_us };
-        self.work.down_since_us = Some((dead, since_us));
-        is_due.then_some(dead)
+        self.work.outage = outage.clone().map(|outage| (outage, now_us - served_us));
+        self.work.stats.autopilot_blocked = None;
+        outage
+    }
+
+    fn outage(&self) -> Option<Outage> {
+        let members = self.layout().members().iter().map(|member| member.id);
+        let down = members.filter(|node| !self.is_up(*node) && self.layout().role(*node) != Some(MemberRole::Gone));
+        let down: BTreeSet<NodeId> = down.filter(|node| !self.holds_nothing(*node)).collect();
+        let dead = Vec::from_iter(down.iter().copied().filter(|node| self.is_dead(*node)));
+        (!dead.is_empty()).then_some(Outage { down, dead })
+    }
+
+    fn is_dead(&self, node: NodeId) -> bool {
+        let (layout, gossip) = (self.layout(), &self.membership().gossip);
+        let state = gossip.state_of(self.now(), node, false);
+        let has_failed = if layout.is_one_of_several_disks(node) {
+            // A stopped disk counts if its host has started again without it, as when it dies during a reboot.
+            let host = layout.member(node).map(|member| &member.host);
+            let mut on_host = layout.members().iter().filter(|other| Some(&other.host) == host);
+            state.is_down() && on_host.any(|other| self.is_up(other.id))
+        } else {
+            state == MemberState::Down
+        };
+        has_failed && !layout.is_spare_or_drained_spare(node) && !gossip.is_in_maintenance(node)
     }
 
     /// A spare may still hold hints from a change that was cancelled, in which it was a stand-in.
@@ -107,29 +130,64 @@ impl LayoutStep<'_> {
         self.layout().is_spare_or_drained_spare(node) && facts.is_none_or(|facts| facts.hinted == Hinted::of(&[]))
     }
 
-    /// A layout in which a spare has the places of the dead member, or else the others share them. If neither
-    /// is possible, the obstacle is that of the best spare.
-    pub(super) fn layout_without(&self, dead: NodeId) -> Result<Layout, AutopilotObstacle> {
-        let is_usable = |spare: &NodeId| self.is_up(*spare) && !self.membership().gossip.is_in_maintenance(*spare);
-        let spares = ranked_spares(self.layout(), dead).into_iter().filter(is_usable);
-        let mut first_obstacle = None;
-        for spare in spares.take(SPARES_TRIED_MAX) {
-            match self.layout_with(dead, Some(spare)) {
-                Ok(next) => return Ok(next),
-                Err(obstacle) => first_obstacle = first_obstacle.or(Some(obstacle)),
+    /// The layout to propose. Reports the members that it removes, or else the obstacle.
+    pub(super) fn plan_replacement(&mut self, outage: &Outage) -> Option<Layout> {
+        let next = self.layout_without(outage);
+        self.work.stats.autopilot_blocked = next.as_ref().err().map(|obstacle| (outage.dead[0], *obstacle));
+        let next = next.ok()?;
+        for member in outage.dead.iter().copied() {
+            if matches!(next.role(member), None | Some(MemberRole::Gone)) {
+                self.tell(ClusterEvent::AutopilotRemoves { member });
             }
         }
-        self.layout_with(dead, None)
+        Some(next)
+    }
+
+    /// A layout in which spares have the places of dead members, and the others share the rest. If none is possible,
+    /// the obstacle is that of the best spares.
+    fn layout_without(&self, Outage { down, dead }: &Outage) -> Result<Layout, AutopilotObstacle> {
+        let (lost, cover) = self.judge_losses(down);
+        let may_remove_some = cover.ok_or(AutopilotObstacle::OnlyCopies)? != Cover::Host;
+        let stays = |node: &&NodeId| !dead.contains(node) && self.layout().role(**node) != Some(MemberRole::Gone);
+        if let Some(&member) = lost.iter().find(stays).filter(|_| !may_remove_some) {
+            return Err(AutopilotObstacle::MemberAway { member });
+        }
+        let (mut spares, mut first_obstacle) = (self.layout().with_role(MemberRole::Spare), None);
+        spares.retain(|spare| self.is_up(*spare) && !self.membership().gossip.is_in_maintenance(*spare));
+        for _ in 0..SPARES_TRIED_MAX {
+            let pairs = self.layout().pair_with_spares(dead, &spares);
+            let Some(&(_, worst)) = pairs.last() else { break };
+            let obstacle = match self.layout_with(dead, &pairs) {
+                Ok(next) => return Ok(next),
+                Err(obstacle) => obstacle,
+            };
+            // One spare for two dead disks still rebuilds the pieces of one.
+            let paired = Vec::from_iter(pairs.iter().map(|(old, _)| *old));
+            if may_remove_some
+                && paired.len() < dead.len()
+                && let Ok(next) = self.layout_with(&paired, &pairs)
+            {
+                return Ok(next);
+            }
+            let unfit = match obstacle {
+                AutopilotObstacle::NoRoom { member, .. } if spares.contains(&member) => member,
+                _ => worst,
+            };
+            spares.retain(|spare| *spare != unfit);
+            first_obstacle.get_or_insert(obstacle);
+        }
+        self.layout_with(dead, &[])
             .map_err(|obstacle| first_obstacle.unwrap_or(obstacle))
     }
 
-    fn layout_with(&self, dead: NodeId, spare: Option<NodeId>) -> Result<Layout, AutopilotObstacle> {
+    /// Removes the dead members. `pairs` names the spares that take the places of some.
+    fn layout_with(&self, dead: &[NodeId], pairs: &[(NodeId, NodeId)]) -> Result<Layout, AutopilotObstacle> {
         let layout = self.layout();
         // A drained spare that is down goes as well. The next layout would wait for it to hand over its chunks.
         let mut removed = layout.with_role(MemberRole::Leaving);
         removed.retain(|node| !self.is_up(*node) && self.holds_nothing(*node));
-        removed.push(dead);
-        let replace = spare.map(|new| LayoutEdit::Replace { old: dead, new });
+        removed.extend(dead);
+        let replace = pairs.iter().map(|&(old, new)| LayoutEdit::Replace { old, new });
         let change = LayoutChange {
             edits: removed.into_iter().map(LayoutEdit::Remove).chain(replace).collect(),
             ..LayoutChange::default()
@@ -159,6 +217,11 @@ impl LayoutStep<'_> {
             return Err(AutopilotObstacle::FewerHosts { now, then });
         }
         require_slots(layout, &next)?;
+        // A joint layout that cannot settle would only make requests need more members.
+        let mut absent = next.serving().map(|member| member.id).filter(|node| !self.is_up(*node));
+        if let Some(member) = absent.find(|absent| !next.may_settle(n, |node| node != *absent)) {
+            return Err(AutopilotObstacle::MemberAway { member });
+        }
         self.require_room(&next)?;
         Ok(next)
     }
@@ -175,13 +238,12 @@ impl LayoutStep<'_> {
                 .filter(|(count, _)| *count > 0)
                 .map(|(count, bytes)| count.saturating_mul(bytes))
                 .max();
+            let Some(incoming_bytes) = incoming else { continue };
             let facts = self.membership().gossip.facts_of(member);
             let facts = facts.ok_or(AutopilotObstacle::Refused)?;
             let (used_bytes, total_bytes) = (facts.disk_used_bytes, facts.disk_total_bytes);
-            let incoming_bytes = incoming.unwrap_or(0);
             let percent_max = u128::from(AutopilotObstacle::USED_PERCENT_MAX);
-            if incoming.is_some()
-                && u128::from(used_bytes.saturating_add(incoming_bytes)) * 100 > u128::from(total_bytes) * percent_max
+            if u128::from(used_bytes.saturating_add(incoming_bytes)) * 100 > u128::from(total_bytes) * percent_max
             {
                 return Err(AutopilotObstacle::NoRoom {
                     member,
@@ -221,25 +283,6 @@ fn require_slots(layout: &Layout, next: &Layout) -> Result<(), AutopilotObstacle
         }
     }
     Ok(())
-}
-
-/// The spares, the best successor of the dead member first. One of its host, or else of its zone, can take its
-/// places without moving other data. Among equals, a zone or host that serves nothing yet keeps the copies
-/// spread, and a large disk is the most likely to have room.
-fn ranked_spares(layout: &Layout, dead: NodeId) -> Vec<NodeId> {
-    let mut spares = layout.with_role(MemberRole::Spare);
-    spares.sort_by_cached_key(|spare| {
-        let (old, new) = layout.member(dead).zip(layout.member(*spare))?;
-        let others = || layout.serving().filter(|other| other.id != dead);
-        Some((
-            new.host != old.host,
-            new.zone != old.zone,
-            others().any(|other| other.zone == new.zone),
-            others().any(|other| other.host == new.host),
-            Reverse(new.capacity_bytes),
-        ))
-    });
-    spares
 }
 
 /// The fewest zones or hosts on which the `n` homes of any partition lie.

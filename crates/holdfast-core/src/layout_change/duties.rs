@@ -2,15 +2,17 @@
 //!
 //! An empty disk at the path of a failed one takes its place without the hour's wait (rule L2), because the operator
 //! has shown that the old disk is gone. Both have the same host and zone, so the copies stay as spread as they were.
+//! Other members may be away meanwhile, as far as the budget covers them (rule T4).
 //!
 //! **Invariant**: no change is forced or gives up writes.
 
+use alloc::collections::BTreeSet;
 use alloc::vec;
 use alloc::vec::Vec;
 
 use crate::gossip::MemberView;
 use crate::layout::duty::{DiskDuty, DutyObstacle};
-use crate::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal, Member, MemberRole};
+use crate::layout::{Cover, Layout, LayoutChange, LayoutEdit, LayoutRefusal, Member, MemberRole};
 use crate::layout_change::{AutopilotObstacle, CHECK_MS, ChooseOp, LayoutStep};
 use crate::replica::step::Step;
 use crate::types::ids::NodeId;
@@ -90,7 +92,16 @@ impl LayoutStep<'_> {
                 .gossip
                 .view(self.io().clock, node, membership.is_connected(node))
         });
-        succession(layout, &Vec::from_iter(views), self.me(), predecessor)
+        let views = Vec::from_iter(views);
+        let away = views.iter().filter(|view| view.state != MemberState::Up);
+        let (lost, mut cover) = self.judge_losses(&away.map(|view| view.node).collect());
+        if self.is_planted(Planted::HostReplacedPiecemeal) {
+            cover = cover.and(Some(Cover::Count { left: 0 }));
+        }
+        match succession(layout, &views, (&lost, cover), self.me(), predecessor) {
+            DutyStep::Propose(_) if self.waits_while_joint() => DutyStep::Wait(DutyObstacle::ChangeUnderWay),
+            step => step,
+        }
     }
 
     fn propose_if_due(&mut self, change: &LayoutChange, progress: &mut DutyProgress) -> Result<(), DutyObstacle> {
@@ -111,7 +122,7 @@ impl LayoutStep<'_> {
 }
 
 /// How the spare `me` gets the place of its predecessor.
-fn succession(layout: &Layout, members: &[MemberView], me: NodeId, predecessor: NodeId) -> DutyStep {
+fn succession(layout: &Layout, members: &[MemberView], (lost, cover): (&BTreeSet<NodeId>, Option<Cover>), me: NodeId, predecessor: NodeId) -> DutyStep {
     let is_spare = |node| layout.role(node) == Some(MemberRole::Spare);
     // The successor of a spare is a spare.
     let Some(own) = layout.member(me).filter(|_| is_spare(me) && !is_spare(predecessor)) else {
@@ -121,27 +132,51 @@ fn succession(layout: &Layout, members: &[MemberView], me: NodeId, predecessor: 
     if layout.settings().replace_after_ms == 0 {
         return DutyStep::Wait(DutyObstacle::AutopilotOff);
     }
-    // Chunks that wait for a dead member stop moving only when that member is removed, so they delay no replacement.
-    if layout.is_joint() || (old.is_none() && layout.is_moving_chunks()) {
-        return DutyStep::Wait(DutyObstacle::ChangeUnderWay);
-    }
-    let is_missed =
-        |view: &&MemberView| view.state != MemberState::Up && view.node != predecessor && !is_spare(view.node);
-    if let Some(missed) = members.iter().find(is_missed) {
-        return DutyStep::Wait(DutyObstacle::OtherMemberAway(missed.node));
-    }
-    let edits = match old {
-        None => vec![LayoutEdit::Add(me)],
-        Some(old) => match obstacle_to_replacing(layout, members, old, own) {
-            Some(obstacle) => return DutyStep::Wait(obstacle),
-            None => vec![LayoutEdit::Remove(old.id), LayoutEdit::Replace { old: old.id, new: me }],
-        },
+    let mut others = Vec::from_iter(lost.iter().copied().filter(|node| *node != predecessor));
+    let edits = match (old, others.first().copied()) {
+        (None, _) if layout.is_joint() || layout.is_moving_chunks() => Err(DutyObstacle::ChangeUnderWay),
+        (None, None) => Ok(vec![LayoutEdit::Add(me)]),
+        (None, Some(other)) => Err(DutyObstacle::OtherMemberAway(other)),
+        _ if layout.role(predecessor) == Some(MemberRole::Gone) => Err(DutyObstacle::ChangeUnderWay),
+        (_, Some(other)) if cover.is_none() => Err(DutyObstacle::OtherMemberAway(other)),
+        // A layout that has given up would accept any further removal.
+        _ if cover.is_none() && layout.gives_up() => Err(DutyObstacle::ChangeUnderWay),
+        (Some(old), _) => {
+            others.retain(|node| cover == Some(Cover::Host) && layout.role(*node) != Some(MemberRole::Gone));
+            replacements(layout, members, (old, own), &others)
+        }
     };
-    DutyStep::Propose(LayoutChange {
-        based_on: Some(layout.stamp()),
-        edits,
-        ..LayoutChange::default()
+    edits.map_or_else(DutyStep::Wait, |edits| {
+        DutyStep::Propose(LayoutChange {
+            based_on: Some(layout.stamp()),
+            edits,
+            ..LayoutChange::default()
+        })
     })
+}
+
+/// Replaces `old` by `own`, and each of the `others` by another spare of their host.
+fn replacements(
+    layout: &Layout,
+    members: &[MemberView],
+    (old, own): (&Member, &Member),
+    others: &[NodeId],
+) -> Result<Vec<LayoutEdit>, DutyObstacle> {
+    obstacle_to_replacing(layout, members, old, own).map_or(Ok(()), Err)?;
+    let usable = members.iter().filter(|view| view.state == MemberState::Up && view.maintenance.is_none());
+    let mut spares = Vec::from_iter(usable.map(|view| view.node));
+    spares.retain(|node| *node != own.id && layout.role(*node) == Some(MemberRole::Spare));
+    let mut pairs = layout.pair_with_spares(others, &spares);
+    pairs.retain(|(old, new)| {
+        let pair = layout.member(*old).zip(layout.member(*new));
+        pair.is_some_and(|(old, new)| obstacle_to_replacing(layout, members, old, new).is_none())
+    });
+    if let Some(unpaired) = others.iter().find(|other| pairs.iter().all(|(old, _)| old != *other)) {
+        return Err(DutyObstacle::OtherMemberAway(*unpaired));
+    }
+    pairs.push((old.id, own.id));
+    let edits = |(old, new)| [LayoutEdit::Remove(old), LayoutEdit::Replace { old, new }];
+    Ok(pairs.into_iter().flat_map(edits).collect())
 }
 
 /// What keeps `own` from replacing `old`.
@@ -210,7 +245,9 @@ mod tests {
             clock_ahead_ms: None,
             facts: None,
         };
-        succession(layout, &Vec::from_iter(layout.members().iter().map(view)), ME, OLD)
+        let lost = states.iter().map(|(node, _)| *node).collect();
+        let cover = layout.cover(&lost, &QuorumsInUse::new(), None);
+        succession(layout, &Vec::from_iter(layout.members().iter().map(view)), (&lost, cover), ME, OLD)
     }
 
     #[test]
@@ -239,9 +276,9 @@ mod tests {
             replace_after_ms: 0,
             ..layout.settings()
         });
-        let (off, joint) = (
+        let (off, removed) = (
             edited(&layout, vec![off]),
-            edited(&layout, vec![LayoutEdit::Drain(NodeId(1))]),
+            edited(&layout, vec![LayoutEdit::Remove(OLD)]),
         );
         for (layout, states, obstacle) in [
             (&layout, &[(OLD, Unheard)][..], DutyObstacle::PredecessorNotDown),
@@ -251,7 +288,7 @@ mod tests {
                 DutyObstacle::OtherMemberAway(NodeId(2)),
             ),
             (&off, &[(OLD, Down)], DutyObstacle::AutopilotOff),
-            (&joint, &[(OLD, Down)], DutyObstacle::ChangeUnderWay),
+            (&removed, &[(OLD, Down)], DutyObstacle::ChangeUnderWay),
             (&with_spare(4, 500), &[(OLD, Down)], DutyObstacle::PredecessorLarger),
         ] {
             assert_eq!(step(layout, states), DutyStep::Wait(obstacle));

@@ -20,17 +20,16 @@ mod plan;
 mod survey;
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::anti_entropy::AntiEntropyStep;
 use crate::coordinators::CoordinatorStep;
 use crate::layout::duty::DiskDuty;
-use crate::layout::{Layout, LayoutChange, LayoutRefusal};
+use crate::layout::{CodeFacts, Cover, Layout, LayoutChange, LayoutRefusal};
 use crate::replica::layouts::{HandoverStage, LayoutState};
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
-use crate::types::event::ClusterEvent;
 use crate::types::ids::NodeId;
 use crate::types::member::facts::Trust;
 use crate::types::planted::Planted;
@@ -64,7 +63,7 @@ pub struct MoveStats {
     pub filling_from: Option<(NodeId, u16)>,
     /// A member that is down or refuses, and so holds up this node's part.
     pub waits_for: Option<NodeId>,
-    /// The dead member that the autopilot on this node cannot replace, and the reason.
+    /// The first dead member that the autopilot on this node cannot replace, and the reason.
     pub autopilot_blocked: Option<(NodeId, AutopilotObstacle)>,
 }
 
@@ -78,8 +77,8 @@ pub(crate) struct LayoutWork {
     steering: usize,
     /// Since when this node has had an accepted proposal, in monotonic microseconds.
     accepted_us: Option<u64>,
-    /// The only member with data that is down, and since when.
-    down_since_us: Option<(NodeId, u64)>,
+    /// The present outage, and since when it has been the same.
+    outage: Option<(autopilot::Outage, u64)>,
     duties: BTreeMap<DiskDuty, duties::DutyProgress>,
     /// The size of this node's store, as last measured by the runtime.
     pub(crate) stored_bytes: Option<u64>,
@@ -146,22 +145,15 @@ impl<'a> LayoutStep<'a> {
         handover::HandoverOp::spawn_if_needed(self);
         ChooseOp::finish_if_overdue(self);
         self.pursue_duties();
-        let overdue = self.member_to_replace();
-        if overdue.is_some() {
-            self.work.stats.autopilot_blocked = None;
-        }
+        let overdue = self.overdue_members();
         if self.work.steering > 0 || !self.is_first_voter() {
             return;
         }
-        // This does not wait for a leaving member, which cannot hand over to a dead home.
-        if let Some(member) = overdue.filter(|_| !self.layout().is_joint()) {
-            match self.layout_without(member) {
-                Ok(layout) => {
-                    self.tell(ClusterEvent::AutopilotRemoves { member });
-                    return ChooseOp::propose(self, layout);
-                }
-                Err(obstacle) => self.work.stats.autopilot_blocked = Some((member, obstacle)),
-            }
+        // This waits for no running change, which could not finish without the dead members.
+        if let Some(overdue) = overdue
+            && let Some(next) = self.plan_replacement(&overdue)
+        {
+            return ChooseOp::propose(self, next);
         }
         if self.layout().is_changing() || self.may_chunks_have_moved() {
             survey::SurveyOp::spawn(self);
@@ -186,6 +178,23 @@ impl<'a> LayoutStep<'a> {
     fn plan(&self, change: &LayoutChange) -> Result<Layout, LayoutRefusal> {
         let (registry, planted) = (self.buckets().registry(), self.config().planted);
         plan(self.layout(), self.membership(), registry, change, planted)
+    }
+
+    fn code_facts(&self) -> CodeFacts {
+        code_facts(self.layout(), self.membership(), self.buckets().registry(), self.config().planted)
+    }
+
+    /// The members that count as lost while these are down, and how the budget covers them (rule T1).
+    fn judge_losses(&self, down: &BTreeSet<NodeId>) -> (BTreeSet<NodeId>, Option<Cover>) {
+        let (layout, facts) = (self.layout(), self.code_facts());
+        let lost = layout.lost_members(down, &facts);
+        let cover = layout.cover(&lost, &self.buckets().registry().quorums(layout), facts.planted);
+        (lost, cover)
+    }
+
+    /// The planted fault `AutopilotWaitsWhileJoint`.
+    fn waits_while_joint(&self) -> bool {
+        self.is_planted(Planted::AutopilotWaitsWhileJoint) && self.layout().is_joint()
     }
 
     /// The size of this node's store. Until the runtime has measured it, the usage of the whole file system stands

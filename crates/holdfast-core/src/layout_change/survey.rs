@@ -89,6 +89,7 @@ impl SurveyOp {
                 .changing_copies()
                 .all(|(bucket, [old, _])| layout.may_settle(Copies::of(bucket, old), has_filled));
         let mut settled = (is_ready || step.is_planted(Planted::SettledBeforeFilled)).then(|| layout.settled())?;
+        settled.defer_raised_quorum(layout, &step.code_facts());
         if step.is_planted(Planted::SlotsByRank) {
             settled.order_slots_by_rank();
         }

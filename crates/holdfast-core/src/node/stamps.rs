@@ -6,7 +6,7 @@
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
 
-use crate::layout::{CodeFacts, Layout, LayoutChange, LayoutRefusal, LayoutStamp};
+use crate::layout::{Budget, CodeFacts, Layout, LayoutChange, LayoutRefusal, LayoutStamp, Losses};
 use crate::layout_change::{MoveStats, code_facts, plan};
 use crate::node::{Input, Node, Turn};
 use crate::replica::disk::announce::AnnounceOp;
@@ -58,6 +58,22 @@ impl Node {
     pub fn code_facts(&self) -> CodeFacts {
         let buckets = self.replica.buckets();
         code_facts(&self.config.layout, &self.membership, buckets.registry(), None)
+    }
+
+    /// What the cluster can still lose, as far as this node's gossip knows (rule T1). The status subtracts the damage
+    /// that members report, too.
+    #[must_use]
+    pub fn budget(&self) -> Budget {
+        let members = self.layout().members().iter().map(|member| member.id);
+        let losses = Losses {
+            down: members.filter(|node| !self.is_up(*node)).collect(),
+            ..Losses::default()
+        };
+        let facts = CodeFacts {
+            planted: self.config.planted,
+            ..self.code_facts()
+        };
+        self.layout().budget(&facts, &losses)
     }
 
     /// When this node next checks what a change needs. `None`: no change needs it.

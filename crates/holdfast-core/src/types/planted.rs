@@ -35,6 +35,18 @@ pub enum Planted {
     SweptByOwnClock,
     /// L2: an empty disk replaces its predecessor although another member is away too.
     SuccessorIgnoresOthers,
+    /// T1: the budget counts lost members only among the homes of one partition.
+    OnlyHomesCounted,
+    /// T1: the budget forgets a removed member before its pieces are rebuilt.
+    EarlierRemovalForgotten,
+    /// T1: a raised W counts as soon as its layout is settled.
+    RaisedQuorumCountsEarly,
+    /// T1: a member reports its handover although a chunk has too few copies, because the other homes are down.
+    HandoverSkipsAbsentHomes,
+    /// T4: neither the autopilot nor a swapped disk acts in a joint layout.
+    AutopilotWaitsWhileJoint,
+    /// T4: a swapped disk replaces its predecessor alone, although only their host covers the dead disks.
+    HostReplacedPiecemeal,
     /// D2: every dot of an actor has the same life, whatever the disk has forgotten.
     LivesLeftOut,
     /// D4: a write without a context is not written again above what the homes showed.

@@ -48,7 +48,7 @@ fn obstacle_text(obstacle: &DutyObstacle, layout: &Layout, me: NodeId, predecess
         DutyObstacle::Refused(refusal) => return refusal_text(refusal, layout),
         DutyObstacle::ChangeUnderWay => return "another change of the members is under way".to_owned(),
         DutyObstacle::AutopilotOff => "the autopilot is off".to_owned(),
-        DutyObstacle::OtherMemberAway(node) => format!("{} does not answer", name_of(layout, *node)),
+        DutyObstacle::OtherMemberAway(node) => format!("{} is down or refilling as well", name_of(layout, *node)),
         DutyObstacle::PredecessorNotDown => format!("{old} is not known to be down"),
         DutyObstacle::PredecessorInMaintenance => format!("{old} is in maintenance"),
         DutyObstacle::PredecessorDraining => format!("{old} is being drained"),

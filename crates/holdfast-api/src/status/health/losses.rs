@@ -63,6 +63,7 @@ fn obstacle_text(layout: &Layout, dead: NodeId, obstacle: AutopilotObstacle) -> 
         AutopilotObstacle::WeakerStripes { code } => {
             format!("the code {code} would survive fewer lost hosts or zones, so a spare of its host must join")
         }
+        AutopilotObstacle::MemberAway { member } => format!("that would wait for {}", member_names(layout, [member])),
         AutopilotObstacle::OnlyCopies => "it may hold the only copies of some writes".to_owned(),
         AutopilotObstacle::Refused => "`holdfast cluster remove --dry-run` says why".to_owned(),
     };

@@ -89,8 +89,11 @@ impl Inner {
             AutopilotObstacle::WeakerStripes { code } => format!(
                 "the erasure code {code} would survive the loss of fewer hosts or zones. Let a spare of its host join"
             ),
+            AutopilotObstacle::MemberAway { member } => {
+                format!("the change would wait for {}. Start that member, or let it refill", name(member))
+            }
             AutopilotObstacle::OnlyCopies => {
-                "it may hold the only copies of some writes. Start it if you can".to_owned()
+                "the members that are away may hold the only copies of some writes. Start one if you can".to_owned()
             }
             AutopilotObstacle::Refused => {
                 "the change is refused. `holdfast cluster remove --dry-run` says why".to_owned()

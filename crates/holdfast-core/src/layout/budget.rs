@@ -1,0 +1,271 @@
+//! The failure budget: how many more members or hosts the cluster can lose (rule T1). The status, removals,
+//! the autopilot and maintenance all go by it.
+//!
+//! Losses count across the whole cluster, and not by partition, because any serving member may be a stand-in.
+//!
+//! **Weak**: it is only as recent as gossip, and it does not know of writes whose client asked for a lower W.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::vec::Vec;
+
+use crate::layout::{CodeFacts, Layout, MemberRole, N_ALL, QuorumsInUse};
+use crate::registry::{N_DEFAULT, system_settings};
+use crate::types::bucket::BucketSettings;
+use crate::types::erasure::Code;
+use crate::types::ids::{BucketId, NodeId, Partition};
+use crate::types::planted::Planted;
+use crate::types::quorum::majority;
+
+/// What may still be lost, whichever members or hosts those are. *Disks* are members, also in a cluster of nodes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Budget {
+    /// After the loss of so many members, every acknowledged write is left, and can be read.
+    pub disks: usize,
+    /// The same for whole hosts, instead of members. All requests go on.
+    pub hosts: usize,
+    /// After so many, all requests go on. This is below `disks` if the last loss leaves half of a machine (rule T5).
+    pub writable_disks: usize,
+    /// After so many, every acknowledged write is left, although requests may fail.
+    pub durable_disks: usize,
+    /// The members that are lost already may hold the only copies of some writes. All figures are 0 then.
+    pub is_exceeded: bool,
+    pub service: Service,
+}
+
+/// Which requests the members that are left can serve now.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Service {
+    Full,
+    /// Half of a single machine serves reads (rule T5).
+    ReadOnly,
+    /// Some requests lack their quorum.
+    Partial,
+}
+
+/// The members that count against the budget, besides those that are refilling or removed.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct Losses {
+    pub down: BTreeSet<NodeId>,
+    /// Members with damage that is not repaired yet. For some object, each of them is as good as lost.
+    pub damaged: BTreeSet<NodeId>,
+}
+
+/// Why some lost members cannot have taken an acknowledged write along.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Cover {
+    /// They are few enough, and so many more may be lost.
+    Count { left: usize },
+    /// They share a host. This ends when chunks begin to move, so they must all be removed by one change.
+    Host,
+}
+
+/// Homes, and how many of them a request needs.
+type HomeSet<'a> = (&'a [NodeId], usize);
+
+impl Layout {
+    /// What the cluster can still lose.
+    #[must_use]
+    pub fn budget(&self, facts: &CodeFacts, losses: &Losses) -> Budget {
+        let (quorums, lost) = (self.quorums_of(facts), self.lost_members(&losses.down, facts));
+        let cover = self.cover(&lost, &quorums, facts.planted);
+        let unsound = self.lost_members(&(&lost | &losses.damaged), facts);
+        let durable_disks = match self.cover(&unsound, &quorums, facts.planted) {
+            Some(Cover::Count { left }) => left,
+            _ => 0,
+        };
+        // The operator has already decided about the members that are being removed.
+        let is_exceeded = cover.is_none() && lost.iter().any(|node| self.role(*node) != Some(MemberRole::Gone));
+
+        let sets = self.home_sets(facts);
+        let spare_homes = |(homes, needed): &HomeSet<'_>| {
+            let left = homes.iter().filter(|home| !lost.contains(home)).count();
+            left.checked_sub(*needed)
+        };
+        let spare = sets.iter().map(spare_homes).min().flatten().filter(|_| !is_exceeded);
+        let writable_disks = spare.unwrap_or(0).min(durable_disks);
+        let until_half = self.losses_until_half(&lost, facts).filter(|_| !is_exceeded);
+        let ends_in_half = |count: &usize| *count == writable_disks + 1 && *count <= durable_disks;
+
+        let survives_any_host = unsound.is_empty()
+            && self.are_writes_on_several_hosts(&quorums)
+            && (sets.iter()).all(|(homes, needed)| homes.len() >= needed + self.most_on_one_host(*homes));
+        Budget {
+            disks: until_half.filter(ends_in_half).unwrap_or(writable_disks),
+            hosts: self.hosts_within(writable_disks, &lost).max(survives_any_host.into()),
+            writable_disks,
+            durable_disks,
+            is_exceeded,
+            service: match (spare, until_half) {
+                (Some(_), _) => Service::Full,
+                (None, Some(0)) => Service::ReadOnly,
+                (None, _) => Service::Partial,
+            },
+        }
+    }
+
+    /// Those of `down` that may hold a write, and the members that are refilling or being removed.
+    pub(crate) fn lost_members(&self, down: &BTreeSet<NodeId>, facts: &CodeFacts) -> BTreeSet<NodeId> {
+        let gone = self.with_role(MemberRole::Gone);
+        let may_hold = |node: &NodeId| !self.is_spare_or_drained_spare(*node) || facts.stray_holders.contains(node);
+        let absent = down.iter().chain(&facts.refilling).chain(&gone);
+        absent.copied().filter(may_hold).collect()
+    }
+
+    /// `None`: these members may hold the only copies of a write, or too many of its fragments.
+    pub(crate) fn cover(
+        &self,
+        lost: &BTreeSet<NodeId>,
+        quorums: &QuorumsInUse,
+        planted: Option<Planted>,
+    ) -> Option<Cover> {
+        let remembered = self.moving.filter(|_| !Planted::EarlierRemovalForgotten.is(planted));
+        let removed = remembered.map_or(0, |moving| usize::from(moving.removed));
+        let of_copies = self.spare_copies(quorums).saturating_sub(removed);
+        // Every empty slot was left by a removed member. Adding the two counts would count that member twice.
+        let of_code = |code| {
+            (self.spare_copies(quorums).min(Code::m(code).into())).saturating_sub(removed.max(self.empty_slots_count(code)))
+        };
+        let allowed = self.codes_in_use().map(of_code).fold(of_copies, usize::min);
+        let mut count = lost.len();
+        if Planted::OnlyHomesCounted.is(planted) {
+            let n = self.new_bucket().n;
+            let lost_homes = |at| self.old_homes(at, n).filter(|home| lost.contains(home)).count();
+            count = self.partitions().map(lost_homes).max().unwrap_or(0);
+        }
+        if let Some(left) = allowed.checked_sub(count) {
+            return Some(Cover::Count { left });
+        }
+        let is_covered = self.most_on_one_host(lost) == lost.len()
+            && lost.len() < majority(self.old_list(Partition(0), N_ALL).len())
+            && self.are_writes_on_several_hosts(quorums);
+        is_covered.then_some(Cover::Host)
+    }
+
+    /// The weakest bucket's W - 1.
+    fn spare_copies(&self, quorums: &QuorumsInUse) -> usize {
+        self.write_quorums(quorums).iter().map(|(_, w)| w - 1).min().unwrap_or(0)
+    }
+
+    /// The N and the effective W of all buckets but the registry, whose majority is at least as large. A W above the
+    /// majority adds nothing, because a new home copies from enough old ones to meet every majority (rule L5).
+    fn write_quorums(&self, quorums: &QuorumsInUse) -> BTreeSet<(u8, usize)> {
+        let new = self.new_bucket();
+        let of_buckets = quorums.iter().copied().filter(|(n, _)| *n != N_ALL);
+        let effective = |(n, w): (u8, u8)| (n, usize::from(w).clamp(1, majority(self.old_list(Partition(0), n).len())));
+        of_buckets.chain([(new.n, new.w)]).map(effective).collect()
+    }
+
+    /// The default always counts, because the cluster creates its hidden buckets when it first needs them.
+    fn new_bucket(&self) -> BucketSettings {
+        self.settled_settings(default_row())
+    }
+
+    fn quorums_of(&self, facts: &CodeFacts) -> QuorumsInUse {
+        let settings = facts.buckets.iter().map(|row| self.settled_settings(*row));
+        settings.map(|bucket| (bucket.n, bucket.w)).collect()
+    }
+
+    /// Whether rules K6 and E3 have spread every acknowledged write so that it survives the loss of any host.
+    fn are_writes_on_several_hosts(&self, quorums: &QuorumsInUse) -> bool {
+        let quorums = self.write_quorums(quorums);
+        let is_spread = |partition| {
+            let keeps_k = |code: Code| {
+                let homes = self.old_list(partition, code.width());
+                homes.len() >= usize::from(code.k()) + self.most_on_one_host(homes)
+            };
+            let keeps_copy = |(n, w): &(u8, usize)| self.most_on_one_host(self.old_list(partition, *n)) < *w;
+            quorums.iter().all(keeps_copy) && self.codes_in_use().all(keeps_k)
+        };
+        self.settings.members_are_disks && !self.is_moving_chunks() && self.partitions().all(is_spread)
+    }
+
+    /// Every set of homes of which some request needs a quorum. Uploads and conditional writes take no stand-ins.
+    fn home_sets(&self, facts: &CodeFacts) -> Vec<HomeSet<'_>> {
+        let mut quorums = BTreeSet::from([(N_ALL, 0, false), (N_ALL, 0, self.is_joint())]);
+        for row in facts.buckets.iter().copied().chain([default_row()]) {
+            let ([old, new], settings) = (self.n_of(row.copies()), self.settled_settings(row));
+            let wanted = settings.r.max(settings.w);
+            quorums.extend([(old, wanted, false), (new, if old == new { wanted } else { 0 }, self.is_joint())]);
+        }
+        // Where the operator has given up, the old homes that are left count as all (rule G4).
+        quorums.retain(|(_, _, is_new)| *is_new || !self.gives_up());
+        let mut sets = Vec::new();
+        for (n, wanted, is_new) in quorums {
+            // The registry has the same homes in all partitions.
+            for at in self.partitions().take_while(|at| n != N_ALL || at.0 == 0) {
+                let homes = if is_new { self.new_homes(at, n) } else { self.old_list(at, n) };
+                sets.push((homes, usize::from(wanted).clamp(majority(homes.len()), homes.len())));
+            }
+        }
+        sets
+    }
+
+    /// After how many more losses exactly half of a single machine is left, if that half would serve reads (rule T5).
+    fn losses_until_half(&self, lost: &BTreeSet<NodeId>, facts: &CodeFacts) -> Option<usize> {
+        let disks = self.old_list(Partition(0), N_ALL);
+        let may_serve = self.settings.members_are_disks
+            && !self.is_joint()
+            && facts.refilling.is_empty()
+            && disks.len().is_multiple_of(2)
+            && self.most_on_one_host(disks) == disks.len();
+        let lost_count = disks.iter().filter(|disk| lost.contains(disk)).count();
+        (disks.len() / 2).checked_sub(lost_count).filter(|_| may_serve)
+    }
+
+    /// How many of the largest hosts together have at most so many members that are not lost yet.
+    fn hosts_within(&self, members_max: usize, lost: &BTreeSet<NodeId>) -> usize {
+        let members = self.members.iter().map(|member| &member.id);
+        let left = members.filter(|node| !lost.contains(node) && !self.is_spare_or_drained_spare(**node));
+        let mut sizes = Vec::from_iter(self.count_by_host(left).into_values());
+        sizes.sort_unstable();
+        let sums = sizes.iter().rev().scan(0, |sum, size| {
+            *sum += size;
+            Some(*sum)
+        });
+        sums.take_while(|sum| *sum <= members_max).count()
+    }
+
+    fn most_on_one_host<'a>(&self, nodes: impl IntoIterator<Item = &'a NodeId>) -> usize {
+        self.count_by_host(nodes).into_values().max().unwrap_or(0)
+    }
+
+    fn count_by_host<'a>(&self, nodes: impl IntoIterator<Item = &'a NodeId>) -> BTreeMap<&str, usize> {
+        let mut counts = BTreeMap::new();
+        for member in nodes.into_iter().filter_map(|node| self.member(*node)) {
+            *counts.entry(member.host.as_str()).or_default() += 1;
+        }
+        counts
+    }
+
+    /// Keeps a W that this settled layout raises from counting until the chunks have moved. Older writes lack as many
+    /// pieces as if members had been removed, so the layout records the raise in the same way.
+    pub(crate) fn defer_raised_quorum(&mut self, joint: &Self, facts: &CodeFacts) {
+        let has_sent_all = joint.sends_chunks_first() && !joint.has_codes();
+        if has_sent_all || Planted::RaisedQuorumCountsEarly.is(facts.planted) {
+            return;
+        }
+        let [before, now] = [joint, &*self].map(|layout| layout.spare_copies(&layout.quorums_of(facts)));
+        self.count_as_removed(now.saturating_sub(before));
+    }
+
+    /// Lowers the budget until all members have handed over.
+    pub(super) fn count_as_removed(&mut self, count: usize) {
+        if count > 0 {
+            let moving = self.moving.get_or_insert_default();
+            moving.removed = moving.removed.saturating_add(count as u8);
+        }
+    }
+
+    /// The copies that a chunk with so many homes needs before the budget may count on it.
+    pub(crate) fn copies_for_budget(&self, homes: usize) -> usize {
+        majority(homes).max(self.new_bucket().w.into()).min(homes)
+    }
+}
+
+/// The row of a bucket that names no quorums.
+const fn default_row() -> BucketSettings {
+    BucketSettings {
+        id: BucketId(1),
+        ..system_settings(N_DEFAULT as usize)
+    }
+}

@@ -1,0 +1,36 @@
+//! Chooses the spares that take the places of other members (rules L2, T4).
+
+use alloc::vec::Vec;
+use core::cmp::Reverse;
+
+use crate::layout::{Layout, Member};
+use crate::types::ids::NodeId;
+
+impl Layout {
+    /// Gives the serving members among `old` a spare each, as long as there are some. The best pair comes first.
+    ///
+    /// A spare of a member's host, or else of its zone, can take its places without moving other data. Among equals, a
+    /// zone or host that serves nothing yet keeps the copies spread. The largest spare goes to the largest member.
+    #[must_use]
+    pub fn pair_with_spares(&self, old: &[NodeId], spares: &[NodeId]) -> Vec<(NodeId, NodeId)> {
+        let (leaving, staying): (Vec<&Member>, Vec<&Member>) = self.serving().partition(|member| old.contains(&member.id));
+        let spares = spares.iter().filter_map(|spare| self.member(*spare));
+        let mut candidates = Vec::from_iter(spares.flat_map(|new| leaving.iter().map(move |old| (*old, new))));
+        candidates.sort_by_cached_key(|(old, new)| {
+            (
+                new.host != old.host,
+                new.zone != old.zone,
+                staying.iter().any(|other| other.zone == new.zone),
+                staying.iter().any(|other| other.host == new.host),
+                Reverse((new.capacity_bytes, old.capacity_bytes)),
+            )
+        });
+        let mut pairs: Vec<(NodeId, NodeId)> = Vec::new();
+        for (old, new) in candidates {
+            if pairs.iter().all(|pair| pair.0 != old.id && pair.1 != new.id) {
+                pairs.push((old.id, new.id));
+            }
+        }
+        pairs
+    }
+}
