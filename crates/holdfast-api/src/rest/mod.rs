@@ -420,6 +420,7 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
         .routes(routes!(cluster::layout_change::apply))
         .routes(routes!(cluster::stats::read))
         .routes(routes!(
+            cluster::members::preview_maintenance,
             cluster::members::begin_maintenance,
             cluster::members::end_maintenance
         ))

@@ -19,8 +19,8 @@ use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::health::{HealthSummary, IdleDiskHealth, MemberHealth, backup_text, piece_facts};
-use super::layout_change::{failure_sentence, named_buckets, role_name};
+use super::health::{HealthSummary, IdleDiskHealth, MemberHealth, backup_text};
+use super::layout_change::{protection_text, role_name};
 use super::watch::NodeStats;
 use super::wording::why_name;
 use crate::json::{NodeNames, time};
@@ -54,7 +54,7 @@ pub(crate) fn cluster_json(backend: &Backend, view: &ClusterView, health: &Healt
         level: health.level().name().into(),
         verdict: health.verdict(),
         findings: findings.collect(),
-        tolerance: tolerance(backend, view),
+        tolerance: health.protection.as_ref().map(protection_text),
         node: names.node(view.node),
         cluster: view.cluster.clone(),
         epoch: view.epoch,
@@ -82,15 +82,6 @@ pub(crate) fn cluster_json(backend: &Backend, view: &ClusterView, health: &Healt
         },
         backup: backend.server.node().map(|_| known_backups(backend)),
     }
-}
-
-/// A member that refills its disk has no copies or fragments to offer, so it counts as down.
-fn tolerance(backend: &Backend, view: &ClusterView) -> Option<String> {
-    let (layout, registry) = (backend.server.node()?.layout(), backend.client.registry());
-    let sound = (view.members.iter()).filter(|member| member.up && view.trust_of(member) != Some(Trust::Filling));
-    let sound = sound.filter(|member| !piece_facts(member).is_refilling);
-    let sound = sound.map(|member| member.id).collect();
-    failure_sentence(&layout, &named_buckets(&registry), &sound)
 }
 
 fn known_backups(backend: &Backend) -> KnownBackups {

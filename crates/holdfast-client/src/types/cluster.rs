@@ -44,7 +44,7 @@ pub struct ClusterJson {
     pub verdict: HealthVerdict,
     /// What an operator should know, the most severe first
     pub findings: Vec<FindingJson>,
-    /// How many disks, hosts and zones may fail now, in words. Null unless members are disks, and at a gateway
+    /// What the cluster can still lose, in words. Null at a gateway
     pub tolerance: Option<String>,
     /// The node that answers
     pub node: NodeJson,
@@ -288,7 +288,7 @@ pub struct MaintenanceState {
     pub members: Vec<NodeJson>,
     /// Whether they are in maintenance
     pub maintenance: bool,
-    /// Null unless the name is that of a host, too, and stood for only one of its disks
+    /// Says that requests may fail during the stop, or that a host's name stood for only one of its disks
     pub warning: Option<String>,
 }
 

@@ -160,7 +160,9 @@ pub struct ChangeRequest {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct MemberReplacement {
+    /// A member. In a preview also `host:NAME`
     pub old: String,
+    /// A spare. In a preview also `host:NAME`, or empty to let the cluster choose
     pub new: String,
 }
 

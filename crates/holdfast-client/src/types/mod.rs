@@ -24,6 +24,7 @@ pub mod events;
 pub mod imports;
 pub mod layout;
 pub mod objects;
+pub mod protection;
 pub mod remotes;
 pub mod repair;
 pub mod replication;

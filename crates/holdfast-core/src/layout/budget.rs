@@ -8,11 +8,10 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
+use crate::layout::copies::DEFAULT_ROW;
 use crate::layout::{CodeFacts, Layout, MemberRole, N_ALL, QuorumsInUse};
-use crate::registry::{N_DEFAULT, system_settings};
-use crate::types::bucket::BucketSettings;
 use crate::types::erasure::Code;
-use crate::types::ids::{BucketId, NodeId, Partition};
+use crate::types::ids::{NodeId, Partition};
 use crate::types::planted::Planted;
 use crate::types::quorum::majority;
 
@@ -123,12 +122,13 @@ impl Layout {
         let of_copies = self.spare_copies(quorums).saturating_sub(removed);
         // Every empty slot was left by a removed member. Adding the two counts would count that member twice.
         let of_code = |code| {
-            (self.spare_copies(quorums).min(Code::m(code).into())).saturating_sub(removed.max(self.empty_slots_count(code)))
+            (self.spare_copies(quorums).min(Code::m(code).into()))
+                .saturating_sub(removed.max(self.empty_slots_count(code)))
         };
         let allowed = self.codes_in_use().map(of_code).fold(of_copies, usize::min);
         let mut count = lost.len();
         if Planted::OnlyHomesCounted.is(planted) {
-            let n = self.new_bucket().n;
+            let n = self.default_settings().n;
             let lost_homes = |at| self.old_homes(at, n).filter(|home| lost.contains(home)).count();
             count = self.partitions().map(lost_homes).max().unwrap_or(0);
         }
@@ -143,21 +143,26 @@ impl Layout {
 
     /// The weakest bucket's W - 1.
     fn spare_copies(&self, quorums: &QuorumsInUse) -> usize {
-        self.write_quorums(quorums).iter().map(|(_, w)| w - 1).min().unwrap_or(0)
+        self.write_quorums(quorums)
+            .iter()
+            .map(|(_, w)| w - 1)
+            .min()
+            .unwrap_or(0)
     }
 
     /// The N and the effective W of all buckets but the registry, whose majority is at least as large. A W above the
     /// majority adds nothing, because a new home copies from enough old ones to meet every majority (rule L5).
     fn write_quorums(&self, quorums: &QuorumsInUse) -> BTreeSet<(u8, usize)> {
-        let new = self.new_bucket();
+        // The default always counts, because the cluster creates its hidden buckets when it first needs them.
+        let new = self.default_settings();
         let of_buckets = quorums.iter().copied().filter(|(n, _)| *n != N_ALL);
-        let effective = |(n, w): (u8, u8)| (n, usize::from(w).clamp(1, majority(self.old_list(Partition(0), n).len())));
+        let effective = |(n, w): (u8, u8)| {
+            (
+                n,
+                usize::from(w).clamp(1, majority(self.old_list(Partition(0), n).len())),
+            )
+        };
         of_buckets.chain([(new.n, new.w)]).map(effective).collect()
-    }
-
-    /// The default always counts, because the cluster creates its hidden buckets when it first needs them.
-    fn new_bucket(&self) -> BucketSettings {
-        self.settled_settings(default_row())
     }
 
     fn quorums_of(&self, facts: &CodeFacts) -> QuorumsInUse {
@@ -182,10 +187,10 @@ impl Layout {
     /// Every set of homes of which some request needs a quorum. Uploads and conditional writes take no stand-ins.
     fn home_sets(&self, facts: &CodeFacts) -> Vec<HomeSet<'_>> {
         let mut quorums = BTreeSet::from([(N_ALL, 0, false), (N_ALL, 0, self.is_joint())]);
-        for row in facts.buckets.iter().copied().chain([default_row()]) {
-            let ([old, new], settings) = (self.n_of(row.copies()), self.settled_settings(row));
-            let wanted = settings.r.max(settings.w);
-            quorums.extend([(old, wanted, false), (new, if old == new { wanted } else { 0 }, self.is_joint())]);
+        for row in facts.buckets.iter().copied().chain([DEFAULT_ROW]) {
+            for (settings, is_new) in self.effective_settings(row).into_iter().zip([false, self.is_joint()]) {
+                quorums.insert((settings.n, settings.r.max(settings.w), is_new));
+            }
         }
         // Where the operator has given up, the old homes that are left count as all (rule G4).
         quorums.retain(|(_, _, is_new)| *is_new || !self.gives_up());
@@ -193,7 +198,11 @@ impl Layout {
         for (n, wanted, is_new) in quorums {
             // The registry has the same homes in all partitions.
             for at in self.partitions().take_while(|at| n != N_ALL || at.0 == 0) {
-                let homes = if is_new { self.new_homes(at, n) } else { self.old_list(at, n) };
+                let homes = if is_new {
+                    self.new_homes(at, n)
+                } else {
+                    self.old_list(at, n)
+                };
                 sets.push((homes, usize::from(wanted).clamp(majority(homes.len()), homes.len())));
             }
         }
@@ -258,14 +267,6 @@ impl Layout {
 
     /// The copies that a chunk with so many homes needs before the budget may count on it.
     pub(crate) fn copies_for_budget(&self, homes: usize) -> usize {
-        majority(homes).max(self.new_bucket().w.into()).min(homes)
-    }
-}
-
-/// The row of a bucket that names no quorums.
-const fn default_row() -> BucketSettings {
-    BucketSettings {
-        id: BucketId(1),
-        ..system_settings(N_DEFAULT as usize)
+        majority(homes).max(self.default_settings().w.into()).min(homes)
     }
 }

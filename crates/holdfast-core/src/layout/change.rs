@@ -196,7 +196,8 @@ impl Layout {
     }
 
     /// The next layout, once the new homes are filled.
-    pub(crate) fn settled(&self) -> Self {
+    #[must_use]
+    pub fn settled(&self) -> Self {
         let mut next = self.successor();
         // A newcomer in an empty slot lacks its fragments until the chunks have moved (rule E8).
         let empty_slots = self.codes_in_use().map(|code| self.empty_slots_count(code) as u8);

@@ -25,7 +25,7 @@ pub const DEFAULT_BUCKET: BucketId = BucketId(u64::MAX);
 /// Stands for any bucket that follows the default. A bare `Copies::from(3)` means three homes.
 pub const DEFAULT_COPIES: Copies = Copies::of(DEFAULT_BUCKET, N_DEFAULT);
 
-const DEFAULT_ROW: BucketSettings = BucketSettings {
+pub(super) const DEFAULT_ROW: BucketSettings = BucketSettings {
     id: DEFAULT_BUCKET,
     version: 1,
     shards: 1,

@@ -13,7 +13,8 @@ impl Layout {
     /// zone or host that serves nothing yet keeps the copies spread. The largest spare goes to the largest member.
     #[must_use]
     pub fn pair_with_spares(&self, old: &[NodeId], spares: &[NodeId]) -> Vec<(NodeId, NodeId)> {
-        let (leaving, staying): (Vec<&Member>, Vec<&Member>) = self.serving().partition(|member| old.contains(&member.id));
+        let (leaving, staying): (Vec<&Member>, Vec<&Member>) =
+            self.serving().partition(|member| old.contains(&member.id));
         let spares = spares.iter().filter_map(|spare| self.member(*spare));
         let mut candidates = Vec::from_iter(spares.flat_map(|new| leaving.iter().map(move |old| (*old, new))));
         candidates.sort_by_cached_key(|(old, new)| {

@@ -82,7 +82,11 @@ impl LayoutStep<'_> {
     /// partition, seconds before it does. A restart of this node begins the wait again, too.
     pub(super) fn overdue_members(&mut self) -> Option<Outage> {
         let (outage, now_us) = (self.outage(), self.now().mono_us);
-        let known = self.work.outage.take().filter(|(known, _)| Some(known) == outage.as_ref());
+        let known = self
+            .work
+            .outage
+            .take()
+            .filter(|(known, _)| Some(known) == outage.as_ref());
         let wait_ms = self.layout().settings().replace_after_ms;
         let since_us = known.as_ref().map_or(now_us, |(_, since_us)| *since_us);
         let is_due = wait_ms > 0 && (now_us - since_us) / 1_000 >= wait_ms;
@@ -218,8 +222,8 @@ impl LayoutStep<'_> {
         }
         require_slots(layout, &next)?;
         // A joint layout that cannot settle would only make requests need more members.
-        let mut absent = next.serving().map(|member| member.id).filter(|node| !self.is_up(*node));
-        if let Some(member) = absent.find(|absent| !next.may_settle(n, |node| node != *absent)) {
+        let is_awaited = |member: &NodeId| !self.is_up(*member) && !next.may_settle(n, |node| node != *member);
+        if let Some(member) = next.serving().map(|member| member.id).find(is_awaited) {
             return Err(AutopilotObstacle::MemberAway { member });
         }
         self.require_room(&next)?;
@@ -243,8 +247,7 @@ impl LayoutStep<'_> {
             let facts = facts.ok_or(AutopilotObstacle::Refused)?;
             let (used_bytes, total_bytes) = (facts.disk_used_bytes, facts.disk_total_bytes);
             let percent_max = u128::from(AutopilotObstacle::USED_PERCENT_MAX);
-            if u128::from(used_bytes.saturating_add(incoming_bytes)) * 100 > u128::from(total_bytes) * percent_max
-            {
+            if u128::from(used_bytes.saturating_add(incoming_bytes)) * 100 > u128::from(total_bytes) * percent_max {
                 return Err(AutopilotObstacle::NoRoom {
                     member,
                     used_bytes,

@@ -122,7 +122,13 @@ impl LayoutStep<'_> {
 }
 
 /// How the spare `me` gets the place of its predecessor.
-fn succession(layout: &Layout, members: &[MemberView], (lost, cover): (&BTreeSet<NodeId>, Option<Cover>), me: NodeId, predecessor: NodeId) -> DutyStep {
+fn succession(
+    layout: &Layout,
+    members: &[MemberView],
+    (lost, cover): (&BTreeSet<NodeId>, Option<Cover>),
+    me: NodeId,
+    predecessor: NodeId,
+) -> DutyStep {
     let is_spare = |node| layout.role(node) == Some(MemberRole::Spare);
     // The successor of a spare is a spare.
     let Some(own) = layout.member(me).filter(|_| is_spare(me) && !is_spare(predecessor)) else {
@@ -163,7 +169,9 @@ fn replacements(
     others: &[NodeId],
 ) -> Result<Vec<LayoutEdit>, DutyObstacle> {
     obstacle_to_replacing(layout, members, old, own).map_or(Ok(()), Err)?;
-    let usable = members.iter().filter(|view| view.state == MemberState::Up && view.maintenance.is_none());
+    let usable = members
+        .iter()
+        .filter(|view| view.state == MemberState::Up && view.maintenance.is_none());
     let mut spares = Vec::from_iter(usable.map(|view| view.node));
     spares.retain(|node| *node != own.id && layout.role(*node) == Some(MemberRole::Spare));
     let mut pairs = layout.pair_with_spares(others, &spares);
@@ -247,7 +255,13 @@ mod tests {
         };
         let lost = states.iter().map(|(node, _)| *node).collect();
         let cover = layout.cover(&lost, &QuorumsInUse::new(), None);
-        succession(layout, &Vec::from_iter(layout.members().iter().map(view)), (&lost, cover), ME, OLD)
+        succession(
+            layout,
+            &Vec::from_iter(layout.members().iter().map(view)),
+            (&lost, cover),
+            ME,
+            OLD,
+        )
     }
 
     #[test]

@@ -181,7 +181,12 @@ impl<'a> LayoutStep<'a> {
     }
 
     fn code_facts(&self) -> CodeFacts {
-        code_facts(self.layout(), self.membership(), self.buckets().registry(), self.config().planted)
+        code_facts(
+            self.layout(),
+            self.membership(),
+            self.buckets().registry(),
+            self.config().planted,
+        )
     }
 
     /// The members that count as lost while these are down, and how the budget covers them (rule T1).

@@ -99,8 +99,8 @@ pub(crate) fn code_facts(
     for node in layout.members().iter().map(|member| member.id) {
         let told = membership.gossip.facts_of(node);
         // A joining member is a stand-in, and keeps its hints if a cancelled change makes it a spare again.
-        let holds_hints = told.is_some_and(|told| told.hinted != Hinted::of(&[]))
-            && layout.voters().all(|voter| voter != node);
+        let holds_hints =
+            told.is_some_and(|told| told.hinted != Hinted::of(&[])) && layout.voters().all(|voter| voter != node);
         // After a restart nobody may remember what a dead member told last.
         if holds_hints || told.map_or(!layout.is_spare_or_drained_spare(node), |told| told.pieces.holds_strays) {
             facts.stray_holders.insert(node);

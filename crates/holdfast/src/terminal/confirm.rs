@@ -5,9 +5,14 @@ use std::io::{IsTerminal, Write, stderr, stdin};
 use crate::failure::Failure;
 use crate::terminal::print::note;
 
+/// Whether a person could read a question and answer it.
+pub fn can_ask() -> bool {
+    stdin().is_terminal() && stderr().is_terminal()
+}
+
 /// `otherwise` is the advice for a user who declines.
 pub fn confirm(warning: &str, otherwise: &str) -> Result<(), Failure> {
-    if !stdin().is_terminal() || !stderr().is_terminal() {
+    if !can_ask() {
         return Err(Failure::usage(warning, "add --yes if you mean that"));
     }
     note(format_args!("warning: {warning}"));

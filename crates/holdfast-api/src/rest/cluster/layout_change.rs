@@ -10,7 +10,7 @@ use holdfast_client::types::layout::{
     BucketCopies, ChangeApplied, ChangePhase, ChangePreview, ChangePreviewed, ChangeRequest, LayoutStatus, MemberShare,
 };
 use holdfast_client::types::status::Success;
-use holdfast_core::layout::{CodeChoice, Layout, LayoutChange, LayoutEdit};
+use holdfast_core::layout::{CodeChoice, Layout, LayoutChange, LayoutEdit, LayoutRefusal};
 use holdfast_core::types::ids::{BucketId, NodeId};
 use holdfast_node::random::random_bytes;
 use holdfast_node::runtime::RunningNode;
@@ -24,7 +24,7 @@ use crate::rest::problem_responses::{AnyConflict, BadRequest, NoSuchMember, NoVo
 use crate::rest::{App, By, RestState};
 use crate::status::layout_change::{
     NamedBucket, PlannedChange, code_name, explain_refusal, former_code, largest_n, named_buckets, partition_counts,
-    pin_request, require_room, resolve_request, role_name, settings_text, stamp_text,
+    pin_request, require_room, resolve_request, role_name, settings_text, stamp_text, what_is_at_risk,
 };
 use crate::status::shares::StorageForm;
 
@@ -172,7 +172,7 @@ async fn plan(app: &RestState, request: &ChangeRequest) -> ApiResult<(LayoutChan
     let change = resolve_request(request, &before, &buckets, &up, u16::from_le_bytes(random_bytes()))?;
     let next = node
         .preview(&change)
-        .map_err(|refusal| explain_refusal(&refusal, &before, &buckets))?;
+        .map_err(|refusal| refused(app, &refusal, &change, &before, &buckets))?;
     let mut bucket_bytes = coded_bytes(app, &before).await;
     for bucket in next.changing_copies().filter_map(|(id, _)| registry.bucket_by_id(id)) {
         // A bucket that cannot be counted must not prevent the change that mends it.
@@ -203,6 +203,26 @@ async fn plan(app: &RestState, request: &ChangeRequest) -> ApiResult<(LayoutChan
         require_room(&preview)?;
     }
     Ok((change, preview))
+}
+
+/// Explains a refusal, and beyond the budget adds what is at risk.
+fn refused(
+    app: &RestState,
+    refusal: &LayoutRefusal,
+    change: &LayoutChange,
+    layout: &Layout,
+    buckets: &[NamedBucket<'_>],
+) -> Problem {
+    let mut problem = explain_refusal(refusal, layout, buckets);
+    let members = app.backend.server.view().members;
+    let since_ms = |node| Some(members.iter().find(|member| member.id == node)?.since_ms);
+    if let LayoutRefusal::WouldLoseData(_) = refusal
+        && let Some(node) = app.backend.server.node().and_then(|node| node.running())
+        && let Some(risk) = what_is_at_risk(layout, buckets, change, &node.code_facts().refilling, since_ms)
+    {
+        problem.message = format!("{}. {risk}", problem.message);
+    }
+    problem
 }
 
 /// The sizes of the buckets whose bytes are mostly fragments. One that is not counted in time is taken for copies.

@@ -2,7 +2,10 @@
 
 use axum::extract::{Path, State};
 use holdfast_client::types::cluster::{ClusterJson, MaintenanceState};
+use holdfast_client::types::protection::MaintenancePreview;
 use holdfast_client::types::status::Success;
+use holdfast_core::layout::Layout;
+use holdfast_core::types::ids::NodeId;
 use holdfast_objects::access::Caller;
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -11,7 +14,7 @@ use crate::json::{NodeNames, SortedJson};
 use crate::problem::ApiResult;
 use crate::rest::problem_responses::NoSuchMember;
 use crate::rest::{App, By, RestState};
-use crate::status::layout_change::{NamedMembers, members_named, one_disk_warning};
+use crate::status::layout_change::{NamedMembers, members_named, one_disk_warning, stop_warning};
 use crate::status::view_json::cluster_json;
 
 /// Get the state of the cluster
@@ -36,6 +39,28 @@ pub(crate) struct MemberPath {
     member: String,
 }
 
+/// Ask whether a member may be stopped
+///
+/// Changes nothing. Members that are down, damaged or in maintenance count as stopped, too. Needs the admin
+/// token or the root key.
+#[utoipa::path(
+    get, path = "/v1/cluster/members/{member}/maintenance", operation_id = "preview_maintenance", tag = "cluster",
+    params(MemberPath),
+    responses((status = 200, description = "What the stop would mean", body = MaintenancePreview), NoSuchMember)
+)]
+pub(crate) async fn preview_maintenance(
+    State(app): App,
+    by: By,
+    Path(MemberPath { member }): Path<MemberPath>,
+) -> ApiResult<SortedJson<MaintenancePreview>> {
+    by.require_key_manager()?;
+    let layout = app.backend.require_node("control over maintenance")?.layout();
+    let (ids, _) = named_members(&layout, &member)?;
+    Ok(SortedJson(MaintenancePreview::new(
+        warning_of_stop(&app, &layout, &ids).await,
+    )))
+}
+
 /// Put a member in maintenance
 ///
 /// All members learn that it is down on purpose. This lasts until somebody ends it. Needs the admin
@@ -50,7 +75,7 @@ pub(crate) async fn begin_maintenance(
     by: By,
     Path(MemberPath { member }): Path<MemberPath>,
 ) -> ApiResult<SortedJson<MaintenanceState>> {
-    set_maintenance_of(&app, &by, &member, true)
+    set_maintenance_of(&app, &by, &member, true).await
 }
 
 /// End the maintenance of a member
@@ -64,19 +89,45 @@ pub(crate) async fn end_maintenance(
     by: By,
     Path(MemberPath { member }): Path<MemberPath>,
 ) -> ApiResult<SortedJson<MaintenanceState>> {
-    set_maintenance_of(&app, &by, &member, false)
+    set_maintenance_of(&app, &by, &member, false).await
+}
+
+/// The members that a name stands for, and a warning if it may have been meant for a whole host.
+fn named_members(layout: &Layout, name: &str) -> ApiResult<(Vec<NodeId>, Option<String>)> {
+    Ok(match members_named(layout, name)? {
+        NamedMembers::One(member) => (vec![member.id], one_disk_warning(layout, member)),
+        NamedMembers::Host(members) => (members.iter().map(|member| member.id).collect(), None),
+    })
+}
+
+/// A member in maintenance counts as away although it is up, because it may be stopped at any moment.
+async fn warning_of_stop(app: &RestState, layout: &Layout, stopping: &[NodeId]) -> Option<String> {
+    let (view, health) = app.watch.state().current_health().await;
+    let facts = app.backend.server.node()?.running()?.code_facts();
+    let mut away = &health.losses.down | &health.losses.damaged;
+    away.extend(
+        view.members
+            .iter()
+            .filter(|member| member.maintenance)
+            .map(|member| member.id),
+    );
+    stop_warning(layout, &facts, &away, stopping)
 }
 
 /// Sets or ends maintenance for a member, or for all members of a host.
-fn set_maintenance_of(app: &RestState, by: &Caller, member: &str, on: bool) -> ApiResult<SortedJson<MaintenanceState>> {
+async fn set_maintenance_of(
+    app: &RestState,
+    by: &Caller,
+    member: &str,
+    on: bool,
+) -> ApiResult<SortedJson<MaintenanceState>> {
     by.require_key_manager()?;
     let node = app.backend.require_node("control over maintenance")?;
     let layout = node.layout();
-    let (members, warning) = match members_named(&layout, member)? {
-        NamedMembers::One(member) => (vec![member], one_disk_warning(&layout, member)),
-        NamedMembers::Host(members) => (members, None),
-    };
-    let ids: Vec<_> = members.iter().map(|member| member.id).collect();
+    let (ids, mut warning) = named_members(&layout, member)?;
+    if on && let Some(of_stop) = warning_of_stop(app, &layout, &ids).await {
+        warning = Some(Vec::from_iter(warning.into_iter().chain([of_stop])).join(" "));
+    }
     for id in &ids {
         node.set_maintenance(*id, on);
     }

@@ -24,6 +24,7 @@ mod master_key;
 mod members;
 mod moves;
 mod pieces;
+mod protection;
 mod refill;
 mod replication;
 mod report;
@@ -36,7 +37,8 @@ use std::collections::BTreeMap;
 
 use holdfast_client::types::cluster::{HealthVerdict, RefillProgress};
 use holdfast_client::types::layout::ChangeProgress;
-use holdfast_core::layout::{Layout, MemberRole};
+use holdfast_client::types::protection::Protection;
+use holdfast_core::layout::{Layout, Losses, MemberRole};
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::repair::RepairReport;
@@ -55,7 +57,6 @@ pub(crate) use finding::{FindingKind, HealthFinding, HealthLevel};
 pub(crate) use garbage::{raise_garbage_backlog, raise_refused_deletions};
 pub(crate) use idle_disks::{IdleDiskHealth, ReportedDisk};
 pub(crate) use losses::raise_losses;
-pub(crate) use pieces::piece_facts;
 pub(crate) use report::{MemberReport, MoveReport, PATH_BYTES_MAX, PieceReport, VERSION};
 pub(crate) use stalled_disk::raise_stalled_disk;
 
@@ -82,6 +83,9 @@ pub(crate) struct HealthSummary {
     pub(crate) headline: String,
     /// The texts of all findings in one string, for programs that read the field of that name.
     pub(crate) sentence: String,
+    /// `None` at a gateway.
+    pub(crate) protection: Option<Protection>,
+    pub(crate) losses: Losses,
     pub(crate) members: BTreeMap<NodeId, MemberHealth>,
     pub(crate) idle_disks: Vec<IdleDiskHealth>,
     pub(crate) members_are_disks: bool,
@@ -127,6 +131,8 @@ impl HealthSummary {
             headline: format!("{worst} {nodes}").trim().to_owned(),
             sentence: texts.chain(closing).collect::<Vec<_>>().join(" "),
             findings,
+            protection: None,
+            losses: Losses::default(),
             members: BTreeMap::new(),
             idle_disks: Vec::new(),
             members_are_disks: false,
@@ -213,6 +219,8 @@ impl ClusterHealth<'_> {
             moves: self.move_report(member),
         };
         HealthSummary {
+            protection: Some(self.protection()),
+            losses: self.losses(),
             members: members.iter().map(|member| (member.id, health(member))).collect(),
             idle_disks,
             members_are_disks: self.has_disks(),

@@ -307,7 +307,7 @@ impl PlannedChange<'_> {
         }
         for (when, layout) in [("Now", self.before), ("Afterwards", self.next)] {
             let sentence = failure_sentence(&layout.converted(), self.buckets, self.up);
-            lines.extend(sentence.map(|sentence| format!("{when}: {sentence}")));
+            lines.push(format!("{when}: {sentence}"));
         }
         lines
     }

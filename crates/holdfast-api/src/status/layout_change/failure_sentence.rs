@@ -1,28 +1,169 @@
-//! Says in words which failures a cluster survives. Where members are disks, the sentences count disks, hosts
-//! and zones apart, and tell requests that go on from objects that survive.
+//! Puts the core's budget into words, for the status, previews and maintenance (rule T1).
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_client::types::layout::FailureTolerance;
-use holdfast_core::layout::{Layout, Member};
+use holdfast_client::types::protection::Protection;
+use holdfast_core::layout::{Budget, CodeFacts, Layout, Losses, Member, Service};
+use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::ids::NodeId;
 
-use super::NamedBucket;
-use super::tolerance::{bucket_codes, group_sizes, loss_tolerance, tolerances};
-use crate::status::wording::counted;
+use super::refusal::members_text;
+use super::tolerance::group_sizes;
+use super::{NamedBucket, member_names};
+use crate::status::wording::{counted, join_names};
 
-/// The sentences for the cluster's status. `up` are the members that answer and have their data. `None` unless
-/// members are disks, or some bucket has a code.
-pub(crate) fn failure_sentence(layout: &Layout, buckets: &[NamedBucket<'_>], up: &BTreeSet<NodeId>) -> Option<String> {
-    (layout.settings().members_are_disks || !bucket_codes(layout, buckets).is_empty()).then(|| {
-        let [now, _] = tolerances(layout, buckets, up);
-        let mut sentences = vec![capitalised(&tolerance_text(layout, now)) + "."];
-        // While data move, a chunk may lie on any former home, so nothing exact can be said of losses.
-        if !layout.is_joint() && !layout.is_moving_chunks() {
-            sentences.extend(loss_sentences(layout, buckets, up));
-        }
-        sentences.join(" ")
-    })
+/// The budget as the status shows it.
+pub(crate) fn protection(
+    layout: &Layout,
+    buckets: &[NamedBucket<'_>],
+    facts: &CodeFacts,
+    losses: &Losses,
+) -> Protection {
+    let budget = layout.budget(facts, losses);
+    let finished = (layout.is_changing() || layout.is_moving_chunks()).then(|| layout.converted());
+    let at_rest = finished.as_ref().unwrap_or(layout);
+    let is_healthy = finished.is_none() && facts.refilling.is_empty() && *losses == Losses::default();
+    let healthy = if is_healthy {
+        budget
+    } else {
+        healthy_budget(at_rest, facts.buckets.clone())
+    };
+    let weaker = weaker_buckets(at_rest, buckets);
+
+    let mut shown = Protection::default();
+    shown.sentence = budget_sentence(layout, budget);
+    if budget.is_exceeded {
+        shown
+            .notes
+            .push("Some writes may exist only on what is down or lost.".to_owned());
+    } else if budget.durable_disks > budget.disks {
+        let lost = members_text(layout, budget.durable_disks);
+        shown.notes.push(format!(
+            "Losing {lost} would make requests fail, but destroy no object."
+        ));
+    }
+    if !losses.damaged.is_empty() {
+        let names = member_names(layout, losses.damaged.iter().copied());
+        shown
+            .notes
+            .push(format!("The damage on {names} counts as a loss until it is repaired."));
+    }
+    if finished.is_some() && (healthy.disks > budget.disks || healthy.hosts > budget.hosts) {
+        shown.notes.push("That rises when all data have moved.".to_owned());
+    }
+    if !weaker.is_empty() {
+        shown
+            .notes
+            .push(format!("The quorums of {} lower that.", join_names(&weaker)));
+    }
+    shown
+        .notes
+        .extend((is_healthy && budget.hosts == 0).then(|| host_note(layout)).flatten());
+    (shown.disks, shown.hosts) = (budget.disks as u64, budget.hosts as u64);
+    (shown.writable_disks, shown.durable_disks) = (budget.writable_disks as u64, budget.durable_disks as u64);
+    (shown.healthy_disks, shown.healthy_hosts) = (healthy.disks as u64, healthy.hosts as u64);
+    shown.is_exceeded = budget.is_exceeded;
+    shown.weaker_buckets = weaker.into_iter().map(str::to_owned).collect();
+    shown
+}
+
+/// The sentence and its notes.
+pub(crate) fn protection_text(protection: &Protection) -> String {
+    [std::slice::from_ref(&protection.sentence), &protection.notes]
+        .concat()
+        .join(" ")
+}
+
+/// What the status would say of a layout, for a preview.
+pub(super) fn failure_sentence(layout: &Layout, buckets: &[NamedBucket<'_>], up: &BTreeSet<NodeId>) -> String {
+    let members = layout.members().iter().map(|member| member.id);
+    let losses = Losses {
+        down: members.filter(|node| !up.contains(node)).collect(),
+        ..Losses::default()
+    };
+    let facts = facts_of(buckets.iter().map(|(_, row)| *row).collect());
+    protection_text(&protection(layout, buckets, &facts, &losses))
+}
+
+/// What stopping some members would break. `None`: the budget covers them, together with those that are `away`.
+pub(crate) fn stop_warning(
+    layout: &Layout,
+    facts: &CodeFacts,
+    away: &BTreeSet<NodeId>,
+    stopping: &[NodeId],
+) -> Option<String> {
+    let holds_data = |node: &NodeId| !layout.is_spare_or_drained_spare(*node);
+    let losses = Losses {
+        down: away.iter().chain(stopping).copied().collect(),
+        ..Losses::default()
+    };
+    let effect = match layout.budget(facts, &losses).service {
+        _ if !stopping.iter().any(holds_data) => return None,
+        Service::Full => return None,
+        _ if layout.serving().all(|member| losses.down.contains(&member.id)) => "all requests fail",
+        Service::ReadOnly => "the cluster is read-only",
+        Service::Partial => "some requests may fail",
+    };
+    let others = away.union(&facts.refilling).copied();
+    let cause = match member_names(
+        layout,
+        others.filter(|node| holds_data(node) && !stopping.contains(node)),
+    ) {
+        others if others.is_empty() => budget_sentence(layout, layout.budget(facts, &Losses::default())),
+        others => format!("Already down, damaged or in maintenance: {others}."),
+    };
+    Some(format!(
+        "Without {}, {effect}. {cause}",
+        member_names(layout, stopping.iter().copied())
+    ))
+}
+
+/// Such as "Can lose 2 disks or 1 host."
+pub(crate) fn budget_sentence(layout: &Layout, budget: Budget) -> String {
+    let are_disks = layout.settings().members_are_disks;
+    let members = match budget.disks {
+        0 if are_disks => "no disk".to_owned(),
+        0 => "no node".to_owned(),
+        count => members_text(layout, count),
+    };
+    let ending = match budget {
+        Budget {
+            service: Service::ReadOnly,
+            ..
+        } => ", and is read-only".to_owned(),
+        _ if budget.writable_disks < budget.disks => ", but is then read-only".to_owned(),
+        Budget { hosts: 1.., .. } if are_disks => format!(" or {}", counted(budget.hosts as u64, "host", "hosts")),
+        _ => String::new(),
+    };
+    format!("Can lose {members}{ending}.")
+}
+
+fn facts_of(buckets: Vec<BucketSettings>) -> CodeFacts {
+    CodeFacts {
+        buckets,
+        ..CodeFacts::default()
+    }
+}
+
+fn healthy_budget(layout: &Layout, buckets: Vec<BucketSettings>) -> Budget {
+    layout.budget(&facts_of(buckets), &Losses::default())
+}
+
+/// The buckets that can lose less than one with the default quorums. Each kind of quorums is judged only once.
+fn weaker_buckets<'a>(layout: &Layout, buckets: &[NamedBucket<'a>]) -> Vec<&'a str> {
+    let kind = |settings: BucketSettings| (settings.n, settings.r, settings.w);
+    let mut verdicts = BTreeMap::from([(kind(layout.default_settings()), false)]);
+    let is_weaker = |row: BucketSettings| {
+        let [own, usual] = [vec![row], Vec::new()].map(|rows| healthy_budget(layout, rows));
+        own.disks < usual.disks || own.hosts < usual.hosts || own.writable_disks < usual.writable_disks
+    };
+    let weaker = buckets.iter().filter(|(_, row)| {
+        *verdicts
+            .entry(kind(layout.settled_settings(*row)))
+            .or_insert_with(|| is_weaker(*row))
+    });
+    weaker.map(|(name, _)| *name).collect()
 }
 
 /// A clause on what may fail while all requests keep working.
@@ -58,44 +199,24 @@ fn text_for_disks(layout: &Layout, tolerance: FailureTolerance) -> String {
     )
 }
 
-/// What survives a loss once the layout is settled, and which host the cluster depends on.
-pub(super) fn loss_sentences(layout: &Layout, buckets: &[NamedBucket<'_>], up: &BTreeSet<NodeId>) -> Vec<String> {
-    let objects = match loss_tolerance(layout, buckets, up) {
-        None if !bucket_codes(layout, buckets).is_empty() => {
-            "Some objects cannot be read without the disks that are down.".to_owned()
-        }
-        None => "All copies of some objects are on disks that are down.".to_owned(),
-        Some(loss) if loss.stored.nodes == 0 => "The next loss of a disk can destroy objects.".to_owned(),
-        Some(loss) => {
-            let newest = match loss.newest {
-                FailureTolerance { nodes: 0, .. } => " The newest writes may be on one disk only.".to_owned(),
-                newest if newest == loss.stored => String::new(),
-                newest => format!(" The newest writes survive that of any {}.", choices(newest)),
-            };
-            format!(
-                "Stored objects survive the loss of any {}.{newest}",
-                choices(loss.stored)
-            )
-        }
-    };
-    let host = dominant_host(layout).filter(|_| layout.settings().members_are_disks);
-    [objects].into_iter().chain(host).collect()
-}
-
-/// The registry lives on all serving members, so a host with half of them takes its majority along.
-fn dominant_host(layout: &Layout) -> Option<String> {
+/// Says that no host may be lost. The registry lives on all serving members, so a host with half of them takes its
+/// majority along.
+fn host_note(layout: &Layout) -> Option<String> {
     let mut disks: BTreeMap<&str, usize> = BTreeMap::new();
     for member in layout.serving() {
         *disks.entry(&member.host).or_default() += 1;
     }
-    if disks.len() == 1 {
-        return Some(
-            "All disks are in one host: its failure stops everything, and its loss takes all data.".to_owned(),
-        );
+    let (all, are_disks) = (disks.values().sum::<usize>(), layout.settings().members_are_disks);
+    if disks.len() == all {
+        return None;
     }
-    let all: usize = disks.values().sum();
-    disks.retain(|_, count| *count * 2 >= all);
-    let count = disks.values().next()?;
+    if disks.len() == 1 {
+        return are_disks.then(|| "All disks are in one host, whose loss takes all data.".to_owned());
+    }
+    disks.retain(|_, count| *count * 2 >= all && are_disks);
+    let Some(count) = disks.values().next() else {
+        return Some("It cannot lose a whole host.".to_owned());
+    };
     Some(format!(
         "Without host {}, which has {count} of the {all} disks, no majority is left to change buckets, access keys or \
          members.",
@@ -118,90 +239,87 @@ fn choices(FailureTolerance { nodes, hosts, zones }: FailureTolerance) -> String
     }
 }
 
-fn capitalised(clause: &str) -> String {
-    let mut letters = clause.chars();
-    let initial = letters.next().map(|initial| initial.to_ascii_uppercase());
-    initial.into_iter().chain(letters).collect()
-}
-
 #[cfg(test)]
 mod tests {
+    use holdfast_core::registry::system_settings;
     use holdfast_core::types::erasure::Code;
+    use holdfast_core::types::ids::BucketId;
 
     use super::*;
     use crate::status::layout_change::tests::layout_of_disks;
 
-    fn sentence(hosts: &str, down: &[&str]) -> String {
-        let layout = layout_of_disks(hosts);
-        let up = layout
-            .members()
-            .iter()
-            .filter(|member| !down.contains(&member.name.as_str()));
-        failure_sentence(&layout, &[], &up.map(|member| member.id).collect()).unwrap()
+    fn sentence(layout: &Layout, buckets: &[NamedBucket<'_>], down_count: usize) -> String {
+        let up = layout.members().iter().skip(down_count).map(|member| member.id);
+        failure_sentence(layout, buckets, &up.collect())
     }
 
     #[test]
-    fn disks_hosts_and_zones_are_counted_apart() {
+    fn the_sentence_names_disks_hosts_and_what_remains() {
+        for (hosts, down_count, beginning) in [
+            (
+                "x2",
+                0,
+                "Can lose 1 disk, but is then read-only. All disks are in one host",
+            ),
+            ("x2", 1, "Can lose no disk, and is read-only."),
+            ("x4", 2, "Can lose no disk. Some writes may exist only on"),
+            ("x7 x4 x4", 0, "Can lose 1 disk or 1 host."),
+            ("x8 x4 x4", 0, "Can lose 1 disk. Without host a, which has 8 of the 16"),
+        ] {
+            let text = sentence(&layout_of_disks(hosts), &[], down_count);
+            assert!(text.starts_with(beginning), "{hosts}: {text}");
+        }
+        let of_nodes = |hosts| sentence(&Layout::new(layout_of_disks(hosts).members().to_vec(), 4), &[], 0);
+        assert_eq!(of_nodes("x1 x1 x1"), "Can lose 1 node.");
         assert_eq!(
-            sentence("x4", &[]),
-            "Any 1 disk may fail without stopping requests. Stored objects survive the loss of any 2 disks. The newest \
-             writes survive that of any 1 disk. All disks are in one host: its failure stops everything, and its loss \
-             takes all data."
-        );
-        assert_eq!(
-            sentence("x4 x4", &[]),
-            "Any 1 disk may fail without stopping requests, but not a whole host. Stored objects survive the loss of \
-             any 2 disks or 1 host. The newest writes survive that of any 1 disk. Without host a or b, which has 4 of \
-             the 8 disks, no majority is left to change buckets, access keys or members."
-        );
-        assert_eq!(
-            sentence("x4 y4 z4", &[]),
-            "Any 1 disk, 1 host or 1 zone may fail without stopping requests. Stored objects survive the loss of any 2 \
-             disks, 2 hosts or 2 zones. The newest writes survive that of any 1 disk or 1 host."
-        );
-        assert_eq!(
-            sentence("x4 x4 x4", &["a-d2"]),
-            "The next failure of a disk can make requests fail. Stored objects survive the loss of any 1 disk or 1 host."
+            of_nodes("x1 x1"),
+            "Can lose no node. Losing 1 node would make requests fail, but destroy no object."
         );
     }
 
     #[test]
-    fn a_host_with_half_of_the_disks_may_not_fail() {
-        let text = sentence("x8 x4 x4", &[]);
-        assert!(
-            text.contains("but not a whole host") && text.contains("host a, which has 8 of the 16"),
-            "{text}"
-        );
-        assert!(sentence("x7 x4 x4", &[]).starts_with("Any 1 disk or 1 host may fail"));
-    }
-
-    #[test]
-    fn a_code_is_judged_by_the_worse_of_records_and_slots() {
-        let sentence = |layout: Layout, k, m, down| {
-            let layout = layout.with_default_code(Code::new(k, m).unwrap()).unwrap();
-            let up = layout.members().iter().skip(down).map(|member| member.id).collect();
-            failure_sentence(&layout, &[], &up).unwrap()
+    fn weaker_buckets_and_damage_are_named() {
+        let row = |id, w| BucketSettings {
+            id: BucketId(id),
+            w,
+            ..system_settings(3)
         };
-        let nodes = || Layout::new(layout_of_disks("x1 x1 x1 x1 x1 x1").members().to_vec(), 4);
-        assert_eq!(
-            sentence(nodes(), 4, 2, 0),
-            "Any 1 node may fail, but not a whole zone. Stored objects survive the loss of any 2 disks or 2 hosts. The \
-             newest writes survive that of any 1 disk or 1 host."
+        let (layout, buckets) = (
+            layout_of_disks("x1 x1 x1"),
+            [("photos", row(2, 2)), ("scratch", row(3, 1))],
         );
-        assert!(sentence(nodes(), 4, 1, 0).contains("Stored objects survive the loss of any 1 disk or 1 host."));
-        assert!(sentence(nodes(), 4, 1, 1).ends_with("The next loss of a disk can destroy objects."));
-        assert!(sentence(nodes(), 4, 1, 2).ends_with("cannot be read without the disks that are down."));
-        // Three copies on these hosts survive the loss of one, but a host has up to three of eight fragments.
-        let text = sentence(layout_of_disks("x3 x3 x3"), 6, 2, 0);
-        assert!(
-            text.contains("but not a whole host. Stored objects survive the loss of any 2 disks."),
-            "{text}"
+        assert_eq!(
+            sentence(&layout, &buckets, 0),
+            "Can lose no disk. The quorums of scratch lower that."
+        );
+        let losses = Losses {
+            damaged: [NodeId(2)].into(),
+            ..Losses::default()
+        };
+        assert_eq!(
+            protection_text(&protection(&layout, &[], &CodeFacts::default(), &losses)),
+            "Can lose no disk. The damage on b counts as a loss until it is repaired."
         );
     }
 
     #[test]
-    fn a_cluster_of_nodes_has_no_such_sentence() {
-        let layout = Layout::new(layout_of_disks("x1 x1 x1").members().to_vec(), 4);
-        assert_eq!(failure_sentence(&layout, &[], &BTreeSet::new()), None);
+    fn a_stop_beyond_the_budget_gets_a_warning() {
+        let warning = |k, away: &[NodeId]| {
+            let layout = layout_of_disks("x3 x3 x3")
+                .with_default_code(Code::new(k, 2).unwrap())
+                .unwrap();
+            stop_warning(
+                &layout,
+                &CodeFacts::default(),
+                &away.iter().copied().collect(),
+                &[7, 8, 9].map(NodeId),
+            )
+        };
+        assert_eq!(warning(4, &[]), None);
+        assert_eq!(
+            warning(6, &[]).unwrap(),
+            "Without 3 disks of host c, some requests may fail. Can lose 1 disk."
+        );
+        assert!(warning(4, &[NodeId(2)]).unwrap().ends_with("in maintenance: a-d2."));
     }
 }

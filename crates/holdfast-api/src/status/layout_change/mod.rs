@@ -12,6 +12,7 @@ mod failure_sentence;
 mod hosts;
 mod preview;
 mod refusal;
+mod replacement;
 mod request;
 #[cfg(test)]
 mod tests;
@@ -32,10 +33,10 @@ use super::wording::{bytes_text, duration_text};
 pub(crate) use auto::{auto_advice, unusable_space};
 pub(crate) use codes::{code_name, code_text, former_code};
 pub(crate) use copies::settings_in;
-pub(crate) use failure_sentence::failure_sentence;
+pub(crate) use failure_sentence::{protection, protection_text, stop_warning};
 pub(crate) use hosts::{NamedMembers, member_names, members_named, one_disk_warning};
 pub(crate) use preview::{PlannedChange, require_room};
-pub(crate) use refusal::explain_refusal;
+pub(crate) use refusal::{explain_refusal, what_is_at_risk};
 pub(crate) use request::{pin_request, resolve_request};
 pub(crate) use tolerance::bucket_codes;
 

@@ -13,7 +13,8 @@ use http::StatusCode;
 
 use super::codes::is_about_codes;
 use super::copies::bucket_summary;
-use super::failure_sentence::{loss_sentences, tolerance_text};
+use super::failure_sentence::{failure_sentence, tolerance_text};
+use super::refusal::leaves_no_copy;
 use super::tolerance::{bucket_codes, group_sizes, tolerances};
 use super::{
     NamedBucket, largest_n, member_names, one_disk_warning, partition_counts, role_name, settings_text, throttled_unit,
@@ -154,14 +155,7 @@ impl PlannedChange<'_> {
     fn endangered_objects(&self) -> [Vec<u16>; 2] {
         let (removed, mut quorums) = (self.removed(), self.quorums.clone());
         quorums.retain(|(n, _)| *n != N_ALL);
-        let has_no_copy = |partition: &Partition| {
-            let is_gone = |n: u8| self.before.old_homes(*partition, n).all(|home| removed.contains(&home));
-            let is_short = |code| {
-                let homes = self.before.slots(*partition, code).iter().flatten();
-                homes.filter(|home| !removed.contains(home)).count() < usize::from(code.k())
-            };
-            quorums.iter().any(|(n, _)| is_gone(*n)) || self.before.codes_in_use().any(is_short)
-        };
+        let has_no_copy = |partition: &Partition| leaves_no_copy(self.before, self.buckets, &removed, *partition);
         let at_risk = self.before.at_risk_with(&removed, &quorums, self.code_facts);
         let (without_copy, outdated): (Vec<_>, Vec<_>) = at_risk.into_iter().partition(has_no_copy);
         [without_copy, outdated].map(|partitions| partitions.iter().map(|partition| partition.0).collect())
@@ -214,7 +208,8 @@ impl PlannedChange<'_> {
             .map(|figures| tolerance_text(self.next, figures));
         lines.extend([format!("Meanwhile {meanwhile}."), format!("Afterwards {afterwards}.")]);
         if preview.members_are_disks || !bucket_codes(self.next, self.buckets).is_empty() {
-            lines.extend(loss_sentences(self.next, self.buckets, self.up));
+            let sentence = failure_sentence(&self.next.converted(), self.buckets, self.up);
+            lines.push(format!("Once all data have moved: {sentence}"));
         }
         if preview.members_are_disks {
             // If the change makes it worse, this is a warning instead.
@@ -296,12 +291,33 @@ impl PlannedChange<'_> {
         if self.before.is_registry_at_risk(&self.removed()) {
             warnings.push("The latest changes of buckets, access keys and settings may be undone.".to_owned());
         }
+        warnings.extend(self.partial_removal_warning());
         if !removed.is_empty() {
             warnings.push(format!(
                 "The data on {removed} will never be read again. A removed node can only return empty."
             ));
         }
         warnings
+    }
+
+    /// The budget covers the dead disks of a host only as long as no chunks move (rule T1).
+    fn partial_removal_warning(&self) -> Option<String> {
+        let staying = Vec::from_iter(
+            self.next
+                .serving()
+                .map(|member| member.id)
+                .filter(|node| !self.up.contains(node)),
+        );
+        let is_safe =
+            |layout: &Layout, gone: &[NodeId]| layout.at_risk_with(gone, self.quorums, self.code_facts).is_empty();
+        let spends_cover = self.next.is_joint()
+            && !staying.is_empty()
+            && is_safe(self.before, &[self.removed(), staying.clone()].concat())
+            && !is_safe(&self.next.settled(), &staying);
+        spends_cover.then(|| {
+            let names = member_names(self.before, staying);
+            format!("Removing {names} later would need --give-up. Name all that is lost for good in one command.")
+        })
     }
 
     /// A drain that leaves too few members for a code is refused, but a dead member must be removable (rule E8).

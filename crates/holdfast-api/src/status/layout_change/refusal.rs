@@ -1,11 +1,14 @@
 //! Why a change was refused, and what to do instead.
 
-use holdfast_core::layout::{CodeMisfit, Layout, LayoutRefusal, MemberRole};
+use std::collections::BTreeSet;
+
+use holdfast_core::layout::{CodeMisfit, Layout, LayoutChange, LayoutEdit, LayoutRefusal, MemberRole};
 use holdfast_core::types::erasure::Code;
-use holdfast_core::types::ids::{BucketId, NodeId};
+use holdfast_core::types::ids::{BucketId, NodeId, Partition};
 use http::StatusCode;
 
 use super::{NamedBucket, member_names};
+use crate::json::time;
 use crate::problem::Problem;
 use crate::status::wording::{copies_text, counted};
 
@@ -110,6 +113,60 @@ pub(crate) fn explain_refusal(refusal: &LayoutRefusal, layout: &Layout, buckets:
         )
         .with_unknown_state(),
     }
+}
+
+/// Whether a partition loses even the objects of which every home has its piece.
+pub(super) fn leaves_no_copy(
+    layout: &Layout,
+    buckets: &[NamedBucket<'_>],
+    removed: &[NodeId],
+    partition: Partition,
+) -> bool {
+    let is_gone = |(_, row): &NamedBucket<'_>| {
+        layout
+            .old_homes(partition, layout.chunk_copies(row.copies()))
+            .all(|home| removed.contains(&home))
+    };
+    let is_short = |code: Code| {
+        let homes = layout.slots(partition, code).iter().flatten();
+        homes.filter(|home| !removed.contains(home)).count() < usize::from(code.k())
+    };
+    buckets.iter().any(is_gone) || layout.codes_in_use().any(is_short)
+}
+
+/// Says which objects a removal beyond the budget may lose. `down_since_ms` is when this node began to miss a member.
+pub(crate) fn what_is_at_risk(
+    layout: &Layout,
+    buckets: &[NamedBucket<'_>],
+    change: &LayoutChange,
+    refilling: &BTreeSet<NodeId>,
+    down_since_ms: impl Fn(NodeId) -> Option<u64>,
+) -> Option<String> {
+    let removed = change.edits.iter().filter_map(|edit| match edit {
+        LayoutEdit::Remove(node) => Some(*node),
+        _ => None,
+    });
+    let failed_ms = removed.clone().filter_map(down_since_ms).max()?;
+    let lost = Vec::from_iter(
+        removed
+            .chain(layout.with_role(MemberRole::Gone))
+            .chain(refilling.iter().copied()),
+    );
+    let destroyed = layout
+        .partitions()
+        .filter(|at| leaves_no_copy(layout, buckets, &lost, *at))
+        .count();
+    Some(if destroyed > 0 {
+        format!("Objects of any age are at risk: too few copies or fragments are left in {destroyed} partitions")
+    } else if layout.is_moving_chunks() {
+        "Objects of any age are at risk if that change has not reached them".to_owned()
+    } else {
+        format!(
+            "At risk are the writes of the last seconds before the failure, which this node noticed at {}, and those \
+             that a member had missed while it was down, cut off or full. All other objects survive",
+            time(failed_ms)
+        )
+    })
 }
 
 /// `3 nodes`, or `3 disks`.

@@ -15,6 +15,7 @@ use super::codes::code_edits;
 use super::copies::default_copies_edit;
 use super::hosts::refuse_bare_host;
 use super::refusal::{explain_refusal, no_such_bucket};
+use super::replacement::pair_replacements;
 use super::{NamedBucket, NamedMembers, member_names, members_named, stamp_text};
 use crate::problem::{ApiResult, Problem};
 use crate::status::wording::copies_text;
@@ -30,6 +31,7 @@ const REPLACE_AFTER_S_MAX: u32 = 365 * 86_400;
 /// applying it never removes a member that the preview showed as being drained.
 pub(crate) fn pin_request(request: &mut ChangeRequest, layout: &Layout, up: &BTreeSet<NodeId>) -> ApiResult<()> {
     request.based_on.get_or_insert_with(|| stamp_text(layout.stamp()));
+    pair_replacements(request, layout, up)?;
     for MemberReplacement { old, .. } in &request.replace {
         if !up.contains(&find(layout, old)?.id) {
             request.remove.push(old.clone());
@@ -256,8 +258,8 @@ fn find<'a>(layout: &'a Layout, name: &str) -> ApiResult<&'a Member> {
     match members_named(layout, name)? {
         NamedMembers::One(member) => Ok(member),
         NamedMembers::Host(_) => Err(Problem::bad_request(
-            format!("{name} is a host, and a replacement is of one member by one spare"),
-            "name one disk; to swap whole hosts, use `holdfast cluster add` and then `drain` or `remove`",
+            format!("{name} is a host, which one spare cannot replace"),
+            "name one disk, or two hosts: `holdfast cluster replace host:OLD host:NEW`",
         )),
     }
 }

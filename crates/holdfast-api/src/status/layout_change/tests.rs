@@ -268,6 +268,31 @@ fn a_host_stands_for_its_disks_unless_a_member_has_its_name() {
 }
 
 #[test]
+fn a_dead_host_is_replaced_by_the_spares_of_a_new_one() {
+    let layout = layout_of_disks("x3 x3 x3")
+        .with_default_code(Code::new(4, 2).unwrap())
+        .unwrap();
+    let replace =
+        |layout: &Layout, new| preview_of_disks(layout, "b", json!({"replace": [{"old": "host:b", "new": new}]}));
+    assert_eq!(replace(&layout, "").unwrap_err().error, "no_spare");
+    let join = |(id, name, host)| LayoutEdit::Join(member(id, name, host, "x"), String::new());
+    let change = LayoutChange {
+        edits: [(10, "a-d4", "a"), (11, "new-d1", "new"), (12, "new-d2", "new")]
+            .map(join)
+            .into(),
+        ..LayoutChange::default()
+    };
+    let layout = layout.changed(&change, &QuorumsInUse::new()).unwrap();
+    for new in ["", "host:new"] {
+        let shown = replace(&layout, new).unwrap();
+        assert_eq!(edited_names(&shown), ["b", "b-d2", "b-d3", "new-d1", "new-d2"]);
+        assert_eq!(shown["partitions_at_risk"], json!([]));
+    }
+    let warnings = preview_of_disks(&layout, "b", json!({"remove": ["b-d2"]})).unwrap()["warnings"].to_string();
+    assert!(warnings.contains("later would need --give-up"), "{warnings}");
+}
+
+#[test]
 fn adding_a_host_adds_its_spares() {
     let join = |(id, name, host)| LayoutEdit::Join(member(id, name, host, "x"), String::new());
     let change = LayoutChange {

@@ -1,5 +1,5 @@
-//! How many members, hosts or zones may fail in the worst case: before some request loses its quorum, and
-//! before some object loses its last copy or its k-th fragment. `failure_sentence` puts the figures into words.
+//! How many members, hosts or zones may fail before some request loses its quorum, for the figures of a preview.
+//! What may be lost for good is a matter of the core's budget (rule T1).
 //!
 //! Requests count only homes, because reads, uploads and conditional writes take no stand-ins. A coded chunk is read
 //! from k of its slots. Its write needs no slots, because it falls back to copies (rule E3).
@@ -17,16 +17,6 @@ use holdfast_core::types::ids::{NodeId, Partition};
 use holdfast_core::types::quorum::majority;
 
 use super::{NamedBucket, settings_in};
-
-/// What may be lost for good once the layout is settled and all data have moved.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct LossTolerance {
-    /// For objects of which every home has its piece.
-    pub(super) stored: FailureTolerance,
-    /// For writes that have only the pieces of their acknowledgement. No rule spreads those over zones, so
-    /// `zones` is 0.
-    pub(super) newest: FailureTolerance,
-}
 
 /// Returns the tolerance of requests while the layout is joint, and once it is settled. `None`: a quorum is
 /// missing already.
@@ -103,52 +93,6 @@ fn with_stripes<'a>(
         let homes = Vec::from_iter(slots.iter().flatten().copied());
         Some(weaker(worst, tolerance_of_homes(layout, &homes, code.k().into(), up)?))
     })
-}
-
-/// `None`: all homes of some partition are down, or more than m of its slots.
-pub(super) fn loss_tolerance(
-    layout: &Layout,
-    buckets: &[NamedBucket<'_>],
-    up: &BTreeSet<NodeId>,
-) -> Option<LossTolerance> {
-    let kinds: BTreeSet<(u8, u8)> = bucket_settings(layout, buckets, 1)
-        .map(|bucket| (bucket.n, bucket.w))
-        .collect();
-    let mut worst: Option<LossTolerance> = None;
-    for partition in layout.partitions() {
-        for (n, w) in &kinds {
-            let homes = layout.new_homes(partition, *n);
-            let stored = tolerance_of_homes(layout, homes, 1, up)?;
-            // By rule K6, stand-ins lie on at least as many hosts as any W homes. So the homes are the worst case.
-            let nodes = usize::from(*w).clamp(1, homes.len()) as u64 - 1;
-            let hosts = group_sizes(homes.iter().filter_map(|home| layout.member(*home)), |home| &home.host);
-            let hosts = groups_within(&hosts, nodes);
-            let newest = weaker(FailureTolerance { nodes, hosts, zones: 0 }, stored);
-            worst = Some(LossTolerance {
-                stored: worst.map_or(stored, |worst| weaker(worst.stored, stored)),
-                newest: worst.map_or(newest, |worst| weaker(worst.newest, newest)),
-            });
-        }
-    }
-    // Rule E3 leaves a new stripe one host, if the whole stripe and W allow that. It promises no second host.
-    bucket_codes(layout, buckets)
-        .into_iter()
-        .try_fold(worst?, |worst, (code, w)| {
-            let slots = layout.planned_slots(code);
-            let stripes = layout.partitions().map(|partition| slots.of(partition));
-            let stored = with_stripes(layout, worst.stored, code, stripes, up)?;
-            let nodes = u64::from(w.saturating_sub(1));
-            let hosts = if group_sizes(layout.serving(), |member| &member.host).first() == Some(&1) {
-                nodes
-            } else {
-                nodes.min(1)
-            };
-            let newest = weaker(
-                weaker(worst.newest, stored),
-                FailureTolerance { nodes, hosts, zones: 0 },
-            );
-            Some(LossTolerance { stored, newest })
-        })
 }
 
 /// A cluster without buckets is judged by the bucket that it would create.
@@ -257,18 +201,6 @@ mod tests {
         })
     }
 
-    /// Every set of members that rules Q1 and K6 let acknowledge a write.
-    fn acknowledging(layout: &Layout, homes: u32, bucket: BucketSettings) -> Vec<u32> {
-        let hosts = units(layout, |member| &member.host);
-        let hosts_of = |set: u32| hosts.iter().filter(|host| **host & set != 0).count() as u32;
-        let w = u32::from(bucket.w).min(homes.count_ones());
-        let sets = (0..1_u32 << layout.members().len()).filter(|set| set.count_ones() == w);
-        let of_homes = |set: &u32| set & !homes == 0;
-        let hosts_min = sets.clone().filter(of_homes).map(hosts_of).min().unwrap();
-        sets.filter(|set| of_homes(set) || bucket.sloppy && hosts_of(*set) >= hosts_min)
-            .collect()
-    }
-
     fn compare(layout: &Layout, bucket: BucketSettings, down: u32) {
         let all = layout.members().len() as u32;
         let ids = layout.members().iter().enumerate();
@@ -293,19 +225,6 @@ mod tests {
             by_brute_force(layout, serves),
             "{case}"
         );
-
-        let keeps_stored = |failed: u32| homes.iter().all(|homes| homes & !(failed | down) != 0);
-        let writes: BTreeSet<u32> = homes
-            .iter()
-            .flat_map(|homes| acknowledging(layout, *homes, bucket))
-            .collect();
-        let keeps_newest = |failed: u32| keeps_stored(failed) && writes.iter().all(|copies| copies & !failed != 0);
-        let expected = by_brute_force(layout, keeps_stored).zip(by_brute_force(layout, keeps_newest));
-        let expected = expected.map(|(stored, newest)| LossTolerance {
-            stored,
-            newest: FailureTolerance { zones: 0, ..newest },
-        });
-        assert_eq!(loss_tolerance(layout, &buckets, &up), expected, "{case}");
     }
 
     #[test]
@@ -326,13 +245,9 @@ mod tests {
                 };
                 let all = layout.members().len() as u32;
                 let serves = |failed: u32| has(failed, 2) && 2 * (all - (failed | down).count_ones()) > all;
-                let stored = loss_tolerance(&layout, &[], &up).map(|loss| loss.stored);
                 assert_eq!(
-                    [tolerances(&layout, &[], &up)[1], stored],
-                    [
-                        by_brute_force(&layout, serves),
-                        by_brute_force(&layout, |failed| has(failed, 1))
-                    ],
+                    tolerances(&layout, &[], &up)[1],
+                    by_brute_force(&layout, serves),
                     "{hosts}, {code}, down {down:b}"
                 );
             }

@@ -8,6 +8,7 @@ use crate::rest::{Call, EventReader, RestAnswer, RestClient};
 use crate::types::cluster::{AcceptedClock, ClusterJson, FreeingSpace, JoinInvitation, MaintenanceState};
 use crate::types::layout::{ChangeApplied, ChangePreviewed, ChangeRequest, LayoutStatus};
 use crate::types::objects::ObjectPage;
+use crate::types::protection::MaintenancePreview;
 use crate::types::repair::{LostPage, OrphanCounts, OrphanRemoved, RepairStatus};
 use crate::types::ring::{ChordRoute, ChordTableJson};
 use crate::types::versions::VersionPageJson;
@@ -22,6 +23,12 @@ impl RestClient {
     /// Puts a member, given by name or id, in maintenance. `host:NAME` stands for all members of a host.
     pub async fn begin_maintenance(&self, member: &str) -> Result<RestAnswer<MaintenanceState>, Error> {
         self.ask(Call::new(Method::POST, &["cluster", "members", member, "maintenance"]).empty_json())
+            .await
+    }
+
+    /// Says whether requests would fail while a member or a host is stopped. It changes nothing.
+    pub async fn preview_maintenance(&self, member: &str) -> Result<RestAnswer<MaintenancePreview>, Error> {
+        self.ask(Call::new(Method::GET, &["cluster", "members", member, "maintenance"]))
             .await
     }
 

@@ -5,6 +5,7 @@ mod free_space;
 mod join_token;
 pub mod layout;
 pub mod locate;
+mod maintenance;
 mod member_endpoints;
 pub mod repair;
 mod space;
@@ -26,7 +27,7 @@ use crate::commands::cluster::disk_table::{disk_table, member_state};
 use crate::commands::cluster::layout::LayoutCommand;
 use crate::commands::connection::RestArgs;
 use crate::failure::{Exit, Failure};
-use crate::terminal::print::{Printer, escape_control, print_warnings, table};
+use crate::terminal::print::{Printer, escape_control, table};
 
 /// Show the state of the cluster, and change its members
 #[derive(Subcommand, Debug)]
@@ -74,16 +75,7 @@ pub enum ClusterCommand {
     #[command(flatten)]
     Layout(LayoutCommand),
     Defaults(ClusterDefaultsArgs),
-    /// Put a node or a host in maintenance, so that nobody is alerted while it is down
-    Maintenance {
-        /// Name or id of the node, or host:NAME for all disks of a host
-        node: String,
-        /// End the maintenance
-        #[arg(long)]
-        off: bool,
-        #[command(flatten)]
-        rest: RestArgs,
-    },
+    Maintenance(maintenance::MaintenanceArgs),
 }
 
 /// Runs `cluster …`.
@@ -98,7 +90,7 @@ pub async fn run(command: ClusterCommand, json: bool) -> Result<(), Failure> {
         ClusterCommand::AcceptClock { rest } => accept_clock(&rest, json).await,
         ClusterCommand::Layout(command) => layout::run(command, json).await,
         ClusterCommand::Defaults(args) => ownership::cluster_defaults(args, json).await,
-        ClusterCommand::Maintenance { node, off, rest } => maintenance(&rest, &node, !off, json).await,
+        ClusterCommand::Maintenance(args) => maintenance::run(args, json).await,
     }
 }
 
@@ -143,30 +135,6 @@ fn display_value(value: &Value) -> String {
         Value::Array(values) => values.iter().map(display_value).collect::<Vec<_>>().join(","),
         value => NodeJson::deserialize(value).map_or_else(|_| value.to_string(), |node| node.name),
     }
-}
-
-async fn maintenance(rest: &RestArgs, node: &str, on: bool, json: bool) -> Result<(), Failure> {
-    let rest = rest.client()?;
-    let answer = if on {
-        rest.begin_maintenance(node).await?
-    } else {
-        rest.end_maintenance(node).await?
-    };
-    let mut out = Printer::new(json);
-    let subject = match answer.members.len() {
-        0 | 1 => format!("{node} is"),
-        count => format!("All {count} members of {node} are"),
-    };
-    let sentence = if on {
-        format!("{subject} in maintenance. The mark outlasts restarts, until you repeat this command with --off.")
-    } else {
-        format!("{subject} no longer in maintenance.")
-    };
-    if !json {
-        print_warnings(answer.warning.as_slice());
-    }
-    out.line(sentence, || answer.into_json())?;
-    out.finish()
 }
 
 /// Shows every member.

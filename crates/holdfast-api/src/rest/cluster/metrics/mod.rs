@@ -200,6 +200,14 @@ fn write_health(page: &mut MetricsPage, view: &ClusterView, health: &HealthSumma
         "level",
         HealthLevel::ALL.map(|level| (level.name(), u8::from(level == health.level()))),
     );
+    if let Some(protection) = &health.protection {
+        page.labelled(
+            "holdfast_can_lose",
+            "How many more disks (or nodes), or else hosts, the cluster can lose.",
+            "unit",
+            [("disks", protection.disks), ("hosts", protection.hosts)],
+        );
+    }
     page.labelled(
         "holdfast_soundness",
         "1 for the state of the data on this node's disk.",
