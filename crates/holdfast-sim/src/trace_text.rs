@@ -385,6 +385,8 @@ pub const fn input_kind(input: &Input) -> &'static str {
         Input::Maintain(..) => "maintain",
         Input::Repair => "repair",
         Input::Duty(_) => "duty",
+        Input::GiveUpRefill => "give up",
+        Input::OldRecords(_) => "old records",
         Input::ChangeLayout(..) => "change layout",
         Input::PeerUp(_) => "peer up",
         Input::PeerDown(_) => "peer down",

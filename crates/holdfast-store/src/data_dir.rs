@@ -6,6 +6,8 @@
 //! PROBE       one page that tests the disk (module `probe`); only with a watchdog
 //! rows/       fjall: all keyspaces and the journal
 //! segments/   chunks
+//! rows.next/  replaces `rows` at the next open (module `old_copy`)
+//! old-copy-N/ the rows that were replaced
 //! ```
 //!
 //! `FORMAT` is written to a temporary file, synced and renamed. Then one sync of the directory
@@ -45,6 +47,7 @@ impl StoreFormat {
     const NEWEST: Self = Self::Fragments;
 }
 
+pub(crate) const NEXT_ROWS: &str = "rows.next";
 const FORMAT_PREFIX: &str = "holdfast-store ";
 
 /// Whether a directory contains a store, complete or damaged.
@@ -93,6 +96,7 @@ impl DataDir {
             match fs::metadata(&directory) {
                 Ok(found) if found.is_dir() => {}
                 Ok(_) => return Err(OpenError::NotADirectory { path: directory }),
+                Err(_) if directory == data_dir.rows() && root.join(NEXT_ROWS).exists() => {}
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {
                     if !data_dir.is_new {
                         let name = directory.file_name().unwrap_or_default().display();
@@ -193,7 +197,7 @@ impl FormatFile {
 }
 
 /// The caller must sync the directory.
-fn write_format(disk: &Disk, root: &Path, format: StoreFormat) -> io::Result<()> {
+pub(crate) fn write_format(disk: &Disk, root: &Path, format: StoreFormat) -> io::Result<()> {
     let aside = root.join("FORMAT.new");
     match fs::remove_file(&aside) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),

@@ -34,6 +34,7 @@ use crate::journal::Journal;
 use crate::loaded::LoadedRows;
 use crate::loss::LossMarker;
 use crate::nowait::if_cached;
+use crate::old_copy::set_rows_aside;
 use crate::open_error::OpenError;
 use crate::options::Options;
 use crate::piece::NewBody;
@@ -99,6 +100,7 @@ impl Engine {
         let ballast = options.ballast.then(|| open_ballast(directory));
         let loss = LossMarker::open(&disk, directory).map_err(|error| OpenError::from_io(directory, error))?;
         let loss = Arc::new(loss);
+        set_rows_aside(&disk, &data_dir, options, &loss)?;
         let rows = RowStore::open(&disk, &data_dir.rows(), data_dir.is_new, options, &loss)?;
         let rows = Arc::new(rows.holding(data_dir.share_lock()));
         let files = Arc::new(SegmentFiles::new(data_dir.segments(), disk.watchdog.clone()));

@@ -43,6 +43,7 @@ mod write_queue;
 
 // Layer: chunks.
 mod chunks;
+mod old_copy;
 
 // Layer: the stores.
 mod buffered;
@@ -58,6 +59,7 @@ pub use engine::{Engine, Statistics};
 pub use gauge::DiskGauge;
 pub use loaded::LoadedRows;
 pub use memory::MemoryStore;
+pub use old_copy::{condemn_rows, old_copies};
 pub use open_error::OpenError;
 pub use options::Options;
 pub use space::DiskBytes;

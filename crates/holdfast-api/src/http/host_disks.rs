@@ -5,6 +5,7 @@
 
 use std::path::PathBuf;
 
+use holdfast_client::types::drive::Drive;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
@@ -13,6 +14,7 @@ use tokio::sync::watch;
 pub struct HostDisks {
     /// This member's directory. `None` on a gateway.
     pub own_path: Option<PathBuf>,
+    pub own_drive: Option<Drive>,
     /// The directories that no worker serves, in the order of `--data`. `None` without a launcher.
     pub idle: Option<watch::Receiver<Vec<IdleDisk>>>,
 }
@@ -24,6 +26,8 @@ pub struct IdleDisk {
     pub path: String,
     /// The id of the member that last served from this path, if it is known.
     pub member: Option<u64>,
+    /// The drive of that member, which may no longer be mounted.
+    pub drive: Option<Drive>,
     pub cause: IdleCause,
     /// The error, without advice. May be empty.
     pub error: String,

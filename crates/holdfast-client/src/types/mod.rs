@@ -19,6 +19,7 @@ pub mod backups;
 pub mod batches;
 pub mod buckets;
 pub mod cluster;
+pub mod drive;
 pub mod erasure;
 pub mod events;
 pub mod imports;

@@ -32,6 +32,7 @@ use crate::layout_change::{ChooseOp, LayoutStep, LayoutWork};
 use crate::membership::Membership;
 use crate::origin::Origin;
 use crate::replica::Replica;
+use crate::replica::old_records::OldRecordsOp;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
 use crate::types::coding::CodingResult;
@@ -48,8 +49,10 @@ use operations::Operations;
 
 pub use crate::coordinators::round::RoundStats;
 pub use crate::layout_change::{AutopilotObstacle, MoveStats};
+pub use crate::replica::disk::refill::RefillStatus;
 pub use crate::replica::hints::index::Owed;
 pub use crate::replica::layouts::{HandoverStage, stored_layout};
+pub use crate::replica::old_records::OldRecords;
 pub use crate::replica::rows::counts::count_orphans;
 pub use crate::replica::rows::versions::rebuild::check_version_index;
 pub use load::NodeLoad;
@@ -75,6 +78,10 @@ pub enum Input {
     ChangeLayout(ClientToken, LayoutChange),
     /// The launcher asks for a change, which the autopilot pursues until it is made or this run ends.
     Duty(DiskDuty),
+    /// An operator does without what this node's refill cannot get from the members that are up (rule T7).
+    GiveUpRefill,
+    /// The result of an [`Effect::ReadOldRecords`]. `None`: the disk has failed.
+    OldRecords(Option<Box<OldRecords>>),
     /// This node is now connected to the member.
     PeerUp(NodeId),
     /// This node has lost its connection to the member.
@@ -157,6 +164,7 @@ impl Node {
         turn.step.disk_mut().judge_trust();
         turn.step.disk_mut().judge_lives();
         turn.begin_due_work();
+        turn.step.disk_mut().judge_refill();
         update_piece_facts(turn.step.replica_mut());
         drop(turn);
         self.operations.collections = self.gc.collections();
@@ -184,6 +192,9 @@ impl Turn<'_> {
             Input::Maintain(node, on) => self.step.io_mut().mark_maintenance(node, on),
             Input::ChangeLayout(token, change) => ChooseOp::request(&mut self.step, token, change),
             Input::Duty(duty) => self.step.assign_duty(duty),
+            Input::GiveUpRefill => self.step.disk_mut().give_up_refill(),
+            Input::OldRecords(Some(page)) => OldRecordsOp::spawn(self.step.replica_mut(), *page),
+            Input::OldRecords(None) => self.step.disk_mut().old_records_failed(),
             Input::Repair => RepairAllOp::spawn(self.step.anti_entropy_mut()),
             Input::PeerUp(node) => self.peer_up(node),
             Input::PeerDown(node) => self.peer_down(node),

@@ -8,6 +8,7 @@ use crate::chord::ChordTable;
 use crate::node::RoundStats;
 use crate::registry::Registry;
 use crate::registry_history::{RegistryDigest, RegistryHistory};
+use crate::replica::disk::refill::RefillStatus;
 use crate::replica::hints::index::Owed;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::types::erasure::PieceStats;
@@ -205,6 +206,11 @@ impl Node {
     #[must_use]
     pub const fn trust(&self) -> Trust {
         self.replica.disk().trust().trust()
+    }
+
+    #[must_use]
+    pub const fn refill_status(&self) -> RefillStatus {
+        self.replica.disk().refill_status()
     }
 
     /// What scrubs, comparisons and repairs have found on this node's disk.

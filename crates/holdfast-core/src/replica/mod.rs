@@ -20,7 +20,7 @@
 //! accessor, as in `step.hints().read(&place)`. `serve` answers other nodes with the help of all parts.
 //! `step.rs` has the time and the outbox, `loads.rs` reads rows before a step needs them, and
 //! `scan_skipping_corruption.rs` a scan for work that must go on
-//! despite damage.
+//! despite damage. `old_records.rs` brings back the records of a rolled-back disk.
 
 pub(crate) mod acceptor;
 pub(crate) mod buckets;
@@ -31,6 +31,7 @@ pub(crate) mod garbage;
 pub(crate) mod hints;
 pub(crate) mod layouts;
 mod loads;
+pub(crate) mod old_records;
 pub(crate) mod parts;
 pub(crate) mod rows;
 pub(crate) mod scan_skipping_corruption;

@@ -4,7 +4,7 @@
 //!
 //! Objects: `ids`, `place`, `context`, `record`, `content`, `sealed`, `condition`, `bucket`. Versions:
 //! `version`, `lock`, `amendment`. Replication:
-//! `quorum`, `paxos`, `fingerprint`, `garbage`. Erasure coding: `erasure`, `coding`. Members: `member`, `announcement`. Reports to operators:
+//! `quorum`, `paxos`, `fingerprint`, `garbage`. Erasure coding: `erasure`, `coding`. Members: `member`, `announcement`, `old_copy`. Reports to operators:
 //! `event`, `invariant`, `repair`, `scrub`. The environment: `storage`, `time`, `random`. `codec` has the primitives of
 //! all formats, `shared_map` the registry's maps, and `planted` the faults that the simulator must catch.
 
@@ -25,6 +25,7 @@ pub mod import;
 pub mod invariant;
 pub mod lock;
 pub mod member;
+pub mod old_copy;
 pub mod paxos;
 pub mod place;
 pub mod planted;

@@ -273,7 +273,8 @@ pub(crate) fn first_u64(hash: &blake3::Hash) -> u64 {
 }
 
 /// The lowest key above another.
-pub(crate) fn after_key(key: &[u8]) -> Vec<u8> {
+#[must_use]
+pub fn after_key(key: &[u8]) -> Vec<u8> {
     let mut next = key.to_vec();
     next.push(0);
     next

@@ -98,6 +98,14 @@ pub enum Planted {
     ClockOffCoordinates,
     /// S1: a member that knows of later starts of a disk does not say so.
     OldCopyUnnoticed,
+    /// T7: the pieces of an old copy go aside with its rows.
+    SegmentsMovedAside,
+    /// T7: an old copy keeps its records, too.
+    OldRowsMerged,
+    /// T7: a disk that gives up takes its old records although a sound home is left.
+    OldRecordsBesideSoundHome,
+    /// T7: a rolled-back disk that has given up counts as a sound home for the others.
+    FellowCountsAsSound,
     /// S2: a node that lost its disk answers for it at once.
     LostDiskAnswers,
     /// F2: a node does not refute a suspicion.

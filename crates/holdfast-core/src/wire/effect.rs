@@ -13,6 +13,7 @@ use crate::types::coding::CodingJob;
 use crate::types::event::ClusterEvent;
 use crate::types::ids::NodeId;
 use crate::types::invariant::DeletionCheck;
+use crate::types::old_copy::OldRecordsCursor;
 use crate::wire::load::{Load, LoadToken};
 use crate::wire::message::{Envelope, OpId};
 use crate::wire::request::Answer;
@@ -46,9 +47,11 @@ pub enum Effect {
     Event(ClusterEvent),
     /// Write a line to the log.
     Notice(Notice),
-    /// The disk holds an old copy (rule S1). Stop this node, put its data aside for an operator,
-    /// and start on an empty disk, as after the loss of the disk.
+    /// The disk holds an old copy (rule S1). Stop this node, put aside all but its
+    /// [`crate::types::old_copy::KeptData`], and start as after the loss of the disk.
     PutDataAside,
+    /// Read a page of the records that went aside, without the node. `Input::OldRecords` must follow (rule T7).
+    ReadOldRecords(OldRecordsCursor),
     /// Shut this node down cleanly and start it again on the same data. Only that frees it from lives that
     /// began while its clock was far ahead (rule S4). Repeated until it is done.
     StartAgain,

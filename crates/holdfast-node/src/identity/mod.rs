@@ -153,7 +153,7 @@ pub enum StoreHistory {
     Never,
     /// It has one.
     Present,
-    /// It had one, which was an old copy and was moved away.
+    /// It had one, which a release before 0.4.0 has moved away as an old copy.
     MovedAway,
 }
 

@@ -26,6 +26,7 @@ mod leases;
 mod local_chunks;
 mod members;
 mod notices;
+mod refill;
 mod requests;
 mod shutdown;
 mod start_error;
@@ -96,6 +97,7 @@ struct Inner {
     core: std::sync::Mutex<Core>,
     /// The engine beneath the core's store, for all that needs no lock.
     engine: Engine,
+    old_copy: Mutex<refill::OpenOldCopy>,
     /// For loads that end on another thread.
     itself: Weak<Self>,
     /// For tasks that a thread of the store begins.
@@ -211,6 +213,7 @@ impl RunningNode {
                 held: Duration::ZERO,
             }),
             engine,
+            old_copy: Mutex::default(),
             peers: OnceLock::new(),
             client: OnceLock::new(),
             gateway_tasks: Arc::new(Semaphore::new(gateways::messages::GATEWAY_TASKS_MAX)),

@@ -171,6 +171,7 @@ impl CountedCluster {
             Effect::Answer(_, Answer::WriteFailed(_) | Answer::ReadFailed(_))
             | Effect::Notice(_)
             | Effect::PutDataAside
+            | Effect::ReadOldRecords(_)
             | Effect::StartAgain => panic!("n{at} has no fault, but says {effect:?}"),
             Effect::Answer(..)
             | Effect::Found(..)

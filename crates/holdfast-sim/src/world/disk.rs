@@ -41,6 +41,17 @@ pub struct RecordingDisk {
 }
 
 impl RecordingDisk {
+    /// Begins a new log. The pieces of an old copy stay, and with them the knowledge of which came with a hint.
+    pub(super) fn replace_store(&mut self, store: MemoryStore) {
+        let mut hinted = std::mem::take(&mut self.hinted);
+        hinted.retain(|_| store.pieces().next().is_some());
+        *self = Self {
+            store,
+            hinted,
+            ..Self::default()
+        };
+    }
+
     #[must_use]
     pub fn chunk_header(&self, chunk: (Partition, ChunkId)) -> Option<ChunkHeader> {
         self.stored(chunk).map(|stored| stored.header)

@@ -112,6 +112,7 @@ impl World {
                     let at_us = self.now_us + 1_000;
                     self.queue.push(at_us, Event::MoveDataAside { member, incarnation });
                 }
+                Effect::ReadOldRecords(_) => unreachable!("rule T7: no operator has given up a refill"),
                 Effect::StartAgain => {
                     let incarnation = self.members[member].incarnation;
                     self.queue.push(self.now_us, Event::StartAgain { member, incarnation });

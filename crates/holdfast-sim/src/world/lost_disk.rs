@@ -5,9 +5,10 @@
 
 use holdfast_core::types::ids::{ActorId, NodeId, Tick};
 use holdfast_core::types::member::facts::{NodeFacts, Trust};
+use holdfast_core::types::old_copy::KeptData;
 use holdfast_store::MemoryStore;
 
-use super::{Event, Process, RecordingDisk, World};
+use super::{Event, Process, World};
 use crate::coverage::Situation;
 use crate::monitor::Monitor;
 use crate::plan::FaultKind;
@@ -88,8 +89,7 @@ impl World {
         monitor.truth.copies[member].replaced(copies);
         self.note_lost_pieces(monitor, member);
         let of = &mut self.members[member];
-        of.disk = RecordingDisk::default();
-        of.disk.store = store;
+        of.disk.replace_store(store);
         of.is_disk_lost = true;
         // The runtime keeps the newest layout apart from the store, but may lose that, too.
         if let Some(newest) = of.layout.take().filter(|_| self.change_rng.per_mille(500)) {
@@ -101,11 +101,13 @@ impl World {
         });
     }
 
-    /// The node found that its data are an old copy, and continues with an empty disk.
+    /// The node found that its data are an old copy, and continues with its pieces alone (rule T7).
     pub(super) fn move_data_aside(&mut self, monitor: &mut Monitor, member: usize, incarnation: u32) {
         if self.members[member].incarnation == incarnation {
             monitor.coverage.note(Situation::CopiesPutAside);
-            self.replace_disk(monitor, member, MemoryStore::default(), None, 100_000);
+            let mut store = self.members[member].disk.store.clone();
+            store.set_rows_aside(KeptData::of_old_copy(self.planted));
+            self.replace_disk(monitor, member, store, None, 100_000);
         }
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use holdfast_core::config::{COLLECTION_PARTS_MAX, DEAD_WAIT_MS, LIVES_KEPT, MESSAGE_LIFE_MS, NodeConfig};
 use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal, LayoutStamp, Member};
-use holdfast_core::node::{EndCause, Input, Node};
+use holdfast_core::node::{EndCause, Input, Node, OldRecords};
 use holdfast_core::types::bucket::{BucketSettings, Versioning};
 use holdfast_core::types::content::{Manifest, ManifestPart, StoredBody};
 use holdfast_core::types::erasure::BLOCK_BYTES;
@@ -121,6 +121,8 @@ pub(crate) struct SmallCluster {
     pub(crate) compared_bytes: usize,
     /// Nodes that found their data to be an old copy.
     pub(crate) put_aside: BTreeSet<usize>,
+    /// The rows that each node has put aside, the latest first.
+    pub(crate) old_copies: BTreeMap<usize, Vec<MemoryStore>>,
     /// Nodes that want to be restarted.
     again: BTreeSet<usize>,
     /// Starts so far. Each is a run of its own.
@@ -191,6 +193,7 @@ impl SmallCluster {
             chunk_questions: 0,
             compared_bytes: 0,
             put_aside: BTreeSet::new(),
+            old_copies: BTreeMap::new(),
             again: BTreeSet::new(),
             starts: 0,
             stalled: None,
@@ -475,7 +478,7 @@ impl SmallCluster {
         (0..self.nodes.len()).for_each(|other| self.feed(at, Input::PeerUp(node_at(other))));
     }
 
-    fn restart_as(&mut self, at: usize, is_disk_lost: bool) {
+    pub(crate) fn restart_as(&mut self, at: usize, is_disk_lost: bool) {
         self.start_alone(at, is_disk_lost);
         (0..self.nodes.len())
             .filter(|other| *other != at)
@@ -589,6 +592,10 @@ impl SmallCluster {
                         let result = holdfast_erasure::run_with_fault(&job, &mut fault);
                         inputs.push_back((at, Input::Coded(op, result)));
                         continue;
+                    }
+                    Effect::ReadOldRecords(cursor) => {
+                        let page = OldRecords::read(&self.old_copies[&at][cursor.copy_index], &cursor);
+                        (node_at(at), Input::OldRecords(page.ok().map(Box::new)))
                     }
                     Effect::Datagram(to, bytes) => (to, Input::Datagram(node_at(at), bytes)),
                     Effect::Answer(_, answer) => {

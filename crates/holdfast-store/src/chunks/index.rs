@@ -136,7 +136,7 @@ pub(super) fn seal_key(segment: SegmentNumber) -> Vec<u8> {
 }
 
 /// The range `from <= key < to` of all seals.
-pub(super) fn seal_range() -> (Vec<u8>, Vec<u8>) {
+pub(crate) fn seal_range() -> (Vec<u8>, Vec<u8>) {
     (vec![KIND_SEAL], vec![KIND_SEAL + 1])
 }
 

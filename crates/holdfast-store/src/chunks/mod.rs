@@ -39,7 +39,7 @@ pub use admission::RANGE_BYTES;
 pub(crate) use append::{ChunkAppender, Tail};
 pub(crate) use drop::finish_drops;
 pub(crate) use files::SegmentFiles;
-pub(crate) use index::list_chunks;
+pub(crate) use index::{list_chunks, seal_range};
 pub use read::CachedRead;
 pub(crate) use read::ChunkReader;
 pub use record::{body_offset, piece_body_offset};

@@ -28,6 +28,7 @@ use std::collections::{BTreeMap, VecDeque};
 use bytes::Bytes;
 use holdfast_core::types::erasure::{BLOCK_BYTES, PieceBody, PieceId, PieceRange};
 use holdfast_core::types::ids::{ChunkId, Partition};
+use holdfast_core::types::old_copy::{KeptData, ROLLED_BACK_KEY};
 use holdfast_core::types::storage::{
     Batch, ChunkHeader, ChunkToken, ChunkWriteError, PieceSlice, ReadError, Space, Storage, StoredChunk, Visit,
     WriteSeq,
@@ -98,6 +99,26 @@ impl MemoryStore {
     #[must_use]
     pub fn block_bytes(&self) -> u32 {
         self.block_bytes.unwrap_or(BLOCK_BYTES)
+    }
+
+    /// Does what the engine does to an old copy between two runs (rule T7), and returns what went aside.
+    pub fn set_rows_aside(&mut self, kept: KeptData) -> Self {
+        self.crash_keeping(usize::MAX, 0);
+        let mut aside = std::mem::take(self);
+        self.block_bytes = aside.block_bytes;
+        if kept.has_pieces {
+            self.pieces = std::mem::take(&mut aside.pieces);
+        }
+        let mut batch = Batch::default();
+        for space in kept.spaces {
+            for (key, row) in aside.spaces[*space as usize].iter().take_while(|(_, row)| !row.corrupt) {
+                batch.put(*space, key.clone(), row.value.clone());
+            }
+        }
+        batch.put(Space::Meta, ROLLED_BACK_KEY.to_vec(), Bytes::new());
+        self.apply(batch);
+        self.crash_keeping(usize::MAX, 0);
+        aside
     }
 
     /// Uses up half of the reserve, so that only deletions find room.

@@ -100,7 +100,7 @@ pub enum Order {
 pub enum Report {
     /// What the directory holds. It is the first message, and comes again when the node runs.
     Inspected {
-        inspection: Inspection,
+        inspection: Box<Inspection>,
         has_begun_founding: bool,
         roster: Roster,
     },

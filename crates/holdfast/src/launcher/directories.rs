@@ -10,6 +10,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use holdfast_api::http::IdleCause;
+use holdfast_client::types::drive::Drive;
 use holdfast_node::identity::{NodeIdentity, is_removed};
 use holdfast_node::runtime::ClusterSpec;
 use rustix::fs::{Access, access};
@@ -17,9 +18,10 @@ use serde::{Deserialize, Serialize};
 
 use crate::failure::Failure;
 use crate::launcher::fault::DiskFault;
-use crate::launcher::file_system::FileSystem;
 use crate::launcher::origin::ExpectedOrigin;
 use crate::server::data_dir;
+use crate::server::drive::drive_of;
+use crate::server::file_system::FileSystem;
 
 /// What a directory holds.
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
@@ -84,6 +86,7 @@ pub struct Inspection {
     pub content: DiskContent,
     /// `None` only if the directory is unreadable.
     pub file_system: Option<FileSystem>,
+    pub drive: Option<Drive>,
     absolute_path: PathBuf,
     /// The path without links.
     real_path: PathBuf,
@@ -96,6 +99,7 @@ pub fn inspect(path: &Path) -> Inspection {
     try_inspect(&absolute).unwrap_or_else(|error| Inspection {
         content: DiskContent::Unusable(DiskRefusal::of_io(&error)),
         file_system: None,
+        drive: None,
         real_path: absolute.clone(),
         absolute_path: absolute,
         unwritable: None,
@@ -116,6 +120,7 @@ fn try_inspect(path: &Path) -> std::io::Result<Inspection> {
             DiskContent::Missing
         },
         file_system: Some(FileSystem::of(existing)?),
+        drive: drive_of(existing),
         absolute_path: path.to_owned(),
         real_path: existing.canonicalize()?.join(missing),
         unwritable: writable.err().map(|error| DiskRefusal::of_io(&error.into())),
@@ -151,7 +156,7 @@ fn read_content(path: &Path) -> std::io::Result<DiskContent> {
         Ok(None) if has_store => refuse(
             IdleCause::Refused,
             "it holds a store, but no identity".to_owned(),
-            "restore its directory `identity` from a backup, or mount an empty disk there",
+            "restore its directory `identity` from a backup; or keep this disk, and mount an empty one there",
         ),
         Ok(None) if is_founding => DiskContent::Founding,
         Ok(None) => DiskContent::Empty,
@@ -284,12 +289,12 @@ fn judge_content(directories: &[Directory], index: usize, own_cluster: Option<&s
         DiskContent::Member { is_removed: true, .. } => idle(
             IdleCause::Removed,
             "it holds a member that was removed from its cluster",
-            "erase the disk, or mount an empty one there",
+            DiskFault::KEEP_DISK,
         ),
         DiskContent::Member { cluster, .. } if own_cluster != Some(cluster) => idle(
             IdleCause::Refused,
             format!("it belongs to cluster {cluster}, and other directories belong to another cluster"),
-            "unmount the disks that came from elsewhere, or erase them",
+            "unmount the disks that came from elsewhere",
         ),
         DiskContent::Member { .. } => {
             let mut others = directories.iter().enumerate().filter(|(other, _)| *other != index);
@@ -380,6 +385,7 @@ mod tests {
                 is_system: device == ROOT,
                 mount_point: format!("/disk{device}").into(),
             }),
+            drive: None,
             absolute_path: PathBuf::new(),
             real_path: PathBuf::new(),
             unwritable: None,

@@ -6,6 +6,7 @@ use std::os::fd::{AsFd, BorrowedFd};
 use std::path::PathBuf;
 
 use holdfast_api::http::{IdleCause, IdleDisk};
+use holdfast_client::types::drive::Drive;
 use holdfast_node::clock::unix_ms;
 use tokio::sync::mpsc;
 use tracing::{error, info, warn};
@@ -18,6 +19,7 @@ use crate::launcher::fault::DiskFault;
 use crate::launcher::process::{ProcessEvent, WorkerProcess};
 use crate::launcher::roster::Roster;
 use crate::launcher::sockets::DiskPorts;
+use crate::server::file_system::mounts;
 
 /// With so many killed processes stuck at one path, only SIGHUP starts another.
 const STUCK_MAX: usize = 8;
@@ -61,7 +63,7 @@ pub struct ManagedDisk {
     process: Option<WorkerProcess>,
     /// Processes that were killed and have not ended yet, each with the member that it ran.
     unreaped: Vec<(u32, Option<u64>)>,
-    mounts_at_spawn: Vec<u8>,
+    mounts_at_spawn: String,
 }
 
 impl ManagedDisk {
@@ -85,7 +87,7 @@ impl ManagedDisk {
             idle_since_ms: 0,
             process: None,
             unreaped: Vec::new(),
-            mounts_at_spawn: Vec::new(),
+            mounts_at_spawn: String::new(),
         }
     }
 
@@ -114,6 +116,18 @@ impl ManagedDisk {
         match self.inspection.as_ref()?.content {
             DiskContent::Member { node, .. } => Some(node),
             _ => None,
+        }
+    }
+
+    /// The drive beneath the directory at its last inspection.
+    pub fn drive(&self) -> Option<Drive> {
+        self.inspection.as_ref()?.drive.clone()
+    }
+
+    /// The fault of the former disk must not be shown for the empty one that has replaced it.
+    pub fn note_swap(&mut self) {
+        if self.fault.is_some() {
+            self.set_fault(DiskFault::not_admitted());
         }
     }
 
@@ -215,18 +229,18 @@ impl ManagedDisk {
     pub fn as_idle(&self, roster: &Roster) -> Option<IdleDisk> {
         let fault = self.fault.as_ref()?;
         let removed = self.member().filter(|_| fault.cause == IdleCause::Removed);
+        let member = removed.or_else(|| roster.member(&self.label));
+        // An empty mount point lies on another drive, which nobody must pull.
+        let is_present = self.member().is_some() && self.member() == member && fault.cause != IdleCause::NotMounted;
+        let present = self.drive().filter(|_| is_present);
         Some(IdleDisk {
             path: self.label.clone(),
-            member: removed.or_else(|| roster.member(&self.label)),
+            member,
+            drive: present.or_else(|| roster.drive(member?)),
             cause: fault.cause,
             error: fault.failure.what.clone(),
             advice: fault.failure.advice.clone(),
             since_ms: self.idle_since_ms,
         })
     }
-}
-
-/// Reading this touches no mounted file system.
-fn mounts() -> Vec<u8> {
-    std::fs::read("/proc/self/mountinfo").unwrap_or_default()
 }

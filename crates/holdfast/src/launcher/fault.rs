@@ -17,6 +17,9 @@ pub struct DiskFault {
 
 impl DiskFault {
     pub const CHECK_DISK: &str = "check the kernel's log; if the disk is broken, mount an empty one there";
+    /// A removal that gave up writes may have left their last copies on the removed disk.
+    pub const KEEP_DISK: &str = "mount an empty disk there. This one holds the cluster's keys, but erase it only once \
+                                 `holdfast cluster status` is green and no object is missing";
     const ERASE_DISK: &str = "erase the disk, which holds the cluster's keys, or mount an empty one there";
 
     pub const fn new(cause: IdleCause, failure: Failure) -> Self {
@@ -53,7 +56,7 @@ impl DiskFault {
     }
 
     pub fn removed() -> Self {
-        let failure = Failure::new("its member was removed from the cluster", Self::ERASE_DISK);
+        let failure = Failure::new("its member was removed from the cluster", Self::KEEP_DISK);
         Self::new(IdleCause::Removed, failure.exit(Exit::Denied))
     }
 

@@ -14,7 +14,6 @@ mod directories;
 mod disk;
 mod entry;
 mod fault;
-mod file_system;
 mod link;
 mod origin;
 mod process;

@@ -48,7 +48,7 @@ impl ExpectedOrigin {
 
     /// Why members of this cluster and these hosts seem to come from elsewhere, and the next step.
     pub fn doubt(&self, cluster: &str, hosts: &[&str]) -> Option<(String, String)> {
-        const ELSEWHERE: &str = "if it came from elsewhere, unmount or erase it";
+        const ELSEWHERE: &str = "if it came from elsewhere, unmount it";
         if self.cluster.as_ref().is_some_and(|expected| expected != cluster) {
             let error = format!("it belongs to cluster {cluster}, and the join token names another cluster");
             return Some((error, format!("{ELSEWHERE}; otherwise correct the token")));

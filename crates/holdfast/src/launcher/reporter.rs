@@ -36,7 +36,7 @@ use crate::server::worker::NodeProgress;
 /// Reads the directory. On a dead disk it may never return.
 pub fn inspection_report(path: &Path) -> Report {
     Report::Inspected {
-        inspection: inspect(path),
+        inspection: Box::new(inspect(path)),
         has_begun_founding: path.join("identity.founding").exists(),
         roster: Roster::load(path),
     }

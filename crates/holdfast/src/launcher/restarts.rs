@@ -30,6 +30,9 @@ pub enum Due {
 pub struct RestartPolicy {
     now: u64,
     disks: Vec<DiskHistory>,
+    mounts: String,
+    /// Until this tick, idle directories are tried in every tick.
+    eager_until: u64,
 }
 
 #[derive(Clone, Default, Debug)]
@@ -46,9 +49,11 @@ struct DiskHistory {
 }
 
 impl RestartPolicy {
-    pub fn new(disk_count: usize) -> Self {
+    pub fn new(disk_count: usize, mounts: String) -> Self {
         Self {
             now: 0,
+            mounts,
+            eager_until: 0,
             disks: vec![DiskHistory::default(); disk_count],
         }
     }
@@ -58,11 +63,18 @@ impl RestartPolicy {
         self.now
     }
 
+    /// Takes the table of mounts. One attempt after a change is too few, because `chown` follows `mount`.
+    pub fn note_mounts(&mut self, mounts: String) {
+        if mounts != self.mounts {
+            (self.mounts, self.eager_until) = (mounts, self.now + MINUTE);
+        }
+    }
+
     pub fn tick(&mut self) -> Vec<(usize, Due)> {
         self.now += 1;
         let due = |disk: &DiskHistory| match disk.heard_at {
             Some(heard_at) => (self.now - heard_at > MINUTE).then_some(Due::Kill),
-            None => (self.now >= disk.retry_at).then_some(Due::Try),
+            None => (self.now >= disk.retry_at || self.now <= self.eager_until).then_some(Due::Try),
         };
         let disks = self.disks.iter().enumerate();
         disks.filter_map(|(index, disk)| Some((index, due(disk)?))).collect()
@@ -129,7 +141,7 @@ mod tests {
     use super::*;
 
     fn running(disk_count: usize) -> RestartPolicy {
-        let mut policy = RestartPolicy::new(disk_count);
+        let mut policy = RestartPolicy::new(disk_count, String::new());
         for index in 0..disk_count {
             restart(&mut policy, index);
         }
@@ -173,6 +185,17 @@ mod tests {
             assert_eq!(ticks_until(&mut policy, (0, Due::Try)), MINUTE);
         }
         assert!(!policy.is_retired(0), "an inspection that finds nothing is no failure");
+    }
+
+    #[test]
+    fn for_a_minute_after_a_mount_an_idle_directory_is_tried_in_every_tick() {
+        let mut policy = RestartPolicy::new(1, String::new());
+        for attempt in 0..=MINUTE {
+            policy.ended(0, Some(IdleCause::NotMounted));
+            policy.note_mounts("/mnt/d1".to_owned());
+            let expected = if attempt < MINUTE { 1 } else { MINUTE };
+            assert_eq!(ticks_until(&mut policy, (0, Due::Try)), expected);
+        }
     }
 
     #[test]

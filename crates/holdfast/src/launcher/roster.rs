@@ -8,6 +8,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use holdfast_client::types::drive::Drive;
 use holdfast_node::text_file;
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +31,8 @@ pub struct Roster {
     paths: BTreeMap<String, RosterEntry>,
     /// Members whose removal a worker has seen, oldest first. Their stores are not opened again.
     removed: Vec<u64>,
+    /// The drives of the members in `paths`, since a dead drive no longer tells its serial number.
+    drives: BTreeMap<u64, Drive>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -71,6 +74,23 @@ impl Roster {
     pub fn predecessor(&self, path: &str) -> Option<u64> {
         let entry = self.paths.get(path)?;
         entry.last_serving.filter(|former| *former != entry.member)
+    }
+
+    /// The drive on which a member last ran.
+    pub fn drive(&self, member: u64) -> Option<Drive> {
+        let mut drive = self.drives.get(&member)?.clone();
+        drive.is_remembered = true;
+        Some(drive)
+    }
+
+    /// Returns whether that is news.
+    pub fn record_drive(&mut self, member: u64, drive: Option<Drive>) -> bool {
+        let before = self.drives.clone();
+        (self.drives).retain(|id, _| *id != member && self.paths.values().any(|entry| entry.member == *id));
+        self.drives.extend(drive.map(|drive| (member, drive)));
+        let has_changed = self.drives != before;
+        self.generation = self.generation.saturating_add(u64::from(has_changed));
+        has_changed
     }
 
     pub fn is_removed(&self, member: u64) -> bool {
@@ -166,6 +186,21 @@ mod tests {
         roster.record("/a", 3, Spare);
         assert!(roster.is_removed(1) && !roster.is_removed(2));
         assert_eq!(roster.predecessor("/a"), Some(1));
+    }
+
+    #[test]
+    fn a_drive_is_remembered_until_another_member_has_its_path() {
+        let (mut roster, drive) = (
+            two_disks(),
+            Some(Drive::new("/dev/sdb".into(), None, Some("Z1".into()))),
+        );
+        assert!(roster.record_drive(1, drive.clone()) && !roster.record_drive(1, drive));
+        assert_eq!(
+            roster.drive(1).expect("known").to_string(),
+            "last seen as /dev/sdb, serial Z1"
+        );
+        roster.record("/a", 3, Spare);
+        assert!(roster.record_drive(3, None) && roster.drive(1).is_none());
     }
 
     #[test]

@@ -21,6 +21,7 @@ use crate::launcher::restarts::{Due, RestartPolicy, TICKS_PER_TIMEOUT};
 use crate::launcher::roster::Roster;
 use crate::launcher::sockets::HeldPort;
 use crate::server::bootstrap::check_intended;
+use crate::server::file_system::mounts;
 use crate::server::signals::{SignalRequest, Signals};
 use crate::server::{supervisor as systemd, welcome};
 
@@ -87,7 +88,7 @@ impl<'a> Supervisor<'a> {
             sources,
             origin: ExpectedOrigin::of(config),
             phase: Phase::Inspecting,
-            policy: RestartPolicy::new(disks.len()),
+            policy: RestartPolicy::new(disks.len(), mounts()),
             disks,
             shared,
             roster: Roster::default(),
@@ -176,6 +177,7 @@ impl<'a> Supervisor<'a> {
     }
 
     fn on_tick(&mut self) {
+        self.policy.note_mounts(mounts());
         for (index, due) in self.policy.tick() {
             let disk = &mut self.disks[index];
             match (due, disk.stage, self.phase) {
@@ -224,7 +226,7 @@ impl<'a> Supervisor<'a> {
                 roster,
             } => {
                 (disk.inspection, disk.has_begun_founding, disk.roster) =
-                    (Some(inspection), has_begun_founding, roster);
+                    (Some(*inspection), has_begun_founding, roster);
                 if disk.stage == WorkerStage::Inspecting {
                     disk.stage = WorkerStage::Inspected;
                     self.start_inspected();
@@ -243,7 +245,9 @@ impl<'a> Supervisor<'a> {
                 if self.phase == Phase::Founding {
                     self.phase = Phase::Running;
                 }
-                let has_changed = self.roster.record(&disk.label, id, role) | self.roster.record_removals(&removed);
+                let has_changed = self.roster.record(&disk.label, id, role)
+                    | self.roster.record_drive(id, disk.drive())
+                    | self.roster.record_removals(&removed);
                 let told = if has_changed {
                     0..self.disks.len()
                 } else {
@@ -367,7 +371,7 @@ impl<'a> Supervisor<'a> {
         for index in waiting {
             let disk = &self.disks[index];
             match &verdicts[index] {
-                DiskVerdict::New => {}
+                DiskVerdict::New => self.disks[index].note_swap(),
                 DiskVerdict::Idle(refusal) => self.end(index, Some(DiskFault::refused(refusal))),
                 DiskVerdict::Member if disk.member().is_some_and(|id| self.roster.is_removed(id)) => {
                     self.end(index, Some(DiskFault::removed()));

@@ -5,7 +5,7 @@
 //! DIR/identity/       the node's keys, certificate and layout (secrets have mode 0600)
 //! DIR/identity.*      a founding or joining that is not complete
 //! DIR/store/          objects
-//! DIR/store.old-copy-SECONDS/  a store that turned out to be an old copy; never served
+//! DIR/store.*         a store that was set aside; never served
 //! DIR/root-key        root access key of the cluster, for the operator (mode 0600)
 //! DIR/admin-token     token for REST, for the operator (mode 0600)
 //! DIR/gateway-token   token with which gateways connect, for the operator (mode 0600)
@@ -21,8 +21,6 @@ use std::path::{Path, PathBuf};
 use crate::failure::Failure;
 use crate::server::master_key::WRAPPED_KEYS_FILE;
 use crate::server::{GATEWAY_TOKEN_FILE, JOIN_TOKEN_FILE};
-use holdfast_node::clock::unix_s;
-use holdfast_node::identity::{StoreHistory, record_store_history};
 use rustix::fs::{Access, access};
 
 const KNOWN_NAMES: [&str; 10] = [
@@ -51,8 +49,7 @@ const VOLUME_NAMES: [&str; 9] = [
     "System Volume Information",
 ];
 
-const OLD_COPY_PREFIX: &str = "store.old-copy-";
-/// Former stores, set aside by the node or by an operator.
+/// Former stores, set aside by a release before 0.4.0 or by an operator.
 const SET_ASIDE_PREFIX: &str = "store.";
 
 /// A data directory that this process has locked.
@@ -129,23 +126,12 @@ impl DataDir {
         written.map_err(|error| Failure::io(format!("{} cannot be written", path.display()), &error))
     }
 
-    /// Renames the store, durably, so that it is no longer served. Returns the new path.
-    pub fn put_store_aside(&self) -> Result<PathBuf, Failure> {
-        let name = format!("{OLD_COPY_PREFIX}{}", unix_s());
-        let target = self.path.join(name);
-        record_store_history(&self.path, StoreHistory::MovedAway)?;
-        let moved = std::fs::rename(self.path.join("store"), &target).and_then(|()| File::open(&self.path)?.sync_all());
-        moved.map_err(|error| {
-            Failure::io(
-                format!(
-                    "the store is an old copy, and cannot be renamed to {}",
-                    target.display()
-                ),
-                &error,
-            )
-            .with_advice("move the store away, then start this node")
-        })?;
-        Ok(target)
+    /// Has the next start put the store's rows aside, and keep its pieces (rule T7).
+    pub fn condemn_rows(&self) -> Result<(), Failure> {
+        holdfast_store::condemn_rows(&self.path.join("store")).map_err(|error| {
+            Failure::io("the store is an old copy, and cannot be marked as one", &error)
+                .with_advice("check the disk, then start this node")
+        })
     }
 
     /// Removes a file, if it exists.

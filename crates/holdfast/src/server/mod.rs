@@ -12,6 +12,8 @@ pub mod bootstrap;
 pub mod check;
 pub mod client_limits;
 pub mod data_dir;
+pub mod drive;
+pub mod file_system;
 mod first_entries;
 pub mod logging;
 pub mod machine;
@@ -198,11 +200,11 @@ pub async fn run_node(
         NodeEnd::ClockWasAhead => stopped.map(|()| NodeOutcome::Restart)?,
         NodeEnd::OldCopy => {
             stopped?;
-            let old_copy = data_dir.put_store_aside()?;
+            data_dir.condemn_rows()?;
             error!(
-                old_copy = %old_copy.display(),
-                "the store was an old copy and is no longer served; this node restarts with an empty store, and fills it \
-                 from the other nodes. Remove the old copy when that is done and nothing is missing"
+                "the store was an old copy; this node restarts, keeps its large objects, moves its records to \
+                 `store/old-copy-N`, and refills them from the other nodes. Erase nothing until `holdfast cluster status` \
+                 is green"
             );
             NodeOutcome::Restart
         }
@@ -384,6 +386,7 @@ fn api_config(setup: NodeSetup<'_>, node: &RunningNode) -> ApiConfig {
         disks: HostDisks {
             // Without a slash at the end, as the launcher names an idle directory.
             own_path: (std::path::absolute(&config.data).ok()).map(|path| path.components().collect()),
+            own_drive: drive::drive_of(&config.data),
             idle: worker.map(|worker| worker.idle.clone()),
         },
         worker: worker.map(|worker| worker.frontends.clone()),

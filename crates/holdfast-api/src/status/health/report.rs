@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use holdfast_client::types::drive::Drive;
 use holdfast_objects::certificate::CertificateValidity;
 use holdfast_objects::encryption::key_report::MasterKeyReport;
 use holdfast_objects::server::conditions::RaisedCondition;
@@ -27,6 +28,14 @@ pub(crate) struct MemberReport {
     /// Its data directory.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) path: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) drive: Option<Drive>,
+    /// It refills because its disk was an old copy, and not because that was lost (rule T7).
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_rolled_back: bool,
+    /// Its refill waits for members that are down or refilling too.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) is_refill_stuck: bool,
     /// The hash of the list of its host's idle directories, if there are any.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) idle_list: Option<u64>,
@@ -67,9 +76,12 @@ pub(crate) struct MemberReport {
 }
 
 impl MemberReport {
-    /// Shortens a report that is too long for a datagram: it cuts a long path and details first, then the ends of
+    /// Shortens a report that is too long for a datagram: it drops the drive, cuts a long path and details, then the ends of
     /// the lists. Returns false if nothing is left to drop.
     pub(crate) fn shorten(&mut self) -> bool {
+        if self.drive.take().is_some() {
+            return true;
+        }
         let longest = self.conditions.values_mut().max_by_key(|one| one.detail.len());
         let kept_bytes = longest.as_ref().map_or(0, |one| one.detail.len()).max(PATH_BYTES_KEPT);
         if let Some(path) = self.path.as_mut().filter(|path| path.len() > kept_bytes) {

@@ -96,6 +96,7 @@ impl FailureReporter {
         let message = WatchMessage::Failed(FailureReport {
             disk: bounded(&IdleDisk {
                 path: self.0.own_path().unwrap_or_default(),
+                drive: self.0.disks.own_drive.clone(),
                 cause,
                 error: error.to_owned(),
                 since_ms: unix_ms(),
@@ -196,27 +197,32 @@ fn parts_of(disks: Vec<IdleDisk>) -> impl Iterator<Item = IdleListPart> {
     })
 }
 
-/// Cuts the texts so that the directory fits a datagram. JSON may double every byte, and then half must do.
+/// Cuts the texts so that the directory fits a datagram. JSON may double every byte, and then a part must do.
 fn bounded(disk: &IdleDisk) -> IdleDisk {
     let cut = |bytes_max| IdleDisk {
         path: bounded_text(&disk.path, PATH_BYTES_MAX),
         error: bounded_text(&disk.error, bytes_max),
         advice: bounded_text(&disk.advice, bytes_max),
-        ..*disk
+        ..disk.clone()
     };
     let fits = |disk: &IdleDisk| serde_json::to_vec(disk).is_ok_and(|json| json.len() <= DISK_BYTES_MAX);
-    (Some(cut(TEXT_BYTES_MAX)).filter(fits)).unwrap_or_else(|| cut(TEXT_BYTES_MAX / 2))
+    let mut cuts = [1, 2, 4].into_iter().map(|divisor| cut(TEXT_BYTES_MAX / divisor));
+    cuts.find(fits).unwrap_or_else(|| cut(0))
 }
 
 #[cfg(test)]
 mod tests {
+    use holdfast_client::types::drive::Drive;
+
     use super::*;
 
     /// Eleven disks whose texts are too long, and which JSON doubles.
     fn awkward_disks() -> Vec<IdleDisk> {
+        let name = || "\"".repeat(48);
         let disk = |number| IdleDisk {
             path: format!("/{}/d{number}", "\"".repeat(4_000)),
             member: Some(u64::MAX),
+            drive: Some(Drive::new(name(), Some(name()), Some(name()))),
             cause: IdleCause::NotMounted,
             error: "\\\t".repeat(4_000),
             advice: "\"".repeat(4_000),

@@ -59,6 +59,8 @@ pub(super) enum WatchMessage {
     SaveWanted,
     /// The answer to `SaveWanted`, also if there was nothing to save or the write has failed.
     LoadSaved,
+    /// An operator gives up what the receiver's refill cannot get.
+    GiveUpRefill,
 }
 
 /// Some entries of one window of a member's load.
@@ -107,6 +109,7 @@ impl WatchMessage {
             Self::LoadWanted => json!({ "load_wanted": true }),
             Self::Load(part) => json!({ "load": part }),
             Self::SaveWanted => json!({ "save_wanted": true }),
+            Self::GiveUpRefill => json!({ "give_up_refill": true }),
             Self::LoadSaved => json!({ "load_saved": true }),
         };
         value.to_string().into_bytes()
@@ -152,6 +155,7 @@ impl WatchMessage {
             ("load_wanted", Self::LoadWanted),
             ("save_wanted", Self::SaveWanted),
             ("load_saved", Self::LoadSaved),
+            ("give_up_refill", Self::GiveUpRefill),
         ];
         if let Some((_, message)) = flags.into_iter().find(|(name, _)| take(name).is_some()) {
             return Some(message);
@@ -275,6 +279,7 @@ mod tests {
             WatchMessage::LoadWanted,
             WatchMessage::SaveWanted,
             WatchMessage::LoadSaved,
+            WatchMessage::GiveUpRefill,
             WatchMessage::Report(Box::default()),
             WatchMessage::Stats(json!({"a": 1})),
             WatchMessage::Requests(vec![json!(1)]),

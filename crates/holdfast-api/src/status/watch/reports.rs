@@ -172,6 +172,21 @@ impl WatchState {
         self.send_datagram(None, &WatchMessage::SizeWanted.encode());
     }
 
+    /// Has the members that are refilling do without what they cannot get (rule T7). If a datagram is lost, its
+    /// member stays stuck, and the status proposes this again.
+    pub(crate) fn give_up_refills(&self) {
+        for _ in 0..2 {
+            self.send_datagram(None, &WatchMessage::GiveUpRefill.encode());
+        }
+        self.give_up_own_refill();
+    }
+
+    pub(super) fn give_up_own_refill(&self) {
+        if let Some(running) = self.backend.server.node().and_then(NodeControl::running) {
+            running.give_up_refill();
+        }
+    }
+
     pub(super) fn send_size(self: &Arc<Self>, to: NodeId) {
         self.reports().members.size_wanted_at = Some(Instant::now());
         self.send_report(Some(to));
@@ -237,10 +252,17 @@ impl WatchState {
         raise_losses(&self.backend, node);
         raise_garbage_backlog(&self.backend.conditions, view.forgetting);
         raise_refused_deletions(&self.backend.conditions, view.forgetting.refused);
+        let refill = node
+            .running()
+            .map(|running| running.refill_status())
+            .unwrap_or_default();
         MemberReport {
             run: own.and_then(|own| own.facts.as_ref()).map_or(0, |facts| facts.run),
             version: VERSION.to_owned(),
             path: self.own_path(),
+            drive: self.disks.own_drive.clone(),
+            is_rolled_back: refill.is_rolled_back,
+            is_refill_stuck: refill.is_stuck,
             idle_list: hash_of(&self.own_idle_disks()),
             moves: Some(moves),
             pieces,

@@ -6,6 +6,7 @@ use bytes::Bytes;
 
 use crate::config::NodeConfig;
 use crate::replica::disk::clock::was_ahead;
+use crate::replica::disk::refill::is_rolled_back;
 use crate::types::announcement::FormerActor;
 use crate::types::ids::{ActorId, Tick};
 use crate::types::storage::{Batch, ReadError, Space, Storage};
@@ -36,7 +37,7 @@ pub(crate) enum DataState {
     New,
     /// This node had other data before, and these are being filled from other nodes.
     Lost,
-    /// The data are an old copy. Nothing of them may be used.
+    /// The data are an old copy. Their rows must not be used.
     Old,
 }
 
@@ -78,6 +79,8 @@ impl Identity {
     ) -> Result<Self, ReadError> {
         let was_ahead = was_ahead(bound, config.started_ms);
         let is_alone = config.layout.members().len() == 1;
+        // A rolled-back disk must take its old records first (rule T7).
+        let gives_up = config.gives_up_lost_data && !is_rolled_back(storage);
         let identity = match storage.get(Space::Meta, IDENTITY_KEY)? {
             None => Self {
                 actor: config.fresh_actor,
@@ -86,7 +89,7 @@ impl Identity {
                 born_ms: config.started_ms,
                 disk: match config.is_disk_lost {
                     // No other node can fill this disk, or the operator has given up the lost data.
-                    _ if is_alone || config.gives_up_lost_data => DataState::Whole,
+                    _ if is_alone || gives_up => DataState::Whole,
                     true => DataState::Lost,
                     false => DataState::New,
                 },
@@ -119,7 +122,7 @@ impl Identity {
                     unclean_boot,
                     born_ms,
                     disk: match last.disk {
-                        DataState::Lost | DataState::New if config.gives_up_lost_data => DataState::Whole,
+                        DataState::Lost | DataState::New if gives_up => DataState::Whole,
                         disk => disk,
                     },
                     former: if was_ahead { known_as } else { last.former },

@@ -2,7 +2,7 @@
 //!
 //! `identity.rs` names the data, and `trust.rs` judges them with the help of `announce.rs` and
 //! `peer_history.rs`. `clock.rs` and `lives.rs` issue ticks, and `restart.rs` recovers from a clock that
-//! was far ahead. `sync_queue.rs` holds what waits for a sync.
+//! was far ahead. `sync_queue.rs` holds what waits for a sync. `refill.rs` ends a refill that is stuck.
 //!
 //! **Invariant**: every batch of replicated rows is written here, so fingerprints and the tick bound follow
 //! all changes (rules A2, D1).
@@ -12,6 +12,7 @@ pub(crate) mod clock;
 pub(crate) mod identity;
 mod lives;
 mod peer_history;
+pub(crate) mod refill;
 mod restart;
 pub(crate) mod sync_queue;
 pub(crate) mod trust;
@@ -23,8 +24,9 @@ use bytes::Bytes;
 use crate::config::NodeConfig;
 use crate::replica::buckets::Buckets;
 use crate::replica::disk::clock::{BoundNotDurable, Clock, was_ahead};
-use crate::replica::disk::identity::{Identity, read_tick_bound, write_tick_bound};
+use crate::replica::disk::identity::{DataState, Identity, read_tick_bound, write_tick_bound};
 use crate::replica::disk::peer_history::PeerHistory;
+use crate::replica::disk::refill::{RefillState, RefillStatus};
 use crate::replica::disk::sync_queue::{SyncQueue, SyncWaiter};
 use crate::replica::disk::trust::DiskTrust;
 use crate::replica::fingerprints::Fingerprints;
@@ -40,6 +42,7 @@ pub(crate) struct DiskState {
     identity: Identity,
     /// Whether this node may answer for what its disk holds.
     trust: DiskTrust,
+    refill: RefillState,
     /// The old homes whose rows and acceptor states this node has copied in this layout.
     filled_from: BTreeSet<NodeId>,
     /// What this node has heard of the other members' disks.
@@ -82,10 +85,16 @@ impl DiskState {
             bound: identity.proven_bound.unwrap_or(bound),
             former: identity.former,
         };
-        let is_alone = config.layout.members().len() == 1;
+        let refill = match identity.disk {
+            DataState::Lost => RefillState::read(config, storage),
+            _ => RefillState::default(),
+        };
+        // A last member that was rolled back can still be filled from its old records.
+        let is_alone = config.layout.members().len() == 1 && !refill.status.is_rolled_back;
         Ok(Self {
             identity,
             trust: DiskTrust::new(announcement, is_alone, identity.disk),
+            refill,
             filled_from: BTreeSet::new(),
             peer_history: PeerHistory::read(storage)?,
             clock: Clock::start(bound),
@@ -105,6 +114,10 @@ impl DiskState {
 
     pub(crate) const fn clock(&self) -> &Clock {
         &self.clock
+    }
+
+    pub(crate) const fn refill_status(&self) -> RefillStatus {
+        self.refill.status
     }
 
     pub(crate) const fn refused(&self) -> u64 {

@@ -148,6 +148,11 @@ impl DiskTrust {
             .is_some_and(|filling| !filling.done.contains(&node) && !filling.copying.contains(&node))
     }
 
+    /// Whether the disk that is being filled has all rows of this member.
+    pub(super) fn has_copied(&self, node: NodeId) -> bool {
+        (self.filling.as_ref()).is_some_and(|filling| filling.done.contains(&node))
+    }
+
     /// From when on comparisons count, in monotonic microseconds.
     pub(crate) fn fills_from_us(&self) -> Option<u64> {
         self.filling.as_ref().and_then(|filling| filling.from_us)
@@ -338,16 +343,18 @@ impl Disk<'_> {
         }
     }
 
+    /// What gossip says of a member's disk, if that is about the run which has answered this node.
+    pub(super) fn trust_of(&self, node: NodeId) -> Option<Trust> {
+        let facts = self.membership().gossip.facts_of(node)?;
+        (self.state.trust.answered.get(&node) == Some(&facts.run)).then_some(facts.trust)
+    }
+
     /// A comparison with a member has ended. `missing` holds the rows that this node lacked; `None`
     /// if there were too many to remember, or if the comparison was cut short. Returns whether all
     /// rows of the member are here now, so that its acceptor states must be copied next (rule C6).
     pub(crate) fn compared(&mut self, node: NodeId, begun_us: u64, missing: Option<BTreeSet<MissingRow>>) -> bool {
-        // A member that is filling its own disk lacks what it should give. Its answer says which of
-        // its runs is meant.
-        let facts = self.membership().gossip.facts_of(node);
-        let is_sound = facts.is_some_and(|facts| {
-            facts.trust == Trust::Sound && self.state.trust.answered.get(&node) == Some(&facts.run)
-        });
+        // A member that is filling its own disk lacks what it should give.
+        let is_sound = self.trust_of(node) == Some(Trust::Sound);
         let Some(filling) = &mut self.state.trust.filling else {
             return false;
         };
@@ -387,16 +394,21 @@ impl Disk<'_> {
             // A round is chosen by a majority, however high W is.
             let w = usize::from(w).clamp(1, majority(count));
             let needed = (count - w + 1).min(homes.len().saturating_sub(1));
-            !homes.contains(&self.me()) || compared >= needed
+            !homes.contains(&self.me()) || compared >= needed && !self.lacks_sound_home(partition, n.into())
         };
         if self.sources_to_fill_from().is_empty()
             && partitions.all(|partition| quorums.iter().all(|quorum| is_full(partition, *quorum)))
         {
-            self.state.trust.filling = None;
-            self.set_data_state(DataState::Whole);
-            self.announce_trust();
-            self.tell(ClusterEvent::Filled);
+            self.end_filling();
         }
+    }
+
+    pub(super) fn end_filling(&mut self) {
+        self.state.trust.filling = None;
+        self.set_data_state(DataState::Whole);
+        self.forget_refill();
+        self.announce_trust();
+        self.tell(ClusterEvent::Filled);
     }
 
     /// The members of which this node must copy some before it is filled. None: it is filled.

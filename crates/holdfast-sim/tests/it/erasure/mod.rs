@@ -9,5 +9,6 @@ mod members;
 mod one_chunk;
 mod reads;
 mod repairs;
+mod rollbacks;
 mod surveys;
 mod writes;

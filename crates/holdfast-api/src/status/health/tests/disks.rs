@@ -34,6 +34,7 @@ impl Story {
             disk: IdleDisk {
                 path: format!("/mnt/d{number}"),
                 member: Some(number),
+                drive: None,
                 cause,
                 error: "Input/output error".to_owned(),
                 advice: "run chown".to_owned(),

@@ -36,9 +36,7 @@ pub struct FileSystem {
 impl FileSystem {
     /// `path` must be absolute.
     pub fn of(path: &Path) -> io::Result<Self> {
-        // Mount points need not be UTF-8.
-        let mounts = std::fs::read("/proc/self/mountinfo").unwrap_or_default();
-        let mounts = String::from_utf8_lossy(&mounts);
+        let mounts = mounts();
         let device = device_of(path, &mounts)?;
         let is_same = |other: &&Path| device_of(other, &mounts).is_ok_and(|other| other == device);
         Ok(Self {
@@ -47,6 +45,22 @@ impl FileSystem {
             device,
         })
     }
+}
+
+/// The table of mounts. Reading it touches no mounted file system.
+pub fn mounts() -> String {
+    // Mount points need not be UTF-8.
+    String::from_utf8_lossy(&std::fs::read("/proc/self/mountinfo").unwrap_or_default()).into_owned()
+}
+
+/// `MAJOR:MINOR` and the source of the mount on which a path lies.
+pub fn mounted_device(path: &Path) -> Option<(String, String)> {
+    let mounts = mounts();
+    let (mount, source) = mount_line(&mounts, &mount_id(path)?)?;
+    Some((
+        mount.split(' ').nth(2)?.to_owned(),
+        source.split(' ').nth(1)?.to_owned(),
+    ))
 }
 
 fn device_of(path: &Path, mounts: &str) -> io::Result<String> {
@@ -68,9 +82,13 @@ fn mount_id(path: &Path) -> Option<String> {
 }
 
 /// A line is `ID PARENT MAJOR:MINOR ROOT POINT OPTIONS… - TYPE SOURCE OPTIONS` (`proc_pid_mountinfo(5)`).
-fn device_of_mount(mounts: &str, id: &str) -> Option<String> {
+fn mount_line<'a>(mounts: &'a str, id: &str) -> Option<(&'a str, &'a str)> {
     let line = mounts.lines().find(|line| line.split(' ').next() == Some(id))?;
-    let (mount, source) = line.split_once(" - ")?;
+    line.split_once(" - ")
+}
+
+fn device_of_mount(mounts: &str, id: &str) -> Option<String> {
+    let (mount, source) = mount_line(mounts, id)?;
     match source.strip_prefix("zfs ") {
         Some(dataset) => Some(format!("ZFS pool {}", dataset.split(['/', ' ']).next()?)),
         None => mount.split(' ').nth(2).map(str::to_owned),

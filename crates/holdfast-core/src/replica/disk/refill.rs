@@ -1,0 +1,180 @@
+//! Decides when a refill is stuck, and ends it if an operator gives up (rules S2, T7).
+//!
+//! A rolled-back disk then takes its old records, but only where no *sound home* is left. A sound home may have
+//! forgotten a deletion (rule G3), so a record that it lacks must not return.
+//!
+//! **Invariant**: a rolled-back disk abstains until each of its keys has come from a sound home, or from its old
+//! records. Otherwise the sweep would delete the pieces that only those records name.
+
+use alloc::collections::BTreeSet;
+use alloc::vec::Vec;
+
+use crate::config::NodeConfig;
+use crate::layout::LayoutStamp;
+use crate::replica::disk::Disk;
+use crate::replica::step::Step;
+use crate::types::bucket::{BucketState, Copies};
+use crate::types::ids::{NodeId, Partition, SYSTEM_BUCKET};
+use crate::types::member::facts::Trust;
+use crate::types::old_copy::{OldRecordsCursor, ROLLED_BACK_KEY};
+use crate::types::place::Place;
+use crate::types::planted::Planted;
+use crate::types::storage::{Batch, Space, Storage};
+use crate::wire::effect::Effect;
+
+/// What the status shows of a refill. Both are false on a disk that is not refilling.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub struct RefillStatus {
+    /// The disk was an old copy. It has kept its pieces, and its records lie aside.
+    pub is_rolled_back: bool,
+    /// It has copied all that the sound members that are up have, and that is too little.
+    pub is_stuck: bool,
+}
+
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+enum GivingUp {
+    #[default]
+    No,
+    /// An operator has given up. That takes effect once the refill is stuck.
+    Ordered,
+    /// Old records are being read. The sound homes are known only for this layout.
+    TakingOldRecords(LayoutStamp),
+}
+
+#[derive(Default, Debug)]
+pub(crate) struct RefillState {
+    pub(super) status: RefillStatus,
+    /// The members that were seen refilling since this disk was rolled back. They never count as sound homes,
+    /// or the first to give up would hide the old records of the others.
+    fellows: BTreeSet<NodeId>,
+    giving_up: GivingUp,
+}
+
+/// Whether these rows began with a rollback, and are not refilled yet.
+pub(crate) fn is_rolled_back(storage: &dyn Storage) -> bool {
+    storage.get(Space::Meta, ROLLED_BACK_KEY) != Ok(None)
+}
+
+impl RefillState {
+    /// The state of a disk that is refilling.
+    pub(super) fn read(config: &NodeConfig, storage: &dyn Storage) -> Self {
+        let row = storage.get(Space::Meta, ROLLED_BACK_KEY).ok().flatten();
+        let (ids, _) = row.as_deref().unwrap_or_default().as_chunks();
+        Self {
+            status: RefillStatus {
+                is_rolled_back: is_rolled_back(storage),
+                is_stuck: false,
+            },
+            fellows: ids.iter().map(|id| NodeId(u64::from_be_bytes(*id))).collect(),
+            giving_up: if config.gives_up_lost_data {
+                GivingUp::Ordered
+            } else {
+                GivingUp::No
+            },
+        }
+    }
+}
+
+impl Disk<'_> {
+    pub(crate) fn give_up_refill(&mut self) {
+        if self.state.trust.is_filling() && self.state.refill.giving_up == GivingUp::No {
+            self.state.refill.giving_up = GivingUp::Ordered;
+        }
+    }
+
+    /// Runs at the end of each input.
+    pub(crate) fn judge_refill(&mut self) {
+        if !self.state.trust.is_filling() {
+            return;
+        }
+        self.note_fellows();
+        let (is_stuck, stamp) = (self.has_exhausted_sources(), self.layout().stamp());
+        let refill = &mut self.state.refill;
+        refill.status.is_stuck = is_stuck && refill.giving_up == GivingUp::No;
+        if !is_stuck || refill.giving_up != GivingUp::Ordered {
+            return;
+        }
+        if refill.status.is_rolled_back {
+            refill.giving_up = GivingUp::TakingOldRecords(stamp);
+            self.emit(Effect::ReadOldRecords(OldRecordsCursor::default()));
+        } else {
+            self.end_filling();
+        }
+    }
+
+    fn others_up(&self) -> impl Iterator<Item = NodeId> {
+        let members = self.layout().members().iter().map(|member| member.id);
+        members.filter(|node| *node != self.me() && self.is_up(*node))
+    }
+
+    fn has_exhausted_sources(&self) -> bool {
+        let is_refilling = |node| self.trust_of(node) == Some(Trust::Filling);
+        self.may_fill_at(self.now().mono_us)
+            && (self.others_up()).all(|node| is_refilling(node) || self.state.trust.has_copied(node))
+            && (self.sources_to_fill_from().into_iter()).all(|node| is_refilling(node) || !self.is_up(node))
+    }
+
+    fn note_fellows(&mut self) {
+        if !self.state.refill.status.is_rolled_back || self.is_planted(Planted::FellowCountsAsSound) {
+            return;
+        }
+        let unnoted = self
+            .others_up()
+            .filter(|node| !self.state.refill.fellows.contains(node));
+        let new = Vec::from_iter(unnoted.filter(|node| self.trust_of(*node) == Some(Trust::Filling)));
+        if !new.is_empty() {
+            self.state.refill.fellows.extend(new);
+            let ids = self.state.refill.fellows.iter().flat_map(|node| node.0.to_be_bytes());
+            let mut batch = Batch::default();
+            batch.put(Space::Meta, ROLLED_BACK_KEY.to_vec(), Vec::from_iter(ids));
+            self.write_changes(batch);
+        }
+    }
+
+    /// Whether this rolled-back disk is a home of these keys, and has copied them from no sound home.
+    pub(super) fn lacks_sound_home(&self, partition: Partition, n: Copies) -> bool {
+        let (refill, homes) = (&self.state.refill, || self.layout().old_homes(partition, n));
+        refill.status.is_rolled_back
+            && homes().any(|home| home == self.me())
+            && !homes().any(|home| self.state.trust.has_copied(home) && !refill.fellows.contains(&home))
+    }
+
+    /// Rows of the registry never return, because they would revive revoked keys and deleted buckets.
+    pub(in crate::replica) fn takes_old_record(&self, place: &Place) -> bool {
+        let bucket = self.buckets().registry().bucket_by_id(place.bucket);
+        self.state.refill.giving_up == GivingUp::TakingOldRecords(self.layout().stamp())
+            && place.bucket != SYSTEM_BUCKET
+            && bucket.is_some_and(|bucket| bucket.state != BucketState::Deleted)
+            && (self.lacks_sound_home(place.partition, self.buckets().copies_of(place.bucket))
+                || self.is_planted(Planted::OldRecordsBesideSoundHome))
+    }
+
+    /// A page of old records is on disk. `next` is `None` after the last one.
+    pub(in crate::replica) fn old_records_taken(&mut self, next: Option<OldRecordsCursor>) {
+        let GivingUp::TakingOldRecords(stamp) = self.state.refill.giving_up else {
+            return;
+        };
+        match next {
+            _ if stamp != self.layout().stamp() => self.state.refill.giving_up = GivingUp::Ordered,
+            Some(next) => self.emit(Effect::ReadOldRecords(next)),
+            None => {
+                self.end_filling();
+                let up = Vec::from_iter(self.others_up());
+                self.io_mut().follow_ups.catch_up.extend(up);
+            }
+        }
+    }
+
+    /// The old records cannot be read, so the disk waits for an operator again.
+    pub(crate) const fn old_records_failed(&mut self) {
+        self.state.refill.giving_up = GivingUp::No;
+    }
+
+    pub(super) fn forget_refill(&mut self) {
+        if core::mem::take(&mut self.state.refill).status.is_rolled_back {
+            let mut batch = Batch::default();
+            batch.remove(Space::Meta, ROLLED_BACK_KEY.to_vec());
+            self.write_changes(batch);
+        }
+    }
+}

@@ -1,0 +1,124 @@
+//! Reads the records that a rolled-back disk has put aside, and merges those that `disk/refill.rs` allows (rule T7).
+//!
+//! A merge never replaces a newer version, and can be repeated after a crash. Hints, open uploads and acceptor
+//! states stay aside.
+
+use alloc::boxed::Box;
+use alloc::vec::Vec;
+
+use crate::replica::ReplicaLayer;
+use crate::replica::disk::refill::is_rolled_back;
+use crate::replica::disk::sync_queue::SyncWaiter;
+use crate::replica::parts::{Parts, ReplicaStep};
+use crate::replica::rows::moved::PAGE_ROWS_MAX;
+use crate::replica::scan_skipping_corruption::{END, ScannedRow, scan_skipping_corruption};
+use crate::replica::step::Step;
+use crate::types::ids::NodeId;
+use crate::types::old_copy::OldRecordsCursor;
+use crate::types::place::{Place, after_key};
+use crate::types::storage::{ReadError, Space, Storage};
+use crate::wire::format::record::decode_row;
+use crate::wire::layout_message::MovedRows;
+use crate::wire::load::Load;
+use crate::wire::message::{Message, OpId, RecordCopy};
+use crate::wire::operation::{Operation, OperationEvent, Progress, RESEND_MS};
+
+/// A page of old records. The default is the last page, and stands for rows that no longer exist.
+#[derive(Clone, Default, Debug)]
+pub struct OldRecords {
+    rows: MovedRows,
+    pub next: Option<OldRecordsCursor>,
+}
+
+impl OldRecords {
+    /// Reads a page of the rows that went aside, and skips damaged records. The runtime calls this without the node.
+    pub fn read(old: &dyn Storage, cursor: &OldRecordsCursor) -> Result<Self, ReadError> {
+        let (mut keys, mut rows) = (Vec::new(), MovedRows::default());
+        scan_skipping_corruption(old, Space::Rows, &cursor.from, &END, &mut |key, row| {
+            keys.extend(matches!(row, ScannedRow::Sound(_)).then(|| key.to_vec()));
+            keys.len() < PAGE_ROWS_MAX
+        })?;
+        for key in &keys {
+            match read_record(old, key) {
+                Err(ReadError::Corrupt) => {}
+                record => rows.records.push(record?),
+            }
+        }
+        let next = match keys.get(PAGE_ROWS_MAX - 1) {
+            Some(last) => Some((cursor.copy_index, after_key(last))),
+            // These rows were themselves being refilled after a rollback, so the earlier ones are needed too.
+            None => is_rolled_back(old).then(|| (cursor.copy_index + 1, Vec::new())),
+        };
+        let next = next.map(|(copy_index, from)| OldRecordsCursor { copy_index, from });
+        Ok(Self { rows, next })
+    }
+}
+
+fn read_record(old: &dyn Storage, key: &[u8]) -> Result<(Place, RecordCopy), ReadError> {
+    let (place, _) = Place::parse(key).ok_or(ReadError::Corrupt)?;
+    let row = old.get(Space::Rows, key)?.ok_or(ReadError::Corrupt)?;
+    let (_, record) = decode_row(row).map_err(|_| ReadError::Corrupt)?;
+    let mut bodies = Vec::new();
+    for sibling in (record.siblings().iter()).filter(|sibling| sibling.content.body_length().is_some()) {
+        let body = old.get(Space::Bodies, &place.body_key(sibling.dot))?;
+        let body = body.filter(|body| sibling.content.is_body(body));
+        bodies.push((sibling.dot, body.ok_or(ReadError::Corrupt)?));
+    }
+    Ok((place, RecordCopy { record, bodies }))
+}
+
+/// Merges one page. The next one is read only after the sync, which bounds the memory.
+pub(crate) struct OldRecordsOp {
+    id: OpId,
+    page: OldRecords,
+    is_merged: bool,
+}
+
+impl OldRecordsOp {
+    pub(crate) fn spawn(step: &mut ReplicaStep<'_>, mut page: OldRecords) {
+        (page.rows.records).retain(|(place, _)| step.disk().takes_old_record(place));
+        let (id, is_merged) = (step.new_op(), false);
+        step.io_mut().spawned.push(Box::new(Self { id, page, is_merged }));
+    }
+}
+
+impl Operation<ReplicaLayer> for OldRecordsOp {
+    fn id(&self) -> OpId {
+        self.id
+    }
+
+    fn load(&self, _: &ReplicaStep<'_>, _: &OperationEvent) -> Load {
+        if self.is_merged {
+            Load::NONE
+        } else {
+            self.page.rows.load()
+        }
+    }
+
+    fn start(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
+        self.timer(step)
+    }
+
+    /// A merge that fails, as on a full disk, is retried.
+    fn timer(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
+        if !self.is_merged && step.rows_mut().merge_moved(&self.page.rows).is_ok() {
+            self.is_merged = true;
+            let seq = step.io().storage.last_write();
+            step.disk_mut().wait(seq, SyncWaiter::OwnCopy(self.id));
+        }
+        Progress::Until(step.now().after_ms(RESEND_MS))
+    }
+
+    fn own_synced(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
+        step.disk_mut().old_records_taken(self.page.next.take());
+        Progress::Done
+    }
+
+    fn reply(&mut self, step: &mut ReplicaStep<'_>, _: NodeId, _: Message) -> Progress {
+        self.timer(step)
+    }
+
+    fn peer_down(&mut self, step: &mut ReplicaStep<'_>, _: NodeId) -> Progress {
+        self.timer(step)
+    }
+}

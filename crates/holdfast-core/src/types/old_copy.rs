@@ -1,0 +1,42 @@
+//! What a disk keeps when it proves to be an old copy (rule T7). Both stores carry this out.
+//!
+//! Old records could bring back what was deleted, so they go aside. A piece cannot, and it may be the last one.
+
+use alloc::vec::Vec;
+
+use crate::types::planted::Planted;
+use crate::types::storage::Space;
+
+/// A row of [`Space::Meta`] that exists until a rolled-back disk is refilled. The store creates it empty.
+pub const ROLLED_BACK_KEY: &[u8] = b"rolled-back";
+
+/// What stays in use of an old copy.
+#[derive(Clone, Copy, Debug)]
+pub struct KeptData {
+    pub has_pieces: bool,
+    pub spaces: &'static [Space],
+}
+
+impl KeptData {
+    /// `planted` is `None` except in the simulator.
+    #[must_use]
+    pub fn of_old_copy(planted: Option<Planted>) -> Self {
+        Self {
+            has_pieces: !Planted::SegmentsMovedAside.is(planted),
+            spaces: if Planted::OldRowsMerged.is(planted) {
+                &Space::ALL[1..]
+            } else {
+                // Without these worklists, the pieces that belong on other members would never get there.
+                &[Space::ChunkHints, Space::Strays]
+            },
+        }
+    }
+}
+
+/// Where a page of old records begins.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct OldRecordsCursor {
+    /// Which of the rows that went aside: 0 for the latest, 1 for those before.
+    pub copy_index: usize,
+    pub from: Vec<u8>,
+}

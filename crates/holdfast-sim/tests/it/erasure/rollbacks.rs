@@ -1,0 +1,216 @@
+//! Several disks return from old copies at once (rule T7).
+
+use holdfast_core::config::MESSAGE_LIFE_MS;
+use holdfast_core::node::Input;
+use holdfast_core::types::bucket::BucketSettings;
+use holdfast_core::types::member::facts::Trust;
+use holdfast_core::types::old_copy::KeptData;
+use holdfast_core::types::planted::Planted;
+use holdfast_core::wire::message::Message;
+use holdfast_core::wire::request::{Answer, Put, PutValue, Request, WriteChunk};
+use holdfast_store::MemoryStore;
+
+use super::one_chunk::{body, chunk, coded, commit, happens, holdings, is_read, write};
+use crate::one_key::{
+    four_nodes, four_nodes_with_bucket, must_put, place, put_without, read, register_bucket, stored, value,
+};
+use crate::planted::holds_only_without;
+use crate::small_cluster::{SmallCluster, key, settings};
+
+/// Three message lives, and time to compare.
+const REFILL_MS: u64 = 3 * MESSAGE_LIFE_MS + 60_000;
+/// Time for garbage to become due, and to pass the gate.
+const COLLECTION_MS: u64 = 900_000;
+
+type Snapshots = Vec<(usize, MemoryStore)>;
+
+/// The nodes restart afterwards, by which the others know that the snapshots are old.
+fn take_snapshots(cluster: &mut SmallCluster, nodes: &[usize]) -> Snapshots {
+    let snapshots = Vec::from_iter(nodes.iter().map(|at| (*at, cluster.nodes[*at].1.clone())));
+    nodes.iter().for_each(|at| cluster.restart(*at));
+    cluster.pass_ms(10_000);
+    snapshots
+}
+
+/// Restores all snapshots before any node can copy from another, and does what the runtime does with an old copy.
+fn roll_back(cluster: &mut SmallCluster, snapshots: Snapshots) {
+    let nodes = Vec::from_iter(snapshots.iter().map(|(at, _)| *at));
+    for (at, snapshot) in snapshots {
+        cluster.isolate(at);
+        cluster.nodes[at].1 = snapshot;
+        cluster.restart(at);
+        assert!(cluster.put_aside.remove(&at));
+    }
+    for at in nodes {
+        cluster.isolate(at);
+        let aside = cluster.nodes[at].1.set_rows_aside(KeptData::of_old_copy(cluster.fault));
+        cluster.old_copies.entry(at).or_default().insert(0, aside);
+        cluster.restart_as(at, true);
+    }
+    cluster.loses_comparisons = false;
+    cluster.pass_ms(REFILL_MS);
+}
+
+fn give_up(cluster: &mut SmallCluster, nodes: &[usize]) {
+    for at in nodes {
+        cluster.feed(*at, Input::GiveUpRefill);
+        assert!(happens(cluster, REFILL_MS, |cluster| cluster.nodes[*at].0.trust()
+            == Trust::Sound));
+        cluster.pass_ms(20_000);
+    }
+}
+
+fn is_stuck(cluster: &SmallCluster, at: usize) -> bool {
+    cluster.nodes[at].0.refill_status().is_stuck
+}
+
+fn delete(cluster: &mut SmallCluster, at: usize) {
+    let deletion = Put {
+        value: PutValue::Deletion,
+        ..value("")
+    };
+    must_put(cluster, 2, at, deletion);
+}
+
+fn is_forgotten(cluster: &SmallCluster) -> bool {
+    (0..cluster.nodes.len()).all(|at| stored(cluster, at, "k").is_none())
+}
+
+/// Three of six disks took their fragments aside, and every large object became unreadable.
+#[test]
+fn an_object_outlives_the_rollback_of_all_homes_of_its_key() {
+    holds_only_without(Planted::SegmentsMovedAside, coded::<4, 2, 6>, |cluster, _| {
+        let homes = cluster.layout.homes(place("k").partition, settings(2).copies());
+        let homes = Vec::from_iter(homes.map(|home| home.0 as usize - 1));
+        write(cluster, 0);
+        commit(cluster, 0);
+        let snapshots = take_snapshots(cluster, &homes);
+        roll_back(cluster, snapshots);
+        assert!(is_forgotten(cluster) && homes.iter().all(|at| is_stuck(cluster, *at)));
+        give_up(cluster, &homes);
+        assert_eq!(read(cluster, 0, 3), ["large"]);
+        is_read(cluster, 0)
+    });
+}
+
+/// The tombstone is gone everywhere when these homes of the key are rolled back.
+fn deletion_stays(cluster: &mut SmallCluster, rolled_back: &[usize]) -> bool {
+    must_put(cluster, 1, 0, value("deleted"));
+    let snapshots = take_snapshots(cluster, rolled_back);
+    delete(cluster, 0);
+    assert!(happens(cluster, COLLECTION_MS, is_forgotten));
+    roll_back(cluster, snapshots);
+    assert_eq!(is_stuck(cluster, rolled_back[0]), rolled_back.len() > 1);
+    give_up(cluster, rolled_back);
+    is_forgotten(cluster)
+}
+
+#[test]
+fn one_old_copy_refills_by_itself_and_brings_nothing_back() {
+    holds_only_without(Planted::OldRowsMerged, four_nodes_with_bucket, |cluster, [a, ..]| {
+        deletion_stays(cluster, &[a])
+    });
+}
+
+#[test]
+fn giving_up_takes_no_old_record_beside_a_sound_home() {
+    holds_only_without(
+        Planted::OldRecordsBesideSoundHome,
+        four_nodes_with_bucket,
+        |cluster, [a, b, ..]| deletion_stays(cluster, &[a, b]),
+    );
+}
+
+/// The first home to give up had missed the write. The others restart before they give up.
+#[test]
+fn a_home_that_has_given_up_hides_no_old_record_of_the_others() {
+    holds_only_without(
+        Planted::FellowCountsAsSound,
+        four_nodes_with_bucket,
+        |cluster, [a, b, c, _]| {
+            let mut snapshots = take_snapshots(cluster, &[a]);
+            put_without(cluster, a, 1, b, value("acknowledged"));
+            snapshots.extend(take_snapshots(cluster, &[b, c]));
+            roll_back(cluster, snapshots);
+            give_up(cluster, &[a]);
+            [b, c].into_iter().for_each(|at| cluster.restart(at));
+            give_up(cluster, &[b, c]);
+            read(cluster, a, 3) == ["acknowledged"]
+        },
+    );
+}
+
+/// A lost disk would be done at once. Here the sweep would then delete what the old records name.
+#[test]
+fn the_only_home_waits_for_an_operator_also_after_a_second_rollback() {
+    let (mut cluster, [a, ..]) = four_nodes(None);
+    let settings = BucketSettings {
+        n: 1,
+        r: 1,
+        ..settings(1)
+    };
+    register_bucket(&mut cluster, "bucket", settings);
+    must_put(
+        &mut cluster,
+        1,
+        a,
+        Put {
+            settings,
+            ..value("only")
+        },
+    );
+    for _ in 0..2 {
+        let snapshots = take_snapshots(&mut cluster, &[a]);
+        roll_back(&mut cluster, snapshots);
+        assert!(is_stuck(&cluster, a) && cluster.nodes[a].0.refill_status().is_rolled_back);
+    }
+    give_up(&mut cluster, &[a]);
+    assert!(stored(&cluster, a, "k").is_some());
+}
+
+/// The only member that knew better dies before anybody has copied its registry.
+#[test]
+fn the_registry_never_returns_from_an_old_copy() {
+    let (mut cluster, [a, b, c, d]) = four_nodes_with_bucket(None);
+    let snapshots = take_snapshots(&mut cluster, &[a, b, c]);
+    cluster.loses = |_, _, message| matches!(message, Message::Compare { .. });
+    roll_back(&mut cluster, snapshots);
+    cluster.isolate(d);
+    cluster.loses = |_, _, _| false;
+    give_up(&mut cluster, &[a, b, c]);
+    assert!(cluster.nodes[a].0.registry().bucket("bucket").is_none());
+}
+
+#[test]
+fn two_wiped_disks_give_up_without_a_restart() {
+    let (mut cluster, [a, b, ..]) = four_nodes_with_bucket(None);
+    must_put(&mut cluster, 1, a, value("kept"));
+    cluster.loses_comparisons = false;
+    [a, b].into_iter().for_each(|at| cluster.wipe(at, true));
+    assert!(!is_stuck(&cluster, a));
+    cluster.pass_ms(REFILL_MS);
+    assert!(is_stuck(&cluster, a) && !cluster.nodes[a].0.refill_status().is_rolled_back);
+    give_up(&mut cluster, &[a, b]);
+    assert_eq!(read(&mut cluster, a, 3), ["kept"]);
+}
+
+#[test]
+fn the_sweep_removes_the_kept_piece_of_a_deleted_object() {
+    let (mut cluster, [a, ..]) = coded::<2, 1, 3>(None);
+    let write = WriteChunk {
+        settings: settings(2),
+        owner: key("k"),
+        id: chunk(),
+        commit_deadline_ms: cluster.now_at(a).wall_ms + 60_000,
+        body: body(),
+    };
+    assert_eq!(cluster.ask(a, Request::WriteChunk(write)), Answer::ChunkWritten);
+    commit(&mut cluster, a);
+    let snapshots = take_snapshots(&mut cluster, &[a]);
+    delete(&mut cluster, a);
+    let is_collected = |cluster: &SmallCluster| holdings(cluster).concat().is_empty();
+    assert!(happens(&mut cluster, COLLECTION_MS, is_collected));
+    roll_back(&mut cluster, snapshots);
+    assert!(!is_collected(&cluster));
+    assert!(happens(&mut cluster, 3 * COLLECTION_MS, is_collected));
+}
