@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 pytest_plugins = [f"fixtures.{name}" for name in ("programs", "cluster", "stores", "site", "machine", "scripts", "summary")]
-pytest.register_assert_rewrite("fixtures.comparison", "fixtures.operations", "fixtures.traffic")
+pytest.register_assert_rewrite("fixtures.comparison", "fixtures.operations", "fixtures.rack", "fixtures.traffic")
 
 # `cargo xtask apps` and `cargo xtask containers` run these, after they have installed or built what the scripts need.
 collect_ignore = ["apps", *(f"containers/test_{name}.py" for name in ("chart_pods", "compose", "disks", "first_object"))]
@@ -16,6 +16,7 @@ collect_ignore = ["apps", *(f"containers/test_{name}.py" for name in ("chart_pod
 def pytest_addoption(parser):
     group = parser.getgroup("holdfast")
     group.addoption("--binary", metavar="FILE", help="the program to test, instead of target/checked/holdfast")
+    group.addoption("--old-binary", metavar="FILE", help="a build of release 0.3.0, instead of the one that the gauntlet has made")
     group.addoption("--only", metavar="NAME", action="append", help="run the script of this name, or the tests of test_NAME.py")
     group.addoption("--long", action="store_true", help="use as many keys and as much time as a test can")
     group.addoption("--pictures", metavar="DIR", help="keep pictures of what the browser saw")

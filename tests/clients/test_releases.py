@@ -158,7 +158,8 @@ for archive in ARCHIVES:
                 for stopped in range(1 if IS_SHORT else len(clients)):
                     with release.without_node(stopped):
                         read_objects(release, clients[stopped - 1], release.expected["coded_bucket"] + "/")
-        if json.loads((release.data / "dev.json").read_text()).get("disks", 1) > 1 and not IS_SHORT:
+        has_many_disks = json.loads((release.data / "dev.json").read_text()).get("disks", 1) > 1
+        if has_many_disks and not IS_SHORT:
             with check(f"{archive.name}: the other hosts give back what the disks of a stopped host hold"), release.without_node(0):
                 read_objects(release, clients[1])
         if "steps" in release.expected:
@@ -178,9 +179,8 @@ for archive in ARCHIVES:
             with check(f"{archive.name}: its backup restores versions, locks and keys"):
                 release.restore_into_own_cluster()
                 release.repeat_recorded_calls("restored")
-            # Its code needs more disks than one node has.
-            continue
-        if IS_SHORT:
+        # With many disks, the code needs more of them than one node has.
+        if IS_SHORT or has_many_disks:
             continue
         with check(f"{archive.name}: a new node takes the place of all three, and has all of it"):
             rest, token = "http://127.0.0.1:8231", release.environment["HOLDFAST_ADMIN_TOKEN"]

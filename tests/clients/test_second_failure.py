@@ -4,16 +4,12 @@ Each shape of cluster suffers its losses one after the other. After each loss it
 It then gets new hardware, and recovers by the commands that its status names. So the next loss also tests that recovery.
 """
 
-import os
-import re
-import shlex
-import signal
 from dataclasses import dataclass
-from itertools import count
 
 import pytest
 from fixtures import stores
 from fixtures.operations import PLAIN_WRITES, READS, WRITES, Operations
+from fixtures.rack import Rack, Shape
 
 pytestmark = [pytest.mark.soak, pytest.mark.heavy, pytest.mark.timeout(1800)]
 
@@ -28,15 +24,6 @@ class Loss:
     served: frozenset = ALL
     is_beyond_budget: bool = False
     gets_new_disks: bool = True
-
-
-@dataclass
-class Shape:
-    hosts: int
-    disks: int
-    sentence: str
-    losses: list
-    commands: tuple = ()
 
 
 ONE_DISK = Loss((0,))
@@ -54,96 +41,6 @@ SHAPES = {
     "5x3-coded": Shape(5, 3, "Can lose 2 disks or 1 host", [ONE_DISK, Loss((0, 2)), Loss((1,) * 3)], AUTO),
     "5x1-coded": Shape(5, 1, "Can lose 2 ", [ONE_DISK, Loss((0, 1))], ("cluster erasure 3+2", "cluster copies --default 5")),
 }
-
-
-class Rack:
-    """The machines of one cluster, with the paths of their disks. A lost disk's path does not exist."""
-
-    def __init__(self, new_machine, work, shape):
-        self.new_machine, self.work, self.shape = new_machine, work, shape
-        self.names, self.numbers, self.paths = iter("abcdefgh"), count(), {}
-        (work / "secret").touch(0o600)
-        (work / "secret").write_text(os.urandom(32).hex())
-        for _ in range(shape.hosts):
-            self.add_machine()
-        self.start(list(self.paths))
-        for command in shape.commands:
-            self.first.holdfast(*command.split(), "--yes")
-
-    @property
-    def first(self):
-        return next(iter(self.paths))
-
-    def add_machine(self):
-        machine = self.new_machine(next(self.names))
-        self.paths[machine] = [self.work / machine.host / f"d{number + 1}" for number in range(self.shape.disks)]
-        for path in self.paths[machine]:
-            path.mkdir(parents=True)
-        return machine
-
-    def launch(self, machine):
-        flags = ["--allow-shared-disk", "--unsafe-disk-timeout-s=36"]
-        if self.shape.hosts > 1:
-            flags += [f"--cluster-of={self.shape.hosts * self.shape.disks}", "--cluster-secret-file", self.work / "secret"]
-            flags += ["--join", ",".join(other.node_address for other in self.paths)]
-        machine.launch(self.paths[machine], *flags)
-
-    def start(self, machines):
-        for machine in machines:
-            self.launch(machine)
-        self.wait_until_noticed()
-
-    def disk_count(self):
-        return sum(path.exists() for paths in self.paths.values() for path in paths)
-
-    def wait_until_noticed(self):
-        for machine in self.paths:
-            machine.wait_for(machine.status, lambda status: sum(member["up"] for member in status["members"]) == self.disk_count())
-
-    def wait_until_ready(self):
-        for machine in self.paths:
-            machine.wait_for_members(self.disk_count())
-
-    def restart(self):
-        for machine in self.paths:
-            machine.power_off()
-        self.start(self.paths)
-
-    def lose(self, hosts):
-        """Takes the disks that have served longest, so that the cluster depends on those that it has refilled."""
-        for number, machine in enumerate(list(self.paths)):
-            if hosts.count(number) == self.shape.disks:
-                machine.power_off()
-                del self.paths[machine]
-                continue
-            workers = machine.workers()
-            for _ in range(hosts.count(number)):
-                loss_number = next(self.numbers)
-                path = self.paths[machine][loss_number % self.shape.disks]
-                os.kill(workers[path], signal.SIGKILL)
-                path.rename(self.work / f"lost-{loss_number}")
-        self.wait_until_noticed()
-
-    def bring_new_hardware(self):
-        for paths in self.paths.values():
-            for path in paths:
-                path.mkdir(exist_ok=True)
-        while len(self.paths) < self.shape.hosts:
-            self.launch(self.add_machine())
-
-    def follow_the_status(self, may_give_up=False):
-        """Runs the recovery command whenever the status names it, until the cluster is healthy and fully protected."""
-
-        def follow():
-            status = self.first.status()
-            if status["diagnosis"] and status["diagnosis"]["recoverable"]:
-                (command,) = set(re.findall(r"`holdfast (recover[^`]*)`", status["diagnosis"]["action"]))
-                assert may_give_up or command == "recover", status["diagnosis"]
-                self.first.holdfast(*shlex.split(command), "--yes", check=False)
-            serving = [member["role"] for member in status["members"]] == ["serving"] * self.disk_count()
-            return {"serving": serving, **{name: status[name] for name in ("verdict", "tolerance", "diagnosis")}}
-
-        self.first.wait_for(follow, lambda seen: seen["serving"] and seen["tolerance"].startswith(self.shape.sentence))
 
 
 @pytest.mark.parametrize("shape", SHAPES.values(), ids=SHAPES)

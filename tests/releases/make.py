@@ -1,6 +1,6 @@
 """Stores one of everything with a Holdfast program, stops it, and packs its data: see README.md beside this file.
 
-    make.py BINARY ARCHIVE.tar.xz        takes ports 8200 to 8222 of loopback
+    make.py BINARY ARCHIVE.tar.xz        takes ports 8200 to 8229 of loopback
 """
 
 import hashlib
@@ -19,7 +19,7 @@ from pathlib import Path
 import boto3
 from botocore.config import Config
 
-PORTS = ["--nodes", "3", "--port-base", "8200"]
+PORTS = ["--nodes", "3", "--disks", "2", "--port-base", "8200"]
 MIB = 1024 * 1024
 
 
@@ -147,25 +147,29 @@ def store(environment):
 
 
 def store_coded(binary, data, environment, expected):
-    """Writes fragments by conversion and directly, and leaves the copies of a write that fell back."""
+    """Writes fragments by conversion and directly, raises the default to N=5, and leaves the strays of writes without a host."""
     s3, rest_url = s3_client(environment), environment["HOLDFAST_REST_ENDPOINTS"].split(",")[0]
 
-    def put(key, size):
+    def put(key, size, bucket="coded"):
         # All blocks differ, so that none can stand for another, and still the archive stays small.
         body = b"".join(f"{key} {number:06}".encode().ljust(1024, b".") for number in range(size // 1024 + 1))[:size]
-        s3.put_object(Bucket="coded", Key=key, Body=body)
-        expected["objects"]["coded/" + key] = [size, hashlib.sha256(body).hexdigest()]
+        s3.put_object(Bucket=bucket, Key=key, Body=body)
+        expected["objects"][f"{bucket}/{key}"] = [size, hashlib.sha256(body).hexdigest()]
 
     s3.create_bucket(Bucket="coded")
     put("converted", 300 * 1024 + 1)
-    words = [binary, "bucket", "set", "coded", "--erasure", "2+1", "--yes", "--rest-endpoint", rest_url]
-    subprocess.run(words, check=True, env=os.environ | environment)
+    for command in ("bucket set coded --erasure 2+1", "cluster erasure auto"):
+        subprocess.run([binary, *command.split(), "--yes", "--rest-endpoint", rest_url], check=True, env=os.environ | environment)
+    for bucket, want in (("plain", {"n": 5, "r": 3, "w": 3, "erasure": "4+2"}), ("coded", {"n": 3, "r": 2, "w": 2, "erasure": "2+1"})):
+        expected["steps"].append({"what": "quorums", "call": f"rest GET /v1/buckets/{bucket}", "want": {"Json": want}})
     for key, size in (("too-short", 128 * 1024 - 1), ("two-blocks", 128 * 1024), ("two-chunks", 4 * MIB + 200_000)):
         put(key, size)
     os.kill(json.loads((data / "node-2/process.json").read_text())["pid"], signal.SIGTERM)
     while all(member["up"] for member in json.load(rest(environment, "GET", "/v1/cluster"))["members"]):
         time.sleep(0.1)
     put("fell-back", 200_000)
+    for key, size in (("fell-back", 300_000), ("stray-copy", 40_000)):
+        put(key, size, "plain")
     expected["buckets"].append("coded")
     expected["coded_bucket"] = "coded"
 

@@ -43,7 +43,7 @@ pub struct BucketJson {
     pub owner: String,
     #[cfg_attr(feature = "openapi", schema(format = DateTime))]
     pub created: String,
-    /// Replicas of each object
+    /// Replicas of each object. A gateway does not know the cluster's default, and shows 3 for a bucket that follows it
     pub n: u8,
     /// Replicas that a read asks
     pub r: u8,

@@ -107,6 +107,19 @@ fn preview_of(before: &Layout, up: &BTreeSet<NodeId>, disk_gib: u64, request: Va
 }
 
 #[test]
+fn a_preview_recommends_auto_until_the_code_and_the_copies_suit_the_hosts() {
+    let warnings = |hosts, code: &str| {
+        let shown = preview_of_disks(&layout_of_disks(hosts), "", json!({"default_erasure": code}));
+        shown.unwrap()["warnings"].to_string()
+    };
+    assert!(warnings("x4 x4 x4", "6+2").contains("loss of a host with the code 6+2, and would with the code 4+2"));
+    assert!(warnings("x6", "4+2").contains("new writes survive only one. Run `holdfast cluster erasure auto`"));
+    for hosts in ["x4 x4 x4", "x6", "x1 x1 x1 x1 x1"] {
+        assert!(!warnings(hosts, "auto").contains("erasure auto"), "{hosts}");
+    }
+}
+
+#[test]
 fn a_conversion_needs_room_for_one_step_and_a_cancel_moves_only_what_was_converted() {
     let copies = layout_of_disks("x6");
     let gib = |layout: &Layout, request: Value| {
