@@ -164,14 +164,18 @@ def test_the_site_is_lost_and_the_bucket_returns(site, new_site):
     ruin(second.s3())
 
     first = new_site()
-    prepare, start, finish = BLOCKS["The way back"]
-    manual.run(first, prepare)
-    manual.run(second, start, FIRST_SITE=first.cluster.s3_endpoints[0])
-    put(second.s3(), "photos", "meanwhile")
-    manual.run(second, finish)
-    manual.run(first, promote)
-    assert_holds(first.s3(), inventories(second.s3(), "photos"))
+    fail_back, prepare = BLOCKS["The way back"]
+    key = second.holdfast("key", "create", "first-site", "--rights", "replicate", "--bucket", "photos", "--json").stdout
+    for name, secret in {"first-site.json": key, "second-token": second.cluster.environment["HOLDFAST_ADMIN_TOKEN"]}.items():
+        (first.work / name).touch(mode=0o600)
+        (first.work / name).write_text(secret)
+    manual.run(first, prepare, SECOND_SITE=second.cluster.s3_endpoints[0])
+    expected = inventories(second.s3(), "photos")
+    assert "and sent 0 " in manual.run(first, fail_back, SECOND_REST=second.cluster.rest_endpoints[0])
+    assert_holds(first.s3(), expected)
     put(first.s3(), "photos", "home again")
+    first.holdfast("replication", "sync", "photos")
+    assert_holds(second.s3(), inventories(first.s3(), "photos"))
 
 
 @one_node

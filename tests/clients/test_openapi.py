@@ -104,6 +104,7 @@ EXCLUDED += ["--exclude-path", "/v1/secrets/{name}/replace"]
 EXCLUDED += ["--exclude-path", "/v1/layout/apply"]
 # Schemathesis cannot make a stream of versions.
 EXCLUDED += ["--exclude-operation-id", "export_bodies", "--exclude-operation-id", "restore_versions"]
+EXCLUDED += ["--exclude-operation-id", "return_versions"]
 EXCLUDED += ["--exclude-checks", "object_level_authorization"]
 
 

@@ -120,7 +120,7 @@ pub enum CliCommand {
     #[command(subcommand)]
     Backup(BackupCommand),
     Restore(Box<RestoreArgs>),
-    /// Watch the buckets that are sent to another store, and promote replicas
+    /// Watch the buckets that are sent to another store; promote replicas, and fail back
     #[command(subcommand)]
     Replication(ReplicationCommand),
     Audit(Box<AuditArgs>),

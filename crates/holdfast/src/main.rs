@@ -32,16 +32,15 @@ mod repl;
 
 // Layer: the whole command line.
 mod cli;
+mod help;
 #[cfg(test)]
 mod settings_page;
 
 use std::process::ExitCode;
 
-use clap::Parser;
-
 fn main() -> ExitCode {
     allocator::configure();
-    let cli = cli::Cli::parse();
+    let cli = help::parse();
     let json = cli.json;
     match cli::run(cli) {
         Ok(()) => ExitCode::SUCCESS,

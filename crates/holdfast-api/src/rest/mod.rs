@@ -515,6 +515,9 @@ fn remote_resources() -> OpenApiRouter<Arc<RestState>> {
         .routes(routes!(buckets::replication::order_pass))
         .routes(routes!(buckets::replicas::create))
         .routes(routes!(buckets::replicas::promote))
+        .routes(routes!(buckets::replicas::demote))
+        .routes(routes!(buckets::replication::read))
+        .routes(routes!(portable::return_versions))
 }
 
 /// The web console and its sign-in. They are not part of the documented API.

@@ -1,4 +1,5 @@
-//! The data of backups and restores: streams of versions and their bodies. docs/internals/format.md has the frames.
+//! The data of backups, restores and failbacks: streams of versions and their bodies.
+//! docs/internals/format.md has the frames.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -12,6 +13,7 @@ use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::import::ImportState;
 use holdfast_node::cluster::CreateBucket;
 use holdfast_objects::access::Caller;
+use holdfast_objects::admin::replicas::ReplicaAccess;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::portable::receive::{ReceiveOptions, receipt_frames, receive};
 use holdfast_objects::portable::{FrameSource, encode, export};
@@ -135,6 +137,33 @@ pub(crate) async fn restore_versions(
     }
     let frames = FrameSource::new(body.into_data_stream());
     let receipts = receive(&app.backend, &bucket, frames, ReceiveOptions::default()).await;
+    let receipts = receipts.map_err(|error| Problem::from(error).with_unknown_state())?;
+    Ok(streamed(stream::iter(receipt_frames(receipts))))
+}
+
+/// Write versions of a failback
+///
+/// The bucket must be demoted, and the stream must begin with its origin. Versions keep their ids, dates and ETags. A
+/// request may be repeated, and one that fails may have stored some of its versions.
+#[utoipa::path(
+    post, path = "/v1/replicas/{bucket}/versions", operation_id = "return_versions", tag = "replication", params(InBucket),
+    request_body(description = "A stream of at most 1,000 versions and deletions", content(("application/vnd.holdfast.versions.v1"))),
+    responses(
+        (status = 200, description = "A stream with one receipt for each", content(("application/vnd.holdfast.versions.v1"))),
+        BadRequest, NoSuchBucket, AnyConflict, NotThisNode, ReadFaults,
+    )
+)]
+pub(crate) async fn return_versions(
+    State(app): App,
+    caller: By,
+    Path(InBucket { bucket }): Path<InBucket>,
+    body: Body,
+) -> ApiResult<Response> {
+    open_bucket(&app.backend, &caller, &bucket).await?;
+    let mut replica = ReplicaAccess::open(&app.backend, &caller, &bucket)
+        .await?
+        .for_failback();
+    let receipts = replica.write(FrameSource::new(body.into_data_stream())).await;
     let receipts = receipts.map_err(|error| Problem::from(error).with_unknown_state())?;
     Ok(streamed(stream::iter(receipt_frames(receipts))))
 }

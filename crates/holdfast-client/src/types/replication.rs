@@ -99,3 +99,73 @@ pub struct ReplicaBucket {
     /// It takes clients' writes, and refuses its origin
     pub is_promoted: bool,
 }
+
+/// A bucket as one end of a replication. Times are Unix milliseconds
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct ReplicationEnd {
+    pub status: Success,
+    /// Names the bucket among those of all clusters
+    pub id: String,
+    /// The time by the cluster's clocks
+    pub now_ms: u64,
+    pub has_versions: bool,
+    pub has_lock: bool,
+    /// Clients can only read it
+    pub is_replica: bool,
+    pub is_promoted: bool,
+    /// All members run a release that can demote a bucket
+    pub can_demote: bool,
+    /// The `id` of the bucket that fills it, or has filled it
+    pub origin_id: Option<String>,
+    /// When it was last demoted
+    pub demoted_ms: Option<u64>,
+    /// An earlier failback has returned what clients wrote to it before this time
+    pub returned_ms: Option<u64>,
+    /// Null if it has no rule of replication
+    pub ledger: Option<ReplicationLedger>,
+}
+
+/// What the target of a bucket may lack. Of several pages, the last one has the valid times and failed keys
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct ReplicationLedger {
+    /// The configuration `replication`, as XML
+    pub rules: String,
+    /// When the bucket got its target
+    pub since_ms: u64,
+    /// A pass has sent what existed before the rule
+    pub has_passed: bool,
+    /// Versions from this date on may be unsent although nothing here names them. Null if there are none
+    pub unqueued_since_ms: Option<u64>,
+    /// Keys that could not be sent
+    pub failed_keys: Vec<String>,
+    /// Up to 1,000 queued writes, oldest first
+    pub waiting: Vec<WaitingWrite>,
+    /// The `after` of the next page
+    pub next: Option<String>,
+}
+
+/// A write that the target has not confirmed
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct WaitingWrite {
+    /// Empty if the entry is unreadable
+    pub key: String,
+    /// `put`, `marker`, `deletion`, `removal` (of a version by its id) or `amendment` (of tags, ACL or lock)
+    pub kind: String,
+    pub version: String,
+    /// The date of the write, or an earlier time if its outcome is unknown
+    pub date_ms: u64,
+}
+
+/// Makes a bucket a replica of another one
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct DemoteBucket {
+    /// The `id` that `GET /v1/replication/BUCKET` shows at the origin
+    pub origin_id: String,
+    /// The origin's name, for people
+    pub origin_bucket: String,
+}

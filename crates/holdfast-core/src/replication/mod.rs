@@ -3,5 +3,5 @@
 mod receiver;
 mod sender;
 
-pub use receiver::{ReceiveStep, VersionChain};
+pub use receiver::{ChainRanking, ReceiveStep, VersionChain, client_writes};
 pub use sender::{QueuedChange, QueuedWrite, SendStep};

@@ -1,4 +1,4 @@
-//! The decisions of a bucket that receives versions, from a backup or from another cluster (rules M1, M12).
+//! The decisions of a bucket that receives versions, from a backup or from another cluster (rules M1, M12, M14).
 //!
 //! A receiver reads the record of each offered version, and writes `PutValue::Imported` with the tick that it is told, in
 //! strict buckets too. It removes a version with an id by `PutValue::Removal { by_import: true }`, even if the bucket lacks
@@ -10,7 +10,8 @@
 //! **Weak:** a deletion orders late requests only until it is collected, an hour later. Tags and locks have no order.
 
 use crate::import::{HeldVersion, VersionFacts};
-use crate::types::ids::Tick;
+use crate::types::context::Context;
+use crate::types::ids::{Dot, Tick};
 use crate::types::import::{date_of_tick, hidden_tick_from, is_hidden_tick, tick_of_date};
 use crate::types::record::{Record, Sibling};
 use crate::wire::format::encoded::EncodedRecord;
@@ -33,9 +34,64 @@ pub enum ReceiveStep {
     Removed,
 }
 
+/// Where received versions rank, compared with those that clients have written to the bucket.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
+pub enum ChainRanking {
+    /// No client has written to the bucket (rule M1).
+    #[default]
+    BelowClients,
+    /// Clients wrote to this replica until it was demoted, and later versions rank above theirs. An earlier version ranks
+    /// as low as its predecessor allows, so that no version of a client has to move (rule M14).
+    Demoted { since_ms: u64 },
+    /// A failback fills this former origin. All ticks lie above its demotion, by which the failback knows its own writes.
+    Returning { since_ms: u64 },
+}
+
+impl ChainRanking {
+    fn tick_of_read(self, read_ms: u64) -> Tick {
+        match self {
+            Self::BelowClients => tick_of_date(read_ms),
+            Self::Demoted { .. } | Self::Returning { .. } => Tick::from_millis(read_ms),
+        }
+    }
+
+    fn time_of_read(self, tick: Tick) -> u64 {
+        match self {
+            Self::BelowClients => date_of_tick(tick),
+            Self::Demoted { .. } | Self::Returning { .. } => tick.millis(),
+        }
+    }
+
+    fn tick_of_version(self, date_ms: u64, read_tick: Option<Tick>) -> Tick {
+        match (self, read_tick) {
+            // Homes refuse a tick from the future (rule S4), which a wrong date would give.
+            (Self::Demoted { since_ms }, Some(read)) if date_ms >= since_ms => {
+                Tick::from_millis(date_ms.min(read.millis()))
+            }
+            (Self::Returning { since_ms }, _) => Tick::from_millis(since_ms),
+            _ => tick_of_date(date_ms),
+        }
+    }
+}
+
+/// The context with which a received null version replaces the values of clients. It covers no imported sibling, because
+/// the hidden siblings of the same offer must stay. `None`: there is nothing to replace.
+#[must_use]
+pub fn client_writes(record: &Record) -> Option<Context> {
+    let dots = record
+        .context()
+        .entries()
+        .map(|(actor, life, tick)| Dot { actor, life, tick });
+    let mut context = Context::new();
+    dots.filter(|dot| !dot.is_imported()).for_each(|dot| context.add(dot));
+    let has_client_write = record.siblings().iter().any(|own| !own.dot.is_imported());
+    (record.version().is_null() && has_client_write).then_some(context)
+}
+
 /// Ranks the versions of one key, which a sender offers oldest first.
 #[derive(Clone, Copy, Debug)]
 pub struct VersionChain {
+    ranking: ChainRanking,
     previous: Tick,
     read_tick: Option<Tick>,
     /// The tick of the hidden siblings whose shown null version comes next.
@@ -46,9 +102,15 @@ impl VersionChain {
     /// `read_ms` is `None` for a backup, whose versions never change.
     #[must_use]
     pub fn new(read_ms: Option<u64>) -> Self {
+        Self::ranked(ChainRanking::BelowClients, read_ms)
+    }
+
+    #[must_use]
+    pub fn ranked(ranking: ChainRanking, read_ms: Option<u64>) -> Self {
         Self {
+            ranking,
             previous: Tick(0),
-            read_tick: read_ms.map(tick_of_date),
+            read_tick: read_ms.map(|ms| ranking.tick_of_read(ms)),
             hidden: None,
         }
     }
@@ -114,7 +176,7 @@ impl VersionChain {
 
     fn free_tick(&self, offered: &VersionFacts, record: &Record) -> Tick {
         let own_tick = self.read_tick.filter(|_| offered.version.is_null());
-        let own_tick = own_tick.unwrap_or_else(|| tick_of_date(offered.date_ms));
+        let own_tick = own_tick.unwrap_or_else(|| self.ranking.tick_of_version(offered.date_ms, self.read_tick));
         own_tick.max(self.lowest_tick(record))
     }
 
@@ -127,7 +189,7 @@ impl VersionChain {
     }
 
     fn outdated(&self, record: &Record) -> Option<ReceiveStep> {
-        let read_ms = date_of_tick(record.tick_max());
+        let read_ms = self.ranking.time_of_read(record.tick_max());
         (self.read_tick? <= record.tick_max()).then_some(ReceiveStep::Outdated { read_ms })
     }
 }

@@ -42,8 +42,9 @@ pub enum Change {
 }
 
 impl Amendment {
-    /// Changes the content of the sibling, unless its lock forbids that at this time.
-    pub(crate) fn apply(&self, content: &mut Content, now_ms: u64) -> Result<(), Unmet> {
+    /// Changes the content of the sibling, unless its lock forbids that at this time. In a replica, the amendments of
+    /// clients date from before its demotion, so a copy replaces them (rule M14).
+    pub(crate) fn apply(&self, content: &mut Content, now_ms: u64, is_replica: bool) -> Result<(), Unmet> {
         let mut lock = content.lock();
         // A copy never bypasses governance, but follows its source from there to compliance (rule M7).
         let is_raised_copy =
@@ -68,7 +69,7 @@ impl Amendment {
         let gives_way = match self.by {
             Amender::Client => false,
             Amender::Migration => content.is_amended(header),
-            Amender::Import => content.is_amended_by_client(header),
+            Amender::Import => !is_replica && content.is_amended_by_client(header),
         };
         if !gives_way {
             content.amend(header, &value, self.by == Amender::Import);

@@ -51,7 +51,7 @@ pub enum ImportState {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ImportedVersion {
     pub version: VersionId,
-    /// Below [`LINE`].
+    /// Below [`LINE`], except in a demoted bucket (rule M14).
     pub tick: Tick,
     /// Last-Modified at the source, in Unix milliseconds.
     pub date_ms: u64,

@@ -344,6 +344,8 @@ pub enum Planted {
     ReadTimeIgnored,
     /// M12: a replica does not store the deletion of a version that it lacks.
     AbsentDeletionUnwritten,
+    /// M14: a received null version leaves the value of a client beside it, as a sibling.
+    ClientValueKept,
     /// M12: the job drops an entry after a plain read, which may lack the write.
     EntryDroppedUnread,
     /// M12: a pass deletes at the target what the origin lacks.

@@ -21,7 +21,7 @@ use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
 use crate::hidden_buckets::IMPORT_BUCKET;
 use crate::imports::copy::Inspected;
 use crate::imports::source::{ImportError, require_rights, set_has_versions, versioning_at};
-use crate::imports::state::{ImportOrders, ImportProgress, RESTORE_SETTING, Verdict, forget_import};
+use crate::imports::state::{ImportOrders, ImportProgress, ORIGIN_SETTING, RESTORE_SETTING, Verdict, forget_import};
 use crate::records::RecordRef;
 use crate::remotes::{self, BucketSource};
 
@@ -131,10 +131,15 @@ async fn examine(backend: &Backend, source: &BucketSource) -> Result<Versioning,
 pub async fn all(backend: &Backend) -> RequestResult<Vec<ImportReport>> {
     backend.require_node("imports")?;
     let registry = backend.client.registry();
+    let has = |bucket: &Bucket, setting| {
+        registry
+            .setting(&bucket_setting_name(bucket.settings.id, setting))
+            .is_some()
+    };
     let imported = registry
         .buckets()
         .filter(|bucket| matches!(bucket.settings.import, ImportState::Running | ImportState::Finished))
-        .filter(|bucket| (registry.setting(&bucket_setting_name(bucket.settings.id, RESTORE_SETTING))).is_none());
+        .filter(|bucket| !has(bucket, RESTORE_SETTING) && !has(bucket, ORIGIN_SETTING));
     let buckets: Vec<Arc<Bucket>> = imported.cloned().collect();
     let reports = stream::iter(buckets).map(|bucket| async move { report(backend, &bucket).await });
     Ok(reports.buffered(READS_AT_ONCE).try_collect().await?)

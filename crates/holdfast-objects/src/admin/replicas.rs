@@ -1,4 +1,5 @@
-//! Creates and promotes replicas, and admits the cluster that fills one (rule M12). Except for [`ReplicaAccess`], the
+//! Creates, promotes and demotes replicas, and admits the cluster that fills one (rules M12, M14).
+//! Except for [`ReplicaAccess`], the
 //! caller must have checked that the client is an operator.
 //!
 //! **Invariants.** A replica belongs to the first origin that reaches it. Once it is promoted, homes refuse every write
@@ -8,9 +9,11 @@ use std::sync::Arc;
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_core::registry::bucket_setting_name;
-use holdfast_core::types::bucket::{Bucket, Versioning};
+use holdfast_core::replication::ChainRanking;
+use holdfast_core::types::bucket::{AttributeStore, Bucket, BucketState, Versioning};
 use holdfast_core::types::ids::BucketId;
 use holdfast_core::types::import::ImportState;
+use holdfast_core::wire::EVIDENCE_LEVEL;
 use holdfast_core::wire::request::ReadFault;
 use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::CreateBucket;
@@ -27,13 +30,12 @@ use crate::buckets::ownership::create_bucket;
 use crate::buckets::versioning::{VersioningChange, change_versioning, require_versions_level};
 use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
 use crate::hidden_buckets::IMPORT_BUCKET;
-use crate::imports::state::{forget_import, import_bucket, read_entry, write_entry};
+use crate::imports::state::{ORIGIN_SETTING, forget_import, import_bucket, read_entry, write_entry};
 use crate::portable::FrameSource;
 use crate::portable::export::{self, ExportedPage};
 use crate::portable::receive::{ReceiveOptions, receive};
+use crate::records::replication_queue::CLOCK_OFFSET_MAX_MS;
 
-/// The setting of a bucket that holds its [`OriginBinding`].
-const ORIGIN_SETTING: &str = "replica-origin";
 /// Each server stores the time of the last contact at most this often, so that a busy origin causes few extra writes.
 const CONTACT_INTERVAL_MS: u64 = 10_000;
 const READS_AT_ONCE: usize = 16;
@@ -49,13 +51,54 @@ pub struct ReplicaReport {
     pub is_promoted: bool,
 }
 
-#[derive(Serialize, Deserialize)]
-struct OriginBinding {
-    id: String,
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct OriginBinding {
+    pub id: String,
     bucket: String,
+    /// When the bucket was last demoted. `None`: it has been a replica since its creation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub demoted_ms: Option<u64>,
+    /// The last demotion after which the origin has made contact. The origin has got what clients wrote here before it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub returned_ms: Option<u64>,
+    /// The bucket was no replica before its demotion, so its promotion makes it an ordinary bucket again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    was_ordinary: bool,
 }
 
 impl OriginBinding {
+    fn new(id: &str, bucket: &str) -> BackendResult<Self> {
+        let is_plain = |text: &str| {
+            (1..=ORIGIN_TEXT_BYTES_MAX).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic())
+        };
+        if !is_plain(id) || !is_plain(bucket) {
+            let message =
+                format!("An origin's id and bucket must have 1 to {ORIGIN_TEXT_BYTES_MAX} visible ASCII characters.");
+            return Err(InvalidArgument.because(message).into());
+        }
+        Ok(Self {
+            id: id.to_owned(),
+            bucket: bucket.to_owned(),
+            ..Self::default()
+        })
+    }
+
+    fn text(&self) -> Arc<str> {
+        serde_json::to_string(self).unwrap_or_default().into()
+    }
+
+    /// Stores this binding if the bucket still has `former`, and returns the one that it has afterwards.
+    async fn replace(self, backend: &Backend, bucket: BucketId, former: Option<&Self>) -> BackendResult<Self> {
+        let (name, former, new) = (
+            bucket_setting_name(bucket, ORIGIN_SETTING),
+            former.map(Self::text),
+            self.text(),
+        );
+        let edit = |old: Option<&Arc<str>>| Some(Arc::clone(old.filter(|_| old != former.as_ref()).unwrap_or(&new)));
+        let stored = backend.client.change_setting(&name, edit).await?;
+        Self::parse(&stored.unwrap_or(new))
+    }
+
     fn parse(stored: &str) -> BackendResult<Self> {
         Ok(serde_json::from_str(stored).map_err(|_| ReadFault::Damaged)?)
     }
@@ -110,7 +153,7 @@ pub async fn all(backend: &Backend) -> RequestResult<Vec<ReplicaReport>> {
     Ok(reports.buffered(READS_AT_ONCE).try_collect().await?)
 }
 
-/// Opens a replica to clients' writes, and closes it to its origin for good. Repeating it changes nothing.
+/// Opens a replica to clients' writes, and closes it to its origin. Repeating it changes nothing.
 pub async fn promote(backend: &Backend, name: &str) -> RequestResult<ReplicaReport> {
     backend.require_node("replicas")?;
     let bucket = backend.client.read_bucket(name).await?;
@@ -124,7 +167,14 @@ pub async fn promote(backend: &Backend, name: &str) -> RequestResult<ReplicaRepo
         ));
     }
     let last = report(backend, &bucket).await?;
-    fence(backend, &bucket, ImportState::Promoted).await?;
+    let was_ordinary =
+        (OriginBinding::read(backend, bucket.settings.id).await?).is_some_and(|bound| bound.was_ordinary);
+    let state = if was_ordinary {
+        ImportState::Finished
+    } else {
+        ImportState::Promoted
+    };
+    fence(backend, &bucket, state).await?;
     if !last.is_promoted {
         info!(bucket = name, origin = last.origin, "a replica has been promoted");
     }
@@ -136,6 +186,88 @@ pub async fn promote(backend: &Backend, name: &str) -> RequestResult<ReplicaRepo
         is_promoted: true,
         ..last
     })
+}
+
+/// One end of a replication.
+pub struct ReplicationSite {
+    pub bucket: Arc<Bucket>,
+    pub origin: Option<OriginBinding>,
+    pub now_ms: u64,
+    /// Older members would rank received versions below those of clients.
+    pub can_demote: bool,
+}
+
+pub async fn site(backend: &Backend, name: &str) -> RequestResult<ReplicationSite> {
+    backend.require_node("replicas")?;
+    let bucket = backend.client.read_bucket(name).await?;
+    let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
+    Ok(ReplicationSite {
+        origin: OriginBinding::read(backend, bucket.settings.id).await?,
+        now_ms: backend.agreed_ms(),
+        can_demote: !backend.server.view().has_member_below(EVIDENCE_LEVEL),
+        bucket,
+    })
+}
+
+/// Makes a bucket a replica of this origin. It keeps its objects and settings. Repeating it changes nothing.
+pub async fn demote(
+    backend: &Backend,
+    name: &str,
+    origin_id: &str,
+    origin_bucket: &str,
+) -> RequestResult<ReplicaReport> {
+    let new = OriginBinding::new(origin_id, origin_bucket)?;
+    let ReplicationSite {
+        bucket,
+        mut origin,
+        now_ms,
+        can_demote,
+    } = site(backend, name).await?;
+    let refusal = |why: &str, advice| RequestError::conflict("not_demoted", format!("the bucket {name} {why}"), advice);
+    if !can_demote {
+        return Err(refusal(
+            "is in a cluster with members of an older release",
+            "upgrade all nodes and gateways first",
+        ));
+    }
+    if !bucket.settings.has_source() {
+        backend
+            .client
+            .create_bucket(IMPORT_BUCKET, CreateBucket::default())
+            .await?;
+        let new = OriginBinding {
+            demoted_ms: Some(now_ms),
+            returned_ms: origin.as_ref().and_then(|former| former.returned_ms),
+            was_ordinary: !is_or_was_replica(&bucket),
+            ..new
+        };
+        origin = Some(new.replace(backend, bucket.settings.id, origin.as_ref()).await?);
+    }
+    if origin.is_none_or(|origin| origin.id != origin_id) {
+        return Err(refusal(
+            "is filled from another source",
+            "finish its import or restore, or promote it",
+        ));
+    }
+    // Homes then refuse the writes that clients have begun earlier (rule V4).
+    let close = |row: &mut Bucket| {
+        if !row.settings.has_source() && row.state == BucketState::Live {
+            (row.settings.import, row.versions.changed_in) = (ImportState::Replica, row.settings.version + 1);
+            if row.versions.attributes == AttributeStore::Beside {
+                row.versions.attributes = AttributeStore::Moving { since_ms: now_ms };
+            }
+        }
+    };
+    let closed = backend.client.change_bucket_everywhere(&bucket, close).await?;
+    if closed.settings.import != ImportState::Replica {
+        return Err(refusal("is being deleted", "try again in a minute"));
+    }
+    info!(
+        bucket = name,
+        origin = origin_bucket,
+        "a bucket has been demoted to a replica"
+    );
+    Ok(report(backend, &closed).await?)
 }
 
 const fn is_or_was_replica(bucket: &Bucket) -> bool {
@@ -164,6 +296,7 @@ pub struct ReplicaAccess<'a> {
     backend: &'a Backend,
     caller: &'a Caller,
     bucket: Arc<Bucket>,
+    is_failback: bool,
 }
 
 impl<'a> ReplicaAccess<'a> {
@@ -178,7 +311,17 @@ impl<'a> ReplicaAccess<'a> {
             backend,
             caller,
             bucket,
+            is_failback: false,
         })
+    }
+
+    /// For an operator's failback, which writes in the name of the origin.
+    #[must_use]
+    pub fn for_failback(self) -> Self {
+        Self {
+            is_failback: true,
+            ..self
+        }
     }
 
     /// A page of the replica's versions, for a client that may list all of them.
@@ -198,8 +341,9 @@ impl<'a> ReplicaAccess<'a> {
                 .because("A stream to a replica must begin with its origin.")
                 .into());
         };
-        self.admit_origin(&origin).await?;
+        let bound = self.admit_origin(&origin).await?;
         let options = ReceiveOptions {
+            ranking: self.ranking(&bound, origin.read_ms).await?,
             read_ms: Some(origin.read_ms),
             rights: Some(&|key, deletes| self.require_write(key, deletes)),
             tenant: self.caller.tenant(),
@@ -207,6 +351,30 @@ impl<'a> ReplicaAccess<'a> {
         let receipts = receive(self.backend, &self.bucket, frames, options).await;
         self.require_unpromoted().await?;
         receipts
+    }
+
+    /// Also notes the origin's first contact after a demotion.
+    async fn ranking(&self, bound: &OriginBinding, read_ms: u64) -> BackendResult<ChainRanking> {
+        let Some(since_ms) = bound.demoted_ms else {
+            return Ok(ChainRanking::BelowClients);
+        };
+        if read_ms > self.backend.agreed_ms() + CLOCK_OFFSET_MAX_MS {
+            let message = "The clock of the origin is more than a minute ahead of this cluster's. Set both clocks.";
+            return Err(wrong_state(message.to_owned()));
+        }
+        if self.is_failback {
+            return Ok(ChainRanking::Returning { since_ms });
+        }
+        if bound.returned_ms != bound.demoted_ms {
+            let returned = OriginBinding {
+                returned_ms: bound.demoted_ms,
+                ..bound.clone()
+            };
+            returned
+                .replace(self.backend, self.bucket.settings.id, Some(bound))
+                .await?;
+        }
+        Ok(ChainRanking::Demoted { since_ms })
     }
 
     /// Refuses a write of this key that the client may not make. As in AWS, a delete marker counts as a deletion.
@@ -217,7 +385,7 @@ impl<'a> ReplicaAccess<'a> {
     }
 
     /// Refuses a second origin, and gives the replica the versioning and the object lock that its origin has.
-    async fn admit_origin(&mut self, origin: &ReplicaOrigin) -> BackendResult<()> {
+    async fn admit_origin(&mut self, origin: &ReplicaOrigin) -> BackendResult<OriginBinding> {
         let bound = self.bind(origin).await?;
         if bound.id != origin.id {
             return Err(wrong_state(format!(
@@ -237,7 +405,7 @@ impl<'a> ReplicaAccess<'a> {
             self.bucket = change_versioning(self.backend, &self.bucket, change).await?;
         }
         self.note_contact().await;
-        Ok(())
+        Ok(bound)
     }
 
     /// Returns the origin that the replica belongs to, which is this one if it had none.
@@ -246,23 +414,9 @@ impl<'a> ReplicaAccess<'a> {
         if let Some(bound) = OriginBinding::read(self.backend, id).await? {
             return Ok(bound);
         }
-        let is_plain = |text: &String| {
-            (1..=ORIGIN_TEXT_BYTES_MAX).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic())
-        };
-        if !is_plain(&origin.id) || !is_plain(&origin.bucket) {
-            let message =
-                format!("An origin's id and bucket must have 1 to {ORIGIN_TEXT_BYTES_MAX} visible ASCII characters.");
-            return Err(InvalidArgument.because(message).into());
-        }
-        let new = OriginBinding {
-            id: origin.id.clone(),
-            bucket: origin.bucket.clone(),
-        };
-        let text = Arc::<str>::from(serde_json::to_string(&new).unwrap_or_default());
-        let first = |old: Option<&Arc<str>>| Some(Arc::clone(old.unwrap_or(&text)));
-        let name = bucket_setting_name(id, ORIGIN_SETTING);
-        let stored = self.backend.client.change_setting(&name, first).await?;
-        OriginBinding::parse(&stored.unwrap_or(text))
+        OriginBinding::new(&origin.id, &origin.bucket)?
+            .replace(self.backend, id, None)
+            .await
     }
 
     /// Stores the time of this contact. A failure is ignored, because the time only informs operators.
@@ -293,8 +447,8 @@ fn require_replica(bucket: &Bucket) -> BackendResult<()> {
     match bucket.settings.import {
         ImportState::Replica => Ok(()),
         ImportState::Promoted => Err(wrong_state(format!(
-            "The replica {name} has been promoted, and refuses its former origin. Move the clients to it, and turn the \
-             replication off."
+            "The replica {name} has been promoted, and refuses its former origin. Move the clients to it, or run \
+             `holdfast replication failback`."
         ))),
         _ => Err(wrong_state(format!(
             "The bucket {name} is not a replica. Make one with `holdfast mb --replica`."

@@ -42,6 +42,18 @@ pub(crate) enum ChangeKind {
     Amendment,
 }
 
+impl ChangeKind {
+    pub(crate) const fn word(self) -> &'static str {
+        match self {
+            Self::Put => "put",
+            Self::Marker => "marker",
+            Self::Deletion => "deletion",
+            Self::Removal => "removal",
+            Self::Amendment => "amendment",
+        }
+    }
+}
+
 /// The events that wait for one webhook.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]

@@ -45,7 +45,7 @@ pub async fn change_versioning(
     let layout = backend.server.node().map(|node| node.layout());
     let apply = |row: &Bucket| -> BackendResult<Bucket> {
         // A request of the former origin must not lock a replica that was promoted while the request ran.
-        if (bucket.settings.import, row.settings.import) == (ImportState::Replica, ImportState::Promoted) {
+        if bucket.settings.import == ImportState::Replica && row.settings.import != ImportState::Replica {
             let (state, fault) = (StateChange::Unchanged, WriteFault::SettingsChanged);
             return Err(WriteError { state, fault }.into());
         }

@@ -293,7 +293,7 @@ impl KeyCopy<'_> {
         let value = self.fetch(theirs, outcome).await?;
         let written = self
             .target
-            .put_copy(summary.version, tick, summary.date_ms, value)
+            .put_copy(summary.version, tick, summary.date_ms, value, None)
             .await;
         if written.as_ref().is_err_and(is_locked) {
             outcome.problem = Some(format!("the source has replaced version {id}, which is locked here"));

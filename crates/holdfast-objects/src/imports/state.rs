@@ -200,6 +200,8 @@ impl ImportProgress {
 
 /// The setting of a bucket that a restore has created.
 pub(crate) const RESTORE_SETTING: &str = "restore";
+/// The setting that names the origin of a bucket that is or was a replica.
+pub(crate) const ORIGIN_SETTING: &str = "replica-origin";
 
 fn progress_key(bucket: BucketId) -> String {
     format!("{bucket}/progress")

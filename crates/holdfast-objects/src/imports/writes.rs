@@ -5,6 +5,7 @@ use holdfast_core::evidence::Confirmed;
 use holdfast_core::types::amendment::{Amender, Amendment, Change};
 use holdfast_core::types::bucket::{Bucket, Versioning};
 use holdfast_core::types::condition::Unmet;
+use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::{Tick, VersionId};
 use holdfast_core::types::import::{ImportState, ImportedValue, ImportedVersion};
 use holdfast_core::types::lock::Lock;
@@ -28,12 +29,14 @@ pub(crate) fn is_locked(error: &OperationError) -> bool {
 }
 
 impl RecordRef<'_> {
+    /// `replaced` covers the values of clients in a demoted bucket (rule M14).
     pub(crate) async fn put_copy(
         self,
         version: VersionId,
         tick: Tick,
         date_ms: u64,
         value: ImportedValue,
+        replaced: Option<Context>,
     ) -> BackendResult<()> {
         if matches!(value, ImportedValue::Object { .. }) {
             self.backend.require_addressable(self.bucket, self.key).await?;
@@ -56,7 +59,11 @@ impl RecordRef<'_> {
             date_ms,
             value,
         }));
-        self.write(imported, WriteOptions::default()).await?;
+        let options = WriteOptions {
+            context: replaced,
+            ..WriteOptions::default()
+        };
+        self.write(imported, options).await?;
         self.audit_copy(operation, detail, &name);
         Ok(())
     }
@@ -129,7 +136,7 @@ impl RecordRef<'_> {
     pub(super) async fn drop_copy(self, read: &Confirmed<GetOutcome>, tick: Tick) -> BackendResult<()> {
         let version = read.record.version();
         if version.is_null() {
-            return match self.put_copy(version, tick, 0, ImportedValue::Deletion).await {
+            return match self.put_copy(version, tick, 0, ImportedValue::Deletion, None).await {
                 Err(error) if is_locked(&error) => Ok(()),
                 written => written,
             };

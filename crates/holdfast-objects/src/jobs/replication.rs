@@ -42,6 +42,7 @@ impl Replications {
 pub(super) struct ReplicationPlan {
     id: BucketId,
     since_ms: u64,
+    is_demoted: bool,
     /// `None`: the rules or the bucket are gone.
     rules: Option<Arc<str>>,
 }
@@ -58,6 +59,7 @@ fn plan_of(registry: &Registry, id: BucketId) -> Option<ReplicationPlan> {
     Some(ReplicationPlan {
         id,
         since_ms: orders.since_ms,
+        is_demoted: live_bucket(registry, id).is_some_and(|bucket| bucket.settings.has_source()),
         rules: rules.filter(|_| live_bucket(registry, id).is_some()).cloned(),
     })
 }

@@ -9,6 +9,7 @@ use holdfast_core::types::amendment::{Amender, Amendment, Change};
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::VersionId;
+use holdfast_core::types::import::ImportState;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::record::Sibling;
 use holdfast_core::wire::request::{PutOutcome, PutValue, StateChange, WantedBodies, WriteError, WriteFault};
@@ -97,7 +98,12 @@ impl ObjectRef<'_> {
         };
         let (state, fault) = (refusal.state, WriteFault::BucketDeleted);
         let same = bucket.filter(|bucket| bucket.settings.id == self.bucket.settings.id);
-        same.ok_or_else(|| WriteError { state, fault }.into())
+        let bucket = same.ok_or(WriteError { state, fault })?;
+        // A failback has demoted the bucket since this write was admitted (rule M14). The client's retry learns that.
+        if bucket.settings.import == ImportState::Replica {
+            return Err(refusal.clone().into());
+        }
+        Ok(bucket)
     }
 
     /// Changes the tags, the ACL or the lock of a sibling that was read (rule V6). Returns false if it is gone.

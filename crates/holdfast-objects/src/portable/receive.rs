@@ -7,6 +7,7 @@
 
 use futures_util::future::join;
 use futures_util::{StreamExt, stream};
+use holdfast_core::replication::ChainRanking;
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::import::ImportState;
 use holdfast_node::cluster::Tenant;
@@ -33,6 +34,7 @@ const FRAME_BYTES_MIN: usize = 256;
 pub struct ReceiveOptions<'a> {
     /// The `read_ms` of a replica's origin.
     pub read_ms: Option<u64>,
+    pub ranking: ChainRanking,
     /// `None`: the sender is an operator.
     pub rights: Option<WriteRights<'a>>,
     /// Who is charged for the memory of bodies.
@@ -54,6 +56,7 @@ pub async fn receive(
     let reception = &Reception {
         is_replica: bucket.settings.import == ImportState::Replica,
         read_ms: options.read_ms,
+        ranking: options.ranking,
         tenant: options.tenant,
         uses_encryption: OnceCell::new(),
     };

@@ -11,6 +11,7 @@ use std::task::{Context, Poll};
 
 use futures_core::Stream;
 use futures_util::StreamExt;
+use holdfast_core::replication::ChainRanking;
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::sealed::sealed_bytes;
 use holdfast_core::wire::request::{ReadFault, WriteError, WriteFault};
@@ -38,6 +39,7 @@ const REASON_CHARS_MAX: usize = 500;
 pub(super) struct Reception {
     pub(super) is_replica: bool,
     pub(super) read_ms: Option<u64>,
+    pub(super) ranking: ChainRanking,
     pub(super) tenant: Tenant,
     /// Set once the bucket's row says that it has encrypted objects, so that only one writer changes the row.
     pub(super) uses_encryption: OnceCell<()>,

@@ -4,7 +4,7 @@
 
 use futures_util::StreamExt;
 use holdfast_core::config::MESSAGE_LIFE_MS;
-use holdfast_core::replication::{ReceiveStep, VersionChain};
+use holdfast_core::replication::{ReceiveStep, VersionChain, client_writes};
 use holdfast_core::types::amendment::Change;
 use holdfast_core::types::content::{AmendedHeader, BodyForm, Content, StoredBody};
 use holdfast_core::types::ids::{Tick, VersionId};
@@ -31,6 +31,7 @@ use crate::error::BackendResult;
 use crate::imports::writes::{can_lock, is_locked};
 use crate::quotas::{QuotaDemand, WriteQuotas};
 use crate::records::RecordRef;
+use crate::records::side_records::SideIndex;
 
 /// The core allows a key as many siblings.
 const HIDDEN_SIBLINGS_MAX: usize = 100;
@@ -65,7 +66,7 @@ impl<'a, 'q> KeyWriter<'a, 'q> {
             reception,
             rights,
             frames,
-            chain: VersionChain::new(reception.read_ms.filter(|_| !ranks_by_arrival)),
+            chain: VersionChain::ranked(reception.ranking, reception.read_ms.filter(|_| !ranks_by_arrival)),
             broken: None,
             awaits_hidden: false,
         }
@@ -152,11 +153,13 @@ impl<'a, 'q> KeyWriter<'a, 'q> {
         if version.facts.is_marker {
             let (facts, headers) = (&version.facts, version.headers.clone());
             let marker = ImportedValue::Marker { headers };
-            self.target.put_copy(facts.version, tick, facts.date_ms, marker).await?;
+            self.target
+                .put_copy(facts.version, tick, facts.date_ms, marker, client_writes(&record))
+                .await?;
             return Ok(VersionReceipt::Stored);
         }
         let body = self.store_body(version).await?;
-        self.commit(version, tick, body).await
+        self.commit(version, tick, body, &record).await
     }
 
     /// Gives an object that is here a higher rank. The merge keeps its amendments, even concurrent ones (rule V6).
@@ -188,7 +191,7 @@ impl<'a, 'q> KeyWriter<'a, 'q> {
         // The second pass of its put gives a version a later date at its origin (rule V3).
         let date_ms = own.modified_ms().max(version.facts.date_ms);
         let object = ImportedValue::Object { etag, headers, body };
-        self.target.put_copy(id, tick, date_ms, object).await?;
+        self.target.put_copy(id, tick, date_ms, object, None).await?;
         let record = self.record(id).await?;
         let moved = record.visible().filter(|moved| moved.dot.tick >= tick);
         self.amend(version, moved.ok_or_else(changed)?).await?;
@@ -214,6 +217,7 @@ impl<'a, 'q> KeyWriter<'a, 'q> {
         version: &CheckedVersion,
         tick: Tick,
         UncommittedBody { body, headers }: UncommittedBody,
+        held: &Record,
     ) -> ReceiveResult<VersionReceipt> {
         let facts = &version.facts;
         // A restore returns what the bucket held, even if that exceeded its quota.
@@ -228,14 +232,23 @@ impl<'a, 'q> KeyWriter<'a, 'q> {
         }
         let etag = facts.etag.clone();
         let object = ImportedValue::Object { etag, headers, body };
-        self.target.put_copy(facts.version, tick, facts.date_ms, object).await?;
+        self.target
+            .put_copy(facts.version, tick, facts.date_ms, object, client_writes(held))
+            .await?;
         Ok(VersionReceipt::Stored)
     }
 
     /// Gives a version that is here already the sender's tags, ACL and lock.
     async fn amend(&self, version: &CheckedVersion, own: &Sibling) -> ReceiveResult<VersionReceipt> {
         let (id, mut outcome) = (version.facts.version, Ok(VersionReceipt::Present));
-        for change in changes(&version.headers, &own.content, can_lock(self.target.bucket)) {
+        let mut held = own.content.clone();
+        if id.is_null() && !own.dot.is_imported() {
+            // A demoted bucket may still keep the tags and ACLs of its clients in side records.
+            Box::pin(SideIndex::Unknown.lines_of(self.target))
+                .await?
+                .apply(own, &mut held.headers);
+        }
+        for change in changes(&version.headers, &held, can_lock(self.target.bucket)) {
             match Box::pin(self.target.amend_copy(id, own, change)).await {
                 Ok(true) => {}
                 Ok(false) => return Err(failed("The version has changed while it was amended. Send it again.")),
@@ -266,7 +279,9 @@ impl<'a, 'q> KeyWriter<'a, 'q> {
         }
         if id.is_null() {
             let tick = tick_of(self.chain.delete_null(&record))?;
-            self.target.put_copy(id, tick, 0, ImportedValue::Deletion).await?;
+            self.target
+                .put_copy(id, tick, 0, ImportedValue::Deletion, client_writes(&record))
+                .await?;
         } else if !record.is_tombstone() && !self.target.remove_copy(id).await? {
             return Err(refused(
                 "The version is gone at the sender, but is locked here. It stays until its lock ends.",

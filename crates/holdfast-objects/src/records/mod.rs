@@ -240,6 +240,7 @@ impl<'a> RecordRef<'a> {
             replicated.end(self, &outcome).boxed().await?;
         }
         let outcome = outcome?;
+        self.refuse_if_demoted()?;
         if let Some(started) = sample {
             samples.record_write(started, operation, (self.bucket, self.key), &outcome);
         }

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use holdfast_core::registry::bucket_setting_name;
 use holdfast_core::types::amendment::Change;
 use holdfast_core::types::ids::{BucketId, Dot, Tick, VersionId};
+use holdfast_core::types::import::ImportState;
 use holdfast_core::wire::request::{PutOutcome, PutValue, StateChange, WantedBodies, WriteError, WriteFault};
 use holdfast_node::cluster::ClusterClient;
 use holdfast_node::random::unique_id;
@@ -93,7 +94,22 @@ async fn enqueue(client: &ClusterClient, bucket: BucketId, change: &QueuedKey, n
 
 impl RecordRef<'_> {
     pub(crate) const fn may_be_replicated(self) -> bool {
-        BucketFeature::Replication.is_in(self.bucket)
+        BucketFeature::Replication.is_in(self.bucket) && !self.bucket.settings.has_source()
+    }
+
+    /// Must precede the acknowledgement of a write. A failback may have listed the bucket and its queue before a write that
+    /// outlasted the demotion was stored there (rule M14). The demotion returns only when all leases show it (rule B7).
+    pub(crate) fn refuse_if_demoted(self) -> BackendResult<()> {
+        if !self.may_be_replicated() && self.bucket.settings.import != ImportState::Promoted {
+            return Ok(());
+        }
+        let registry = self.backend.client.registry();
+        let now = registry.bucket_by_id(self.bucket.settings.id);
+        if now.is_some_and(|now| now.settings.import == ImportState::Replica) {
+            let (state, fault) = (StateChange::Unknown, WriteFault::SettingsChanged);
+            return Err(WriteError { state, fault }.into());
+        }
+        Ok(())
     }
 
     /// Must be called before the value is written.

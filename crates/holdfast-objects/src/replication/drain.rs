@@ -145,13 +145,8 @@ impl QueueDrain<'_> {
         if let Some(newest_ms) = entries.last().map(|entry| entry.queued_ms) {
             // An entry may have appeared long after its time, and after the last pass.
             let backend = &self.run.backend;
-            self.run
-                .owe_pass((newest_ms + lateness_ms(backend)).max(backend.agreed_ms()));
-            self.run
-                .progress
-                .lock()
-                .replaced_since_ms
-                .get_or_insert(entries[0].queued_ms);
+            let until_ms = (newest_ms + lateness_ms(backend)).max(backend.agreed_ms());
+            self.run.progress.lock().replace_entries(entries[0].queued_ms, until_ms);
             self.run.save().await?;
             self.run.queue().delete_all(entries).await?;
         }

@@ -16,6 +16,7 @@
 //! | `run.rs` | holds the state of a running job, and reports it |
 //! | `backlog.rs`, `drain.rs` | take entries from the queue, and delete them when the target has confirmed them |
 //! | `pass.rs`, `surplus.rs` | walk both listings, send what differs, and count or prune what only the target has |
+//! | `unsent.rs`, `ledger.rs` | tell lifecycle and a failback which writes the target may lack |
 //! | `status.rs` | answers operators, and derives `x-amz-replication-status` |
 //!
 //! `records/replication_queue.rs` fills the queue, and `jobs/replication.rs` runs the job on one node for each bucket.
@@ -26,6 +27,7 @@ pub mod differences;
 mod drain;
 mod key_state;
 mod late_requests;
+pub mod ledger;
 mod pass;
 pub(crate) mod queue;
 mod replica_key;

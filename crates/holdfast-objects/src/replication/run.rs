@@ -23,7 +23,9 @@ use super::key_state::KeyReader;
 use super::queue::{QueueCount, ReplicationQueue, lateness_ms};
 use super::sender::{FAILURES, KeySender, SENT_BYTES, SENT_VERSIONS};
 use super::state::{ReplicationOrders, ReplicationProgress, rules_digest};
-use super::target::{ReplicationTarget, SendError, SendResult, TargetKind, target_kind};
+use super::target::{
+    FAILING_BACK, PROMOTED, PROMOTED_ADVICE, ReplicationTarget, SendError, SendResult, TargetKind, target_kind,
+};
 use crate::backend::{Backend, ReplicationFigures};
 use crate::error::BackendResult;
 use crate::server::conditions::REPLICATION_BEHIND;
@@ -230,7 +232,12 @@ impl ReplicationRun {
     async fn contact(&self) -> SendResult<()> {
         const SET_AGAIN: &str = "to use it as it is, remove the bucket's rules and set them again";
         let fail = |why: &str| Err(SendError::Target(why.to_owned()));
-        let keeps_versions = match target_kind(&self.backend, &self.sender.target.rules, self.id).await? {
+        let kind = target_kind(&self.backend, &self.sender.target.rules, self.id).await;
+        // A failback demotes this bucket before its target, which then still has writes that we lack (rule M14).
+        if self.sender.reader().bucket.settings.has_source() {
+            return fail(FAILING_BACK);
+        }
+        let keeps_versions = match kind? {
             TargetKind::Plain => false,
             TargetKind::Replica => true,
             TargetKind::Missing => {
@@ -238,7 +245,7 @@ impl ReplicationRun {
                 self.owe_pass(self.backend.agreed_ms());
                 return fail("the target bucket does not exist; create it, in Holdfast by `holdfast mb --replica`");
             }
-            TargetKind::Promoted => return fail(super::target::PROMOTED),
+            TargetKind::Promoted => return fail(PROMOTED),
             TargetKind::Itself => return fail("the target is this bucket itself; correct the remote or the rules"),
         };
         let since_ms = self.progress.lock().since_ms;
@@ -349,7 +356,7 @@ impl ReplicationRun {
         let differing = progress.differences(count).count() as u64;
         drop(progress);
         let trouble = match failure {
-            Some((since, why)) if since.elapsed() >= FAILING_AFTER => Some(why),
+            Some((since, why)) if since.elapsed() >= FAILING_AFTER => Some(why.replace(PROMOTED, PROMOTED_ADVICE)),
             _ if problems == 1 => Some("1 key cannot be sent".to_owned()),
             _ if problems > 1 => Some(format!("{problems} keys cannot be sent")),
             _ if differing > 0 => Some("some keys differ at the target".to_owned()),

@@ -91,6 +91,8 @@ pub struct ReplicationProgress {
     pub(crate) unqueued_until_ms: u64,
     /// The time of the oldest entry that the owed pass has replaced. It still counts for the lag.
     pub(crate) replaced_since_ms: Option<u64>,
+    /// Equals `unqueued_until_ms` while replaced entries are the only reason for the owed pass.
+    pub(crate) replaced_until_ms: u64,
     /// Why the target gets nothing at the moment.
     pub failure: Option<String>,
     /// Queued keys that cannot be sent.
@@ -164,7 +166,10 @@ impl ReplicationProgress {
         self.differing.merge(&other.differing);
         self.gap_since_ms = self.gap_since_ms.into_iter().chain(other.gap_since_ms).min();
         if other.unqueued_until_ms > 0 && !self.cover_by_pass(other.unqueued_until_ms) {
-            self.replaced_since_ms = self.replaced_since_ms.or(other.replaced_since_ms);
+            self.replaced_since_ms = self.replaced_since_ms.into_iter().chain(other.replaced_since_ms).min();
+            if other.replaced_until_ms != other.unqueued_until_ms {
+                self.replaced_until_ms = 0;
+            }
         }
     }
 
@@ -245,6 +250,26 @@ impl ReplicationProgress {
             self.unqueued_until_ms = self.unqueued_until_ms.max(queued_ms);
         }
         is_covered
+    }
+
+    /// Owes a pass for the queued puts of this period, whose entries are about to be deleted.
+    pub(super) fn replace_entries(&mut self, since_ms: u64, until_ms: u64) {
+        let has_other_reason = ![0, self.replaced_until_ms].contains(&self.unqueued_until_ms);
+        self.unqueued_until_ms = self.unqueued_until_ms.max(until_ms);
+        self.replaced_until_ms = if has_other_reason { 0 } else { self.unqueued_until_ms };
+        self.replaced_since_ms = Some(self.replaced_since_ms.map_or(since_ms, |earlier| earlier.min(since_ms)));
+    }
+
+    /// From when on a write may be unsent although neither the queue nor a problem names it. `None`: there is no such write.
+    pub(super) fn unqueued_since_ms(&self) -> Option<u64> {
+        let is_complete =
+            |last: &PassProgress| !last.has_gaps && last.problems.count <= last.problems.first.len() as u64;
+        match self.unqueued_until_ms {
+            _ if !self.last_pass.as_ref().is_some_and(is_complete) => Some(0),
+            0 => None,
+            until_ms if until_ms == self.replaced_until_ms => self.replaced_since_ms.or(Some(0)),
+            _ => Some(0),
+        }
     }
 
     /// The keys that the queue or the passes could not send. A key may appear more than once.

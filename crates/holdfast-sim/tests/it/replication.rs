@@ -1,5 +1,6 @@
-//! Whole reads and replicas (rules M11, M12), where seeds would rarely meet the case.
+//! Whole reads and replicas (rules M11, M12, M14), where seeds would rarely meet the case.
 
+use holdfast_core::replication::{ChainRanking, ReceiveStep, VersionChain, client_writes};
 use holdfast_core::types::bucket::{BucketSettings, Versioning};
 use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::import::{ImportState, ImportedValue, ImportedVersion, tick_of_date};
@@ -131,5 +132,46 @@ fn a_version_does_not_follow_its_removal_into_a_replica() {
             must_put(cluster, id, a, put);
         }
         found(cluster.ask(b, whole_get(settings))) == (false, ReadGap::default())
+    });
+}
+
+/// One home misses the deletion, and its copy of the client's value must not survive the merge.
+#[test]
+fn a_demoted_bucket_replaces_what_its_clients_have_written() {
+    holds_only_without(Planted::ClientValueKept, four_nodes, |cluster, [a, b, c, _]| {
+        must_put(cluster, 1, a, value("of a client"));
+        cluster.pass_ms(100);
+        let settings = BucketSettings {
+            import: ImportState::Replica,
+            ..settings(2)
+        };
+        register_bucket(cluster, "bucket", settings);
+        let read = |cluster: &mut SmallCluster| match cluster.ask(b, whole_get(settings)) {
+            Answer::WholeGot(got, _) => got.record,
+            other => panic!("not read: {other:?}"),
+        };
+        let record = read(cluster);
+        let since_ms = record.tick_max().millis();
+        let step =
+            |read_ms| VersionChain::ranked(ChainRanking::Demoted { since_ms }, Some(read_ms)).delete_null(&record);
+        assert_eq!(step(since_ms), ReceiveStep::Outdated { read_ms: since_ms });
+        let ReceiveStep::Write(tick) = step(since_ms + 1) else {
+            panic!("a later read is refused")
+        };
+        let deletion = ImportedVersion {
+            version: VersionId::NULL,
+            tick,
+            date_ms: 0,
+            value: ImportedValue::Deletion,
+        };
+        let put = Put {
+            settings,
+            context: client_writes(&record),
+            value: PutValue::Imported(Box::new(deletion)),
+            ..value("")
+        };
+        cluster.part(a, c);
+        must_put(cluster, 2, a, put);
+        read(cluster).is_tombstone()
     });
 }

@@ -33,18 +33,33 @@ pub struct NodeSettings {
     /// Only used while the node belongs to no cluster, like --cluster-of and the token or
     /// secret. Leave them set afterwards: a node whose disk is not mounted then fails to join,
     /// instead of founding a cluster of its own.
-    #[arg(long, env = "HOLDFAST_FOUND", value_name = "N", help_heading = "Cluster")]
+    #[arg(
+        long,
+        env = "HOLDFAST_FOUND",
+        value_name = "N",
+        help_heading = "Founding and joining"
+    )]
     pub found: Option<u32>,
     /// Number of nodes in the cluster, where all start with the same settings: the node whose own
     /// address comes first in --join founds it, the others join
-    #[arg(long, env = "HOLDFAST_CLUSTER_OF", value_name = "N", help_heading = "Cluster")]
+    #[arg(
+        long,
+        env = "HOLDFAST_CLUSTER_OF",
+        value_name = "N",
+        help_heading = "Founding and joining"
+    )]
     pub cluster_of: Option<u32>,
     /// Where a member, or the founder, may be found: HOST[:PORT], several with commas, or
     /// @FILE with one a line
     ///
     /// A name may stand for several addresses: all are tried. The port is 9002 unless named. After
     /// the founding, a node that reaches no majority at its start looks for members here.
-    #[arg(long, env = "HOLDFAST_JOIN", value_name = "SEEDS", help_heading = "Cluster")]
+    #[arg(
+        long,
+        env = "HOLDFAST_JOIN",
+        value_name = "SEEDS",
+        help_heading = "Founding and joining"
+    )]
     pub join: Option<String>,
     /// Join token, from `holdfast cluster token`, or from the file join-token of a founder that waits
     #[arg(
@@ -52,11 +67,16 @@ pub struct NodeSettings {
         env = "HOLDFAST_TOKEN",
         value_name = "TOKEN",
         hide_env_values = true,
-        help_heading = "Cluster"
+        help_heading = "Founding and joining"
     )]
     pub token: Option<String>,
     /// File for the join token: the founder writes it, and joining nodes wait for it
-    #[arg(long, env = "HOLDFAST_TOKEN_FILE", value_name = "FILE", help_heading = "Cluster")]
+    #[arg(
+        long,
+        env = "HOLDFAST_TOKEN_FILE",
+        value_name = "FILE",
+        help_heading = "Founding and joining"
+    )]
     pub token_file: Option<PathBuf>,
     /// File with a secret that all nodes share, used instead of a join token: at least 32 random
     /// characters
@@ -64,32 +84,32 @@ pub struct NodeSettings {
         long,
         env = "HOLDFAST_CLUSTER_SECRET_FILE",
         value_name = "FILE",
-        help_heading = "Cluster"
+        help_heading = "Founding and joining"
     )]
     pub cluster_secret_file: Option<PathBuf>,
     /// Let every node that has the cluster secret join through this one, also after the founding
-    #[arg(long, env = "HOLDFAST_ADMIT_BY_SECRET", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Cluster")]
+    #[arg(long, env = "HOLDFAST_ADMIT_BY_SECRET", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Founding and joining")]
     pub admit_by_secret: Option<bool>,
     /// Name of this node, for people [default: the host name]
     ///
     /// Settled when the node joins its cluster. Several directories are named NAME-d1, NAME-d2 and so on.
-    #[arg(long, env = "HOLDFAST_NAME", value_name = "NAME", help_heading = "Cluster")]
+    #[arg(long, env = "HOLDFAST_NAME", value_name = "NAME", help_heading = "This host")]
     pub name: Option<String>,
     /// Zone of this node. Copies are spread over zones first [default: default]
     ///
     /// Once the node has joined, use `holdfast cluster set`.
-    #[arg(long, env = "HOLDFAST_ZONE", value_name = "ZONE", help_heading = "Cluster")]
+    #[arg(long, env = "HOLDFAST_ZONE", value_name = "ZONE", help_heading = "This host")]
     pub zone: Option<String>,
     /// Machine that this node runs on. Copies are spread over hosts second [default: the host name]
     ///
     /// Settled when the node joins its cluster.
-    #[arg(long, env = "HOLDFAST_HOST", value_name = "HOST", help_heading = "Cluster")]
+    #[arg(long, env = "HOLDFAST_HOST", value_name = "HOST", help_heading = "This host")]
     pub host: Option<String>,
     /// The capacity of this node, for example 2TB. Nodes get data in proportion to it
     /// [default: the size of the disk]
     ///
     /// With several directories, that of each. Once the node has joined, use `holdfast cluster set`.
-    #[arg(long, env = "HOLDFAST_CAPACITY", value_name = "SIZE", help_heading = "Cluster")]
+    #[arg(long, env = "HOLDFAST_CAPACITY", value_name = "SIZE", help_heading = "This host")]
     pub capacity: Option<ByteSize>,
 
     /// IP address that all three ports listen on; :: for all interfaces [default: 127.0.0.1]
@@ -179,19 +199,29 @@ pub struct NodeSettings {
     /// Certificate chain of the S3 and REST ports, in PEM; without it they speak plain HTTP
     ///
     /// Read again on SIGHUP.
-    #[arg(long, env = "HOLDFAST_TLS_CERT", value_name = "FILE", help_heading = "Security")]
+    #[arg(
+        long,
+        env = "HOLDFAST_TLS_CERT",
+        value_name = "FILE",
+        help_heading = "TLS and proxies"
+    )]
     pub tls_cert: Option<PathBuf>,
     /// Private key of that certificate, in PEM
-    #[arg(long, env = "HOLDFAST_TLS_KEY", value_name = "FILE", help_heading = "Security")]
+    #[arg(
+        long,
+        env = "HOLDFAST_TLS_KEY",
+        value_name = "FILE",
+        help_heading = "TLS and proxies"
+    )]
     pub tls_key: Option<PathBuf>,
     /// Serve S3 and REST over TLS, with a certificate from the cluster's own authority
     ///
     /// The node renews it. `holdfast authority` prints the CA certificate for clients.
-    #[arg(long, env = "HOLDFAST_TLS_AUTO", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Security")]
+    #[arg(long, env = "HOLDFAST_TLS_AUTO", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "TLS and proxies")]
     pub tls_auto: Option<bool>,
     /// Whether other machines may send the admin token, sign in and replace secrets over plain HTTP
     /// [default: they may, with a warning]
-    #[arg(long, env = "HOLDFAST_SECRETS_WITHOUT_TLS", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Security")]
+    #[arg(long, env = "HOLDFAST_SECRETS_WITHOUT_TLS", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "TLS and proxies")]
     pub secrets_without_tls: Option<bool>,
     /// Address or network of a reverse proxy whose X-Forwarded-For, -Proto and -Host count, may be
     /// repeated [default: none]
@@ -200,12 +230,12 @@ pub struct NodeSettings {
         env = "HOLDFAST_TRUSTED_PROXIES",
         value_name = "NETWORK",
         value_delimiter = ',',
-        help_heading = "Security"
+        help_heading = "TLS and proxies"
     )]
     pub trusted_proxies: Option<Vec<String>>,
     /// Whether presigned URLs and forms may have the old signature (version 2), which boto3 makes by
     /// default and which does not cover a listing's prefix [default: they may]
-    #[arg(long, env = "HOLDFAST_PRESIGNED_V2", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Security")]
+    #[arg(long, env = "HOLDFAST_PRESIGNED_V2", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Keys and tokens")]
     pub presigned_v2: Option<bool>,
     /// File with the master key of encrypted objects, the same on all nodes and gateways [default: the
     /// cluster stores one on its own disks]
@@ -213,7 +243,7 @@ pub struct NodeSettings {
         long,
         env = "HOLDFAST_MASTER_KEY_FILE",
         value_name = "FILE",
-        help_heading = "Security"
+        help_heading = "Keys and tokens"
     )]
     pub master_key_file: Option<PathBuf>,
     /// File with the administrator's token. It goes before --admin-token
@@ -221,7 +251,7 @@ pub struct NodeSettings {
         long,
         env = "HOLDFAST_ADMIN_TOKEN_FILE",
         value_name = "FILE",
-        help_heading = "Security"
+        help_heading = "Keys and tokens"
     )]
     pub admin_token_file: Option<PathBuf>,
     /// Administrator's token for REST [default: the cluster's own, in the file admin-token in the
@@ -231,21 +261,26 @@ pub struct NodeSettings {
         env = "HOLDFAST_ADMIN_TOKEN",
         value_name = "TOKEN",
         hide_env_values = true,
-        help_heading = "Security"
+        help_heading = "Keys and tokens"
     )]
     pub admin_token: Option<String>,
     /// Id of the root access key [default: made at founding, in the file root-key in the data
     /// directory]
     ///
     /// Give it to the founder. Only its secret can be replaced later.
-    #[arg(long, env = "HOLDFAST_ROOT_ACCESS_KEY", value_name = "ID", help_heading = "Security")]
+    #[arg(
+        long,
+        env = "HOLDFAST_ROOT_ACCESS_KEY",
+        value_name = "ID",
+        help_heading = "Keys and tokens"
+    )]
     pub root_access_key: Option<String>,
     /// File with the secret of the root access key. It goes before --root-secret-key
     #[arg(
         long,
         env = "HOLDFAST_ROOT_SECRET_KEY_FILE",
         value_name = "FILE",
-        help_heading = "Security"
+        help_heading = "Keys and tokens"
     )]
     pub root_secret_key_file: Option<PathBuf>,
     /// Secret of the root access key [default: made at founding]
@@ -254,7 +289,7 @@ pub struct NodeSettings {
         env = "HOLDFAST_ROOT_SECRET_KEY",
         value_name = "SECRET",
         hide_env_values = true,
-        help_heading = "Security"
+        help_heading = "Keys and tokens"
     )]
     pub root_secret_key: Option<String>,
 
@@ -308,7 +343,7 @@ pub struct NodeSettings {
     ///
     /// Only for comparisons with stores that do the same. The log, /metrics and `holdfast cluster
     /// status` say that it is on.
-    #[arg(long, env = "HOLDFAST_UNSAFE_NO_SYNC", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Disk")]
+    #[arg(long, env = "HOLDFAST_UNSAFE_NO_SYNC", value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true", help_heading = "Only for tests")]
     pub unsafe_no_sync: Option<bool>,
     /// For one start after this node lost its store: what to do about the data
     ///
@@ -327,7 +362,7 @@ pub struct NodeSettings {
         long,
         env = "HOLDFAST_UNSAFE_LIFECYCLE_DAY_S",
         value_name = "SECONDS",
-        help_heading = "Disk"
+        help_heading = "Only for tests"
     )]
     pub unsafe_lifecycle_day_s: Option<u64>,
     /// Only for tests: a day of the console's graphs and forecast has this many seconds, so their history is DELETED early
@@ -335,7 +370,7 @@ pub struct NodeSettings {
         long,
         env = "HOLDFAST_UNSAFE_USAGE_DAY_S",
         value_name = "SECONDS",
-        help_heading = "Disk"
+        help_heading = "Only for tests"
     )]
     pub unsafe_usage_day_s: Option<u64>,
     /// Seconds between two comparisons of this node's copies with those of another node [default:

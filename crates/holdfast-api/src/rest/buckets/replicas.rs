@@ -1,8 +1,8 @@
-//! Replicas: create and promote them.
+//! Replicas: create, promote and demote them.
 
 use axum::body::Body;
 use axum::extract::{Path, State};
-use holdfast_client::types::replication::{ReplicaBucket, ReplicationList};
+use holdfast_client::types::replication::{DemoteBucket, ReplicaBucket, ReplicationList};
 use holdfast_client::types::status::Success;
 use holdfast_node::cluster::CreateBucket;
 use holdfast_objects::admin::replicas::{self, ReplicaReport};
@@ -59,7 +59,7 @@ pub(crate) async fn create(
 
 /// Promote a replica
 ///
-/// The bucket takes clients' writes from now on, and refuses its origin for good. Its lifecycle rules begin to act.
+/// The bucket takes clients' writes from now on, and refuses its origin. Its lifecycle rules begin to act.
 #[utoipa::path(
     post, path = "/v1/replicas/{bucket}/promote", operation_id = "promote_replica", tag = "replication", params(InBucket),
     responses(
@@ -75,4 +75,30 @@ pub(crate) async fn promote(
     caller.require_operator()?;
     create_bucket_request::validate(&bucket, &CreateBucket::default())?;
     Ok(list_of(replicas::promote(&app.backend, &bucket).await?))
+}
+
+/// Demote a bucket to a replica
+///
+/// The bucket keeps its objects and settings, refuses clients' writes, and takes those of the origin, which may replace
+/// what only this bucket has. `holdfast replication failback` therefore compares both first. A promotion undoes this.
+#[utoipa::path(
+    post, path = "/v1/replicas/{bucket}/demote", operation_id = "demote_bucket", tag = "replication", params(InBucket),
+    request_body = DemoteBucket,
+    responses(
+        (status = 200, description = "The replica", body = ReplicationList),
+        BadRequest, NoSuchBucket, AnyConflict, NotThisNode, WriteFaults,
+    )
+)]
+pub(crate) async fn demote(
+    State(app): App,
+    caller: By,
+    Path(InBucket { bucket }): Path<InBucket>,
+    body: Body,
+) -> ApiResult<SortedJson<ReplicationList>> {
+    caller.require_operator()?;
+    let to: DemoteBucket = document(body).await?;
+    create_bucket_request::validate(&bucket, &CreateBucket::default())?;
+    Ok(list_of(
+        replicas::demote(&app.backend, &bucket, &to.origin_id, &to.origin_bucket).await?,
+    ))
 }

@@ -5,14 +5,21 @@ use std::collections::BTreeMap;
 use axum::body::Body;
 use axum::extract::{Path, State};
 use holdfast_client::types::replication::{
-    OrderPass, OrderedPass, ReplicatedBucket, ReplicationList, ReplicationPass, ReplicationProblem,
+    OrderPass, OrderedPass, ReplicatedBucket, ReplicationEnd, ReplicationLedger, ReplicationList, ReplicationPass,
+    ReplicationProblem, WaitingWrite,
 };
 use holdfast_client::types::status::Success;
+use holdfast_core::types::bucket::Versioning;
+use holdfast_core::types::import::ImportState;
 use holdfast_node::cluster::CreateBucket;
 use holdfast_objects::admin::replicas;
+use holdfast_objects::replication::ledger::{self, LedgerPage};
 use holdfast_objects::replication::state::PassProgress;
 use holdfast_objects::replication::status::ReplicationReport;
+use holdfast_objects::replication::target::origin_id;
 use holdfast_objects::replication::{rules, status};
+use serde::Deserialize;
+use utoipa::IntoParams;
 
 use super::InBucket;
 use super::replicas::replica_json;
@@ -20,6 +27,7 @@ use crate::http::document;
 use crate::json::SortedJson;
 use crate::problem::ApiResult;
 use crate::rest::problem_responses::{AnyConflict, BadRequest, NoSuchBucket, NotThisNode, ReadFaults, WriteFaults};
+use crate::rest::query::Query;
 use crate::rest::{App, By};
 use crate::validation::create_bucket_request;
 
@@ -73,6 +81,70 @@ pub(crate) async fn list(State(app): App, caller: By) -> ApiResult<SortedJson<Re
             .into_iter()
             .map(replica_json)
             .collect(),
+    }))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct LedgerQuery {
+    /// The `next` of the previous page
+    #[param(nullable = false)]
+    after: Option<String>,
+}
+
+fn ledger_json(page: LedgerPage) -> ReplicationLedger {
+    let waiting = page.entries.into_iter().map(|entry| WaitingWrite {
+        key: entry.key,
+        kind: entry.kind.to_owned(),
+        version: entry.version,
+        date_ms: entry.date_ms,
+    });
+    ReplicationLedger {
+        rules: page.rules.to_string(),
+        since_ms: page.since_ms,
+        has_passed: page.has_passed,
+        unqueued_since_ms: page.unqueued_since_ms,
+        failed_keys: page.failed_keys,
+        waiting: waiting.collect(),
+        next: page.next,
+    }
+}
+
+/// Show one end of a replication
+///
+/// The answer names the writes that wait for the bucket's target. It is 503 if nodes that may hold some are down.
+#[utoipa::path(
+    get, path = "/v1/replication/{bucket}", operation_id = "get_replication_end", tag = "replication",
+    params(InBucket, LedgerQuery),
+    responses(
+        (status = 200, description = "The bucket, and a page of its queue", body = ReplicationEnd),
+        BadRequest, NoSuchBucket, NotThisNode, ReadFaults,
+    )
+)]
+pub(crate) async fn read(
+    State(app): App,
+    caller: By,
+    Path(InBucket { bucket }): Path<InBucket>,
+    Query(LedgerQuery { after }): Query<LedgerQuery>,
+) -> ApiResult<SortedJson<ReplicationEnd>> {
+    caller.require_operator()?;
+    create_bucket_request::validate(&bucket, &CreateBucket::default())?;
+    let site = replicas::site(&app.backend, &bucket).await?;
+    let page = ledger::page(&app.backend, &site.bucket, &after.unwrap_or_default()).await?;
+    let settings = site.bucket.settings;
+    Ok(SortedJson(ReplicationEnd {
+        status: Success::Success,
+        id: origin_id(&app.backend, settings.id),
+        now_ms: site.now_ms,
+        has_versions: settings.versioning.has_versions(),
+        has_lock: settings.versioning == Versioning::Locked,
+        is_replica: settings.import == ImportState::Replica,
+        is_promoted: settings.import == ImportState::Promoted,
+        can_demote: site.can_demote,
+        demoted_ms: site.origin.as_ref().and_then(|origin| origin.demoted_ms),
+        returned_ms: site.origin.as_ref().and_then(|origin| origin.returned_ms),
+        origin_id: site.origin.map(|origin| origin.id),
+        ledger: page.map(ledger_json),
     }))
 }
 

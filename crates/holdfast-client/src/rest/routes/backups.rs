@@ -54,10 +54,27 @@ impl RestClient {
         bucket: &str,
         frames: impl Stream<Item = Bytes> + Send + 'static,
     ) -> Result<Vec<VersionReceipt>, Error> {
-        let path = ["restore", "buckets", bucket, "versions"];
+        self.send_versions(&["restore", "buckets", bucket, "versions"], frames)
+            .await
+    }
+
+    /// Like [`RestClient::restore_versions`], into a demoted bucket. The frames begin with its origin.
+    pub async fn return_versions(
+        &self,
+        bucket: &str,
+        frames: impl Stream<Item = Bytes> + Send + 'static,
+    ) -> Result<Vec<VersionReceipt>, Error> {
+        self.send_versions(&["replicas", bucket, "versions"], frames).await
+    }
+
+    async fn send_versions(
+        &self,
+        path: &[&str],
+        frames: impl Stream<Item = Bytes> + Send + 'static,
+    ) -> Result<Vec<VersionReceipt>, Error> {
         let call = Call {
             header: Some(("content-type", CONTENT_TYPE)),
-            ..Call::new(Method::POST, &path)
+            ..Call::new(Method::POST, path)
         };
         let response = (self.send_stream(&call, Body::wrap_stream(frames.map(Ok::<_, Infallible>)))).await?;
         let receipt = |frame| match frame {

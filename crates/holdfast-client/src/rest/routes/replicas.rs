@@ -5,7 +5,7 @@ use reqwest::Method;
 use crate::error::Error;
 use crate::rest::{Call, RestAnswer, RestClient};
 use crate::types::buckets::NewBucket;
-use crate::types::replication::ReplicationList;
+use crate::types::replication::{DemoteBucket, ReplicationList};
 
 impl RestClient {
     /// Creates a bucket that only another cluster can write to.
@@ -23,7 +23,17 @@ impl RestClient {
             .await
     }
 
-    /// Opens a replica to clients' writes, and closes it to its origin for good.
+    /// Closes a bucket to clients' writes, and opens it to this origin. It keeps its objects and settings.
+    pub async fn demote_bucket(&self, bucket: &str, to: &DemoteBucket) -> Result<RestAnswer<ReplicationList>, Error> {
+        self.ask(
+            Call::new(Method::POST, &["replicas", bucket, "demote"])
+                .json(to)
+                .repeatable(),
+        )
+        .await
+    }
+
+    /// Opens a replica to clients' writes, and closes it to its origin.
     pub async fn promote_replica(&self, bucket: &str) -> Result<RestAnswer<ReplicationList>, Error> {
         self.ask(Call::new(Method::POST, &["replicas", bucket, "promote"]))
             .await

@@ -4,12 +4,18 @@ use reqwest::Method;
 
 use crate::error::Error;
 use crate::rest::{Call, RestAnswer, RestClient};
-use crate::types::replication::{OrderPass, OrderedPass, ReplicationList};
+use crate::types::replication::{OrderPass, OrderedPass, ReplicationEnd, ReplicationList};
 
 impl RestClient {
     /// All replicated buckets, and all replicas.
     pub async fn replication(&self) -> Result<RestAnswer<ReplicationList>, Error> {
         self.ask(Call::new(Method::GET, &["replication"])).await
+    }
+
+    /// One bucket, with a page of the writes that wait for its target. `after` is empty, or the `next` of the previous page.
+    pub async fn replication_end(&self, bucket: &str, after: &str) -> Result<RestAnswer<ReplicationEnd>, Error> {
+        self.ask(Call::new(Method::GET, &["replication", bucket]).query(&[("after", after)]))
+            .await
     }
 
     /// Begins a comparison of a bucket with its target, and returns at once.

@@ -203,8 +203,13 @@ impl PutOp {
             above: Tick(0),
         });
         if matches!(put.value, PutValue::Imported(_)) {
-            // Its dot is fixed and it replaces nothing by a context, so a retry can simply be merged again (rule M2).
-            op.write_own(step, before, Context::new())?;
+            // Its dot is fixed, so a retry can simply be merged again (rule M2). It has a context only in a demoted bucket,
+            // where it replaces what clients have written (rule M14).
+            let replaced = put
+                .context
+                .clone()
+                .filter(|_| !step.is_planted(Planted::ClientValueKept));
+            op.write_own(step, before, replaced.unwrap_or_default())?;
         } else if op.place.version.is_null() {
             op.write_first(step, before, put.context.as_ref())?;
         } else {

@@ -223,7 +223,7 @@ impl Draft {
             return Ok(dot);
         }
         match &write.put.value {
-            PutValue::Amendment(amendment) => return self.versions.amend(amendment, copy).map(|()| dot),
+            PutValue::Amendment(amendment) => return self.versions.amend(write, amendment, copy).map(|()| dot),
             PutValue::Imported(imported) => {
                 return self.versions.import_null(step, write, imported, copy).map(|()| dot);
             }

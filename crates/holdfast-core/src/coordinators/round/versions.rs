@@ -336,7 +336,12 @@ impl DraftVersions {
     }
 
     /// Amends a sibling of the null version, or another version.
-    pub(super) fn amend(&mut self, amendment: &Amendment, null: &mut RecordCopy) -> Result<(), Unmet> {
+    pub(super) fn amend(
+        &mut self,
+        write: &RoundWrite,
+        amendment: &Amendment,
+        null: &mut RecordCopy,
+    ) -> Result<(), Unmet> {
         let version = amendment.version;
         self.propose_if_stale(version);
         let mut other = (!version.is_null()).then(|| self.answers.copy(version).cloned().unwrap_or_default());
@@ -344,7 +349,8 @@ impl DraftVersions {
         let content = record
             .content_mut(amendment.sibling)
             .filter(|content| !content.is_deletion());
-        amendment.apply(content.ok_or(Unmet::NoObject)?, self.earliest_ms)?;
+        let is_replica = write.put.settings.import == ImportState::Replica;
+        amendment.apply(content.ok_or(Unmet::NoObject)?, self.earliest_ms, is_replica)?;
         other.into_iter().for_each(|copy| self.propose(copy));
         Ok(())
     }

@@ -107,12 +107,12 @@ fn is_past(step: &ReplicaStep<'_>, record: &Record) -> bool {
     record.tick_max() < Tick::from_millis(step.now().wall_ms) || step.is_planted(Planted::DoomedByTombstone)
 }
 
-/// A client's tombstone stays while its bucket has a source, or the next pass would bring the object back (rule M3).
+/// A client's tombstone stays while its bucket is imported, or the next pass would bring the object back (rule M3).
 /// Its note goes, so that it does not count as overdue for weeks. The first scrub after the import notes it again.
 fn hides_source(step: &ReplicaStep<'_>, place: &Place, record: &Record) -> bool {
     let bucket = step.buckets().registry().bucket_by_id(place.bucket);
     let bucket = bucket.filter(|_| !step.is_planted(Planted::ClientDeletionCollected));
-    record.tick_max() >= LINE && bucket.is_some_and(|bucket| bucket.settings.has_source())
+    record.tick_max() >= LINE && bucket.is_some_and(|bucket| bucket.settings.is_importing())
 }
 
 /// What is on this disk in the place of a tombstone.

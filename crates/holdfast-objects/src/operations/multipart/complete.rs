@@ -188,7 +188,7 @@ impl ObjectRef<'_> {
         if let Some(replicated) = replicated {
             Box::pin(replicated.end(record, &outcome)).await?;
         }
-        outcome
+        outcome.and_then(|written| record.refuse_if_demoted().map(|()| written))
     }
 
     /// Looks for the result of an earlier completion. That is a version with an id or the null version, depending on

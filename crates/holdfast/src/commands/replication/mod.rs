@@ -1,7 +1,8 @@
-//! `replication`: watches and steers the buckets that are sent to another store, and promotes replicas.
+//! `replication`: watches and steers the buckets that are sent to another store, promotes replicas, and fails back.
 //!
 //! `mb --replica` and `bucket set --replicate-to` set a replication up.
 
+mod failback;
 mod passes;
 mod status;
 
@@ -37,7 +38,7 @@ pub enum ReplicationCommand {
         #[arg(long)]
         yes: bool,
     },
-    /// Let clients write to a replica. It refuses its origin from then on, for good
+    /// Let clients write to a replica. It refuses its origin until a failback
     Promote {
         #[command(flatten)]
         args: BucketArgs,
@@ -45,6 +46,7 @@ pub enum ReplicationCommand {
         #[arg(short, long)]
         yes: bool,
     },
+    Failback(failback::FailbackArgs),
 }
 
 #[derive(Args, Debug)]
@@ -65,13 +67,14 @@ pub async fn run(command: ReplicationCommand, json: bool) -> Result<(), Failure>
             passes::prune(&args.rest.client()?, &args.bucket, dry_run, yes, json).await
         }
         ReplicationCommand::Promote { args, yes } => promote(&args, yes, json).await,
+        ReplicationCommand::Failback(args) => failback::run(&args, json).await,
     }
 }
 
 async fn promote(args: &BucketArgs, yes: bool, json: bool) -> Result<(), Failure> {
     if !yes {
         let warning = format!(
-            "{} will refuse its origin for good, and the way back is a full copy",
+            "{} will refuse its origin until you run `holdfast replication failback` there",
             args.bucket
         );
         confirm(

@@ -22,11 +22,11 @@ use crate::terminal::confirm::confirm;
 use crate::terminal::print::{Printer, escape_control, note};
 use crate::terminal::progress::StatusBoard;
 
-const POLL_INTERVAL: Duration = Duration::from_millis(500);
+pub const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How often progress is printed when standard error is not a terminal.
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
 /// How long the command waits for a cluster or a target that fails. A node can restart within this time.
-const FAILURE_MAX: Duration = Duration::from_secs(60);
+pub const FAILURE_MAX: Duration = Duration::from_secs(60);
 /// The status names a differing key once the queue has passed the time of its discovery by this much.
 const DIFFERENCE_DELAY: Duration = Duration::from_secs(1);
 /// A board that is higher than the terminal cannot be redrawn.
@@ -152,7 +152,7 @@ async fn await_pass(
             (None, _) => worked_at = Instant::now(),
             (Some(why), _) if why == PROMOTED => {
                 let what = format!("{} has been promoted, and takes nothing more", target_of(&bucket));
-                let advice = "move the clients to it, and turn the replication off";
+                let advice = "move the clients to it, or run `holdfast replication failback`";
                 return Err(Failure::new(what, advice).exit(Exit::Unavailable));
             }
             (Some(why), _) if worked_at.elapsed() >= FAILURE_MAX => {

@@ -1,17 +1,21 @@
 //! `replication status`, and the words in which the other commands describe a replication.
 
+use std::collections::BTreeSet;
+
 use holdfast_client::field;
 use holdfast_client::rest::RestClient;
 use holdfast_client::shell_quote::quote;
 use holdfast_client::types::replication::{ReplicaBucket, ReplicatedBucket};
 use holdfast_node::clock::unix_ms;
 use holdfast_objects::replication::differences::is_difference;
-use holdfast_objects::replication::target::PROMOTED;
+use holdfast_objects::replication::target::{FAILING_BACK, PROMOTED, PROMOTED_ADVICE};
 use serde_json::Value;
 
 use crate::commands::wording::{amount, grouped, rough_duration};
 use crate::failure::{Exit, Failure};
 use crate::terminal::print::{Printer, note};
+
+const WAITING_KEYS_SHOWN: usize = 5;
 
 pub async fn run(rest: &RestClient, only: Option<&str>, json: bool) -> Result<(), Failure> {
     let list = rest.replication().await?;
@@ -20,7 +24,10 @@ pub async fn run(rest: &RestClient, only: Option<&str>, json: bool) -> Result<()
     for bucket in field!(list.buckets).items().filter(|it| is_wanted(&it.bucket)) {
         is_empty = false;
         out.line(headline(&bucket), || bucket.json().clone())?;
-        for line in details(&bucket).into_iter().filter(|_| !json) {
+        if json {
+            continue;
+        }
+        for line in details(&bucket).into_iter().chain(waiting_keys(rest, &bucket).await) {
             out.line(format_args!("  {line}"), || Value::Null)?;
         }
     }
@@ -36,6 +43,25 @@ pub async fn run(rest: &RestClient, only: Option<&str>, json: bool) -> Result<()
         _ => {}
     }
     out.finish()
+}
+
+/// Names the first keys that wait for a failing target. An older release cannot, and the status must work without them.
+async fn waiting_keys(rest: &RestClient, bucket: &ReplicatedBucket) -> Option<String> {
+    bucket.failure.as_ref().filter(|_| bucket.writes_waiting > 0)?;
+    let ledger = rest
+        .replication_end(&bucket.bucket, "")
+        .await
+        .ok()?
+        .into_typed()
+        .ledger?;
+    let keys = BTreeSet::from_iter(ledger.waiting.iter().map(|write| quote(&write.key)));
+    let more = if keys.len() > WAITING_KEYS_SHOWN {
+        " and more"
+    } else {
+        ""
+    };
+    let shown = Vec::from_iter(keys.into_iter().take(WAITING_KEYS_SHOWN));
+    (!shown.is_empty()).then(|| format!("waiting: {}{more}", shown.join(", ")))
 }
 
 pub fn not_replicated(name: &str) -> Failure {
@@ -89,7 +115,8 @@ pub fn problem_lines(bucket: &ReplicatedBucket) -> impl Iterator<Item = String> 
 pub fn details(bucket: &ReplicatedBucket) -> Vec<String> {
     let failure = bucket.failure.iter();
     let mut lines = Vec::from_iter(failure.map(|why| match why.as_str() {
-        PROMOTED => why.clone(),
+        PROMOTED => PROMOTED_ADVICE.to_owned(),
+        FAILING_BACK => why.clone(),
         _ => format!("no progress, but it keeps retrying: {why}"),
     }));
     lines.extend(bucket.pass.iter().map(|pass| {
@@ -148,7 +175,7 @@ mod tests {
         };
         assert_eq!(
             details(&bucket),
-            [PROMOTED, &format!("a differs: {gone}"), "b is not sent: 403"]
+            [PROMOTED_ADVICE, &format!("a differs: {gone}"), "b is not sent: 403"]
         );
         assert_eq!(unsent_key_count(&bucket), 1);
     }

@@ -1,0 +1,416 @@
+//! `replication failback`: brings the writes of a promoted replica back to its origin, and restores the roles (rule M14).
+//!
+//! | step | origin | replica |
+//! |---|---|---|
+//! | preview | takes writes | takes writes |
+//! | copy the differences | demoted | takes writes |
+//! | copy the rest | demoted | demoted |
+//! | replicate again | takes writes | demoted |
+//!
+//! **Invariant**: the command stores nothing itself. The two buckets show how far it has come, so it can be run again.
+//!
+//! **Weak**: no site takes writes during the last comparison, which lists both buckets. The origin's queue is held in memory.
+
+mod plan;
+mod report;
+mod site;
+mod transfer;
+
+use std::path::PathBuf;
+use std::time::Instant;
+
+use clap::Args;
+use holdfast_client::types::replication::{OrderPass, ReplicationEnd};
+use holdfast_core::types::amendment::AmendedHeader;
+use holdfast_objects::replication::target::PROMOTED;
+use holdfast_s3::portable::{PortableVersion, ReplicaOrigin};
+use serde_json::json;
+use tokio::time::sleep;
+
+use self::plan::{KeyStep, SharedPast};
+use self::report::{FailbackCounts, FailbackReport};
+use self::site::{KeyWalk, SiteBucket};
+use self::transfer::{STEPS_PER_REQUEST, VersionTransfer};
+use super::passes;
+use crate::byte_size::show_bytes;
+use crate::commands::arguments::bucket_name;
+use crate::commands::connection::{RestArgs, RestEndpointArgs};
+use crate::commands::wording::{amount, rough_duration};
+use crate::failure::{Changes, Exit, Failure};
+use crate::secret_file;
+use crate::terminal::confirm::confirm;
+use crate::terminal::progress::Spinner;
+
+/// Copying is repeated while clients write, until a round is so small that the next one will hardly delay them.
+const LIVE_ROUNDS_MAX: usize = 5;
+const SMALL_ROUND_VERSIONS: u64 = 1_000;
+const SMALL_ROUND_BYTES: u64 = 64 << 20;
+
+/// Bring the writes of a promoted replica back, and replicate to it again. It previews, and asks
+///
+/// Run it at the origin. It copies only the differences, lists the writes that never reached the
+/// replica, and keeps the settings of both buckets. If it is interrupted, run it again.
+#[derive(Args, Debug)]
+pub struct FailbackArgs {
+    /// The bucket at the origin, as BUCKET or hf://BUCKET
+    #[arg(value_parser = bucket_name)]
+    bucket: String,
+    /// REST endpoints of the cluster with the promoted replica, separated by commas
+    #[arg(long, value_name = "URLS", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    from: String,
+    /// File with the admin token of that cluster
+    #[arg(long = "from-token-file", value_name = "FILE", value_parser = secret_file::read_argument)]
+    from_token: String,
+    /// Trusted certificates of that cluster, in PEM, if they differ from those of this one
+    #[arg(long, value_name = "FILE")]
+    from_ca_bundle: Option<PathBuf>,
+    /// Only show the differences; change nothing
+    #[arg(long, short = 'n')]
+    dry_run: bool,
+    /// Do not ask
+    #[arg(short, long)]
+    yes: bool,
+    #[command(flatten)]
+    rest: RestArgs,
+}
+
+impl FailbackArgs {
+    fn replica_args(&self) -> RestArgs {
+        RestArgs {
+            to: RestEndpointArgs {
+                rest_endpoint: None,
+                rest_endpoints: Some(self.from.clone()),
+                admin_token_from_file: Some(self.from_token.clone()),
+                admin_token: None,
+                send_admin_token: false,
+            },
+            ca_bundle: self.from_ca_bundle.clone().or_else(|| self.rest.ca_bundle.clone()),
+        }
+    }
+}
+
+struct Failback {
+    origin: SiteBucket,
+    replica: SiteBucket,
+    /// The replica as `REMOTE/BUCKET`.
+    target: String,
+    report: FailbackReport,
+    /// What the rounds have carried out so far.
+    done: FailbackCounts,
+}
+
+pub async fn run(args: &FailbackArgs, json: bool) -> Result<(), Failure> {
+    let origin = SiteBucket::connect(&args.rest, &args.bucket)?;
+    let (ours, past) = (origin.state().await?, origin.past(None).await?);
+    let mut failback = Failback {
+        replica: SiteBucket::connect(&args.replica_args(), &past.rules.target_bucket)?,
+        target: format!("{}/{}", past.rules.remote, past.rules.target_bucket),
+        origin,
+        report: FailbackReport::new(json),
+        done: FailbackCounts::default(),
+    };
+    let at_replica = |failure: Failure| Failure {
+        what: format!("at {}: {}", args.from, failure.what),
+        ..failure
+    };
+    let theirs = failback.replica.state().await.map_err(at_replica)?;
+    failback.check_pair(&ours, &theirs, &past)?;
+    if theirs.is_replica && !ours.is_replica {
+        failback.report.say(&format!(
+            "{} is a replica, so nothing has to come back.",
+            failback.target
+        ))?;
+    } else {
+        if !ours.is_replica && !args.dry_run {
+            // An idle job would notice the promotion only at its next contact.
+            failback
+                .origin
+                .rest
+                .order_pass(&args.bucket, &OrderPass::default())
+                .await?;
+            failback.await_status(true).await?;
+        }
+        let warning = failback.preview(&ours, &theirs, &past).await?;
+        if !args.dry_run {
+            if !args.yes {
+                confirm(&warning, "run the command again when the clients can move")?;
+            }
+            failback.switch(&ours, &theirs).await?;
+        }
+    }
+    if args.dry_run {
+        Ok(())
+    } else {
+        failback.verify(json).await
+    }
+}
+
+impl Failback {
+    /// A comparison with the wrong bucket would take all objects for deleted.
+    fn check_pair(&self, ours: &ReplicationEnd, theirs: &ReplicationEnd, past: &SharedPast) -> Result<(), Failure> {
+        let (name, target) = (&self.origin.name, &self.target);
+        let is_ours = theirs.origin_id.as_ref() == Some(&ours.id) && (theirs.is_replica || theirs.is_promoted);
+        // An origin that has never sent anything deletes nothing, so it may adopt the replica of a lost one.
+        let is_adopted = theirs.is_promoted && !past.ledger.has_passed && theirs.id != ours.id;
+        let (what, advice) = if !is_ours && !is_adopted {
+            (
+                format!(
+                    "the bucket {} at --from is no promoted replica of hf://{name}",
+                    self.replica.name
+                ),
+                format!("run the command at the origin, with the REST endpoint of the cluster that has {target}"),
+            )
+        } else if theirs.ledger.is_some() {
+            (
+                format!("{target} is replicated itself, which a replica cannot be"),
+                format!(
+                    "run `holdfast bucket set {} --replicate-to off` there",
+                    self.replica.name
+                ),
+            )
+        } else if past.rules.is_paused() {
+            (
+                format!("all replication rules of hf://{name} are disabled"),
+                "enable them first".to_owned(),
+            )
+        } else if !ours.can_demote || !theirs.can_demote {
+            (
+                "some nodes run an older release".to_owned(),
+                "finish the upgrade at both sites".to_owned(),
+            )
+        } else {
+            return Ok(());
+        };
+        Err(Failure::new(what, advice))
+    }
+
+    /// Waits until the origin's job has found its target promoted, or no longer. The first proves that the remote and its
+    /// key still work, which the replication needs afterwards.
+    async fn await_status(&self, is_promoted: bool) -> Result<(), Failure> {
+        let (began, spinner) = (Instant::now(), Spinner::new(self.report.out.is_json()));
+        loop {
+            let buckets = self.origin.rest.replication().await?.into_typed().buckets;
+            let failure = buckets
+                .into_iter()
+                .find(|it| it.bucket == self.origin.name)
+                .and_then(|it| it.failure);
+            if (failure.as_deref() == Some(PROMOTED)) == is_promoted {
+                return Ok(());
+            }
+            if began.elapsed() > passes::FAILURE_MAX {
+                let why = failure.unwrap_or_else(|| "it leads to a bucket that is not promoted".to_owned());
+                let what = format!(
+                    "the remote of {} does not reach the cluster at --from: {why}",
+                    self.target
+                );
+                return Err(Failure::new(what, "check --from and `holdfast remote list`").exit(Exit::Unavailable));
+            }
+            spinner.show(&format!("waiting until this cluster has contacted {}", self.target));
+            sleep(passes::POLL_INTERVAL).await;
+        }
+    }
+
+    /// Returns the warning that the operator must accept.
+    async fn preview(
+        &mut self,
+        ours: &ReplicationEnd,
+        theirs: &ReplicationEnd,
+        past: &SharedPast,
+    ) -> Result<String, Failure> {
+        let began = Instant::now();
+        let counts = self.round(false).await?;
+        let (name, target, pause_s) = (&self.origin.name, &self.target, began.elapsed().as_secs() + 1);
+        if !self.report.has_fates() {
+            self.report.say("The replica lacks no write of this site.")?;
+        } else if past.ledger.unqueued_since_ms.is_some() {
+            self.report
+                .say("The queue is incomplete, so this list may include objects that were deleted there. They stay.")?;
+        }
+        let text = format!("To bring back from {target}: {}.", counts.text());
+        self.report.out.line(
+            text,
+            || json!({"kind": "preview", "differences": counts, "pause_s": pause_s}),
+        )?;
+        for (is_new, what) in [
+            (theirs.has_versions && !ours.has_versions, "versioning"),
+            (theirs.has_lock && !ours.has_lock, "object lock"),
+        ] {
+            if is_new {
+                self.report
+                    .say(&format!("hf://{name} gets {what}, which {target} has."))?;
+            }
+        }
+        self.report.out.flush()?;
+        Ok(format!(
+            "hf://{name} is read-only while that is copied. Then {target} becomes read-only, and about {} later clients must write here",
+            rough_duration(pause_s)
+        ))
+    }
+
+    async fn switch(&mut self, ours: &ReplicationEnd, theirs: &ReplicationEnd) -> Result<(), Failure> {
+        self.origin.demote(&self.replica.name, &theirs.id).await?;
+        if let Err(failure) = self.copy_all(ours, theirs).await {
+            // Clients need one site that takes writes, but never two.
+            let is_closed_here = self.origin.state().await.is_ok_and(|now| now.is_replica);
+            let is_open_there = self.replica.state().await.is_ok_and(|now| now.is_promoted)
+                || is_closed_here && self.replica.promote().await.is_ok();
+            let there = if is_open_there {
+                "takes writes"
+            } else {
+                "may be too, until you promote it again"
+            };
+            let state = format!("hf://{} is read-only, and {} {there}", self.origin.name, self.target);
+            return Err(failure.changes(Changes::Partial(state)));
+        }
+        let both = Changes::Partial(
+            "all is copied, but both buckets may be read-only until you run the command again".to_owned(),
+        );
+        let saved_in = self.open_origin().await.map_err(|failure| failure.changes(both))?;
+        let (name, done) = (&self.origin.name, self.done);
+        let text = format!("Brought back {}.", done.text());
+        self.report.out.line(
+            text,
+            || json!({"kind": "returned", "differences": done, "saved_in": saved_in}),
+        )?;
+        if let Some(bucket) = saved_in {
+            self.report.say(&format!(
+                "The replaced objects that never arrived are in hf://{bucket}."
+            ))?;
+        }
+        self.report
+            .say(&format!("hf://{name} takes writes again. Send the clients here."))
+    }
+
+    async fn copy_all(&mut self, ours: &ReplicationEnd, theirs: &ReplicationEnd) -> Result<(), Failure> {
+        for _ in (0..LIVE_ROUNDS_MAX).filter(|_| theirs.is_promoted) {
+            let counts = self.round(true).await?;
+            if counts.copied + counts.deleted + counts.amended <= SMALL_ROUND_VERSIONS
+                && counts.copied_bytes <= SMALL_ROUND_BYTES
+            {
+                break;
+            }
+        }
+        self.replica.demote(&self.origin.name, &ours.id).await?;
+        self.report
+            .say(&format!("{} is read-only now. Copying its last writes.", self.target))?;
+        self.round(true).await?;
+        if !self.replica.state().await?.is_replica {
+            return Err(Failure::new(
+                "somebody has promoted the replica again",
+                "run the command again",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Returns the name of the bucket with the saved objects, if there are any.
+    async fn open_origin(&self) -> Result<Option<String>, Failure> {
+        let saved = self.bucket_for_saved(self.origin.state().await?.demoted_ms);
+        let state = match saved.state().await {
+            Err(failure) if failure.exit == Exit::NotFound => None,
+            state => Some(state?),
+        };
+        if state.as_ref().is_some_and(|state| state.is_replica) {
+            saved.promote().await?;
+        }
+        self.origin.promote().await?;
+        Ok(state.map(|_| saved.name))
+    }
+
+    /// Compares both buckets, and prints the fates. With `copies`, it carries out the plans.
+    async fn round(&mut self, copies: bool) -> Result<FailbackCounts, Failure> {
+        let theirs = self.replica.state().await?;
+        let past = self.origin.past(theirs.returned_ms).await?;
+        let sender = ReplicaOrigin {
+            id: theirs.id,
+            bucket: self.replica.name.clone(),
+            has_versions: theirs.has_versions,
+            has_lock: theirs.has_lock,
+            read_ms: past.now_ms.max(past.demoted_ms.unwrap_or(0)),
+        };
+        let transfer = VersionTransfer::new(&self.replica, &self.origin, sender, theirs.is_promoted);
+        let (mut here, mut there) = (KeyWalk::new(&self.origin), KeyWalk::new(&self.replica));
+        let (mut counts, mut saved, mut steps) = (FailbackCounts::default(), Vec::new(), Vec::new());
+        let (spinner, bytes_before) = (Spinner::new(self.report.out.is_json()), self.done.copied_bytes);
+        for compared in 0.. {
+            let (own_key, other_key) = tokio::try_join!(here.peek(), there.peek())?;
+            let key = own_key.into_iter().chain(other_key).min();
+            if copies && (key.is_none() || steps.len() >= STEPS_PER_REQUEST) {
+                self.save(std::mem::take(&mut saved)).await?;
+                transfer.carry_out(&steps).await?;
+                steps.drain(..).for_each(|step| self.done.add(&step));
+                self.done.copied_bytes = bytes_before + transfer.sent_bytes.get();
+            }
+            let Some(key) = key else { break };
+            let plan = past.plan(&here.take(&key), &there.take(&key));
+            for (version, fate) in &plan.fates {
+                spinner.suspend(|| self.report.print_fate(version, *fate))?;
+            }
+            plan.steps.iter().for_each(|step| counts.add(step));
+            if copies {
+                saved.extend(plan.saved);
+                steps.extend(plan.steps);
+            }
+            spinner.show(&format!(
+                "compared {}, copied {}",
+                amount(compared, "key"),
+                show_bytes(self.done.copied_bytes)
+            ));
+        }
+        Ok(counts)
+    }
+
+    /// A bucket of its own is private, has no expiry, and keeps what an earlier failback has saved under the same key.
+    fn bucket_for_saved(&self, demoted_ms: Option<u64>) -> SiteBucket {
+        // A bucket's name has at most 63 characters.
+        let stem = format!("{:.40}", self.origin.name);
+        SiteBucket {
+            name: format!(
+                "{}-unsent-{}",
+                stem.trim_end_matches(['.', '-']),
+                demoted_ms.unwrap_or(0)
+            ),
+            ..self.origin.clone()
+        }
+    }
+
+    async fn save(&self, mut versions: Vec<PortableVersion>) -> Result<(), Failure> {
+        if versions.is_empty() {
+            return Ok(());
+        }
+        let ours = self.origin.state().await?;
+        let bucket = self.bucket_for_saved(ours.demoted_ms);
+        bucket.rest.create_bucket(&bucket.name).await?;
+        bucket.demote(&self.origin.name, &ours.id).await?;
+        for version in &mut versions {
+            version
+                .headers
+                .retain(|(name, _)| name != AmendedHeader::Acl.name() && name != AmendedHeader::Lock.name());
+        }
+        let sender = ReplicaOrigin {
+            id: ours.id,
+            bucket: self.origin.name.clone(),
+            read_ms: ours.now_ms,
+            ..ReplicaOrigin::default()
+        };
+        let steps = Vec::from_iter(versions.into_iter().map(KeyStep::Copy));
+        VersionTransfer::new(&self.origin, &bucket, sender, false)
+            .carry_out(&steps)
+            .await
+    }
+
+    /// The replication's own pass sends what never arrived, and checks the result independently.
+    async fn verify(&self, json: bool) -> Result<(), Failure> {
+        let checked = async {
+            self.await_status(false).await?;
+            passes::sync(&self.origin.rest, &self.origin.name, json).await
+        };
+        let state = format!(
+            "hf://{} takes writes, and {} is its replica",
+            self.origin.name, self.target
+        );
+        checked
+            .await
+            .map_err(|failure| failure.changes(Changes::Partial(state)))
+    }
+}

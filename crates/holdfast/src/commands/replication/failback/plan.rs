@@ -1,0 +1,326 @@
+//! Decides, for one key, what a failback changes at the origin (rule M14). All functions here are pure.
+//!
+//! *Ours* are the versions at the origin, and *theirs* those at the promoted replica. Both lists are oldest first.
+//!
+//! **Invariants.** One of our versions is deleted or replaced only if the replica is known to have had it, or after it has
+//! been saved. What clients wrote at the replica ends up above ours. A plan that was carried out leaves nothing to do.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+
+use holdfast_client::types::replication::{ReplicationLedger, WaitingWrite};
+use holdfast_core::types::amendment::AmendedHeader;
+use holdfast_core::types::lock::{LOCK_HEADER, Lock};
+use holdfast_objects::dots::parse_dot;
+use holdfast_s3::configuration::replication::ReplicationRules;
+use holdfast_s3::model::object_headers;
+use holdfast_s3::portable::PortableVersion;
+use serde::Serialize;
+
+/// What the two sites know of their common past.
+pub struct SharedPast {
+    pub rules: Arc<ReplicationRules>,
+    /// Without its waiting writes, which are in `waiting`.
+    pub ledger: ReplicationLedger,
+    pub waiting: HashMap<String, Vec<WaitingWrite>>,
+    /// When this failback demoted the origin.
+    pub demoted_ms: Option<u64>,
+    /// An earlier failback has returned what clients wrote to the replica before this time.
+    pub returned_ms: u64,
+    pub now_ms: u64,
+}
+
+/// What becomes of a write on which the sites disagree.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum WriteFate {
+    /// Our version never arrived, and is still the current one.
+    Current,
+    /// Our version never arrived, and stays below a later one.
+    Noncurrent,
+    /// Our object never arrived, and theirs replaces it. It moves to another bucket.
+    Saved,
+    /// Our deletion never arrived, and still holds.
+    Deleted,
+    /// Our deletion never arrived, and they have written the key since.
+    Overwritten,
+    /// Our tags or ACL never arrived, and theirs replace them.
+    Reverted,
+    /// They have a weaker lock, or have removed the version, but our lock holds.
+    Locked,
+}
+
+/// One step in the stream to the origin.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum KeyStep {
+    Delete(PortableVersion),
+    /// Our version, with new tags, ACL or lock.
+    Amend(PortableVersion),
+    /// A version that we have. The next one ranks above it.
+    Keep(PortableVersion),
+    Copy(PortableVersion),
+}
+
+impl KeyStep {
+    pub const fn version(&self) -> &PortableVersion {
+        let (Self::Delete(version) | Self::Amend(version) | Self::Keep(version) | Self::Copy(version)) = self;
+        version
+    }
+}
+
+#[derive(Default, Debug)]
+pub struct KeyPlan {
+    /// Our objects that must be saved before the steps.
+    pub saved: Vec<PortableVersion>,
+    pub steps: Vec<KeyStep>,
+    pub fates: Vec<(PortableVersion, WriteFate)>,
+}
+
+type VersionIdentity<'a> = (&'a str, Option<(&'a str, u64, u64)>);
+
+/// Equal for the copies of one write at both sites.
+fn identity(version: &PortableVersion) -> VersionIdentity<'_> {
+    (
+        &version.id,
+        is_null(version).then_some((&version.etag, version.size, version.date_ms)),
+    )
+}
+
+fn is_null(version: &PortableVersion) -> bool {
+    version.id == "null"
+}
+
+fn lock_of(version: &PortableVersion) -> Lock {
+    Lock::decode(object_headers::get(&version.headers, LOCK_HEADER))
+}
+
+fn is_deletion(write: &WaitingWrite) -> bool {
+    matches!(write.kind.as_str(), "deletion" | "removal")
+}
+
+impl SharedPast {
+    fn waiting(&self, key: &str) -> impl Iterator<Item = &WaitingWrite> {
+        self.waiting.get(key).into_iter().flatten()
+    }
+
+    /// Whether this failback has copied our version from the replica.
+    fn is_returned(&self, own: &PortableVersion) -> bool {
+        let copied = parse_dot(&own.stamp).filter(|dot| dot.is_imported());
+        copied
+            .zip(self.demoted_ms)
+            .is_some_and(|(dot, ms)| dot.tick.millis() >= ms)
+    }
+
+    fn is_replicated(&self, own: &PortableVersion) -> bool {
+        self.rules.rule_for(&own.key).is_some_and(|rule| {
+            (rule.sends_markers || !own.is_marker) && (rule.sends_existing || own.date_ms >= self.ledger.since_ms)
+        })
+    }
+
+    /// Whether the replica has certainly had our version.
+    fn has_arrived(&self, own: &PortableVersion) -> bool {
+        let may_be_it =
+            |write: &WaitingWrite| !is_deletion(write) && write.kind != "amendment" && write.date_ms <= own.date_ms;
+        self.is_returned(own)
+            || self.is_replicated(own)
+                && self.ledger.unqueued_since_ms.is_none_or(|ms| own.date_ms < ms)
+                && !self.ledger.failed_keys.contains(&own.key)
+                // An entry without a key is unreadable, and may be about any.
+                && !self.waiting(&own.key).chain(self.waiting("")).any(may_be_it)
+    }
+
+    /// Whether a client has written their version since the promotion.
+    fn is_new(&self, theirs: &PortableVersion) -> bool {
+        parse_dot(&theirs.stamp).is_none_or(|dot| !dot.is_imported()) && theirs.date_ms >= self.returned_ms
+    }
+
+    /// Whether we need a version from before the promotion that we lack. The replica keeps what we have removed or
+    /// expired, and that must not return. But what it serves must, because the disaster may have taken it from us.
+    fn is_lost(&self, theirs: &PortableVersion, current: &PortableVersion, top: Option<&PortableVersion>) -> bool {
+        let is_served = theirs.id == current.id
+            && (top.is_some() || !theirs.is_marker)
+            && self.rules.rule_for(&theirs.key).is_some_and(|rule| rule.sends_markers);
+        (is_served || !self.ledger.has_passed)
+            && top
+                .is_none_or(|top| top.date_ms < theirs.date_ms || top.date_ms == theirs.date_ms && top.id != theirs.id)
+            && !self
+                .waiting(&theirs.key)
+                .any(|write| is_deletion(write) && write.version == theirs.id)
+    }
+
+    pub fn plan(&self, ours: &[PortableVersion], theirs: &[PortableVersion]) -> KeyPlan {
+        let mut plan = KeyPlan::default();
+        let there: HashMap<_, _> = theirs.iter().enumerate().map(|(at, it)| (identity(it), at)).collect();
+        let is_there = |own: &PortableVersion| there.contains_key(&identity(own));
+        let mut kept = self.repeat_deletions(ours, theirs, &mut plan);
+        let held: HashMap<_, _> = kept.iter().map(|own| (identity(own), *own)).collect();
+
+        // Our own versions keep their order. Theirs follow, from the last one on that is among ours.
+        let own_count = kept.iter().rposition(|own| !self.is_returned(own) || !is_there(own));
+        let mut order = kept[..own_count.map_or(0, |last| last + 1)].to_vec();
+        let common = order.iter().filter_map(|own| there.get(&identity(own))).max();
+        let top = order.last().copied();
+        let later = theirs.iter().enumerate().filter_map(|(at, it)| {
+            let is_wanted = || self.is_new(it) || self.is_lost(it, &theirs[theirs.len() - 1], top);
+            (Some(&at) > common && (held.contains_key(&identity(it)) || is_wanted())).then_some(it)
+        });
+        let mut later = Vec::from_iter(later);
+        if let Some(at) = later.iter().position(|it| is_null(it)) {
+            // The values of a null version are written together, and replace all of ours.
+            later.retain(|it| !is_null(it));
+            later.splice(at..at, theirs.iter().filter(|it| is_null(it)));
+            order.retain(|own| !is_null(own));
+            let replaced = kept
+                .iter()
+                .filter(|own| is_null(own) && !is_there(own) && !self.has_arrived(own));
+            for own in replaced.copied() {
+                let fate = if own.is_marker {
+                    WriteFate::Overwritten
+                } else {
+                    WriteFate::Saved
+                };
+                plan.saved.extend((!own.is_marker).then(|| own.clone()));
+                plan.fates.push((own.clone(), fate));
+            }
+            kept.retain(|own| !is_null(own) || is_there(own));
+        }
+        order.extend(later);
+
+        let settled = order
+            .iter()
+            .zip(&kept)
+            .take_while(|(one, other)| identity(one) == identity(other))
+            .count();
+        let offered_from = if settled == order.len() {
+            settled
+        } else {
+            settled.saturating_sub(1)
+        };
+        let offers_null = order[settled..].iter().any(|it| is_null(it));
+        for (at, version) in order.iter().enumerate() {
+            let Some(own) = held.get(&identity(version)).copied() else {
+                plan.steps.push(KeyStep::Copy((*version).clone()));
+                continue;
+            };
+            let other = there.get(&identity(own)).map(|at| &theirs[*at]);
+            if other.is_none() && !self.has_arrived(own) && self.is_replicated(own) {
+                let fate = if at + 1 == order.len() {
+                    WriteFate::Current
+                } else {
+                    WriteFate::Noncurrent
+                };
+                plan.fates.push((own.clone(), fate));
+            }
+            let amended = other
+                .filter(|_| !own.is_hidden_sibling)
+                .and_then(|other| self.amended(own, other, &mut plan));
+            plan.steps.extend(match amended {
+                _ if offers_null && is_null(own) => Some(KeyStep::Copy((*version).clone())),
+                Some(amended) => Some(KeyStep::Amend(amended)),
+                None => (at >= offered_from).then(|| KeyStep::Keep(own.clone())),
+            });
+        }
+        self.list_unsent_deletions(ours, theirs, &mut plan);
+        plan
+    }
+
+    /// Deletes what the replica has had and has no longer. Returns the versions that stay.
+    fn repeat_deletions<'a>(
+        &self,
+        ours: &'a [PortableVersion],
+        theirs: &[PortableVersion],
+        plan: &mut KeyPlan,
+    ) -> Vec<&'a PortableVersion> {
+        // The values of a null version share their id, so one that has not arrived protects them all.
+        let unsent = ours.iter().filter(|own| !self.has_arrived(own));
+        let mut staying: HashSet<&String> = theirs.iter().chain(unsent).map(|it| &it.id).collect();
+        for own in ours.iter().filter(|own| lock_of(own).is_active(self.now_ms)) {
+            if staying.insert(&own.id) {
+                plan.fates.push((own.clone(), WriteFate::Locked));
+            }
+        }
+        let (kept, gone): (Vec<_>, Vec<_>) = ours.iter().partition(|own| staying.contains(&own.id));
+        let gone = gone.into_iter().filter(|own| !own.is_hidden_sibling);
+        plan.steps.extend(gone.cloned().map(KeyStep::Delete));
+        kept
+    }
+
+    /// Our version with their tags and ACL, and with the stronger lock. `None`: it has those already.
+    fn amended(&self, own: &PortableVersion, other: &PortableVersion, plan: &mut KeyPlan) -> Option<PortableVersion> {
+        let is_queued = self
+            .waiting(&own.key)
+            .any(|write| write.kind == "amendment" && write.version == own.id);
+        let may_be_unsent = !self.is_returned(own) && (is_queued || !self.ledger.has_passed);
+        let mut amended = own.clone();
+        let mut set = |name: &str, value: Option<&str>| {
+            amended.headers.retain(|(own, _)| own != name);
+            amended.headers.extend(
+                value
+                    .filter(|it| !it.is_empty())
+                    .map(|it| (name.to_owned(), it.to_owned())),
+            );
+            amended.headers.sort();
+        };
+        let mut is_reverted = false;
+        for name in [AmendedHeader::Tags.name(), AmendedHeader::Acl.name()] {
+            let value = object_headers::get(&other.headers, name);
+            if value != object_headers::get(&own.headers, name) {
+                set(name, value);
+                is_reverted = may_be_unsent;
+            }
+        }
+        let (ours, theirs) = (lock_of(own), lock_of(other));
+        let mut lock = Lock {
+            retention: theirs.retention,
+            ..ours
+        };
+        if !lock.is_as_strong_as(&ours, self.now_ms) {
+            lock = ours;
+        }
+        if theirs.legal_hold == Some(true) || !may_be_unsent {
+            lock.legal_hold = theirs.legal_hold.or(ours.legal_hold);
+        }
+        if lock != ours {
+            set(
+                LOCK_HEADER,
+                Some(
+                    &Lock {
+                        by_default: None,
+                        ..lock
+                    }
+                    .encode(),
+                ),
+            );
+        }
+        is_reverted |= is_queued && ours.legal_hold == Some(false) && lock.legal_hold == Some(true);
+        plan.fates
+            .extend(is_reverted.then(|| (own.clone(), WriteFate::Reverted)));
+        plan.fates
+            .extend((!theirs.is_as_strong_as(&lock, self.now_ms)).then(|| (own.clone(), WriteFate::Locked)));
+        (amended != *own).then_some(amended)
+    }
+
+    fn list_unsent_deletions(&self, ours: &[PortableVersion], theirs: &[PortableVersion], plan: &mut KeyPlan) {
+        for other in theirs.iter().filter(|it| !it.is_hidden_sibling) {
+            let deletion = self
+                .waiting(&other.key)
+                .filter(|write| is_deletion(write) && write.version == other.id)
+                .last();
+            if let Some(write) = deletion.filter(|_| ours.iter().all(|own| own.id != other.id || self.is_returned(own)))
+            {
+                let fate = if self.is_new(other) {
+                    WriteFate::Overwritten
+                } else {
+                    WriteFate::Deleted
+                };
+                let deleted = PortableVersion {
+                    key: other.key.clone(),
+                    id: other.id.clone(),
+                    date_ms: write.date_ms,
+                    ..PortableVersion::default()
+                };
+                plan.fates.push((deleted, fate));
+            }
+        }
+    }
+}

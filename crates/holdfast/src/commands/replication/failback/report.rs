@@ -1,0 +1,114 @@
+//! What a failback tells its operator: the differences, and each write on which the sites disagree.
+
+use std::collections::HashSet;
+
+use holdfast_client::shell_quote::quote;
+use holdfast_core::types::amendment::AmendedHeader;
+use holdfast_s3::encoding::time::iso_date;
+use holdfast_s3::model::object_headers;
+use holdfast_s3::portable::PortableVersion;
+use serde::Serialize;
+use serde_json::json;
+
+use super::plan::{KeyStep, WriteFate};
+use crate::byte_size::show_bytes;
+use crate::commands::wording::{amount, grouped};
+use crate::failure::Failure;
+use crate::terminal::print::{Printer, short_date};
+
+#[derive(Clone, Copy, Default, Debug, Serialize)]
+pub struct FailbackCounts {
+    pub copied: u64,
+    pub copied_bytes: u64,
+    pub deleted: u64,
+    pub amended: u64,
+}
+
+impl FailbackCounts {
+    pub const fn add(&mut self, step: &KeyStep) {
+        match step {
+            KeyStep::Copy(version) => {
+                (self.copied, self.copied_bytes) = (self.copied + 1, self.copied_bytes + version.size)
+            }
+            KeyStep::Delete(_) => self.deleted += 1,
+            KeyStep::Amend(_) => self.amended += 1,
+            KeyStep::Keep(_) => {}
+        }
+    }
+
+    pub fn text(self) -> String {
+        format!(
+            "{} ({}), {}, and the tags, ACL or lock of {}",
+            amount(self.copied, "version"),
+            show_bytes(self.copied_bytes),
+            amount(self.deleted, "deletion"),
+            grouped(self.amended)
+        )
+    }
+}
+
+pub struct FailbackReport {
+    pub out: Printer,
+    /// Each comparison finds most fates again, and they are printed once.
+    printed: HashSet<(String, String, u64, WriteFate)>,
+}
+
+impl FailbackReport {
+    pub fn new(json: bool) -> Self {
+        Self {
+            out: Printer::for_changes(json),
+            printed: HashSet::new(),
+        }
+    }
+
+    pub fn has_fates(&self) -> bool {
+        !self.printed.is_empty()
+    }
+
+    /// Prints a line that only people read.
+    pub fn say(&mut self, text: &str) -> Result<(), Failure> {
+        if !self.out.is_json() {
+            self.out.line(text, || json!(null))?;
+        }
+        self.out.flush()
+    }
+
+    pub fn print_fate(&mut self, version: &PortableVersion, fate: WriteFate) -> Result<(), Failure> {
+        if !self.has_fates() {
+            self.say("Writes that the replica lacks:")?;
+        }
+        if !self
+            .printed
+            .insert((version.key.clone(), version.id.clone(), version.date_ms, fate))
+        {
+            return Ok(());
+        }
+        let [tags, acl, lock] = [AmendedHeader::Tags, AmendedHeader::Acl, AmendedHeader::Lock]
+            .map(|header| object_headers::get(&version.headers, header.name()));
+        let write = if version.is_marker { "delete marker" } else { "put" };
+        let words = match fate {
+            WriteFate::Current => format!("{write}; stays current"),
+            WriteFate::Noncurrent => format!("{write}; stays below a later version"),
+            WriteFate::Saved => "put; the replica's object replaces it, and it is saved in another bucket".to_owned(),
+            WriteFate::Deleted => "deletion; still holds".to_owned(),
+            WriteFate::Overwritten => "deletion; the replica's object replaces it".to_owned(),
+            WriteFate::Reverted => {
+                let [tags, acl, lock] = [tags, acl, lock].map(|value| value.unwrap_or("none"));
+                format!("tags {tags}, ACL {acl}, lock {lock}; the replica's replace them")
+            }
+            WriteFate::Locked => "lock; still holds".to_owned(),
+        };
+        let (date, key) = (iso_date(version.date_ms), quote(&version.key));
+        let id = if version.id == "null" {
+            String::new()
+        } else {
+            format!(" ({})", version.id)
+        };
+        self.out
+            .line(format_args!("  {}  {key}{id}: {words}", short_date(&date)), || {
+                json!({"kind": "unsent", "key": version.key, "version": version.id, "date": date, "fate": fate,
+                "is_marker": version.is_marker, "tags": tags, "acl": acl, "lock": lock})
+            })?;
+        self.out.flush()
+    }
+}

@@ -1,0 +1,125 @@
+//! One of the two buckets of a failback: its state, and its versions key by key.
+
+use std::collections::{HashMap, VecDeque};
+use std::rc::Rc;
+
+use holdfast_client::rest::RestClient;
+use holdfast_client::types::replication::{DemoteBucket, ReplicationEnd};
+use holdfast_s3::configuration::replication::REPLICATION;
+use holdfast_s3::portable::PortableVersion;
+
+use super::plan::SharedPast;
+use crate::commands::connection::RestArgs;
+use crate::commands::replication::status::not_replicated;
+use crate::failure::{Exit, Failure};
+
+#[derive(Clone)]
+pub struct SiteBucket {
+    pub name: String,
+    pub rest: Rc<RestClient>,
+    /// One client without a timeout for each endpoint, for streams of bodies.
+    pub nodes: Rc<[RestClient]>,
+}
+
+impl SiteBucket {
+    pub fn connect(args: &RestArgs, name: &str) -> Result<Self, Failure> {
+        let nodes = args
+            .endpoints()?
+            .into_iter()
+            .map(|url| args.client_without_timeout_at(vec![url]));
+        Ok(Self {
+            name: name.to_owned(),
+            rest: args.client()?.into(),
+            nodes: nodes.collect::<Result<_, _>>()?,
+        })
+    }
+
+    pub async fn state(&self) -> Result<ReplicationEnd, Failure> {
+        Ok(self.rest.replication_end(&self.name, "").await?.into_typed())
+    }
+
+    pub async fn demote(&self, origin_bucket: &str, origin_id: &str) -> Result<(), Failure> {
+        let to = DemoteBucket {
+            origin_id: origin_id.to_owned(),
+            origin_bucket: origin_bucket.to_owned(),
+        };
+        Ok(self.rest.demote_bucket(&self.name, &to).await.map(drop)?)
+    }
+
+    pub async fn promote(&self) -> Result<(), Failure> {
+        Ok(self.rest.promote_replica(&self.name).await.map(drop)?)
+    }
+
+    /// Reads the origin's whole queue. `returned_ms` is that of the replica.
+    pub async fn past(&self, returned_ms: Option<u64>) -> Result<SharedPast, Failure> {
+        let (mut waiting, mut after) = (HashMap::<String, Vec<_>>::new(), String::new());
+        loop {
+            let state = self.rest.replication_end(&self.name, &after).await?.into_typed();
+            let mut ledger = state.ledger.ok_or_else(|| not_replicated(&self.name))?;
+            for write in ledger.waiting.drain(..) {
+                waiting.entry(write.key.clone()).or_default().push(write);
+            }
+            if let Some(next) = ledger.next.take() {
+                after = next;
+                continue;
+            }
+            let rules = REPLICATION
+                .parse(&ledger.rules)
+                .ok()
+                .and_then(|rules| rules.downcast().ok());
+            let unreadable = || {
+                Failure::new(
+                    "the rules of replication are unreadable",
+                    "use the program of the cluster's release",
+                )
+            };
+            return Ok(SharedPast {
+                rules: rules.ok_or_else(unreadable)?,
+                ledger,
+                waiting,
+                demoted_ms: state.demoted_ms.filter(|_| state.is_replica),
+                returned_ms: returned_ms.unwrap_or(0),
+                now_ms: state.now_ms,
+            });
+        }
+    }
+}
+
+/// Walks the keys of a bucket. It fails at a gap, because a missing version would look like a deletion (rule M11).
+pub struct KeyWalk<'a> {
+    bucket: &'a SiteBucket,
+    listed: VecDeque<PortableVersion>,
+    next: Option<String>,
+}
+
+impl<'a> KeyWalk<'a> {
+    pub const fn new(bucket: &'a SiteBucket) -> Self {
+        Self {
+            bucket,
+            listed: VecDeque::new(),
+            next: Some(String::new()),
+        }
+    }
+
+    /// The next key, once all its versions are listed.
+    pub async fn peek(&mut self) -> Result<Option<String>, Failure> {
+        while self.listed.front().map(|it| &it.key) == self.listed.back().map(|it| &it.key)
+            && let Some(after) = &self.next
+        {
+            let (versions, end) = self.bucket.rest.export_versions(&self.bucket.name, None, after).await?;
+            if let Some(gap) = end.gaps.first() {
+                let what = format!("{} cannot be compared: {gap}", self.bucket.name);
+                return Err(Failure::new(what, "start those nodes, and run the command again").exit(Exit::Unavailable));
+            }
+            self.listed.extend(versions);
+            self.next = end.next;
+        }
+        Ok(self.listed.front().map(|first| first.key.clone()))
+    }
+
+    /// The versions of a key that is not beyond the one of [`Self::peek`], oldest first.
+    pub fn take(&mut self, key: &str) -> Vec<PortableVersion> {
+        let count = self.listed.iter().take_while(|version| version.key == key).count();
+        self.listed.drain(..count).rev().collect()
+    }
+}
