@@ -13,17 +13,18 @@ use holdfast_client::types::usage::RoomForecast;
 use holdfast_core::layout::Layout;
 use holdfast_core::types::bucket::{BucketSettings, Copies};
 use holdfast_core::types::ids::{NodeId, Partition};
-use holdfast_core::wire::request::ObjectCount;
 use holdfast_objects::hidden_buckets::is_hidden;
 use holdfast_objects::usage_history::StoredGrowth;
 
 use super::health::MemberHealth;
 use super::layout_change::{NamedBucket, largest_n};
-use super::shares::{MemberShares, StorageForm, add_shares, coded_bytes_min};
+use super::shares::{BucketBytes, MemberShares, StorageForm, add_shares, coded_bytes_min};
 use super::wording::{bytes_text, copies_text, counted};
 
 /// A week of history says nothing about a longer time.
 const FORECAST_DAYS_MAX: f64 = 3_650.0;
+/// A form with a smaller part of the bytes counts, but the text does not mention it.
+const NAMED_WEIGHT_MIN: f64 = 0.02;
 
 /// A member that stores a part of all new data.
 #[derive(Clone, Copy, Debug)]
@@ -57,12 +58,12 @@ pub(crate) struct RoomEstimate {
 pub(crate) fn estimate_room(
     layout: &Layout,
     buckets: &[NamedBucket<'_>],
-    counts: &[(String, ObjectCount)],
+    counts: &[(String, BucketBytes)],
     members: &BTreeMap<NodeId, MemberHealth>,
 ) -> Option<RoomEstimate> {
     let rows: BTreeMap<&str, BucketSettings> = buckets.iter().copied().collect();
-    let sizes = counts.iter().filter(|(_, count)| count.bytes > 0);
-    let sizes = Vec::from_iter(sizes.filter_map(|(name, count)| Some((rows.get(name.as_str())?.copies(), *count))));
+    let sizes = counts.iter().filter(|(_, stored)| stored.count.bytes > 0);
+    let sizes = Vec::from_iter(sizes.filter_map(|(name, stored)| Some((rows.get(name.as_str())?.copies(), stored))));
     let growth = conversion_growth(layout, &sizes);
     let disk = |id: &NodeId, share: f64| {
         let health = members.get(id)?;
@@ -100,7 +101,11 @@ pub(crate) fn estimate_room(
     Some(RoomEstimate {
         bytes,
         copies,
-        assumed: weights.into_keys().collect(),
+        assumed: weights
+            .into_iter()
+            .filter(|(_, weight)| *weight >= NAMED_WEIGHT_MIN)
+            .map(|(form, _)| form)
+            .collect(),
         by_form: by_form.collect(),
         limited_by,
         unknown: shares.into_keys().filter(|id| disk(id, 0.0).is_none()).collect(),
@@ -121,14 +126,16 @@ fn target_forms(layout: &Layout, buckets: &[NamedBucket<'_>]) -> BTreeSet<Storag
 fn expected_forms(
     layout: &Layout,
     forms: &BTreeSet<StorageForm>,
-    sizes: &[(Copies, ObjectCount)],
+    sizes: &[(Copies, &BucketBytes)],
 ) -> BTreeMap<StorageForm, f64> {
-    let all: f64 = sizes.iter().map(|(_, count)| count.bytes as f64).sum();
+    let all: f64 = sizes.iter().map(|(_, stored)| stored.count.bytes as f64).sum();
     let mut weights = BTreeMap::new();
-    for (copies, count) in sizes {
-        let form = StorageForm::target(layout, *copies).for_objects(*count, layout.homes_count(*copies) as u8);
-        *weights.entry(form).or_default() += count.bytes as f64 / all;
+    for (copies, stored) in sizes {
+        for (form, bytes) in stored.by_form(layout, *copies, StorageForm::target(layout, *copies)) {
+            *weights.entry(form).or_default() += bytes / all;
+        }
     }
+    weights.retain(|_, weight| *weight > 0.0);
     if weights.is_empty() {
         let costliest = forms
             .iter()
@@ -139,24 +146,29 @@ fn expected_forms(
 }
 
 /// By how many bytes the rest of a conversion makes each member's store grow. Negative: it frees them.
-fn conversion_growth(layout: &Layout, sizes: &[(Copies, ObjectCount)]) -> MemberShares {
-    let mut converting = BTreeMap::<(StorageForm, StorageForm, Vec<Partition>), f64>::new();
-    for (copies, count) in sizes.iter().filter(|(copies, _)| layout.codes_of(*copies).len() > 1) {
-        let n = layout.homes_count(*copies) as u8;
-        let to = StorageForm::target(layout, *copies).for_objects(*count, n);
+fn conversion_growth(layout: &Layout, sizes: &[(Copies, &BucketBytes)]) -> MemberShares {
+    let mut changes = BTreeMap::<(StorageForm, Vec<Partition>), f64>::new();
+    for (copies, stored) in sizes.iter().filter(|(copies, _)| layout.codes_of(*copies).len() > 1) {
+        let to = StorageForm::target(layout, *copies);
         let mut waiting = BTreeMap::<StorageForm, Vec<Partition>>::new();
         for partition in layout.partitions() {
-            let from = StorageForm::present(layout, partition, *copies).for_objects(*count, n);
-            waiting.entry(from).or_default().push(partition);
+            waiting
+                .entry(StorageForm::present(layout, partition, *copies))
+                .or_default()
+                .push(partition);
         }
         for (from, partitions) in waiting.into_iter().filter(|(from, _)| *from != to) {
-            *converting.entry((from, to, partitions)).or_default() += count.bytes as f64;
+            let freed = stored
+                .by_form(layout, *copies, from)
+                .map(|(form, bytes)| (form, -bytes));
+            for (form, bytes) in stored.by_form(layout, *copies, to).into_iter().chain(freed) {
+                *changes.entry((form, partitions.clone())).or_default() += bytes;
+            }
         }
     }
     let mut growth = MemberShares::new();
-    for ((from, to, partitions), bytes) in converting {
-        add_shares(&mut growth, &to.shares_in(layout, partitions.iter().copied()), bytes);
-        add_shares(&mut growth, &from.shares_in(layout, partitions.into_iter()), -bytes);
+    for ((form, partitions), bytes) in changes {
+        add_shares(&mut growth, &form.shares_in(layout, partitions.into_iter()), bytes);
     }
     growth
 }
@@ -265,9 +277,11 @@ fn days_text(days: f64) -> String {
 #[cfg(test)]
 mod tests {
     use holdfast_core::layout::{CodeChoice, LayoutChange, LayoutEdit, Member, QuorumsInUse};
+    use holdfast_core::node::SizeSample;
     use holdfast_core::registry::system_settings;
     use holdfast_core::types::erasure::Code;
     use holdfast_core::types::ids::BucketId;
+    use holdfast_core::wire::request::ObjectCount;
     use holdfast_store::DiskBytes;
 
     use super::*;
@@ -300,6 +314,10 @@ mod tests {
 
     /// Takes the GiB and the objects of `photos`, and of `logs` if it exists.
     fn estimate(layout: &Layout, sizes: &[(u64, u64)]) -> RoomEstimate {
+        estimate_by_sample(layout, sizes, None)
+    }
+
+    fn estimate_by_sample(layout: &Layout, sizes: &[(u64, u64)], sample: Option<&SizeSample>) -> RoomEstimate {
         let (mut buckets, mut counts) = (Vec::new(), Vec::new());
         for ((name, id), (gib, objects)) in [("photos", BucketId(7)), ("logs", BucketId(8))].into_iter().zip(sizes) {
             buckets.push((
@@ -311,10 +329,13 @@ mod tests {
             ));
             counts.push((
                 name.to_owned(),
-                ObjectCount {
-                    objects: *objects,
-                    bytes: gib << 30,
-                },
+                BucketBytes::new(
+                    ObjectCount {
+                        objects: *objects,
+                        bytes: gib << 30,
+                    },
+                    sample.cloned(),
+                ),
             ));
         }
         let health = || MemberHealth {
@@ -344,6 +365,16 @@ mod tests {
             assert!((found / overhead - 1.0).abs() < 0.04, "{sizes:?}: {found}");
             assert!(room.forms_text().contains(words), "{}", room.forms_text());
         }
+    }
+
+    /// The mean object of this bucket is too small for the code, so all its bytes counted as copies.
+    #[test]
+    fn a_few_large_objects_weigh_by_their_bytes_even_if_the_sample_misses_them() {
+        let mut sample = SizeSample::default();
+        (0..100).for_each(|_| sample.add(1_024));
+        let room = estimate_by_sample(&converting().converted(), &[(10, 1 << 20)], Some(&sample));
+        let found = 6.0 * DISK.usable() as f64 / room.bytes as f64;
+        assert!((found / (0.1 * 3.0 + 0.9 * 1.5) - 1.0).abs() < 0.04, "{found}");
     }
 
     #[test]

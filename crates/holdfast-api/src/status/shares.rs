@@ -1,11 +1,11 @@
 //! How the bytes of objects spread over the members, as copies or as fragments. All functions here are pure.
 //!
-//! **Weak**: buckets count their bytes, but not the sizes of their objects. A bucket whose mean object is too small for
-//! its code counts as copies, and any other as wholly coded.
+//! **Weak**: without a sample of its sizes, all objects of a bucket are taken to be as large as its mean one.
 
 use std::collections::BTreeMap;
 
 use holdfast_core::layout::Layout;
+use holdfast_core::node::SizeSample;
 use holdfast_core::registry::N_DEFAULT;
 use holdfast_core::types::bucket::Copies;
 use holdfast_core::types::erasure::{BLOCK_BYTES, Code};
@@ -25,16 +25,23 @@ pub(crate) enum StorageForm {
 }
 
 impl StorageForm {
+    /// How a bucket stores the chunks that no code applies to.
+    fn uncoded(layout: &Layout, copies: Copies) -> Self {
+        Self::Copies(layout.homes_count(copies) as u8)
+    }
+
     /// How a bucket's large objects are stored once the layout is settled and converted.
     pub(crate) fn target(layout: &Layout, copies: Copies) -> Self {
-        let n = layout.homes_count(copies) as u8;
-        layout.target_code(copies).map_or(Self::Copies(n), Self::Coded)
+        layout
+            .target_code(copies)
+            .map_or(Self::uncoded(layout, copies), Self::Coded)
     }
 
     /// The code or the number of copies that a bucket has in this partition. A conversion may still change it.
     pub(crate) fn present(layout: &Layout, partition: Partition, copies: Copies) -> Self {
-        let n = layout.homes_count(copies) as u8;
-        layout.code_of(partition, copies).map_or(Self::Copies(n), Self::Coded)
+        layout
+            .code_of(partition, copies)
+            .map_or(Self::uncoded(layout, copies), Self::Coded)
     }
 
     /// A guess at the form of most bytes, for callers that have no counts. Large buckets are the first to get a code.
@@ -90,6 +97,44 @@ impl StorageForm {
         let all = (layout.partition_count() * pieces_of_a_copy) as f64;
         let shares = pieces.into_iter().map(|(home, count)| (home, f64::from(count) / all));
         shares.collect()
+    }
+}
+
+/// What a bucket stores, and how its bytes spread over the sizes of objects.
+#[derive(Clone, Debug)]
+pub(crate) struct BucketBytes {
+    pub(crate) count: ObjectCount,
+    sample: SizeSample,
+}
+
+impl BucketBytes {
+    pub(crate) fn new(count: ObjectCount, sample: Option<SizeSample>) -> Self {
+        let mut sample = sample.unwrap_or_default();
+        if sample.objects == 0 {
+            sample.add(count.bytes / count.objects.max(1));
+        }
+        Self { count, sample }
+    }
+
+    /// The bytes in each form, if large chunks have this one. A sample may miss the few objects that hold most bytes. So
+    /// it only measures the small ones, and the rest of the bucket's bytes are large.
+    pub(crate) fn by_form(&self, layout: &Layout, copies: Copies, of_large: StorageForm) -> [(StorageForm, f64); 3] {
+        let (all, scale) = (
+            self.count.bytes as f64,
+            self.count.objects as f64 / self.sample.objects as f64,
+        );
+        let inline = all.min(self.sample.inline_bytes as f64 * scale);
+        let short = match of_large {
+            StorageForm::Coded(code) => {
+                (all - inline).min(self.sample.chunk_bytes_below(coded_bytes_min(code)) as f64 * scale)
+            }
+            StorageForm::Copies(_) => 0.0,
+        };
+        [
+            (StorageForm::Copies(layout.homes_count(copies) as u8), inline),
+            (StorageForm::uncoded(layout, copies), short),
+            (of_large, all - inline - short),
+        ]
     }
 }
 

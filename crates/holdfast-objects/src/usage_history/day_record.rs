@@ -19,7 +19,7 @@ const BUCKETS_MAX: usize = 100;
 #[serde(default)]
 pub(super) struct DayRecord {
     /// The load of all buckets, by the step of the day.
-    steps: BTreeMap<u64, LoadCounts>,
+    pub(super) steps: BTreeMap<u64, LoadCounts>,
     /// The load of the busiest buckets, by the hour of the day.
     buckets: BTreeMap<String, BTreeMap<u64, LoadCounts>>,
 }

@@ -21,6 +21,7 @@ use holdfast_core::wire::request::PutValue;
 use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::CreateBucket;
 use holdfast_node::random::unique_id;
+use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 use tracing::debug;
 
@@ -31,6 +32,7 @@ use crate::hidden_buckets::USAGE_BUCKET;
 use crate::imports::state::{read_entry, write_entry};
 use crate::listing::{page_of_keys, visible_in};
 use crate::queues::write_queue;
+use crate::server::load::LoadCounts;
 use day_record::{DayRecord, STEPS_PER_DAY, STEPS_PER_HOUR};
 
 pub use day_record::LastDay;
@@ -42,6 +44,17 @@ const STORED_KEY: &str = "stored";
 /// cluster that is started for a test stores nothing but what the test writes.
 const CREATED_AFTER_STEPS: u32 = 3;
 const READS_AT_ONCE: usize = 16;
+/// Two hours. Each member sends them in datagrams, of which the receiver keeps only a few hundred.
+const UNSAVED_STEPS_MAX: usize = 24;
+const STEPS_PER_DATAGRAM: usize = 8;
+
+/// Some steps of a server's records that it could not write.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct UnsavedLoad {
+    writer: String,
+    /// Each has its day, its step of that day, and its whole load.
+    steps: Vec<(u64, u64, LoadCounts)>,
+}
 
 pub struct UsageHistory {
     backend: Arc<Backend>,
@@ -227,23 +240,53 @@ impl UsageHistory {
         }
     }
 
-    /// What all servers have saved.
-    pub async fn read(&self) -> BackendResult<(LastDay, StoredBytes)> {
-        let step = unix_ms() / self.step_ms();
-        let mut last_day = LastDay::until(step);
-        let Some(bucket) = self.backend.client.bucket(USAGE_BUCKET).await? else {
-            return Ok((last_day, StoredBytes::default()));
+    /// The latest steps that this server could not save, as on a full disk, when operators need the graphs most.
+    pub async fn unsaved(&self) -> Vec<UnsavedLoad> {
+        let days = self.days.lock().await;
+        let changed = days.iter().filter(|(_, (_, has_changed))| *has_changed);
+        let steps =
+            changed.flat_map(|(day, (record, _))| record.steps.iter().map(|(step, counts)| (*day, *step, *counts)));
+        let latest = Vec::from_iter(steps.rev().take(UNSAVED_STEPS_MAX));
+        let part = |steps: &[_]| UnsavedLoad {
+            writer: format!("{:032x}", self.writer),
+            steps: steps.to_vec(),
         };
-        let (backend, bucket) = (&*self.backend, &*bucket);
-        for day in last_day.first_step / STEPS_PER_DAY..=step / STEPS_PER_DAY {
-            let keys = stream::iter(self.keys(bucket, &self.prefix_of(day)).await?);
-            let reads = keys.map(|key| async move { read_entry::<DayRecord>(backend, bucket, &key).await });
-            let mut records = reads.buffer_unordered(READS_AT_ONCE).boxed();
-            while let Some(record) = records.try_next().await? {
-                last_day.add(day, record.unwrap_or_default());
+        latest.chunks(STEPS_PER_DATAGRAM).map(part).collect()
+    }
+
+    /// What all servers have saved, and have reported as unsaved.
+    pub async fn read(&self, unsaved: &[UnsavedLoad]) -> BackendResult<(LastDay, StoredBytes)> {
+        let step = unix_ms() / self.step_ms();
+        let (mut last_day, mut stored) = (LastDay::until(step), None);
+        let mut reported = BTreeMap::<(u64, String), DayRecord>::new();
+        for load in unsaved {
+            for (day, step, counts) in &load.steps {
+                let record = reported.entry((*day, self.prefix_of(*day) + &load.writer)).or_default();
+                record.steps.insert(*step, *counts);
             }
         }
-        let stored = read_entry(backend, bucket, STORED_KEY).await?;
+        if let Some(bucket) = self.backend.client.bucket(USAGE_BUCKET).await? {
+            let (backend, bucket) = (&*self.backend, &*bucket);
+            for day in last_day.first_step / STEPS_PER_DAY..=step / STEPS_PER_DAY {
+                let keys = stream::iter(self.keys(bucket, &self.prefix_of(day)).await?);
+                let reads = keys.map(|key| async move {
+                    BackendResult::Ok((read_entry::<DayRecord>(backend, bucket, &key).await?, key))
+                });
+                let mut records = reads.buffer_unordered(READS_AT_ONCE).boxed();
+                while let Some((record, key)) = records.try_next().await? {
+                    // A reported step includes what its server has saved of it.
+                    let mut record = record.unwrap_or_default();
+                    record
+                        .steps
+                        .extend(reported.remove(&(day, key)).unwrap_or_default().steps);
+                    last_day.add(day, record);
+                }
+            }
+            stored = read_entry(backend, bucket, STORED_KEY).await?;
+        }
+        for ((day, _), record) in reported {
+            last_day.add(day, record);
+        }
         Ok((last_day, stored.unwrap_or_default()))
     }
 }

@@ -12,6 +12,7 @@ use holdfast_objects::hidden_buckets::USAGE_BUCKET;
 use holdfast_objects::server::PreferenceLists;
 use holdfast_objects::server::load::LoadEntry;
 use holdfast_objects::server::samples::{RequestSample, SampledOperation};
+use holdfast_objects::usage_history::UnsavedLoad;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use utoipa::ToSchema;
@@ -61,6 +62,8 @@ pub(super) enum WatchMessage {
     LoadSaved,
     /// An operator gives up what the receiver's refill cannot get.
     GiveUpRefill,
+    /// Precedes `LoadSaved` if the write has failed.
+    LoadUnsaved(UnsavedLoad),
 }
 
 /// Some entries of one window of a member's load.
@@ -111,6 +114,7 @@ impl WatchMessage {
             Self::SaveWanted => json!({ "save_wanted": true }),
             Self::GiveUpRefill => json!({ "give_up_refill": true }),
             Self::LoadSaved => json!({ "load_saved": true }),
+            Self::LoadUnsaved(load) => json!({ "load_unsaved": load }),
         };
         value.to_string().into_bytes()
     }
@@ -131,6 +135,9 @@ impl WatchMessage {
         }
         if let Some(event @ Value::Object(_)) = take("happened") {
             return Some(Self::Happened(event));
+        }
+        if let Some(load) = take("load_unsaved") {
+            return serde_json::from_value(load).ok().map(Self::LoadUnsaved);
         }
         if take("size_wanted").is_some() {
             return Some(Self::SizeWanted);

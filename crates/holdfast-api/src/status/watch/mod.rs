@@ -17,6 +17,7 @@ mod move_meter;
 mod overview;
 mod piece_meter;
 mod reports;
+mod sizes;
 mod stats;
 mod task;
 mod top;
@@ -28,7 +29,7 @@ use std::time::{Duration, Instant};
 use holdfast_client::types::usage::Overview;
 use holdfast_core::types::ids::NodeId;
 use holdfast_objects::backend::Backend;
-use holdfast_objects::usage_history::UsageHistory;
+use holdfast_objects::usage_history::{UnsavedLoad, UsageHistory};
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 use tokio::sync::{Notify, broadcast, watch};
@@ -66,6 +67,9 @@ struct PeerReports {
     failures: BTreeMap<NodeId, ReceivedFailure>,
     /// The members that have saved their load since this server last asked them to.
     load_saved: BTreeSet<NodeId>,
+    /// What those members could not save.
+    load_unsaved: Vec<UnsavedLoad>,
+    size_samples: sizes::SizeSamples,
 }
 
 /// The watch service of this process.

@@ -17,7 +17,7 @@ use holdfast_node::clock::unix_ms;
 use holdfast_objects::buckets::counts::{BucketCounts, count_buckets};
 use holdfast_objects::error::OperationError;
 use holdfast_objects::server::load::LoadCounts;
-use holdfast_objects::usage_history::{LastDay, StoredBytes};
+use holdfast_objects::usage_history::{LastDay, StoredBytes, UnsavedLoad};
 use holdfast_s3::encoding::time::iso_date;
 use tokio::time::timeout;
 
@@ -37,6 +37,7 @@ const READ_WITHIN: Duration = Duration::from_secs(3);
 const SAVED_WITHIN: Duration = Duration::from_secs(1);
 /// A save that takes longer is given up, so that requests for saves cannot pile up.
 const SAVE_TIMEOUT: Duration = Duration::from_secs(5);
+const SAMPLED_WITHIN: Duration = Duration::from_secs(2);
 const BUCKETS_LISTED: usize = 10;
 
 impl WatchState {
@@ -53,7 +54,12 @@ impl WatchState {
     /// `None` on a gateway, and if no disk is known.
     pub(crate) fn room(&self, health: &HealthSummary, counts: &[(String, ObjectCount)]) -> Option<RoomEstimate> {
         let (layout, registry) = (self.backend.server.node()?.layout(), self.backend.client.registry());
-        estimate_room(&layout, &named_buckets(&registry), counts, &health.members)
+        estimate_room(
+            &layout,
+            &named_buckets(&registry),
+            &self.with_samples(counts),
+            &health.members,
+        )
     }
 
     /// Saves this server's load, and tells the member that wants it.
@@ -62,12 +68,21 @@ impl WatchState {
         tokio::spawn(async move {
             // A load that cannot be saved now stays in memory, and is saved later.
             let _ = timeout(SAVE_TIMEOUT, state.usage.save()).await;
+            let unsaved = state.usage.unsaved().await;
             if member == state.backend.server.view().node {
+                state.reports().load_unsaved.extend(unsaved);
                 state.receive_load_saved(member);
             } else {
+                for load in unsaved {
+                    state.send_datagram(Some(member), &WatchMessage::LoadUnsaved(load).encode());
+                }
                 state.send_datagram(Some(member), &WatchMessage::LoadSaved.encode());
             }
         });
+    }
+
+    pub(super) fn receive_unsaved_load(&self, load: UnsavedLoad) {
+        self.reports().load_unsaved.push(load);
     }
 
     pub(super) fn receive_load_saved(&self, from: NodeId) {
@@ -78,6 +93,7 @@ impl WatchState {
     async fn current_history(self: &Arc<Self>) -> Result<(LastDay, StoredBytes), OperationError> {
         let view = self.backend.server.view();
         self.reports().load_saved.clear();
+        self.reports().load_unsaved.clear();
         self.save_load_for(view.node);
         self.send_datagram(None, &WatchMessage::SaveWanted.encode());
         let is_node = self.backend.server.node().is_some();
@@ -86,7 +102,8 @@ impl WatchState {
         let mut arrivals = self.report_arrived.subscribe();
         let saved = arrivals.wait_for(|()| awaited.iter().all(|id| self.reports().load_saved.contains(id)));
         let _ = timeout(SAVED_WITHIN, saved).await;
-        self.usage.read().await
+        let unsaved = self.reports().load_unsaved.clone();
+        self.usage.read(&unsaved).await
     }
 
     async fn current_counts(&self) -> Option<BucketCounts> {
@@ -95,7 +112,12 @@ impl WatchState {
             Some(_) => self.backend.client.registry().buckets().cloned().collect(),
             None => timeout(READ_WITHIN, self.backend.client.buckets()).await.ok()?.ok()?,
         };
-        Some(count_buckets(&self.backend, &buckets, READ_WITHIN).await)
+        let counts = count_buckets(&self.backend, &buckets, READ_WITHIN).await;
+        // Without a code, the sizes of objects do not change the room.
+        if counts.counted.iter().any(|(name, _)| self.code_text(name).is_some()) {
+            let _ = timeout(SAMPLED_WITHIN, self.sample_sizes(&counts.counted)).await;
+        }
+        Some(counts)
     }
 
     async fn compute_overview(self: &Arc<Self>) -> Overview {
@@ -117,6 +139,9 @@ impl WatchState {
         } else if self.usage.awaits_upgrade() {
             warnings
                 .push("The history is stored once all nodes and gateways are known to run this release.".to_owned());
+        } else if !self.reports().load_unsaved.is_empty() {
+            warnings
+                .push("The history cannot be saved now. The graphs may lack what is older than two hours.".to_owned());
         }
         let (counts, stored_history) = (counts.unwrap_or_default(), stored_history.unwrap_or_default());
         let total = counts.total();
@@ -180,7 +205,7 @@ impl WatchState {
             ));
         }
         if layout.is_joint() {
-            warnings.push("Data are moving to other nodes. How much more fits will change until that ends.".to_owned());
+            warnings.push("Data are moving to other disks. How much more fits will change until that ends.".to_owned());
         }
         if layout.is_converting() {
             warnings.push("A conversion is under way. The room is that which will be left after it.".to_owned());

@@ -170,6 +170,7 @@ impl WatchTask {
             Some(WatchMessage::Load(part)) => self.state.receive_load(from, part),
             Some(WatchMessage::SaveWanted) => self.state.save_load_for(from),
             Some(WatchMessage::LoadSaved) => self.state.receive_load_saved(from),
+            Some(WatchMessage::LoadUnsaved(load)) => self.state.receive_unsaved_load(load),
             None => {}
         }
     }

@@ -14,6 +14,7 @@ pub(crate) mod replaced_writes;
 pub(crate) mod shard_range;
 pub(crate) mod shard_walk;
 mod sibling_counts;
+pub(crate) mod size_sample;
 pub(crate) mod versions;
 
 use alloc::collections::{BTreeMap, BTreeSet};

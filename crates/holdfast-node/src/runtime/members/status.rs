@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_core::gossip::MemberView;
-use holdfast_core::node::{Input, Owed, RoundStats, count_orphans};
+use holdfast_core::node::{Input, Owed, RoundStats, SizeSample, count_orphans};
 use holdfast_core::types::ids::{BucketId, NodeId};
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::wire::request::ObjectCount;
@@ -150,6 +150,13 @@ impl RunningNode {
     pub fn orphans(&self) -> Option<BTreeMap<BucketId, ObjectCount>> {
         let registry = self.inner.registry.read().clone();
         count_orphans(&registry, &self.inner.engine).ok()
+    }
+
+    /// The sizes of a bucket's objects on this node. `None` if the disk cannot be read. Blocks.
+    #[must_use]
+    pub fn sample_sizes(&self, bucket: &str) -> Option<SizeSample> {
+        let id = self.inner.registry.read().bucket(bucket)?.settings.id;
+        SizeSample::read(&self.inner.engine, id, self.layout().partitions()).ok()
     }
 
     /// Frees the space of deleted bodies without the wait for their readers. Returns about how long
