@@ -8,6 +8,10 @@ STATS = {"failed_per_s": 0, "bytes_in_per_s": 1, "bytes_out_per_s": 1, "p50_ms":
 DISK_ERROR = "Input/output error (os error 5) in <img src=x>"
 
 
+def diagnosis(problem):
+    return {"problem": problem, "risk": "Nothing is lost.", "action": "Bring it back.", "recoverable": False, "others": []}
+
+
 def serve(page, count):
     """Has a page see a cluster of so many nodes: the second is down, two hold writes for it."""
     chooser = random.Random(count)
@@ -24,6 +28,7 @@ def serve(page, count):
     view = {
         "status": "success", "role": "node", "level": "watch", "partitions": len(lists), "epoch": 1, "checked": {"scrub": {}},
         "headline": f"1 of {count} nodes is down.",
+        "diagnosis": diagnosis("node-1 is down for 4 min."),
         "findings": [{"message": message, "what_to_do": "start the nodes that are down"} for message in (
             "node-1 is down for 4 min.", "Some objects have 2 copies instead of 3 until it is back.",
             "1,624 writes wait for node-1 on node-2 and node-5.")],
@@ -50,7 +55,10 @@ def serve_disks(page, hosts):
     view = {
         "status": "success", "role": "node", "level": "watch", "epoch": 1, "members_are_disks": True, "node": members[0],
         "headline": f"1 of {len(members)} disks is down.", "findings": [], "idle_disks": [idle],
-        "tolerance": "The next failure of a disk can make requests fail. Stored objects survive the loss of any 1 disk or 1 host.",
+        "tolerance": "Can lose 1 disk.", "diagnosis": diagnosis(f"{failed['name']} has failed: {DISK_ERROR}"),
+        "protection": {"disks": 1, "writable_disks": 1, "hosts": 0, "healthy_disks": 2, "healthy_hosts": 1, "notes": []},
+        "drives": {member["id"]: {"device": f"/dev/sd{'abcdefghijkl'[number % 12]}", "model": "ST16000NM001G", "serial": f"ZL2K{number:04}",
+                                  "is_remembered": member is failed} for number, member in enumerate(members)},
         "members": [dict(member, up=member is not failed, state="down" if member is failed else "up", role="serving", maintenance=False)
                     for member in members],
         "stats": {member["id"]: dict(STATS, requests_per_s=40, disk_total_bytes=16 << 40, disk_used_bytes=chooser.uniform(6, 7) * 2**40)

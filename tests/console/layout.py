@@ -11,7 +11,7 @@ def layout(opened: Browser) -> None:
         page.get_by_role("link", name="Layout").click()
         members = page.get_by_role("table", name="Members")
         page.get_by_label("Change node-4").select_option("Drain")
-        page.get_by_text("60 % → 0 %").wait_for()
+        page.get_by_text("20 % → 0 %").wait_for()
         page.get_by_text("Copies of buckets").click()
         page.get_by_label("Copies of scratch").fill("2")
         page.keyboard.press("Tab")

@@ -77,7 +77,7 @@ def provider(opened: Browser) -> None:
             assert page.url.endswith("/console/buckets/reports")
             page.goto("/console/")
             expect(page.get_by_role("link", name="reports")).to_be_visible()
-            expect(page.locator("nav a")).to_have_text(["Buckets", "Conflicts", "Keys"])
+            expect(page.locator("nav a")).to_have_text(["Buckets", "Keys"])
             page.get_by_role("link", name="Keys").click()
             page.get_by_role("button", name="Show my temporary key").click()
             key, secret, token = re.findall(r"=(\S+)", page.locator(".command code").inner_text())

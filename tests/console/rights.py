@@ -39,7 +39,7 @@ def limited_key(page: Page, other: Page) -> None:
     asked: list[str] = []
     other.on("request", lambda request: asked.append(request.url))
     sign_in(other, key, secret, lands_on="Buckets")
-    expect(other.locator("nav a")).to_have_text(["Buckets", "Conflicts"])
+    expect(other.locator("nav a")).to_have_text(["Buckets"])
     expect(other.locator("tbody th")).to_have_text(["team"])
     other.get_by_role("link", name="team").click()
     other.get_by_text("may not list").wait_for()

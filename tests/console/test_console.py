@@ -77,7 +77,7 @@ PLAYED = """async (element) => {
 def settled(page):
     """The page is there, and no skeleton in its place."""
     page.locator("main h1").first.wait_for()
-    page.locator(".sentence p").filter(has_not_text="Asking").wait_for()
+    page.locator(".sentence .health").filter(has_not_text="Asking").wait_for()
     page.wait_for_timeout(700)
 
 
@@ -319,6 +319,7 @@ def buckets_and_objects(opened):
             page.get_by_role("link", name="file-129.txt").wait_for()
             page.go_back()
             page.get_by_role("link", name="file-000.txt").wait_for()
+            page.get_by_role("button", name="More", exact=True).click()
             page.get_by_role("button", name="Go to…").click()
             page.get_by_label("Keys that begin with").fill("many/file-07")
             page.keyboard.press("Enter")
@@ -655,9 +656,13 @@ def a_node_dies(opened):
             sentence(page, "All 5 nodes up")
         nodes.kill(VICTIM)
         with check("a killed node is told by name, with the writes that wait for it and on whom; its arc is hollow"):
-            told = sentence(page, r"1 of 5 nodes is down\.node-2 (was lost just now|is down for \d+ s)\.What to do: .*Some objects have 2 copies instead of 3 "
-                                  r"until it is back\.[\d,]+ writes wait for node-2 on node-")
+            sentence(page, "node-2")
+            page.locator(".sentence").get_by_role("link", name="What to do").click()
+            page.locator(".sentence").get_by_text("Details").click()
+            told = sentence(page, r"node-2 (was lost just now|is down for \d+ s)\.What to do: .*Some objects have 2 copies instead of 3 "
+                                  r"until it is back\..*[\d,]+ writes wait for node-2 on node-")
             print(f"     “{told}”")
+            page.go_back()
             page.locator(".ring .node.down").wait_for()
             page.locator(".ring .bead").nth(2).wait_for()
             page.locator(".ring .held-word").filter(has_text="holds").first.wait_for()
@@ -672,7 +677,7 @@ def a_node_dies(opened):
             sentence(page, r"All 5 nodes up\. No write waits", timeout=90_000)
             assert page.locator(".ring .node.down").count() == 0
             page.goto("/console/activity")
-            page.get_by_role("button", name="Nodes", exact=True).click()
+            page.get_by_role("button", name="Up and down", exact=True).click()
             page.locator(".events").get_by_text("is up, was").first.wait_for()
             page.locator(".events").get_by_text("is down").first.wait_for()
             page.get_by_role("button", name="Waiting writes").click()

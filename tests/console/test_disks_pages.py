@@ -53,7 +53,7 @@ def test_a_failed_disk_shows_in_its_bay_and_a_host_is_one_name(machines, opened,
     with opened.page(a.cluster.rest_endpoints[0]) as page:
         browser.sign_in(page, ACCESS_KEY, SECRET_KEY)
         page.goto("/console/nodes")
-        expect(page.get_by_role("main")).to_contain_text("3 hosts and 12 disks up. Any 1 disk or 1 host may fail")
+        expect(page.get_by_role("main")).to_contain_text("3 hosts and 12 disks up. Can lose 1 disk or 1 host")
         button = page.get_by_role("region", name="Host c").get_by_role("button")
         expect(button).to_have_text("End maintenance of host c")
         button.press("Enter")
@@ -72,7 +72,7 @@ def test_a_failed_disk_shows_in_its_bay_and_a_host_is_one_name(machines, opened,
         expect(host.locator(".bay.alarm code")).to_have_attribute("title", f"{pulled}")
         expect(host.locator(".bay.alarm").get_by_role("link")).to_have_text(idle["member"]["name"])
         expect(host.locator(".problem")).to_contain_text("What to do:")
-        expect(page.get_by_role("main")).to_contain_text("The next failure of a disk can make requests fail.")
+        expect(page.get_by_role("main")).to_contain_text(a.status()["protection"]["sentence"])
         inspect(page, "disks")
 
         host.get_by_role("link", name="b-d3").click()
@@ -111,4 +111,5 @@ def test_four_hosts_of_twelve_disks_stay_readable(cluster, opened):
         expect(host.get_by_role("heading")).to_be_in_viewport()
         expect(host.locator(".bay code")).to_have_text([f"/mnt/d{number + 1}" for number in range(12)])
         expect(host.locator(".problem")).to_contain_text(invented.DISK_ERROR)
+        expect(host.locator(".bay.alarm .drive div")).to_have_text(["last seen as /dev/sdc", "ST16000NM001G", "serial ZL2K0014"])
         inspect(page, "disks-48-nodes")

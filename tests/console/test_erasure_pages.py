@@ -26,7 +26,7 @@ def test_codes_fragments_and_a_conversion_are_shown(new_machine, opened, work): 
     s3.create_bucket(Bucket="photos")
     s3.put_object(Bucket="photos", Key=MARKUP, Body=os.urandom((8 << 20) + 100_000))
     status = machine.wait_for(machine.status, lambda status: not status["findings"])
-    assert "Any 1 disk may fail" in status["tolerance"] and "survive the loss of any 2 disks" in status["tolerance"]
+    assert "Can lose 2 disks" in status["tolerance"]
 
     chunks = machine.holdfast("locate", f"hf://photos/{MARKUP}", "--chunks").stdout.splitlines()[-3:]
     assert [(line.split()[5], len(line.split()[6:])) for line in chunks] == [("4+2", 6), ("4+2", 6), ("copies", 3)]
@@ -38,7 +38,7 @@ def test_codes_fragments_and_a_conversion_are_shown(new_machine, opened, work): 
     with opened.page(rest) as page:
         browser.sign_in(page, ACCESS_KEY, SECRET_KEY)
         page.goto("/console/buckets")
-        expect(page.get_by_role("rowheader", name="photos")).to_contain_text("erasure 4+2")
+        expect(page.get_by_role("row", name="photos")).to_contain_text("erasure 4+2")
         inspect(page, "erasure-buckets")
 
         page.goto(f"/console/buckets/photos/object?key={urllib.parse.quote(MARKUP)}")
@@ -68,6 +68,8 @@ def test_codes_fragments_and_a_conversion_are_shown(new_machine, opened, work): 
         directories[2].touch()
         machine.wait_for(machine.status, lambda status: {"fragments_missing", "change_stuck"} <= kinds(status))
         page.reload()
-        expect(page.get_by_role("status", name="Health of the cluster")).to_contain_text("5 of their 6 fragments: they can lose 1 more")
         expect(picture).to_contain_text("What to do:")
         inspect(page, "erasure-held-up")
+        page.goto("/console/")
+        page.get_by_text("Details").click()
+        expect(page.get_by_role("status", name="Health of the cluster")).to_contain_text("5 of their 6 fragments: they can lose 1 more")

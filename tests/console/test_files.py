@@ -93,6 +93,7 @@ def test_a_folder_is_created_filled_downloaded_renamed_moved_and_deleted(s3, pag
     page.locator("input[type=file]").first.set_input_files({"name": "map.txt", "mimeType": "text/plain", "buffer": b"map"})
     shows(page, "map.txt")
     page.get_by_label("Close the list of uploads").click()
+    press(page, "More")
     assert downloaded(page, "Download folder", "trip.zip") == {"map.txt": "map"}
 
     follow(page, BUCKET)
@@ -270,10 +271,14 @@ def test_files_are_sorted_searched_and_shown_as_pictures(s3, page):  # noqa: F81
     by_size = sorted(sizes | {"beach-1.jpg": len(pictures[0])}, key=lambda name: -sizes.get(name, len(pictures[0])))
     shows(page, "coast/", "tickets/", *by_size)
     expect(page.get_by_role("button", name="Size")).to_be_focused()
+    press(page, "View")
     page.get_by_label("Order").select_option("Oldest first")
+    press(page, "View")
     page.reload()
     shows(page, "coast/", "tickets/", *sizes, "beach-1.jpg")
+    press(page, "View")
     page.get_by_label("Order").select_option("Name, A to Z")
+    press(page, "View")
     shows(page, "coast/", "tickets/", "beach-1.jpg", *sizes)
     kinds = page.locator(".file-icon").evaluate_all("icons => icons.map((icon) => icon.dataset.kind)")
     assert kinds == ["folder", "folder", "picture", "table", "document", "film", "sound", "code", "archive"]
@@ -291,6 +296,7 @@ def test_files_are_sorted_searched_and_shown_as_pictures(s3, page):  # noqa: F81
 
     page.set_viewport_size(browser.SIZES["narrow"])
     visit(page, prefix=folder)
+    press(page, "View")
     press(page, "Grid")
     follow(page, "coast/")
     page.reload()
@@ -305,12 +311,14 @@ def test_emptying_a_bucket_says_what_stays(s3, page):  # noqa: F811
     for key, hold in (("a", "OFF"), ("a", "OFF"), ("deep/b", "OFF"), (MARKUP, "ON")):
         s3.put_object(Bucket="vault", Key=key, Body=b"x", ObjectLockLegalHoldStatus=hold)
     page.goto("/console/buckets/vault")
+    press(page, "More")
     press(page, "Empty bucket…")
     page.get_by_text("All versions stay").wait_for()
     confirm(page, "vault")
     says(page, "3 objects are deleted.")
     assert s3.list_objects_v2(Bucket="vault")["KeyCount"] == 0 and len(s3.list_object_versions(Bucket="vault")["Versions"]) == 4
 
+    press(page, "More")
     press(page, "Empty bucket…")
     page.get_by_label("Also destroy all old versions").check()
     page.get_by_text("a legal hold stays").wait_for()
@@ -339,6 +347,7 @@ def test_a_limited_key_does_what_it_may_and_is_told_the_rest(cluster, s3, page, 
     inspect(page, "files-limited")
     submit(page, "Keys that begin with", "team/")
     shows(page, "a.txt")
+    press(page, "More")
     assert downloaded(page, "Download folder", "team.zip") == {"a.txt": "team/a.txt"}
     choose(page, "team/a.txt")
     press(page, "Rename")
@@ -418,6 +427,7 @@ def test_a_large_folder_shows_progress_and_can_be_stopped(cluster, s3, page, pyt
     done("searching")
 
     visit(page, prefix="big/")
+    press(page, "More")
     assert downloaded(page, "Download folder", "big.zip") == bodies
     done("the zip")
 

@@ -171,7 +171,7 @@ def test_a_new_user_signs_in_to_its_own_buckets_and_keys(site, s3, page):
     press(page, "Sign out")
 
     browser.sign_in(page, *key, lands_on="Buckets")
-    expect(page.locator("nav a")).to_have_text(["Buckets", "Conflicts", "Keys"])
+    expect(page.locator("nav a")).to_have_text(["Buckets", "Keys"])
     press(page, "Make the first one")
     fill(page, {"Name": "photos"})
     press(page, "Create")

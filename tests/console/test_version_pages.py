@@ -239,6 +239,7 @@ def test_deleted_objects_are_shown_on_request_and_undeleted(s3, page):
     page.get_by_text("You can undelete later.").wait_for()
     confirm(page, "1")
     expect(page.get_by_role("link", name=NAME)).to_have_count(0)
+    press(page, "More")
     page.get_by_role("link", name="Rewind…").wait_for()
     inspect(page, "objects-versioned")
 
@@ -246,6 +247,7 @@ def test_deleted_objects_are_shown_on_request_and_undeleted(s3, page):
     page.get_by_text(f"{KEY} was deleted").wait_for()
     page.get_by_role("link", name="History").wait_for()
     page.goto(HOME)
+    press(page, "More")
     follow(page, "Show deleted")
     expect(page.locator("main h1")).to_contain_text("Deleted objects")
     follow(page, FOLDER)
@@ -271,6 +273,7 @@ def test_a_folder_is_rewound_after_a_preview_and_a_question(cluster, s3, page):
     damaged, versions = contents(s3), version_ids(s3)
 
     page.goto(f"{HOME}?{urlencode({'prefix': folder})}")
+    press(page, "More")
     follow(page, "Rewind…")
     fill_time(page, "Back to", moment)
     press(page, "Preview")

@@ -1,13 +1,17 @@
 // Calls the REST API with the session's cookie, and this origin's secret (see the server's
 // console/csrf.rs). Every failure becomes a Problem: what failed, whether state changed, what to do.
 
+/** The server's advice names routes, for programs. People get the page that shows the same. */
+const ROUTE_ADVICE = /(?:with|from) GET \/v1\/(cluster|keys|remotes|buckets)\S*/;
+const PAGE_OF_ROUTE = { cluster: "on the Overview", keys: "on the page Keys", remotes: "from the page Remotes", buckets: "on its page" };
+
 /** A failed request. */
 export class Problem extends Error {
   constructor(status, told) {
     super(told.message || `the node answered ${status}`);
     this.status = status;
     this.error = told.error || "";
-    this.whatToDo = told.what_to_do || "";
+    this.whatToDo = (told.what_to_do || "").replace(ROUTE_ADVICE, (_, route) => PAGE_OF_ROUTE[route]);
     this.stateChanged = told.state_changed;
   }
 }
@@ -48,8 +52,8 @@ export async function ask(method, path, { query = {}, headers = {}, body, signal
   } catch (error) {
     if (error.name === "AbortError") throw error;
     throw new Problem(0, {
-      message: "this node does not answer",
-      what_to_do: "try again in a moment, or open the console of another node",
+      message: "this server does not answer",
+      what_to_do: "try again in a moment, or open the console of another host",
       state_changed: method === "GET" ? false : null,
     });
   }

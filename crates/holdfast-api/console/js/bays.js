@@ -1,9 +1,9 @@
 // @ts-check
 // Shows each host with its disks side by side, like the bays of the machine.
 
-import { h, meter, state } from "./dom.js";
+import { h, meter, state, withCode } from "./dom.js";
 import { bytes, percent, rate } from "./format.js";
-import { census, hostState, hostsOf, idleNote, maintenanceButton } from "./hosts.js";
+import { census, driveLines, hostState, hostsOf, idleNote, maintenanceButton } from "./hosts.js";
 import { paths } from "./router.js";
 
 /** Two lines of a bay hold this many characters. */
@@ -24,7 +24,7 @@ const shortened = (path) => (path.length > PATH_CHARACTERS_MAX ? `…${path.slic
 export function bays(view, mayMaintain) {
   const hosts = hostsOf(view);
   return h("div", { class: "stack" },
-    h("p", {}, h("strong", {}, `${census(hosts)}. `), view.tolerance),
+    h("p", {}, h("strong", {}, `${census(hosts)}. `), withCode(view.tolerance ?? "")),
     hosts.map((host) => hostSheet(view, host, mayMaintain)));
 }
 
@@ -61,8 +61,9 @@ function hostSheet(view, host, mayMaintain) {
 function bayItem(view, { member, path, level, word }) {
   const { used, total } = spaceOf(view, member);
   return h("li", { class: `bay ${level}` },
-    h("div", { class: "row" }, member ? h("a", { href: paths.node(member.name) }, member.name) : h("span", { class: "dim" }, "no member"),
+    h("div", { class: "row" }, member ? h("a", { href: paths.node(member.name) }, member.name) : h("span", { class: "dim" }, "unused disk"),
       state(level, word)),
     h("code", { class: "dim", title: path }, path ? shortened(path) : "path unknown"),
+    h("div", { class: "drive small" }, driveLines(member && view.drives?.[member.id]).map((line) => h("div", {}, line))),
     total > 0 && [meter(used / total), h("span", { class: "dim small" }, `${percent(used / total)} of ${bytes(total)}`)]);
 }

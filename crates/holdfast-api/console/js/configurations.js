@@ -5,6 +5,7 @@ import { h, put } from "./dom.js";
 import { button, feedback, form, lines, refusal, rowButton } from "./form.js";
 import { problemSheet, say } from "./notice.js";
 import { paths } from "./router.js";
+import { bucketTabs } from "./tabs.js";
 
 /**
  * `content` draws a configuration. It gets a maker of forms that save, and a maker of buttons that remove one rule.
@@ -44,5 +45,5 @@ export async function showConfigurations(main, { name, title: page, signal }, se
     return get(path, {}, signal).then(draw, (problem) => put(sheet, h("h2", {}, title), problemSheet(problem)));
   }
   const sheets = await Promise.all(sections.map(section));
-  if (!signal.aborted) put(main, h("div", { class: "head" }, h("h1", {}, h("a", { href: paths.bucket(name) }, name), ` / ${page}`)), sheets);
+  if (!signal.aborted) put(main, h("div", { class: "head" }, h("h1", {}, h("a", { href: paths.bucket(name) }, name), ` / ${page}`)), bucketTabs(name, page), sheets);
 }

@@ -38,6 +38,9 @@ export function put(element, ...children) {
   return element;
 }
 
+/** A text of the server, whose commands stand between backticks. */
+export const withCode = (text) => text.split("`").map((part, at) => (at % 2 ? h("code", {}, part) : part));
+
 /** A placeholder while text loads. */
 export function skeleton(lines = 5) {
   return h("div", { class: "skeleton", role: "status" }, h("span", { class: "hide" }, "Loading"),
@@ -98,10 +101,10 @@ export function table(caption, columns, rows) {
 }
 
 /** A bar that is filled to a part between 0 and 1. */
-export function meter(part) {
+export function meter(part, level = "") {
   const bar = h("i");
   bar.style.width = `${Math.min(part, 1) * 100}%`;
-  return h("div", { class: "meter" }, bar);
+  return h("div", { class: `meter ${level}` }, bar);
 }
 
 export const field = (label, input) => h("label", { class: "field" }, label, input);

@@ -1,15 +1,16 @@
 // The frame around every page: navigation, the signed-in user, and the health of the cluster.
 
-import { h, put, sign } from "./dom.js";
+import { healthInFull, healthLine } from "./diagnosis.js";
+import { h, put } from "./dom.js";
 import { span } from "./format.js";
-import { live, on } from "./live.js";
+import { live, membersTitle, on } from "./live.js";
+import { patch } from "./patch.js";
 import { mayOpen } from "./router.js";
 
 /** Name, path and title of each page, and the entry of the navigation that it shares with others. */
 const PAGES = [
   ["overview", "/console/", "Overview"],
   ["buckets", "/console/buckets", "Buckets"],
-  ["conflicts", "/console/conflicts", "Conflicts"],
   ["nodes", "/console/nodes", "Nodes", "Cluster"],
   ["ring", "/console/ring", "Ring", "Cluster"],
   ["layout", "/console/layout", "Layout", "Cluster"],
@@ -25,17 +26,13 @@ const PAGES = [
 ];
 
 /** The navigation entry of pages that have none of their own. */
-const OF_PAGE = { access: "buckets", rules: "buckets", web: "buckets", versioning: "buckets", history: "buckets", deleted: "buckets", rewind: "buckets", objects: "buckets", object: "buckets", node: "nodes", conflict: "conflicts" };
+const OF_PAGE = { access: "buckets", rules: "buckets", web: "buckets", versioning: "buckets", history: "buckets", deleted: "buckets", rewind: "buckets", objects: "buckets", object: "buckets", node: "nodes", conflicts: "buckets", conflict: "buckets" };
 
 const nav = h("nav", { class: "pages", "aria-label": "Pages" });
-const words = h("p", {});
-const findings = h("ul", {});
-const seen = h("small", {});
-const shape = h("span", { class: "sign" });
-const sentence = h("section", { class: "sentence", "aria-label": "Health of the cluster", role: "status" }, shape, h("div", {}, words, findings), seen);
+const sentence = h("section", { class: "sentence", "aria-label": "Health of the cluster", role: "status" });
 
-let level = "";
-let listed = "[]";
+/** What `mark` was last called with, and the title that it gave to the page of the members. */
+let marked = {};
 
 /** Adds the frame. */
 export function mountFrame({ session, openPalette, signOut }) {
@@ -65,8 +62,10 @@ export function unmountFrame() {
 
 /** Marks the current page in the navigation. */
 export function mark(page, session) {
+  marked = { page, session, title: membersTitle() };
+  tell();
   const current = OF_PAGE[page] || page;
-  const link = ([name, path, title]) => h("a", { href: path, "aria-current": name === current ? "page" : null }, title);
+  const link = ([name, path, title]) => h("a", { href: path, "aria-current": name === current ? "page" : null }, name === "nodes" ? marked.title : title);
   // Others than operators reach the audit log from a bucket or an object.
   const isListed = ([name]) => (name === "audit" ? session.manages_keys : mayOpen(session, name));
   const entries = Map.groupBy(PAGES.filter(isListed), ([, , title, group]) => group ?? title);
@@ -78,38 +77,19 @@ export function mark(page, session) {
   }));
 }
 
-function tell() {
+function health() {
   const view = live.view;
   // Ignore short interruptions.
   if (live.lostAt && Date.now() - live.lostAt > 2500) {
-    const since = Math.round((Date.now() - live.lostAt) / 1000);
-    const from = view ? ` This page shows the state of ${span(since)} ago.` : "";
-    show("alarm", `${view ? view.node.name : "This node"} does not answer.${from} Retrying.`, "");
-    return;
+    const from = view ? ` This page shows the state of ${span((Date.now() - live.lostAt) / 1000)} ago.` : "";
+    return { level: "alarm", headline: `${view && !view.members_are_disks ? view.node.name : "This server"} does not answer.${from} Retrying.` };
   }
-  if (!view) {
-    show("watch", "Asking for the state of the cluster…", "");
-    return;
-  }
-  show(view.level, view.headline, `as seen by ${view.node.name}`, view.findings);
+  return view ?? { level: "watch", headline: "Asking for the state of the cluster…" };
 }
 
-/** Only the most severe finding has its advice in the open, so that the list leaves room for the page. */
-function findingItem({ message, what_to_do: advice }, index) {
-  const parts = `What to do: ${advice}.`.split("`").map((part, at) => (at % 2 ? h("code", {}, part) : part));
-  return h("li", { title: index ? `What to do: ${advice}.` : null }, message, index === 0 && h("div", { class: "small dim" }, parts));
-}
-
-function show(now, text, by, found = []) {
-  if (listed !== JSON.stringify(found)) {
-    listed = JSON.stringify(found);
-    put(findings, found.map(findingItem));
-  }
-  if (words.textContent !== text) words.textContent = text;
-  if (seen.textContent !== by) seen.textContent = by;
-  if (level !== now) {
-    level = now;
-    sentence.dataset.level = now;
-    put(shape, sign(now));
-  }
+function tell() {
+  if (marked.session && marked.title !== membersTitle()) return mark(marked.page, marked.session);
+  const [now, mayRecover] = [health(), Boolean(marked.session?.manages_keys)];
+  sentence.dataset.level = now.level;
+  patch(sentence, marked.page === "overview" ? healthInFull(now, mayRecover, Boolean(sentence.querySelector("[open]"))) : healthLine(now, mayRecover));
 }

@@ -1,8 +1,9 @@
 // @ts-check
 // Hosts and their disks, for clusters whose members are disks: grouping, counting, and what the pages share of them.
 
-import { send } from "./api.js";
-import { h, sign } from "./dom.js";
+import { get, send } from "./api.js";
+import { openDialog } from "./dialog.js";
+import { h, sign, withCode } from "./dom.js";
 import { ago, counted } from "./format.js";
 import { IDLE_WORDS, live, stateOf } from "./live.js";
 import { say, sayProblem } from "./notice.js";
@@ -28,7 +29,10 @@ import { say, sayProblem } from "./notice.js";
  * @property {string | null} since
  * @property {string} what_to_do
  *
+ * @typedef {{ device: string, model: string | null, serial: string | null, is_remembered: boolean }} Drive
+ *
  * @typedef {object} View
+ * @property {Record<string, Drive>} [drives]
  * @property {boolean} members_are_disks
  * @property {Member[]} members
  * @property {IdleDisk[]} idle_disks
@@ -60,7 +64,7 @@ export function grouped(items, keyOf) {
 }
 
 /** @type {(idle: IdleDisk) => string} */
-const causeOf = (idle) => /** @type {Record<string, string>} */ (IDLE_WORDS)[idle.cause] ?? "idle";
+const causeOf = (idle) => /** @type {Record<string, string>} */ (IDLE_WORDS)[idle.cause] ?? "failed";
 
 /** @type {(idle: IdleDisk) => boolean} A disk that was removed, or waits to join, is no failure. */
 const isUnused = (idle) => ["removed", "waiting"].includes(idle.cause);
@@ -114,10 +118,36 @@ export const hostPath = (name) => `/console/nodes?${new URLSearchParams({ host: 
 
 /** @param {IdleDisk} idle */
 export function idleNote(idle) {
-  const advice = `What to do: ${idle.what_to_do}.`.split("`").map((part, at) => (at % 2 ? h("code", {}, part) : part));
+  const advice = withCode(`What to do: ${idle.what_to_do}.`);
   return h("div", { class: `${isUnused(idle) ? "attention" : "problem"} break` },
     h("strong", {}, `${idle.path}: ${causeOf(idle)}`, idle.since && h("span", { class: "dim small" }, ago(idle.since))),
     idle.error && h("p", { class: "mono" }, idle.error), h("p", {}, advice));
+}
+
+/**
+ * Another drive may have got the device name of one that is gone.
+ * @type {(drive: Drive | undefined) => string[]}
+ */
+export const driveLines = (drive) =>
+  (drive ? [`${drive.is_remembered ? "last seen as " : ""}${drive.device}`, drive.model ?? "", drive.serial ? `serial ${drive.serial}` : ""].filter(Boolean) : []);
+
+/**
+ * Asks first if requests would fail while the member is stopped.
+ * @type {(member: string, name: string, isOn: boolean) => Promise<void>}
+ */
+export async function setMaintenance(member, name, isOn) {
+  const path = `/v1/cluster/members/${encodeURIComponent(member)}/maintenance`;
+  const done = () => say(`${name} is ${isOn ? "in" : "no longer in"} maintenance.`, /** @type {object} */ ({ action: "Undo", act: () => setMaintenance(member, name, !isOn) }));
+  const act = () => send(isOn ? "POST" : "DELETE", path).then(done, sayProblem);
+  try {
+    const warning = isOn && (await get(path)).warning;
+    if (!warning) return act();
+    const dialog = openDialog("Start maintenance?", h("p", { class: "problem" }, withCode(warning)), h("div", { class: "row" },
+      h("button", { type: "button", class: "danger", on: { click: () => { dialog.close(); act(); } } }, "Start anyway"),
+      h("button", { type: "button", on: { click: () => dialog.close() } }, "Not now")));
+  } catch (problem) {
+    sayProblem(problem);
+  }
 }
 
 /**
@@ -126,15 +156,7 @@ export function idleNote(idle) {
  */
 export function maintenanceButton(host) {
   const isMarked = () => Boolean(viewOfDisks()?.members.every((member) => member.host !== host || member.maintenance));
-  const toggle = async () => {
-    const on = !isMarked();
-    try {
-      await send(on ? "POST" : "DELETE", `/v1/cluster/members/${encodeURIComponent(`host:${host}`)}/maintenance`);
-      say(`All disks of ${host} are ${on ? "in" : "no longer in"} maintenance.`);
-    } catch (problem) {
-      sayProblem(problem);
-    }
-  };
+  const toggle = () => setMaintenance(`host:${host}`, `Host ${host}`, !isMarked());
   return h("button", { type: "button", class: "for-host", on: { click: toggle } },
     `${isMarked() ? "End" : "Start"} maintenance of host ${host}`);
 }
@@ -149,25 +171,5 @@ export function hostsSheet(view) {
   const item = (host) => h("li", {}, h("a", { href: hostPath(host.name) }, host.name), " ", h("span", { class: "dim small" }, hostState(host)[1]),
     h("div", { class: "lamps" }, host.bays.map((bay) => h("span", { title: `${bay.path ?? bay.member?.name}: ${bay.word}` }, sign(bay.level)))));
   return h("section", { class: "sheet", "aria-label": "Hosts and disks" },
-    h("h2", {}, census(hosts)), h("ul", { class: "host-list" }, hosts.map(item)), h("p", { class: "dim" }, view.tolerance));
-}
-
-/**
- * Makes the only child of `parent` look like `fresh`. It keeps the elements that stay the same, so that an update
- * takes neither the focus, nor a click, nor the selection of an error text.
- * @param {Element} parent
- * @param {Element} fresh
- */
-export function patch(parent, fresh) {
-  /** @type {(old: ChildNode, now: ChildNode) => void} */
-  const update = (old, now) => {
-    if (old.isEqualNode(now)) return;
-    const isAlike = old instanceof Element && now instanceof Element && old.tagName === now.tagName
-      && old.childNodes.length === now.childNodes.length && old.attributes.length === now.attributes.length
-      && [...old.attributes].every(({ name, value }) => now.getAttribute(name) === value);
-    if (isAlike) [...now.childNodes].forEach((child, at) => update(old.childNodes[at], child));
-    else old.replaceWith(now);
-  };
-  if (parent.firstChild) update(parent.firstChild, fresh);
-  else parent.append(fresh);
+    h("h2", {}, census(hosts)), h("ul", { class: "host-list" }, hosts.map(item)));
 }

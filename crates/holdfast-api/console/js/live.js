@@ -143,6 +143,10 @@ async function read(reader) {
   }
 }
 
+/** What people call a member. */
+export const memberNoun = () => (live.view?.members_are_disks ? "disk" : "node");
+export const membersTitle = () => (live.view?.members_are_disks ? "Disks" : "Nodes");
+
 /** The member with this name or id. */
 export const member = (name) => live.view?.members.find((one) => one.name === name || one.id === name);
 
@@ -170,7 +174,7 @@ export function stateOf(one) {
   if (one.up && one.disk_full) return ["watch", "disk full"];
   if (one.up && one.state === "suspect") return ["watch", "does not answer"];
   if (one.up) return ["good", /spare|leaving/.test(one.role) ? one.role : "up"];
-  if (idleOf(one)) return ["alarm", IDLE_WORDS[idleOf(one).cause] ?? "idle"];
+  if (idleOf(one)) return ["alarm", IDLE_WORDS[idleOf(one).cause] ?? "failed"];
   if (one.state === "stopped") return ["alarm", "stopped"];
   if (one.state === "up" || one.state === "suspect") return ["alarm", "lost just now"];
   if (one.state === "unheard") return ["alarm", "not seen yet"];

@@ -1,6 +1,6 @@
 // Notices about completed and failed actions, also for screen readers.
 
-import { h } from "./dom.js";
+import { h, withCode } from "./dom.js";
 
 const list = h("section", { class: "notices", "aria-label": "Notices" });
 const polite = h("div", { class: "hide", role: "status" });
@@ -50,6 +50,8 @@ export function sayProblem(problem) {
 /** An error in place of a page's content. */
 export function problemSheet(problem, again) {
   const [what, ...rest] = explain(problem);
-  return h("div", { class: "problem", role: "alert" }, h("strong", {}, what), rest.map((text) => h("p", {}, text)),
-    again && h("p", {}, h("button", { type: "button", on: { click: again } }, "Try again")));
+  const isOfCluster = problem.whatToDo?.includes("the Overview") && Boolean(document.querySelector(".health.brief"));
+  return h("div", { class: "problem", role: "alert" }, h("strong", {}, what), rest.map((text) => h("p", {}, withCode(text))),
+    (again || isOfCluster) && h("p", { class: "row" }, again && h("button", { type: "button", on: { click: again } }, "Try again"),
+      isOfCluster && h("a", { class: "button", href: "/console/" }, "Open the Overview")));
 }

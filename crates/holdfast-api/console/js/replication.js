@@ -3,10 +3,11 @@
 
 import { get, send } from "./api.js";
 import { itemPath } from "./collection.js";
-import { h, put, state, table } from "./dom.js";
+import { h, put, state, table, withCode } from "./dom.js";
 import { actionsColumn, checkbox, choice, feedback, fields, rowButton, text } from "./form.js";
 import { ago, counted, span } from "./format.js";
 import { problemSheet, say } from "./notice.js";
+import { LATE_MS } from "./vitals.js";
 
 /**
  * @typedef {{ bucket: string, remote: string, target_bucket: string, is_paused: boolean, lag_ms: number, writes_waiting: number,
@@ -19,7 +20,6 @@ import { problemSheet, say } from "./notice.js";
  */
 
 const POLL_MS = 3000;
-const LATE_MS = 60_000;
 const BUCKET_ARN = "arn:aws:s3:::";
 
 /**
@@ -56,13 +56,14 @@ export function replicationRules(now, remotes, form, removal) {
 
 /** @type {(one: Replicated) => unknown[]} */
 function lagInWords(one) {
-  const trouble = one.failure ? [one.failure] : one.problems.slice(0, 3).map(({ key, why }) => `${key}: ${why}`);
+  // Older command lines depend on the words of this failure, but a failback needs the replication to stay on.
+  const trouble = one.failure ? [one.failure.replace("and turn the replication off", "or run `holdfast replication failback`")] : one.problems.slice(0, 3).map(({ key, why }) => `${key}: ${why}`);
   if (!one.failure && one.problems.length > 3) trouble.push(`holdfast replication status names ${counted(one.problems.length - 3, "further key")}.`);
   if (one.last_pass?.has_gaps) trouble.push("The last comparison may have missed writes, because nodes were down.");
   const lag = one.lag_ms ? `${span(Math.ceil(one.lag_ms / 1000))} behind, ${one.has_more_waiting ? "over " : ""}${counted(one.writes_waiting, "write")} waiting`
     : trouble.length ? "Not complete" : one.last_pass ? "Up to date" : "Sending what exists";
   return [one.is_paused ? state("away", "Paused") : state(trouble.length || one.lag_ms >= LATE_MS ? "watch" : "good", lag),
-    trouble.map((text) => h("div", { class: "dim break" }, text))];
+    trouble.map((text) => h("div", { class: "dim break" }, withCode(text)))];
 }
 
 /**
@@ -85,7 +86,7 @@ export function replicationSheet(signal, promoted) {
     one.is_promoted ? "Promoted" : `Replica${one.last_contact_ms ? `, last contact ${ago(one.last_contact_ms)}` : ""}`,
     !one.is_promoted && rowButton("Promote", one.bucket, () => told.run(() => ({
       question: `Promote ${one.bucket}?`, word: one.bucket, button: "Promote it",
-      detail: "It then takes the writes of clients, and refuses its origin for good: what has not arrived stays missing. Its expiry rules begin to delete.",
+      detail: "It then takes the writes of clients, and refuses its origin until a failback: what has not arrived stays missing until then. Its expiry rules begin to delete.",
       act: async () => {
         await send("POST", `${itemPath("replicas", one.bucket)}/promote`);
         say(`${one.bucket} is promoted.`);

@@ -265,5 +265,5 @@ export function ringTable(layout, view) {
 export function legend() {
   const entry = (kind, text) => h("li", { class: kind }, h("i", {}), text);
   return h("ul", { class: "legend" }, entry("put", "write"), entry("get", "read"),
-    entry("hint", "writes that wait for a node"), entry("gone", "down"));
+    entry("hint", "waiting writes"), entry("gone", "down"));
 }

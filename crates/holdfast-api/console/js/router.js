@@ -13,7 +13,7 @@ const ROUTES = [
   [/^\/console\/buckets\/([^/]+)\/deleted$/, "deleted", "Deleted objects"],
   [/^\/console\/buckets\/([^/]+)\/rewind$/, "rewind", "Rewind"],
   [/^\/console\/buckets\/([^/]+)\/?$/, "objects", "Objects"],
-  [/^\/console\/nodes\/?$/, "nodes", "Nodes"],
+  [/^\/console\/nodes\/?$/, "nodes", "Nodes and disks"],
   [/^\/console\/nodes\/([^/]+)$/, "node", "Node"],
   [/^\/console\/conflicts\/?$/, "conflicts", "Conflicts"],
   [/^\/console\/conflicts\/([^/]+)$/, "conflict", "Conflict"],

@@ -5,6 +5,7 @@ import { get, send } from "./api.js";
 import { h, put, state } from "./dom.js";
 import { button, feedback } from "./form.js";
 import { bytes, counted, span, when } from "./format.js";
+import { memberNoun } from "./live.js";
 import { problemSheet, say } from "./notice.js";
 
 /**
@@ -16,7 +17,7 @@ const POLL_MS = 1000;
 
 /** @type {(repair: Repair | null) => unknown} */
 function repairInWords(repair) {
-  if (!repair) return h("p", { class: "dim" }, "A repair reads all data on this node, compares it with the other copies, and mends what is damaged or missing.");
+  if (!repair) return h("p", { class: "dim" }, `A repair reads all data on this ${memberNoun()}, compares it with the other copies, and mends what is damaged or missing.`);
   if (repair.running) return [h("p", {}, `Repairing: ${Math.floor(repair.percent)} %`), h("progress", { max: 100, value: repair.percent, "aria-label": "Progress of the repair" })];
   const { healed, unhealed, objects, left_out: leftOut } = repair;
   const mended = healed.records + healed.chunks;
@@ -24,7 +25,7 @@ function repairInWords(repair) {
     unhealed.count > 0 && state("alarm", `${counted(unhealed.count, "copy", "copies")} could not be mended.`),
     objects?.lost ? state("alarm", `${counted(objects.lost, "object is", "objects are")} lost.`) : false,
     objects?.unchecked ? state("watch", `${counted(objects.unchecked, "object")} could not be checked.`) : false,
-    leftOut.length > 0 && state("watch", `${counted(leftOut.length, "node")} could not be compared.`),
+    leftOut.length > 0 && state("watch", `${counted(leftOut.length, memberNoun())} could not be compared.`),
   ].filter(Boolean);
   const outcome = mended ? `It mended ${counted(mended, "copy", "copies")}.` : !faults.length && !repair.damaged && "Nothing was damaged.";
   return [h("p", {}, `The repair ended ${when(repair.ended)}. `, outcome), faults.map((fault) => h("p", {}, fault))];

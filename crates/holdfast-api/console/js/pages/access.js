@@ -7,6 +7,7 @@ import { say } from "../notice.js";
 import { hasAcls, ownershipSheet } from "../ownership.js";
 import { inWords, policyInput, policyWarnings } from "../policy.js";
 import { paths } from "../router.js";
+import { bucketTabs } from "../tabs.js";
 
 export async function show(main, { name, session, signal }) {
   const path = `/v1/buckets/${encodeURIComponent(name)}/policy`;
@@ -44,7 +45,7 @@ export async function show(main, { name, session, signal }) {
     };
     const prefix = text("Prefix", { placeholder: "all objects" });
     put(main, h("div", { class: "head" }, h("h1", {}, h("a", { href: paths.bucket(name) }, name), " / Access"),
-      isPublic && h("span", { class: "tag watch" }, "public")),
+      isPublic && h("span", { class: "tag watch" }, "public")), bucketTabs(name, "Access"),
     h("section", { class: "sheet stack" }, verdict, policy ? inWords(policy) : h("p", {}, "This bucket has no policy."), policyWarnings(warnings),
       h("p", { class: "dim" }, "Keys also have their own rights, and one without limits may do all that is not forbidden here.")),
     ownershipSheet(name, session, judge),

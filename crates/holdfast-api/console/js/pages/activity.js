@@ -31,7 +31,7 @@ const TOLD = {
   hint_delivered: (e) => ["hints", "good", ["brought ", object(e), " to ", node(e.for)]],
   repaired: (e) => ["repair", "good", ["repaired ", object(e), " on ", nodes(e.nodes)]],
   mended: (e) => ["repair", "good", ["repaired a damaged copy of ", object(e)]],
-  register_damaged: (e) => ["repair", "watch", ["found its votes on ", object(e), " damaged, and copies them from other nodes"]],
+  register_damaged: (e) => ["repair", "watch", ["found its votes on ", object(e), " damaged, and copies them from the others"]],
   copies_lost: (e) => ["repair", "alarm", ["found ", object(e), " damaged here and on ", nodes(e.nodes), ": a write may be lost"]],
   pieces_differ: (e) => ["repair", "alarm", [`found pieces of a chunk in ${e.bucket ?? "an unknown bucket"} with different checksums`]],
   coding_mismatch: (e) => ["repair", "watch", [`discarded computed bytes of a chunk in ${e.bucket ?? "an unknown bucket"} that failed their check`]],
@@ -48,14 +48,14 @@ const TOLD = {
   missed: (e) => ["", "away", [`${counted(e.count, "event")} dropped: there were too many`]],
 };
 
-const GROUPS = [["", "All"], ["nodes", "Nodes"], ["hints", "Waiting writes"], ["repair", "Repair"], ["conflicts", "Conflicts"], ["space", "Space"]];
+const GROUPS = [["", "All"], ["nodes", "Up and down"], ["hints", "Waiting writes"], ["repair", "Repair"], ["conflicts", "Conflicts"], ["space", "Space"]];
 
 export function show(main, { query, signal }) {
   let group = query.get("only") || "";
   let text = query.get("find") || "";
   let paused = false;
   const list = h("div", { class: "sheet" });
-  const filter = h("input", { class: "grow", placeholder: "A node, bucket or key", "aria-label": "Show only events that contain", value: text, on: { input: () => {
+  const filter = h("input", { class: "grow", placeholder: "A name, bucket or key", "aria-label": "Show only events that contain", value: text, on: { input: () => {
     text = filter.value;
     keep();
   } } });
@@ -83,7 +83,7 @@ export function show(main, { query, signal }) {
     put(list, shown.length ? lines(gathered(shown).slice(0, SHOWN_MAX)) : nothing(group || text));
   };
   put(main, h("div", { class: "head" }, h("h1", {}, "Activity"), h("div", { class: "push" }, pause),
-    h("p", { class: "lead" }, "What the nodes detected and did on their own. Requests are shown on the ring.")),
+    h("p", { class: "lead" }, "What the cluster detected and did on its own. Requests are shown on the ring.")),
   h("div", { class: "row filters" }, buttons, filter), list);
   let due = false;
   const soon = () => {

@@ -4,7 +4,7 @@ import { get, send } from "../api.js";
 import { empty, h, put, table } from "../dom.js";
 import { explainCode } from "../erasure.js";
 import { BUCKET_RULE, actionsColumn, button, checkbox, choice, feedback, fields, form, rowButton, text } from "../form.js";
-import { when } from "../format.js";
+import { counted, when } from "../format.js";
 import { live, on } from "../live.js";
 import { problemSheet, say } from "../notice.js";
 import { defaultsSheet, hasAcls } from "../ownership.js";
@@ -23,7 +23,8 @@ export async function show(main, { query, session, signal }) {
     creation.hidden = !isOpen;
     if (isOpen) creation.querySelector("input").focus();
   };
-  put(main, h("div", { class: "head" }, h("h1", {}, "Buckets"), button("New bucket", () => open(creation.hidden), "push main")),
+  put(main, h("div", { class: "head" }, h("h1", {}, "Buckets"), h("a", { class: "push", href: "/console/conflicts" }, "Conflicts"),
+    button("New bucket", () => open(creation.hidden), "main")),
     use, creation, told.node, list, replication && replication.node, session.manages_keys && defaultsSheet());
 
   async function load() {
@@ -46,15 +47,14 @@ export async function show(main, { query, session, signal }) {
       },
     }));
     put(list, h("div", { class: "sheet" }, table("Buckets",
-      [["Name"], ["Objects", "num"], ["Size", "num"], ["Copies", "num optional"], ["Concurrent writes", "optional"], ["User", "optional"], ["Created", "optional"], actionsColumn()],
+      [["Name"], ["Objects", "num"], ["Size", "num"], ["Stored as", "optional"], ["Concurrent writes", "optional"], ["User", "optional"], ["Created", "optional"], actionsColumn()],
       buckets.map((one) => [
         [h("a", { href: paths.bucket(one.name) }, one.name), (one.public || hasAcls(one)) && [" ", h("a", { class: "tag watch", href: paths.access(one.name) }, one.public ? "public" : "ACLs")],
           one.unsigned_writes && [" ", h("a", { class: "tag watch", href: paths.access(one.name) }, "unsigned writes")], versioningTag(one),
-          one.erasure && [" ", h("span", { class: "tag", title: explainCode(one.erasure) }, `erasure ${one.erasure}`)],
           one.importing && [" ", session.manages_keys ? h("a", { class: "tag watch", href: "/console/imports" }, "importing") : h("span", { class: "tag watch" }, "importing")],
           (one.restoring || one.replica) && [" ", h("span", { class: "tag watch" }, one.replica ? "replica" : "restoring")]],
         ...figures.get(one.name),
-        copies(one, signal),
+        one.erasure ? h("span", { title: explainCode(one.erasure) }, `erasure ${one.erasure}`) : copies(one, signal),
         one.mode === "strict" ? "strict: one after the other" : one.conflict === "siblings" ? "all are kept" : "newest wins", one.user ?? "–", when(one.created),
         rowButton("Delete", one.name, () => remove(one), true),
       ]))));
@@ -83,7 +83,7 @@ function copies({ n, w, r }, signal) {
   const cell = h("span", { title: `A write needs ${w} copies on disk, a read asks ${r}` });
   const draw = () => {
     const nodes = live.view?.role === "node" ? live.view.members.filter((one) => !/spare|gone/.test(one.role)).length : n;
-    const text = nodes < n ? `${nodes} of ${n} copies${nodes === 1 ? ": one lost disk loses everything" : ""}` : String(n);
+    const text = nodes < n ? `${nodes} of ${n} copies${nodes === 1 ? ": one lost disk loses everything" : ""}` : counted(n, "copy", "copies");
     if (cell.textContent !== text) cell.textContent = text;
   };
   on("view", draw, signal);
@@ -97,9 +97,8 @@ function newBucket(done, offersReplica, signal) {
   // A node stores at most one copy. A gateway does not know how many nodes there are.
   const offer = () => {
     const most = live.view?.role === "node" ? Math.min(live.view.members.length, 9) : 3;
-    if (n.input.length === most) return;
-    put(n.input, Array.from({ length: most }, (_, at) => h("option", { value: at + 1 }, at ? `${at + 1} copies` : "1 copy")));
-    n.input.value = Math.min(most, 3);
+    if (n.input.length === most + 1) return;
+    put(n.input, h("option", { value: "" }, "the cluster’s default"), Array.from({ length: most }, (_, at) => h("option", { value: at + 1 }, at ? `${at + 1} copies` : "1 copy")));
   };
   on("view", offer, signal);
   offer();
@@ -110,7 +109,7 @@ function newBucket(done, offersReplica, signal) {
   async function submit() {
     const copies = Number(n.value());
     const majority = Math.floor(copies / 2) + 1;
-    const settings = { name: name.value(), n: copies, r: majority, w: majority, ...(conflict.value() === "strict" ? { mode: "strict" } : { conflict: conflict.value() }) };
+    const settings = { name: name.value(), ...(copies && { n: copies, r: majority, w: majority }), ...(conflict.value() === "strict" ? { mode: "strict" } : { conflict: conflict.value() }) };
     const { warning } = await (isReplica.value() ? send("PUT", `/v1/replicas/${name.value()}`, settings) : send("POST", "/v1/buckets", settings));
     say(`Created the bucket ${name.value()}. ${warning ?? ""}`);
     name.input.value = "";

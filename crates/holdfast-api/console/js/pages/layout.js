@@ -27,13 +27,13 @@ export async function show(main, { session, signal }) {
     const key = now.stamp + now.members.map((one) => one.up) + now.buckets.map((one) => one.name);
     if (key === drawn) return;
     drawn = key;
-    put(list, now.members_are_disks ? hostTables() : memberTable("Members", now.members, "Member"));
-    put(buckets, h("summary", {}, "Copies of buckets"), table("Copies", [["Bucket"], ["Erasure code"], ["Copies"], ["Change to"]], now.buckets.map(bucket)));
+    put(list, now.members_are_disks ? hostTables() : memberTable("Members", now.members, "Node"));
+    put(buckets, h("summary", {}, "Copies of buckets"), table("Copies", [["Bucket"], ["Erasure code"], [now.buckets.some((one) => one.erasure !== "off") ? "Copies of what is not coded" : "Copies"], ["Change to"]], now.buckets.map(bucket)));
     if (staged.size || copies.size) stage();
   }
 
   function memberTable(caption, all, noun) {
-    return members(caption, noun, all, [["State"], ["Change"]], (one) => [one.up ? state("good", "up") : state("alarm", "down"), menu(one)]);
+    return members(caption, noun, all, [["State"], ["Change"]], (one) => [one.up ? state("good", "up") : state("alarm", "down"), menu(one)], now.members);
   }
 
   /** A row for each host, and below them each host's disks. Those that may need a change are open. */
@@ -124,7 +124,7 @@ export async function show(main, { session, signal }) {
       plan.append(confirm({ question: "Change the cluster as shown?", word: "apply", button: "Apply", refuse: "Not now", act }));
     };
     const rows = preview.members_are_disks ? grouped(preview.members, (one) => [one.host, one.edited, one.role, one.zone].join(" ")).map(summed) : preview.members;
-    return [members("After the change", preview.members_are_disks ? "Disks" : "Member", rows, [["Sends", "num"], ["Receives", "num"], ["Free then", "num optional"]],
+    return [members("After the change", preview.members_are_disks ? "Disks" : "Node", rows, [["Sends", "num"], ["Receives", "num"], ["Free then", "num optional"]],
       (one) => [one.sends_bytes, one.receives_bytes, one.free_bytes].map((size) => bytes(size || null))),
     h("ul", {}, preview.summary.map((line) => h("li", {}, line))), preview.warnings.map((line) => h("p", { class: "problem" }, line)),
     h("button", { class: "main", on: { click: ask } }, "Apply…")];
@@ -134,23 +134,23 @@ export async function show(main, { session, signal }) {
   const refresh = () => read().then((status) => { now = status; draw(); }, () => {});
   const told = h("div", { class: "stack" });
   const cancel = h("button", { on: { click: () => stage({ cancel: true }) } }, "Cancel the change…");
-  put(main, h("div", { class: "head" }, h("h1", {}, "Layout")), put(progress, told, cancel), list, buckets, plan, session.manages_keys && joinSheet());
+  put(main, h("div", { class: "head" }, h("h1", {}, "Layout")), put(progress, told, cancel), list, buckets, plan, session.manages_keys && joinSheet(now.members_are_disks ? "host" : "node"));
   stage();
   draw();
   on("view", refresh, signal);
 }
 
-function joinSheet() {
+function joinSheet(noun) {
   const [shown, told] = [h("div", { class: "stack", "aria-live": "polite" }), feedback()];
   async function invite() {
     const { token, join, expires } = await send("POST", "/v1/cluster/join-token");
     const isLocal = /^(127\.|localhost:|\[::1\])/.test(join);
     const more = isLocal ? "--name NAME --s3-bind 127.0.0.1:PORT --rest-bind 127.0.0.1:PORT --node-bind 127.0.0.1:PORT" : "--bind :: --advertise HOST";
-    put(shown, h("p", {}, `Keep the token secret: until ${when(expires)} it admits nodes, which get all keys. Start each new node with:`),
+    put(shown, h("p", {}, `Keep the token secret: until ${when(expires)} it admits ${noun}s, which get all keys. Start each new ${noun} with:`),
       command(`holdfast server --data DIR --join ${join} --token ${token} ${more}`),
       isLocal && h("p", { class: "dim" }, "This node listens only on its own machine. For nodes elsewhere, first restart it with ", h("code", {}, "--bind :: --advertise HOST"), "."));
   }
-  return h("section", { class: "sheet after" }, h("h2", {}, "Add a node"), h("p", { class: "dim" }, "A new node joins with a token, and appears above as a spare."),
+  return h("section", { class: "sheet after" }, h("h2", {}, `Add a ${noun}`), h("p", { class: "dim" }, `A new ${noun} joins with a token, and appears above as a spare.`),
     button("Make a join token", () => told.run(invite)), told.node, shown);
 }
 
@@ -164,16 +164,16 @@ function summed(disks) {
 }
 
 /** Each bar shows what a member keeps, and in another colour what it gains or gives away. */
-function members(caption, noun, all, columns, cells) {
-  const largest = Math.max(...all.flatMap((one) => [one.share, one.share_before]));
-  // A host that holds several copies of each object has more than 100 %.
-  const most = Math.max(largest, Math.min(1, 2 * largest)) || 1;
+function members(caption, noun, all, columns, cells, everyone = all) {
+  // The server counts a share of each copy, so its shares add up to the number of copies.
+  const shares = (one) => ["share_before", "share"].map((figure) => one[figure] / (everyone.reduce((sum, other) => sum + other[figure], 0) || 1));
+  const most = Math.min(1, 2 * Math.max(...all.flatMap(shares))) || 1;
   const bar = (part, colour) => s("rect", { width: `${100 * part / most}%`, height: 12, rx: 2, fill: `var(--${colour})` });
-  return table(caption, [[noun], ["Role"], ["Zone", "optional"], ["Capacity", "num optional"], ["Holds a copy of"], ...columns], all.map((one) => {
-    const both = [one.share_before, one.share];
-    return [one.name, one.role, one.zone, bytes(one.capacity_bytes), h("div", { class: "row" },
+  return table(caption, [[noun], ["Role"], ["Zone", "optional"], ["Capacity", "num optional"], ["Share of the data"], ...columns], all.map((one) => {
+    const both = shares(one);
+    return [one.name, !one.up && one.role === "serving" ? "out of service" : one.role, one.zone, bytes(one.capacity_bytes), h("div", { class: "row" },
       [...new Set(both.map((part) => `${Math.round(part * 100)} %`))].join(" → "),
       s("svg", { width: "100%", height: 12, "aria-hidden": "true" }, bar(most, "sunk"),
-        bar(Math.max(...both), both[1] > both[0] ? "water" : "amber"), bar(Math.min(...both), "kelp"))), ...cells(one)];
+        bar(Math.max(...both), both[1] > both[0] ? "water" : "amber"), bar(Math.min(...both), !one.up ? "red" : one.disks?.some((disk) => !disk.up) ? "amber" : "kelp"))), ...cells(one)];
   }));
 }

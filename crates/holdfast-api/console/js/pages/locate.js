@@ -73,7 +73,7 @@ function told(found, known) {
   return h("div", { class: "stack" },
     h("p", {}, version ? h("a", { href: paths.object(found.bucket, found.key) }, "Show the object") : "There is no such object. It would be stored on:"),
     h("ol", {}, found.preference_list.slice(0, found.homes + 1).map((node, place) => place_(node, place, found))),
-    found.codes && h("p", { class: "dim small" }, `These nodes hold the record. The chunks of a large object have the code ${found.codes.join(" or ")}, and nodes of their own.`),
+    found.codes && h("p", { class: "dim small" }, `These disks hold the record. The chunks of a large object have the code ${found.codes.join(" or ")}, and disks of their own.`),
     h("details", { class: "stack" }, h("summary", {}, "Position and clocks"), facts([
       ["Position", h("code", {}, found.position)],
       ["Partition", `${count(found.partition)} of ${count(live.view?.partitions)}`],

@@ -1,11 +1,12 @@
 // One node: load, state, hints and connections, and actions for operators.
 
-import { get, send } from "../api.js";
+import { get } from "../api.js";
 import { empty, facts, h, put, state, table } from "../dom.js";
 import { bytes, count, counted, ms, percent, rate, span, when } from "../format.js";
-import { grouped, hostPath, idleNote, maintenanceButton, patch } from "../hosts.js";
-import { hints, idleOf, live, member, on, stateOf } from "../live.js";
-import { say, sayProblem } from "../notice.js";
+import { driveLines, grouped, hostPath, idleNote, maintenanceButton, setMaintenance } from "../hosts.js";
+import { hints, idleOf, live, member, memberNoun, membersTitle, on, stateOf } from "../live.js";
+import { sayProblem } from "../notice.js";
+import { patch } from "../patch.js";
 import { paths } from "../router.js";
 import { spark } from "../spark.js";
 import { upkeepSheet } from "../upkeep.js";
@@ -23,6 +24,7 @@ const GAUGES = [
 
 export function show(main, { name, session, signal }) {
   const title = h("span", {});
+  const up = h("a", { href: "/console/nodes" }, membersTitle());
   const gauges = h("div", { class: "gauges" });
   const [about, idle, aboutTitle] = [h("div"), h("div"), h("h2", {}, "About this node")];
   const held = h("div");
@@ -30,7 +32,7 @@ export function show(main, { name, session, signal }) {
   const upkeep = h("div", { class: "after" });
   const acts = h("div", { class: "row push" });
   put(main,
-    h("div", { class: "head" }, h("h1", {}, h("a", { href: "/console/nodes" }, "Nodes"), " / ", name), title, acts),
+    h("div", { class: "head" }, h("h1", {}, up, " / ", name), title, acts),
     idle, h("div", { class: "stack" },
       h("section", { class: "sheet" }, gauges),
       h("div", { class: "two" },
@@ -47,9 +49,10 @@ export function show(main, { name, session, signal }) {
   };
   const update = () => {
     if (!live.view) return;
+    if (up.textContent !== membersTitle()) up.textContent = membersTitle();
     const one = member(name);
     if (!one) {
-      put(main, empty(`The cluster has no member ${name}.`, h("a", { href: "/console/nodes" }, "All nodes")));
+      put(main, empty(`The cluster has no ${memberNoun()} ${name}.`, h("a", { href: "/console/nodes" }, `All ${memberNoun()}s`)));
       return;
     }
     const [level, word] = stateOf(one);
@@ -66,7 +69,7 @@ export function show(main, { name, session, signal }) {
       if (session.manages_keys && live.view.role === "node" && !upkeep.firstChild) {
         // On the port that the disks of a host share, the next request may reach another disk.
         const isOwn = one.self && (!live.view.members_are_disks || URL.parse(one.rest)?.port === location.port);
-        put(upkeep, isOwn ? upkeepSheet(one.name, signal) : h("p", { class: "dim" }, "To repair this node or free its space, open ",
+        put(upkeep, isOwn ? upkeepSheet(one.name, signal) : h("p", { class: "dim" }, `To repair this ${memberNoun()} or free its space, open `,
           h("a", { href: `${one.rest}/console/nodes/${encodeURIComponent(one.name)}` }, "its own console"), "."));
       }
     }
@@ -117,7 +120,8 @@ function aboutOf(one) {
     ["Zone", one.zone],
     ["Host", live.view.members_are_disks ? h("a", { href: hostPath(one.host) }, one.host) : null],
     ["Path", live.view.members_are_disks && path ? h("code", {}, path) : null],
-    ["Node address", h("code", {}, one.address)],
+    ["Drive", driveLines(live.view.drives?.[one.id]).join(", ")],
+    ["Address", h("code", {}, one.address)],
     ["S3", h("code", {}, one.s3)],
     ["REST and console", h("a", { href: `${one.rest}/console/nodes/${encodeURIComponent(one.name)}` }, one.rest)],
     ["Up for", stats && span(stats.uptime_s)],
@@ -126,7 +130,7 @@ function aboutOf(one) {
     ["Capacity", bytes(one.capacity_bytes)],
     ["Clock", ahead === null ? "unknown" : `${count(Math.abs(ahead))} ms ${ahead < 0 ? "behind" : "ahead"}`],
     ["Refused by overload", stats && count(stats.refused)],
-    ["Queued for slow members", stats && count(stats.for_slow_members)],
+    [`Queued for slow ${memberNoun()}s`, stats && count(stats.for_slow_members)],
     ["Data complete", told && { sound: "yes", unvouched: "not yet confirmed by others", filling: "no, being copied back" }[told.soundness]],
     ["Last full disk check", scrub && (scrub.running ? "running" : scrub.ended_ms ? when(scrub.ended_ms) : "none since its start")],
     ["Damaged copies found", scrub && count(scrub.damaged)],
@@ -138,10 +142,10 @@ function aboutOf(one) {
 function heldOf(one) {
   const name = (id) => member(id)?.name || id;
   const told = hints().filter((hint) => hint.holder === one.id || hint.home === one.id);
-  if (!told.length) return h("p", { class: "dim" }, "None on this node, and none for it.");
+  if (!told.length) return h("p", { class: "dim" }, `None on this ${memberNoun()}, and none for it.`);
   return h("ul", {}, told.map((hint) => h("li", {}, hint.holder === one.id
     ? [`${count(hint.count)} stored here for `, h("a", { href: paths.node(name(hint.home)) }, name(hint.home))]
-    : [`${count(hint.count)} on `, h("a", { href: paths.node(name(hint.holder)) }, name(hint.holder)), " for this node"])));
+    : [`${count(hint.count)} on `, h("a", { href: paths.node(name(hint.holder)) }, name(hint.holder)), ` for this ${memberNoun()}`])));
 }
 
 function linksOf(stats, one) {
@@ -165,23 +169,14 @@ function hostLinkRow(links) {
   const [host, open] = [member(links[0].member.id)?.host, links.filter((link) => link.up)];
   const sum = (figure) => bytes(links.reduce((all, link) => all + link[figure], 0));
   const slowest = Math.max(0, ...open.map((link) => link.round_trip_us ?? 0));
-  return [host ? h("a", { href: hostPath(host) }, `host ${host}`) : "former members",
+  return [host ? h("a", { href: hostPath(host) }, `host ${host}`) : "former disks",
     state(open.length === links.length ? "good" : "alarm", `${open.length} of ${links.length} open`),
     ms(slowest / 1000 || null), sum("sent_bytes"), sum("received_bytes")];
 }
 
 function actsOf(one, session) {
   if (!session.manages_keys) return [];
-  const maintain = async (on_) => {
-    try {
-      await send(on_ ? "POST" : "DELETE", `/v1/cluster/members/${one.id}/maintenance`);
-      say(on_ ? `${one.name} is in maintenance.` : `${one.name} is no longer in maintenance.`,
-        { action: "Undo", act: () => maintain(!on_) });
-    } catch (problem) {
-      sayProblem(problem);
-    }
-  };
   const hasOthers = disksBeside(one).length > 0;
   const label = `${one.maintenance ? "End" : "Start"} maintenance${hasOthers ? " of this disk" : ""}`;
-  return [h("button", { type: "button", on: { click: () => maintain(!one.maintenance) } }, label), hasOthers && maintenanceButton(one.host)];
+  return [h("button", { type: "button", on: { click: () => setMaintenance(one.id, one.name, !one.maintenance) } }, label), hasOthers && maintenanceButton(one.host)];
 }

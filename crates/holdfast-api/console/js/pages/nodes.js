@@ -3,20 +3,20 @@
 import { bays } from "../bays.js";
 import { h, put, state, table } from "../dom.js";
 import { bytes, count, ms, rate, span } from "../format.js";
-import { patch } from "../hosts.js";
-import { hints, live, on, sinceOf, stateOf } from "../live.js";
+import { hints, live, membersTitle, on, sinceOf, stateOf } from "../live.js";
+import { patch } from "../patch.js";
 import { paths } from "../router.js";
 import { spark } from "../spark.js";
 
 export function show(main, { query, session, signal }) {
   const [sheet, hosts, rows] = [h("div", { class: "sheet" }), h("div"), h("div")];
   const figures = h("details", { class: "sheet after", on: { toggle: () => update() } }, h("summary", {}, "The figures of each disk"), rows);
-  const backup = h("p", { class: "dim" });
+  const title = h("h1", {}, membersTitle());
   const lead = h("p", { class: "lead" }, "Reported by the nodes themselves. Lines show the last 15 minutes, if the console was open.");
-  put(main, h("div", { class: "head" }, h("h1", {}, "Nodes"), lead), sheet, backup);
+  put(main, h("div", { class: "head" }, title, lead), sheet);
   const update = () => {
     if (!live.view) return;
-    backup.textContent = live.view.backup?.message ?? "";
+    title.textContent = membersTitle();
     if (!live.view.members_are_disks) return void put(sheet, live.view.tolerance && h("p", {}, live.view.tolerance), listed(live.view));
     patch(hosts, bays(live.view, session.manages_keys));
     put(rows, figures.open && listed(live.view));
@@ -33,7 +33,7 @@ function listed(view) {
   const owed = hints();
   const columns = [[view.members_are_disks ? "Disk" : "Node"], ["State"], ["Zone", "optional"], ["Requests/s", "num"], ["Last minutes", "optional"], ["p50", "num"], ["p99", "num"],
     ["File system", "num"], ["Memory", "num optional"], ["Writes held", "num"], ["Writes owed", "num"]];
-  return table("Nodes", columns, view.members.map((one) => {
+  return table(membersTitle(), columns, view.members.map((one) => {
     const stats = view.stats[one.id];
     const [level, word] = stateOf(one);
     const sum = (which) => owed.filter((hint) => hint[which] === one.id).reduce((all, hint) => all + hint.count, 0);

@@ -143,7 +143,7 @@ function replicas(known) {
   const stands = known.stand_ins?.length > 0 && h("p", { class: "dim" }, "Answered for replicas that are down: ",
     known.stand_ins.map((node, index) => [index ? ", " : "", h("a", { href: paths.node(node.name) }, node.name)]));
   const scrub = live.view?.checked?.scrub;
-  return [table("Replicas", [["Node"], ["State"], ["Role"], ["Holds"], ["Clock"]], rows), stands,
+  return [table("Replicas", [["On"], ["State"], ["Role"], ["Holds"], ["Clock"]], rows), stands,
     scrub && h("p", { class: "dim small" }, scrub.ended_ms
       ? `${live.view.node.name} last checked its whole disk ${when(scrub.ended_ms)}.`
       : "Next full disk check: within 30 days, by default.")];
@@ -165,7 +165,7 @@ const covers = (clock, newest) => [...newest].every(([name, tick]) =>
 
 function body(told) {
   if (told.form !== "chunks") {
-    return h("p", { class: "dim" }, told.form === "empty" ? "The body is empty." : "Small: stored together with its record, on the same nodes.");
+    return h("p", { class: "dim" }, told.form === "empty" ? "The body is empty." : "Small: stored together with its record, on the same disks.");
   }
   const perNode = new Map();
   for (const chunk of told.chunks) {
@@ -180,12 +180,12 @@ function body(told) {
   const codes = [...new Set(told.chunks.map((chunk) => chunk.erasure).filter(Boolean))];
   const listed = [...missing, ...told.chunks.filter((chunk) => chunk.state === "present")].slice(0, 200);
   return h("div", { class: "stack" },
-    h("p", {}, `${counted(told.chunks_in_all, "chunk")} in ${counted(told.parts, "part")}, each on its own nodes`,
+    h("p", {}, `${counted(told.chunks_in_all, "chunk")} in ${counted(told.parts, "part")}, each on its own disks`,
       told.next ? `; of the first ${count(told.chunks.length)}:` : ":"),
-    codes.map((code) => h("p", { class: "dim" }, `With the code ${code}, each node holds one fragment of a chunk, and any ${parseInt(code)} of them give it back.`)),
-    lost > 0 && h("p", {}, state("alarm", `${codes.length ? "Too little is left of" : "No node has"} ${counted(lost, "chunk")}.`)),
+    codes.map((code) => h("p", { class: "dim" }, `With the code ${code}, each disk holds one fragment of a chunk, and any ${parseInt(code)} of them give it back.`)),
+    lost > 0 && h("p", {}, state("alarm", `${codes.length ? "Too little is left of" : "No disk has"} ${counted(lost, "chunk")}.`)),
     missing.length > lost && h("p", {}, state("watch", `${counted(missing.length - lost, "chunk")} cannot be reached now.`)),
-    shares.length > 0 && table("Chunks by node", [["Node"], ["Share"], ["Chunks", "num"]], shares),
+    shares.length > 0 && table("Chunks by node", [["On"], ["Share"], ["Chunks", "num"]], shares),
     h("details", { open: missing.length > 0 }, h("summary", {}, "Every chunk"),
       table("Chunks", [["Chunk", "num"], ["State"], ["Bytes", "num"], ["Position", "optional"], ["Homes"]], listed.map((chunk) => [
         count(chunk.number), state(...CHUNK_STATES[chunk.state]), bytes(chunk.bytes), h("code", {}, chunk.position), homesText(chunk),

@@ -7,6 +7,7 @@ import { download } from "../files/download.js";
 import { FolderList } from "../files/folder.js";
 import { askForFolder, showForm, textInput } from "../files/forms.js";
 import { folderEntry, folderOf } from "../files/listing.js";
+import { menu } from "../files/menu.js";
 import { askToMove, askToRename } from "../files/move.js";
 import { visible } from "../files/names.js";
 import { askToDelete, askToEmpty } from "../files/remove.js";
@@ -15,8 +16,9 @@ import { Selection } from "../files/selection.js";
 import { keepingFocus } from "../files/views.js";
 import { counted } from "../format.js";
 import { go, paths } from "../router.js";
+import { bucketTabs } from "../tabs.js";
 import { chosenFiles, droppedFiles, upload } from "../upload.js";
-import { button, folderLinks, hasVersions, pagePath, restPath, versioningOf } from "../versions.js";
+import { button, folderLinks, hasVersions, restPath, versioningOf } from "../versions.js";
 
 /**
  * @typedef {import("../files/folder.js").Address} Address
@@ -45,13 +47,15 @@ export async function show(main, { name: bucket, query, signal }) {
     changed: () => changes.dispatchEvent(new Event(bucket)),
   };
   const bar = h("div", { class: "row file-bar", role: "group", "aria-label": "Actions" });
-  const ofFolder = folderActions(place, address);
+  const controls = viewControls(address, change, signal);
+  const ofFolder = h("div", { class: "row grow quiet" },
+    button("New folder", () => askForFolder(place), "plain"), folderMenu(place, address, () => folderInput.click()), controls.view);
   const selection = new Selection(() => keepingFocus(bar, () => {
-    put(bar, selection.chosen.size ? selectionActions(place, selection, list.hasOtherPages && isPlainFolder(address)) : ofFolder);
+    if (selection.chosen.size) put(bar, selectionActions(place, selection, list.hasOtherPages && isPlainFolder(address)));
+    else if (!ofFolder.isConnected) put(bar, ofFolder);
     stickBelowSummary(bar);
   }));
   const list = new FolderList({ bucket, address, signal, selection, change, onRefusal: () => askForPrefix(place, address) });
-  const controls = viewControls(address, change, signal);
 
   /** @param {Partial<Address>} changed */
   function change(changed) {
@@ -79,10 +83,8 @@ export async function show(main, { name: bucket, query, signal }) {
   const [filesInput, folderInput] = [fileInput({}, add), fileInput({ webkitdirectory: true }, add)];
   list.element.addEventListener("keydown", (/** @type {KeyboardEvent} */ event) => pressShortcut(bar, event));
   put(main,
-    h("div", { class: "head" }, crumbs(bucket, address), settingsLinks(bucket, signal)), filesInput, folderInput,
-    h("div", { class: "row filters file-tools" }, controls.elements, h("div", { class: "row" },
-      button("New folder", () => askForFolder(place)),
-      button("Upload folder", () => folderInput.click()), button("Upload files", () => filesInput.click(), "main"))),
+    headWithTabs(bucket, address, signal), filesInput, folderInput,
+    h("div", { class: "row filters" }, controls.search, button("Upload files", () => filesInput.click(), "main")),
     place.asked, h("div", { class: "sheet files" }, put(bar, ofFolder), list.element));
   acceptDrops(main, add, signal);
   await list.load();
@@ -102,20 +104,18 @@ function crumbs(bucket, { prefix, sort, view }) {
 }
 
 /**
- * A key that may not read the bucket's policy gets no links to its settings.
- * @type {(bucket: string, signal: AbortSignal) => HTMLElement}
+ * A key that may not read the bucket's policy gets no tabs for its settings.
+ * @type {(bucket: string, address: Address, signal: AbortSignal) => HTMLElement[]}
  */
-function settingsLinks(bucket, signal) {
-  const links = h("div", { class: "row push" });
-  const link = (/** @type {string} */ page) => h("a", { class: "button", href: pagePath(bucket, page.toLowerCase()) }, page);
+function headWithTabs(bucket, address, signal) {
+  const [head, tabs] = [h("div", { class: "head" }, crumbs(bucket, address)), bucketTabs(bucket, "Files")];
   get(restPath(bucket, "policy"), {}, signal).then(
-    (policy) => put(links, policy.public && h("span", { class: "tag watch" }, "public"), ["Access", "Rules", "Versioning", "Web"].map(link),
-      h("a", { class: "button", href: paths.audit({ bucket }) }, "Audit log")),
-    (problem) => put(links, ![403, 404].includes(problem.status) && link("Access")));
-  return links;
+    (policy) => policy.public && head.append(h("span", { class: "tag watch" }, "public")),
+    (problem) => [403, 404].includes(problem.status) && tabs.remove());
+  return [head, tabs];
 }
 
-/** @type {(address: Address, change: (changed: Partial<Address>) => void, signal: AbortSignal) => { elements: HTMLElement[], update: () => void }} */
+/** @type {(address: Address, change: (changed: Partial<Address>) => void, signal: AbortSignal) => { search: HTMLElement, view: HTMLElement, update: () => void }} */
 function viewControls(address, change, signal) {
   let typing = 0;
   const input = () => {
@@ -135,17 +135,17 @@ function viewControls(address, change, signal) {
     asGrid.setAttribute("aria-pressed", String(Boolean(address.view)));
   };
   update();
-  return { elements: [search, order, h("div", { class: "group", role: "group", "aria-label": "View" }, asList, asGrid)], update };
+  return { search, view: menu("View", signal, order, asList, asGrid), update };
 }
 
-/** @type {(place: Place, address: Address) => HTMLElement} */
-function folderActions(place, address) {
+/** @type {(place: Place, address: Address, uploadFolder: () => void) => HTMLElement} */
+function folderMenu(place, address, uploadFolder) {
   const { bucket, folder } = place;
   const goTo = button("Go to…", () => askForPrefix(place, address));
   place.versioning.then((settings) => hasVersions(settings) && goTo.after(...folderLinks(bucket, folder)));
-  return h("div", { class: "row grow quiet" },
+  return menu("More", place.signal, button("Upload folder", uploadFolder),
     button(`Download ${folder ? "folder" : "bucket"}`, () => download(place, [folderEntry(folder)])), goTo,
-    !address.prefix && button("Empty bucket…", () => askToEmpty(place), "danger push"));
+    !address.prefix && button("Empty bucket…", () => askToEmpty(place), "danger"));
 }
 
 /**

@@ -1,31 +1,32 @@
 // @ts-check
-// The first page: how much is stored, how much more fits, and what the load is and was.
+// The first page: how safe the data are, how much is stored, and what the load is and was.
 
 import { get } from "../api.js";
 import { dayChart, storedChart, sums } from "../charts.js";
-import { empty, h, meter, put, skeleton, table } from "../dom.js";
+import { empty, h, meter, put, skeleton, table, withCode } from "../dom.js";
 import { bytes, clock, count, counted } from "../format.js";
-import { hostsSheet, patch, viewOfDisks } from "../hosts.js";
-import { on } from "../live.js";
+import { hostsSheet, viewOfDisks } from "../hosts.js";
+import { live, on } from "../live.js";
 import { problemSheet } from "../notice.js";
+import { patch } from "../patch.js";
 import { paths } from "../router.js";
 import { poll, topSheet } from "../top.js";
+import { SOON_DAYS, roomLevel, vitals } from "../vitals.js";
 
 /** Each refresh counts all buckets in the whole cluster. */
 const REFRESH_MS = 30_000;
+const LAG_REFRESH_MS = 10_000;
 /** Steps are five minutes long. Bars of one step would be thinner than a pixel on a phone. */
 const STEPS_PER_BAR = 3;
 const STEPS_PER_HOUR = 12;
 const BUCKETS_SHOWN = 5;
-/** Buying and adding a disk takes about this long. */
-const SOON_DAYS = 30;
 
 /**
  * @typedef {"requests" | "refused" | "failed" | "bytes_in" | "bytes_out"} Figure
  * @typedef {Record<Figure, number[]> & { begins: string, step_ms: number }} LastDay
  * @typedef {object} Overview
  * @property {{ bytes: number, objects: number, buckets: number, buckets_uncounted: number }} stored
- * @property {{ bytes: number, message: string } | null} room
+ * @property {{ bytes: number, message: string, limited_by: { name: string }[] } | null} room
  * @property {{ bytes_per_day: number | null, days_left: number | null, message: string }} forecast
  * @property {{ name: string, bytes: number, objects: number }[]} largest
  * @property {(Record<Figure, number> & { name: string })[]} busiest
@@ -36,22 +37,31 @@ const SOON_DAYS = 30;
 
 /**
  * @param {HTMLElement} main
- * @param {{ query: URLSearchParams, signal: AbortSignal }} here
+ * @param {{ query: URLSearchParams, session: { manages_keys: boolean }, signal: AbortSignal }} here
  */
-export function show(main, { query, signal }) {
-  const [trouble, hosts, upper, lower] = [h("div"), h("div"), h("div", { class: "overview" }, skeleton()), h("div")];
-  put(main, h("div", { class: "head" }, h("h1", {}, "Overview")), h("div", { class: "overview" }, trouble, hosts, upper, topSheet(query, signal), lower));
-  const showHosts = () => {
+export function show(main, { query, session, signal }) {
+  const [figures, trouble, hosts, upper, lower] = [h("div"), h("div"), h("div"), h("div", { class: "overview" }, skeleton()), h("div")];
+  put(main, h("div", { class: "head" }, h("h1", {}, "Overview")), h("div", { class: "overview" }, figures, hosts, trouble, upper, topSheet(query, signal), lower));
+  /** @type {{ overview?: Overview | null, replication?: import("../vitals.js").Replication | null }} */
+  const answers = {};
+  const showState = () => {
+    patch(figures, vitals(live.view, answers.overview, answers.replication));
     const view = viewOfDisks();
     if (view) patch(hosts, hostsSheet(view));
   };
-  on("view", showHosts, signal);
-  showHosts();
+  on("view", showState, signal);
+  showState();
+  const readLag = async () => {
+    answers.replication = session.manages_keys ? await get("/v1/replication", {}, signal).catch(() => null) : null;
+    showState();
+  };
+  poll(readLag, LAG_REFRESH_MS, signal);
   const refresh = async () => {
     try {
       /** @type {Overview} */
       const overview = await get("/v1/overview", {}, signal);
-      put(trouble, overview.warnings.length > 0 && h("div", { class: "attention" }, overview.warnings.map(warning)));
+      answers.overview = overview;
+      put(trouble, overview.warnings.length > 0 && h("div", { class: "attention" }, overview.warnings.map((text) => h("p", {}, withCode(text)))));
       // New elements would take the focus from the keyboard's user.
       if (!upper.querySelector(":focus-visible")) {
         put(upper, space(overview), overview.last_day && graphs(overview.last_day), h("div", { class: "two" }, largest(overview), busiest(overview)));
@@ -60,14 +70,13 @@ export function show(main, { query, signal }) {
     } catch (problem) {
       if (signal.aborted) return;
       upper.querySelector(".skeleton")?.remove();
+      answers.overview = null;
       put(trouble, problemSheet(problem, refresh));
     }
+    showState();
   };
   poll(refresh, REFRESH_MS, signal);
 }
-
-/** @param {string} text A command in it stands between backticks. */
-const warning = (text) => h("p", {}, text.split("`").map((part, at) => (at % 2 ? h("code", {}, part) : part)));
 
 /**
  * @param {string} title
@@ -76,7 +85,8 @@ const warning = (text) => h("p", {}, text.split("`").map((part, at) => (at % 2 ?
 const sheet = (title, ...content) => h("section", { class: "sheet", "aria-label": title }, h("h2", {}, title), content);
 
 /** @param {Overview} overview */
-function space({ stored, room, forecast, stored_history: history }) {
+function space(overview) {
+  const { stored, room, forecast, stored_history: history } = overview;
   /** @type {(term: string, value: string, detail: string, isSoon?: boolean) => HTMLElement} */
   const headline = (term, value, detail, isSoon) =>
     h("div", {}, h("dt", {}, term), h("dd", { class: isSoon ? "value soon" : "value" }, value), h("dd", { class: "dim small" }, detail));
@@ -86,9 +96,9 @@ function space({ stored, room, forecast, stored_history: history }) {
     h("dl", { class: "headlines" },
       headline("Stored", `${stored.buckets_uncounted ? "at least " : ""}${bytes(stored.bytes)}`,
         `${counted(stored.objects, "object")} in ${counted(stored.buckets, "bucket")}.`),
-      headline("Room for", room ? `${bytes(room.bytes)} more` : "Unknown", room?.message ?? "", isFull),
-      headline("Full in", isFull ? "Full now" : timeLeft(forecast), forecast.message, isFull || (forecast.days_left ?? Infinity) < SOON_DAYS)),
-    room && meter(stored.bytes / Math.max(1, stored.bytes + room.bytes)),
+      headline(isFull ? "Forecast" : "Full in", isFull ? "Full now" : timeLeft(forecast), forecast.message, isFull || (forecast.days_left ?? Infinity) < SOON_DAYS)),
+    room && [meter(isFull ? 1 : stored.bytes / (stored.bytes + room.bytes), roomLevel(overview)),
+      h("p", { class: "dim small" }, `Room for ${bytes(room.bytes)} more. `, withCode(room.message))],
     history.length > 1 && storedChart([...history, ...now]));
 }
 

@@ -6,6 +6,7 @@ import { get, send } from "../api.js";
 import { confirm, field, h, put } from "../dom.js";
 import { counted } from "../format.js";
 import { problemSheet, say } from "../notice.js";
+import { bucketTabs } from "../tabs.js";
 import { button, formRow, hasVersions, pageHead, restPath, select } from "../versions.js";
 
 /**
@@ -78,7 +79,7 @@ export async function show(main, { name, signal }) {
   function draw(now) {
     if (signal.aborted) return;
     const sections = Object.entries({ "Versions": versioning, "Old versions": oldVersions, "Object lock": objectLock });
-    put(main, pageHead(name, "", "Versioning"), sections.map(([title, content]) => {
+    put(main, pageHead(name, "", "Versioning"), bucketTabs(name, "Versioning"), sections.map(([title, content]) => {
       const asked = h("div", { hidden: true });
       /** @type {Save} */
       const save = (change, warning) => {

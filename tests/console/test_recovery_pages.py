@@ -1,0 +1,188 @@
+"""What the console shows of a real machine in each state of a failure, and a recovery by its dialog alone."""
+
+import os
+import signal
+from contextlib import ExitStack
+
+import browser
+import pytest
+from botocore.exceptions import ClientError
+from fixtures.comparison import assert_holds, inventory, refusal
+from fixtures.contents import MIB, put, put_many
+from fixtures.machine import ACCESS_KEY, SECRET_KEY
+from fixtures.small_disk import small_disk
+from playwright.sync_api import expect
+from test_disks_pages import opened  # noqa: F401
+from test_version_pages import press
+
+pytestmark = [pytest.mark.soak, pytest.mark.needs("chromium")]
+
+# One line and its button, on a phone.
+ALARM_PIXELS_MAX = 56
+
+
+def inspect(page, name):
+    for size, theme in reversed(browser.SCREENS):
+        page.set_viewport_size(browser.SIZES[size])
+        page.emulate_media(color_scheme=theme)
+        browser.picture(page, f"{name}-{size}-{theme}", full=not page.locator("dialog").count())
+        assert browser.overflows(page) <= 0, (name, size)
+        if page.locator(".health.brief").count():
+            assert health(page).bounding_box()["height"] <= ALARM_PIXELS_MAX, (name, size)
+    assert browser.violations(page) == [], name
+
+
+def health(page):
+    return page.get_by_role("status", name="Health of the cluster")
+
+
+def figure(page, name):
+    return page.get_by_role("region", name=name, exact=True).locator(".value")
+
+
+def open_overview(page):
+    page.goto("/console/")
+    expect(page.get_by_role("region", name="Space")).to_be_visible()
+
+
+def with_photos(machine, directories):
+    machine.start(directories, "--allow-shared-disk")
+    s3 = machine.s3()
+    s3.create_bucket(Bucket="photos")
+    for number in range(10):
+        put(s3, "photos", f"large/{number}", MIB)
+    return s3
+
+
+def first_disk(machine, directories):
+    """The console of a disk that no test pulls. On the shared port, a pulled disk could take a request with it."""
+    return machine.wait_for_paths(directories)[directories[0]]["rest"]
+
+
+def pull(machine, directory):
+    os.kill(machine.workers()[directory], signal.SIGKILL)
+    directory.rename(f"{directory}-pulled")
+    machine.wait_for(machine.status, lambda status: str(directory) in [idle["path"] for idle in status["idle_disks"]])
+
+
+def test_two_dead_disks_read_in_three_lines_and_heal(new_machine, new_site, opened, work):  # noqa: F811
+    machine, replica, directories = new_machine("nas"), new_site(), [work / f"d{number + 1}" for number in range(6)]
+    with_photos(machine, directories)
+    machine.holdfast("backup", "key", "backup-key")
+    machine.holdfast("backup", "create", "archive", "--key-file", "backup-key")
+    replica.holdfast("mb", "--replica", "hf://photos")
+    machine.holdfast("remote", "set", "offsite", *replica.store().remote_arguments())
+    machine.holdfast("bucket", "set", "photos", "--replicate-to", "offsite/photos")
+    with opened.page(first_disk(machine, directories)) as page:
+        browser.sign_in(page, ACCESS_KEY, SECRET_KEY)
+        open_overview(page)
+        expect(figure(page, "Protection")).to_have_text("Can lose 2 disks")
+        expect(figure(page, "Last backup")).to_contain_text("ago")
+        expect(figure(page, "Replicas")).to_have_text("Up to date")
+        inspect(page, "healthy")
+
+        pull(machine, directories[2])
+        expect(figure(page, "Protection")).to_have_text("Can lose 1 disk")
+        inspect(page, "one-dead")
+        pull(machine, directories[4])
+        expect(figure(page, "Protection")).to_have_text("Can lose no disk")
+        expect(health(page).get_by_role("term")).to_have_text(["Problem", "Risk", "Do"])
+        expect(health(page).get_by_role("listitem")).to_have_count(0)
+        inspect(page, "two-dead")
+        health(page).get_by_text("Details").click()
+        expect(health(page).get_by_role("listitem").first).to_be_visible()
+        inspect(page, "two-dead-details")
+
+        page.get_by_role("link", name="Protection").click()
+        expect(page.get_by_role("heading", level=1)).to_have_text("Disks")
+        expect(health(page).locator("a, button")).to_have_count(1)
+        expect(page.locator(".bay.alarm")).to_have_count(2)
+        inspect(page, "two-dead-disks")
+        press(page, "Start maintenance of host nas")
+        expect(page.get_by_role("dialog", name="Start maintenance?")).to_be_visible()
+        press(page, "Not now")
+        assert not any(member["maintenance"] for member in machine.status()["members"])
+        page.get_by_role("link", name="Layout").click()
+        expect(page.get_by_role("table", name="Hosts")).to_contain_text("100 %")
+        expect(page.get_by_role("cell", name="out of service")).to_have_count(2)
+        inspect(page, "two-dead-layout")
+        page.goto("/console/buckets/photos?prefix=large/")
+        expect(page.get_by_role("rowheader")).to_have_count(10)
+        press(page, "More")
+        inspect(page, "two-dead-files")
+
+        # The throttle keeps the new disks filling while the page is inspected.
+        machine.holdfast("cluster", "tune", "--throttle", "1KiB", "--yes")
+        for directory in (directories[2], directories[4]):
+            directory.mkdir(exist_ok=True)
+        machine.wait_for(lambda: machine.get("/v1/layout/status"), lambda layout: layout["progress"]["phase"] != "idle")
+        open_overview(page)
+        expect(figure(page, "Protection")).not_to_have_text("Can lose 2 disks")
+        inspect(page, "healing")
+        machine.holdfast("cluster", "tune", "--throttle", "1GiB", "--yes")
+        expect(figure(page, "Protection")).to_have_text("Can lose 2 disks", timeout=180_000)
+
+
+def test_half_of_a_mirror_is_recovered_in_the_dialog(new_machine, opened, work):  # noqa: F811
+    machine, directories = new_machine("nas"), [work / "d1", work / "d2"]
+    expected = {"photos": inventory(with_photos(machine, directories), "photos")}
+    console = first_disk(machine, directories)
+    pull(machine, directories[1])
+    assert refusal(machine.s3().put_object, Bucket="photos", Key="refused")[0] == 503
+    with opened.page(console) as page:
+        browser.sign_in(page, ACCESS_KEY, SECRET_KEY)
+        open_overview(page)
+        expect(health(page)).to_contain_text("read-only")
+        inspect(page, "read-only")
+
+        directories[1].mkdir(exist_ok=True)
+        page.goto("/console/buckets")
+        dialog = page.get_by_role("dialog", name="Recover")
+        expect(health(page).get_by_role("button")).to_have_text("Recover…")
+        press(page, "Recover…")
+        proposal = machine.get("/v1/cluster/recovery", console)["proposal"]
+        for sentence in [proposal["summary"], *proposal["risks"]]:
+            expect(dialog).to_contain_text(sentence.replace("`", ""))
+        expect(dialog.get_by_role("button", name="Recover")).to_be_disabled()
+        inspect(page, "recovery")
+        page.keyboard.press("Escape")
+        assert machine.get("/v1/cluster/recovery", console)["proposal"] == proposal
+
+        press(page, "Recover…")
+        dialog.get_by_role("textbox").fill("recover")
+        page.keyboard.press("Enter")
+        expect(figure(page, "Protection")).to_have_text("Can lose 1 disk", timeout=180_000)
+    assert_holds(machine.s3(), expected)
+    put(machine.s3(), "photos", "accepted")
+
+
+@pytest.fixture
+def small_disks(work):
+    directories = [work / f"d{number + 1}" for number in range(4)]
+    with ExitStack() as mounts:
+        for directory in directories:
+            mounts.enter_context(small_disk(directory, "128m"))
+        yield directories
+
+
+def test_the_room_is_weighed_by_bytes_and_full_disks_keep_their_graphs(small_disks, new_machine, opened):  # noqa: F811
+    machine = new_machine("nas")
+    s3 = with_photos(machine, small_disks)
+    # The mean object is now too small for the code, although large objects have 99 % of the bytes.
+    put_many(s3, "photos", [f"small/{number}" for number in range(200)])
+    room_mib, stored_mib = machine.get("/v1/overview")["room"]["bytes"] / MIB, 0
+    with pytest.raises(ClientError):
+        while True:
+            put(s3, "photos", f"more/{stored_mib}", MIB)
+            stored_mib += 1
+    print(f"the room was {room_mib:.0f} MiB, and {stored_mib} MiB have fitted")
+    assert room_mib == pytest.approx(stored_mib, rel=0.15)
+    machine.wait_for(lambda: machine.get("/v1/overview"), lambda now: sum(now["last_day"]["failed"]) and not now["room"]["bytes"])
+    with opened.page(first_disk(machine, small_disks)) as page:
+        browser.sign_in(page, ACCESS_KEY, SECRET_KEY)
+        open_overview(page)
+        expect(figure(page, "Room")).to_have_text("Full")
+        expect(page.get_by_role("region", name="Space").locator(".meter.alarm")).to_be_visible()
+        inspect(page, "full")
+    # With the creation of the bucket, and the put that was refused.
+    machine.wait_for(lambda: sum(machine.get("/v1/overview")["last_day"]["requests"]), lambda seen: seen == 212 + stored_mib)
