@@ -27,7 +27,7 @@ pub(crate) enum StorageForm {
 impl StorageForm {
     /// How a bucket stores the chunks that no code applies to.
     fn uncoded(layout: &Layout, copies: Copies) -> Self {
-        Self::Copies(layout.homes_count(copies) as u8)
+        Self::Copies(layout.homes_count(layout.chunk_copies(copies)) as u8)
     }
 
     /// How a bucket's large objects are stored once the layout is settled and converted.
