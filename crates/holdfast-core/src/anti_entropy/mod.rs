@@ -10,6 +10,7 @@ pub(crate) mod chunk_repair;
 pub(crate) mod compare;
 pub(crate) mod damaged_hints;
 pub(crate) mod damaged_registry;
+pub(crate) mod damaged_uploads;
 pub(crate) mod hinted_handoff;
 
 pub(crate) mod read_repair;

@@ -30,7 +30,7 @@ use crate::wire::operation::{Operation, OperationEvent, Progress};
 use crate::wire::request::WantedBodies;
 
 /// How long to wait for the homes, in milliseconds. A slower home is repaired another time.
-const REPLY_WAIT_MS: u64 = 3_000;
+pub(super) const REPLY_WAIT_MS: u64 = 3_000;
 
 /// Repairs in flight. Comparisons and repairs on demand wait while there are this many.
 pub(crate) const REPAIRS_MAX: usize = 64;
@@ -183,20 +183,11 @@ impl ReadRepairOp {
         }
     }
 
-    /// How many other homes have a say. One that is gone for good is not waited for.
-    fn other_homes(&self, step: &AntiEntropyStep<'_>) -> usize {
-        let is_awaited = |home| step.is_up(home) || step.layout().role(home) != Some(MemberRole::Gone);
-        step.layout()
-            .homes(self.place.partition, self.place.copies(self.n))
-            .filter(|home| *home != step.me() && is_awaited(*home))
-            .count()
-    }
-
     /// Replaces this node's damaged copy, and returns whether it did. All other homes must have
     /// been read before (rule D2). Nothing can be had from homes whose copies are damaged, too,
     /// however long this node waits. Then the other homes must do, and an event reports it.
     fn replace_damaged(&mut self, step: &mut AntiEntropyStep<'_>, copy: &RecordCopy) -> bool {
-        let others = self.other_homes(step);
+        let others = other_homes(step, &self.place, self.n).len();
         let is_known = self.answered > 0 && self.answered + self.damaged.len() >= others;
         if !is_known || step.replica_mut().write_over_damage(&self.place, copy).is_err() {
             return false;
@@ -218,7 +209,7 @@ impl ReadRepairOp {
             (false, false) => KeyRepairOutcome::Equal,
         };
         step.anti_entropy.records_repaired += u64::from(ended == KeyRepairOutcome::Repaired);
-        let others = self.other_homes(step);
+        let others = other_homes(step, &self.place, self.n).len();
         if ended != KeyRepairOutcome::Failed && self.answered >= others {
             step.hints_mut().end_repair(&self.place);
         }
@@ -228,6 +219,13 @@ impl ReadRepairOp {
         step.note_equal_records();
         Progress::Done
     }
+}
+
+/// The other homes that have a say in a repair. One that is gone for good is not waited for.
+pub(super) fn other_homes(step: &AntiEntropyStep<'_>, place: &Place, n: u8) -> Vec<NodeId> {
+    let is_awaited = |home| step.is_up(home) || step.layout().role(home) != Some(MemberRole::Gone);
+    let homes = step.layout().homes(place.partition, place.copies(n));
+    homes.filter(|home| *home != step.me() && is_awaited(*home)).collect()
 }
 
 impl AntiEntropyStep<'_> {

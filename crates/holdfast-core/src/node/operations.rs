@@ -9,6 +9,7 @@ use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use super::Turn;
 use super::stragglers::Stragglers;
 use crate::anti_entropy::AntiEntropyLayer;
+use crate::anti_entropy::damaged_uploads::UploadRepairOp;
 use crate::anti_entropy::read_repair::ReadRepairOp;
 use crate::anti_entropy::scrub::ScrubOp;
 use crate::bodies::strays::StraysOp;
@@ -364,6 +365,9 @@ impl Turn<'_> {
         for place in follow_ups.read_repairs {
             let n = self.step.buckets().n_of(place.bucket);
             ReadRepairOp::spawn(self.step.anti_entropy_mut(), &place, n);
+        }
+        for (row, content_ms) in follow_ups.upload_repairs {
+            UploadRepairOp::spawn(self.step.anti_entropy_mut(), row, content_ms);
         }
         self.step.anti_entropy_mut().begin_handoffs(&follow_ups.handoffs);
         for (settings, place, upload) in core::mem::take(&mut self.step.anti_entropy_mut().gc_mut().expired_uploads) {

@@ -21,7 +21,7 @@ use crate::types::time::Now;
 use crate::wire::ROUNDS_LEVEL;
 use crate::wire::effect::{Effect, Notice};
 use crate::wire::load::{Load, LoadToken};
-use crate::wire::message::{Envelope, Message, MessageHeader, OpId};
+use crate::wire::message::{Envelope, Message, MessageHeader, MultipartRow, OpId};
 use crate::wire::operation::{Operation, Progress};
 use crate::wire::piece_message::{PieceReply, PieceRequest};
 
@@ -376,6 +376,8 @@ pub(crate) struct FollowUps {
     pub(crate) handoffs: Vec<NodeId>,
     /// Keys whose copy on this disk is damaged.
     pub(crate) read_repairs: Vec<Place>,
+    /// Rows of uploads and parts whose copy on this disk is damaged, each with the time at which it was read.
+    pub(crate) upload_repairs: Vec<(MultipartRow, u64)>,
     /// Members to compare with, since this node has just learnt that its disk is no old copy.
     pub(crate) catch_up: Vec<NodeId>,
 }

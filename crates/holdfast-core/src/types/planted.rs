@@ -194,6 +194,8 @@ pub enum Planted {
     RepairNotAwaited,
     /// D9: a repeated completion does not close the upload on its coordinator's disk.
     RetryLeavesUploadOpen,
+    /// D9: the row of an outdated home replaces the damaged row of a completed upload.
+    DamagedUploadReopened,
     /// L6: a node stores rows of uploads although it is not one of their homes.
     UploadRowsKeptByAnybody,
     /// L6: only the owner of a position on the Chord ring tells a gateway the homes.

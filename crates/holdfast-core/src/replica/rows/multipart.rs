@@ -17,6 +17,7 @@ use crate::types::fingerprint::KeyRange;
 use crate::types::ids::UploadId;
 use crate::types::invariant::invariant;
 use crate::types::place::{Place, after_prefix};
+use crate::types::planted::Planted;
 use crate::types::storage::{Batch, ReadError, Space, Visit};
 use crate::wire::format::rows::{UploadRow, decode_part, decode_upload, encode_upload};
 use crate::wire::load::Load;
@@ -93,31 +94,56 @@ pub(crate) fn closes_upload(row: &MultipartRow) -> bool {
 }
 
 impl Rows<'_> {
-    /// Adds rows to a batch, merged with those on disk. Rows that would not change are left out.
+    /// Adds rows to a batch, merged with those on disk. Rows that would not change are left out. A damaged row may
+    /// have been newer, so it is repaired first, unless the new row closes the upload.
     pub(crate) fn merge_multipart_rows(&mut self, rows: &[MultipartRow], batch: &mut Batch) -> Result<(), Refusal> {
+        let mut stored = Vec::new();
         for row in rows {
-            let ours = match self.io().storage.get(row.space, &row.key) {
-                // The damaged row is replaced. Otherwise it would be refused for ever.
-                Err(ReadError::Corrupt) => None,
-                read => read?,
-            };
-            let merged = merge_values(row.space, ours.as_ref(), &row.value).ok_or(Refusal::Malformed)?;
-            invariant!(
-                self,
-                row.space != Space::Uploads
-                    || is_closed(&merged)
-                    || !ours.iter().chain([&row.value]).any(|row| is_closed(row)),
-                "rule D9: a closed upload stays closed"
-            );
-            if ours.as_ref() != Some(&merged) {
-                if row.space == Space::Uploads
-                    && is_closed(&merged)
-                    && !ours.as_ref().is_some_and(|ours| is_closed(ours))
-                {
-                    self.note_closed(&row.key, &merged, batch)?;
+            match self.io().storage.get(row.space, &row.key) {
+                Err(ReadError::Corrupt) if !closes_upload(row) && !self.is_planted(Planted::DamagedUploadReopened) => {
+                    let content_ms = self.io().content_ms;
+                    self.io_mut().follow_ups.upload_repairs.push((row.clone(), content_ms));
                 }
-                batch.put(row.space, row.key.clone(), merged);
+                ours => stored.push(ours),
             }
+        }
+        if stored.len() < rows.len() {
+            return Err(Refusal::Damaged);
+        }
+        (stored.into_iter().zip(rows)).try_for_each(|(ours, row)| self.merge_over(ours, row, batch))
+    }
+
+    /// Writes a row that has been merged from all other homes, also over damage.
+    pub(crate) fn repair_multipart_row(&mut self, row: &MultipartRow) -> Result<(), Refusal> {
+        let mut batch = Batch::default();
+        self.merge_over(self.io().storage.get(row.space, &row.key), row, &mut batch)?;
+        self.disk_mut().write_changes(batch);
+        Ok(())
+    }
+
+    fn merge_over(
+        &mut self,
+        ours: Result<Option<Bytes>, ReadError>,
+        row: &MultipartRow,
+        batch: &mut Batch,
+    ) -> Result<(), Refusal> {
+        let ours = match ours {
+            Err(ReadError::Corrupt) => None,
+            read => read?,
+        };
+        let merged = merge_values(row.space, ours.as_ref(), &row.value).ok_or(Refusal::Malformed)?;
+        invariant!(
+            self,
+            row.space != Space::Uploads
+                || is_closed(&merged)
+                || !ours.iter().chain([&row.value]).any(|row| is_closed(row)),
+            "rule D9: a closed upload stays closed"
+        );
+        if ours.as_ref() != Some(&merged) {
+            if row.space == Space::Uploads && is_closed(&merged) && !ours.as_ref().is_some_and(|ours| is_closed(ours)) {
+                self.note_closed(&row.key, &merged, batch)?;
+            }
+            batch.put(row.space, row.key.clone(), merged);
         }
         Ok(())
     }

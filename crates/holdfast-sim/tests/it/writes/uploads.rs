@@ -80,6 +80,32 @@ fn a_repeated_completion_closes_the_upload_on_its_coordinator() {
     });
 }
 
+/// The row of a completed upload was damaged, and a home that had missed the completion replaced it with its own. Two of
+/// three homes then had the upload as open.
+#[test]
+fn an_outdated_home_does_not_reopen_a_damaged_upload() {
+    holds_only_without(
+        Planted::DamagedUploadReopened,
+        four_nodes_with_bucket,
+        |cluster, [a, b, c, _]| {
+            let state_after_meeting = |cluster: &mut SmallCluster, other| {
+                cluster.join(a, other);
+                cluster.repair(a);
+                cluster.pass_ms(2 * MINUTE_MS);
+                let row = cluster.nodes[a].1.get(Space::Uploads, &place("k").upload_key(UPLOAD));
+                Some(decode_upload(row.ok()??).expect("an upload").info.state)
+            };
+            create(cluster, a, settings(2));
+            cluster.isolate(c);
+            complete(cluster, a);
+            cluster.isolate(b);
+            damage(cluster, a, Space::Uploads, &place("k"));
+            cluster.loses_comparisons = false;
+            state_after_meeting(cluster, c).is_none() && state_after_meeting(cluster, b) == Some(UploadState::Completed)
+        },
+    );
+}
+
 /// A home with a damaged registry assumed too many homes for a bucket, and sent the row of an upload
 /// to a node that is none. The row stayed there for ever, and kept the homes from removing theirs.
 #[test]
