@@ -446,6 +446,12 @@ def _(op: str, name: str) -> None:
     assert [ok("bucket_configuration", kind=kind).get("configuration") for kind in ("website", "cors")] == [website, None]
 
 
+@probe("preview_maintenance", "member")
+def _(op: str, name: str) -> None:
+    member = ok("locate")["preference_list"][-1]
+    assert [call(op, member=one).status_code for one in (member["name"], "nobody")] == [200, 404]
+
+
 @probe("begin_maintenance end_maintenance", "member")
 def _(op: str, name: str) -> None:
     member = ok("locate")["preference_list"][-1]

@@ -13,6 +13,7 @@ use crate::replica::step::Step;
 use crate::types::ids::NodeId;
 use crate::types::planted::Planted;
 use crate::types::storage::{Batch, Space, WriteSeq};
+use crate::wire::EVIDENCE_LEVEL;
 use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::piece_message::{HeldPieces, PieceReply, PieceRequest};
@@ -79,10 +80,11 @@ pub(crate) fn serve_piece(step: &mut ReplicaStep<'_>, from: NodeId, op: OpId, as
 
 /// Notes the beginning and the end of a refill, and gossips that and whether this node holds strays.
 ///
-/// A lost disk answers for its rows again long before it has its fragments. It has them once the members that
+/// A lost disk answers for its rows again long before it has its pieces. It has them once the members that
 /// are up have compared their chunks with it, since any home of a stripe names it.
 pub(crate) fn update_piece_facts(step: &mut ReplicaStep<'_>) {
-    if !step.layout().has_codes() {
+    let is_refilling = step.chunks().pieces().refilled_by.is_some() || step.disk().trust().is_filling();
+    if !step.layout().has_codes() && (!is_refilling || step.is_planted(Planted::RefillEndsWithRows)) {
         return;
     }
     let (refilled_by, mut batch) = (&step.chunks().pieces().refilled_by, Batch::default());
@@ -98,14 +100,22 @@ pub(crate) fn update_piece_facts(step: &mut ReplicaStep<'_>) {
         _ => {}
     }
     step.disk_mut().write_changes(batch);
-    let facts = step.chunks().pieces().facts();
+    let mut facts = step.chunks().pieces().facts();
+    // A cluster without codes may have a member that would reject the datagram.
+    let can_read = |node| step.layout().has_codes() || step.membership().is_known_to_have(node, EVIDENCE_LEVEL);
+    facts.is_refilling = facts.is_refilling && step.layout().members().iter().all(|member| can_read(member.id));
     step.io_mut().membership.gossip.set_piece_facts(facts);
 }
 
 /// Whether all serving members that are up are among these, and with this node they are a majority.
 fn are_enough(step: &ReplicaStep<'_>, members: &BTreeSet<NodeId>) -> bool {
     let serving = || step.layout().serving().map(|member| member.id);
-    let is_done = |node: &NodeId| *node == step.me() || members.contains(node);
+    // An earlier release reports its comparisons only in a cluster with codes.
+    let never_reports = |node| {
+        let facts = step.membership().gossip.facts_of(node);
+        !step.layout().has_codes() && facts.is_some_and(|facts| facts.format_level < EVIDENCE_LEVEL)
+    };
+    let is_done = |node: &NodeId| *node == step.me() || members.contains(node) || never_reports(*node);
     serving().all(|node| is_done(&node) || !step.is_up(node))
         && 2 * serving().filter(is_done).count() > serving().count()
 }

@@ -21,9 +21,9 @@ pub struct CodeFacts {
     pub buckets: Vec<BucketSettings>,
     /// Buckets that are known to be deleted.
     pub deleted: BTreeSet<BucketId>,
-    /// Members that have lost a disk, and have not made all their fragments again.
+    /// Members that have lost a disk, and do not have all their pieces again.
     pub refilling: BTreeSet<NodeId>,
-    /// Members that may hold the only copies of a write that fell back, in any partition.
+    /// Members that may hold the only copies of a write that fell back, in any partition, or hints as no old home.
     pub stray_holders: BTreeSet<NodeId>,
     pub planted: Option<Planted>,
 }

@@ -43,6 +43,8 @@ pub enum Planted {
     RaisedQuorumCountsEarly,
     /// T1: a member reports its handover although a chunk has too few copies, because the other homes are down.
     HandoverSkipsAbsentHomes,
+    /// T1: without codes, a wiped disk counts again before it has its chunks.
+    RefillEndsWithRows,
     /// T4: neither the autopilot nor a swapped disk acts in a joint layout.
     AutopilotWaitsWhileJoint,
     /// T4: a swapped disk replaces its predecessor alone, although only their host covers the dead disks.

@@ -14,7 +14,7 @@ use crate::json::{NodeNames, SortedJson};
 use crate::problem::ApiResult;
 use crate::rest::problem_responses::NoSuchMember;
 use crate::rest::{App, By, RestState};
-use crate::status::layout_change::{NamedMembers, members_named, one_disk_warning, stop_warning};
+use crate::status::layout_change::{NamedMembers, auto_advice, members_named, one_disk_warning, stop_warning};
 use crate::status::view_json::cluster_json;
 
 /// Get the state of the cluster
@@ -111,7 +111,13 @@ async fn warning_of_stop(app: &RestState, layout: &Layout, stopping: &[NodeId]) 
             .filter(|member| member.maintenance)
             .map(|member| member.id),
     );
-    stop_warning(layout, &facts, &away, stopping)
+    let warning = stop_warning(layout, &facts, &away, stopping)?;
+    Some(
+        match auto_advice(layout).filter(|_| away.is_empty() && stopping.len() < layout.serving().count()) {
+            Some(why) => format!("{warning} {why} Run `holdfast cluster erasure auto` first."),
+            None => warning,
+        },
+    )
 }
 
 /// Sets or ends maintenance for a member, or for all members of a host.

@@ -273,19 +273,19 @@ impl PlannedChange<'_> {
                  on as a second cluster, and its writes would be lost."
             ));
         }
-        let all = self.before.partition_count();
+        let percent = |partitions: &[u16]| (100 * partitions.len()).div_ceil(self.before.partition_count());
         if !preview.partitions_without_copy.is_empty() {
             warnings.push(format!(
-                "No copy is left of {} of {all} partitions. Their keys vanish, and large objects with a chunk there \
+                "No copy is left of about {} % of the data. Keys may vanish, and large objects with a chunk there \
                  become unreadable. Afterwards `holdfast repair` lists those.",
-                preview.partitions_without_copy.len()
+                percent(&preview.partitions_without_copy)
             ));
         }
         if !preview.partitions_outdated.is_empty() {
             warnings.push(format!(
-                "Acknowledged writes may be lost, and deleted objects may return, in {} of {all} partitions, whose \
+                "Acknowledged writes may be lost, and deleted objects may return, in about {} % of the data, whose \
                  remaining copies may be outdated.",
-                preview.partitions_outdated.len()
+                percent(&preview.partitions_outdated)
             ));
         }
         if self.before.is_registry_at_risk(&self.removed()) {

@@ -32,6 +32,7 @@ use crate::replica::step::{About, Step};
 use crate::types::fingerprint::{Fingerprint, KeyRange};
 use crate::types::ids::{NodeId, Partition};
 use crate::types::storage::{ReadError, Space};
+use crate::wire::EVIDENCE_LEVEL;
 use crate::wire::load::Load;
 use crate::wire::message::{Comparison, ComparisonSubject, Message, MultipartRange, OpId, Refusal};
 use crate::wire::operation::{Operation, OperationEvent, Progress, RESEND_MS};
@@ -375,7 +376,7 @@ impl CompareOp {
         let is_complete = self.what().is_none() && !self.is_partial;
         if self.partition > 0 && is_complete {
             step.anti_entropy.compared_without_chunks.insert(self.peer, 0);
-            if step.layout().has_codes() {
+            if step.layout().has_codes() || step.membership().is_known_to_have(self.peer, EVIDENCE_LEVEL) {
                 step.ask_about_piece(self.peer, self.id, PieceRequest::Compared);
             }
         } else if let Some(times) = step.anti_entropy.compared_without_chunks.get_mut(&self.peer) {

@@ -14,7 +14,7 @@ use crate::types::member::facts::PieceFacts;
 use crate::types::storage::{ReadError, Space, Storage, Visit};
 use crate::wire::message::OpId;
 
-/// A row of [`Space::Meta`] that exists from the loss of a disk until its fragments are made again.
+/// A row of [`Space::Meta`] that exists from the loss of a disk until it has all its pieces again.
 pub(crate) const REFILLING_KEY: &[u8] = b"refilling-pieces";
 
 /// Damaged pieces that are remembered, and as many that could not be made. The next read or comparison finds
@@ -63,8 +63,8 @@ impl PieceWork {
                 Visit::Stop
             });
             work.strays.count = u64::from(has_strays || scanned.is_err());
-            work.refilled_by = (storage.get(Space::Meta, REFILLING_KEY) != Ok(None)).then(BTreeSet::new);
         }
+        work.refilled_by = (storage.get(Space::Meta, REFILLING_KEY) != Ok(None)).then(BTreeSet::new);
         work
     }
 

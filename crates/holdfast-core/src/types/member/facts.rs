@@ -69,13 +69,12 @@ pub struct NodeFacts {
     pub pieces: PieceFacts,
 }
 
-/// Why the layout alone does not tell which pieces a member holds (rule E8). Both are false in a cluster
-/// without codes.
+/// Why the layout alone does not tell which pieces a member holds (rules E8, T1).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct PieceFacts {
     /// It may hold the only copies of a write that fell back, in any partition.
     pub holds_strays: bool,
-    /// It has lost its disk, and has not made all its fragments again.
+    /// It has lost its disk, and does not have all its pieces again.
     pub is_refilling: bool,
 }
 

@@ -2,9 +2,11 @@
 //!
 //! Most of them follow one chunk, and end by looking at the disks: how many of them could be lost now?
 
+mod budget;
 mod conversion;
 mod dropping;
 mod five_copies;
+mod healing;
 mod members;
 mod one_chunk;
 mod reads;

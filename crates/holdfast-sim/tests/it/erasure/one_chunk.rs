@@ -28,7 +28,7 @@ pub(super) const BLOCK_BYTES: u32 = 8;
 /// Eight blocks, of which the last one is short.
 pub(super) const CHUNK_BYTES: u32 = 61;
 
-const fn configure(config: &mut NodeConfig) {
+pub(super) const fn configure(config: &mut NodeConfig) {
     collect_soon(config);
     config.block_bytes = BLOCK_BYTES;
 }

@@ -1,0 +1,203 @@
+//! Whatever the budget promises, the pieces on the disks survive (rule T1).
+
+use holdfast_core::layout::LayoutEdit::{Remove, Update};
+use holdfast_core::layout::{CodeFacts, Layout, LayoutEdit, Losses, Member};
+use holdfast_core::types::erasure::Code;
+use holdfast_core::types::member::facts::Trust;
+use holdfast_core::types::planted::Planted;
+use holdfast_core::wire::message::Message;
+
+use super::one_chunk::{
+    PARTITION, configure, copied, destroy, edit, erase, is_at_rest, is_make, on_hosts, survives, wait_for_layout, write,
+};
+use crate::members::{MINUTE_MS, wait_minutes};
+use crate::one_key::register_bucket;
+use crate::planted::holds_only_without;
+use crate::small_cluster::{PARTITION_BITS, SmallCluster, member, node_at, settings};
+
+/// Disk i lies on host i modulo `hosts`. The default is k+2 with N=5, or three copies if k is 0.
+fn layout_of(k: u8, disks: usize, hosts: usize) -> Layout {
+    let members = (0..disks).map(|at| Member {
+        host: format!("h{}", at % hosts),
+        ..member(node_at(at).0)
+    });
+    let layout = Layout::of_disks(members.collect(), PARTITION_BITS);
+    match Code::new(k, 2) {
+        Some(code) => layout.with_default_code(code).expect("fits").with_raised_default(),
+        None => layout,
+    }
+}
+
+/// A cluster of [`layout_of`] whose autopilot waits a minute, and the chunk's preference list. The spares follow the
+/// disks, and lie on the host of the list's first disk.
+pub(super) fn rack<const K: u8, const DISKS: usize, const HOSTS: usize, const SPARES: usize>(
+    fault: Option<Planted>,
+) -> (SmallCluster, [usize; DISKS]) {
+    let layout = layout_of(K, DISKS, HOSTS);
+    let list = Vec::from_iter(layout.preference_list(PARTITION).map(|node| node.0 as usize - 1));
+    let mut cluster = SmallCluster::founded(layout, fault, configure);
+    register_bucket(&mut cluster, "bucket", settings(2));
+    for at in DISKS..DISKS + SPARES {
+        cluster.add_spare();
+        let host = format!("h{}", list[0] % HOSTS);
+        edit(
+            &mut cluster,
+            0,
+            Update(Member {
+                host,
+                ..member(node_at(at).0)
+            }),
+        );
+    }
+    cluster.change(0, wait_minutes(1)).expect("chosen");
+    cluster
+        .nodes
+        .iter_mut()
+        .for_each(|(node, _)| node.set_disk(1 << 30, 100 << 30));
+    cluster.pass_ms(10_000);
+    (cluster, list.try_into().expect("all disks"))
+}
+
+fn is_promise_true(cluster: &SmallCluster, at: usize) -> bool {
+    let budget = cluster.nodes[at].0.budget();
+    budget.is_exceeded || survives(cluster, budget.durable_disks as u32)
+}
+
+#[test]
+fn the_figures_of_common_clusters() {
+    // The figures are disks, those of them after which writes go on, and hosts.
+    for (k, hosts, disks, down, expected) in [
+        (0, 1, 1, &[][..], Some([0, 0, 0])),
+        (0, 1, 2, &[], Some([1, 0, 0])),
+        (0, 1, 3, &[], Some([1, 1, 0])),
+        (0, 1, 3, &[0, 1], None),
+        (2, 1, 4, &[], Some([2, 1, 0])),
+        (2, 1, 4, &[0], Some([1, 0, 0])),
+        (2, 2, 4, &[], Some([1, 1, 0])),
+        (4, 1, 6, &[], Some([2, 2, 0])),
+        (6, 1, 12, &[0, 1], Some([0, 0, 0])),
+        (6, 1, 12, &[0, 1, 2], None),
+        (0, 3, 12, &[], Some([1, 1, 1])),
+        (0, 3, 12, &[0, 3], Some([0, 0, 0])),
+        (0, 3, 12, &[0, 1], None),
+        (4, 3, 12, &[], Some([2, 2, 1])),
+        (4, 3, 12, &[0], Some([1, 1, 0])),
+        (4, 3, 12, &[0, 3, 6, 9], Some([0, 0, 0])),
+        (4, 3, 12, &[0, 3, 1], None),
+        (6, 3, 12, &[], Some([2, 2, 0])),
+        (6, 5, 15, &[], Some([2, 2, 1])),
+        (3, 5, 5, &[], Some([2, 2, 2])),
+    ] {
+        let losses = Losses {
+            down: down.iter().copied().map(node_at).collect(),
+            ..Losses::default()
+        };
+        let budget = layout_of(k, disks, hosts).budget(&CodeFacts::default(), &losses);
+        let figures = (!budget.is_exceeded).then_some([budget.disks, budget.writable_disks, budget.hosts]);
+        assert_eq!(
+            figures, expected,
+            "k={k}, {disks} disks on {hosts} hosts, without {down:?}"
+        );
+    }
+}
+
+/// Two nodes of one host are never homes of the same key, but one can stand in beside the other.
+#[test]
+fn a_lost_stand_in_counts() {
+    holds_only_without(
+        Planted::OnlyHomesCounted,
+        on_hosts::<0, 0, 6, 3>,
+        |cluster, [a, b, ..]| {
+            let neighbour = (a + 3) % 6;
+            cluster.isolate(a);
+            cluster.isolate(neighbour);
+            cluster.join(a, neighbour);
+            write(cluster, a);
+            destroy(cluster, a);
+            destroy(cluster, neighbour);
+            is_promise_true(cluster, b)
+        },
+    );
+}
+
+#[test]
+fn a_removed_disk_counts_until_its_pieces_are_rebuilt() {
+    holds_only_without(
+        Planted::EarlierRemovalForgotten,
+        rack::<2, 6, 1, 0>,
+        |cluster, [a, b, ..]| {
+            write(cluster, a);
+            cluster.delay(|_, _, message| is_make(message));
+            destroy(cluster, b);
+            edit(cluster, a, Remove(node_at(b)));
+            holds_until_two_disks_are_promised(cluster, a)
+        },
+    );
+}
+
+/// The chunk has the three fragments that W=2 waits for.
+#[test]
+fn a_raised_quorum_counts_only_after_the_handover() {
+    holds_only_without(
+        Planted::RaisedQuorumCountsEarly,
+        on_hosts::<2, 2, 5, 1>,
+        |cluster, [a, b, ..]| {
+            write(cluster, a);
+            erase(cluster, b);
+            cluster.delay(|_, _, message| is_make(message));
+            edit(cluster, a, LayoutEdit::default_copies(5));
+            holds_until_two_disks_are_promised(cluster, a)
+        },
+    );
+}
+
+fn holds_until_two_disks_are_promised(cluster: &mut SmallCluster, at: usize) -> bool {
+    wait_for_layout(cluster, at, |layout| !layout.is_joint());
+    let has_held = is_promise_true(cluster, at);
+    cluster.end_delays();
+    wait_for_layout(cluster, at, is_at_rest);
+    assert_eq!(cluster.nodes[at].0.budget().disks, 2);
+    has_held && is_promise_true(cluster, at)
+}
+
+/// The holder of the last copy took its handover for done while it could not reach the other homes. The budget was
+/// then whole again, before any comparison had made a second copy.
+#[test]
+fn the_handover_does_not_end_with_a_single_copy() {
+    holds_only_without(
+        Planted::HandoverSkipsAbsentHomes,
+        copied::<4>,
+        |cluster, [a, b, c, d]| {
+            write(cluster, a);
+            erase(cluster, c);
+            cluster.loses_comparisons = true;
+            destroy(cluster, b);
+            edit(cluster, a, Remove(node_at(b)));
+            wait_for_layout(cluster, a, |layout| !layout.is_joint());
+            cluster.isolate(a);
+            cluster.pass_ms(4_000);
+            cluster.join(a, c);
+            cluster.join(a, d);
+            wait_for_layout(cluster, a, is_at_rest);
+            is_promise_true(cluster, a)
+        },
+    );
+}
+
+/// Without codes, a wiped disk counted again as soon as it had its rows, although its chunks may take days.
+#[test]
+fn a_wiped_disk_counts_as_lost_until_it_has_its_chunks() {
+    holds_only_without(Planted::RefillEndsWithRows, copied::<3>, |cluster, [a, b, c]| {
+        write(cluster, a);
+        erase(cluster, c);
+        cluster.loses = |_, _, message| matches!(message, Message::WriteChunk { .. });
+        cluster.wipe(b, true);
+        cluster.pass_ms(4 * MINUTE_MS);
+        assert_eq!(cluster.nodes[b].0.trust(), Trust::Sound);
+        let has_held = is_promise_true(cluster, a);
+        cluster.loses = |_, _, _| false;
+        cluster.restart(b);
+        cluster.pass_ms(20_000);
+        has_held && cluster.nodes[a].0.budget().disks == 1 && is_promise_true(cluster, a)
+    });
+}

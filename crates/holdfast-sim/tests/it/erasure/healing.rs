@@ -1,0 +1,190 @@
+//! Every loss within the budget heals without giving anything up (rule T4).
+
+use holdfast_core::layout::LayoutEdit::{Drain, Remove};
+use holdfast_core::layout::LayoutRefusal;
+use holdfast_core::layout::duty::DiskDuty;
+use holdfast_core::node::{AutopilotObstacle, Input};
+use holdfast_core::types::planted::Planted;
+use holdfast_core::wire::request::{Put, PutValue};
+
+use super::budget::rack;
+use super::one_chunk::{
+    commit, destroy, edit, happens, holdings, is_at_rest, is_in_place, is_read, pieces, wait_for, write,
+};
+use crate::members::{MINUTE_MS, edits, replace, wait_minutes};
+use crate::one_key::{must_put, sloppy_value};
+use crate::planted::holds_only_without;
+use crate::small_cluster::{SmallCluster, node_at};
+
+fn store_and_lose(cluster: &mut SmallCluster, dead: &[usize]) {
+    write(cluster, 0);
+    commit(cluster, 0);
+    dead.iter().for_each(|at| destroy(cluster, *at));
+}
+
+/// Afterwards no member remembers what the dead ones have gossiped.
+fn restart_without(cluster: &mut SmallCluster, dead: &[usize]) {
+    let living = Vec::from_iter((0..cluster.nodes.len()).filter(|at| !dead.contains(at)));
+    living.iter().for_each(|at| cluster.restart_alone(*at));
+    for (index, at) in living.iter().enumerate() {
+        cluster.nodes[*at].0.set_disk(1 << 30, 100 << 30);
+        living[..index].iter().for_each(|other| cluster.join(*at, *other));
+    }
+}
+
+/// Whether the budget returns to so many disks, with the chunk in place.
+fn heals(cluster: &mut SmallCluster, at: usize, disks: usize) -> bool {
+    (0..60).any(|_| {
+        cluster.pass_ms(5_000);
+        let node = &cluster.nodes[at].0;
+        assert!(!node.layout().gives_up());
+        is_at_rest(node.layout()) && node.budget().disks == disks
+    }) && is_in_place(cluster, at)
+        && is_read(cluster, at)
+}
+
+fn swap(cluster: &mut SmallCluster, old: usize, new: usize) {
+    cluster.feed(new, Input::Duty(DiskDuty::Replace(node_at(old))));
+}
+
+fn obstacles(cluster: &SmallCluster, living: &[usize]) -> Vec<AutopilotObstacle> {
+    let blocked = living
+        .iter()
+        .filter_map(|at| cluster.nodes[*at].0.move_progress().1.autopilot_blocked);
+    blocked.map(|(_, obstacle)| obstacle).collect()
+}
+
+#[test]
+fn the_autopilot_removes_two_disks_after_a_restart_and_garbage_goes() {
+    let (mut cluster, [a, b, c, ..]) = rack::<2, 7, 1, 0>(None);
+    store_and_lose(&mut cluster, &[a, b]);
+    restart_without(&mut cluster, &[a, b]);
+    assert!(heals(&mut cluster, c, 2));
+    let value = PutValue::Deletion;
+    must_put(
+        &mut cluster,
+        2,
+        c,
+        Put {
+            value,
+            ..sloppy_value("", 2)
+        },
+    );
+    assert!(happens(&mut cluster, 20 * MINUTE_MS, |cluster| holdings(cluster)
+        .concat()
+        .is_empty()));
+}
+
+#[test]
+fn a_disk_that_keeps_a_removal_from_settling_is_removed_too() {
+    holds_only_without(
+        Planted::AutopilotWaitsWhileJoint,
+        rack::<2, 7, 1, 0>,
+        |cluster, [a, b, c, ..]| {
+            store_and_lose(cluster, &[a, b]);
+            edit(cluster, c, Remove(node_at(a)));
+            heals(cluster, c, 2)
+        },
+    );
+}
+
+#[test]
+fn a_disk_that_dies_while_it_leaves_or_joins_is_removed() {
+    let (mut cluster, [a, b, c, ..]) = rack::<2, 7, 1, 1>(None);
+    store_and_lose(&mut cluster, &[]);
+    cluster
+        .change(c, edits(&[Drain(node_at(a)), replace(b, 7)]))
+        .expect("chosen");
+    destroy(&mut cluster, a);
+    destroy(&mut cluster, 7);
+    assert!(heals(&mut cluster, c, 2));
+}
+
+#[test]
+fn a_swapped_disk_gets_its_fragment_while_another_home_is_dead() {
+    let (mut cluster, [a, b, c, ..]) = rack::<4, 6, 1, 2>(None);
+    cluster.change(0, wait_minutes(60)).expect("chosen");
+    store_and_lose(&mut cluster, &[a, b]);
+    swap(&mut cluster, a, 6);
+    wait_for(&mut cluster, |cluster| !pieces(cluster, 6).is_empty());
+    restart_without(&mut cluster, &[a, b]);
+    swap(&mut cluster, b, 7);
+    assert!(heals(&mut cluster, c, 2));
+}
+
+#[test]
+fn one_spare_replaces_one_of_two_disks_and_no_slot_is_left_empty() {
+    let (mut cluster, [a, b, c, d, e, f]) = rack::<4, 6, 1, 1>(None);
+    store_and_lose(&mut cluster, &[a, b]);
+    cluster.pass_ms(3 * MINUTE_MS);
+    assert_eq!(pieces(&cluster, 6).len(), 1);
+    assert!(matches!(
+        obstacles(&cluster, &[c, d, e, f, 6])[..],
+        [AutopilotObstacle::EmptySlot { .. }]
+    ));
+}
+
+/// With three copies, the second disk is within the budget only as long as the chunks of the first do not move.
+#[test]
+fn two_swapped_disks_of_one_host_take_over_together() {
+    holds_only_without(
+        Planted::HostReplacedPiecemeal,
+        rack::<0, 6, 3, 2>,
+        |cluster, [a, b, ..]| {
+            cluster.change(0, wait_minutes(60)).expect("chosen");
+            let neighbour = (a + 3) % 6;
+            store_and_lose(cluster, &[a, neighbour]);
+            swap(cluster, a, 6);
+            cluster.pass_ms(MINUTE_MS);
+            swap(cluster, neighbour, 7);
+            heals(cluster, b, 1)
+        },
+    );
+}
+
+#[test]
+fn a_silent_host_waits_for_the_operator_who_gives_nothing_up() {
+    let ((mut cluster, _), host) = (rack::<4, 9, 3, 0>(None), [1, 4, 7]);
+    store_and_lose(&mut cluster, &host);
+    restart_without(&mut cluster, &host);
+    cluster.pass_ms(2 * MINUTE_MS);
+    assert_eq!(cluster.nodes[0].0.layout().serving().count(), 9);
+    assert_eq!(obstacles(&cluster, &[0, 2, 3, 5, 6, 8]), []);
+    cluster
+        .change(0, edits(&host.map(node_at).map(Remove)))
+        .expect("covered");
+    assert!(heals(&mut cluster, 0, 2));
+}
+
+#[test]
+fn beyond_the_budget_nothing_is_removed_and_a_return_begins_the_wait_again() {
+    let (mut cluster, [a, b, c, living @ ..]) = rack::<2, 8, 1, 0>(None);
+    [a, b, c].into_iter().for_each(|at| cluster.isolate(at));
+    cluster.pass_ms(2 * MINUTE_MS);
+    assert_eq!(obstacles(&cluster, &living), [AutopilotObstacle::OnlyCopies]);
+    let removal = cluster.change(living[0], edits(&[a, b, c].map(node_at).map(Remove)));
+    assert!(matches!(removal, Err(LayoutRefusal::WouldLoseData(_))));
+    living.into_iter().for_each(|at| cluster.join(a, at));
+    cluster.pass_ms(MINUTE_MS / 2);
+    assert_eq!(cluster.nodes[living[0]].0.layout().serving().count(), 8);
+}
+
+#[test]
+fn two_wiped_disks_refill_from_the_other_homes() {
+    let (mut cluster, [a, b, c, ..]) = rack::<4, 6, 1, 0>(None);
+    store_and_lose(&mut cluster, &[a, b]);
+    cluster.wipe(a, true);
+    cluster.wipe(b, true);
+    cluster.pass_ms(10_000);
+    assert_eq!(cluster.nodes[c].0.budget().disks, 0);
+    assert!(heals(&mut cluster, c, 2));
+}
+
+#[test]
+fn a_wiped_disk_and_a_dead_one_do_not_wait_for_each_other() {
+    let (mut cluster, [a, b, c, ..]) = rack::<4, 6, 1, 1>(None);
+    store_and_lose(&mut cluster, &[]);
+    cluster.wipe(a, true);
+    destroy(&mut cluster, b);
+    assert!(heals(&mut cluster, c, 2));
+}
