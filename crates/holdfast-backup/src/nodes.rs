@@ -64,6 +64,29 @@ impl ClusterNodes {
             }
         }
     }
+
+    /// Like [`Self::ask`], and tries the other nodes if the answer has a gap. They may be on the larger side of a partition.
+    pub(crate) async fn ask_for_whole<T>(
+        &self,
+        request: impl AsyncFn(&RestClient) -> Result<T, Error>,
+        is_whole: impl Fn(&T) -> bool,
+    ) -> Result<T, Error> {
+        let first = self.ask(ANSWER_TIMEOUT, &request).await?;
+        if is_whole(&first) || self.clients.len() == 1 {
+            return Ok(first);
+        }
+        for (index, client) in self.clients.iter().enumerate() {
+            if self.failed_at.lock()[index].is_some_and(|at| at.elapsed() < AVOIDED_FOR) {
+                continue;
+            }
+            match within(ANSWER_TIMEOUT, request(client)).await {
+                Ok(answer) if is_whole(&answer) => return Ok(answer),
+                Ok(_) => {}
+                Err(_) => self.failed_at.lock()[index] = Some(Instant::now()),
+            }
+        }
+        Ok(first)
+    }
 }
 
 /// The attempts at one piece of work.

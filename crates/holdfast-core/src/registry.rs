@@ -297,6 +297,16 @@ impl Registry {
         self.settings.get(name)?.value.as_ref()
     }
 
+    /// All entries, including the deleted ones.
+    pub fn entries(&self) -> impl Iterator<Item = RegistryEntry> {
+        let buckets = self
+            .buckets
+            .values()
+            .map(|bucket| RegistryEntry::Bucket(Bucket::clone(bucket)));
+        let keys = self.keys.values().cloned().map(RegistryEntry::Key);
+        (buckets.chain(keys)).chain(self.settings.values().cloned().map(RegistryEntry::Setting))
+    }
+
     /// The names of all settings, including those that were removed.
     pub fn setting_names(&self) -> impl Iterator<Item = &str> {
         self.settings.values().map(|setting| setting.name.as_str())

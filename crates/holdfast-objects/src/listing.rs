@@ -252,6 +252,16 @@ pub async fn whole_page_of_versions(
     Ok((page, silent))
 }
 
+/// Like [`page_of_versions`], from whatever the running members have. Only backups may use that (rule M11).
+pub(crate) async fn salvaged_page_of_versions(
+    client: &ClusterClient,
+    bucket: &Bucket,
+    query: VersionQuery<'_>,
+) -> Result<VersionPage, ReadFault> {
+    let current = |key| client.salvage_get(head_of_current(bucket, key));
+    versions_listed_by(bucket, query, |list| client.salvage_list(list), current).await
+}
+
 /// Like [`page_of_versions`], for a job that destroys data by what the page shows or lacks (rule J1).
 pub(crate) async fn confirmed_page_of_versions(
     client: &ClusterClient,

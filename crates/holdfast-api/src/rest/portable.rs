@@ -16,7 +16,7 @@ use holdfast_objects::access::Caller;
 use holdfast_objects::admin::replicas::ReplicaAccess;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::portable::receive::{ReceiveOptions, receipt_frames, receive};
-use holdfast_objects::portable::{FrameSource, encode, export};
+use holdfast_objects::portable::{FrameSource, encode, export, salvage};
 use holdfast_s3::portable::{CONTENT_TYPE, StreamEnd, VersionFrame};
 use http::{StatusCode, header};
 use serde::Deserialize;
@@ -74,10 +74,7 @@ pub(crate) async fn export_versions(
 ) -> ApiResult<Response> {
     let bucket = open_bucket(&app.backend, &caller, &bucket).await?;
     let after = after.unwrap_or_default();
-    let page = match key {
-        Some(key) => export::page_of_key(&app.backend, &bucket, &key, &after).await?,
-        None => export::page(&app.backend, &bucket, "", &after).await?,
-    };
+    let page = salvage::page(&app.backend, &bucket, key.as_deref(), &after).await?;
     Ok(streamed(stream::iter(page.into_frames())))
 }
 
@@ -101,7 +98,7 @@ pub(crate) async fn export_bodies(
 ) -> ApiResult<Response> {
     let bucket = open_bucket(&app.backend, &caller, &bucket).await?;
     let wanted = export::read_wanted(FrameSource::new(body.into_data_stream())).await?;
-    let bodies = export::bodies(Arc::clone(&app.backend), bucket, wanted);
+    let bodies = salvage::bodies(Arc::clone(&app.backend), bucket, wanted);
     Ok(streamed(
         bodies.chain(stream::iter([VersionFrame::End(StreamEnd::default())])),
     ))

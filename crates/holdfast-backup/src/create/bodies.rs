@@ -157,13 +157,14 @@ impl BodyCopy<'_> {
             VersionFrame::Failed(why) => return Ok(CopiedBody::Unreadable(why)),
             _ => return Err(garbled()),
         };
-        // A null version that has been replaced since the listing arrives as its successor.
+        // A null version that has been replaced since the listing arrives as its successor. Any other keeps its listed
+        // tags and lock, because its body may have been salvaged from an outdated record.
         let is_replaced = version.stamp != saved.version.stamp;
         if is_replaced {
             saved.parts.clear();
+            version.is_hidden_sibling = saved.version.is_hidden_sibling;
+            saved.version = version;
         }
-        version.is_hidden_sibling = saved.version.is_hidden_sibling;
-        saved.version = version;
         while !saved.version.is_marker && saved.parts.last().is_none_or(|last| !last.part.is_last) {
             let received = match next(frames).await? {
                 VersionFrame::Part(part) => self.receive_part(frames, part).await?,

@@ -14,7 +14,7 @@ use super::page::{ListedPage, save_page};
 use crate::error::{failure, is_transient};
 use crate::format::{SavedBucket, SavedVersion, VersionList};
 use crate::lock::is_own_lock;
-use crate::nodes::{ANSWER_TIMEOUT, ClusterNodes};
+use crate::nodes::ClusterNodes;
 
 /// The summary names this many gaps of a bucket, and counts the others.
 const GAPS_NAMED_MAX: usize = 20;
@@ -112,9 +112,10 @@ impl BucketListing<'_> {
     async fn next(&mut self) -> Result<Option<ListedPage>, Error> {
         while let Some(after) = self.after.take() {
             let mut versions = std::mem::take(&mut self.held_back);
-            let page = (self.nodes).ask(ANSWER_TIMEOUT, async |node| {
-                node.export_versions(self.bucket, None, &after).await
-            });
+            let page = (self.nodes).ask_for_whole(
+                async |node| node.export_versions(self.bucket, None, &after).await,
+                |(_, end)| end.gaps.is_empty(),
+            );
             match page.await {
                 Ok((page, _)) if page.iter().any(|version| is_own_lock(&version.key)) => {
                     return Err(failure(

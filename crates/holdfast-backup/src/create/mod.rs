@@ -165,7 +165,10 @@ async fn remember(archive: &BackupArchive, nodes: &ClusterNodes, dry_run: bool) 
 }
 
 async fn read_settings(nodes: &ClusterNodes) -> Result<BackupSettings, Error> {
-    let settings = nodes.ask(ANSWER_TIMEOUT, async |node| node.backup_settings().await);
+    let settings = nodes.ask_for_whole(
+        async |node| node.backup_settings().await,
+        |settings| settings.gaps.is_empty(),
+    );
     Ok(settings.await?.into_typed())
 }
 
@@ -203,6 +206,8 @@ fn empty_summary(settings: &BackupSettings, options: &BackupOptions) -> BackupSu
         began_ms: settings.now_ms,
         ended_ms: settings.now_ms,
         is_partial: !options.buckets.is_empty(),
+        // The buckets are chosen by these settings, even if those at the end have no gap.
+        gaps: settings.gaps.clone(),
         ..BackupSummary::default()
     }
 }
@@ -210,6 +215,7 @@ fn empty_summary(settings: &BackupSettings, options: &BackupOptions) -> BackupSu
 /// The settings must be newer than the versions, which may need an encryption key or versioning from after the beginning.
 fn update_settings(summary: &mut BackupSummary, settings: BackupSettings) {
     summary.access = settings.access;
+    summary.gaps.retain(|gap| !settings.gaps.contains(gap));
     summary.gaps.extend(settings.gaps);
     for SavedBucket {
         name,

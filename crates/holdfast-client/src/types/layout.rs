@@ -292,3 +292,13 @@ pub struct ChangeApplied {
     pub stamp: String,
     pub epoch: u64,
 }
+
+/// A host's name in the cluster, and the one that it shall have
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+#[non_exhaustive]
+pub struct HostRenaming {
+    pub old: String,
+    pub new: String,
+}

@@ -11,13 +11,13 @@ use alloc::vec::Vec;
 use crate::coordinators::CoordinatorStep;
 use crate::layout::MemberRole;
 use crate::replica::parts::Parts;
-use crate::replica::step::Step;
+use crate::replica::step::{About, Step};
 use crate::types::bucket::BucketSettings;
-use crate::types::ids::{NodeId, Partition};
+use crate::types::ids::{NodeId, Partition, RequestId};
 use crate::types::planted::Planted;
 use crate::types::quorum::Vote;
 use crate::wire::operation::{Progress, RESEND_MS};
-use crate::wire::request::{ReadFault, ReadGap};
+use crate::wire::request::{ReadFault, ReadGap, SALVAGE_READ};
 
 /// The members that a whole read waits for, and those that it has given up on.
 pub(super) struct RollCall {
@@ -59,6 +59,15 @@ pub(super) fn possible_holders(
     let may_be_any = settings.sloppy && !step.is_planted(Planted::HoldersKnownByGossip);
     let members = storing_members(step);
     members.filter(|node| may_be_any || known.contains(node)).collect()
+}
+
+/// The header of a read's messages.
+pub(super) fn about_read(settings: &BucketSettings, is_salvage: bool) -> About {
+    About {
+        settings_version: settings.version,
+        request: if is_salvage { SALVAGE_READ } else { RequestId(0) },
+        ..About::default()
+    }
 }
 
 /// Fails unless these members include a home that is filled. Stand-ins alone know only what they were given.

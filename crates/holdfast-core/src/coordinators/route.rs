@@ -35,7 +35,7 @@ use crate::types::planted::Planted;
 use crate::types::quorum::{Tally, Vote};
 use crate::types::storage::WriteSeq;
 use crate::wire::fault::{unavailable_write, unchanged, unknown, write_fault};
-use crate::wire::request::{ClientRequest, Get, List, Put, PutValue, Request, UploadStep, WriteFault};
+use crate::wire::request::{ClientRequest, Get, List, Put, PutValue, Request, SALVAGE_READ, UploadStep, WriteFault};
 
 impl CoordinatorStep<'_> {
     /// Begins a request of a client or of a forwarding node.
@@ -62,8 +62,11 @@ impl CoordinatorStep<'_> {
             Request::Put(_) => self.route_put(origin, request),
             Request::Get(_) | Request::List(_) => self.read_after_rounds(origin, request),
             Request::WholeGet(get) => {
-                let op = WholeGetOp::new(self, origin, deadline_ms, &get);
+                let op = WholeGetOp::new(self, origin, deadline_ms, &get, request.request == SALVAGE_READ);
                 self.spawned.push(Box::new(op));
+            }
+            Request::WholeList(list) if request.request == SALVAGE_READ => {
+                ListOp::new(self, origin, deadline_ms, list).begin_whole(self, OnGap::Salvage);
             }
             Request::WholeList(list) => ListOp::new(self, origin, deadline_ms, list).begin_whole(self, OnGap::Report),
             Request::WriteChunk(write) => {

@@ -7,11 +7,11 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use crate::coordinators::current::{CurrentSearch, VersionAnswers};
-use crate::coordinators::roll_call::{RollCall, possible_holders, require_home};
+use crate::coordinators::roll_call::{RollCall, about_read, possible_holders, require_home};
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
 use crate::origin::Origin;
 use crate::replica::parts::Parts;
-use crate::replica::step::{About, Step};
+use crate::replica::step::Step;
 use crate::types::bucket::BucketSettings;
 use crate::types::ids::{NodeId, VersionId};
 use crate::types::place::Place;
@@ -27,6 +27,7 @@ pub(crate) struct WholeGetOp {
     place: Place,
     settings: BucketSettings,
     wants_bodies: bool,
+    is_salvage: bool,
     /// Set if the get searches for the current version. `None`: it reads one known record.
     search: Option<CurrentSearch>,
     answers: VersionAnswers,
@@ -37,7 +38,13 @@ pub(crate) struct WholeGetOp {
 }
 
 impl WholeGetOp {
-    pub(crate) fn new(step: &mut CoordinatorStep<'_>, origin: Origin, deadline_ms: u32, get: &Get) -> Self {
+    pub(crate) fn new(
+        step: &mut CoordinatorStep<'_>,
+        origin: Origin,
+        deadline_ms: u32,
+        get: &Get,
+        is_salvage: bool,
+    ) -> Self {
         let seeks_current = get.version.is_none() && get.settings.versioning.has_versions();
         let place = step.buckets().place(&get.settings, &get.key);
         Self {
@@ -46,6 +53,7 @@ impl WholeGetOp {
             place: place.of_version(get.version.unwrap_or_default()),
             settings: get.settings,
             wants_bodies: get.bodies != WantedBodies::None,
+            is_salvage,
             search: seeks_current.then(CurrentSearch::default),
             answers: VersionAnswers::default(),
             heard: Vec::new(),
@@ -88,11 +96,7 @@ impl WholeGetOp {
                 to_merge: false,
                 versions: self.search.as_ref().map(|search| search.question.clone()),
             };
-            let about = About {
-                settings_version: self.settings.version,
-                ..About::default()
-            };
-            step.send(*node, message, about);
+            step.send(*node, message, about_read(&self.settings, self.is_salvage));
         }
         self.advance(step)
     }
@@ -104,7 +108,9 @@ impl WholeGetOp {
         if !self.is_last_stage {
             return self.begin_stage(step, true);
         }
-        if let Err(fault) = require_home(step, &self.settings, self.place.partition, &self.heard) {
+        if !self.is_salvage
+            && let Err(fault) = require_home(step, &self.settings, self.place.partition, &self.heard)
+        {
             return self.fail(step, fault);
         }
         let search = self.search.as_mut();
@@ -118,7 +124,9 @@ impl WholeGetOp {
         let RecordCopy { record, bodies } = self.answers.copy(version).cloned().unwrap_or_default();
         let (partition, is_heard) = (self.place.partition, |node| self.heard.contains(&node));
         let mut gap = ReadGap::default();
-        gap.add_partition(step, &self.settings, partition, is_heard);
+        gap.add_partition(step, &self.settings, partition, |node| {
+            !self.is_salvage && is_heard(node)
+        });
         let homes: Vec<NodeId> = step.layout().homes(partition, self.settings.copies()).collect();
         let got = GetOutcome {
             record,

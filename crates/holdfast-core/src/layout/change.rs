@@ -48,6 +48,11 @@ pub enum LayoutEdit {
     },
     /// The member with this id gets another zone, host or capacity.
     Update(Member),
+    /// All members of a host get a host name that no member has. It must be the only edit of its change.
+    RenameHost {
+        old: String,
+        new: String,
+    },
     /// A bucket gets another N, between 1 and 254. `from` is the N of its row.
     Copies {
         bucket: BucketId,
@@ -134,6 +139,9 @@ impl Layout {
         if change.based_on.is_some_and(|stamp| stamp != self.stamp) {
             return Err(LayoutRefusal::Outdated);
         }
+        if let [LayoutEdit::RenameHost { old, new }] = change.edits.as_slice() {
+            return self.with_host_renamed(old, new);
+        }
         let mut next = self.successor();
         let mut old = next.old.take().unwrap_or_else(|| OldHomes {
             members: self.serving().cloned().collect(),
@@ -183,6 +191,21 @@ impl Layout {
             return Err(LayoutRefusal::TooLarge);
         }
         Ok(next)
+    }
+
+    /// The same members share a host as before, so the lists stay as they are.
+    fn with_host_renamed(&self, old: &str, new: &str) -> Result<Self, LayoutRefusal> {
+        if self.members.iter().any(|member| member.host == new) {
+            return Err(LayoutRefusal::NameTaken(new.into()));
+        }
+        let mut next = self.successor();
+        let old_homes = next.old.iter_mut().flat_map(|homes| &mut homes.members);
+        for member in (next.members.iter_mut().chain(old_homes)).filter(|member| member.host == old) {
+            member.host = new.into();
+        }
+        let fits = Self::is_storable(&next.members, next.partition_bits)
+            && next.encode().len() + next.coming_slots_bytes() <= LAYOUT_BYTES_MAX;
+        fits.then_some(next).ok_or(LayoutRefusal::TooLarge)
     }
 
     /// The change after which members are disks (rules K5, K6). `None`: they are already.
@@ -316,6 +339,7 @@ impl Layout {
                 };
             }
             LayoutEdit::Code { bucket, choice } => self.choose_code(*bucket, *choice, facts),
+            LayoutEdit::RenameHost { .. } => unreachable!("a host is renamed by a change of its own"),
             LayoutEdit::CancelConversion => self.cancel_conversion()?,
         }
         Ok(())

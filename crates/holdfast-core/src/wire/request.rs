@@ -45,6 +45,10 @@ pub enum Request {
     WholeList(List),
 }
 
+/// The request id that makes a whole read a *salvage read* (rule M11): members answer it even if they abstain, and it
+/// needs no home. Other reads have no id, and releases before 0.4.0 ignore this one, so it needs no format level.
+pub const SALVAGE_READ: RequestId = RequestId(u128::MAX);
+
 impl Request {
     #[must_use]
     pub const fn is_read(&self) -> bool {

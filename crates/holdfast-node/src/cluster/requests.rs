@@ -4,8 +4,8 @@ use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::ids::{ObjectKey, RequestId, UploadId};
 use holdfast_core::wire::format::limit::SEARCH_BYTES_MAX;
 use holdfast_core::wire::request::{
-    Answer, Get, GetOutcome, List, ListOutcome, ObjectCount, Put, PutOutcome, ReadFault, ReadGap, Request, StateChange,
-    Upload, UploadInfo, UploadPart, UploadStep, WriteError, WriteFault,
+    Answer, Get, GetOutcome, List, ListOutcome, ObjectCount, Put, PutOutcome, ReadFault, ReadGap, Request,
+    SALVAGE_READ, StateChange, Upload, UploadInfo, UploadPart, UploadStep, WriteError, WriteFault,
 };
 
 use super::ClusterClient;
@@ -49,7 +49,16 @@ impl ClusterClient {
 
     /// Carries out a request that reads. `pick` takes the expected answer.
     async fn read<T>(&self, what: Request, pick: impl FnOnce(Answer) -> Option<T>) -> Result<T, ReadFault> {
-        match self.handle(NO_REQUEST_ID, READ_DEADLINE_MS, what).await {
+        self.read_as(NO_REQUEST_ID, what, pick).await
+    }
+
+    async fn read_as<T>(
+        &self,
+        id: RequestId,
+        what: Request,
+        pick: impl FnOnce(Answer) -> Option<T>,
+    ) -> Result<T, ReadFault> {
+        match self.handle(id, READ_DEADLINE_MS, what).await {
             None => Err(ReadFault::Overloaded),
             Some(Answer::ReadFailed(fault)) => Err(fault),
             Some(answer) => pick(answer).ok_or(ReadFault::Damaged),
@@ -95,6 +104,25 @@ impl ClusterClient {
             _ => None,
         };
         self.read(Request::WholeList(with_short_searches(list)), pick).await
+    }
+
+    /// Whatever the running members have of a record, however outdated. Only backups may use that (rule M11).
+    pub async fn salvage_get(&self, get: Get) -> Result<GetOutcome, ReadFault> {
+        let pick = |answer| match answer {
+            Answer::WholeGot(got, _) => Some(*got),
+            _ => None,
+        };
+        self.read_as(SALVAGE_READ, Request::WholeGet(get), pick).await
+    }
+
+    /// Like [`Self::salvage_get`], for a page.
+    pub async fn salvage_list(&self, list: List) -> Result<ListOutcome, ReadFault> {
+        let pick = |answer| match answer {
+            Answer::WholePage(page, _) => Some(page),
+            _ => None,
+        };
+        self.read_as(SALVAGE_READ, Request::WholeList(with_short_searches(list)), pick)
+            .await
     }
 
     /// Counts the objects and bytes of a bucket.

@@ -128,6 +128,15 @@ pub(crate) async fn describe_all(
 ) -> BackendResult<Vec<PortableVersion>> {
     let null_versions = records.iter().filter(|(_, record)| record.version().is_null());
     let index = &SideIndex::read(backend, bucket, null_versions.count()).await?;
+    describe_with(backend, bucket, records, index).await
+}
+
+pub(super) async fn describe_with(
+    backend: &Backend,
+    bucket: &Bucket,
+    records: Vec<(String, Record)>,
+    index: &SideIndex,
+) -> BackendResult<Vec<PortableVersion>> {
     let of_record = |(key, record): (String, Record)| async move {
         let source = RecordRef::new(backend, bucket, &key);
         let lines = if record.version().is_null() {
@@ -146,7 +155,7 @@ pub(crate) async fn describe_all(
 }
 
 /// The rank comes first, because only the key can contain a slash.
-fn position_text(position: &VersionPosition) -> String {
+pub(super) fn position_text(position: &VersionPosition) -> String {
     format!("{}/{}", position.version_marker().unwrap_or_default(), position.key)
 }
 
@@ -158,7 +167,7 @@ pub(crate) fn position_after(key: &str) -> String {
     })
 }
 
-fn parse_position(after: &str) -> BackendResult<VersionPosition> {
+pub(super) fn parse_position(after: &str) -> BackendResult<VersionPosition> {
     if after.is_empty() {
         return Ok(VersionPosition::default());
     }

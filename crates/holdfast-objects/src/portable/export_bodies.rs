@@ -67,11 +67,21 @@ pub fn bodies(
     bucket: Arc<Bucket>,
     wanted: Vec<VersionAddress>,
 ) -> BoxStream<'static, VersionFrame> {
+    stream_bodies(backend, bucket, wanted, false)
+}
+
+pub(super) fn stream_bodies(
+    backend: Arc<Backend>,
+    bucket: Arc<Bucket>,
+    wanted: Vec<VersionAddress>,
+    may_salvage: bool,
+) -> Frames {
     let all = async move {
         let null_versions = wanted.iter().filter(|address| address.id == "null").count();
         let sides = SideIndex::read(&backend, &bucket, null_versions).await;
         let export = Arc::new(BodyExport {
             sides: sides.unwrap_or(SideIndex::Unknown),
+            may_salvage,
             backend,
             bucket,
         });
@@ -85,6 +95,7 @@ struct BodyExport {
     backend: Arc<Backend>,
     bucket: Arc<Bucket>,
     sides: SideIndex,
+    may_salvage: bool,
 }
 
 /// A version whose record has been read.
@@ -113,24 +124,11 @@ impl BodyExport {
         if !id.is_null() && !self.bucket.settings.versioning.has_versions() {
             return Ok(None);
         }
-        let lines = if id.is_null() {
-            self.sides.lines_of(source).await?
-        } else {
-            KeyLines::default()
+        let (lines, got) = match self.read_record(source, address).await {
+            Err(error) if self.may_salvage => Box::pin(salvage_record(source, address)).await.ok_or(error)?,
+            read => read?,
         };
-        let position =
-            |got: &GetOutcome| exported_siblings(&got.record).position(|it| dot_text(it.dot) == address.stamp);
-        let mut got = source.read(None, WantedBodies::Newest).await?;
-        // Only a whole read proves that a version is gone. It also returns the bodies of hidden siblings.
-        if position(&got) != Some(0) {
-            let gap;
-            (got, gap) = Box::pin(source.read_whole(WantedBodies::All)).await?;
-            if let (None, Some(gap)) = (position(&got), gap_in_words(&self.backend, &gap.silent)) {
-                let message = format!("The listed version was not found, and {gap}. Try again.");
-                return Err(ServiceUnavailable.because(message).into());
-            }
-        }
-        let position = position(&got);
+        let position = position_of(address, &got);
         let Some(sibling) = exported_siblings(&got.record).nth(position.unwrap_or(0)) else {
             return Ok(None);
         };
@@ -153,6 +151,25 @@ impl BodyExport {
             parts,
             range,
         }))
+    }
+
+    async fn read_record(
+        &self,
+        source: RecordRef<'_>,
+        address: &VersionAddress,
+    ) -> BackendResult<(KeyLines, GetOutcome)> {
+        let lines = lines_of(&self.sides, source).await?;
+        let got = source.read(None, WantedBodies::Newest).await?;
+        if position_of(address, &got) == Some(0) {
+            return Ok((lines, got));
+        }
+        // Only a whole read proves that a version is gone. It also returns the bodies of hidden siblings.
+        let (got, gap) = Box::pin(source.read_whole(WantedBodies::All)).await?;
+        if let (None, Some(gap)) = (position_of(address, &got), gap_in_words(&self.backend, &gap.silent)) {
+            let message = format!("The listed version was not found, and {gap}. Try again.");
+            return Err(ServiceUnavailable.because(message).into());
+        }
+        Ok((lines, got))
     }
 
     /// Reads the first piece, so that a body that cannot be read at all is answered by `Failed` alone.
@@ -178,6 +195,25 @@ impl BodyExport {
         let head = VersionFrame::Version(Box::new(found.version));
         stream::iter([head]).chain(frames).boxed()
     }
+}
+
+/// `None` unless it finds the very version that was listed. Another one might be older.
+async fn salvage_record(source: RecordRef<'_>, address: &VersionAddress) -> Option<(KeyLines, GetOutcome)> {
+    let lines = lines_of(&SideIndex::Salvaged, source).await.ok()?;
+    let got = source.salvage().await.ok()?;
+    position_of(address, &got).map(|_| (lines, got))
+}
+
+/// Only a null version has side records.
+async fn lines_of(sides: &SideIndex, source: RecordRef<'_>) -> BackendResult<KeyLines> {
+    match source.version {
+        Some(id) if !id.is_null() => Ok(KeyLines::default()),
+        _ => sides.lines_of(source).await,
+    }
+}
+
+fn position_of(address: &VersionAddress, got: &GetOutcome) -> Option<usize> {
+    exported_siblings(&got.record).position(|sibling| dot_text(sibling.dot) == address.stamp)
 }
 
 const fn is_sealed_in_transit(version: &PortableVersion) -> bool {

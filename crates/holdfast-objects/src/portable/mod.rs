@@ -6,6 +6,7 @@
 //! | `stream.rs` | converts between frames and the bytes of an HTTP body |
 //! | `describe.rs` | turns a stored sibling into a portable version |
 //! | `export.rs`, `export_bodies.rs` | list versions, and stream their bodies |
+//! | `salvage.rs` | does both for a backup, also when too many members are lost |
 //! | `receive.rs` | hands the frames of each key to a writer, and collects the receipts |
 //! | `receive_checks.rs` | validates what a sender says of a version and its parts |
 //! | `receive_key.rs`, `receive_body.rs` | write the versions of one key, and store one body |
@@ -17,6 +18,7 @@ pub mod receive;
 mod receive_body;
 mod receive_checks;
 mod receive_key;
+pub mod salvage;
 mod stream;
 
 pub use stream::{FrameSource, encode};

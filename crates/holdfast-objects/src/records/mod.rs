@@ -188,14 +188,22 @@ impl<'a> RecordRef<'a> {
     /// Reads every write that was acknowledged before the call, unless the gap is not empty (rule M11). It asks all members,
     /// so whoever wants one known write should try [`Self::read`] first. It returns the bodies of all siblings, or none.
     pub(crate) async fn read_whole(self, bodies: WantedBodies) -> BackendResult<(GetOutcome, ReadGap)> {
-        let get = Get {
+        Ok(self.backend.client.whole_get(self.as_get(bodies)).await?)
+    }
+
+    /// Reads whatever the running members have, with all bodies. Only backups may use that (rule M11).
+    pub(crate) async fn salvage(self) -> BackendResult<GetOutcome> {
+        Ok(self.backend.client.salvage_get(self.as_get(WantedBodies::All)).await?)
+    }
+
+    fn as_get(self, bodies: WantedBodies) -> Get {
+        Get {
             settings: self.bucket.settings,
             key: self.object_key(),
             r: None,
             bodies,
             version: self.version,
-        };
-        Ok(self.backend.client.whole_get(get).await?)
+        }
     }
 
     /// Writes what a client or a source has asked for. What a job has decided to destroy goes through `destruction.rs`.

@@ -149,6 +149,8 @@ pub(crate) enum SideIndex {
     Listed(BTreeSet<String>),
     /// Each key may have some.
     Unknown,
+    /// Each key may have some, and whatever is left of them will do.
+    Salvaged,
 }
 
 /// The side records of one key.
@@ -185,7 +187,7 @@ impl SideIndex {
             if matches!(self, Self::Listed(keys) if !keys.contains(&record.side_key(field))) {
                 continue;
             }
-            match Box::pin(record.side_record(field)).await {
+            match Box::pin(record.read_side_record(field, matches!(self, Self::Salvaged))).await {
                 Err(OperationError::NoHiddenBucket(_)) => {}
                 side => lines.0.push((header, side?)),
             }
@@ -246,16 +248,23 @@ impl RecordRef<'_> {
     }
 
     pub(crate) async fn side_record(self, field: &str) -> BackendResult<SideRecord> {
-        let bucket = self
-            .backend
-            .client
-            .bucket(SIDE_BUCKET)
-            .await?
-            .ok_or(OperationError::NoHiddenBucket(SIDE_BUCKET))?;
+        self.read_side_record(field, false).await
+    }
+
+    async fn read_side_record(self, field: &str, is_salvage: bool) -> BackendResult<SideRecord> {
+        let bucket = if is_salvage {
+            self.backend.client.registry().bucket(SIDE_BUCKET).cloned()
+        } else {
+            self.backend.client.bucket(SIDE_BUCKET).await?
+        };
+        let bucket = bucket.ok_or(OperationError::NoHiddenBucket(SIDE_BUCKET))?;
         let key = self.side_key(field);
-        let got = RecordRef::new(self.backend, &bucket, &key)
-            .read(None, WantedBodies::Newest)
-            .await?;
+        let record = RecordRef::new(self.backend, &bucket, &key);
+        let got = if is_salvage {
+            record.salvage().await?
+        } else {
+            record.read(None, WantedBodies::Newest).await?
+        };
         let mut side = SideRecord {
             bucket,
             key,

@@ -21,6 +21,7 @@ mod outdated_homes;
 mod planted;
 mod replication;
 mod reused_names;
+mod salvage;
 mod slow_disk;
 mod small_cluster;
 mod sweep;

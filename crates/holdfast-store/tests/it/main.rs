@@ -10,6 +10,7 @@
 //! - `no_sync`: what `unsafe_no_sync` omits
 //! - `idle`: memory that threads return when the engine becomes idle
 //! - `remove`: removed chunks free their space and do not return
+//! - `old_copy`: rows go aside and pieces stay, also after a crash
 //! - `open`: data directories that cannot be used, and the errors for them
 
 mod cached_reads;
@@ -19,6 +20,7 @@ mod idle;
 mod kill;
 mod model;
 mod no_sync;
+mod old_copy;
 mod open;
 mod power_cut;
 mod refusing_disk;

@@ -110,6 +110,7 @@ pub enum Report {
     Member {
         id: u64,
         role: DiskRole,
+        host: Option<String>,
         removed: Vec<u64>,
     },
     /// It is about to accept clients.

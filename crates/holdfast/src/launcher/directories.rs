@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use holdfast_api::http::IdleCause;
 use holdfast_client::types::drive::Drive;
 use holdfast_node::identity::{NodeIdentity, is_removed};
-use holdfast_node::runtime::ClusterSpec;
+use holdfast_node::runtime::{ClusterSpec, stored_host};
 use rustix::fs::{Access, access};
 use serde::{Deserialize, Serialize};
 
@@ -34,7 +34,7 @@ pub enum DiskContent {
     Member {
         cluster: String,
         node: u64,
-        /// The name and the host with which it joined.
+        /// The name with which it joined, and its present host.
         name: Option<String>,
         host: Option<String>,
         is_removed: bool,
@@ -149,7 +149,7 @@ fn read_content(path: &Path) -> std::io::Result<DiskContent> {
                 cluster: identity.cluster.to_string(),
                 node: identity.node.0,
                 name: member.map(|member| member.name.clone()),
-                host: member.map(|member| member.host.clone()),
+                host: (joined.as_ref()).and_then(|joined| stored_host(path, &joined.layout, identity.node)),
                 is_removed: is_removed(path),
             }
         }

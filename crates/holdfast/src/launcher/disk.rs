@@ -124,6 +124,13 @@ impl ManagedDisk {
         self.inspection.as_ref()?.drive.clone()
     }
 
+    /// An operator may rename the host while its worker runs.
+    pub fn set_host(&mut self, present: Option<String>) {
+        if let Some(DiskContent::Member { host, .. }) = self.inspection.as_mut().map(|found| &mut found.content) {
+            *host = present;
+        }
+    }
+
     /// The fault of the former disk must not be shown for the empty one that has replaced it.
     pub fn note_swap(&mut self) {
         if self.fault.is_some() {

@@ -1,6 +1,6 @@
 //! Tells this machine's members from disks that came from another machine (rules K1, K6).
 //!
-//! A member keeps the host with which it joined, but a container may get a new host name at each start. So what
+//! A member keeps its host until an operator renames that, but a container may get a new host name at each start. So what
 //! most directories hold counts for more than the settings.
 //!
 //! **Weak:** machines with the same host or name, and no token in their settings, cannot be told apart.
@@ -56,7 +56,9 @@ impl ExpectedOrigin {
         let former = hosts.first().filter(|_| !hosts.contains(&self.host.as_str()))?;
         Some((
             format!("it has served on host {former}, and this is host {}", self.host),
-            format!("{ELSEWHERE}; if this machine was renamed, give its former name as --host (HOLDFAST_HOST)"),
+            format!(
+                "{ELSEWHERE}; if this machine was renamed, give its former name as --host (HOLDFAST_HOST), then run `holdfast cluster rename-host`"
+            ),
         ))
     }
 

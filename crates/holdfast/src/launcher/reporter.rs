@@ -214,6 +214,7 @@ fn member_report(node: &RunningNode, removed: Vec<u64>) -> Report {
     Report::Member {
         id: node.node().0,
         role,
+        host: node.layout().member(node.node()).map(|own| own.host.clone()),
         removed,
     }
 }

@@ -70,6 +70,11 @@ impl RestartPolicy {
         }
     }
 
+    /// Tries the idle directories in the next tick, because a new layout may admit a disk that waits.
+    pub fn hurry(&mut self) {
+        self.eager_until = self.eager_until.max(self.now + 1);
+    }
+
     pub fn tick(&mut self) -> Vec<(usize, Due)> {
         self.now += 1;
         let due = |disk: &DiskHistory| match disk.heard_at {

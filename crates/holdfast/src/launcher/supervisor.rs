@@ -239,7 +239,14 @@ impl<'a> Supervisor<'a> {
                     self.admit(&invitation);
                 }
             }
-            Report::Member { id, role, removed } => {
+            Report::Member {
+                id,
+                role,
+                host,
+                removed,
+            } => {
+                disk.set_host(host);
+                self.policy.hurry();
                 disk.stage = disk.stage.max(WorkerStage::Running);
                 self.has_had_member = true;
                 if self.phase == Phase::Founding {

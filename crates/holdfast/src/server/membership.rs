@@ -37,6 +37,19 @@ pub fn log_next_step(node: &RunningNode) {
     }
 }
 
+/// Logs the command that renames this member's host, if the machine has another name by now.
+pub fn log_other_host(node: &RunningNode, configured: &str) {
+    let layout = node.layout();
+    let is_known = layout.members().iter().any(|member| member.host == configured);
+    if let Some(own) = layout.member(node.node()).filter(|_| !is_known) {
+        info!(
+            "the cluster knows this machine by another name. If it was renamed, run: holdfast cluster rename-host {} {}",
+            quote(&own.host),
+            quote(configured)
+        );
+    }
+}
+
 /// Lets a drained node without clients leave. Returns only if an operator keeps it a member after all.
 pub async fn depart(node: &RunningNode) -> Failure {
     node.allow_departure();

@@ -333,6 +333,7 @@ async fn serve(
         welcome::show(config, code.as_deref());
     }
     membership::log_next_step(node);
+    membership::log_other_host(node, &config.host);
     let reason = tokio::select! {
         request = frontends.serve_until_stop(signals) => {
             // A node that fails during the delay can serve nothing, and must not restart either.

@@ -146,7 +146,7 @@ pub(crate) async fn remember_archive(
     if asked.archive.is_empty() {
         return Err(Problem::bad_request("`archive` is empty", "name a directory or a URL"));
     }
-    let was_known = BackupHistory::read(&app.backend).await?.knows(&asked.archive);
+    let was_known = BackupHistory::best_known(&app.backend).await?.knows(&asked.archive);
     if !asked.dry_run {
         BackupHistory::remember(&app.backend, &asked.archive).await?;
     }

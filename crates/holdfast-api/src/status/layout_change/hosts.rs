@@ -38,7 +38,11 @@ pub(crate) fn members_named<'a>(layout: &'a Layout, name: &str) -> ApiResult<Nam
     let mut disks: Vec<&Member> = members().filter(|member| Some(member.host.as_str()) == host).collect();
     disks.sort_by_key(|member| (member.name.len(), &member.name));
     if disks.is_empty() {
-        return Err(no_such_member(name));
+        let mut problem = no_such_member(name);
+        if name.starts_with(HOST_PREFIX) {
+            problem.what_to_do = "`holdfast cluster layout` lists the hosts; if the machine was renamed, run `holdfast cluster rename-host`";
+        }
+        return Err(problem);
     }
     Ok(NamedMembers::Host(disks))
 }

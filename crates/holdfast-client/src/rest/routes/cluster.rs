@@ -6,7 +6,7 @@ use crate::error::Error;
 use crate::rest::answer::field;
 use crate::rest::{Call, EventReader, RestAnswer, RestClient};
 use crate::types::cluster::{AcceptedClock, ClusterJson, FreeingSpace, JoinInvitation, MaintenanceState};
-use crate::types::layout::{ChangeApplied, ChangePreviewed, ChangeRequest, LayoutStatus};
+use crate::types::layout::{ChangeApplied, ChangePreviewed, ChangeRequest, HostRenaming, LayoutStatus};
 use crate::types::objects::ObjectPage;
 use crate::types::protection::MaintenancePreview;
 use crate::types::repair::{LostPage, OrphanCounts, OrphanRemoved, RepairStatus};
@@ -73,6 +73,13 @@ impl RestClient {
         previewed: &RestAnswer<ChangePreviewed>,
     ) -> Result<RestAnswer<ChangeApplied>, Error> {
         self.ask(Call::new(Method::POST, &["layout", "apply"]).json(field!(previewed.change).json()))
+            .await
+    }
+
+    /// Gives a host another name. No data move.
+    pub async fn rename_host(&self, old: &str, new: &str) -> Result<RestAnswer<ChangeApplied>, Error> {
+        let (old, new) = (old.to_owned(), new.to_owned());
+        self.ask(Call::new(Method::POST, &["layout", "rename-host"]).json(&HostRenaming { old, new }))
             .await
     }
 

@@ -18,12 +18,13 @@ use crate::anti_entropy::read_repair::ReadRepairOp;
 use crate::coordinators::list::versions::{VersionWalks, agreed_walk};
 use crate::coordinators::list::whole::WholeListing;
 use crate::coordinators::page::{CopyWalk, MergedWalk, PageMaker, ShardFeed, first_key, merge_walks};
+use crate::coordinators::roll_call::about_read;
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
 use crate::origin::Origin;
 use crate::replica::parts::Parts;
 use crate::replica::rows::shard_range::group_of;
 use crate::replica::rows::shard_walk::{Walked, rows_digest};
-use crate::replica::step::{About, Step};
+use crate::replica::step::Step;
 use crate::types::fingerprint::Digest;
 use crate::types::ids::{NodeId, Partition};
 use crate::types::place::{Place, partition_of, shard_position};
@@ -251,6 +252,8 @@ impl ListOp {
     /// Walks this node's copy of a shard of the fetch.
     fn walk_own(&mut self, step: &mut CoordinatorStep<'_>, walk: &ShardWalk, at: usize) -> Result<(), Refusal> {
         let cursor = self.cursor(at);
+        step.disk()
+            .refuse_read(cursor.partition, walk.bucket, self.is_salvage())?;
         let rows = if cursor.known.is_some() {
             step.rows_mut().serve_walk(walk, &cursor)?
         } else {
@@ -349,11 +352,7 @@ impl ListOp {
                 walk: self.walk(),
                 shards,
             };
-            let about = About {
-                settings_version: self.list.settings.version,
-                ..About::default()
-            };
-            step.send(*node, message, about);
+            step.send(*node, message, about_read(&self.list.settings, self.is_salvage()));
         }
     }
 

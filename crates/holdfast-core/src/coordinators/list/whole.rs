@@ -24,6 +24,8 @@ pub(crate) enum OnGap {
     Report,
     /// It fails, unless R homes have answered or the survey proves that nothing is missing (rule Q6).
     RequireProof,
+    /// It lists whatever any member has, and counts all members as silent, since none need be sound.
+    Salvage,
 }
 
 /// What a whole listing knows beyond a plain one.
@@ -41,6 +43,10 @@ impl ListOp {
         let (settings, partitions, deadline_us) = (self.list.settings, self.partitions.clone(), self.deadline_us);
         let next = move |survey: HintSurvey| {
             self.silent_holders.clone_from(&survey.roll.silent);
+            // A member that abstains refuses the survey, but answers a salvage read.
+            if on_gap == OnGap::Salvage {
+                self.silent_holders.clear();
+            }
             self.whole = Some(Box::new(WholeListing {
                 survey,
                 deferred: BTreeMap::new(),
@@ -50,6 +56,10 @@ impl ListOp {
             self as _
         };
         HintSurveyOp::spawn(step, &settings, partitions, None, deadline_us, Box::new(next));
+    }
+
+    pub(super) fn is_salvage(&self) -> bool {
+        (self.whole.iter()).any(|whole| whole.on_gap == OnGap::Salvage)
     }
 
     /// Starts a plain listing again as a whole one, because some shard has fewer than R homes.
@@ -67,6 +77,16 @@ impl ListOp {
         members.retain(|node| self.can_be_asked(step, shard, *node) && !self.silent_holders.contains(node));
         let is_home = |node: &NodeId| step.layout().is_home(*node, partition, settings.copies());
         let (mut copies, mut holders): (Vec<NodeId>, Vec<NodeId>) = members.into_iter().partition(is_home);
+        if self.is_salvage() {
+            // If no home is left, this node's own walk lets the listing go on with the other shards.
+            let may_hold = |node| (self.whole.iter()).any(|whole| !whole.survey.holds_no_hints(node, partition));
+            copies.extend(holders.iter().filter(|node| may_hold(**node)));
+            let can_walk = self.can_be_asked(step, shard, step.me()) && !self.silent_holders.contains(&step.me());
+            copies.extend((copies.is_empty() && can_walk).then(|| step.me()));
+            if !copies.is_empty() {
+                return Ok(copies);
+            }
+        }
         require_home(step, settings, partition, &copies)?;
         copies.sort_by_key(|node| (step.is_unresponsive(*node), *node != step.me()));
         holders.retain(|node| (self.whole.iter()).any(|whole| whole.survey.holds_hints(*node, partition)));
@@ -124,7 +144,8 @@ impl ListOp {
                 whole.survey.holds_no_hints(node, partition)
                     && !step.layout().is_home(node, partition, settings.copies())
             };
-            let is_heard = |node| fetch.copies.contains(&node) || holds_nothing(node);
+            let is_heard =
+                |node| whole.on_gap == OnGap::Report && (fetch.copies.contains(&node) || holds_nothing(node));
             whole.gap.add_partition(step, settings, partition, is_heard);
         }
         Ok(())
@@ -132,7 +153,7 @@ impl ListOp {
 
     pub(super) fn answer_with(&mut self, page: ListOutcome) -> Answer {
         match self.whole.take() {
-            Some(whole) if whole.on_gap == OnGap::Report => Answer::WholePage(page, whole.gap),
+            Some(whole) if whole.on_gap != OnGap::RequireProof => Answer::WholePage(page, whole.gap),
             _ => Answer::Page(page),
         }
     }

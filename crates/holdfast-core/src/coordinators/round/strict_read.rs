@@ -20,7 +20,7 @@ use crate::types::quorum::{QuorumState, Vote};
 use crate::wire::load::{KeyRows, Load};
 use crate::wire::message::{Envelope, Message, OpId};
 use crate::wire::operation::{Operation, Progress};
-use crate::wire::request::{Answer, ClientRequest, ReadFault, Request};
+use crate::wire::request::{Answer, ClientRequest, ReadFault, Request, SALVAGE_READ};
 
 /// After this long the round's coordinator may be gone, and this home finishes the round itself.
 const FINISH_AFTER_US: u64 = 200_000;
@@ -68,6 +68,8 @@ impl CoordinatorStep<'_> {
     /// Answers a member, at once unless its message is a read that must wait for a round.
     pub(crate) fn serve_after_rounds(&mut self, from: NodeId, envelope: Envelope) {
         let rounds = match &envelope.message {
+            // Without a majority, the round would never end.
+            _ if envelope.header.request == SALVAGE_READ => Vec::new(),
             Message::Read {
                 place, to_merge: false, ..
             } if self.acceptor().may_delay_reads(place.bucket) => {

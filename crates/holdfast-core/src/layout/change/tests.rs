@@ -246,3 +246,27 @@ fn checked_step(layout: Layout, (kind, a, b): (usize, u64, u64)) -> Layout {
     assert_eq!(Layout::decode(&next.encode()).as_ref(), Ok(&next));
     next
 }
+
+#[test]
+fn renaming_a_host_moves_nothing_and_merges_no_hosts() {
+    let rename = |new: &str| {
+        [LayoutEdit::RenameHost {
+            old: "h2".into(),
+            new: new.into(),
+        }]
+    };
+    for before in [base(), edited(&base(), &[Add(NodeId(5))])] {
+        let renamed = edited(&before, &rename("a"));
+        assert_eq!((&renamed.lists, renamed.is_joint()), (&before.lists, before.is_joint()));
+        let last = if renamed.is_joint() {
+            edited(&renamed, &[Cancel])
+        } else {
+            renamed
+        };
+        assert_eq!(last.member(NodeId(2)).expect("a member").host, "a");
+        assert_eq!(
+            after(&before, &change(&rename("h3"))),
+            Err(LayoutRefusal::NameTaken("h3".into()))
+        );
+    }
+}

@@ -184,6 +184,14 @@ impl Disk<'_> {
         }
     }
 
+    /// The same for a get or a listing. Only a proven old copy refuses a salvage read (rule M11).
+    pub(crate) fn refuse_read(&self, partition: Partition, bucket: BucketId, is_salvage: bool) -> Result<(), Refusal> {
+        if is_salvage && !self.state.trust.is_condemned {
+            return Ok(());
+        }
+        self.refuse_if_abstaining(partition, bucket)
+    }
+
     /// Refuses only if the disk may be an old copy. Enough for what is merged with other copies,
     /// which need not be complete.
     pub(in crate::replica) fn refuse_if_unconfirmed(&self) -> Result<(), Refusal> {

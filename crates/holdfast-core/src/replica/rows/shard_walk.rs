@@ -167,10 +167,9 @@ impl Rows<'_> {
         })
     }
 
-    /// Answers a member's question about one shard.
+    /// Answers a member's question about one shard. As for all walks, the caller checks that the disk may answer.
     pub(crate) fn serve_walk(&mut self, walk: &ShardWalk, cursor: &ShardCursor) -> Result<ShardRows, Refusal> {
         if !cursor.questions.is_empty() {
-            self.disk().refuse_if_abstaining(cursor.partition, walk.bucket)?;
             let reads = questions(self.held_as(cursor.partition, walk.bucket), walk, cursor);
             let shown = reads.map(|read| Ok(self.show_versions(&read)?.unwrap_or_default()));
             return shown.collect::<Result<_, _>>().map(ShardRows::Versions);
@@ -199,7 +198,6 @@ impl Rows<'_> {
     /// equal copies cheap. `None`: there are more rows than the walk may have, since the other copy
     /// may lack millions.
     fn walk_digest(&self, walk: &ShardWalk, cursor: &ShardCursor, until: &WalkEnd) -> Result<Option<Digest>, Refusal> {
-        self.disk().refuse_if_abstaining(cursor.partition, walk.bucket)?;
         if walk.kind != WalkKind::Records {
             let mut digester = Digester::new();
             let is_skimmed = self.skim_versions(walk, cursor, until, &mut |key, record| {
@@ -239,7 +237,6 @@ impl Rows<'_> {
         cursor: &ShardCursor,
         until: Option<&WalkEnd>,
     ) -> Result<Walked, Refusal> {
-        self.disk().refuse_if_abstaining(cursor.partition, walk.bucket)?;
         if walk.kind != WalkKind::Records {
             let (rows, end) = self.walk_versions(walk, cursor, until)?;
             let digest = rows_digest(&rows);

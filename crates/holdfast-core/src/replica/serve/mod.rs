@@ -22,11 +22,12 @@ use crate::types::ids::NodeId;
 use crate::types::place::Place;
 use crate::wire::format::record::record_digest;
 use crate::wire::message::{Envelope, Message, ReadResult, RecordCopy, Refusal};
-use crate::wire::request::WantedBodies;
+use crate::wire::request::{SALVAGE_READ, WantedBodies};
 
 /// Answers a member's request. Replies to this node's own operations do not come here.
 pub(crate) fn serve(step: &mut ReplicaStep<'_>, from: NodeId, envelope: Envelope) {
     let settings_version = envelope.header.settings_version;
+    let is_salvage = envelope.header.request == SALVAGE_READ;
     match envelope.message {
         Message::Announce { op, said } => step.disk_mut().serve_announce(from, op, &said),
         Message::Write(write) => serve_write(step, from, &write, settings_version),
@@ -43,7 +44,7 @@ pub(crate) fn serve(step: &mut ReplicaStep<'_>, from: NodeId, envelope: Envelope
             let may_speak = if to_merge {
                 step.disk().refuse_if_unconfirmed()
             } else {
-                step.disk().refuse_if_abstaining(place.partition, place.bucket)
+                step.disk().refuse_read(place.partition, place.bucket, is_salvage)
             };
             let result = may_speak.and_then(|()| match versions {
                 Some(question) => {
@@ -58,7 +59,10 @@ pub(crate) fn serve(step: &mut ReplicaStep<'_>, from: NodeId, envelope: Envelope
         Message::List { op, walk, shards } => {
             let result = shards
                 .iter()
-                .map(|cursor| step.rows_mut().serve_walk(&walk, cursor))
+                .map(|cursor| {
+                    step.disk().refuse_read(cursor.partition, walk.bucket, is_salvage)?;
+                    step.rows_mut().serve_walk(&walk, cursor)
+                })
                 .collect();
             step.reply(from, Message::ListReply { op, result });
         }

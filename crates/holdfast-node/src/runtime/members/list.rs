@@ -88,6 +88,14 @@ impl MemberList {
     }
 }
 
+/// The host of a data directory's member, which may have been renamed since the layout in which it began.
+#[must_use]
+pub fn stored_host(data: &Path, first: &Layout, member: NodeId) -> Option<String> {
+    let newest = MemberList::load(data, first).ok();
+    let known = newest.as_ref().and_then(|list| list.layout.member(member));
+    Some(known.or_else(|| first.member(member))?.host.clone())
+}
+
 #[cfg(test)]
 mod tests {
     use holdfast_core::layout::{LayoutChange, LayoutEdit, Member};

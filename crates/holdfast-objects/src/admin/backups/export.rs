@@ -6,7 +6,7 @@ use futures_util::{StreamExt, stream};
 use holdfast_core::registry::{RegistryEntry, bucket_setting_name};
 use holdfast_core::types::bucket::{AccessKey, Bucket, BucketState};
 use holdfast_core::types::import::ImportState;
-use holdfast_core::wire::request::ObjectCount;
+use holdfast_core::wire::request::{ObjectCount, ReadFault};
 use serde_json::{Value, json};
 
 use super::access::SavedAccess;
@@ -19,6 +19,8 @@ use crate::hidden_buckets::is_hidden;
 
 /// Each count asks a home of every shard, so only a few run at once.
 const COUNTS_AT_ONCE: usize = 8;
+
+const NO_MAJORITY: &str = "no majority of the nodes answers, so buckets, keys and settings may be outdated";
 
 pub struct ExportedSettings {
     /// Sorted by name.
@@ -46,8 +48,23 @@ pub(super) struct RegistryContents {
 
 impl RegistryContents {
     pub(super) async fn read(backend: &Backend) -> BackendResult<Self> {
+        Ok(Self::of(backend.client.registry_entries().await?))
+    }
+
+    /// Without a majority, this node's copy is all that is left. The text is the gap.
+    async fn read_or_salvage(backend: &Backend) -> BackendResult<(Self, Option<String>)> {
+        match backend.client.registry_entries().await {
+            Err(ReadFault::Unavailable { .. }) => Ok((
+                Self::of(backend.client.registry().entries()),
+                Some(NO_MAJORITY.to_owned()),
+            )),
+            entries => Ok((Self::of(entries?), None)),
+        }
+    }
+
+    fn of(entries: impl IntoIterator<Item = RegistryEntry>) -> Self {
         let mut contents = Self::default();
-        for entry in backend.client.registry_entries().await? {
+        for entry in entries {
             match entry {
                 RegistryEntry::Bucket(bucket) if bucket.state == BucketState::Deleted || is_hidden(&bucket.name) => {}
                 RegistryEntry::Bucket(bucket) => contents.buckets.push(bucket),
@@ -55,14 +72,14 @@ impl RegistryContents {
                 RegistryEntry::Setting(setting) => drop(contents.values.insert(setting.name, setting.value)),
             }
         }
-        Ok(contents)
+        contents
     }
 }
 
 pub async fn read_settings(backend: &Backend) -> RequestResult<ExportedSettings> {
     let layout = backend.require_node("backups")?.layout();
     let origin = &ClusterIdentity::of(backend).await?;
-    let RegistryContents { buckets, keys, values } = RegistryContents::read(backend).await?;
+    let (RegistryContents { buckets, keys, values }, outdated) = RegistryContents::read_or_salvage(backend).await?;
     let set = values.iter().filter(|(_, value)| value.is_some());
     let unknown: Vec<&String> = set.map(|(name, _)| name).filter(|name| !is_catalogued(name)).collect();
     let (values, unknown, layout) = (&values, &unknown, &layout);
@@ -80,7 +97,7 @@ pub async fn read_settings(backend: &Backend) -> RequestResult<ExportedSettings>
         }
     });
     let of_cluster = unknown.iter().filter(|name| !name.starts_with("bucket/"));
-    let gaps = of_cluster.map(|name| unknown_setting(name)).collect();
+    let gaps = of_cluster.map(|name| unknown_setting(name)).chain(outdated).collect();
     let access = json!(SavedAccess::of(keys, values, origin)?);
     Ok(ExportedSettings {
         buckets: exports.buffered(COUNTS_AT_ONCE).collect().await,

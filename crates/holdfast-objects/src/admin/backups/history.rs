@@ -54,6 +54,13 @@ impl BackupHistory {
         Ok(Self::parse(backend.client.confirmed_setting(SETTING).await?.as_ref()))
     }
 
+    /// The same, or else this node's copy, because a backup is needed most when the majority is lost.
+    pub async fn best_known(backend: &Backend) -> RequestResult<Self> {
+        backend.require_node("backups")?;
+        let confirmed = Self::read(backend).await;
+        Ok(confirmed.unwrap_or_else(|_| Self::cached(&backend.client.registry())))
+    }
+
     /// Adds a backup that has ended, and returns the history afterwards.
     pub async fn report(backend: &Backend, mut backup: ReportedBackup, age_s_max: Option<u64>) -> RequestResult<Self> {
         backend.require_node("backups")?;

@@ -7,6 +7,7 @@ pub mod layout;
 pub mod locate;
 mod maintenance;
 mod member_endpoints;
+mod rename_host;
 pub mod repair;
 mod space;
 pub mod top;
@@ -75,6 +76,7 @@ pub enum ClusterCommand {
     #[command(flatten)]
     Layout(LayoutCommand),
     Defaults(ClusterDefaultsArgs),
+    RenameHost(rename_host::RenameHostArgs),
     Maintenance(maintenance::MaintenanceArgs),
 }
 
@@ -89,6 +91,7 @@ pub async fn run(command: ClusterCommand, json: bool) -> Result<(), Failure> {
         ClusterCommand::FreeSpace { rest } => free_space::run(&rest, json).await,
         ClusterCommand::AcceptClock { rest } => accept_clock(&rest, json).await,
         ClusterCommand::Layout(command) => layout::run(command, json).await,
+        ClusterCommand::RenameHost(args) => rename_host::run(&args, json).await,
         ClusterCommand::Defaults(args) => ownership::cluster_defaults(args, json).await,
         ClusterCommand::Maintenance(args) => maintenance::run(args, json).await,
     }

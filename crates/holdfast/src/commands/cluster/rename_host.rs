@@ -1,0 +1,28 @@
+//! `holdfast cluster rename-host`: tells the cluster that a machine has another name.
+
+use clap::Args;
+
+use crate::commands::connection::RestArgs;
+use crate::failure::Failure;
+use crate::terminal::print::{Printer, escape_control};
+
+/// Give a host another name. Its disks keep their names, and no data move
+#[derive(Args, Debug)]
+pub struct RenameHostArgs {
+    /// The name that `holdfast cluster members` shows
+    old: String,
+    /// The machine's present host name, or its --host
+    new: String,
+    #[command(flatten)]
+    rest: RestArgs,
+}
+
+pub async fn run(args: &RenameHostArgs, json: bool) -> Result<(), Failure> {
+    // Other commands name a host with this prefix.
+    let [old, new] = [&args.old, &args.new].map(|name| name.strip_prefix("host:").unwrap_or(name));
+    let answer = args.rest.client()?.rename_host(old, new).await?;
+    let mut out = Printer::for_changes(json);
+    let text = escape_control(&format!("Host {old} is now called {new}.")).into_owned();
+    out.line(text, || answer.into_json())?;
+    out.finish()
+}
