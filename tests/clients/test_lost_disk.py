@@ -113,7 +113,7 @@ with check("a disk that is put back from an old copy is put aside, and nothing o
     shutil.copytree(copy, where)
     start(VICTIM, check=False)
     began = time.monotonic()
-    while not glob.glob(f"{where}.old-copy-*"):
+    while not glob.glob(f"{where}/old-copy-*"):
         assert time.monotonic() - began < 60, "the old copy is served"
         time.sleep(0.2)
     wait_until_sound(VICTIM)

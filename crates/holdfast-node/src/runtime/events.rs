@@ -50,7 +50,7 @@ impl Inner {
             ClusterEvent::OldCopyFound { by } => tracing::error!(
                 by = name(*by),
                 "the store in this data directory is an old copy: another member knows of later writes to it. This \
-                 node moves the copy away and restarts with an empty store, which is refilled from the other members"
+                 node puts its records aside, and refills them from the other members"
             ),
             ClusterEvent::Filling => tracing::warn!(
                 "this node's store was lost and is being refilled from the other members. Until that is done, this \
