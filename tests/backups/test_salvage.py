@@ -35,7 +35,7 @@ def fill(machine):
 
 def homes_of(machine, bucket, key):
     place = machine.get(f"/v1/locate?{urlencode({'bucket': bucket, 'key': key})}")
-    return {node["id"] for node in place["preference_list"][: place["n"]]}
+    return {node["id"] for node in place["preference_list"][: place["homes"]]}
 
 
 # With three of five nodes lost, the random homes of a chunk decide whether it is left.

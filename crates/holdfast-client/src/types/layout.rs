@@ -294,7 +294,7 @@ pub struct ChangeApplied {
 }
 
 /// A host's name in the cluster, and the one that it shall have
-#[derive(Clone, Debug, Serialize, Deserialize)]
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 #[non_exhaustive]
