@@ -116,7 +116,10 @@ impl Problem {
         // A failed condition is final, whatever the outcome of earlier attempts was (rule C8).
         let is_unknown = error.state == StateChange::Unknown && !matches!(error.fault, WriteFault::Unmet(_));
         let mut problem = Self::of_write_fault(&error.fault);
-        if let WriteFault::Unavailable { down, .. } | WriteFault::TooFewHosts { down, .. } = &error.fault {
+        if let WriteFault::Unavailable { down, .. }
+        | WriteFault::TooFewHosts { down, .. }
+        | WriteFault::ReadOnly { down, .. } = &error.fault
+        {
             problem.down = down.iter().map(ToString::to_string).collect();
         }
         if is_unknown && error.fault == WriteFault::Contended {
@@ -129,6 +132,7 @@ impl Problem {
         }
     }
 
+    /// Long on purpose: it is a table with one row for each fault.
     fn of_write_fault(fault: &WriteFault) -> Self {
         let unavailable =
             |error, message: &str, advice| Self::new(StatusCode::SERVICE_UNAVAILABLE, error, message, advice);
@@ -144,6 +148,11 @@ impl Problem {
                 "unavailable",
                 &format!("too few hosts can be reached: {reached} of {needed} needed; copies on one host count once"),
                 SEE_NODES,
+            ),
+            WriteFault::ReadOnly { .. } => unavailable(
+                "unavailable",
+                "the server is read-only, because half of its disks are down",
+                "mount them again; if they are broken, mount empty disks there and run `holdfast recover`",
             ),
             WriteFault::TimedOut { needed, synced } => unavailable(
                 "timed_out",

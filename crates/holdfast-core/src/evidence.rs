@@ -22,7 +22,7 @@ use crate::types::version::VersionRank;
 use crate::wire::request::{Get, GetOutcome, ListOutcome, Put, PutValue, ReadFault, ReadGap, WantedBodies};
 
 /// The R that means *all homes*. Coordinators of every release cap R at the number of homes in their layout (rule B2).
-const ALL_HOMES: u8 = u8::MAX;
+pub(crate) const ALL_HOMES: u8 = u8::MAX;
 
 /// An expiry is sent at most this long after its first read has begun (rule V9).
 pub const EVIDENCE_AGE_MAX: Duration = Duration::from_secs(10);

@@ -149,7 +149,8 @@ pub struct ChangeRequest {
     pub replace_after_s: Option<u32>,
     /// Does without the writes that only the removed members hold
     pub give_up: bool,
-    /// Removes members without a majority, and gives up as well
+    /// Removes members without a majority, and gives up as well. If no member is named, the remaining half of a
+    /// single machine takes over, and only `give_up` gives up
     pub force: bool,
     /// Makes the change although the data seem not to fit
     pub ignore_space: bool,

@@ -11,6 +11,7 @@ pub(crate) mod count;
 mod current;
 pub(crate) mod forward;
 pub(crate) mod get;
+mod half;
 pub(crate) mod hint_holders;
 mod leave_hints;
 pub(crate) mod list;

@@ -13,6 +13,7 @@ use crate::coordinators::CoordinatorStep;
 use crate::coordinators::count::CountOp;
 use crate::coordinators::forward::ForwardOp;
 use crate::coordinators::get::GetOp;
+use crate::coordinators::half::refusal_by_half;
 use crate::coordinators::list::ListOp;
 use crate::coordinators::list::whole::OnGap;
 use crate::coordinators::put::load::Resume;
@@ -56,6 +57,9 @@ impl CoordinatorStep<'_> {
                 return origin.answer(self, unchanged(WriteFault::SettingsChanged));
             }
             self.restrict_copy(put);
+        }
+        if let Some(refusal) = refusal_by_half(self, &mut request.what) {
+            return origin.answer(self, refusal);
         }
         let deadline_ms = request.deadline_ms;
         match request.what {

@@ -7,11 +7,11 @@ use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
+use crate::coordinators::half::read_tally;
 use crate::coordinators::hint_holders::holders_of;
 use crate::coordinators::roll_call::{RollCall, copies_of_write, storing_members};
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
 use crate::layout::MemberRole;
-use crate::replica::parts::Parts;
 use crate::replica::step::{About, Step};
 use crate::stand_ins::host_of;
 use crate::types::bucket::BucketSettings;
@@ -61,7 +61,7 @@ impl HintSurvey {
         partition: Partition,
         heard: &[NodeId],
     ) -> Result<(), ReadFault> {
-        let mut tally = step.buckets().tally(partition, settings, settings.r);
+        let mut tally = read_tally(step, partition, settings);
         heard.iter().for_each(|node| tally.set(*node, Vote::Yes));
         if tally.is_met_by_homes() || tally.has_home_with(Vote::Yes) && self.proves(step, settings, partition, heard) {
             return Ok(());
@@ -92,10 +92,10 @@ impl HintSurvey {
         if (silent_others.iter()).any(|node| self.holds_hints(*node, partition) || gossiped.contains(node)) {
             return false;
         }
-        // The disks of one machine start and stop together, and no network separates them.
-        let hosts: BTreeSet<&str> = layout.serving().map(|member| member.host.as_str()).collect();
-        if layout.settings().members_are_disks && hosts.len() == 1 {
-            return true;
+        // The disks of one machine start and stop together, and no network separates them. But while a half was off,
+        // the other half may have run alone (rule T5).
+        if layout.is_single_machine() {
+            return !step.half().is_some_and(|half| half.has_restarted);
         }
         // A majority on the other side of a partition keeps its hints there.
         if 2 * self.answers.len() < storing_members(step).count() {

@@ -10,9 +10,9 @@ use alloc::string::String;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
+use crate::coordinators::half::read_tally;
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
 use crate::origin::Origin;
-use crate::replica::parts::Parts;
 use crate::replica::rows::multipart::merge_values;
 use crate::replica::step::{About, Step};
 use crate::types::bucket::BucketSettings;
@@ -219,7 +219,7 @@ fn shards_of(step: &CoordinatorStep<'_>, page: &UploadPage) -> Vec<Shard> {
             from,
             to,
         };
-        let tally = step.buckets().tally(partition, &settings, settings.r);
+        let tally = read_tally(step, partition, &settings);
         Shard {
             range,
             tally,

@@ -27,7 +27,7 @@ pub struct LayoutChange {
     /// Does without the writes that only removed members hold.
     pub gives_up: bool,
     /// Begins a new era without a vote, and gives up as well. The number is random, so that two
-    /// forced layouts differ.
+    /// forced layouts differ. Without edits, half of a machine takes over, and only `gives_up` gives up (rule T6).
     pub force: Option<u16>,
 }
 
@@ -165,7 +165,7 @@ impl Layout {
             return Err(LayoutRefusal::WouldLoseData(lost));
         }
         if let Some(random) = change.force {
-            next.stamp.era = ((self.stamp.era >> 16) + 1) << 16 | u32::from(random);
+            next.begin_era(random);
         }
         let serving: Vec<Member> = next.serving().cloned().collect();
         if serving.is_empty() {
@@ -181,6 +181,7 @@ impl Layout {
         // A member that was still joining is no old home, but it has been a stand-in for them (rule T1).
         let has_left = |node: &&NodeId| self.is_serving(**node) && next.role(**node).is_none();
         next.count_as_removed(facts.stray_holders.iter().filter(has_left).count());
+        next.finish_take_over()?;
         if next.voters().next().is_none() {
             return Err(LayoutRefusal::NoMemberLeft);
         }

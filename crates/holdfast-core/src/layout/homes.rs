@@ -81,7 +81,7 @@ impl Layout {
     /// The members that choose the next layout (rule L2). They are the old ones, so that they can
     /// cancel a change whose new members have died.
     pub fn voters(&self) -> impl Iterator<Item = NodeId> + '_ {
-        self.old_homes(Partition(0), N_ALL)
+        (self.old_homes(Partition(0), N_ALL)).filter(|node| !self.taken_over_from().contains(node))
     }
 
     /// The single node from which the cluster is growing.

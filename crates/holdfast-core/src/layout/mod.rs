@@ -11,8 +11,10 @@ mod conversion;
 mod copies;
 pub mod duty;
 pub(crate) mod encode;
+mod half;
 mod homes;
 mod invariants;
+mod lineage;
 pub(crate) mod optimise;
 pub mod rebalance;
 mod risk;
@@ -35,7 +37,10 @@ use crate::layout::codes::Codes;
 pub use crate::layout::conversion::{CodeChange, Conversion, ConversionPause};
 pub use crate::layout::copies::{DEFAULT_BUCKET, DEFAULT_COPIES, N_DEFAULT, N_RAISED};
 pub use crate::layout::encode::{LayoutDecodeError, MEMBERS_MAX, PARTITION_BITS_MAX, PLACE_NAME_BYTES_MAX};
+pub use crate::layout::half::Half;
 pub use crate::layout::homes::N_ALL;
+use crate::layout::lineage::Lineage;
+pub use crate::layout::lineage::have_forked;
 pub use crate::layout::slots::Slots;
 pub use crate::layout::survival::Survival;
 use crate::types::ids::{BucketId, NodeId, Partition};
@@ -155,6 +160,7 @@ pub struct Layout {
     moving: Option<MovingChunks>,
     /// `None`: no code was ever set.
     codes: Option<Codes>,
+    lineage: Lineage,
 }
 
 /// Chunks follow a settled layout. Until then any member may be the former home that holds one.
@@ -222,6 +228,7 @@ impl Layout {
             old: None,
             moving: None,
             codes: None,
+            lineage: Lineage::default(),
         }
     }
 

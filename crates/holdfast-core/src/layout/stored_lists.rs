@@ -25,6 +25,8 @@ const MEMBERS_ARE_DISKS: u8 = 4;
 const THROTTLE_PER_MEMBER: u8 = 8;
 /// Of format level 7. It makes older programs refuse the default's N, which they would take for a bucket's.
 const NAMES_DEFAULT_N: u8 = 32;
+/// The layout lists its earlier eras, which is of format level 7.
+const LISTS_ERAS: u8 = 64;
 
 const BAD_LISTS: DecodeError = DecodeError::NotCanonical {
     what: "preference list",
@@ -41,6 +43,7 @@ impl Layout {
         write_lists(to, &self.lists, &self.serving().cloned().collect::<Vec<_>>());
         write_copies(to, self.copies.iter().map(|(bucket, n)| (*bucket, [*n])));
         to.u8(u8::from(self.is_joint()) * JOINT
+            + u8::from(self.lists_eras()) * LISTS_ERAS
             + u8::from(self.is_moving_chunks()) * MOVING_CHUNKS
             + u8::from(self.names_default_n()) * NAMES_DEFAULT_N
             + u8::from(self.settings.members_are_disks) * MEMBERS_ARE_DISKS
@@ -53,6 +56,9 @@ impl Layout {
             write_members(to, &old.members);
             write_lists(to, &old.lists, &old.members);
             write_copies(to, self.changing_copies());
+        }
+        if self.lists_eras() {
+            self.write_lineage(to);
         }
     }
 
@@ -78,7 +84,8 @@ impl Layout {
         let state = from.u8()?;
         self.settings.members_are_disks = state & MEMBERS_ARE_DISKS != 0;
         self.settings.is_throttle_per_member = state & THROTTLE_PER_MEMBER != 0;
-        if state & !(JOINT | MOVING_CHUNKS | MEMBERS_ARE_DISKS | THROTTLE_PER_MEMBER | NAMES_DEFAULT_N) != 0
+        if state & !(JOINT | MOVING_CHUNKS | MEMBERS_ARE_DISKS | THROTTLE_PER_MEMBER | NAMES_DEFAULT_N | LISTS_ERAS)
+            != 0
             || (self.settings.is_throttle_per_member && !self.settings.members_are_disks)
         {
             let (what, tag) = ("state of a layout", state);
@@ -99,6 +106,9 @@ impl Layout {
         }
         if self.names_default_n() != (state & NAMES_DEFAULT_N != 0) {
             return Err(DecodeError::NotCanonical { what: "default N" }.into());
+        }
+        if state & LISTS_ERAS != 0 {
+            self.read_lineage(from)?;
         }
         Ok(())
     }

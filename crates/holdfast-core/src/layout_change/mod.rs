@@ -15,9 +15,11 @@ mod autopilot;
 mod choose;
 mod duties;
 mod fill;
+mod half_survey;
 mod handover;
 mod plan;
 mod survey;
+mod take_over;
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
@@ -37,6 +39,7 @@ use crate::wire::operation::{Layer, Operation};
 
 pub use autopilot::AutopilotObstacle;
 pub(crate) use choose::ChooseOp;
+pub(crate) use half_survey::HalfSurveyOp;
 pub(crate) use plan::{code_facts, plan};
 
 /// Time between two checks of what a change needs next, in milliseconds.
@@ -144,6 +147,9 @@ impl<'a> LayoutStep<'a> {
         fill::FillOp::spawn_if_needed(self);
         handover::HandoverOp::spawn_if_needed(self);
         ChooseOp::finish_if_overdue(self);
+        if !self.layout().taken_over_from().is_empty() {
+            return self.complete_take_over();
+        }
         self.pursue_duties();
         let overdue = self.overdue_members();
         if self.work.steering > 0 || !self.is_first_voter() {

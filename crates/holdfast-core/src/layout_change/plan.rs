@@ -3,6 +3,7 @@
 use alloc::collections::BTreeSet;
 
 use crate::layout::{CodeFacts, Layout, LayoutChange, LayoutEdit, LayoutRefusal, MemberRole};
+use crate::layout_change::take_over::plan_forced;
 use crate::membership::Membership;
 use crate::registry::Registry;
 use crate::types::ids::NodeId;
@@ -48,9 +49,13 @@ pub(crate) fn plan(
         }
     }
     let facts = code_facts(layout, membership, registry, planted);
-    let next = layout.changed_with(change, &registry.quorums(layout), &facts)?;
+    let next = match change.force {
+        Some(_) => plan_forced(layout, membership, change, &registry.quorums(layout), &facts)?,
+        None => layout.changed_with(change, &registry.quorums(layout), &facts)?,
+    };
     let level = next.format_level();
-    if level > layout.format_level() {
+    // A half has checked the level of its members, and a lost disk would return with the same machine's program.
+    if level > layout.format_level() && !change.is_take_over() {
         // An older member that is down could never return, so it counts as well.
         let mut staying =
             (next.members().iter().map(|member| member.id)).filter(|node| next.role(*node) != Some(MemberRole::Gone));

@@ -5,6 +5,7 @@
 //! [`chord_node`] finds the way to a key for clients that do not know the layout.
 
 pub(crate) mod chord_node;
+mod half;
 pub(crate) mod unresponsive;
 mod witness;
 
@@ -19,6 +20,7 @@ use crate::types::time::Now;
 use crate::wire::LAYOUTS_LEVEL;
 use crate::wire::effect::Effect;
 use chord_node::ChordNode;
+use half::HalfWatch;
 use unresponsive::UnresponsivePeers;
 use witness::{HINT_NEWS_US, Witness};
 
@@ -33,6 +35,7 @@ pub(crate) struct Membership {
     connected: BTreeSet<NodeId>,
     unresponsive: UnresponsivePeers,
     pub(crate) witness: Witness,
+    pub(crate) half_watch: HalfWatch,
 }
 
 impl Membership {
@@ -45,6 +48,7 @@ impl Membership {
             connected: BTreeSet::new(),
             unresponsive: UnresponsivePeers::default(),
             witness: Witness::default(),
+            half_watch: HalfWatch::default(),
         }
     }
 
@@ -81,10 +85,12 @@ impl Membership {
 
     pub(crate) fn connected(&mut self, node: NodeId) {
         self.connected.insert(node);
+        self.half_watch.check_us = 0;
     }
 
     pub(crate) fn disconnected(&mut self, node: NodeId) {
         self.connected.remove(&node);
+        self.half_watch.check_us = 0;
     }
 
     /// Notes that a message or datagram of a member has arrived.

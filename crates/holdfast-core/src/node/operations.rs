@@ -18,7 +18,7 @@ use crate::coordinators::upload::UploadOp;
 use crate::gc::GcLayer;
 use crate::gc::collect::CollectOp;
 use crate::gc::sweep::SweepOp;
-use crate::layout_change::{LayoutLayer, LayoutStep};
+use crate::layout_change::{HalfSurveyOp, LayoutLayer, LayoutStep};
 use crate::replica::ReplicaLayer;
 use crate::replica::parts::Parts;
 use crate::replica::step::{LOAD_AGAIN_MS, LoadWaiter, Step};
@@ -317,6 +317,7 @@ impl Turn<'_> {
         self.step.acceptor_mut().expire_receipts_if_due();
         self.step.acceptor_mut().scrub_if_due();
         self.step.check_layout_if_due();
+        HalfSurveyOp::spawn_if_due(&mut self.step);
         loop {
             self.follow_up();
             if let Some(op) = self.next_spawned() {

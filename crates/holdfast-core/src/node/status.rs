@@ -5,6 +5,7 @@ use alloc::vec::Vec;
 
 use super::Node;
 use crate::chord::ChordTable;
+use crate::layout::Half;
 use crate::node::RoundStats;
 use crate::registry::Registry;
 use crate::registry_history::{RegistryDigest, RegistryHistory};
@@ -40,6 +41,7 @@ impl Node {
                 .and_then(|due_us| self.replica.loads().delay_due_work(due_us)),
             self.next_layout_us(),
             self.next_strays_us(),
+            self.membership.half_watch.next_us(),
         ];
         let frequent = [self.next_operation_us(), self.next_gossip_us()];
         frequent.into_iter().chain(rare).flatten().min()
@@ -211,6 +213,12 @@ impl Node {
     #[must_use]
     pub const fn refill_status(&self) -> RefillStatus {
         self.replica.disk().refill_status()
+    }
+
+    /// The half of a single machine that serves reads, if the other half is down (rule T5).
+    #[must_use]
+    pub fn half(&self) -> Option<Half> {
+        self.membership.half(&self.config.layout).cloned()
     }
 
     /// What scrubs, comparisons and repairs have found on this node's disk.

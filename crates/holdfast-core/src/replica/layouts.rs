@@ -14,6 +14,7 @@ use crate::types::content::CHUNK_BYTES;
 use crate::types::invariant::invariant;
 use crate::types::paxos::Ballot;
 use crate::types::place::Place;
+use crate::types::planted::Planted;
 use crate::types::storage::{Batch, ReadError, Space, Storage, WriteSeq};
 use crate::wire::format::field::Field;
 use crate::wire::format::rows::{decode, encode};
@@ -172,10 +173,12 @@ impl Layouts<'_> {
         self.disk.write_vote(batch)
     }
 
-    /// Writes a chosen layout unless this node has a newer one. The node adopts it after the sync.
+    /// Writes a chosen layout unless this node has a newer one, or one of another history (rule T6). The node adopts it
+    /// after the sync.
     pub(super) fn store(&mut self, layout: &Arc<Layout>) {
         let newest = self.state.incoming.as_ref().map_or(self.layout(), |(layout, _)| layout);
-        if layout.stamp() > newest.stamp() {
+        let is_rival = newest.is_rivalled_by(layout, self.me()) && !self.is_planted(Planted::HigherEraWins);
+        if layout.stamp() > newest.stamp() && !is_rival {
             self.state.incoming = Some((layout.clone(), self.write_meta(LAYOUT_KEY, layout)));
         }
     }

@@ -6,7 +6,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::config::NodeConfig;
-use crate::layout::Layout;
+use crate::layout::{Half, Layout};
 use crate::membership::Membership;
 use crate::replica::ReplicaLayer;
 use crate::types::coding::{CodingJob, CodingTask};
@@ -209,6 +209,14 @@ pub(crate) trait Step<'a> {
         'a: 's,
     {
         self.io().membership
+    }
+
+    /// The half of a single machine that serves reads, if the other half is down (rule T5).
+    fn half<'s>(&'s self) -> Option<&'s Half>
+    where
+        'a: 's,
+    {
+        self.membership().half(self.layout())
     }
 
     /// Whether a member can be used (rule F1). This node itself always can.

@@ -33,6 +33,12 @@ pub enum Planted {
     PastTombstonesKept,
     /// J2: the sweep judges the deadlines of uploads and chunks by its own clock alone.
     SweptByOwnClock,
+    /// T5: half of a machine acknowledges writes with fewer than W copies.
+    HalfWrites,
+    /// T5: half of a machine answers for a key whose proposal the other half may have committed.
+    HalfIgnoresProposals,
+    /// T6: of two halves that have both taken over, the one with the lower era gives up its disks.
+    HigherEraWins,
     /// L2: an empty disk replaces its predecessor although another member is away too.
     SuccessorIgnoresOthers,
     /// T1: the budget counts lost members only among the homes of one partition.

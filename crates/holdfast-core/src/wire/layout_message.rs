@@ -4,6 +4,7 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::layout::Layout;
+use crate::types::ids::NodeId;
 use crate::types::paxos::Ballot;
 use crate::types::place::Place;
 use crate::types::storage::Space;
@@ -25,6 +26,8 @@ pub enum LayoutRequest {
     Merge(MovedRows),
     /// When may the sender send a chunk of so many bytes?
     Turn(u64),
+    /// May the receiver serve reads without these disks, which are half of its machine (rule T5)?
+    Half(Vec<NodeId>),
 }
 
 /// An answer. What it reports of the disk is synced, except for digests and rows.
@@ -41,6 +44,8 @@ pub enum LayoutReply {
     Merged,
     /// Microseconds until the turn.
     Wait(u64),
+    /// The member agrees to serve reads, and says whether a majority has confirmed its disk in this run.
+    Half(bool),
 }
 
 /// One member's part in the choice of the next layout.

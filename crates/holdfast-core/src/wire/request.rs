@@ -555,6 +555,12 @@ pub enum WriteFault {
         /// Homes that could not be reached.
         down: Vec<NodeId>,
     },
+    /// Half of a single machine's disks are down, and the others are fewer than W (rule T5).
+    ReadOnly {
+        needed: u8,
+        reached: u8,
+        down: Vec<NodeId>,
+    },
 }
 
 impl WriteFault {
@@ -565,6 +571,7 @@ impl WriteFault {
             self,
             Self::Unavailable { .. }
                 | Self::TooFewHosts { .. }
+                | Self::ReadOnly { .. }
                 | Self::DiskFull
                 | Self::Damaged
                 | Self::Overloaded

@@ -82,6 +82,21 @@ fn of_disks() -> Arc<Layout> {
     Arc::new(founded.changed(&change, &QuorumsInUse::new()).expect("a layout"))
 }
 
+/// Disk 1 of a mirror has taken over from disk 2. Only a running node makes such a layout.
+fn taken_over() -> Arc<Layout> {
+    let change = LayoutChange {
+        force: Some(0x0e0f),
+        ..LayoutChange::default()
+    };
+    let forced = Layout::of_disks((1..=2).map(member).collect(), 1).changed(&change, &QuorumsInUse::new());
+    let mut bytes = forced.expect("a layout").encode();
+    *bytes.last_mut().expect("the state") += 64;
+    bytes.extend([&[1][..], &1_u32.to_be_bytes(), &[1], &2_u64.to_be_bytes()].concat());
+    let layout = Layout::decode(&bytes).expect("a layout");
+    assert!(layout.eras() == [1, 0x1_0e0f] && layout.voters().eq([NodeId(1)]));
+    Arc::new(layout)
+}
+
 fn coded() -> Arc<Layout> {
     let founded = Layout::new((1..=3).map(member).collect(), 1);
     let code = Code::new(2, 1).expect("a code");
@@ -145,6 +160,9 @@ pub fn messages() -> Vec<(&'static str, Message)> {
         ),
         ("layout-merge", ask(LayoutRequest::Merge(moved()))),
         ("layout-turn", ask(LayoutRequest::Turn(0x0a0b))),
+        ("layout-adopt-taken-over", ask(LayoutRequest::Adopt(taken_over()))),
+        ("layout-half", ask(LayoutRequest::Half(vec![NodeId(2)]))),
+        ("layout-reply-half", reply(LayoutReply::Half(true))),
         ("layout-reply-choosing", report(true, false)),
         ("layout-reply-filled", report(false, true)),
         ("layout-reply-vote", reply(LayoutReply::Vote(vote()))),

@@ -929,7 +929,13 @@ fn failures() -> Vec<(&'static str, Answer)> {
         reached: 1,
         down: vec![NodeId(3), NodeId(4)],
     };
+    let read_only = WriteFault::ReadOnly {
+        needed: 2,
+        reached: 1,
+        down: vec![NodeId(3)],
+    };
     vec![
+        ("write-read-only", write(StateChange::Unchanged, read_only)),
         ("write-unavailable", write(StateChange::Unchanged, unavailable)),
         ("write-too-few-hosts", write(StateChange::Unchanged, too_few_hosts)),
         (

@@ -39,7 +39,7 @@ pub use config::{
 pub use datagram::FRONTEND_DATAGRAM_BYTES_MAX;
 pub use keys::RotationError;
 pub use members::levels::OlderMember;
-pub use members::list::stored_host;
+pub use members::list::{stored_eras, stored_host};
 pub use members::search::NoMajority;
 pub use shutdown::StopError;
 pub use start_error::StartError;

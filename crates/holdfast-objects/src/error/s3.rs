@@ -77,6 +77,10 @@ fn write_failed(error: &WriteError) -> S3Error {
             ServiceUnavailable,
             &format!("Too few hosts can be reached: {reached} of {needed} needed. Copies on one host count once"),
         ),
+        WriteFault::ReadOnly { .. } => (
+            ServiceUnavailable,
+            "The server is read-only, because half of its disks are down. `holdfast cluster status` says what to do",
+        ),
         WriteFault::TimedOut { needed, synced } => (
             ServiceUnavailable,
             &format!("Too few replicas confirmed the write in time: {synced} of {needed} needed"),

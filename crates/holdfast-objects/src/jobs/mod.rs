@@ -89,9 +89,13 @@ impl Drop for Jobs {
     }
 }
 
-/// Whether the work of this name is assigned to this node, by rendezvous hashing.
+/// Whether the work of this name is assigned to this node, by rendezvous hashing. Half of a machine gets no work: it
+/// could not record its progress, and might send outdated objects to a replica (rule T5).
 fn is_mine(backend: &Backend, work: &str) -> bool {
     let view = backend.server.view();
+    if view.half.is_some() {
+        return false;
+    }
     let up = view.members.iter().filter(|member| member.up).map(|member| member.id);
     up.max_by_key(|node| <[u8; 32]>::from(blake3::hash(format!("{node} {work}").as_bytes()))) == Some(view.node)
 }

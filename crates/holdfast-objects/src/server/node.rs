@@ -99,6 +99,7 @@ impl Server for NodeServer {
             forgetting: node.garbage(),
             checked: node.disk_health(),
             soundness: node.trust(),
+            half: node.half(),
             load: node.load(),
             not_caught_up: node.not_caught_up(),
         }
@@ -108,13 +109,14 @@ impl Server for NodeServer {
         self.running.members_without_versions()
     }
 
-    /// Without a majority of the members a node still takes writes, but other nodes can do more.
+    /// Without a majority of the members a node still takes writes, but other nodes can do more. Half of a single
+    /// machine is ready, because no other node could serve its reads (rule T5).
     fn ready(&self) -> Result<(), NotReady> {
         let node = &self.running;
         let (layout, up) = (node.layout(), node.members_up());
         let reached = layout.voters().filter(|voter| up.contains(voter)).count();
         let members = layout.voters().count();
-        if reached < members / 2 + 1 {
+        if reached < members / 2 + 1 && node.half().is_none() {
             return Err(NotReady::Minority { reached, members });
         }
         let is_far = |distance_ms| distance_ms > SERVING_CLOCK_OFF_MS_MAX;

@@ -1,6 +1,6 @@
 //! The cluster as one server sees it.
 
-use holdfast_core::layout::Layout;
+use holdfast_core::layout::{Half, Layout};
 use holdfast_core::node::NodeLoad;
 use holdfast_core::types::garbage::GarbageStats;
 use holdfast_core::types::ids::{NodeId, Partition};
@@ -36,6 +36,8 @@ pub struct ClusterView {
     pub checked: DiskHealth,
     /// Whether this node may answer for the data on its disk.
     pub soundness: Trust,
+    /// Set while half of a single machine serves reads without the other half (rule T5).
+    pub half: Option<Half>,
     /// Requests that this node is working on.
     pub load: NodeLoad,
     /// Members with which this node has not caught up since one of the two was away.
@@ -113,6 +115,7 @@ impl ClusterView {
             forgetting: GarbageStats::default(),
             checked: DiskHealth::default(),
             soundness: Trust::Sound,
+            half: None,
             load: NodeLoad::default(),
             not_caught_up: Vec::new(),
             registered_with: None,

@@ -141,6 +141,7 @@ impl Server for SimulatedServer {
                 epoch: core.layout().epoch(),
                 clock_off_ms: core.clock_off_ms(),
                 soundness: core.trust(),
+                half: core.half(),
                 not_caught_up: core.not_caught_up(),
                 ..ClusterView::without_disk(id, self.cluster_id.clone(), partitions, members.collect())
             }

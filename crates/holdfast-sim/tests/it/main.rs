@@ -9,6 +9,7 @@ mod determinism;
 mod dynamo;
 mod erasure;
 mod garbage_collection;
+mod halves;
 mod hearsay;
 mod hosts;
 mod imports;

@@ -278,12 +278,22 @@ impl SmallCluster {
 
     /// The next node joins through the first one.
     pub(crate) fn add_spare(&mut self) {
+        self.add_spare_on(&member(node_at(self.nodes.len()).0).host);
+    }
+
+    pub(crate) fn add_spare_on(&mut self, host: &str) {
         let (at, mut store) = (self.nodes.len(), MemoryStore::new());
         let id = node_at(at).0;
         self.change(
             0,
             LayoutChange {
-                edits: vec![LayoutEdit::Join(member(id), String::new())],
+                edits: vec![LayoutEdit::Join(
+                    Member {
+                        host: host.into(),
+                        ..member(id)
+                    },
+                    String::new(),
+                )],
                 ..LayoutChange::default()
             },
         )

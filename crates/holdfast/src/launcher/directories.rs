@@ -18,6 +18,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::failure::Failure;
 use crate::launcher::fault::DiskFault;
+use crate::launcher::forks::{CHOOSE_HISTORY, DiskLineage, describe_fork};
 use crate::launcher::origin::ExpectedOrigin;
 use crate::server::data_dir;
 use crate::server::drive::drive_of;
@@ -38,6 +39,7 @@ pub enum DiskContent {
         name: Option<String>,
         host: Option<String>,
         is_removed: bool,
+        history: Box<DiskLineage>,
     },
     /// It cannot be read, or holds files that no worker may touch.
     Unusable(DiskRefusal),
@@ -151,6 +153,8 @@ fn read_content(path: &Path) -> std::io::Result<DiskContent> {
                 name: member.map(|member| member.name.clone()),
                 host: (joined.as_ref()).and_then(|joined| stored_host(path, &joined.layout, identity.node)),
                 is_removed: is_removed(path),
+                history: (joined.as_ref())
+                    .map_or_else(Box::default, |joined| DiskLineage::read(path, &joined.layout).into()),
             }
         }
         Ok(None) if has_store => refuse(
@@ -305,10 +309,31 @@ fn judge_content(directories: &[Directory], index: usize, own_cluster: Option<&s
                     format!("it holds the same member as {}", twin.path.display()),
                     "unmount the copy, or the second mount of the same disk",
                 ),
-                None => inspection.if_writable(DiskVerdict::Member),
+                None => {
+                    judge_history(directories, directory).unwrap_or_else(|| inspection.if_writable(DiskVerdict::Member))
+                }
             }
         }
     })
+}
+
+/// Refuses all members of a cluster that has forked, except those of a history that runs already (rule T6).
+fn judge_history<'a>(directories: &[Directory<'a>], own: Directory<'a>) -> Option<DiskVerdict> {
+    let (cluster, _) = own.member()?;
+    let history_of = |directory: &Directory<'a>| match &directory.inspection?.content {
+        DiskContent::Member { history, .. } if directory.member()?.0 == cluster => Some((directory.path, &**history)),
+        _ => None,
+    };
+    let fork = describe_fork(&Vec::from_iter(directories.iter().filter_map(history_of)))?;
+    let (_, own) = history_of(&own)?;
+    let running = Vec::from_iter(
+        directories
+            .iter()
+            .filter(|other| other.is_running)
+            .filter_map(history_of),
+    );
+    (running.is_empty() || running.iter().any(|(_, other)| own.rivals(other)))
+        .then(|| idle(IdleCause::Refused, fork, CHOOSE_HISTORY))
 }
 
 /// `others` says for each other directory whether it has or gets a worker.
@@ -363,6 +388,13 @@ pub fn check_start(directories: &[Directory], verdicts: &[DiskVerdict]) -> Resul
     let Some(first) = failures.next().filter(|_| !verdicts.contains(&DiskVerdict::Member)) else {
         return Ok(());
     };
+    for verdict in verdicts {
+        if let DiskVerdict::Idle(fork) = verdict
+            && fork.advice == CHOOSE_HISTORY
+        {
+            return Err(Failure::new(&fork.error, CHOOSE_HISTORY));
+        }
+    }
     let others = match failures.count() {
         0 => String::new(),
         count => format!(", and `holdfast server --check` lists {count} more that cannot be used"),
@@ -411,6 +443,7 @@ mod tests {
                 .to_owned(),
             ),
             is_removed: node == 0,
+            history: Box::default(),
         }
     }
 

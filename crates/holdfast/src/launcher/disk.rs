@@ -132,8 +132,9 @@ impl ManagedDisk {
     }
 
     /// The fault of the former disk must not be shown for the empty one that has replaced it.
-    pub fn note_swap(&mut self) {
-        if self.fault.is_some() {
+    pub fn note_swap(&mut self, roster: &Roster) {
+        // A disk that was swapped while the machine was off has had no fault.
+        if self.fault.is_some() || roster.member(&self.label).is_some() {
             self.set_fault(DiskFault::not_admitted());
         }
     }

@@ -14,6 +14,7 @@ mod directories;
 mod disk;
 mod entry;
 mod fault;
+mod forks;
 mod link;
 mod origin;
 mod process;

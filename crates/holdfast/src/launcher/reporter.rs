@@ -137,7 +137,11 @@ impl<'a> NodeReporter<'a> {
                 // An empty directory has become a member, against which the launcher must judge the others.
                 self.link.send(&inspection_report(&self.config.data));
                 self.link.send(&member_report(&node, Vec::new()));
-                tokio::spawn(report_layouts(Arc::clone(self.link), node.clone()));
+                tokio::spawn(report_layouts(
+                    Arc::clone(self.link),
+                    node.clone(),
+                    self.config.data.clone(),
+                ));
                 self.node = Some(node);
             }
             NodeProgress::Opening(metrics, code, opened) => {
@@ -219,7 +223,7 @@ fn member_report(node: &RunningNode, removed: Vec<u64>) -> Report {
     }
 }
 
-async fn report_layouts(link: Arc<LauncherLink>, node: RunningNode) {
+async fn report_layouts(link: Arc<LauncherLink>, node: RunningNode, data: PathBuf) {
     let members = || -> BTreeSet<u64> { node.layout().members().iter().map(|member| member.id.0).collect() };
     let (mut layouts, mut before) = (node.layouts(), members());
     while layouts.changed().await.is_ok() {
@@ -229,6 +233,11 @@ async fn report_layouts(link: Arc<LauncherLink>, node: RunningNode) {
             link.send(&member_report(&node, before.difference(&now).copied().collect()));
         }
         before = now;
+        // After a take-over, the launcher must compare other directories with the new era (rule T6).
+        if node.layout().lists_eras() {
+            let (link, data) = (Arc::clone(&link), data.clone());
+            spawn_blocking(move || link.send(&inspection_report(&data)));
+        }
     }
 }
 

@@ -108,7 +108,7 @@ impl RestartPolicy {
         let disk = &mut self.disks[index];
         let was_started = std::mem::take(&mut disk.is_started);
         let has_failed = matches!(cause, Some(IdleCause::Failed | IdleCause::Hung | IdleCause::NotMounted));
-        let is_soon = was_started && (has_failed || matches!(cause, None | Some(IdleCause::Full)));
+        let is_soon = was_started && (has_failed || matches!(cause, None | Some(IdleCause::Full | IdleCause::Waiting)));
         disk.heard_at = None;
         disk.retry_at = self.now + if is_soon { 1 } else { MINUTE };
         if was_started && has_failed {

@@ -378,7 +378,7 @@ impl<'a> Supervisor<'a> {
         for index in waiting {
             let disk = &self.disks[index];
             match &verdicts[index] {
-                DiskVerdict::New => self.disks[index].note_swap(),
+                DiskVerdict::New => self.disks[index].note_swap(&self.roster),
                 DiskVerdict::Idle(refusal) => self.end(index, Some(DiskFault::refused(refusal))),
                 DiskVerdict::Member if disk.member().is_some_and(|id| self.roster.is_removed(id)) => {
                     self.end(index, Some(DiskFault::removed()));

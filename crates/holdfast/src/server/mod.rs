@@ -272,6 +272,10 @@ fn runtime_config(
 /// Looks for the other members until a majority is connected.
 async fn search_members(node: RunningNode, seeds: Option<Seeds>) {
     while let Err(why) = node.search_members(seeds.as_ref(), MAJORITY_WITHIN).await {
+        // The launcher logs the missing disks of a single machine, and no network is at fault.
+        if node.half().is_some() {
+            continue;
+        }
         error!(
             "{why}. Start these members, and open their node port for TCP and UDP. If they have moved, start every node \
              with its own new --advertise, and with --join and the new address of one member. If they have left, start \

@@ -23,8 +23,9 @@ use crate::problem::{ApiResult, Problem};
 use crate::rest::problem_responses::{AnyConflict, BadRequest, NoSuchMember, NoVote, NotThisNode};
 use crate::rest::{App, By, RestState};
 use crate::status::layout_change::{
-    NamedBucket, PlannedChange, code_name, explain_refusal, former_code, largest_n, named_buckets, partition_counts,
-    pin_request, require_room, resolve_request, role_name, settings_text, stamp_text, what_is_at_risk,
+    NamedBucket, PlannedChange, check_take_over, code_name, explain_refusal, former_code, largest_n, named_buckets,
+    partition_counts, pin_request, require_room, resolve_request, role_name, settings_text, stamp_text,
+    what_is_at_risk,
 };
 use crate::status::shares::StorageForm;
 
@@ -194,6 +195,12 @@ async fn plan(app: &RestState, request: &ChangeRequest) -> ApiResult<(LayoutChan
         is_moving: health.change.phase == ChangePhase::Moving,
     };
     let mut preview = planned.preview();
+    if change.is_take_over() {
+        let half = app.backend.server.view().half;
+        let half = half.ok_or_else(|| explain_refusal(&LayoutRefusal::Outdated, &before, &buckets))?;
+        let idle = health.idle_disks.iter().map(|idle| &idle.disk);
+        check_take_over(&before, &half, idle, &mut preview)?;
+    }
     let converting = planned.converting_buckets();
     let converting = Vec::from_iter(converting.filter_map(|(_, row)| registry.bucket_by_id(row.id).cloned()));
     let counts = count_buckets(&app.backend, &converting, COUNTS_WITHIN).await;

@@ -14,6 +14,7 @@ mod preview;
 mod refusal;
 mod replacement;
 mod request;
+mod take_over;
 #[cfg(test)]
 mod tests;
 mod tolerance;
@@ -38,6 +39,7 @@ pub(crate) use hosts::{NamedMembers, member_names, members_named, one_disk_warni
 pub(crate) use preview::{PlannedChange, require_room};
 pub(crate) use refusal::{explain_refusal, what_is_at_risk};
 pub(crate) use request::{pin_request, resolve_request};
+pub(crate) use take_over::check_take_over;
 pub(crate) use tolerance::bucket_codes;
 
 /// The name of a bucket, and the settings in its row.

@@ -147,6 +147,13 @@ impl PlannedChange<'_> {
         let members = self.before.members().iter().map(|member| member.id);
         members
             .filter(|node| matches!(self.next.role(*node), None | Some(MemberRole::Gone)))
+            .chain(
+                self.next
+                    .taken_over_from()
+                    .iter()
+                    .copied()
+                    .filter(|_| self.change.is_take_over()),
+            )
             .collect()
     }
 
@@ -267,7 +274,7 @@ impl PlannedChange<'_> {
 
     fn removal_warnings(&self, preview: &ChangePreview) -> Vec<String> {
         let (removed, mut warnings) = (member_names(self.before, self.removed()), Vec::new());
-        if self.change.force.is_some() {
+        if self.change.force.is_some() && !self.change.is_take_over() {
             warnings.push(format!(
                 "No majority votes on this. {removed} must stay off for ever: machines that are only cut off would go \
                  on as a second cluster, and its writes would be lost."
@@ -343,7 +350,7 @@ impl PlannedChange<'_> {
             .filter(|(_, row)| row.versioning == Versioning::Locked);
         let names: Vec<&str> = locked.map(|(name, _)| *name).collect();
         let [copies_before, copies] = [self.before, self.next].map(|layout| layout.homes_count(LOCKED_COPIES_MIN));
-        let risk = if self.change.gives_up || self.change.force.is_some() {
+        let risk = if self.change.gives_up || self.change.force.is_some() && !self.change.is_take_over() {
             "Object lock does not hold against this change. Locked versions may be lost".to_owned()
         } else if copies < copies_before {
             format!("Locked versions will have only {}", copies_text(copies))

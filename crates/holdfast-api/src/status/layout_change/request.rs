@@ -16,6 +16,7 @@ use super::copies::default_copies_edit;
 use super::hosts::refuse_bare_host;
 use super::refusal::{explain_refusal, no_such_bucket};
 use super::replacement::pair_replacements;
+use super::take_over::is_take_over;
 use super::{NamedBucket, NamedMembers, member_names, members_named, stamp_text};
 use crate::problem::{ApiResult, Problem};
 use crate::status::wording::copies_text;
@@ -57,7 +58,7 @@ pub(crate) fn resolve_request(
     if *based_on != stamp_text(layout.stamp()) {
         return Err(explain_refusal(&LayoutRefusal::Outdated, layout, buckets));
     }
-    if (request.give_up || request.force) && request.remove.is_empty() {
+    if (request.give_up || request.force) && request.remove.is_empty() && !is_take_over(request) {
         return Err(Problem::bad_request(
             "only the removal of a dead member can give up or be forced",
             "leave that option out",
@@ -87,7 +88,7 @@ pub(crate) fn resolve_request(
         )?);
     }
     edits.extend(code_edits(request, layout, buckets)?);
-    if edits.is_empty() {
+    if edits.is_empty() && !is_take_over(request) {
         return Err(Problem::bad_request(
             "the change is empty",
             "name a member, a bucket or a setting",

@@ -22,6 +22,7 @@ use bytes::Bytes;
 
 use crate::anti_entropy::read_repair::ReadRepairOp;
 use crate::coordinators::get::versions::VersionsAsked;
+use crate::coordinators::half::read_tally;
 use crate::coordinators::hint_holders::{HintHolders, likely_holders};
 use crate::coordinators::survey::HintSurvey;
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
@@ -110,12 +111,13 @@ impl GetOp {
         place.version = get.version.unwrap_or_default();
         let seeks_current = get.version.is_none() && get.settings.versioning.has_versions();
         let r = get.r.unwrap_or(get.settings.r);
-        let tally = step.buckets().tally(place.partition, &get.settings, r);
+        let settings = BucketSettings { r, ..get.settings };
+        let tally = read_tally(step, place.partition, &settings);
         Self {
             id: step.new_op(),
             origin,
             place,
-            settings: BucketSettings { r, ..get.settings },
+            settings,
             wanted: get.bodies,
             tally,
             stand_ins: StandIns::default(),
@@ -152,9 +154,7 @@ impl GetOp {
         (self.loading, self.asks_others) = (None, false);
         if self.survey.is_some() {
             // The layout may have changed during the survey.
-            self.tally = step
-                .buckets()
-                .tally(self.place.partition, &self.settings, self.settings.r);
+            self.tally = read_tally(step, self.place.partition, &self.settings);
             return self.ask_surveyed_holders(step);
         }
         self.read_homes(step)
@@ -444,9 +444,7 @@ impl GetOp {
 
     fn begin_again(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         (self.id, self.own, self.own_digest) = (step.new_op(), None, None);
-        self.tally = step
-            .buckets()
-            .tally(self.place.partition, &self.settings, self.settings.r);
+        self.tally = read_tally(step, self.place.partition, &self.settings);
         self.stand_ins = StandIns::default();
         self.copies.clear();
         self.bodies.clear();

@@ -43,7 +43,7 @@ impl GetOp {
     /// stands in for a home that is away.
     pub(super) fn read_own_hint(&mut self, step: &mut CoordinatorStep<'_>) {
         let me = step.me();
-        if !step.disk().trust().is_confirmed() {
+        if !step.disk().trust().is_confirmed() && !step.disk().reads_in_half() {
             return self.tally.set(me, Vote::Down);
         }
         if self.versions.is_some() {

@@ -3,6 +3,7 @@
 use alloc::vec::Vec;
 
 use crate::coordinators::CoordinatorStep;
+use crate::coordinators::half::read_tally;
 use crate::coordinators::hint_holders::{HOLDERS_MAX, absent_stand_ins, holders_of, likely_holders};
 use crate::coordinators::list::ListOp;
 use crate::replica::parts::Parts;
@@ -21,7 +22,7 @@ impl ListOp {
         shard: usize,
     ) -> Result<(Vec<NodeId>, usize), ReadFault> {
         let (settings, partition, layout) = (self.list.settings, self.partitions[shard], step.layout());
-        let mut tally = step.buckets().tally(partition, &settings, settings.r);
+        let mut tally = read_tally(step, partition, &settings);
         let rank = |node: &NodeId| (self.is_slow(step, *node), *node != step.me());
         let mut homes: Vec<NodeId> = tally.homes().collect();
         homes.sort_by_key(rank);
@@ -93,9 +94,7 @@ impl ListOp {
 
     /// How many copies of a shard are needed.
     pub(super) fn needed(&self, step: &CoordinatorStep<'_>) -> usize {
-        step.buckets()
-            .tally(Partition(0), &self.list.settings, self.list.settings.r)
-            .needed()
+        read_tally(step, Partition(0), &self.list.settings).needed()
     }
 
     /// Adds the nodes that hold hints for a shard's partition, this node included, and those that may have what R homes

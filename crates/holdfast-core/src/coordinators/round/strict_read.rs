@@ -18,7 +18,7 @@ use crate::replica::step::Step;
 use crate::types::ids::NodeId;
 use crate::types::quorum::{QuorumState, Vote};
 use crate::wire::load::{KeyRows, Load};
-use crate::wire::message::{Envelope, Message, OpId};
+use crate::wire::message::{Envelope, Message, OpId, Refusal};
 use crate::wire::operation::{Operation, Progress};
 use crate::wire::request::{Answer, ClientRequest, ReadFault, Request, SALVAGE_READ};
 
@@ -98,6 +98,21 @@ impl CoordinatorStep<'_> {
     }
 }
 
+fn abstain(step: &mut CoordinatorStep<'_>, to: NodeId, read: &Message) {
+    let reply = match *read {
+        Message::Read { op, .. } => Message::ReadReply {
+            op,
+            result: Err(Refusal::Abstains),
+        },
+        Message::List { op, .. } => Message::ListReply {
+            op,
+            result: Err(Refusal::Abstains),
+        },
+        _ => return,
+    };
+    step.reply(to, reply);
+}
+
 impl StrictReadOp {
     fn is_left_to_others(&self, step: &CoordinatorStep<'_>) -> bool {
         let others_suffice = |round: &AwaitedRound| {
@@ -163,6 +178,10 @@ impl Operation<CoordinatorLayer> for StrictReadOp {
                 step.begin_read(origin, request, self.rounds.is_empty());
             }
             (Some(WaitingRead::Member(from, envelope)), None) => serve(step.replica_mut(), from, envelope),
+            // No other home can answer instead, so silence would make the client wait until its deadline (rule T5).
+            (Some(WaitingRead::Member(from, envelope)), Some(_)) if step.half().is_some() => {
+                abstain(step, from, &envelope.message);
+            }
             (Some(WaitingRead::Member(..)) | None, _) => {}
         }
         Progress::Done

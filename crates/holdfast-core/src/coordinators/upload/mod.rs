@@ -11,6 +11,7 @@ use alloc::collections::BTreeMap;
 use alloc::string::String;
 use alloc::vec::Vec;
 
+use crate::coordinators::half::read_tally;
 use crate::coordinators::put::ask::ask_those_up;
 use crate::coordinators::write_lease::{lease_tick_max, with_room};
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
@@ -135,7 +136,10 @@ impl UploadOp {
             UploadStep::Abort { id } => (id, Goal::Abort),
             UploadStep::List { .. } => return None,
         };
-        let tally = step.buckets().tally(place.partition, &ask.settings, ask.settings.r);
+        let tally = match goal {
+            Goal::Read => read_tally(step, place.partition, &ask.settings),
+            _ => step.buckets().tally(place.partition, &ask.settings, ask.settings.r),
+        };
         Some(Self {
             id: step.new_op(),
             origin,
@@ -420,10 +424,11 @@ impl UploadOp {
         } else {
             self.settings.w
         };
-        (self.id, self.tally) = (
-            step.new_op(),
-            step.buckets().tally(self.place.partition, &self.settings, wanted),
-        );
+        self.id = step.new_op();
+        self.tally = match self.goal {
+            Goal::Read if self.writing.is_empty() => read_tally(step, self.place.partition, &self.settings),
+            _ => step.buckets().tally(self.place.partition, &self.settings, wanted),
+        };
         self.refusal = None;
         self.ask_all(step);
         self.judge(step)

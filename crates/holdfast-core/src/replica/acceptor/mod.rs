@@ -250,7 +250,9 @@ impl Acceptor<'_> {
                     .bucket_by_id(bucket)
                     .is_none_or(|bucket| bucket.settings.strict || bucket.settings.is_importing())
         };
-        !self.state.unfinished.is_empty() && may_be_strict() && !self.is_planted(Planted::ReadIgnoresProposals)
+        let is_ignored = self.is_planted(Planted::ReadIgnoresProposals)
+            || self.is_planted(Planted::HalfIgnoresProposals) && self.half().is_some();
+        !self.state.unfinished.is_empty() && may_be_strict() && !is_ignored
     }
 
     pub(crate) fn unfinished_round(&self, place: &Place) -> Option<AwaitedRound> {

@@ -6,6 +6,7 @@
 //! acknowledged writes: the node is *filling* it from the others. In both states the node stores
 //! what it is sent, and takes part in writes as a stand-in would. It answers no read, counts as no
 //! home, has no say in garbage collection, and leaves coordinating to others while any of them can.
+//! Only in half of a single machine does an unconfirmed disk answer reads (rule T5).
 //!
 //! Filling ends when comparisons have shown that nothing acknowledged is missing. That takes two
 //! comparisons with enough of the other homes of every key, and the second must find nothing
@@ -166,6 +167,22 @@ impl Disk<'_> {
         may_lack && !self.is_planted(Planted::LostDiskAnswers)
     }
 
+    /// Whether this disk answers clients' reads as part of a half, confirmed or not (rule T5).
+    pub(crate) fn reads_in_half(&self) -> bool {
+        self.half().is_some() && self.is_fit_for_half()
+    }
+
+    /// Whether this disk has lost nothing, as far as the members that are up can tell. After a start it first waits for
+    /// the other half, which could expose it as an old copy.
+    pub(in crate::replica) fn is_fit_for_half(&self) -> bool {
+        let trust = &self.state.trust;
+        let has_waited = (trust.patient_until_us).is_some_and(|until_us| until_us <= self.now().mono_us);
+        let is_awaited = |node| node != self.me() && self.is_up(node) && !trust.answered.contains_key(&node);
+        self.state.identity.disk == DataState::Whole
+            && (trust.is_confirmed()
+                || has_waited && !self.layout().members().iter().any(|member| is_awaited(member.id)))
+    }
+
     /// Refuses to answer for copies of a bucket's keys in a partition, if the disk may have
     /// forgotten some. Hints were given to this disk itself, so they can be trusted unless the disk
     /// may be an old copy. If the bucket is unknown, this node may be one of its homes.
@@ -177,7 +194,7 @@ impl Disk<'_> {
                     .layout()
                     .is_home(self.me(), partition, self.buckets().copies_of(bucket))
         };
-        if self.abstains() && (!self.state.trust.is_confirmed() || may_be_home()) {
+        if self.abstains() && !self.reads_in_half() && (!self.state.trust.is_confirmed() || may_be_home()) {
             Err(Refusal::Abstains)
         } else {
             Ok(())

@@ -308,7 +308,7 @@ impl Rows<'_> {
         ranges: &[MultipartRange],
         count_max: u32,
     ) -> Result<Vec<(Vec<MultipartRow>, bool)>, Refusal> {
-        if self.disk().abstains() {
+        if self.disk().abstains() && !self.disk().reads_in_half() {
             return Err(Refusal::Abstains);
         }
         self.read_multipart(ranges, count_max)

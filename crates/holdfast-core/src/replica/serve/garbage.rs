@@ -102,7 +102,8 @@ pub(crate) fn serve_gc_request(step: &mut ReplicaStep<'_>, from: NodeId, op: OpI
 /// before the answer is given. Otherwise a power cut could bring back a row that names the
 /// garbage.
 fn answer_gc_request(step: &mut ReplicaStep<'_>, ask: &GcRequest) -> Result<(GcReply, WriteSeq), Refusal> {
-    if step.disk().abstains() {
+    let is_for_read = matches!(ask, GcRequest::Testimony(..));
+    if step.disk().abstains() && !(is_for_read && step.disk().reads_in_half()) {
         return Err(Refusal::Abstains);
     }
     Ok(match ask {

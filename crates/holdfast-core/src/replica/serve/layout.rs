@@ -35,6 +35,10 @@ pub(super) fn serve_layout(step: &mut ReplicaStep<'_>, from: NodeId, op: OpId, a
     let may_vote = step.layouts().has_vote_back() || step.is_planted(Planted::LostDiskChoosesLayout);
     let result = match ask {
         LayoutRequest::Adopt(layout) => return step.layouts_mut().store(layout),
+        LayoutRequest::Half(lost) => {
+            let result = agree_on_half(step, lost);
+            return step.reply(from, Message::LayoutReply { op, result });
+        }
         _ if step.disk_mut().refuses_more() => Err(Refusal::Overloaded),
         _ if step.disk().abstains() && !(is_vote && may_vote) => Err(Refusal::Abstains),
         LayoutRequest::Report => Ok(LayoutReply::Report(layout_report(step))),
@@ -56,6 +60,18 @@ pub(super) fn serve_layout(step: &mut ReplicaStep<'_>, from: NodeId, op: OpId, a
     };
     step.disk_mut()
         .reply_when_synced(seq, from, Message::LayoutReply { op, result });
+}
+
+/// Agrees to serve reads without these disks (rule T5).
+fn agree_on_half(step: &ReplicaStep<'_>, lost: &[NodeId]) -> Result<LayoutReply, Refusal> {
+    // With this member's vote, the lost disks may have chosen other homes. After a take-over they have no votes.
+    let may_be_outdated = step.layouts().is_choosing() && step.layout().taken_over_from() != lost;
+    let sees_same_half = step.membership().lost_half(step.layout()).as_deref() == Some(lost);
+    if sees_same_half && !may_be_outdated && step.disk().is_fit_for_half() {
+        Ok(LayoutReply::Half(step.disk().trust().is_confirmed()))
+    } else {
+        Err(Refusal::Abstains)
+    }
 }
 
 /// What [`serve_layout`] reads.

@@ -1,4 +1,4 @@
-//! The messages and votes that change a layout, as bytes. All are of format level 3.
+//! The messages and votes that change a layout, as bytes. `Half` is of format level 7, and the others of level 3.
 
 use alloc::sync::Arc;
 
@@ -54,6 +54,7 @@ tagged! {
     6 Lacks(what, rows);
     7 Merge(rows);
     8 Turn(bytes);
+    9 Half(lost);
 }
 
 tagged! {
@@ -65,13 +66,14 @@ tagged! {
     4 Lacking(lacks);
     5 Merged;
     6 Wait(wait_us);
+    7 Half(is_confirmed);
 }
 
 impl Layout {
     /// The format level that every member needs for this layout, apart from the one for changing layouts (rule L8).
     #[must_use]
     pub fn format_level(&self) -> u16 {
-        if self.names_default_n() {
+        if self.names_default_n() || self.lists_eras() {
             EVIDENCE_LEVEL
         } else if self.has_codes() {
             ERASURE_LEVEL

@@ -5,7 +5,7 @@
 
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::{Answer, ReadFault, Request, StateChange, WriteError, WriteFault};
-use holdfast_core::wire::{DISKS_LEVEL, SHARING_LEVEL, VERSIONS_LEVEL};
+use holdfast_core::wire::{DISKS_LEVEL, EVIDENCE_LEVEL, SHARING_LEVEL, VERSIONS_LEVEL};
 use tracing::warn;
 
 use crate::gateway::level_1::fault_of_level_2;
@@ -24,8 +24,13 @@ pub(in crate::runtime) fn adapt_reply(message: &mut Message, is_below: impl Fn(u
                 ..
             }) if is_below(VERSIONS_LEVEL) => *fault = WriteFault::NeedsUpgrade,
             Answer::WriteFailed(WriteError { fault, .. }) => {
-                if let WriteFault::TooFewHosts { needed, reached, down } = fault
-                    && is_below(DISKS_LEVEL)
+                let level = match fault {
+                    WriteFault::ReadOnly { .. } => EVIDENCE_LEVEL,
+                    _ => DISKS_LEVEL,
+                };
+                if let WriteFault::TooFewHosts { needed, reached, down }
+                | WriteFault::ReadOnly { needed, reached, down } = fault
+                    && is_below(level)
                 {
                     *fault = WriteFault::Unavailable {
                         needed: *needed,

@@ -111,7 +111,7 @@ impl Inner {
         }
         let Ok(theirs) = MemberList::decode(bytes) else { return };
         let own = self.layout();
-        if theirs.layout.stamp() <= own.stamp() {
+        if theirs.layout.stamp() <= own.stamp() || own.is_rivalled_by(&theirs.layout, self.identity.node) {
             return;
         }
         if own.members().len() == 1 {

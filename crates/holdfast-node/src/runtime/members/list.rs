@@ -26,6 +26,15 @@ pub(in crate::runtime) struct MemberList {
     pub(in crate::runtime) moves: Vec<u8>,
 }
 
+/// The eras of the newest layout in a data directory, read without opening its store (rule T6). `first` is the layout
+/// in which its member began.
+///
+/// # Errors
+/// When the list of members cannot be read.
+pub fn stored_eras(data: &Path, first: &Layout) -> Result<Vec<u32>, IdentityError> {
+    Ok(MemberList::load(data, first)?.layout.eras())
+}
+
 impl MemberList {
     /// The stored list, or that of the layout in which this node began.
     pub(in crate::runtime) fn load(data: &Path, first: &Layout) -> Result<Self, IdentityError> {

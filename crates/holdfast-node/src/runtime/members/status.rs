@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use holdfast_core::gossip::MemberView;
+use holdfast_core::layout::Half;
 use holdfast_core::node::{Input, Owed, RoundStats, SizeSample, count_orphans};
 use holdfast_core::types::ids::{BucketId, NodeId};
 use holdfast_core::types::member::facts::Trust;
@@ -228,6 +229,12 @@ impl RunningNode {
     #[must_use]
     pub fn trust(&self) -> Trust {
         self.inner.lock_core().node.trust()
+    }
+
+    /// The half of a single machine that serves reads, if the other half is down (rule T5).
+    #[must_use]
+    pub fn half(&self) -> Option<Half> {
+        self.inner.lock_core().node.half()
     }
 
     /// Sets or clears the maintenance mark of a member, which says that it is down on purpose.

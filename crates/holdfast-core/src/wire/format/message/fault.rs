@@ -122,6 +122,10 @@ impl Field for WriteFault {
             Self::BucketDeleted => to.u8(15),
             Self::SettingsChanged => to.u8(16),
             Self::Unmet(Unmet::Locked) => to.u8(17),
+            Self::ReadOnly { needed, reached, down } => {
+                to.raw(&[19, *needed, *reached]);
+                down.write(to);
+            }
             Self::TooFewHosts { needed, reached, down } => {
                 to.raw(&[18, *needed, *reached]);
                 down.write(to);
@@ -157,6 +161,11 @@ impl Field for WriteFault {
             16 => Self::SettingsChanged,
             17 => Self::Unmet(Unmet::Locked),
             18 => Self::TooFewHosts {
+                needed: from.u8()?,
+                reached: from.u8()?,
+                down: Field::read(from)?,
+            },
+            19 => Self::ReadOnly {
                 needed: from.u8()?,
                 reached: from.u8()?,
                 down: Field::read(from)?,

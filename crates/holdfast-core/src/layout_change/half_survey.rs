@@ -1,0 +1,117 @@
+//! Asks the remaining half of a machine's disks whether they may serve reads (rule T5).
+//!
+//! Half of the disks include one of every majority. So if all have this layout, none has accepted another and none has
+//! lost data, no later layout was chosen, and together they hold all that a majority has acknowledged.
+//!
+//! **Weak**: after a restart, a half cannot tell that all its disks are old copies, or that the other half has taken over.
+
+use alloc::boxed::Box;
+use alloc::collections::BTreeSet;
+
+use crate::layout::Half;
+use crate::layout_change::{LayoutLayer, LayoutStep};
+use crate::replica::parts::Parts;
+use crate::replica::serve::layout::ask_about_layout;
+use crate::replica::step::Step;
+use crate::types::ids::NodeId;
+use crate::wire::EVIDENCE_LEVEL;
+use crate::wire::layout_message::{LayoutReply, LayoutRequest};
+use crate::wire::message::{Message, OpId};
+use crate::wire::operation::{Operation, Progress};
+
+/// The pause between two surveys while reads wait for an agreement, in milliseconds.
+const RETRY_MS: u64 = 200;
+/// The pause between two surveys of a half that serves, and the timeout of each, in milliseconds.
+const SURVEY_MS: u64 = 1_000;
+
+pub(crate) struct HalfSurveyOp {
+    id: OpId,
+    half: Half,
+    awaited: BTreeSet<NodeId>,
+    deadline_us: u64,
+}
+
+impl HalfSurveyOp {
+    pub(crate) fn spawn_if_due(step: &mut LayoutStep<'_>) {
+        let (now, layout) = (step.now(), step.layout());
+        if now.mono_us < step.membership().half_watch.check_us {
+            return;
+        }
+        let lost = step.membership().lost_half(layout);
+        let watch = &mut step.io_mut().membership.half_watch;
+        (watch.check_us, watch.is_half_up) = (now.after_ms(RETRY_MS), lost.is_some());
+        watch.agreed.take_if(|half| Some(&half.lost) != lost.as_ref());
+        let Some(lost) = lost.filter(|_| !watch.is_surveying) else {
+            return;
+        };
+        let members = layout.members().iter().map(|member| member.id);
+        let up = members.filter(|node| step.is_up(*node));
+        if !(up.clone()).all(|node| step.membership().is_known_to_have(node, EVIDENCE_LEVEL)) {
+            return;
+        }
+        let awaited = up.filter(|node| layout.is_serving(*node)).collect();
+        let op = Self {
+            id: step.new_op(),
+            half: Half {
+                lost,
+                has_restarted: false,
+            },
+            awaited,
+            deadline_us: now.after_ms(SURVEY_MS),
+        };
+        step.io_mut().membership.half_watch.is_surveying = true;
+        step.begun.push(Box::new(op));
+    }
+}
+
+fn end_survey(step: &mut LayoutStep<'_>, pause_ms: u64) -> Progress {
+    let check_us = step.now().after_ms(pause_ms);
+    let watch = &mut step.io_mut().membership.half_watch;
+    (watch.is_surveying, watch.check_us) = (false, check_us);
+    Progress::Done
+}
+
+impl Operation<LayoutLayer> for HalfSurveyOp {
+    fn id(&self) -> OpId {
+        self.id
+    }
+
+    fn start(&mut self, step: &mut LayoutStep<'_>) -> Progress {
+        for disk in &self.awaited {
+            let ask = LayoutRequest::Half(self.half.lost.clone());
+            ask_about_layout(step.replica_mut(), *disk, self.id, ask);
+        }
+        Progress::Until(self.deadline_us)
+    }
+
+    fn reply(&mut self, step: &mut LayoutStep<'_>, from: NodeId, message: Message) -> Progress {
+        let Message::LayoutReply {
+            result: Ok(LayoutReply::Half(is_confirmed)),
+            ..
+        } = message
+        else {
+            step.io_mut().membership.half_watch.agreed = None;
+            return end_survey(step, RETRY_MS);
+        };
+        self.half.has_restarted |= !is_confirmed;
+        self.awaited.remove(&from);
+        if !self.awaited.is_empty() {
+            return Progress::Until(self.deadline_us);
+        }
+        step.io_mut().membership.half_watch.agreed = Some(self.half.clone());
+        end_survey(step, SURVEY_MS)
+    }
+
+    /// A slow disk does not end an agreement, because each read waits for that disk anyway.
+    fn timer(&mut self, step: &mut LayoutStep<'_>) -> Progress {
+        end_survey(step, RETRY_MS)
+    }
+
+    fn peer_down(&mut self, step: &mut LayoutStep<'_>, _: NodeId) -> Progress {
+        end_survey(step, 0)
+    }
+
+    fn layout_changed(&mut self, step: &mut LayoutStep<'_>) -> Option<Progress> {
+        Some(end_survey(step, 0))
+    }
+}

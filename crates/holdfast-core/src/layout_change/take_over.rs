@@ -1,0 +1,99 @@
+//! Checks an operator's take-over by half of a machine, and completes it once empty disks have joined (rule T6).
+//!
+//! **Invariant**: only an operator begins a take-over. If each half did so by itself when it is booted alone, there
+//! would be two histories.
+
+use alloc::vec::Vec;
+use core::cmp::Reverse;
+
+use crate::layout::{
+    CodeFacts, Layout, LayoutChange, LayoutEdit, LayoutRefusal, Losses, Member, MemberRole, QuorumsInUse,
+};
+use crate::layout_change::{AutopilotObstacle, ChooseOp, LayoutStep};
+use crate::membership::Membership;
+use crate::replica::step::Step;
+use crate::types::member::facts::Trust;
+use crate::wire::EVIDENCE_LEVEL;
+
+/// The layout that a forced change would give. No majority can vote.
+pub(super) fn plan_forced(
+    layout: &Layout,
+    membership: &Membership,
+    change: &LayoutChange,
+    quorums: &QuorumsInUse,
+    facts: &CodeFacts,
+) -> Result<Layout, LayoutRefusal> {
+    let Some(random) = change.force.filter(|_| change.is_take_over()) else {
+        let mut next = layout.changed_with(change, quorums, facts)?;
+        let can_read_eras = |member: &Member| {
+            next.role(member.id) == Some(MemberRole::Gone) || membership.is_known_to_have(member.id, EVIDENCE_LEVEL)
+        };
+        // Only a launcher compares eras, so other clusters keep a format that their removed members can read.
+        if layout.lists_eras() || layout.is_single_machine() && next.members().iter().all(can_read_eras) {
+            next.list_era_of(layout);
+        }
+        return Ok(next);
+    };
+    if change.based_on.is_some_and(|stamp| stamp != layout.stamp()) {
+        return Err(LayoutRefusal::Outdated);
+    }
+    let half = membership.half(layout).ok_or(LayoutRefusal::NoMajority)?;
+    let losses = Losses {
+        down: half.lost.iter().copied().collect(),
+        ..Losses::default()
+    };
+    if layout.budget(facts, &losses).is_exceeded && !change.gives_up {
+        // Any disk may have been a stand-in, so no partition is safe.
+        return Err(LayoutRefusal::WouldLoseData(layout.partitions().collect()));
+    }
+    Ok(layout.taken_over(half, random))
+}
+
+impl LayoutStep<'_> {
+    /// Proposes the layout that ends a take-over, if that is possible now.
+    pub(super) fn complete_take_over(&mut self) {
+        if self.work.steering > 0 || !self.is_first_voter() {
+            return;
+        }
+        let is_back = |node| {
+            let facts = self.membership().gossip.facts_of(node);
+            self.is_up(node) && facts.is_some_and(|facts| facts.trust == Trust::Sound)
+        };
+        let next = if self.layout().taken_over_from().iter().copied().any(is_back) {
+            Some(self.layout().with_votes_returned())
+        } else {
+            self.replacement_of_lost_half()
+                .and_then(|change| self.plan(&change).ok())
+        };
+        if let Some(next) = next {
+            ChooseOp::propose(self, next);
+        }
+    }
+
+    /// `None` until each lost disk has a spare on its host that is large enough.
+    fn replacement_of_lost_half(&self) -> Option<LayoutChange> {
+        let layout = self.layout();
+        let mut members = Vec::from_iter(layout.members());
+        members.sort_by_key(|member| Reverse(member.capacity_bytes));
+        let is_ready = |node| layout.role(node) == Some(MemberRole::Spare) && self.is_up(node);
+        let mut spares = members.iter().filter(|member| is_ready(member.id));
+        let mut edits = Vec::new();
+        for old in members.iter().filter(|old| layout.taken_over_from().contains(&old.id)) {
+            let new = spares.find(|new| new.host == old.host && self.has_room(new, old))?;
+            let (old, new) = (old.id, new.id);
+            edits.extend([LayoutEdit::Remove(old), LayoutEdit::Replace { old, new }]);
+        }
+        Some(LayoutChange {
+            edits,
+            // The remaining homes must count as all. The take-over has checked what that may lose.
+            gives_up: true,
+            ..LayoutChange::default()
+        })
+    }
+
+    fn has_room(&self, new: &Member, old: &Member) -> bool {
+        // Disks of one nominal size differ by up to a twentieth.
+        new.capacity_bytes >= old.capacity_bytes - old.capacity_bytes / 20
+            || self.stored_bytes() <= new.capacity_bytes / 100 * AutopilotObstacle::USED_PERCENT_MAX
+    }
+}

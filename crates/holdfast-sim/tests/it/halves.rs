@@ -1,0 +1,353 @@
+//! Half of a single machine's disks serve reads, and take over when an operator says so (rules T5, T6).
+
+use std::ops::Range;
+
+use holdfast_core::layout::LayoutEdit::Remove;
+use holdfast_core::layout::{Layout, LayoutChange, LayoutRefusal, Member, have_forked};
+use holdfast_core::node::Input;
+use holdfast_core::registry::{bucket_row_key, system_settings};
+use holdfast_core::types::bucket::BucketSettings;
+use holdfast_core::types::member::facts::Trust;
+use holdfast_core::types::planted::Planted;
+use holdfast_core::wire::effect::ClientToken;
+use holdfast_core::wire::layout_message::LayoutRequest;
+use holdfast_core::wire::message::Message;
+use holdfast_core::wire::registry_change::RegistryRow;
+use holdfast_core::wire::request::{
+    Answer, Get, List, Listed, Put, ReadFault, Request, StateChange, WantedBodies, WriteError, WriteFault,
+};
+use holdfast_core::wire::round_message::RoundRequest;
+
+use crate::members::{edits, wait_minutes};
+use crate::one_key::{acknowledged, etags, place, register_bucket, stored, value};
+use crate::planted::holds_only_without;
+use crate::small_cluster::{PARTITION_BITS, SmallCluster, key, member, node_at, settings};
+
+/// Capped at the number of disks, this is 2 of 2, 3 of 4, and 3 of 5 on six disks.
+const WIDE: BucketSettings = BucketSettings {
+    n: 5,
+    r: 3,
+    ..settings(3)
+};
+const STRICT: BucketSettings = BucketSettings {
+    strict: true,
+    sloppy: false,
+    ..WIDE
+};
+/// Longer than a restarted disk waits for the others.
+const START_MS: u64 = 7_000;
+
+/// A machine whose key `k` has the value `old`.
+fn machine(disks: usize, bucket: BucketSettings, fault: Option<Planted>) -> SmallCluster {
+    let disk = |id| Member {
+        host: "a".into(),
+        ..member(id)
+    };
+    let layout = Layout::of_disks((1..=disks as u64).map(disk).collect(), PARTITION_BITS);
+    let mut cluster = SmallCluster::founded(layout, fault, |_| {});
+    register_bucket(&mut cluster, "bucket", bucket);
+    acknowledged(put(&mut cluster, 0, bucket, "old"));
+    cluster.pass_ms(START_MS);
+    cluster
+}
+
+fn mirror(fault: Option<Planted>) -> (SmallCluster, ()) {
+    (machine(2, WIDE, fault), ())
+}
+
+fn lose(cluster: &mut SmallCluster, disks: Range<usize>) {
+    disks.for_each(|disk| cluster.isolate(disk));
+}
+
+/// Starts these disks again, without any other.
+fn boot(cluster: &mut SmallCluster, disks: &[usize]) {
+    for (at, disk) in disks.iter().enumerate() {
+        cluster.restart_alone(*disk);
+        disks[..at].iter().for_each(|other| cluster.join(*disk, *other));
+    }
+    cluster.pass_ms(START_MS);
+}
+
+/// An empty disk joins, and never meets the lost ones.
+fn swap(cluster: &mut SmallCluster, lost: Range<usize>) {
+    let new = cluster.nodes.len();
+    for disk in lost.clone() {
+        cluster.hold(disk, new);
+        cluster.hold(new, disk);
+    }
+    cluster.add_spare_on("a");
+    lose(cluster, lost);
+    cluster.pass_ms(30_000);
+}
+
+fn take_over() -> LayoutChange {
+    LayoutChange {
+        force: Some(7),
+        ..LayoutChange::default()
+    }
+}
+
+fn put(cluster: &mut SmallCluster, at: usize, settings: BucketSettings, text: &str) -> Answer {
+    let id = text.bytes().fold(0, |id, byte| id << 8 | u128::from(byte));
+    cluster.ask_as(
+        id,
+        at,
+        Request::Put(Put {
+            settings,
+            ..value(text)
+        }),
+    )
+}
+
+fn get_of(settings: BucketSettings) -> Get {
+    Get {
+        settings,
+        key: key("k"),
+        r: None,
+        bodies: WantedBodies::All,
+        version: None,
+    }
+}
+
+/// The values of `k`. `None`: the get is refused, which must not take until its deadline.
+#[track_caller]
+fn get(cluster: &mut SmallCluster, at: usize, settings: BucketSettings) -> Option<String> {
+    match cluster.ask(at, Request::Get(get_of(settings))) {
+        Answer::Got(got) => Some(etags(&got.record).join(" ")),
+        Answer::ReadFailed(ReadFault::Unavailable { .. }) => None,
+        other => panic!("{other:?}"),
+    }
+}
+
+fn is_read_only(answer: &Answer) -> bool {
+    matches!(
+        answer,
+        Answer::WriteFailed(WriteError {
+            state: StateChange::Unchanged,
+            fault: WriteFault::ReadOnly { .. }
+        })
+    )
+}
+
+fn reads_registry(cluster: &mut SmallCluster, at: usize) -> bool {
+    let get = RegistryRow::get(system_settings(cluster.nodes.len()), bucket_row_key("bucket"));
+    matches!(cluster.ask(at, Request::Get(get)), Answer::Got(got) if got.record.visible().is_some())
+}
+
+#[track_caller]
+fn assert_serves_reads(cluster: &mut SmallCluster, at: usize, text: &str) {
+    assert_eq!(get(cluster, at, WIDE).as_deref(), Some(text));
+    assert!(reads_registry(cluster, at));
+    let list = List {
+        settings: WIDE,
+        prefix: String::new(),
+        delimiter: String::new(),
+        after: String::new(),
+        count_max: 10,
+        what: Listed::Objects,
+    };
+    let page = cluster.ask(at, Request::List(list.clone()));
+    assert!(matches!(page, Answer::Page(page) if page.entries.len() == 1));
+    let page = cluster.ask(at, Request::WholeList(list));
+    assert!(matches!(page, Answer::WholePage(page, gap) if page.entries.len() == 1 && gap.is_empty()));
+    let got = cluster.ask(at, Request::WholeGet(get_of(WIDE)));
+    assert!(matches!(got, Answer::WholeGot(got, gap) if etags(&got.record) == [text] && gap.is_empty()));
+}
+
+#[test]
+fn a_half_serves_reads_and_refuses_writes_until_the_other_half_returns() {
+    for half in [1, 2] {
+        let (cluster, disks) = (&mut machine(2 * half, WIDE, None), Vec::from_iter(0..half));
+        lose(cluster, half..2 * half);
+        for trust in [Trust::Sound, Trust::Unconfirmed] {
+            cluster.pass_ms(500);
+            for at in 0..half {
+                assert!(is_read_only(&put(cluster, at, WIDE, "refused")));
+                assert_serves_reads(cluster, at, "old");
+                assert_eq!(get(cluster, at, WIDE.on_all_homes()), None);
+                assert_eq!(get(cluster, at, STRICT).is_some(), trust == Trust::Sound);
+                assert_eq!(cluster.nodes[at].0.trust(), trust);
+            }
+            boot(cluster, &disks);
+        }
+        (half..2 * half).for_each(|disk| cluster.restart(disk));
+        cluster.pass_ms(START_MS);
+        assert_eq!(cluster.nodes[0].0.half(), None);
+        acknowledged(put(cluster, 0, WIDE, "new"));
+    }
+}
+
+#[test]
+fn a_write_that_only_one_disk_of_the_half_has_is_read_through_both() {
+    let cluster = &mut machine(4, WIDE, None);
+    cluster.isolate(0);
+    acknowledged(put(cluster, 1, WIDE, "new"));
+    boot(cluster, &[0]);
+    assert_eq!(get(cluster, 0, WIDE), None, "one of four is no half");
+    boot(cluster, &[1, 0]);
+    (0..2).for_each(|at| assert_serves_reads(cluster, at, "new"));
+    let unrepaired = stored(cluster, 0, "k").expect("a record");
+    assert_eq!(etags(&unrepaired), ["old"], "an unconfirmed disk repairs nothing");
+}
+
+#[test]
+fn each_half_has_all_acknowledged_writes() {
+    holds_only_without(Planted::HalfWrites, mirror, |cluster, ()| {
+        lose(cluster, 1..2);
+        let is_acknowledged = matches!(put(cluster, 0, WIDE, "new"), Answer::Put(_));
+        boot(cluster, &[1]);
+        get(cluster, 1, WIDE).as_deref() == Some(if is_acknowledged { "new" } else { "old" })
+    });
+}
+
+#[test]
+fn a_half_does_not_answer_for_a_key_that_the_other_half_may_have_committed() {
+    let setting = |fault| (machine(4, STRICT, fault), ());
+    holds_only_without(Planted::HalfIgnoresProposals, setting, |cluster, ()| {
+        let homes = cluster.layout.new_homes(place("k").partition, 4);
+        let [a, b, c, d] = [0, 1, 2, 3].map(|rank| homes[rank].0 as usize - 1);
+        // The commit reaches only a and b, and d never sees the proposal.
+        cluster.delay(move |_, to, message| match message {
+            Message::Round { ask, .. } => to == d || to == c && matches!(**ask, RoundRequest::Commit(..)),
+            other => matches!(other, Message::Write(_)),
+        });
+        cluster.begin(
+            1,
+            a,
+            Request::Put(Put {
+                settings: STRICT,
+                ..value("new")
+            }),
+        );
+        cluster.pass_ms(10);
+        cluster.part(a, c);
+        cluster.answers();
+        assert_eq!(get(cluster, a, STRICT).as_deref(), Some("new"));
+        cluster.isolate(a);
+        cluster.isolate(b);
+        cluster.pass_ms(15_000);
+        cluster.answers();
+        assert!(reads_registry(cluster, d));
+        [c, d].map(|at| get(cluster, at, STRICT)) == [None, None]
+    });
+}
+
+#[test]
+fn half_of_two_machines_serves_nothing() {
+    let layout = Layout::of_disks(vec![member(1), member(2)], PARTITION_BITS);
+    let cluster = &mut SmallCluster::founded(layout, None, |_| {});
+    boot(cluster, &[0]);
+    assert_eq!(get(cluster, 0, WIDE), None);
+    assert_eq!(cluster.change(0, take_over()), Err(LayoutRefusal::NoMajority));
+}
+
+#[test]
+fn a_half_with_an_empty_or_old_disk_serves_nothing() {
+    for is_empty in [true, false] {
+        let cluster = &mut machine(4, WIDE, None);
+        let snapshot = cluster.nodes[1].1.clone();
+        for _ in 0..2 {
+            cluster.restart(1);
+            cluster.pass_ms(START_MS);
+        }
+        cluster.nodes[1].1 = if is_empty {
+            holdfast_store::MemoryStore::new()
+        } else {
+            snapshot
+        };
+        boot(cluster, &[1, 0]);
+        assert_eq!([0, 1].map(|at| get(cluster, at, WIDE)), [None, None]);
+        assert_eq!(cluster.change(0, take_over()), Err(LayoutRefusal::NoMajority));
+    }
+}
+
+#[test]
+fn a_half_that_has_accepted_another_layout_serves_nothing() {
+    let cluster = &mut machine(2, WIDE, None);
+    cluster.loses =
+        |_, _, message| matches!(message, Message::Layout { ask, .. } if matches!(**ask, LayoutRequest::Adopt(_)));
+    cluster.feed(1, Input::ChangeLayout(ClientToken(1), wait_minutes(5)));
+    assert!(cluster.nodes[1].0.layout().epoch() > cluster.nodes[0].0.layout().epoch());
+    boot(cluster, &[0]);
+    assert_eq!(get(cluster, 0, WIDE), None);
+}
+
+#[test]
+fn three_of_six_read_with_three_homes_and_take_over_only_by_giving_up() {
+    for (ranks, expected) in [([0, 1, 2], Some("old")), ([0, 1, 5], None)] {
+        let cluster = &mut machine(6, WIDE, None);
+        let list = Vec::from_iter(cluster.layout.preference_list(place("k").partition));
+        let disks @ [at, ..] = ranks.map(|rank| list[rank].0 as usize - 1);
+        boot(cluster, &disks);
+        assert!(reads_registry(cluster, at));
+        assert_eq!(get(cluster, at, WIDE).as_deref(), expected);
+        let whole = cluster.ask(at, Request::WholeGet(get_of(WIDE)));
+        assert!(matches!(whole, Answer::WholeGot(got, gap) if etags(&got.record) == ["old"] && !gap.is_empty()));
+        acknowledged(put(cluster, at, WIDE, "new"));
+        assert!(matches!(
+            cluster.change(at, take_over()),
+            Err(LayoutRefusal::WouldLoseData(_))
+        ));
+        cluster
+            .change(
+                at,
+                LayoutChange {
+                    gives_up: true,
+                    ..take_over()
+                },
+            )
+            .expect("takes over");
+    }
+}
+
+#[test]
+fn after_a_take_over_writes_resume_only_with_the_full_w() {
+    for half in [1, 2] {
+        let (cluster, lost) = (&mut machine(2 * half, WIDE, None), half..2 * half);
+        assert_eq!(cluster.change(0, take_over()), Err(LayoutRefusal::HasMajority));
+        boot(cluster, &Vec::from_iter(0..half));
+        cluster.change(0, take_over()).expect("takes over");
+        boot(cluster, &Vec::from_iter(0..half));
+        assert!(cluster.change(0, edits(&[Remove(node_at(half))])).is_err());
+        for _ in lost.clone() {
+            assert!(is_read_only(&put(cluster, 0, WIDE, "refused")));
+            assert_serves_reads(cluster, 0, "old");
+            swap(cluster, lost.clone());
+        }
+        let layout = cluster.nodes[0].0.layout();
+        assert!(!layout.is_joint() && !layout.is_moving_chunks());
+        assert_eq!([layout.members().len(), layout.voters().count()], [2 * half; 2]);
+        acknowledged(put(cluster, 0, WIDE, "new"));
+        boot(cluster, &Vec::from_iter(2 * half..3 * half));
+        assert_serves_reads(cluster, 2 * half, "new");
+    }
+}
+
+#[test]
+fn a_disk_that_returns_before_it_is_replaced_gets_its_vote_back() {
+    let cluster = &mut machine(2, WIDE, None);
+    lose(cluster, 1..2);
+    cluster.change(0, take_over()).expect("takes over");
+    cluster.restart(1);
+    cluster.pass_ms(START_MS);
+    assert_eq!(cluster.nodes[1].0.layout().voters().count(), 2);
+    acknowledged(put(cluster, 1, WIDE, "new"));
+}
+
+#[test]
+fn two_halves_that_have_both_taken_over_keep_their_histories() {
+    holds_only_without(Planted::HigherEraWins, mirror, |cluster, ()| {
+        lose(cluster, 1..2);
+        for at in 0..2 {
+            cluster.change(at, take_over()).expect("takes over");
+        }
+        swap(cluster, 1..2);
+        acknowledged(put(cluster, 0, WIDE, "new"));
+        let eras = |cluster: &SmallCluster| [0, 1].map(|at| cluster.nodes[at].0.layout().eras());
+        let before = eras(cluster);
+        assert!(have_forked(&before[0], &before[1]));
+        cluster.join(0, 1);
+        cluster.pass_ms(START_MS);
+        eras(cluster) == before && get(cluster, 0, WIDE).as_deref() == Some("new")
+    });
+}

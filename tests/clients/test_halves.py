@@ -1,0 +1,177 @@
+"""Half of a machine's disks serve reads and take over on command, and two halves that have both done so stay apart (rules T5, T6)."""
+
+import os
+import random
+import signal
+
+import pytest
+import requests
+from botocore.exceptions import ClientError
+from fixtures.machine import ACCESS_KEY, SECRET_KEY, contents
+from fixtures.site import PROGRESS_S_MAX
+
+pytestmark = [pytest.mark.soak, pytest.mark.timeout(900)]
+
+# The launcher looks for new disks after a twelfth of this timeout.
+FLAGS = ("--allow-shared-disk", "--unsafe-disk-timeout-s=36")
+BUCKET = "kept"
+SIZES = {"small": 100, "medium": 100_000, "large": 5 << 20}
+TAKE_OVER = b'{"force": true}'
+
+
+def found(machine, work, count):
+    paths = [work / f"d{number + 1}" for number in range(count)]
+    machine.start(paths, *FLAGS)
+    machine.s3().create_bucket(Bucket=BUCKET)
+    return paths
+
+
+def unplug(path, shelf):
+    """Leaves a path that gives errors. A missing one would be created, and pass for an empty disk."""
+    path.rename(shelf)
+    path.symlink_to(path.name)
+
+
+def wait_for_half(machine, up):
+    machine.wait_for_members(up)
+    for member in machine.status()["members"]:
+        if member["up"]:
+            machine.wait_for(lambda url=f"{member['rest']}/health/ready": requests.get(url, timeout=20).ok, bool)
+
+
+def swap_and_take_over(machine, lost, count):
+    for path in lost:
+        path.unlink()
+        path.mkdir()
+    for path in lost:
+        machine.wait_for_idle_disk(path, "waiting")
+    epoch = machine.status()["epoch"]
+    assert machine.holdfast("cluster", "replace", check=False).returncode != 0, "nobody has agreed"
+    assert machine.status()["epoch"] == epoch
+    machine.holdfast("cluster", "replace", "--yes")
+    machine.wait_for_members(count)
+    machine.wait_until_settled([member["id"] for member in machine.status()["members"] if member["up"]])
+
+
+def put_versions(s3, seed):
+    """Returns the bodies by key and version."""
+    bodies = {}
+    for name, size in SIZES.items():
+        for key, more in ((name, {}), (f"sealed-{name}", {"ServerSideEncryption": "AES256"})):
+            body = random.Random(f"{seed} {key}").randbytes(size)
+            bodies[key, s3.put_object(Bucket=BUCKET, Key=key, Body=body, **more)["VersionId"]] = body
+    return bodies
+
+
+def keys_in(machine):
+    return {entry["Key"] for entry in machine.s3().list_objects_v2(Bucket=BUCKET)["Contents"]}
+
+
+def assert_is_read_only(machine, bodies, upload):
+    s3, current = machine.s3(), {key: body for (key, _), body in bodies.items()}
+    for write in (
+        lambda: s3.put_object(Bucket=BUCKET, Key="small", Body=b"refused"),
+        lambda: s3.put_object(Bucket=BUCKET, Key="large", Body=bytes(300_000)),
+        lambda: s3.put_object(Bucket=BUCKET, Key="new", Body=b"refused", IfNoneMatch="*"),
+        lambda: s3.delete_object(Bucket=BUCKET, Key="small"),
+        lambda: s3.abort_multipart_upload(**upload),
+        lambda: s3.create_bucket(Bucket="refused"),
+    ):
+        with pytest.raises(ClientError, match=r"ServiceUnavailable.*read-only"):
+            write()
+    assert [bucket["Name"] for bucket in s3.list_buckets()["Buckets"]] == [BUCKET]
+    assert keys_in(machine) == set(current)
+    assert {(entry["Key"], entry["VersionId"]) for entry in s3.list_object_versions(Bucket=BUCKET)["Versions"]} == set(bodies)
+    assert all(s3.get_object(Bucket=BUCKET, Key=key, VersionId=version)["Body"].read() == body for (key, version), body in bodies.items())
+    assert all(s3.get_object(Bucket=BUCKET, Key=key)["Body"].read() == body for key, body in current.items())
+    assert len(s3.list_multipart_uploads(Bucket=BUCKET)["Uploads"]) == len(s3.list_parts(**upload)["Parts"]) == 1
+
+
+def sign_in(machine, key_id, secret):
+    """Returns the status of the sign-in to the console, or else of the first request with its session."""
+    with requests.Session() as session:
+        rest, session.headers["holdfast-console"] = machine.cluster.rest_endpoints[0], "1"
+        answer = session.post(f"{rest}/console/session", json={"access_key_id": key_id, "secret_access_key": secret})
+        return (session.get(f"{rest}/v1/buckets") if answer.ok else answer).status_code
+
+
+@pytest.mark.parametrize("half", [1, 2], ids=["1x2", "1x4"])
+def test_a_half_serves_reads_and_takes_over_after_the_swap(new_machine, work, half):
+    machine = new_machine()
+    paths, s3 = found(machine, work, 2 * half), machine.s3()
+    s3.put_bucket_versioning(Bucket=BUCKET, VersioningConfiguration={"Status": "Enabled"})
+    bodies = put_versions(s3, 1) | put_versions(s3, 2)
+    upload = {"Bucket": BUCKET, "Key": "open", "UploadId": s3.create_multipart_upload(Bucket=BUCKET, Key="open")["UploadId"]}
+    s3.upload_part(**upload, PartNumber=1, Body=b"a part")
+    key = machine.rest("POST", "/v1/keys", {"name": "reader"})
+    machine.holdfast("backup", "key", "backup-key")
+
+    workers = machine.workers()
+    for path in paths[:half]:
+        os.kill(workers[path], signal.SIGKILL)
+        unplug(path, work / f"lost-{path.name}")
+    for archive in ("running", "restarted"):
+        if archive == "restarted":
+            machine.power_off()
+            machine.launch(paths, *FLAGS)
+        wait_for_half(machine, half)
+        assert_is_read_only(machine, bodies, upload)
+        assert sign_in(machine, ACCESS_KEY, SECRET_KEY) == sign_in(machine, key["access_key_id"], key["secret_access_key"]) == 200
+        assert sign_in(machine, key["access_key_id"], SECRET_KEY) in (401, 403)
+        machine.holdfast("backup", "create", work / archive, "--key-file", "backup-key")
+        assert "Do:" in machine.holdfast("cluster", "status", check=False).stdout
+        with machine.request("POST", "/v1/layout/preview", TAKE_OVER) as answer:
+            assert answer.status == 409 and b"disk_not_swapped" in answer.read()
+
+    swap_and_take_over(machine, paths[:half], len(paths))
+    bodies |= put_versions(machine.s3(), 3)
+
+    # The new disks alone have everything, so they were filled, and the new writes had their full W.
+    machine.stop()
+    for path in paths[half:]:
+        unplug(path, work / f"lost-{path.name}")
+    machine.launch(paths, *FLAGS)
+    wait_for_half(machine, half)
+    assert_is_read_only(machine, bodies, upload)
+
+
+def test_two_halves_that_have_both_taken_over_are_neither_served_nor_changed(new_machine, work):
+    machine = new_machine()
+    paths = found(machine, work, 2)
+    machine.s3().put_object(Bucket=BUCKET, Key="common", Body=b"before the fork")
+    machine.stop()
+    histories = {name: [work / f"{name}-{path.name}" for path in paths] for name in ("left", "right")}
+    for name, path in zip(histories, paths, strict=True):
+        unplug(path, work / name)
+    for name, (own, lost) in zip(histories, (paths, paths[::-1]), strict=True):
+        own.unlink()
+        (work / name).rename(own)
+        machine.start(paths, *FLAGS, members_up=1)
+        swap_and_take_over(machine, [lost], 2)
+        machine.s3().put_object(Bucket=BUCKET, Key=name, Body=b"after the fork")
+        machine.stop()
+        for path, shelf in zip(paths, histories[name], strict=True):
+            unplug(path, shelf)
+
+    left, right = histories.values()
+    before = [contents(path) for path in left + right]
+    for mounted in ([left[0], right[1]], [left[1], right[0]], left + right):
+        machine.launch(mounted, *FLAGS)
+        assert machine.launcher.wait(PROGRESS_S_MAX) != 0
+        said = machine.logged().rpartition("different histories")[2]
+        print(said)
+        assert said.count("last write 2") == 2 and "choose one" in said and "erase" not in said
+        assert all(str(path) in said for path in mounted) and said.index("right-") < said.index("left-"), "the newer one comes first"
+
+    assert [contents(path) for path in left + right] == before
+
+    # A disk of the other history that is mounted later stays idle, and the running one goes on.
+    machine.start([*left, paths[0]], *FLAGS, members_up=2)
+    paths[0].unlink()
+    right[0].rename(paths[0])
+    machine.launcher.send_signal(signal.SIGHUP)
+    assert "different histories" in machine.wait_for_idle_disk(paths[0], "refused")["error"]
+    assert keys_in(machine) == {"common", "left"}
+    machine.stop()
+    machine.start([paths[0], right[1]], *FLAGS)
+    assert keys_in(machine) == {"common", "right"}
