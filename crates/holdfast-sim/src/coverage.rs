@@ -252,12 +252,43 @@ listed_enum! {
         LayoutsForced,
         /// Clients worked with a layout whose members are disks.
         RunsOnHosts,
+        /// A cluster was founded with N=5 by default, or an operator raised or lowered the default (rule T2).
+        FoundedWithFive,
+        DefaultsRaised,
+        DefaultsLowered,
+        /// Every loss that a node's budget allowed was tried against the disks (rule T1).
+        BudgetsChecked,
+        /// One such loss was carried out. The next five count its kinds.
+        BudgetsSpent,
+        TwoDisksDestroyed,
+        HostsDestroyed,
+        HalvesDestroyed,
+        DestroyedWhileJoint,
+        SurvivorsRestarted,
+        /// Requests that had to succeed without the destroyed disks.
+        RequestsAfterLoss,
+        ReadsOfHalves,
+        /// Recoveries from such a loss, by their kind (rules T4, T6).
+        HealedByCommand,
+        HealedBySwaps,
+        HealedByAutopilot,
+        TakeOvers,
+        /// Disks that returned to snapshots together, and those whose refill an operator had to end (rule T7).
+        DisksRolledBack,
+        RefillsGivenUp,
     }
 }
 
 impl Situation {
     /// Situations that a few hundred seeds may miss.
-    pub const RARE: [Self; 8] = [
+    pub const RARE: [Self; 15] = [
+        Self::HalvesDestroyed,
+        Self::ReadsOfHalves,
+        Self::TakeOvers,
+        Self::HostsDestroyed,
+        Self::TwoDisksDestroyed,
+        Self::DestroyedWhileJoint,
+        Self::DefaultsLowered,
         Self::ShortChunksMet,
         Self::LayoutsForced,
         Self::DisksResumed,
@@ -286,6 +317,9 @@ const fn evidence_of(factor: Factor) -> &'static [Situation] {
         Factor::Feature(Feature::Gateway) => &[Situation::GatewayHandedOn],
         Factor::Feature(Feature::Collection) => &[Situation::BarriersOpened],
         Factor::Feature(Feature::DisksLostInTurn) => &[Situation::DisksLostInTurn],
+        Factor::Feature(Feature::FiveCopies) => &[Situation::FoundedWithFive, Situation::DefaultsRaised],
+        Factor::Feature(Feature::BudgetSpent) => &[Situation::BudgetsSpent],
+        Factor::Feature(Feature::Rollback) => &[Situation::DisksRolledBack],
         Factor::Fault(FaultKind::Loss) => &[Situation::MessagesLost],
         Factor::Fault(FaultKind::LateDelivery) => &[Situation::MessagesLate],
         Factor::Fault(FaultKind::Duplication) => &[Situation::MessagesDoubled],

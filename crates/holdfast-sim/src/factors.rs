@@ -1,7 +1,7 @@
 //! The *factors* of a seed: the features that it uses, and the kinds of fault that may strike it.
 //!
 //! Each factor is drawn from a random stream of its own, and the cluster is then made large enough for all of them.
-//! Only [`EXCLUSIONS`], and factors that need another one, limit their independence.
+//! Only [`EXCLUSIONS`], `FiveCopies`, and factors that need another one, limit their independence.
 //!
 //! A seed gets a subset, because additional faults can hide a bug. Garage's old layout code failed in 11 of 20 runs
 //! with crashes alone, and in none with crashes, partitions and clock errors.
@@ -39,6 +39,12 @@ listed_enum! {
         Collection,
         /// Once a lost disk is refilled and the cluster is repaired, another machine loses its disk, or two disks die.
         DisksLostInTurn,
+        /// The layout gives buckets N=5 by default, from its founding or by an operator's change (rule T2).
+        FiveCopies,
+        /// As many disks or hosts are destroyed as a node says that the cluster can lose (rule T1).
+        BudgetSpent,
+        /// Several disks of a repaired cluster return to snapshots at once (rule T7).
+        Rollback,
     }
 }
 
@@ -176,9 +182,15 @@ impl Factor {
 
     /// How many of a thousand seeds draw it. Factors that make a seed expensive are rarer, and those with
     /// prerequisites are more frequent.
-    const fn chance(self) -> u64 {
+    const fn chance(self, has_five_copies: bool) -> u64 {
         use FaultKind as Fault;
         match self {
+            // Five copies are the default of coded disks, which would be too rare as a coincidence of three draws.
+            Self::Feature(Feature::Erasure) if has_five_copies => 1_000,
+            Self::Feature(Feature::Hosts) if has_five_copies => 750,
+            Self::Feature(Feature::FiveCopies) => 120,
+            Self::Feature(Feature::Erasure) => 220,
+            Self::Feature(Feature::BudgetSpent) => 400,
             Self::Feature(Feature::Uploads) | Self::Fault(Fault::HostPowerCut | Fault::HostCutOff) => 650,
             Self::Feature(Feature::Plain | Feature::Collection | Feature::DisksLostInTurn) => 500,
             Self::Fault(Fault::HostLost) => 900,
@@ -204,7 +216,10 @@ impl Factor {
             Self::Fault(Fault::DiskLost | Fault::OldCopy | Fault::TwoDisksLost) => none.with(Feature::Collection),
             Self::Fault(Fault::HostPowerCut | Fault::HostCutOff) => none.with(Feature::Hosts),
             Self::Fault(Fault::HostLost) => none.with(Feature::Hosts).with(Feature::Collection),
-            Self::Fault(Fault::WrongCodec | Fault::WrongParity) => none.with(Feature::Erasure),
+            Self::Feature(Feature::FiveCopies) | Self::Fault(Fault::WrongCodec | Fault::WrongParity) => {
+                none.with(Feature::Erasure)
+            }
+            Self::Feature(Feature::Rollback) => none.with(Feature::Collection),
             _ => none,
         }
     }
@@ -254,11 +269,14 @@ impl FactorSet {
     }
 
     pub(crate) fn draw(seed: u64, forced: Forced) -> Self {
-        let is_drawn = |factor: Factor| {
+        let is_drawn = |factor: Factor, has_five_copies| {
             let mut rng = Rng::numbered(seed, Stream::Factors, factor.number());
-            forced.on.has(factor) || !forced.off.has(factor) && rng.per_mille(factor.chance())
+            forced.on.has(factor) || !forced.off.has(factor) && rng.per_mille(factor.chance(has_five_copies))
         };
-        let mut drawn: Self = Factor::all().filter(|factor| is_drawn(*factor)).collect();
+        let has_five_copies = is_drawn(Feature::FiveCopies.into(), false);
+        let mut drawn: Self = Factor::all()
+            .filter(|factor| is_drawn(*factor, has_five_copies))
+            .collect();
         for (one, other, _) in EXCLUSIONS {
             if drawn.can_have(one) && drawn.can_have(other) {
                 drawn = drawn.without(if forced.on.has(one) { other } else { one });

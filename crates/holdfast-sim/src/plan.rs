@@ -2,9 +2,11 @@
 
 mod erasure;
 mod hosts;
+mod shapes;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 
 use holdfast_core::config::MESSAGE_LIFE_MS;
@@ -19,6 +21,7 @@ use crate::rng::{Rng, Stream};
 pub use crate::factors::FaultKind;
 pub use erasure::ErasurePlan;
 pub(crate) use hosts::most_on_one_host;
+pub use shapes::Shape;
 
 /// Message life in runs that collect garbage, in milliseconds.
 const SHORT_LIFE_MS: u64 = 6_000;
@@ -28,7 +31,7 @@ const JOINERS_MAX: u64 = 3;
 /// Machines that replace two dead disks.
 const NEW_DISKS: usize = 2;
 
-/// Founders and joiners together.
+/// Founders and joiners together, unless the cluster has a [`Shape`].
 const MACHINES_MAX: usize = 8;
 
 /// The least N whose majority survives two lost disks.
@@ -93,6 +96,8 @@ pub struct SeedPlan {
     /// What the seed has drawn. The other fields are made to fit.
     pub factors: FactorSet,
     pub members: usize,
+    /// `None`: members and hosts are drawn at random.
+    pub shape: Option<Shape>,
     /// The host of each machine, if members are disks (rule K6). Empty: each machine is a host.
     pub hosts: Vec<u64>,
     /// log₂ of the number of partitions.
@@ -128,6 +133,8 @@ pub struct SeedPlan {
     pub cold_loads: u64,
     /// Whether `DisksLostInTurn` takes two disks at once, provided that all stored objects must survive that.
     pub has_two_dead_disks: bool,
+    /// Machines that may replace those which `BudgetSpent` destroys.
+    successors_count: usize,
     /// `None`: the founding layout stays.
     pub changes: Option<ChangePlan>,
     /// `None`: no code is ever set.
@@ -159,7 +166,10 @@ fn draw_factors(seed: u64, forced: Forced) -> FactorSet {
     let is_fault = |factor: Factor| {
         matches!(
             factor,
-            Factor::Fault(_) | Factor::Feature(Feature::DeadMember | Feature::DisksLostInTurn)
+            Factor::Fault(_)
+                | Factor::Feature(
+                    Feature::DeadMember | Feature::DisksLostInTurn | Feature::BudgetSpent | Feature::Rollback
+                )
         )
     };
     let changes_layout = factors.has(Feature::Members) || factors.has(Feature::Erasure);
@@ -182,23 +192,26 @@ fn draw_members(seed: u64, factors: FactorSet) -> usize {
     } else {
         &[8, 8, 44, 15, 25]
     };
+    let members = 1 + Rng::new(seed, Stream::Size).weighted(weights);
+    members
+        .max(members_min(factors))
+        .min(MACHINES_MAX - usize::from(changes))
+}
+
+fn members_min(factors: FactorSet) -> usize {
     let members = [
-        1 + Rng::new(seed, Stream::Size).weighted(weights),
         2 * usize::from(factors.disks_lost_at_once()) + 1,
         // Two homes must be able to leave, and still be a minority.
         if factors.has(FaultKind::ShiftingOutage) { 5 } else { 1 },
         // A lost host has two disks, which must be a minority.
         if factors.has(FaultKind::HostLost) { 5 } else { 1 },
-        if has_codes {
+        if factors.has(Feature::Erasure) {
             2 + usize::from(erasure::parity_min(factors))
         } else {
             1
         },
     ];
-    members
-        .into_iter()
-        .fold(1, usize::max)
-        .min(MACHINES_MAX - usize::from(changes))
+    members.into_iter().fold(1, usize::max)
 }
 
 impl SeedPlan {
@@ -210,10 +223,20 @@ impl SeedPlan {
     #[must_use]
     pub fn draw_with(seed: u64, forced: Forced) -> Self {
         let factors = draw_factors(seed, forced);
-        let (members, kinds) = (draw_members(seed, factors), ClientKind::needed_for(factors));
+        let (shape, kinds) = (
+            Shape::draw(seed, factors, members_min(factors)),
+            ClientKind::needed_for(factors),
+        );
+        let members = shape.map_or_else(
+            || draw_members(seed, factors),
+            |shape| shape.hosts * shape.disks_per_host,
+        );
         let mut faults: Vec<FaultKind> = FaultKind::ALL.into_iter().filter(|kind| factors.has(*kind)).collect();
         if members == 1 && !factors.has(Feature::Members) {
             faults.retain(|kind| !kind.needs_peers());
+            faults.extend(faults.is_empty().then_some(FaultKind::PowerCut));
+        } else if shape.is_some_and(|shape| shape.hosts == 1) && factors.has(FaultKind::HostCutOff) {
+            faults.retain(|kind| *kind != FaultKind::HostCutOff);
             faults.extend(faults.is_empty().then_some(FaultKind::PowerCut));
         }
         let mut rng = Rng::new(seed, Stream::Plan);
@@ -222,7 +245,9 @@ impl SeedPlan {
             seed,
             factors,
             members,
-            hosts: hosts::draw_hosts(seed, factors, members),
+            shape,
+            hosts: hosts::draw_hosts(seed, factors, members, shape),
+            successors_count: 0,
             partition_bits: rng.between(0, 4) as u8,
             faults,
             fault_count: rng.between(6, 24),
@@ -265,6 +290,7 @@ impl SeedPlan {
         }
         plan.fit_buckets();
         plan.draw_changes();
+        plan.provide_successors();
         plan.erasure = plan.uses(Feature::Erasure).then(|| ErasurePlan::draw(&plan));
         plan
     }
@@ -298,7 +324,7 @@ impl SeedPlan {
     /// Setting a code and replacing dead disks change the layout, too.
     fn draw_changes(&mut self) {
         let (changes_members, has_codes) = (self.uses(Feature::Members), self.uses(Feature::Erasure));
-        if !changes_members && !has_codes && !self.has_two_dead_disks {
+        if !changes_members && !has_codes && !self.has_two_dead_disks && !self.uses(Feature::BudgetSpent) {
             return;
         }
         let mut rng = Rng::new(self.seed, Stream::ChangePlan);
@@ -310,7 +336,7 @@ impl SeedPlan {
             self.fault_count = 6;
         }
         let needs_all_copies = has_bad_disk || has_death || has_codes;
-        let joiners = (rng.between(2, JOINERS_MAX) as usize).min(MACHINES_MAX - self.members);
+        let joiners = (rng.between(2, JOINERS_MAX) as usize).min(MACHINES_MAX.saturating_sub(self.members).max(1));
         // Operators cannot lower a lock bucket below three copies (rule V8).
         let copies_min = if needs_all_copies || self.uses(Feature::Locks) {
             self.n_min()
@@ -393,10 +419,20 @@ impl SeedPlan {
             let members = (1..=self.members as u64).map(|number| self.member(number));
             Arc::new(Layout::of_disks(members.collect(), self.partition_bits))
         };
-        match self.erasure.as_ref().and_then(|erasure| erasure.founding_code) {
-            Some(code) => Arc::new(Layout::clone(&plain).with_default_code(code).expect("the code fits")),
-            None => plain,
-        }
+        let Some(ErasurePlan {
+            founding_code: Some(code),
+            is_founded_with_five,
+            ..
+        }) = self.erasure
+        else {
+            return plain;
+        };
+        let coded = Layout::clone(&plain).with_default_code(code).expect("the code fits");
+        Arc::new(if is_founded_with_five {
+            coded.with_raised_default()
+        } else {
+            coded
+        })
     }
 
     /// The N of buckets in a run with locks. A lock needs three copies, so that one wrong clock is outvoted (rule V8).
@@ -412,10 +448,15 @@ impl SeedPlan {
         self.erasure.as_ref().map_or(BLOCK_BYTES, |erasure| erasure.block_bytes)
     }
 
-    /// Founders, joiners, and the replacements of two dead disks.
+    /// Founders, joiners, and the replacements of dead disks.
     #[must_use]
     pub fn machines(&self) -> usize {
-        self.machines_under_faults() + if self.has_two_dead_disks { NEW_DISKS } else { 0 }
+        self.successors().end + if self.has_two_dead_disks { NEW_DISKS } else { 0 }
+    }
+
+    /// The machines that may replace those which `BudgetSpent` destroys.
+    pub(crate) fn successors(&self) -> Range<usize> {
+        self.machines_under_faults()..self.machines_under_faults() + self.successors_count
     }
 
     /// Founders and joiners.

@@ -49,6 +49,8 @@ pub enum Stream {
     ErasurePlan = 18,
     /// Changes of codes, and the codec's delays and faults.
     Codes = 19,
+    /// Whose budget is read, what is destroyed or rolled back, and how that is healed.
+    Losses = 20,
 }
 
 impl Rng {

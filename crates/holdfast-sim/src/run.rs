@@ -9,6 +9,7 @@ use crate::coverage::{Coverage, Situation};
 use crate::factors::Feature;
 use crate::monitor::Monitor;
 use crate::plan::{FaultKind, SeedPlan};
+use crate::rng::{Rng, Stream};
 use crate::seed::{RunOptions, SeedReport};
 use crate::trace::Trace;
 use crate::workloads::Workloads;
@@ -47,6 +48,13 @@ const SCRUBBING_US: u64 = 400_000_000;
 /// Additional time for garbage to be removed, if waits are short: a sweep, and twice the
 /// collections of three homes.
 const FORGETTING_US: u64 = 400_000_000;
+/// After the faults, the budget is read this often until it allows a loss, but at most so many times.
+const BUDGET_READ_EVERY_US: u64 = 500_000;
+const BUDGET_READS_MAX: usize = 50;
+/// How long requests must succeed without the destroyed disks.
+const DEGRADED_US: u64 = 6_000_000;
+/// How long clients go on working once the recovery has begun.
+const RECOVERY_UNDER_LOAD_US: u64 = 6_000_000;
 /// More events in one seed mean an endless loop.
 const EVENTS_MAX: u64 = 20_000_000;
 
@@ -110,6 +118,8 @@ impl Run {
             self.monitor
                 .coverage
                 .add(Situation::RunsOnHosts, (!self.plan.hosts.is_empty()).into());
+            let has_five = self.world.layout.has_raised_default();
+            self.monitor.coverage.add(Situation::FoundedWithFive, has_five.into());
             self.safety();
             if !self.is_over() {
                 self.liveness();
@@ -150,7 +160,11 @@ impl Run {
                 (false, true) => AT_THE_GATE_US,
                 (false, false) => 0,
             };
-        self.world.heal(&mut self.monitor);
+        if self.plan.uses(Feature::BudgetSpent) {
+            self.spend_budget();
+        } else {
+            self.world.heal(&mut self.monitor);
+        }
         self.until("continue to work", WORKING_US_MAX, Self::has_worked);
         self.workloads.each(|clients| clients.finish());
         if !self.until("finish open requests", FINISHING_US_MAX, |run| {
@@ -167,10 +181,7 @@ impl Run {
         }) {
             return;
         }
-        let settled_us = self.world.now_us + SETTLING_US;
-        self.until("settle", SETTLING_US + 1, |run| {
-            run.world.now_us >= settled_us || run.world.next_of_all_us().is_none()
-        });
+        self.wait("settle", SETTLING_US);
         self.world.check_all_up(&mut self.monitor);
         self.workloads.each(|clients| clients.probe_writes(&mut self.world));
         self.until("become silent", within_us, |run| run.world.next_at_us().is_none());
@@ -186,7 +197,11 @@ impl Run {
             self.until("refill the next disk", FILLING_US_MAX, |run| run.world.are_all_sound());
             self.converge_and_read(within_us);
         }
-        self.forget();
+        if self.plan.uses(Feature::Rollback) {
+            self.forget_and_roll_back(within_us);
+        } else {
+            self.forget();
+        }
         if self.is_over() {
             return;
         }
@@ -194,7 +209,58 @@ impl Run {
         self.world.check_former_homes(&mut self.monitor);
         self.world.check_pieces_at_rest(&mut self.monitor);
         self.absence();
+        if !self.is_over() {
+            self.world.check_budget_recovered(&mut self.monitor);
+        }
         self.write_once_more();
+    }
+
+    /// Ends the faults. Just before, or else as soon as a node says that the cluster can lose something, it loses that.
+    fn spend_budget(&mut self) {
+        let is_spent = self.world.spend_budget(&mut self.monitor);
+        self.world.heal(&mut self.monitor);
+        let try_again =
+            |_| self.wait("await a budget", BUDGET_READ_EVERY_US) && self.world.spend_budget(&mut self.monitor);
+        if !is_spent && !(0..BUDGET_READS_MAX).any(try_again) {
+            return;
+        }
+        // In the other seeds the recovery begins at once, among the hints and strays of the earlier faults.
+        if Rng::numbered(self.seed, Stream::Losses, 1).per_mille(600) {
+            self.until("refill the survivors", FILLING_US_MAX, |run| {
+                run.world.are_survivors_ready()
+            });
+            self.wait("notice the loss", SETTLING_US);
+            self.world.demand_service(true);
+            self.wait("serve without the lost disks", DEGRADED_US);
+            self.world.demand_service(false);
+            self.until("answer without the lost disks", FINISHING_US_MAX, |run| {
+                !run.world.owes_answers()
+            });
+        }
+        self.world.begin_recovery(&mut self.monitor);
+        self.wait("recover under load", RECOVERY_UNDER_LOAD_US);
+    }
+
+    /// Clients overwrite and delete after the snapshots, and their tombstones are collected before the rollback.
+    fn forget_and_roll_back(&mut self, within_us: u64) {
+        let snapshots = self.world.take_snapshots(&mut self.monitor);
+        self.wait("return from the snapshots", SETTLING_US);
+        self.write_once_more();
+        self.forget();
+        self.world.await_sweeps(false);
+        self.world.roll_back(&mut self.monitor, snapshots);
+        self.wait("refill the old copies", FILLING_US_MAX / 2);
+        self.world.give_up_stuck_refills(&mut self.monitor);
+        self.until("end the refills", FILLING_US_MAX, |run| run.world.are_all_sound());
+        self.wait("settle", SETTLING_US);
+        self.converge_and_read(within_us);
+    }
+
+    fn wait(&mut self, what: &str, lasts_us: u64) -> bool {
+        let ends_us = self.world.now_us + lasts_us;
+        self.until(what, lasts_us + 1, |run| {
+            run.world.now_us >= ends_us || run.world.next_of_all_us().is_none()
+        })
     }
 
     fn converge_and_read(&mut self, within_us: u64) {
@@ -235,7 +301,7 @@ impl Run {
         if !self.plan.forgets() {
             return;
         }
-        self.world.await_sweeps();
+        self.world.await_sweeps(true);
         // A scrub finds lives that ended with the lost disk of their node.
         self.world.await_scrubs(true);
         let ends_us = self.world.now_us + FORGETTING_US;

@@ -53,7 +53,7 @@ impl Cluster {
         let mut monitor = Monitor::new(plan.machines(), Trace::new(detail));
         (monitor.has_real_jobs, monitor.judges_reads) = (true, false);
         let mut world = World::new(plan, plan.layout(), sim.options.planted);
-        world.await_sweeps();
+        world.await_sweeps(true);
         world.await_scrubs(true);
         let mut cluster = Self {
             world,

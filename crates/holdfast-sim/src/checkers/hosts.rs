@@ -9,8 +9,12 @@ use holdfast_core::layout::Layout;
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::wire::request::PutOutcome;
 
+use crate::checkers::budget::MachineSet;
 use crate::trace_text::name;
-use crate::truth::{KeyIx, Truth};
+use crate::truth::{KeyIx, Truth, WriteTruth};
+
+/// Any two hosts write to a bucket that follows a raised default (rule T2).
+pub const HOSTS_OF_RAISED_DEFAULT: u8 = 2;
 
 /// Checks that an acknowledged put is synced on enough hosts. `hosts` has the host of each machine.
 #[must_use]
@@ -23,7 +27,14 @@ pub fn check_ack(truth: &Truth, key: KeyIx, outcome: &PutOutcome, w: u8, hosts: 
         }
         let mut crowds: Vec<usize> = homes_by_host.into_values().collect();
         crowds.sort_unstable_by(|a, b| b.cmp(a));
-        let needed = (0..=crowds.len()).find(|count| crowds[..*count].iter().sum::<usize>() >= copies)?;
+        let mut needed = (0..=crowds.len()).find(|count| crowds[..*count].iter().sum::<usize>() >= copies)?;
+        let row = truth.of(key).settings.copies();
+        if truth
+            .layout_of(outcome)
+            .is_some_and(|layout| layout.follows_raised_default(row))
+        {
+            needed = needed.min(HOSTS_OF_RAISED_DEFAULT.into());
+        }
         let stand_ins = outcome.hinted.iter().filter(|(home, _)| homes.contains(home));
         let holders = homes.iter().chain(stand_ins.map(|(_, node)| node)).map(number);
         let synced: BTreeSet<u64> = holders
@@ -37,24 +48,29 @@ pub fn check_ack(truth: &Truth, key: KeyIx, outcome: &PutOutcome, w: u8, hosts: 
     })
 }
 
-/// Checks that every acknowledged write that nothing has replaced would outlive these machines.
+/// Checks that every acknowledged write that nothing has replaced would outlive each of these losses.
 #[must_use]
-pub fn check_loss(truth: &Truth, lost: &[usize]) -> Option<String> {
+pub fn check_losses(truth: &Truth, losses: &[MachineSet]) -> Option<String> {
     truth.all_keys().find_map(|(key, of)| {
-        let at_risk = of.acked.iter().map(|write| truth.write(*write)).find(|write| {
-            let mut dots = write.dots.iter();
-            let is_live = dots.all(|dot| of.dots[dot.0].dead_us.is_none() && !of.forgotten.contains(dot.0));
-            let mut left = (0..truth.copies.len()).filter(|machine| !lost.contains(machine));
-            let has_copy = |machine: usize| {
-                let mut dots = write.dots.iter();
-                dots.any(|dot| truth.copies[machine].holds(key, of.dots[dot.0].dot))
-            };
-            is_live && !left.any(has_copy)
-        })?;
-        Some(format!(
-            "{} of {:?} is acknowledged, but would be lost with the host of the machines {lost:?}",
-            at_risk.request, of.place.key
-        ))
+        let is_live = |write: &&WriteTruth| {
+            (write.dots.iter()).all(|dot| of.dots[dot.0].dead_us.is_none() && !of.forgotten.contains(dot.0))
+        };
+        of.acked
+            .iter()
+            .map(|write| truth.write(*write))
+            .filter(is_live)
+            .find_map(|write| {
+                let has_copy = |machine: &usize| {
+                    let mut dots = write.dots.iter();
+                    dots.any(|dot| truth.copies[*machine].holds(key, of.dots[dot.0].dot))
+                };
+                let holders = MachineSet::from_iter((0..truth.copies.len()).filter(has_copy));
+                let fatal = losses.iter().find(|lost| lost.includes(holders))?;
+                Some(format!(
+                    "{} of {:?} is acknowledged, but lies on {holders:?}, and would be lost with {fatal:?}",
+                    write.request, of.place.key
+                ))
+            })
     })
 }
 

@@ -3,6 +3,7 @@
 
 pub mod acked_kept;
 pub mod bodies;
+pub mod budget;
 pub mod chosen;
 pub mod clocks;
 pub mod contexts;
@@ -134,6 +135,14 @@ pub enum Promise {
     ChunksWritable,
     /// After all faults have ended, each home holds its piece, and no stray is left (rules E5, E6).
     PiecesAtHome,
+    /// No loss that a node's budget allows would take an acknowledged write or chunk along (rule T1).
+    BudgetHolds,
+    /// After such a loss every request succeeds, if a majority is left (rules T1, T2, T3).
+    SurvivorsServe,
+    /// Half of a single machine serves gets, listings and chunks (rule T5).
+    HalvesRead,
+    /// A repaired cluster states its full budget (rules T1, T4).
+    BudgetRecovers,
 }
 
 impl Promise {
@@ -161,6 +170,8 @@ impl Promise {
                 | Self::LocksKept
                 | Self::SurvivorsFound
                 | Self::ChunksWritable
+                | Self::SurvivorsServe
+                | Self::HalvesRead
         )
     }
 }

@@ -12,6 +12,7 @@ use holdfast_core::types::erasure::{Code, Piece, PieceBody};
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::quorum::majority;
 
+use crate::checkers::budget::MachineSet;
 use crate::trace_text;
 use crate::truth::chunks::{ChunkTruth, HeldPiece};
 
@@ -50,7 +51,12 @@ fn describe(chunk: &ChunkTruth, held: &[HeldPiece]) -> String {
 pub fn losses_when_complete(chunk: &ChunkTruth, layout: &Layout) -> usize {
     match chunk.placement(layout).code() {
         Some(code) => code.m().into(),
-        None => layout.new_homes(chunk.partition, chunk.settings.copies()).len() - 1,
+        None => {
+            layout
+                .new_homes(chunk.partition, layout.chunk_copies(chunk.settings.copies()))
+                .len()
+                - 1
+        }
     }
 }
 
@@ -58,7 +64,10 @@ pub fn losses_when_complete(chunk: &ChunkTruth, layout: &Layout) -> usize {
 #[must_use]
 pub fn losses_when_written(chunk: &ChunkTruth, layout: &Layout) -> usize {
     let (copies, mut w) = (chunk.settings.copies(), usize::from(chunk.settings.w));
-    if layout.n_of(copies) != [chunk.settings.n; 2] {
+    if layout.follows_raised_default(copies) {
+        let old_count = layout.old_homes(chunk.partition, copies).count();
+        w = majority(old_count.min(layout.homes_count(copies)));
+    } else if layout.n_of(copies) != [chunk.settings.n; 2] {
         // A change of N makes W a majority of the homes.
         w = w.min(majority(layout.new_homes(chunk.partition, copies).len()));
     }
@@ -68,14 +77,18 @@ pub fn losses_when_written(chunk: &ChunkTruth, layout: &Layout) -> usize {
 /// Checks that a chunk survives the loss of every combination of `losses` disks.
 #[must_use]
 pub fn check_disks(chunk: &ChunkTruth, held: &[HeldPiece], losses: usize) -> Option<String> {
-    let machines = held.iter().map(|(machine, _)| machine + 1).max().unwrap_or(0);
-    let mut sets = (0..1_u32 << machines).filter(|set| set.count_ones() as usize == losses.min(machines));
-    let fatal = sets.find(|set| !survives(held, |machine| set >> machine & 1 == 1))?;
-    let fatal: Vec<usize> = (0..machines).filter(|machine| fatal >> machine & 1 == 1).collect();
-    let chunk = describe(chunk, held);
-    Some(format!(
-        "{chunk} must survive {losses} lost disks, but not those of {fatal:?}"
-    ))
+    let holders = MachineSet::from_iter(held.iter().map(|(machine, _)| *machine));
+    check_losses(chunk, held, &holders.subsets(losses))
+        .map(|what| format!("{what}, but must survive {losses} lost disks"))
+}
+
+/// Checks that a chunk survives each of these losses.
+#[must_use]
+pub fn check_losses(chunk: &ChunkTruth, held: &[HeldPiece], losses: &[MachineSet]) -> Option<String> {
+    let fatal = losses
+        .iter()
+        .find(|lost| !survives(held, |machine| lost.has(machine)))?;
+    Some(format!("{} would be lost with {fatal:?}", describe(chunk, held)))
 }
 
 /// Checks that a new chunk survives the loss of a host or a zone where rules E3 and K6 promise that.
@@ -100,8 +113,10 @@ pub fn check_sites(
             counts.into_values().max().unwrap_or(0)
         };
         let (placement, copies) = (chunk.placement(layout), chunk.settings.copies());
-        let do_copies_survive =
-            || most_at_one_site(&mut layout.homes(chunk.partition, copies)) < chunk.settings.w.into();
+        let do_copies_survive = || {
+            most_at_one_site(&mut layout.homes(chunk.partition, copies))
+                < layout.settled_settings(chunk.settings).w.into()
+        };
         let does_stripe_survive = |code: Code| most_at_one_site(&mut placement.homes()) <= code.m().into();
         let is_promised =
             placement.code().is_none_or(does_stripe_survive) && (!has_copy || counts_for_copies && do_copies_survive());

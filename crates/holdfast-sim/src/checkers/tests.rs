@@ -329,7 +329,9 @@ fn a_write_that_only_the_disks_of_one_host_have_is_at_risk() {
         copies.written(seq, key, Space::Rows, written.clone());
         copies.synced(seq);
     }
-    let check = |history: &History, lost: &[usize]| hosts::check_loss(&history.monitor.truth, lost);
+    let check = |history: &History, lost: &[usize]| {
+        hosts::check_losses(&history.monitor.truth, &[lost.iter().copied().collect()])
+    };
     assert_eq!(check(&history, &[0, 1]), None, "nothing was promised yet");
     history.acknowledge_by(&made, written, &HOMES[..2]);
     assert!(check(&history, &[0, 1]).is_some());

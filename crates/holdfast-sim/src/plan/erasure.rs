@@ -14,16 +14,18 @@ pub struct ErasurePlan {
     pub block_bytes: u32,
     /// The default code of the founding layout.
     pub founding_code: Option<Code>,
+    /// Whether that layout has N=5 by default. With `FiveCopies`, an operator raises the default otherwise (rule T2).
+    pub is_founded_with_five: bool,
     /// The codes that operators set. Some may not fit a bucket, and are refused.
     pub codes: Vec<Code>,
     /// Longest time between two changes of a code.
     pub pause_us_max: u64,
 }
 
-/// The parity fragments that survive all losses of a run together. Object lock needs two (rule E1).
+/// The parity fragments that survive all losses of a run together. Object lock and W=3 need two (rule E1).
 pub(super) fn parity_min(factors: FactorSet) -> u8 {
     let losses = factors.disks_lost_at_once() + u8::from(factors.has(FaultKind::WrongParity));
-    losses.max(1 + u8::from(factors.has(Feature::Locks)))
+    losses.max(1 + u8::from(factors.has(Feature::Locks) || factors.has(Feature::FiveCopies)))
 }
 
 impl ErasurePlan {
@@ -44,9 +46,17 @@ impl ErasurePlan {
             let mut following = plan.buckets.iter().filter(|bucket| bucket.n == N_DEFAULT);
             code.m() < N_DEFAULT && following.all(|bucket| bucket.takes(*code))
         };
+        let block_bytes = *rng.pick(&[16, 24, 64]);
+        let drawn = Some(*rng.pick(&all)).filter(|code| fits_default(code) && rng.per_mille(700));
+        let of_shape = plan
+            .shape
+            .and_then(|shape| shape.code)
+            .filter(|code| all.contains(code));
+        let founding_code = of_shape.or(drawn);
         Self {
-            block_bytes: *rng.pick(&[16, 24, 64]),
-            founding_code: Some(*rng.pick(&all)).filter(|code| fits_default(code) && rng.per_mille(700)),
+            block_bytes,
+            founding_code,
+            is_founded_with_five: plan.uses(Feature::FiveCopies) && founding_code.is_some() && rng.per_mille(600),
             codes: codes.into_iter().collect(),
             pause_us_max: rng.between(8_000_000, 40_000_000),
         }

@@ -2,16 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_core::layout::Layout;
+use holdfast_core::layout::{Layout, N_RAISED};
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::quorum::majority;
 
-use super::{JOINERS_MAX, NEW_DISKS, SeedPlan};
+use super::{JOINERS_MAX, NEW_DISKS, SeedPlan, Shape};
 use crate::factors::{FactorSet, FaultKind, Feature};
 use crate::rng::{Rng, Stream};
 
-/// Draws the host of each founder and joiner. There are one to four, and at least one has several disks.
-pub(super) fn draw_hosts(seed: u64, factors: FactorSet, members: usize) -> Vec<u64> {
+/// Draws the host of each founder and joiner. There are one to five, and at least one has several disks.
+pub(super) fn draw_hosts(seed: u64, factors: FactorSet, members: usize, shape: Option<Shape>) -> Vec<u64> {
     if !factors.has(Feature::Hosts) {
         return Vec::new();
     }
@@ -22,8 +22,11 @@ pub(super) fn draw_hosts(seed: u64, factors: FactorSet, members: usize) -> Vec<u
     } else {
         1 + u64::from(factors.has(FaultKind::HostCutOff))
     };
-    let count = (1 + rng.weighted(&[25, 5, 48, 22]) as u64).clamp(count_min, members - 1);
-    let is_even = rng.per_mille(400) || loses_host;
+    let count = match shape {
+        Some(shape) => shape.hosts as u64,
+        None => (1 + rng.weighted(&[25, 5, 48, 22]) as u64).clamp(count_min, members - 1),
+    };
+    let is_even = rng.per_mille(400) || loses_host || shape.is_some();
     let host_of = |disk| {
         if disk >= members {
             // A joiner may bring a new host.
@@ -45,6 +48,19 @@ pub(crate) fn most_on_one_host(layout: &Layout, members: &[NodeId]) -> usize {
 }
 
 impl SeedPlan {
+    /// A budget covers two disks or a host. A successor gets its host when it joins.
+    pub(super) fn provide_successors(&mut self) {
+        if !self.uses(Feature::BudgetSpent) {
+            return;
+        }
+        let hosts = || self.hosts.iter().take(self.machines_under_faults());
+        let largest = hosts().map(|host| hosts().filter(|other| *other == host).count()).max();
+        self.successors_count = largest.unwrap_or(0).max(NEW_DISKS);
+        if !self.hosts.is_empty() {
+            self.hosts.resize(self.machines(), 0);
+        }
+    }
+
     /// The machines of a machine's host, itself included.
     pub(crate) fn disks_beside(&self, machine: usize) -> Vec<usize> {
         let is_beside = |other: &usize| self.hosts[*other] == self.hosts[machine];
@@ -70,6 +86,7 @@ impl SeedPlan {
                     .all(|at| most_on_one_host(layout, layout.new_homes(at, n)) < w)
         };
         let planned = self.buckets.iter().map(|bucket| bucket.n).chain([self.n_min()]);
+        let planned = planned.chain(self.uses(Feature::FiveCopies).then_some(N_RAISED));
         let changed = self.changes.and_then(|changes| changes.copies_min).map(|_| 2..=5);
         let changing = layout.changing_copies().map(|(_, [_, new])| new);
         let mut codes = self

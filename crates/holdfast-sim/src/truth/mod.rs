@@ -241,14 +241,19 @@ impl Truth {
         );
     }
 
+    /// The layout in which a write was answered. `None`: the run has only one.
+    #[must_use]
+    pub fn layout_of(&self, outcome: &PutOutcome) -> Option<&Arc<Layout>> {
+        self.answered_in
+            .get(&(outcome.coordinator, outcome.dot, outcome.preference_list.clone()))
+    }
+
     /// The old and the new homes of an answered write, and how many of each must have it (rules B2, L3).
     #[must_use]
     pub fn quorums(&self, key: KeyIx, outcome: &PutOutcome, w: u8) -> [(Vec<NodeId>, usize); 2] {
         let of = self.of(key);
         let (partition, n) = (of.place.partition, copies_of(&of.settings));
-        let layout = self
-            .answered_in
-            .get(&(outcome.coordinator, outcome.dot, outcome.preference_list.clone()));
+        let layout = self.layout_of(outcome);
         let is_majority = n.n == N_ALL || layout.is_some_and(|layout| layout.n_of(n) != [n.n; 2]);
         let sets = match layout {
             Some(layout) => [

@@ -40,7 +40,7 @@ pub use operation::{OperationResult, PlannedRequest};
 /// Requests that go through the gateway, per mille, if there is one.
 const THROUGH_GATEWAY: u64 = 400;
 
-/// The deadline of requests that must not fail while members change, in milliseconds.
+/// The deadline of requests that must not fail while members change or are lost, in milliseconds.
 const CALM_DEADLINE_MS: u32 = 5_000;
 
 /// After so many requests, a crowded run goes on at the usual pace. Checking a key costs the square of its writes.
@@ -243,7 +243,7 @@ impl Workload {
         if operation.attempts > 0 {
             monitor.coverage.note(Situation::Retries);
         }
-        if world.is_calm() {
+        if world.is_calm() || world.is_service_owed() {
             operation.ask.deadline_ms = CALM_DEADLINE_MS;
         }
         operation.attempts += 1;
@@ -372,7 +372,7 @@ impl Clients for Workload {
 
     fn probe_writes(&mut self, world: &mut World) {
         let buckets = self.buckets.buckets();
-        let sessions = (0..3 * world.members.len()).map(|_| {
+        let sessions = (0..3 * world.present().len()).map(|_| {
             let target = self.rng.pick(buckets).clone();
             Task::Session(session::Session::writing(&mut self.rng, target))
         });

@@ -1,7 +1,7 @@
 //! Erasure coding in the world: operators who change codes, the codec with its delay, and the faults that make
 //! bytes wrong under valid checksums.
 
-use holdfast_core::layout::{CodeChoice, Layout, LayoutEdit, LayoutSettings};
+use holdfast_core::layout::{CodeChoice, Layout, LayoutEdit, LayoutSettings, N_DEFAULT, N_RAISED};
 use holdfast_core::node::Input;
 use holdfast_core::types::coding::CodingJob;
 use holdfast_core::types::erasure::{Code, Piece, PieceStats};
@@ -11,6 +11,7 @@ use holdfast_core::wire::message::OpId;
 use super::{Event, Process, World};
 use crate::checkers::bodies::bytes_of;
 use crate::coverage::Situation;
+use crate::factors::Feature;
 use crate::monitor::Monitor;
 use crate::trace_text;
 use crate::truth::chunks::ChunkTruth;
@@ -116,7 +117,7 @@ impl World {
             .plan
             .erasure
             .clone()
-            .filter(|_| !self.healed || !self.have_changes_ended())
+            .filter(|_| !self.healed || self.loss.is_some() || !self.have_changes_ended())
         else {
             return;
         };
@@ -145,6 +146,15 @@ impl World {
         if self.healed {
             let edits: Vec<_> = too_wide(layout).map(|bucket| set(bucket, CodeChoice::Off)).collect();
             return (!edits.is_empty()).then_some((Situation::CodesUnset, edits));
+        }
+        if self.plan.uses(Feature::FiveCopies) {
+            let (chance, kind, n) = match layout.default_n() {
+                [_, N_RAISED] => (40, Situation::DefaultsLowered, N_DEFAULT),
+                _ => (700, Situation::DefaultsRaised, N_RAISED),
+            };
+            if rng.per_mille(chance) {
+                return Some((kind, vec![LayoutEdit::default_copies(n)]));
+            }
         }
         let registry = node.registry();
         if rng.per_mille(300) {

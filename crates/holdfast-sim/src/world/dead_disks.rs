@@ -23,7 +23,7 @@ impl World {
     }
 
     pub(super) fn kill_two_disks(&mut self, monitor: &mut Monitor, disks: [usize; 2]) {
-        for (dead, new) in disks.into_iter().zip(self.plan.machines_under_faults()..) {
+        for (dead, new) in disks.into_iter().zip(self.plan.successors().end..) {
             self.kill(monitor, dead, false, 0);
             self.note_lost_pieces(monitor, dead);
             monitor.truth.copies[dead].replaced(None);
@@ -40,7 +40,7 @@ impl World {
     /// Takes the next step: `replace --give-up` once the new disks have joined, or first `remove --force` if no
     /// majority is left.
     pub(super) fn replace_dead_disks(&mut self, monitor: &mut Monitor, dead: [NodeId; 2]) {
-        let (layout, new) = (&self.layout, &self.ids[self.plan.machines_under_faults()..]);
+        let (layout, new) = (&self.layout, &self.ids[self.plan.successors().end..]);
         let (are_removed, voters) = (!layout.is_serving(dead[0]), layout.voters().count());
         let (kind, edits) = if !are_removed && voters - dead.len() < majority(voters) {
             (Situation::LayoutsForced, dead.map(Remove).into())

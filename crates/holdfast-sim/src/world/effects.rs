@@ -112,7 +112,7 @@ impl World {
                     let at_us = self.now_us + 1_000;
                     self.queue.push(at_us, Event::MoveDataAside { member, incarnation });
                 }
-                Effect::ReadOldRecords(_) => unreachable!("rule T7: no operator has given up a refill"),
+                Effect::ReadOldRecords(from) => self.queue.push(self.now_us, Event::ReadOldRecords(member, from)),
                 Effect::StartAgain => {
                     let incarnation = self.members[member].incarnation;
                     self.queue.push(self.now_us, Event::StartAgain { member, incarnation });
@@ -380,6 +380,9 @@ impl World {
         let in_flight = self.in_flight.remove(&token);
         self.check_sloppy_answer(monitor, member, token, &answer);
         let is_garbage = in_flight.is_some_and(|asked| self.check_chunk_answer(monitor, &asked, &answer));
+        if let Some(asked) = in_flight.filter(|_| !is_garbage) {
+            self.check_service(monitor, &asked, &answer);
+        }
         if self.is_calm() && !is_garbage {
             monitor.report(
                 self.now_us,

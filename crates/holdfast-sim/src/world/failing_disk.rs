@@ -207,7 +207,12 @@ impl World {
     pub(super) fn check_successor(&self, monitor: &mut Monitor, before: &Layout) {
         let dead = self.ids[self.victim()];
         let has_autopilot = self.plan.changes.is_some_and(|changes| changes.has_autopilot);
-        if !has_autopilot || !before.is_serving(dead) || self.layout.role(dead) != Some(MemberRole::Gone) {
+        // A victim that `BudgetSpent` has destroyed may be replaced by the operator.
+        if !has_autopilot
+            || self.members[self.victim()].has_left
+            || !before.is_serving(dead)
+            || self.layout.role(dead) != Some(MemberRole::Gone)
+        {
             return;
         }
         monitor.coverage.note(Situation::AutopilotRemovals);

@@ -216,6 +216,7 @@ impl World {
         self.swap_failed_disk(monitor);
         self.check_replaced(monitor);
         self.check_clocks_noticed(monitor);
+        self.watch_budget(monitor);
         self.plan_inspections();
     }
 

@@ -58,7 +58,7 @@ impl World {
             let lost = self.plan.disks_beside(member);
             // The loss of another host would be the second failure.
             if lost[0] == member && (lost.contains(&self.victim()) || !has_lost_disk) {
-                let found = hosts::check_loss(&monitor.truth, &lost);
+                let found = hosts::check_losses(&monitor.truth, &[lost.into_iter().collect()]);
                 monitor.report(self.now_us, Promise::HostLossSurvived, found);
             }
         }
@@ -91,7 +91,13 @@ impl World {
                         || node.is_up(self.ids[other]) && self.obstacle(member, other, self.now_us).is_none()
                 })
             };
-            let found = hosts::check_refusal(node.layout(), self.ids[member], is_up, *needed);
+            let write = cause.request().and_then(|request| monitor.truth.write_of(request));
+            let row = write.map(|write| monitor.truth.of(monitor.truth.write(write).key).settings);
+            let needed = match row.filter(|row| node.layout().follows_raised_default(row.copies())) {
+                Some(_) => hosts::HOSTS_OF_RAISED_DEFAULT.min(*needed),
+                None => *needed,
+            };
+            let found = hosts::check_refusal(node.layout(), self.ids[member], is_up, needed);
             monitor.report(self.now_us, Promise::HostsSuffice, found);
         }
     }

@@ -106,7 +106,8 @@ impl World {
         if self.members[member].incarnation == incarnation {
             monitor.coverage.note(Situation::CopiesPutAside);
             let mut store = self.members[member].disk.store.clone();
-            store.set_rows_aside(KeptData::of_old_copy(self.planted));
+            let aside = store.set_rows_aside(KeptData::of_old_copy(self.planted));
+            self.members[member].rows_aside.push(aside);
             self.replace_disk(monitor, member, store, None, 100_000);
         }
     }

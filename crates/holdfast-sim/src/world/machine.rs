@@ -8,6 +8,7 @@ use holdfast_core::node::Node;
 use holdfast_core::types::erasure::PieceStats;
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::storage::{Storage, WriteSeq};
+use holdfast_store::MemoryStore;
 
 use super::clock::NodeClock;
 use super::disk::RecordingDisk;
@@ -52,6 +53,8 @@ pub struct SimulatedMachine {
     pub has_left: bool,
     /// A power cut has taken batches that were not synced.
     pub has_lost_batches: bool,
+    /// The rows of old copies that it has put aside, the latest last (rule T7).
+    pub rows_aside: Vec<MemoryStore>,
     pub process: Process,
     /// Changes with every start and end, so that no event reaches a later process than it was meant
     /// for.
@@ -114,6 +117,7 @@ impl SimulatedMachine {
             removal_based_on: None,
             was_removed: false,
             has_left: false,
+            rows_aside: Vec::new(),
             process: Process::Down,
             incarnation: 0,
             kernel: [0; 16],
@@ -157,6 +161,15 @@ impl SimulatedMachine {
     #[must_use]
     pub const fn is_paused(&self, now_us: u64) -> bool {
         self.paused_until_us > now_us
+    }
+
+    /// Its node, if that serves and is not frozen.
+    #[must_use]
+    pub fn running(&self, now_us: u64) -> Option<&Node> {
+        match &self.process {
+            Process::Up(node) if !self.is_paused(now_us) => Some(node),
+            _ => None,
+        }
     }
 
     /// Whether its disk takes every write, at the usual speed.

@@ -232,6 +232,7 @@ impl World {
         self.members.iter().filter(|of| of.may_run()).all(is_done)
             && !self.awaits_replacement()
             && self.dead_disks.is_none()
+            && !self.is_recovering()
             && self.has_conversion_ended()
     }
 

@@ -5,6 +5,7 @@
 //! [`Monitor`]. Messages are passed as values; in some seeds they are encoded and decoded on the
 //! way.
 
+mod budget;
 mod chunks;
 mod clock;
 mod codes;
@@ -18,6 +19,7 @@ mod gossip;
 mod hosts;
 mod lifecycle;
 mod loads;
+mod losses;
 mod lost_disk;
 mod machine;
 mod members;
@@ -28,6 +30,8 @@ mod pieces;
 pub(crate) mod queue;
 mod reach;
 mod reads;
+mod recovery;
+mod rollback;
 mod rot;
 
 use std::collections::BTreeMap;
@@ -35,9 +39,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use holdfast_core::gateway::GatewayInput;
-use holdfast_core::layout::Layout;
+use holdfast_core::layout::{Budget, Layout, LayoutStamp};
 use holdfast_core::node::Input;
 use holdfast_core::types::ids::{ChunkId, ClusterId, NodeId, Partition};
+use holdfast_core::types::old_copy::OldRecordsCursor;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::{ChunkToken, WriteSeq};
 use holdfast_core::wire::effect::ClientToken;
@@ -45,6 +50,7 @@ use holdfast_core::wire::message::Envelope;
 use holdfast_core::wire::request::{Answer, ClientRequest};
 use holdfast_store::LoadedRows;
 
+use crate::checkers::Promise;
 use crate::monitor::Monitor;
 use crate::observation::Cause;
 use crate::plan::SeedPlan;
@@ -152,6 +158,9 @@ enum Event {
     /// An operator asks for a change of the members.
     Operate,
     ChangeCode,
+    /// The operator takes the next step after a loss within the budget.
+    Recover,
+    ReadOldRecords(usize, OldRecordsCursor),
     VictimDies,
     VictimReturns,
     EndFault(Box<ActiveFault>),
@@ -187,6 +196,8 @@ struct InFlight {
     member: usize,
     write: Option<(WriteIx, u8)>,
     chunk: Option<pieces::ChunkRequest>,
+    /// The promise that it breaks if it fails.
+    owed_by: Option<Promise>,
 }
 
 pub enum WorldStep {
@@ -218,7 +229,10 @@ pub struct World {
     change_rng: Rng,
     load_rng: Rng,
     code_rng: Rng,
+    loss_rng: Rng,
     asked_changes: BTreeMap<ClientToken, operator::AskedChange>,
+    /// The newest layout in which an operator was left without the outcome of a change.
+    undecided_in: Option<LayoutStamp>,
     /// When the safety phase began.
     faults_from_us: Option<u64>,
     queue: EventQueue<Event>,
@@ -246,6 +260,9 @@ pub struct World {
     old_copy: Option<lost_disk::DiskBackup>,
     /// Two disks that have died together, until the operator has replaced them.
     dead_disks: Option<[NodeId; 2]>,
+    last_budget: Option<Budget>,
+    loss: Option<losses::Loss>,
+    recovery: Option<recovery::Recovery>,
     /// Events processed, to notice a run that would never end.
     pub events: u64,
 }
@@ -298,6 +315,11 @@ impl World {
             faults_left: plan.fault_count,
             old_copy: None,
             dead_disks: None,
+            last_budget: None,
+            loss: None,
+            recovery: None,
+            undecided_in: None,
+            loss_rng: Rng::new(plan.seed, Stream::Losses),
             events: 0,
             ids,
             plan: plan.clone(),
@@ -358,9 +380,9 @@ impl World {
                 .is_some_and(|from_us| from_us + members::CONNECTED_US <= self.now_us)
     }
 
-    /// From now on, the world wakes nodes for sweeps.
-    pub fn await_sweeps(&mut self) {
-        self.awaits_rare.sweeps = true;
+    /// Whether the world wakes nodes for sweeps from now on.
+    pub fn await_sweeps(&mut self, on: bool) {
+        self.awaits_rare.sweeps = on;
         self.plan_timers();
     }
 
@@ -408,6 +430,7 @@ impl World {
                 member,
                 write,
                 chunk: None,
+                owed_by: self.promise_of_service(&request.what),
             },
         );
         self.queue.push(arrival_us, Event::Arrive { member, token, request });
@@ -490,6 +513,8 @@ impl World {
             Event::BeginFault(member) => self.begin_fault(monitor, member),
             Event::Operate => self.operate(monitor),
             Event::ChangeCode => self.change_code(monitor),
+            Event::Recover => self.recover(monitor),
+            Event::ReadOldRecords(member, cursor) => self.read_old_records(monitor, member, &cursor),
             Event::VictimDies => self.doom_victim(monitor),
             Event::VictimReturns => self.victim_returns(monitor),
             Event::EndFault(fault) => self.end_fault(monitor, &fault),
@@ -568,6 +593,8 @@ fn addressee(event: &Event) -> Option<usize> {
         | Event::BeginFault(_)
         | Event::Operate
         | Event::ChangeCode
+        | Event::Recover
+        | Event::ReadOldRecords(..)
         | Event::VictimDies
         | Event::VictimReturns
         | Event::EndFault(_)

@@ -20,6 +20,8 @@ pub(super) const REPLACE_AFTER_MS: u64 = 16_000;
 /// A change that waits for its answer.
 pub(super) struct AskedChange {
     kind: Situation,
+    /// The layout of the member that was asked.
+    pub(super) stamp: LayoutStamp,
     /// `None`: the change may apply to a later layout.
     preview: Option<Layout>,
 }
@@ -69,12 +71,14 @@ impl World {
         let (Process::Up(node), false) = (&of.process, of.is_paused(self.now_us)) else {
             return;
         };
-        let based_on = (kind != Situation::Joins).then(|| node.layout().stamp());
+        let stamp = node.layout().stamp();
+        let based_on = (kind != Situation::Joins).then_some(stamp);
         let change = LayoutChange {
             based_on,
             edits,
             gives_up: kind == Situation::DeadDisksGivenUp,
-            force: (kind == Situation::LayoutsForced).then(|| self.change_rng.next_u64() as u16),
+            force: matches!(kind, Situation::LayoutsForced | Situation::TakeOvers)
+                .then(|| self.change_rng.next_u64() as u16),
         };
         let preview = based_on.and_then(|_| node.preview(&change).ok());
         // Where a host may be lost, operators read the preview and keep the spread. A dead member must go in any case.
@@ -93,7 +97,7 @@ impl World {
         }
         self.next_token += 1;
         let token = ClientToken(self.next_token);
-        self.asked_changes.insert(token, AskedChange { kind, preview });
+        self.asked_changes.insert(token, AskedChange { kind, stamp, preview });
         self.feed(monitor, member, Input::ChangeLayout(token, change));
     }
 
@@ -206,6 +210,8 @@ impl World {
             .line(self.now_us, || format!("change {} ends with {result:?}", token.0));
         let asked = self.asked_changes.remove(&token).expect("a change is answered once");
         match result {
+            // It may still be chosen.
+            Err(LayoutRefusal::Undecided) => self.undecided_in = self.undecided_in.max(Some(asked.stamp)),
             Ok(stamp) => {
                 monitor.coverage.note(asked.kind);
                 let found = asked

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use holdfast_core::layout::{Layout, Member, MemberRole};
 use holdfast_core::types::erasure::{Piece, PieceBody};
-use holdfast_core::types::ids::ChunkId;
+use holdfast_core::types::ids::{ChunkId, NodeId};
 use holdfast_core::types::storage::ChunkToken;
 use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::request::{Answer, ClientRequest, ReadFault, Request, WriteFault};
@@ -13,6 +13,8 @@ use holdfast_store::memory::MemoryPiece;
 
 use super::reach::RECOVERED_US;
 use super::{InFlight, SimulatedMachine, World};
+use crate::checkers::budget::MachineSet;
+use crate::checkers::hosts::HOSTS_OF_RAISED_DEFAULT;
 use crate::checkers::{Promise, pieces};
 use crate::coverage::Situation;
 use crate::exemptions::Exemption;
@@ -117,7 +119,8 @@ impl World {
             .iter()
             .filter(|member| is_any_disk_enough || homes.contains(&member.id));
         let hosts: BTreeSet<&String> = takers.iter().map(|member| &member.host).collect();
-        disks.count() >= w || hosts.len() >= w
+        let is_capped = self.layout.follows_raised_default(copies) && hosts.len() >= HOSTS_OF_RAISED_DEFAULT.into();
+        disks.count() >= w || hosts.len() >= w || is_capped && takers.len() >= w
     }
 
     fn chunk_acknowledged(&self, monitor: &mut Monitor, id: ChunkId) {
@@ -130,9 +133,15 @@ impl World {
         let (losses, held) = (losses.unwrap_or(0), self.counted_pieces(chunk));
         let code_in = |layout: &Layout| chunk.placement(layout).code();
         let is_placement_known =
-            !self.plan.changes_members() && layouts().all(|of| code_in(of) == code_in(&self.layout));
+            !self.plan.changes_members() && layouts().all(|of| !of.is_joint() && code_in(of) == code_in(&self.layout));
         let found = pieces::check_disks(chunk, &held, losses).or_else(|| {
-            let members = is_placement_known.then(|| self.ids.iter().map(|id| self.plan.member(id.0)))?;
+            let member_of = |id: &NodeId| {
+                self.layout
+                    .member(*id)
+                    .cloned()
+                    .unwrap_or_else(|| self.plan.member(id.0))
+            };
+            let members = is_placement_known.then(|| self.ids.iter().map(member_of))?;
             let members: Vec<Member> = members.collect();
             pieces::check_sites(chunk, &held, &self.layout, &members, !self.plan.hosts.is_empty())
         });
@@ -141,7 +150,7 @@ impl World {
         monitor.report(self.now_us, Promise::ChunksSurvive, found);
     }
 
-    fn pieces_on(&self, chunk: &ChunkTruth, counts: impl Fn(&SimulatedMachine) -> bool) -> Vec<HeldPiece> {
+    pub(super) fn pieces_on(&self, chunk: &ChunkTruth, counts: impl Fn(&SimulatedMachine) -> bool) -> Vec<HeldPiece> {
         let machines = self.members.iter().enumerate().filter(|(_, of)| counts(of));
         let held = machines.flat_map(|(machine, of)| {
             let stored = of.disk.stored((chunk.partition, chunk.id));
@@ -159,10 +168,9 @@ impl World {
     }
 
     /// Whether the other members have enough intact pieces of a chunk that must be kept.
-    pub(super) fn survives_without(&self, machine: usize, chunk: &ChunkTruth) -> bool {
-        let others = self.pieces_on(chunk, |of| {
-            of.id != self.ids[machine] && self.layout.role(of.id).is_some()
-        });
+    pub(super) fn survives_without(&self, lost: MachineSet, chunk: &ChunkTruth) -> bool {
+        let mut others = self.pieces_on(chunk, |of| !of.was_removed && self.layout.role(of.id).is_some());
+        others.retain(|(machine, _)| !lost.has(*machine));
         let wrong = chunk.wrong_parity.as_ref().map(|wrong| wrong.piece);
         let pieces = others.iter().map(|(_, piece)| *piece);
         chunk.is_kept() && pieces::is_recoverable(pieces.filter(|piece| Some(*piece) != wrong))

@@ -161,7 +161,7 @@ impl World {
             );
         }
         let is_spare = |id: &PieceId| match monitor.chunks.by_id.get(&id.chunk) {
-            Some(chunk) => self.survives_without(victim, chunk),
+            Some(chunk) => self.survives_without([victim].into_iter().collect(), chunk),
             None => others.iter().any(|other| other.has_piece(*id)),
         };
         let pieces = store

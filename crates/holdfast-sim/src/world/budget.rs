@@ -1,0 +1,106 @@
+//! Reads the failure budget from a node, and tries every loss that it allows against the disks (rule T1). Nothing is
+//! destroyed here, so this happens many times in a run. `losses.rs` carries out one of these losses.
+
+use std::collections::BTreeMap;
+
+use holdfast_core::layout::{Budget, MemberRole};
+use holdfast_core::types::member::facts::Trust;
+
+use super::World;
+use crate::checkers::budget::{MachineSet, owed_when_repaired};
+use crate::checkers::{Promise, hosts, pieces};
+use crate::coverage::Situation;
+use crate::factors::Feature;
+use crate::monitor::Monitor;
+
+impl World {
+    /// The budget of a node that can know it: it has the newest layout, and gossip has had the time to tell it of every
+    /// member that has returned with another disk.
+    pub(super) fn informed_budget(&self, reader: usize) -> Option<Budget> {
+        let of = &self.members[reader];
+        let node = of.running(self.now_us)?;
+        let is_known = |other: usize| {
+            !self.members[other].is_disk_lost && !self.members[other].has_left
+                || of.connected_to[other].is_none()
+                || self.has_long_reached(reader, other, self.now_us)
+        };
+        let is_informed = node.layout().stamp() == self.layout.stamp()
+            && node.trust() == Trust::Sound
+            && self.present().into_iter().all(is_known);
+        is_informed.then(|| node.budget())
+    }
+
+    /// The members that no layout has removed.
+    pub(super) fn unremoved(&self) -> MachineSet {
+        let present = self.present().into_iter();
+        (present.filter(|member| self.layout.role(self.ids[*member]) != Some(MemberRole::Gone))).collect()
+    }
+
+    /// Every loss of so many disks, and every loss of so many hosts.
+    pub(super) fn losses_of(&self, disks: usize, hosts: usize) -> [Vec<MachineSet>; 2] {
+        let mut by_host: BTreeMap<_, Vec<usize>> = BTreeMap::new();
+        for member in self.unremoved().iter() {
+            let host = self.layout.member(self.ids[member]).map(|member| &member.host);
+            by_host.entry(host).or_default().push(member);
+        }
+        let by_host = Vec::from_iter(by_host.into_values().map(MachineSet::from_iter));
+        [self.unremoved().subsets(disks), MachineSet::unions_of(&by_host, hosts)]
+    }
+
+    /// Checks a random node's budget whenever it differs from the last one, because a budget that has just risen is the
+    /// most likely to be wrong.
+    pub(super) fn watch_budget(&mut self, monitor: &mut Monitor) {
+        if !self.plan.uses(Feature::BudgetSpent) || self.faults_from_us.is_none() {
+            return;
+        }
+        let present = self.present();
+        let reader = *self.loss_rng.pick(&present);
+        if let Some(budget) = self.informed_budget(reader)
+            && self.last_budget.replace(budget) != Some(budget)
+        {
+            self.check_budget(monitor, reader);
+        }
+    }
+
+    /// The budget counts further losses, so the members that the reader has lost contact with are lost as well.
+    pub(super) fn check_budget(&self, monitor: &mut Monitor, reader: usize) {
+        let is_due = self.plan.uses(Feature::BudgetSpent) && self.faults_from_us.is_some();
+        let Some(budget) = is_due.then(|| self.informed_budget(reader)).flatten() else {
+            return;
+        };
+        if budget.durable_disks + budget.hosts == 0 {
+            return;
+        }
+        monitor.coverage.note(Situation::BudgetsChecked);
+        let unremoved = self.unremoved();
+        let is_lost = |member: &usize| {
+            let is_away = *member != reader && self.members[reader].connected_to[*member].is_none();
+            !unremoved.has(*member) || is_away && self.layout.is_serving(self.ids[*member])
+        };
+        let lost = MachineSet::from_iter((0..self.members.len()).filter(is_lost));
+        let further = self.losses_of(budget.durable_disks, budget.hosts).concat();
+        let losses = Vec::from_iter(further.into_iter().map(|further| further.union(lost)));
+        let found = hosts::check_losses(&monitor.truth, &losses).or_else(|| {
+            let mut kept = monitor.chunks.by_id.values().filter(|chunk| chunk.is_kept());
+            kept.find_map(|chunk| pieces::check_losses(chunk, &self.pieces_on(chunk, |_| true), &losses))
+        });
+        let found = found.map(|what| format!("n{reader} says {budget:?} without {lost:?}: {what}"));
+        monitor.report(self.now_us, Promise::BudgetHolds, found);
+    }
+
+    /// In a repaired cluster, every member must state the full budget.
+    pub fn check_budget_recovered(&self, monitor: &mut Monitor) {
+        for (member, of) in self.members.iter().enumerate() {
+            let Some(node) = of.running(self.now_us) else { continue };
+            let (registry, budget) = (node.registry(), node.budget());
+            let buckets = (registry.buckets()).map(|bucket| self.layout.settled_settings(bucket.settings));
+            let buckets = Vec::from_iter(buckets.chain([self.layout.default_settings()]));
+            let (disks, hosts) = owed_when_repaired(&self.layout, &buckets);
+            if budget.writable_disks != disks || budget.hosts < hosts || budget.is_exceeded {
+                let what =
+                    format!("the cluster can lose {disks} disks or {hosts} hosts, but n{member} says {budget:?}");
+                monitor.violated(self.now_us, Promise::BudgetRecovers, what);
+            }
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! Destroys as many disks or hosts as a node's budget allows, and judges the service of the rest (rules T1, T2, T5).
+//! `recovery.rs` then heals the cluster.
+//!
+//! The loss strikes just before or soon after the other faults end, so no later fault adds to it.
+
+use holdfast_core::types::member::facts::Trust;
+use holdfast_core::types::place::Place;
+use holdfast_core::types::storage::Space;
+use holdfast_core::wire::request::{Answer, Get, List, Request, WriteFault};
+use holdfast_store::MemoryStore;
+
+use super::{InFlight, World};
+use crate::checkers::budget::MachineSet;
+use crate::checkers::{Promise, layouts};
+use crate::coverage::Situation;
+use crate::monitor::Monitor;
+use crate::plan::FaultKind;
+
+/// The longest time for which the surviving machines stay off, if they restart.
+const RESTART_US_MAX: u64 = 2_000_000;
+
+/// Disks that were destroyed, until the recovery begins.
+pub(super) struct Loss {
+    pub(super) disks: MachineSet,
+    /// No majority is left, but half of a single machine.
+    pub(super) leaves_half: bool,
+    /// Whether all had served for long, so that nobody takes one for stopped on purpose (rule K2).
+    pub(super) were_running: bool,
+    /// Whether requests that begin now must succeed.
+    is_service_owed: bool,
+}
+
+impl World {
+    /// Reads the budget from a random node, and destroys that much. Returns whether it did.
+    pub fn spend_budget(&mut self, monitor: &mut Monitor) -> bool {
+        let present = self.present();
+        let reader = *self.loss_rng.pick(&present);
+        let Some(budget) = self.informed_budget(reader).filter(|_| !self.may_budget_fall()) else {
+            return false;
+        };
+        let [of_disks, of_hosts] = self.losses_of(budget.disks, budget.hosts);
+        let takes_hosts = budget.hosts > 0 && self.loss_rng.per_mille(500);
+        let mut losses = if takes_hosts { of_hosts } else { of_disks };
+        // No node can count rot that it has not found, so the rotting disk is one of those that are lost.
+        let has_rotted = !self.members[self.victim()].disk.rotted.is_empty() && self.unremoved().has(self.victim());
+        losses.retain(|loss| *loss != MachineSet::default() && (!has_rotted || loss.has(self.victim())));
+        if losses.is_empty() {
+            return false;
+        }
+        let disks = *self.loss_rng.pick(&losses);
+        let mut forged =
+            (monitor.chunks.by_id.values()).filter(|chunk| chunk.is_kept() && chunk.wrong_parity.is_some());
+        if !forged.all(|chunk| self.survives_without(disks, chunk)) {
+            return false;
+        }
+        self.check_budget(monitor, reader);
+        let line = || format!("FAULT n{reader} says {budget:?}, and {disks:?} are destroyed");
+        monitor.trace.line(self.now_us, line);
+        let voters = Vec::from_iter(self.layout.voters().filter_map(|voter| self.number_of(voter)));
+        let lost_count = voters.iter().filter(|voter| disks.has(**voter)).count();
+        let leaves_half = budget.disks > budget.writable_disks && 2 * lost_count == voters.len();
+        let restarts = self.loss_rng.per_mille(400);
+        for (situation, is_met) in [
+            (Situation::BudgetsSpent, true),
+            (Situation::TwoDisksDestroyed, !takes_hosts && lost_count > 1),
+            (Situation::HostsDestroyed, takes_hosts && lost_count > 1),
+            (Situation::HalvesDestroyed, leaves_half),
+            (Situation::DestroyedWhileJoint, self.layout.is_joint()),
+            (Situation::SurvivorsRestarted, restarts),
+        ] {
+            monitor.coverage.add(situation, is_met.into());
+        }
+        let is_known_to_run = |disk| (present.iter()).all(|other| self.has_long_reached(*other, disk, self.now_us));
+        self.loss = Some(Loss {
+            disks,
+            leaves_half,
+            were_running: !self.plan.has(FaultKind::CleanRestart) || disks.iter().all(is_known_to_run),
+            is_service_owed: false,
+        });
+        self.destroy(monitor, disks, restarts);
+        true
+    }
+
+    /// Whether a change is on its way that the reader cannot know of, and that may lower the budget.
+    fn may_budget_fall(&self) -> bool {
+        let asked_in = self.asked_changes.values().map(|asked| asked.stamp);
+        asked_in
+            .chain(self.undecided_in)
+            .any(|stamp| stamp == self.layout.stamp())
+            || self.awaits_replacement()
+    }
+
+    fn destroy(&mut self, monitor: &mut Monitor, disks: MachineSet, restarts_others: bool) {
+        for member in self.present() {
+            if disks.has(member) {
+                self.replace_disk(monitor, member, MemoryStore::default(), None, 0);
+                self.members[member].has_left = true;
+            } else if restarts_others {
+                let restart_after_us = self.loss_rng.below(RESTART_US_MAX);
+                self.kill(monitor, member, true, restart_after_us);
+            }
+        }
+    }
+
+    /// Whether the survivors have refilled what earlier faults took. A restarted half stays unconfirmed (rule T5).
+    #[must_use]
+    pub fn are_survivors_ready(&self) -> bool {
+        self.are_all_sound() || self.loss.as_ref().is_some_and(|loss| loss.leaves_half)
+    }
+
+    /// Whether the requests that begin from now on must succeed without the destroyed disks.
+    pub const fn demand_service(&mut self, is_owed: bool) {
+        if let Some(loss) = &mut self.loss {
+            loss.is_service_owed = is_owed;
+        }
+    }
+
+    #[must_use]
+    pub fn is_service_owed(&self) -> bool {
+        self.loss.as_ref().is_some_and(|loss| loss.is_service_owed)
+    }
+
+    #[must_use]
+    pub fn owes_answers(&self) -> bool {
+        self.in_flight.values().any(|asked| asked.owed_by.is_some())
+    }
+
+    /// The promise by which a request that begins now must succeed.
+    pub(super) fn promise_of_service(&self, request: &Request) -> Option<Promise> {
+        let loss = self.loss.as_ref().filter(|loss| loss.is_service_owed)?;
+        if !loss.leaves_half {
+            let wants_all_homes = matches!(request, Request::Put(put) if put.w.is_some());
+            return (!wants_all_homes).then_some(Promise::SurvivorsServe);
+        }
+        let is_owed = match request {
+            Request::Get(Get { settings, .. }) | Request::List(List { settings, .. }) => {
+                let mut nodes = self.members.iter().filter_map(|of| of.running(self.now_us));
+                let mut proposals = self.members.iter().flat_map(|of| of.disk.store.rows(Space::Proposals));
+                let is_in_bucket = |row| Place::parse(row).is_some_and(|(place, _)| place.bucket == settings.id);
+                (!settings.strict || nodes.all(|node| node.trust() == Trust::Sound))
+                    && !proposals.any(|(row, _)| is_in_bucket(row))
+            }
+            other => matches!(other, Request::ReadChunk(_)),
+        };
+        is_owed.then_some(Promise::HalvesRead)
+    }
+
+    pub(super) fn check_service(&self, monitor: &mut Monitor, asked: &InFlight, answer: &Answer) {
+        let Some(promise) = asked.owed_by else { return };
+        monitor.coverage.note(if promise == Promise::HalvesRead {
+            Situation::ReadsOfHalves
+        } else {
+            Situation::RequestsAfterLoss
+        });
+        // The client has spent the time of its body on retries during the earlier faults.
+        let is_late = matches!(answer, Answer::WriteFailed(error) if error.fault == WriteFault::CommitDeadlinePassed);
+        if !is_late && layouts::check_undisturbed(answer, self.now_us - asked.arrival_us).is_some() {
+            let what = format!(
+                "n{} fails a request after a loss within the budget: {answer:?}",
+                asked.member
+            );
+            monitor.violated(self.now_us, promise, what);
+        }
+    }
+}
