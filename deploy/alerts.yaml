@@ -23,7 +23,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "{{ $labels.instance }}: objects are listed, but no node has their data"
-          do: "`holdfast repair --lost` lists them; copy them from a restored backup, or delete them"
+          do: "bring back missing disks and run `holdfast repair`; restore what `holdfast repair --lost` then lists from a backup"
       - alert: HoldfastUnavailable
         expr: |
           sum by (front_end) (rate(holdfast_requests_total{status="503"}[5m]))
@@ -132,7 +132,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "objects have too few fragments, and cannot be read"
-          do: "run `holdfast repair`, then `holdfast repair --lost` lists them; restore or delete them"
+          do: "bring back missing disks and run `holdfast repair`; restore what it lists as lost from a backup"
       - alert: HoldfastChecksumsDiffer
         expr: max by (job) (holdfast_health_finding{kind="checksums_differ"}) == 1
         labels: { severity: critical }
@@ -166,7 +166,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "the disk at {{ $labels.path }} on {{ $labels.host }} is out of service ({{ $labels.cause }}): {{ $labels.error }}"
-          do: "`holdfast cluster status` has the next step; if the disk is broken, replace it, and erase or destroy the old one"
+          do: "`holdfast cluster status` has the next step; if the disk is broken, replace it, and keep the old one until you know that no object is missing"
       - alert: HoldfastDiskUnused
         expr: max by (job, host, path, cause) (holdfast_disk_idle{cause=~"removed|waiting"}) == 1
         for: 1h

@@ -127,7 +127,7 @@ def test_too_many_nodes_are_lost(site, archive):
     site.kill(3, 4)
     site.wait_until_deaths_are_noticed()
     [give_up] = BLOCKS["Too many nodes are lost"]
-    manual.run(site, give_up)
+    manual.run(site, give_up, NEW_ARCHIVE=site.work / "what-is-left")
     assert 0 < len(bring_back_what_is_lost(site, archive)) < len(keys) / 2
     assert current(s3) == expected
 

@@ -47,12 +47,12 @@ def until(condition: Callable[[], object], pause_s: float = 0.1) -> None:
 
 
 def cluster(verb: str, exit_code: int = 0) -> str:
-    return str(run(nodes.BINARY, "cluster", verb, "--rest-endpoint", REST_ENDPOINTS[0], ok=(exit_code,)))
+    return str(run(nodes.BINARY, "cluster", *verb.split(), "--rest-endpoint", REST_ENDPOINTS[0], ok=(exit_code,)))
 
 
 def says(text: str, exit_code: int) -> None:
     until(lambda: text in rest("GET", "/v1/cluster")[1]["sentence"])
-    assert text in cluster("status", exit_code)
+    assert text in cluster("status --details", exit_code)
 
 
 def chunk_bytes(store: Path) -> int:
@@ -152,7 +152,8 @@ with check("a node whose journal meets a full disk comes back by itself, while t
 with check("another node names the full disk, with exit code 4, and the alerts fire"):
     says("The disk of node-2 is full: it refuses new data.", 4)
     told = cluster("status", 4)
-    assert told.startswith("A disk is full. All 3 nodes up.\n- ") and "\n- New objects have 2 copies instead of 3.\n" in told, told
+    assert told.startswith("Problem: The disk of node-2 is full") and "New objects" not in told, told
+    assert "\n- New objects have 2 copies instead of 3.\n" in cluster("status --details", 4)
     assert "disk full" in cluster("members")
     assert_firing(scrape(), {"HoldfastDiskFull", "HoldfastDiskFilling", "HoldfastCopiesMissing"})
 

@@ -101,7 +101,7 @@ EXCLUDED += ["--exclude-operation-id", "set_remote"]
 # A request that replaced the admin token would end the run.
 EXCLUDED += ["--exclude-path", "/v1/secrets/{name}/replace"]
 # So would one that drained the node.
-EXCLUDED += ["--exclude-path", "/v1/layout/apply"]
+EXCLUDED += ["--exclude-path", "/v1/layout/apply", "--exclude-operation-id", "recover"]
 # Schemathesis cannot make a stream of versions.
 EXCLUDED += ["--exclude-operation-id", "export_bodies", "--exclude-operation-id", "restore_versions"]
 EXCLUDED += ["--exclude-operation-id", "return_versions"]

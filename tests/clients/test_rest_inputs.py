@@ -660,6 +660,13 @@ def _(op: str, name: str) -> None:
     assert (answer.get("change") or ok("layout_status"))[name[1:]] == 777
 
 
+@probe("recover", ".id .give_up")
+def _(op: str, name: str) -> None:
+    # Nothing is broken here. test_recover.py shows what both inputs do after a failure.
+    assert "proposal_outdated" in call(op, {".id": "former", ".give_up": True}).text
+    assert call(op, {".id": "former", name: 7}).status_code == 400
+
+
 @probe("chord_lookup", "position")
 def _(op: str, name: str) -> None:
     assert ok(op, position="8" * 16, bucket=None, key=None)["position"] == "8" * 16

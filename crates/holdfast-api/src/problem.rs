@@ -35,7 +35,7 @@ pub(crate) type ApiResult<T = Response> = Result<T, Problem>;
 
 const TRY_AGAIN: &str = "try again with the same request id, so that the write is applied once";
 const SEND_AGAIN: &str = "send it again; nothing was stored";
-const SEE_NODES: &str = "check with GET /v1/cluster which nodes are down or full, and try again";
+const SEE_NODES: &str = "see `holdfast cluster status` or the console's Overview, and try again";
 
 impl Problem {
     /// A failure that changed nothing.
@@ -268,7 +268,7 @@ impl Problem {
                 StatusCode::INTERNAL_SERVER_ERROR,
                 "damaged",
                 "the data of this object are lost: no node has an intact copy",
-                "write the object again from a backup, or delete it; `holdfast repair` lists all lost objects",
+                "bring back missing disks, or restore it from a backup; `holdfast repair` lists all lost objects",
             ),
             ReadFault::NoSuchUpload => Self::new(
                 StatusCode::NOT_FOUND,

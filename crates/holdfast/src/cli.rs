@@ -16,6 +16,7 @@ use crate::commands::backup::restore::{self, RestoreArgs};
 use crate::commands::backup::{self, BackupCommand};
 use crate::commands::buckets::webhook::{self, WebhookCommand};
 use crate::commands::buckets::{self, BucketCommand, MbArgs, RbArgs};
+use crate::commands::cluster::layout::recover::{self, RecoverArgs};
 use crate::commands::cluster::locate::{self, LocateArgs};
 use crate::commands::cluster::repair::{self, RepairArgs};
 use crate::commands::cluster::top::{self, TopArgs};
@@ -156,6 +157,7 @@ pub enum CliCommand {
     Cluster(ClusterCommand),
     Top(TopArgs),
     Locate(LocateArgs),
+    Recover(RecoverArgs),
     Repair(RepairArgs),
     Health(HealthArgs),
     Env(EnvArgs),
@@ -222,6 +224,7 @@ async fn run_client(command: CliCommand, json: bool) -> Result<(), Failure> {
         CliCommand::Cluster(command) => cluster::run(command, json).await,
         CliCommand::Top(args) => top::run(args, json).await,
         CliCommand::Locate(args) => locate::run(args, json).await,
+        CliCommand::Recover(args) => recover::run(args, json).await,
         CliCommand::Repair(args) => repair::run(args, json).await,
         CliCommand::Health(args) => health::run(args, json).await,
         CliCommand::Authority(args) => authority::run(args, json),

@@ -419,6 +419,7 @@ fn resources() -> OpenApiRouter<Arc<RestState>> {
         .routes(routes!(cluster::layout_change::preview))
         .routes(routes!(cluster::layout_change::apply))
         .routes(routes!(cluster::rename_host::rename))
+        .routes(routes!(cluster::recovery::propose, cluster::recovery::carry_out))
         .routes(routes!(cluster::stats::read))
         .routes(routes!(
             cluster::members::preview_maintenance,

@@ -7,6 +7,8 @@ use holdfast_client::types::cluster::{
     Checked, ClusterJson, Facts, FindingJson, Forgetting, HintedPartitions, IdleDiskJson, Many, MemberJson,
     RegisteredWithJson, Scrub,
 };
+use holdfast_client::types::protection::Protection;
+use holdfast_client::types::recovery::{ClusterGuidance, Diagnosis};
 use holdfast_client::types::status::Success;
 use holdfast_core::types::member::facts::{NodeFacts, Trust};
 use holdfast_core::types::member::state::MemberState;
@@ -19,7 +21,7 @@ use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::health::{HealthSummary, IdleDiskHealth, MemberHealth, backup_text};
+use super::health::{HealthFinding, HealthSummary, IdleDiskHealth, MemberHealth, backup_text};
 use super::layout_change::{protection_text, role_name};
 use super::watch::NodeStats;
 use super::wording::why_name;
@@ -29,22 +31,63 @@ use crate::json::{NodeNames, time};
 #[derive(Serialize, ToSchema)]
 pub(crate) struct View {
     #[serde(flatten)]
-    cluster: ClusterJson,
+    cluster: ClusterStatus,
     /// Statistics by member id
     #[schema(value_type = BTreeMap<String, NodeStats>)]
     stats: BTreeMap<String, Value>,
 }
 
-pub(crate) fn cluster_json(backend: &Backend, view: &ClusterView, health: &HealthSummary) -> ClusterJson {
-    let names = NodeNames::of(backend);
-    let down = view.members.iter().filter(|member| !member.up);
-    let down: Vec<_> = down.map(|member| member.id).collect();
-    let findings = health.findings.iter().map(|finding| FindingJson {
+/// The cluster as seen by the node asked
+#[derive(Serialize, ToSchema)]
+#[schema(as = Cluster)]
+pub(crate) struct ClusterStatus {
+    // The client's released type cannot get further fields.
+    #[serde(flatten)]
+    state: ClusterJson,
+    #[serde(flatten)]
+    guidance: ClusterGuidance,
+    /// What the cluster can lose now. Null at a gateway
+    protection: Option<Protection>,
+}
+
+pub(crate) fn cluster_status(backend: &Backend, view: &ClusterView, health: &HealthSummary) -> ClusterStatus {
+    let drives = (health.members.iter()).filter_map(|(id, member)| Some((id.to_string(), member.drive.clone()?)));
+    let mut guidance = ClusterGuidance::default();
+    guidance.diagnosis = diagnosis_json(health);
+    guidance.tips = backend
+        .server
+        .node()
+        .map_or_else(Vec::new, |node| health.tips(&node.layout()));
+    guidance.drives = drives.collect();
+    ClusterStatus {
+        state: cluster_json(backend, view, health),
+        guidance,
+        protection: health.protection.clone(),
+    }
+}
+
+pub(crate) fn diagnosis_json(health: &HealthSummary) -> Option<Diagnosis> {
+    let (found, mut json) = (health.diagnosis.as_ref()?, Diagnosis::default());
+    (json.kind, json.level) = (found.kind.name().into(), health.level().name().into());
+    (json.problem, json.risk, json.action) = (found.problem.clone(), found.risk.clone(), found.action.clone());
+    json.recoverable = found.is_ready;
+    json.others = found.others.iter().map(finding_json).collect();
+    Some(json)
+}
+
+fn finding_json(finding: &HealthFinding) -> FindingJson {
+    FindingJson {
         kind: finding.kind.name().into(),
         level: finding.kind.level().name().into(),
         message: finding.text.clone(),
         what_to_do: finding.advice.clone(),
-    });
+    }
+}
+
+fn cluster_json(backend: &Backend, view: &ClusterView, health: &HealthSummary) -> ClusterJson {
+    let names = NodeNames::of(backend);
+    let down = view.members.iter().filter(|member| !member.up);
+    let down: Vec<_> = down.map(|member| member.id).collect();
     let unknown = MemberHealth::default();
     ClusterJson {
         status: Success::Success,
@@ -53,8 +96,8 @@ pub(crate) fn cluster_json(backend: &Backend, view: &ClusterView, health: &Healt
         sentence: health.sentence.clone(),
         level: health.level().name().into(),
         verdict: health.verdict(),
-        findings: findings.collect(),
         tolerance: health.protection.as_ref().map(protection_text),
+        findings: health.findings.iter().map(finding_json).collect(),
         node: names.node(view.node),
         cluster: view.cluster.clone(),
         epoch: view.epoch,
@@ -115,7 +158,7 @@ pub(crate) fn view_json(
     health: &HealthSummary,
     stats: BTreeMap<String, Value>,
 ) -> Value {
-    let cluster = cluster_json(backend, view, health);
+    let cluster = cluster_status(backend, view, health);
     serde_json::to_value(View { cluster, stats }).unwrap_or_default()
 }
 

@@ -29,6 +29,15 @@ pub(crate) fn dead_bytes_text(of_members: impl Iterator<Item = u64>) -> String {
     }
 }
 
+/// Makes a sentence of a clause that begins with our own words, not with a name.
+pub(crate) fn sentence(clause: &str) -> String {
+    let mut text = format!("{clause}.");
+    if let Some(initial) = text.get_mut(..1) {
+        initial.make_ascii_uppercase();
+    }
+    text
+}
+
 pub(crate) fn copies_text(count: usize) -> String {
     counted(count as u64, "copy", "copies")
 }

@@ -23,7 +23,7 @@ pub struct NodeJson {
 /// The cluster as seen by the node asked
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[cfg_attr(feature = "openapi", schema(as = Cluster))]
+#[cfg_attr(feature = "openapi", schema(as = ClusterState))]
 pub struct ClusterJson {
     pub status: Success,
     /// `node`, or `gateway`, which sees only the nodes that it is connected to

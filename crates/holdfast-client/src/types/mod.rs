@@ -26,6 +26,7 @@ pub mod imports;
 pub mod layout;
 pub mod objects;
 pub mod protection;
+pub mod recovery;
 pub mod remotes;
 pub mod repair;
 pub mod replication;

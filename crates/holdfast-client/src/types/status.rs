@@ -31,7 +31,7 @@ pub struct ProblemJson {
     /// What to do about it
     #[cfg_attr(
         feature = "openapi",
-        schema(example = "check with GET /v1/cluster which nodes are down or full, and try again")
+        schema(example = "see `holdfast cluster status` or the console's Overview, and try again")
     )]
     pub what_to_do: Cow<'static, str>,
     /// Whether state changed. Null if that is unknown: the write may still take effect

@@ -143,8 +143,8 @@ fn read_failed(fault: &ReadFault) -> S3Error {
         )),
         ReadFault::Damaged => InternalError.because("All replicas of this object that can be reached are damaged."),
         ReadFault::Lost => InternalError.because(
-            "The data of this object are lost: no node has an intact copy. Write it again from a backup, or delete \
-             it. `holdfast repair` lists all lost objects.",
+            "The data of this object are lost: no node has an intact copy. Bring back missing disks, or restore it \
+             from a backup. `holdfast repair` lists all lost objects.",
         ),
         ReadFault::NoSuchUpload => S3Error::no_such_upload(),
         ReadFault::Overloaded => SlowDown.because("Please reduce your request rate."),

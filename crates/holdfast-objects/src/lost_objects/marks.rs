@@ -136,7 +136,7 @@ impl LostObjects {
             bucket,
             key,
             version = (!version.is_null()).then(|| version.to_string()),
-            "the data of an object are lost: no node has an intact copy. Write it again from a backup, or delete it"
+            "the data of an object are lost: no node has an intact copy. Bring back missing disks, or restore it from a backup"
         );
         let marks = if let Some(marks) = self.client.bucket(SIDE_BUCKET).await? {
             marks

@@ -71,7 +71,7 @@ export async function show(main, { name, query, session, signal }) {
     const told = await get(at(name, "chunks", key), {}, signal);
     put(chunks, h("h2", {}, "Body"), body(told));
     if (told.chunks.some((chunk) => chunk.state === "lost")) {
-      put(loss, h("p", { class: "problem", role: "alert" }, "The data of this object are lost. Upload it again from a backup, or delete it."));
+      put(loss, h("p", { class: "problem", role: "alert" }, "The data of this object are lost. Bring back missing disks, or restore it from a backup."));
     }
   } catch (problem) {
     if (problem.name !== "AbortError") put(chunks, h("h2", {}, "Body"), h("p", { class: "dim" }, problem.message));

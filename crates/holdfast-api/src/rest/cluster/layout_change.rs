@@ -144,11 +144,23 @@ pub(crate) async fn preview(State(app): App, caller: By, body: Body) -> ApiResul
 )]
 pub(crate) async fn apply(State(app): App, caller: By, body: Body) -> ApiResult<SortedJson<ChangeApplied>> {
     caller.require_operator()?;
+    app.backend.require_node("layout")?;
+    apply_request(&app, &caller, &prompt_document(body).await?).await
+}
+
+pub(super) async fn prompt_document<T: serde::de::DeserializeOwned + Default>(body: Body) -> ApiResult<T> {
+    let request = tokio::time::timeout(BODY_WITHIN, document(body)).await;
+    request.map_err(|_| Problem::bad_request("the body took more than 2 s", "send it again"))?
+}
+
+pub(super) async fn apply_request(
+    app: &RestState,
+    caller: &By,
+    request: &ChangeRequest,
+) -> ApiResult<SortedJson<ChangeApplied>> {
     let node = app.backend.require_node("layout")?;
-    let request = tokio::time::timeout(BODY_WITHIN, document::<ChangeRequest>(body)).await;
-    let request = request.map_err(|_| Problem::bad_request("the body took more than 2 s", "send it again"))??;
-    let (change, _) = plan(&app, &request).await?;
-    let asked = serde_json::to_string(&request).unwrap_or_default();
+    let (change, _) = plan(app, request).await?;
+    let asked = serde_json::to_string(request).unwrap_or_default();
     info!(
         by = caller.principal,
         change = asked,
@@ -165,7 +177,7 @@ pub(crate) async fn apply(State(app): App, caller: By, body: Body) -> ApiResult<
     }))
 }
 
-async fn plan(app: &RestState, request: &ChangeRequest) -> ApiResult<(LayoutChange, ChangePreview)> {
+pub(super) async fn plan(app: &RestState, request: &ChangeRequest) -> ApiResult<(LayoutChange, ChangePreview)> {
     let node = app.backend.require_node("layout")?;
     let (before, up) = (node.layout(), members_up(app));
     let registry = app.backend.client.registry();

@@ -1,7 +1,7 @@
 //! Shows the members of the cluster, and marks a member or a host as in maintenance.
 
 use axum::extract::{Path, State};
-use holdfast_client::types::cluster::{ClusterJson, MaintenanceState};
+use holdfast_client::types::cluster::MaintenanceState;
 use holdfast_client::types::protection::MaintenancePreview;
 use holdfast_client::types::status::Success;
 use holdfast_core::layout::Layout;
@@ -15,7 +15,7 @@ use crate::problem::ApiResult;
 use crate::rest::problem_responses::NoSuchMember;
 use crate::rest::{App, By, RestState};
 use crate::status::layout_change::{NamedMembers, auto_advice, members_named, one_disk_warning, stop_warning};
-use crate::status::view_json::cluster_json;
+use crate::status::view_json::{ClusterStatus, cluster_status};
 
 /// Get the state of the cluster
 ///
@@ -23,11 +23,11 @@ use crate::status::view_json::cluster_json;
 /// waits to be freed, and the integrity checks of the node's disk.
 #[utoipa::path(
     get, path = "/v1/cluster", operation_id = "cluster", tag = "cluster",
-    responses((status = 200, description = "The cluster as seen by the node asked", body = ClusterJson))
+    responses((status = 200, description = "The cluster as seen by the node asked", body = ClusterStatus))
 )]
-pub(crate) async fn view(State(app): App) -> SortedJson<ClusterJson> {
+pub(crate) async fn view(State(app): App) -> SortedJson<ClusterStatus> {
     let (view, health) = app.watch.state().current_health().await;
-    SortedJson(cluster_json(&app.backend, &view, &health))
+    SortedJson(cluster_status(&app.backend, &view, &health))
 }
 
 /// The member in a path.

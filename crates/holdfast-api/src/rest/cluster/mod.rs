@@ -15,6 +15,7 @@ pub(super) mod locate;
 pub(super) mod lost_objects;
 pub(super) mod members;
 pub(super) mod metrics;
+pub(super) mod recovery;
 pub(super) mod rename_host;
 pub(super) mod repair;
 pub(super) mod stats;

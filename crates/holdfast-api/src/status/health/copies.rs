@@ -3,10 +3,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_core::registry::N_DEFAULT;
+use holdfast_core::layout::DEFAULT_COPIES;
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::ids::{NodeId, Partition};
-use holdfast_core::types::member::facts::Hinted;
+use holdfast_core::types::member::facts::{Hinted, Trust};
+use holdfast_core::types::quorum::majority;
 use holdfast_objects::hidden_buckets::{AUDIT_BUCKET, IMPORT_BUCKET, QUEUE_BUCKET, REPLICATION_BUCKET, SIDE_BUCKET};
 use holdfast_objects::server::MemberStatus;
 
@@ -34,18 +35,11 @@ impl Replication {
         }
     }
 
-    fn by_default(members: usize) -> Self {
-        let [n, majority] = [N_DEFAULT, N_DEFAULT / 2 + 1].map(|count| usize::from(count).min(members));
-        Self {
-            n,
-            r: majority,
-            w: majority,
-            sloppy: true,
-        }
-    }
-
-    fn all_nodes_needed(self, members: usize, noun: &str) -> Option<String> {
-        let what = match (self.r == members, self.w == members) {
+    fn all_nodes_needed(self, members: usize, noun: &str, is_one_machine: bool) -> Option<String> {
+        let what = match (
+            self.r == members && !(is_one_machine && members == 2),
+            self.w == members,
+        ) {
             (true, true) => "Requests",
             (true, false) => "Reads",
             (false, true) => "Writes",
@@ -57,7 +51,7 @@ impl Replication {
 
 /// A warning if a bucket with these settings stops when any one node is down.
 pub(crate) fn all_nodes_needed(settings: BucketSettings, members: usize) -> Option<String> {
-    Replication::of(settings, members).all_nodes_needed(members, "nodes")
+    Replication::of(settings, members).all_nodes_needed(members, "nodes", false)
 }
 
 /// Lists buckets after the noun for one or for several. The cluster's hidden buckets come last and are
@@ -85,22 +79,125 @@ struct HomeSet {
     members: BTreeSet<NodeId>,
 }
 
+/// The homes of one kind of bucket that requests can use.
+struct Reach {
+    /// How many homes of each partition answer reads.
+    readable: Vec<usize>,
+    /// The fewest homes of a partition that take writes.
+    fewest_writable: usize,
+    /// How many copies of a write all members together can take.
+    takers: usize,
+    /// The fewest copies that a write gets.
+    new_copies: usize,
+}
+
+impl Reach {
+    fn fewest_readable(&self) -> usize {
+        self.readable.iter().copied().min().unwrap_or(0)
+    }
+
+    fn percent_below(&self, homes: usize) -> usize {
+        (self.readable.iter().filter(|count| **count < homes).count() * 100).div_ceil(self.readable.len())
+    }
+}
+
 impl ClusterHealth<'_> {
-    pub(super) fn copy_findings(&self) -> Vec<HealthFinding> {
+    /// In a joint layout a request needs a quorum of both sets, so the worse set decides.
+    fn home_sets(&self) -> impl Iterator<Item = HomeSet> {
         let old = (self.layout.is_joint() && !self.layout.gives_up()).then(|| HomeSet {
             is_old: true,
             members: self.layout.voters().collect(),
         });
-        let new = HomeSet {
+        old.into_iter().chain([HomeSet {
             is_old: false,
             members: self.layout.serving().map(|member| member.id).collect(),
+        }])
+    }
+
+    /// Names the kinds of requests that fail now, in sentences.
+    pub(super) fn failing_requests(&self) -> Option<String> {
+        let (mut reads, mut writes, mut all_writes, mut rounds) = (self.has_short_stripes(), false, true, false);
+        for set in self.home_sets() {
+            let mut kinds = Vec::from_iter(self.replications(&set).into_keys());
+            kinds.extend(kinds.is_empty().then(|| self.usual_replication(&set)));
+            for replication in kinds {
+                let reach = self.reach(replication, &set);
+                reads |= reach.fewest_readable() < self.homes_for_read(replication);
+                writes |= reach.new_copies < replication.w;
+                all_writes &= reach.takers < replication.w;
+                rounds |= reach.fewest_writable < majority(replication.n).max(replication.w);
+            }
+        }
+        let has_majority = self.has_majority();
+        // After a restart, members answer nothing until a majority has confirmed their disks (rule S1).
+        reads |= !has_majority && self.view.half.is_none() && self.view.soundness != Trust::Sound;
+        let requests = match (reads, writes, rounds) {
+            (true, ..) if all_writes => return Some("Writes fail, and reads may fail.".to_owned()),
+            _ if all_writes => return Some("Writes fail.".to_owned()),
+            (true, true, _) => Some("Some reads and writes fail."),
+            (false, true, _) => Some("Some writes fail."),
+            (true, false, true) => Some("Some reads, multipart uploads and conditional writes fail."),
+            (true, false, false) => Some("Some reads fail."),
+            (false, false, true) => Some("Some multipart uploads and conditional writes fail."),
+            (false, false, false) => None,
         };
-        // In a joint layout a request needs a quorum of both sets, so the worse set decides.
-        let judged = old
-            .into_iter()
-            .chain([new])
-            .map(|set| self.judge_homes(&set))
-            .filter(|findings| !findings.is_empty());
+        let registry = (!has_majority).then_some("Buckets and keys cannot change.");
+        Some(Vec::from_iter(requests.into_iter().chain(registry)).join(" ")).filter(|text| !text.is_empty())
+    }
+
+    /// On one machine, one home and the stand-ins suffice (rule Q6), as does a half that has every write (rule T5).
+    fn homes_for_read(&self, replication: Replication) -> usize {
+        match &self.view.half {
+            Some(half) if half.has_restarted || !replication.sloppy => replication.n + 1 - replication.w,
+            _ if replication.sloppy && self.is_one_machine() => 1,
+            _ => replication.r,
+        }
+    }
+
+    fn usual_replication(&self, set: &HomeSet) -> Replication {
+        let n = usize::from(self.layout.default_n()[usize::from(!set.is_old)]);
+        let [n, quorum] = [n, majority(n)].map(|count| count.min(set.members.len()));
+        Replication {
+            n,
+            r: quorum,
+            w: quorum,
+            sloppy: true,
+        }
+    }
+
+    fn replications(&self, set: &HomeSet) -> BTreeMap<Replication, Vec<&str>> {
+        let mut groups: BTreeMap<Replication, Vec<&str>> = BTreeMap::new();
+        for (name, row) in self.buckets {
+            let [old, new] = settings_in(self.layout, *row);
+            let settings = if set.is_old { old } else { new };
+            groups
+                .entry(Replication::of(settings, set.members.len()))
+                .or_default()
+                .push(name);
+        }
+        groups
+    }
+
+    fn reach(&self, replication: Replication, set: &HomeSet) -> Reach {
+        let Replication { n, sloppy, .. } = replication;
+        let counts = |member: &MemberStatus| set.members.contains(&member.id);
+        let readers = self.ids_up(|member| counts(member) && !self.is_refilling(member));
+        let with_room = self.ids_up(|member| counts(member) && !self.is_full(member));
+        let writable = &readers & &with_room;
+        let fewest_writable = self.homes_among(&writable, n, set).into_iter().min().unwrap_or(0);
+        // A member that refills its disk takes writes only as a stand-in (rule S2).
+        let takers = self.copies_taken_by(if sloppy { &with_room } else { &writable }, n, set);
+        Reach {
+            readable: self.homes_among(&readers, n, set),
+            fewest_writable,
+            takers,
+            new_copies: if sloppy { takers.min(n) } else { fewest_writable },
+        }
+    }
+
+    pub(super) fn copy_findings(&self) -> Vec<HealthFinding> {
+        let judged = self.home_sets().map(|set| self.judge_homes(&set));
+        let judged = judged.filter(|findings| !findings.is_empty());
         let mut findings = judged
             .min_by_key(|findings| findings.iter().map(|finding| finding.kind).min())
             .unwrap_or_default();
@@ -138,7 +235,9 @@ impl ClusterHealth<'_> {
         let causes = [
             (
                 self.view.members.iter().any(|member| !member.up),
-                if self.has_disks() {
+                if self.is_one_machine() {
+                    "bring back the disks that are down"
+                } else if self.has_disks() {
                     "bring back the hosts and disks that are down, and check the network to them"
                 } else {
                     "start the nodes that are down, and check the network to them"
@@ -146,7 +245,7 @@ impl ClusterHealth<'_> {
             ),
             (
                 self.members_up().any(|member| self.is_full(member)),
-                "enlarge the full disks, or delete objects and run `holdfast cluster free-space`",
+                "enlarge the full disks, or delete unneeded objects and run `holdfast cluster free-space`",
             ),
             (
                 self.members_up().any(|member| self.lacks_fragments(member)),
@@ -162,10 +261,12 @@ impl ClusterHealth<'_> {
 
     /// A bucket gets no more copies than there are nodes (rule B2). A cluster without such a bucket has
     /// no finding, so a new cluster of one node starts out good.
-    fn too_few_nodes(&self) -> Option<HealthFinding> {
+    pub(super) fn too_few_nodes(&self) -> Option<HealthFinding> {
         let nodes = self.layout.serving().count();
         let asked = |row: &BucketSettings| usize::from(settings_in(self.layout, *row)[1].n);
-        let short = self.buckets.iter().filter(|(_, row)| asked(row) > nodes);
+        // Under the default of five copies, four disks are a complete cluster (rule T2).
+        let is_complete = |row: &BucketSettings| nodes >= 4 && self.layout.follows_default(row.copies());
+        let short = (self.buckets.iter()).filter(|(_, row)| asked(row) > nodes && !is_complete(row));
         let most = short.clone().map(|(_, row)| asked(row)).max()?;
         if nodes == 1 {
             return Some(FindingKind::SingleCopy.says(format!("1 of {most} copies: one lost disk loses everything.")));
@@ -190,13 +291,7 @@ impl ClusterHealth<'_> {
                 self.members_noun()
             )));
         }
-        let usual = Replication::by_default(all);
-        let mut groups: BTreeMap<Replication, Vec<&str>> = BTreeMap::new();
-        for (name, row) in self.buckets {
-            let [old, new] = settings_in(self.layout, *row);
-            let settings = if set.is_old { old } else { new };
-            groups.entry(Replication::of(settings, all)).or_default().push(name);
-        }
+        let (usual, mut groups) = (self.usual_replication(set), self.replications(set));
         if groups.remove(&usual).is_some() || groups.is_empty() {
             findings.extend(self.judge_replication(usual, set));
         }
@@ -232,24 +327,19 @@ impl ClusterHealth<'_> {
     }
 
     fn judge_replication(&self, replication: Replication, set: &HomeSet) -> Option<HealthFinding> {
-        let Replication { n, r, w, sloppy } = replication;
+        let Replication { n, r, w, .. } = replication;
         let all = set.members.len();
         let counts = |member: &MemberStatus| set.members.contains(&member.id);
-        let readers = self.ids_up(|member| counts(member) && !self.is_refilling(member));
-        // A member that refills its disk takes writes only as a stand-in (rule S2).
-        let writers =
-            self.ids_up(|member| counts(member) && !self.is_full(member) && (sloppy || !self.is_refilling(member)));
-        if readers.len() == all && writers.len() == all {
-            return Some(FindingKind::AllNodesNeeded.says(replication.all_nodes_needed(all, self.members_noun())?));
+        let able = self.ids_up(|member| counts(member) && !self.is_refilling(member) && !self.is_full(member));
+        if able.len() == all {
+            return Some(FindingKind::AllNodesNeeded.says(replication.all_nodes_needed(
+                all,
+                self.members_noun(),
+                self.is_one_machine(),
+            )?));
         }
-        let readable = self.homes_among(&readers, n, set);
-        let old_copies = *readable.iter().min()?;
-        let takers = self.copies_taken_by(&writers, n, set);
-        let new_copies = if sloppy {
-            takers.min(n)
-        } else {
-            self.homes_among(&writers, n, set).into_iter().min()?
-        };
+        let reach = self.reach(replication, set);
+        let (old_copies, new_copies, takers) = (reach.fewest_readable(), reach.new_copies, reach.takers);
         let mut failures = Vec::new();
         if new_copies < w {
             let which = if takers < w { "Writes" } else { "Some writes" };
@@ -258,11 +348,18 @@ impl ClusterHealth<'_> {
                 copies_text(w)
             ));
         }
-        if old_copies < r {
-            let percent = (readable.iter().filter(|count| **count < r).count() * 100).div_ceil(readable.len());
+        let read = self.homes_for_read(replication);
+        if old_copies < read {
             failures.push(format!(
-                "{percent} % of the objects may be unreadable: a read needs {}, and they have as few as {old_copies}.",
-                copies_text(r)
+                "{} % of the objects may be unreadable: a read needs {}, and they have as few as {old_copies}.",
+                reach.percent_below(read),
+                copies_text(read)
+            ));
+        }
+        if old_copies < r.min(majority(n)) && takers >= w {
+            let percent = reach.percent_below(majority(n));
+            failures.push(format!(
+                "Multipart uploads and conditional writes fail for {percent} % of the keys."
             ));
         }
         if !failures.is_empty() {
@@ -272,7 +369,7 @@ impl ClusterHealth<'_> {
         let which = if takers == fewest { "New" } else { "Some" };
         let up = self.ids_up(counts).len();
         let until = match all - up {
-            _ if readers.len().min(writers.len()) < up || self.layout.is_joint() => "",
+            _ if able.len() < up || self.layout.is_joint() => "",
             1 => " until it is back",
             _ if self.has_disks() => " until the disks are back",
             _ => " until the nodes are back",
@@ -285,7 +382,8 @@ impl ClusterHealth<'_> {
     /// than the homes have to (rule K6).
     fn copies_taken_by(&self, writers: &BTreeSet<NodeId>, n: usize, set: &HomeSet) -> usize {
         let [hosts_up, hosts] = [writers, &set.members].map(|members| self.host_count(members.iter().copied()));
-        if !self.has_disks() || hosts_up == hosts {
+        let has_enough_hosts = n == self.usual_replication(set).n && hosts_up >= self.layout.hosts_max(DEFAULT_COPIES);
+        if !self.has_disks() || hosts_up == hosts || has_enough_hosts {
             return writers.len();
         }
         let on_each_host = n.div_ceil(hosts);

@@ -5,6 +5,9 @@ use holdfast_objects::server::conditions::{
     AUDIT_DROPPED, AUDIT_FAILING, CLOCK_JUMPED, EVENT_QUEUE_FULL, EVENTS_WAITING, IMPORT_STALLED, REPLICATION_BEHIND,
 };
 
+/// The advice of every finding about dead members. Only `recovery.rs` chooses among the commands that remove them.
+pub(super) const RECOVER: &str = "run `holdfast recover`, which proposes the safest step";
+
 /// The severity, which decides the colour in the console.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) enum HealthLevel {
@@ -28,7 +31,7 @@ impl HealthLevel {
     }
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct HealthFinding {
     pub(crate) kind: FindingKind,
     /// The description, in whole sentences.
@@ -309,7 +312,7 @@ impl FindingKind {
     pub(super) const fn advice(self) -> &'static str {
         match self {
             Self::DataLoss => {
-                "start every node that may have a good copy and run `holdfast repair`; the log of the node \
+                "bring back every disk that may have a good copy and run `holdfast repair`; the server's log \
                  names the keys"
             }
             Self::Unavailable => {
@@ -323,49 +326,49 @@ impl FindingKind {
                  give-up --help`"
             }
             Self::MasterKeyFileChanged => {
-                "restart no node; restore the file, or put a new key into it on every server and run `holdfast \
+                "restart no server; restore the file, or put a new key into it on every server and run `holdfast \
                  secret replace master-key`"
             }
             Self::NodeDown => "start the nodes that are down; `holdfast cluster members` has their addresses",
             Self::DiskFailed => "check the disk and the kernel's log there; if the disk is broken, replace it",
             Self::DiskUnused => "`holdfast cluster add` gives a spare its share of the data",
             Self::DiskStalled => {
-                "check the disk and the kernel's log there; if the disk does not recover, stop that node and replace \
-                 the disk"
+                "check the disk and the kernel's log there; if the disk does not recover, take it out of service, keep it, \
+                 and run `holdfast recover`"
             }
-            Self::DiskFull => "enlarge the disk, or delete objects and run `holdfast cluster free-space`",
+            Self::DiskFull => "enlarge the disk, or delete unneeded objects and run `holdfast cluster free-space`",
             Self::ChangeStuck => {
-                "start the members that are down, and free space on full disks; else use `holdfast cluster remove` \
-                 or `replace` for a dead member, or `holdfast cluster cancel` in step 1"
+                "start what is down, and free space on full disks; else run `holdfast recover` for what is lost, \
+                 or `holdfast cluster cancel` in step 1"
             }
-            Self::Changing => "keep all nodes up; `holdfast cluster layout --wait` shows the progress",
-            Self::Refilling => "keep the other nodes up until the data is copied back",
+            Self::Changing => "keep everything running; `holdfast cluster layout --wait` shows the progress",
+            Self::Refilling => "keep everything running until the data is copied back",
             Self::ClockJumped => "set the clock; if it is right, run `holdfast cluster accept-clock`",
-            Self::ClockOff => "run `timedatectl set-ntp true` on that node; it needs no restart",
+            Self::ClockOff => "run `timedatectl set-ntp true` on that machine; it needs no restart",
             Self::Maintenance => {
-                "start the node when its maintenance is over, and then end the mark with `holdfast cluster \
+                "start it when its maintenance is over, and then end the mark with `holdfast cluster \
                  maintenance NAME --off`"
             }
-            Self::CopiesMissing => "stop no other node until all nodes are up and have disk space",
-            Self::CatchingUp => "stop no node until that is done; if it lasts, run `holdfast repair`",
-            Self::WritesWaiting => "nothing: the writes are delivered when their node is up and has disk space",
+            Self::CopiesMissing => "stop nothing else until everything is up and has disk space",
+            Self::CatchingUp => "stop nothing until that is done; if it lasts, run `holdfast repair`",
+            Self::WritesWaiting => "nothing: the writes are delivered when their disk is back and has space",
             Self::RestoreUnfinished => {
                 "if `holdfast restore` no longer runs, repeat it to continue, or give up by `holdfast restore \
                  --abandon --bucket BUCKET`"
             }
             Self::BackupOld => "run `holdfast backup create`, and check the log of the timer or job that should run it",
-            Self::DiskLow => "enlarge the disk, or delete objects",
+            Self::DiskLow => "enlarge the disk, or delete unneeded objects",
             Self::GarbageBacklog => {
-                "keep all nodes up, with right clocks, and let a change of the members finish; if \
+                "keep everything running, with right clocks, and let a change of the layout finish; if \
                  `holdfast_dead_bodies_overdue` or `holdfast_dead_bytes_overdue` still grows, delete more slowly or \
                  use faster disks"
             }
-            Self::UnsafeNoSync => "remove --unsafe-no-sync and restart the node",
+            Self::UnsafeNoSync => "remove --unsafe-no-sync and restart the server",
             Self::VersionsDiffer => {
-                "finish the upgrade, one node at a time; `holdfast cluster members` has the versions"
+                "finish the upgrade, one machine at a time; `holdfast cluster members` has the versions"
             }
             Self::Repairing => "nothing, unless damage is found again: then check the disk",
-            Self::SpaceHeld => "keep all nodes up, with right clocks",
+            Self::SpaceHeld => "keep everything running, with right clocks",
             Self::AllNodesNeeded => "use buckets whose r and w are smaller than the number of nodes",
             Self::EventQueueFull | Self::EventsWaiting => {
                 "`holdfast webhook test NAME` says why the receiver fails; `holdfast webhook list` has the backlog \
@@ -382,29 +385,29 @@ impl FindingKind {
                 "`holdfast import status` has the whole cause; check that the source runs and accepts the remote's key"
             }
             Self::ChunkShort => {
-                "run `holdfast repair`, then `holdfast repair --lost` lists the objects: restore or delete them. Stop \
-                 a leaving member that waits for them, and remove it with `holdfast cluster remove --give-up`"
+                "bring back every disk that is out of service, and run `holdfast repair`; restore what it lists as \
+                 lost from a backup"
             }
             Self::ChecksumsDiffer => {
-                "remove no member; the log of the node names the chunks. Check its memory and disk, and write the \
+                "remove no disk; the log of that machine names the chunks. Check its memory and disk, and write the \
                  objects again from a backup"
             }
             Self::DeletionRefused => {
-                "remove no member; test the memory of that node, and report the error in its log as a bug. \
+                "remove no disk; test the memory of that machine, and report the error in its log as a bug. \
                  A restart clears this"
             }
             Self::EmptySlots => {
-                "add a member (`holdfast cluster token`, `holdfast cluster add`), or convert to a code with fewer \
-                 fragments (`holdfast cluster erasure`)"
+                "add a disk or a machine and run `holdfast recover`, or convert to a code with fewer fragments \
+                 (`holdfast cluster erasure auto`)"
             }
             Self::FragmentsMissing => {
-                "stop nothing else until all members are up and have disk space; if fragments are still missing \
+                "stop nothing else until everything is up and has disk space; if fragments are still missing \
                  then, run `holdfast repair`"
             }
-            Self::StraysStay => "bring back the members that are down, free space on full disks, and fill empty slots",
+            Self::StraysStay => "bring back what is down, free space on full disks, and replace removed ones",
             Self::CodingMismatch => "run `holdfast repair`; if it happens again on the same machine, test its memory",
             Self::Converting => "nothing; `holdfast cluster erasure` shows the progress",
-            Self::Strays => "nothing: they are dropped once every member has its fragment",
+            Self::Strays => "nothing: the extra copies go once every fragment is in place",
             Self::SingleCopy => "add two nodes (`holdfast cluster token`), or keep a backup",
             Self::FewerNodesThanCopies => "add nodes (`holdfast cluster token`): the missing copies follow",
         }

@@ -2,11 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use holdfast_client::types::drive::Drive;
 use holdfast_core::layout::MemberRole;
 use holdfast_core::types::ids::NodeId;
 use holdfast_objects::server::MemberStatus;
 
-use super::{ClusterHealth, FindingKind, HealthFinding};
+use super::finding::RECOVER;
+use super::{ClusterHealth, FindingKind, HealthFinding, IdleDiskHealth};
 use crate::status::wording::{counted, join_names};
 
 impl ClusterHealth<'_> {
@@ -25,6 +27,16 @@ impl ClusterHealth<'_> {
 
     pub(super) fn path(&self, member: NodeId) -> Option<&str> {
         self.reports.get(&member)?.path.as_deref()
+    }
+
+    /// The launcher's word comes first, because it also knows the drive of a member that is down.
+    pub(super) fn drive<'d>(&'d self, member: NodeId, idle: &'d [IdleDiskHealth]) -> Option<&'d Drive> {
+        let listed = idle.iter().find(|idle| idle.member == Some(member));
+        (listed.and_then(|idle| idle.disk.drive.as_ref())).or_else(|| self.reports.get(&member)?.drive.as_ref())
+    }
+
+    pub(super) fn is_one_machine(&self) -> bool {
+        self.has_disks() && self.host_count(self.layout.serving().map(|member| member.id)) == 1
     }
 
     pub(super) fn host_count(&self, members: impl IntoIterator<Item = NodeId>) -> usize {
@@ -65,8 +77,7 @@ impl ClusterHealth<'_> {
             text: format!("{subject} {}.", self.since_when(latest)),
             advice: format!(
                 "start Holdfast on {host}, and check the network to it. The autopilot replaces no host. If it is lost \
-                 for good, run `holdfast cluster remove {}`",
-                holdfast_client::shell_quote::quote(&format!("host:{host}"))
+                 for good, {RECOVER}"
             ),
         })
     }

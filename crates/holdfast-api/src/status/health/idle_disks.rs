@@ -12,6 +12,7 @@ use holdfast_core::layout::MemberRole;
 use holdfast_core::types::ids::NodeId;
 use holdfast_objects::server::MemberStatus;
 
+use super::finding::RECOVER;
 use super::{ClusterHealth, FindingKind, HealthFinding};
 use crate::http::{IdleCause, IdleDisk};
 use crate::status::wording::{duration_text, join_names};
@@ -19,7 +20,8 @@ use crate::status::wording::{duration_text, join_names};
 /// More idle disks of one host and one cause become one finding, because they probably share a fault.
 const NAMED_APART_MAX: usize = 2;
 
-const SECRETS_WARNING: &str = "The old disk holds the cluster's secrets: erase or destroy it";
+const SECRETS_WARNING: &str = "Keep the old disk until you know that no object is missing, then erase it: it \
+                               holds the cluster's secrets";
 
 /// An idle directory as a member reported it.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -83,9 +85,9 @@ impl ClusterHealth<'_> {
         })
     }
 
-    pub(super) fn idle_disk_findings(&self, idle: &[IdleDiskHealth]) -> Vec<HealthFinding> {
+    pub(super) fn idle_disk_findings<'i>(&self, idle: impl Iterator<Item = &'i IdleDiskHealth>) -> Vec<HealthFinding> {
         let mut groups: BTreeMap<_, Vec<&IdleDiskHealth>> = BTreeMap::new();
-        for one in idle.iter().filter(|one| !one.is_planned) {
+        for one in idle.filter(|one| !one.is_planned) {
             groups.entry((&one.host, one.disk.cause.name())).or_default().push(one);
         }
         let mut findings = Vec::new();
@@ -102,12 +104,16 @@ impl ClusterHealth<'_> {
     fn finding_on_one(&self, idle: &IdleDiskHealth) -> HealthFinding {
         let IdleDiskHealth { host, disk, .. } = idle;
         let member = idle.member.and_then(|id| self.layout.member(id));
-        let name = member.map_or_else(String::new, |member| format!(" ({})", member.name));
+        let name = member.map(|member| member.name.clone());
+        let name = match Vec::from_iter(name.into_iter().chain(disk.drive.as_ref().map(ToString::to_string))) {
+            none if none.is_empty() => String::new(),
+            known => format!(" ({})", known.join(", ")),
+        };
         let [what, _] = predicates(disk.cause);
         let since = match disk.since_ms {
             0 => String::new(),
             since_ms => format!(
-                " It has been idle for {}.",
+                " It has been out of service for {}.",
                 duration_text(self.now_ms.saturating_sub(since_ms))
             ),
         };
@@ -150,12 +156,13 @@ impl ClusterHealth<'_> {
     fn next_step(&self, idle: &IdleDiskHealth, member: Option<&MemberStatus>) -> String {
         let dead = member.filter(|member| !member.up && self.layout.role(member.id) != Some(MemberRole::Gone));
         if dead.is_some_and(|dead| self.is_swapped(dead)) {
-            return format!("{}. {SECRETS_WARNING}", self.swap_advice());
+            return format!("{RECOVER}. {SECRETS_WARNING}");
         }
-        // The autopilot acts only while no other member is down (rule L2).
+        // We promise the automatic replacement only in the plain case: one dead disk, and a majority to admit the new one.
         let is_automatic = self.layout.settings().replace_after_ms > 0
             && (member.is_some() || idle.disk.member.is_some())
             && !idle.is_planned
+            && self.has_majority()
             && (self.view.members.iter()).all(|other| other.up || Some(other.id) == idle.member);
         let remedy = self.remedy(idle, &idle.disk.path, is_automatic);
         match dead {
@@ -169,21 +176,18 @@ impl ClusterHealth<'_> {
         }
     }
 
-    fn remedy(&self, idle: &IdleDiskHealth, path: &str, is_automatic: bool) -> String {
+    pub(super) fn remedy(&self, idle: &IdleDiskHealth, path: &str, is_automatic: bool) -> String {
         let check = format!("check the disk and the kernel's log on {}", idle.host);
         if !idle.has_launcher {
             return match idle.disk.cause {
                 IdleCause::Full => format!("enlarge the file system of {path}, or delete other files on it"),
-                _ => format!(
-                    "{check}, and start the node again. A disk that you take out holds the cluster's secrets: erase \
-                     or destroy it"
-                ),
+                _ => format!("{check}, and start the node again. {SECRETS_WARNING}"),
             };
         }
         let then = if is_automatic {
             "the cluster takes it within a minute"
         } else {
-            "it joins within a minute, and `holdfast cluster status` prints the command that gives it data"
+            "`holdfast recover` then gives it data"
         };
         let swap = format!("mount an empty disk at {path}: {then}. {SECRETS_WARNING}");
         match idle.disk.cause {
@@ -200,9 +204,10 @@ impl ClusterHealth<'_> {
                 "" => format!("remove the cause, or mount an empty disk at {path}; it is retried once a minute"),
                 advice => format!("{advice}; it is retried once a minute"),
             },
-            IdleCause::Waiting => self.forced_removal().unwrap_or_else(|| {
-                "keep all members up, and finish an upgrade; the disk then joins by itself".to_owned()
-            }),
+            IdleCause::Waiting if !self.has_majority() => format!("too few disks are up to admit it: {RECOVER}"),
+            IdleCause::Waiting => {
+                "keep everything running, and finish an upgrade; the disk then joins by itself".to_owned()
+            }
         }
     }
 }
@@ -215,7 +220,7 @@ const fn kind_of(cause: IdleCause) -> FindingKind {
 }
 
 /// What a sentence says of one disk, and of several.
-const fn predicates(cause: IdleCause) -> [&'static str; 2] {
+pub(super) const fn predicates(cause: IdleCause) -> [&'static str; 2] {
     match cause {
         IdleCause::Failed => ["has failed", "have failed"],
         IdleCause::Hung => ["hangs", "hang"],
@@ -231,7 +236,7 @@ const fn predicates(cause: IdleCause) -> [&'static str; 2] {
     }
 }
 
-fn after_colon(error: &str) -> String {
+pub(super) fn after_colon(error: &str) -> String {
     match error.trim_end_matches('.') {
         "" => String::new(),
         error => format!(": {error}"),

@@ -79,17 +79,19 @@ impl ClusterHealth<'_> {
         let lost = lost.map(|(_, condition)| HealthFinding {
             kind: FindingKind::DataLoss,
             text: format!(
-                "{} listed but cannot be read: no node has the data, or their master key was given up.",
+                "{} listed but cannot be read: no running disk has the data, or their master key was given up.",
                 counted(condition.count, "object is", "objects are")
             ),
-            advice: "`holdfast repair --lost` lists them; copy them from a restored backup, or delete them".to_owned(),
+            advice: "bring back every disk that is out of service, and run `holdfast repair`; restore what `holdfast \
+                     repair --lost` then lists from a backup"
+                .to_owned(),
         });
         let is_any_down = self.members_up().count() < self.view.members.len();
         let blocked = self.raised(FindingKind::NodeDown).into_iter().find(|_| is_any_down);
         let blocked = blocked.map(|(_, condition)| HealthFinding {
             kind: FindingKind::NodeDown,
             text: format!("The autopilot cannot replace {}.", condition.detail),
-            advice: "remove that obstacle, or decide yourself with `holdfast cluster replace` or `remove`".to_owned(),
+            advice: "remove that obstacle, or decide yourself with `holdfast recover`".to_owned(),
         });
         lost.into_iter().chain(blocked).collect()
     }

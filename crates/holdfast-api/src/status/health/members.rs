@@ -8,6 +8,7 @@ use holdfast_core::types::member::state::MemberState;
 use holdfast_objects::certificate::CertificateValidity;
 use holdfast_objects::server::MemberStatus;
 
+use super::finding::RECOVER;
 use super::{ClusterHealth, FindingKind, HealthFinding, IdleDiskHealth};
 use crate::status::layout_change::member_names;
 use crate::status::wording::{
@@ -73,7 +74,7 @@ impl ClusterHealth<'_> {
                     1 => format!("{names} is down, and a new disk has joined at its path."),
                     _ => format!("{names} are down, and new disks have joined at their paths."),
                 },
-                advice: self.swap_advice(),
+                advice: RECOVER.to_owned(),
             });
         }
         let host_runs = |dead: &&MemberStatus| self.members_up().any(|up| self.host(up.id) == self.host(dead.id));
@@ -118,13 +119,15 @@ impl ClusterHealth<'_> {
             }
             if report.damaged > 0 {
                 let count = counted(report.damaged, "damaged copy", "damaged copies");
-                findings.push(FindingKind::Repairing.says(format!("{name} restores {count} from other nodes.")));
+                findings.push(
+                    FindingKind::Repairing.says(format!("{name} restores {count} from other {}.", self.members_noun())),
+                );
             }
         }
         findings
     }
 
-    fn down_members(&self, down: &[&MemberStatus]) -> String {
+    pub(super) fn down_members(&self, down: &[&MemberStatus]) -> String {
         match down {
             [one] => format!("{} {}.", one.name, self.since_when(one)),
             [one, other] => format!(
@@ -150,6 +153,7 @@ impl ClusterHealth<'_> {
         let lasted = duration_text(self.now_ms.saturating_sub(member.since_ms));
         match member.state {
             MemberState::Up | MemberState::Suspect => "was lost just now".to_owned(),
+            MemberState::Unheard if self.has_disks() => "has not been seen since this host started".to_owned(),
             MemberState::Unheard => "has not been seen since this node started".to_owned(),
             MemberState::Down => format!("is down for {lasted}"),
             MemberState::Stopped => format!("was stopped {lasted} ago"),
@@ -176,10 +180,12 @@ impl ClusterHealth<'_> {
         Some(FindingKind::DiskFull.says(text + &dead))
     }
 
+    pub(super) fn is_low(&self, member: &MemberStatus) -> bool {
+        !self.is_full(member) && self.disk(member).is_some_and(|disk| disk.free() < disk.total / 10)
+    }
+
     fn low_disks(&self) -> Option<HealthFinding> {
-        let places = self.places(self.members_up().filter(|member| {
-            !self.is_full(member) && self.disk(member).is_some_and(|disk| disk.free() < disk.total / 10)
-        }));
+        let places = self.places(self.members_up().filter(|member| self.is_low(member)));
         let text = format!("Less than 10 % of the disk is free on {places}.");
         (!places.is_empty()).then_some(FindingKind::DiskLow.says(text))
     }

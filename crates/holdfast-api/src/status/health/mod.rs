@@ -3,7 +3,8 @@
 //!
 //! It is a pure function of what one node knows: its own view, and the reports of other members.
 //! `conditions.rs` says how another component of a node adds a finding. `finding` defines the kinds,
-//! `report` what members send, and each other submodule produces the findings on one subject.
+//! `report` what members send, and each other submodule produces the findings on one subject. `diagnosis`
+//! folds them into three lines, with the dead members of `outage` and the next step of `recovery`.
 //!
 //! **Weak**: a node whose disk was full may lack writes although it was never away. Nobody counts
 //! those before the next comparison, so they are not reported.
@@ -13,6 +14,7 @@ mod backups;
 mod conditions;
 mod conversion;
 mod copies;
+mod diagnosis;
 mod events;
 mod finding;
 mod garbage;
@@ -23,8 +25,10 @@ mod losses;
 mod master_key;
 mod members;
 mod moves;
+mod outage;
 mod pieces;
 mod protection;
+mod recovery;
 mod refill;
 mod replication;
 mod report;
@@ -36,6 +40,7 @@ mod tests;
 use std::collections::BTreeMap;
 
 use holdfast_client::types::cluster::{HealthVerdict, RefillProgress};
+use holdfast_client::types::drive::Drive;
 use holdfast_client::types::layout::ChangeProgress;
 use holdfast_client::types::protection::Protection;
 use holdfast_core::layout::{Layout, Losses, MemberRole};
@@ -53,10 +58,12 @@ use super::wording::join_names;
 
 pub(crate) use backups::backup_text;
 pub(crate) use copies::all_nodes_needed;
+pub(crate) use diagnosis::HealthDiagnosis;
 pub(crate) use finding::{FindingKind, HealthFinding, HealthLevel};
 pub(crate) use garbage::{raise_garbage_backlog, raise_refused_deletions};
 pub(crate) use idle_disks::{IdleDiskHealth, ReportedDisk};
 pub(crate) use losses::raise_losses;
+pub(crate) use recovery::RecoveryPlan;
 pub(crate) use report::{MemberReport, MoveReport, PATH_BYTES_MAX, PieceReport, VERSION};
 pub(crate) use stalled_disk::raise_stalled_disk;
 
@@ -79,6 +86,8 @@ pub(crate) struct ClusterHealth<'a> {
 pub(crate) struct HealthSummary {
     /// The most severe finding comes first.
     pub(crate) findings: Vec<HealthFinding>,
+    /// `None` if nothing needs action.
+    pub(crate) diagnosis: Option<HealthDiagnosis>,
     /// One short line above the findings.
     pub(crate) headline: String,
     /// The texts of all findings in one string, for programs that read the field of that name.
@@ -97,6 +106,7 @@ pub(crate) struct HealthSummary {
 pub(crate) struct MemberHealth {
     pub(crate) host: String,
     pub(crate) path: Option<String>,
+    pub(crate) drive: Option<Drive>,
     pub(crate) is_up: bool,
     pub(crate) is_stalled: bool,
     pub(crate) version: Option<String>,
@@ -130,6 +140,7 @@ impl HealthSummary {
         Self {
             headline: format!("{worst} {nodes}").trim().to_owned(),
             sentence: texts.chain(closing).collect::<Vec<_>>().join(" "),
+            diagnosis: HealthDiagnosis::of_causes(findings.clone()),
             findings,
             protection: None,
             losses: Losses::default(),
@@ -188,7 +199,7 @@ impl ClusterHealth<'_> {
     pub(crate) fn judge(&self) -> HealthSummary {
         let idle_disks = self.idle_disks();
         let mut findings = self.member_findings(&idle_disks);
-        findings.extend(self.idle_disk_findings(&idle_disks));
+        findings.extend(self.idle_disk_findings(idle_disks.iter()));
         findings.extend(self.spare_findings());
         findings.extend(self.copy_findings());
         findings.extend(self.piece_findings());
@@ -199,9 +210,16 @@ impl ClusterHealth<'_> {
         let members = &self.view.members;
         let nodes = self.nodes_text(&findings);
         let stalled = self.raised(FindingKind::DiskStalled);
+        let idle_path = |member: &MemberStatus| {
+            let idle = idle_disks
+                .iter()
+                .find(|idle| !member.up && idle.member == Some(member.id));
+            idle.map(|idle| idle.disk.path.clone())
+        };
         let health = |member: &MemberStatus| MemberHealth {
             host: self.host(member.id).to_owned(),
-            path: self.path(member.id).map(str::to_owned),
+            path: idle_path(member).or_else(|| self.path(member.id).map(str::to_owned)),
+            drive: self.drive(member.id, &idle_disks).cloned(),
             is_up: member.up,
             is_stalled: stalled.iter().any(|(other, _)| other.id == member.id),
             version: self.reports.get(&member.id).map(|report| report.version.clone()),
@@ -218,14 +236,16 @@ impl ClusterHealth<'_> {
                 .and_then(|report| report.stored_bytes),
             moves: self.move_report(member),
         };
+        let summary = HealthSummary::new(findings, nodes);
         HealthSummary {
             protection: Some(self.protection()),
             losses: self.losses(),
+            diagnosis: self.diagnose(&summary.findings, &idle_disks),
             members: members.iter().map(|member| (member.id, health(member))).collect(),
             idle_disks,
             members_are_disks: self.has_disks(),
             change,
-            ..HealthSummary::new(findings, nodes)
+            ..summary
         }
     }
 

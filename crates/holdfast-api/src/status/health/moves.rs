@@ -12,6 +12,7 @@ use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::member::state::MemberState;
 use holdfast_objects::server::MemberStatus;
 
+use super::finding::RECOVER;
 use super::{ClusterHealth, FindingKind, HealthFinding, MoveReport};
 use crate::status::layout_change::{largest_n, member_names};
 use crate::status::wording::{bytes_text, copies_text, duration_text, join_names, progress_text};
@@ -70,6 +71,8 @@ impl ClusterHealth<'_> {
                 ChangePhase::Filling,
                 format!("{} Step 1 of 2 {what}{how_far}.", self.what_changes()),
             )
+        } else if !layout.taken_over_from().is_empty() {
+            (ChangePhase::Filling, "Waiting for the empty disks to join.".to_owned())
         } else if !busy.is_empty() {
             let what = if left > 0 {
                 format!("has {} to move", bytes_text(left))
@@ -100,16 +103,8 @@ impl ClusterHealth<'_> {
         } else {
             (ChangePhase::Idle, "No change is under way.".to_owned())
         };
-        let advice = if stuck.is_some() && self.view.members.iter().any(|dead| !dead.up && self.is_swapped(dead)) {
-            self.swap_advice()
-        } else {
-            FindingKind::ChangeStuck.advice().to_owned()
-        };
-        let mut findings = Vec::from_iter(stuck.clone().map(|text| HealthFinding {
-            kind: FindingKind::ChangeStuck,
-            text,
-            advice: advice.clone(),
-        }));
+        let advice = FindingKind::ChangeStuck.advice();
+        let mut findings = Vec::from_iter(stuck.clone().map(|text| FindingKind::ChangeStuck.says(text)));
         findings.extend((phase != ChangePhase::Idle).then(|| FindingKind::Changing.says(sentence.clone())));
         let stuck = stuck.map(|why| format!("{why} What to do: {advice}."));
         (
@@ -191,23 +186,22 @@ impl ClusterHealth<'_> {
     }
 
     /// The most members that the copies or the fragments of one chunk need.
-    fn most_homes(&self) -> u8 {
+    pub(super) fn most_homes(&self) -> u8 {
         let widths = self.layout.needed_codes().into_iter().map(|code| code.width());
         widths.fold(self.most_copies(), u8::max)
     }
 
     /// Advises how to replace dead members. The autopilot's own decisions are made in the core.
     pub(super) fn replacement_advice(&self, down: &[&MemberStatus]) -> String {
-        let [dead] = down else {
-            return "For those that are lost for good, use `holdfast cluster replace` or `holdfast cluster remove`"
-                .to_owned();
-        };
-        let name = self.argument(dead);
-        if !self.layout.is_serving(dead.id) {
-            return format!("If it is lost for good, run `holdfast cluster remove {name}`");
+        match down {
+            [dead] if self.layout.is_serving(dead.id) => {
+                format!(
+                    "If it is lost for good, {RECOVER}. The autopilot {}",
+                    self.autopilot_plan(dead)
+                )
+            }
+            _ => format!("For what is lost for good, {RECOVER}"),
         }
-        let plan = self.autopilot_plan(dead);
-        format!("If it is lost for good, run `holdfast cluster replace {name} NEW`. The autopilot {plan}")
     }
 
     /// What the autopilot will do about a dead member, as the rest of a sentence.
@@ -227,12 +221,8 @@ impl ClusterHealth<'_> {
             "leaves a stopped node alone".to_owned()
         } else if serving < 3 {
             "cannot act now: it needs three serving members".to_owned()
-        } else if layout.is_changing() {
-            "cannot act now: another change is under way".to_owned()
-        } else if layout.lacks_copies_of_removed() {
-            "cannot act now: the data of a member that was removed before are still being copied".to_owned()
-        } else if self.members_up().count() + 1 < self.view.members.len() {
-            "cannot act now: another member is not up".to_owned()
+        } else if layout.budget(&self.code_facts(), &self.losses()).is_exceeded {
+            "cannot act now: that might lose writes".to_owned()
         } else if serving <= usize::from(self.most_homes()) && layout.with_role(MemberRole::Spare).is_empty() {
             format!("replaces it after {} if a spare has joined", duration_text(wait_ms))
         } else if down_ms < wait_ms {

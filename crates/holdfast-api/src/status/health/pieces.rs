@@ -30,7 +30,7 @@ impl ClusterHealth<'_> {
         // While a member copies its records back, `refill.rs` reports it.
         for name in self.names_up(|member| piece_facts(member).is_refilling && !self.is_refilling(member)) {
             findings.push(FindingKind::Refilling.says(format!(
-                "{name} lost its disk and rebuilds its fragments from those of the other {}.",
+                "{name} rebuilds its large objects from the other {}.",
                 self.members_noun()
             )));
         }
@@ -58,6 +58,14 @@ impl ClusterHealth<'_> {
             stray_holders: those(&|member| piece_facts(member).holds_strays || is_unknown(member)),
             ..CodeFacts::default()
         }
+    }
+
+    /// Whether some chunks have too few fragments in reach to be read.
+    pub(super) fn has_short_stripes(&self) -> bool {
+        let codes = bucket_codes(self.layout, self.buckets);
+        let used = self.layout.codes_in_use().filter(|code| codes.contains_key(code));
+        used.filter_map(|code| self.judge_stripes(code))
+            .any(|finding| finding.kind == FindingKind::Unavailable)
     }
 
     fn judge_stripes(&self, code: Code) -> Option<HealthFinding> {
@@ -89,7 +97,7 @@ impl ClusterHealth<'_> {
         let text = format!("Chunks with the code {code} have as few as {fewest} of their {width} fragments: {margin}.");
         let mut finding = FindingKind::FragmentsMissing.says(text);
         if fewest == self.layout.serving().count() {
-            "stop no member until the code fits again".clone_into(&mut finding.advice);
+            "stop nothing until the code fits again".clone_into(&mut finding.advice);
         }
         (fewest < width).then_some(finding)
     }
@@ -129,7 +137,7 @@ impl ClusterHealth<'_> {
         let most = reports.iter().map(|report| report.strays).max()?;
         let stay_s = reports.iter().map(|report| report.stay_s).max()?;
         let chunks = counted(most, "chunk", "chunks");
-        let text = format!("Strays of at least {chunks} wait on {names} until their fragments are in place");
+        let text = format!("Extra copies of at least {chunks} wait on {names} until their fragments are in place");
         Some(if stay_s < STAY_AFTER_S {
             FindingKind::Strays.says(format!("{text}."))
         } else {
@@ -147,7 +155,7 @@ impl ClusterHealth<'_> {
             found(
                 FindingKind::ChunkShort,
                 |report| report.short,
-                "objects with too few fragments on all members: they cannot be read",
+                "objects with too few fragments on all disks: they cannot be read",
             ),
             found(
                 FindingKind::ChecksumsDiffer,

@@ -18,12 +18,39 @@ impl ClusterHealth<'_> {
             let progress = self.refill_progress(member).map_or_else(String::new, |progress| {
                 format!(": {}", progress_text(progress.percent, progress.left_s))
             });
+            let cause = match (self.is_rolled_back(member), self.has_disks()) {
+                (true, _) => "was an old copy",
+                (false, true) => "was emptied",
+                (false, false) => "lost its disk",
+            };
             FindingKind::Refilling.says(format!(
-                "{} lost its disk and copies its data back from the other nodes{progress}. It serves no reads until \
-                 that is done.",
-                member.name
+                "{} {cause} and copies its data back from the other {}{progress}. It serves no reads until that is \
+                 done.",
+                member.name,
+                self.members_noun()
             ))
         })
+    }
+
+    fn is_rolled_back(&self, member: &MemberStatus) -> bool {
+        self.reports.get(&member.id).is_some_and(|report| report.is_rolled_back)
+    }
+
+    /// The members that refill, if none of them can finish. One that still can may become a source for the others.
+    pub(super) fn stuck_refills(&self) -> Option<Vec<&MemberStatus>> {
+        let refilling = Vec::from_iter(self.members_up().filter(|member| self.is_refilling(member)));
+        let is_stuck = |member: &&MemberStatus| self.reports.get(&member.id).is_some_and(|own| own.is_refill_stuck);
+        (!refilling.is_empty() && refilling.iter().all(is_stuck)).then_some(refilling)
+    }
+
+    pub(super) fn stuck_refill_text(&self, stuck: &[&MemberStatus]) -> String {
+        let cause = if stuck.iter().all(|member| self.is_rolled_back(member)) {
+            "went back to an earlier state"
+        } else {
+            "lost data"
+        };
+        let (places, noun) = (self.places(stuck.iter().copied()), self.members_noun());
+        format!("{places} {cause}, and too few other {noun} are intact to refill from.")
     }
 
     pub(super) fn refill_progress(&self, member: &MemberStatus) -> Option<RefillProgress> {

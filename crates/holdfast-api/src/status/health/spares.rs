@@ -4,10 +4,9 @@ use std::collections::BTreeMap;
 
 use holdfast_client::shell_quote::quote;
 use holdfast_core::layout::{MemberRole, N_ALL};
-use holdfast_core::registry::N_DEFAULT;
-use holdfast_core::types::quorum::majority;
 use holdfast_objects::server::MemberStatus;
 
+use super::finding::RECOVER;
 use super::{ClusterHealth, FindingKind, HealthFinding};
 use crate::status::layout_change::member_names;
 
@@ -24,7 +23,7 @@ impl ClusterHealth<'_> {
                     1 => format!("The new disk {new} is a spare, and can take the place of {old}."),
                     _ => format!("The new disks {new} are spares, and can take the places of {old}."),
                 },
-                advice: self.swap_advice(),
+                advice: RECOVER.to_owned(),
             });
         }
         for spare in self.spare_disks() {
@@ -53,58 +52,13 @@ impl ClusterHealth<'_> {
         self.swaps().iter().any(|(old, _)| old.id == dead.id)
     }
 
-    /// How the new disks get the places of the dead ones. It is one command for all, because the replacement of
-    /// one dead member waits for the others.
-    pub(super) fn swap_advice(&self) -> String {
-        let (layout, swaps) = (self.layout, self.swaps());
-        let names = swaps.iter().flat_map(|(dead, spare)| [dead, spare]);
-        let names = Vec::from_iter(names.map(|member| self.argument(member))).join(" ");
-        let command = format!("holdfast cluster replace {names}");
-        let is_missed = |other: &&MemberStatus| {
-            !other.up && layout.is_serving(other.id) && swaps.iter().all(|(dead, _)| dead.id != other.id)
-        };
-        let missed = member_names(layout, self.view.members.iter().filter(is_missed).map(|other| other.id));
-        if !missed.is_empty() {
-            format!(
-                "first bring back {missed}, because `{command}` would wait for that. Swap what is lost for good too: \
-                 the status then prints one command for all"
-            )
-        } else if self.must_give_up(swaps.iter().map(|(dead, _)| *dead)) {
-            format!(
-                "run `{command} --give-up`. That gives up for good the writes that only the dead disks held. With \
-                 two dead disks and three copies, these are at most the newest writes"
-            )
-        } else if layout.settings().replace_after_ms > 0 && swaps.len() == 1 && !layout.is_joint() {
-            format!(
-                "wait a minute, in which the new disk takes over by itself. If it does not, its log says why, and \
-                 `{command}` acts at once"
-            )
-        } else {
-            format!("run `{command}`")
-        }
-    }
-
-    /// The way out if the dead members take the majority along, so that no new disk can be admitted.
-    pub(super) fn forced_removal(&self) -> Option<String> {
-        let voters = Vec::from_iter(self.layout.voters());
-        let is_dead = |member: &&MemberStatus| !member.up && voters.contains(&member.id);
-        let dead = Vec::from_iter(self.view.members.iter().filter(is_dead).map(|dead| self.argument(dead)));
-        (voters.len() - dead.len() < majority(voters.len())).then(|| {
-            format!(
-                "no majority is up to admit it, so bring back the disks that are down. Only if they are lost for \
-                 good, run `holdfast cluster remove {} --force`, which gives up the writes that only they held",
-                dead.join(" ")
-            )
-        })
-    }
-
     /// Whether the core refuses to remove these members without `--give-up`. The default stands for the hidden buckets.
-    fn must_give_up<'m>(&self, dead: impl Iterator<Item = &'m MemberStatus>) -> bool {
+    pub(super) fn must_give_up<'m>(&self, dead: impl Iterator<Item = &'m MemberStatus>) -> bool {
         let mut gone = self.layout.with_role(MemberRole::Gone);
         gone.extend(dead.map(|member| member.id));
         let rows = self.buckets.iter().map(|(_, row)| self.layout.settled_settings(*row));
-        let quorums = rows.map(|row| (row.n, row.w));
-        let quorums = quorums.chain([(N_DEFAULT, N_DEFAULT), (N_ALL, N_ALL)]).collect();
+        let quorums = rows.chain([self.layout.default_settings()]).map(|row| (row.n, row.w));
+        let quorums = quorums.chain([(N_ALL, N_ALL)]).collect();
         !self.layout.at_risk_with(&gone, &quorums, &self.code_facts()).is_empty()
     }
 
@@ -124,7 +78,7 @@ impl ClusterHealth<'_> {
     }
 
     /// Each dead member that serves in the layout, with the spare that has joined at its path. No spare is named twice.
-    fn swaps(&self) -> Vec<(&MemberStatus, &MemberStatus)> {
+    pub(super) fn swaps(&self) -> Vec<(&MemberStatus, &MemberStatus)> {
         let mut spares = Vec::from_iter(self.spare_disks());
         let dead = (self.view.members.iter()).filter(|member| !member.up && self.layout.is_serving(member.id));
         let mut swaps = Vec::from_iter(dead.filter_map(|dead| {

@@ -2,6 +2,7 @@
 
 mod disks;
 mod pieces;
+mod recovery;
 
 use std::collections::BTreeMap;
 
@@ -61,6 +62,7 @@ struct Story {
     idle: Vec<ReportedDisk>,
     /// The default code from the founding on.
     code: Option<Code>,
+    has_raised_default: bool,
 }
 
 impl Story {
@@ -85,6 +87,7 @@ impl Story {
             spares: 0,
             idle: Vec::new(),
             code: None,
+            has_raised_default: false,
         }
     }
 
@@ -117,7 +120,7 @@ impl Story {
         self
     }
 
-    fn judge(&self) -> HealthSummary {
+    fn layout(&self) -> Layout {
         let members = self.view.members.iter().map(|member| Member {
             id: member.id,
             name: member.name.clone(),
@@ -134,6 +137,9 @@ impl Story {
         if let Some(code) = self.code {
             layout = layout.with_default_code(code).unwrap();
         }
+        if self.has_raised_default {
+            layout = layout.with_raised_default();
+        }
         let joins = spares
             .into_iter()
             .map(|spare| LayoutEdit::Join(spare, "a:1".to_owned()));
@@ -144,9 +150,13 @@ impl Story {
             };
             layout = layout.changed(&change, &QuorumsInUse::new()).unwrap();
         }
+        layout
+    }
+
+    fn judge(&self) -> HealthSummary {
         ClusterHealth {
             view: &self.view,
-            layout: &layout,
+            layout: &self.layout(),
             buckets: &self.buckets,
             reports: &self.reports,
             idle: &self.idle,

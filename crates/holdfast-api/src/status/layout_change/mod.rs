@@ -30,7 +30,6 @@ use holdfast_objects::hidden_buckets::USAGE_BUCKET;
 
 use super::wording::{bytes_text, duration_text};
 
-#[allow(unused_imports, reason = "the health findings will use them")]
 pub(crate) use auto::{auto_advice, unusable_space};
 pub(crate) use codes::{code_name, code_text, former_code};
 pub(crate) use copies::settings_in;

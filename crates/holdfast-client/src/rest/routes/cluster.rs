@@ -9,6 +9,7 @@ use crate::types::cluster::{AcceptedClock, ClusterJson, FreeingSpace, JoinInvita
 use crate::types::layout::{ChangeApplied, ChangePreviewed, ChangeRequest, HostRenaming, LayoutStatus};
 use crate::types::objects::ObjectPage;
 use crate::types::protection::MaintenancePreview;
+use crate::types::recovery::{Recovery, RecoveryRequest};
 use crate::types::repair::{LostPage, OrphanCounts, OrphanRemoved, RepairStatus};
 use crate::types::ring::{ChordRoute, ChordTableJson};
 use crate::types::versions::VersionPageJson;
@@ -80,6 +81,18 @@ impl RestClient {
     pub async fn rename_host(&self, old: &str, new: &str) -> Result<RestAnswer<ChangeApplied>, Error> {
         let (old, new) = (old.to_owned(), new.to_owned());
         self.ask(Call::new(Method::POST, &["layout", "rename-host"]).json(&HostRenaming { old, new }))
+            .await
+    }
+
+    /// What broke, and the safest step that the cluster can take. It changes nothing.
+    pub async fn recovery(&self) -> Result<RestAnswer<Recovery>, Error> {
+        self.ask(Call::new(Method::GET, &["cluster", "recovery"])).await
+    }
+
+    /// Carries out the proposal with this id, unless the cluster has changed since.
+    pub async fn recover(&self, id: &str, give_up: bool) -> Result<RestAnswer<ChangeApplied>, Error> {
+        let id = id.to_owned();
+        self.ask(Call::new(Method::POST, &["cluster", "recovery"]).json(&RecoveryRequest { id, give_up }))
             .await
     }
 

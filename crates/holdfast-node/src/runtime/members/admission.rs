@@ -91,7 +91,8 @@ impl RunningNode {
     async fn add_spare(&self, id: NodeId, new: NodeDescription) -> Result<(), ChallengeFailure> {
         if self.inner.member_list().former.contains(&id) {
             return Err(ChallengeFailure::Refused(
-                "it was removed from the cluster; start it with an empty data directory".into(),
+                "it was removed from the cluster; keep its data, and start it with another, empty data directory"
+                    .into(),
             ));
         }
         self.check_newcomer(&new)?;

@@ -1,10 +1,11 @@
-//! The table of hosts and disks in `cluster status`.
+//! The table of hosts and disks in `cluster status --details`.
 //!
 //! Each host has one row. A large cluster lists only the disks that need attention, so that it fits a screen.
 
 use std::collections::BTreeMap;
 
 use holdfast_client::types::cluster::{ClusterJson, IdleDiskJson, MemberJson};
+use holdfast_client::types::drive::Drive;
 
 use crate::commands::wording::amount;
 use crate::terminal::print::{TextTable, table};
@@ -40,7 +41,7 @@ impl DiskRow<'_> {
     }
 }
 
-pub(super) fn disk_table(cluster: &ClusterJson) -> TextTable {
+pub(super) fn disk_table(cluster: &ClusterJson, drives: &BTreeMap<String, Drive>) -> TextTable {
     let mut hosts: BTreeMap<&str, Vec<DiskRow<'_>>> = BTreeMap::new();
     for idle in &cluster.idle_disks {
         let id = idle.member.as_ref().map(|member| &member.id);
@@ -63,7 +64,7 @@ pub(super) fn disk_table(cluster: &ClusterJson) -> TextTable {
         }
     }
     let lists_all = hosts.values().map(Vec::len).sum::<usize>() <= LISTED_ALL_MAX;
-    let mut rows = table(&["host", "disk", "member", "state", "used", "error"]);
+    let mut rows = table(&["host", "disk", "name", "state", "used", "drive", "error"]);
     for (host, mut disks) in hosts {
         // Ordering by length first puts `d2` before `d10`.
         disks.sort_by_cached_key(|disk| (disk.path().len(), disk.path().to_owned(), disk.name().to_owned()));
@@ -77,13 +78,15 @@ pub(super) fn disk_table(cluster: &ClusterJson) -> TextTable {
         let is_swap = |pair: &&[DiskRow<'_>]| pair[0].path() != "-" && pair[0].path() == pair[1].path();
         let count = disks.len() - disks.windows(2).filter(is_swap).count();
         let count = amount(count.max(up) as u64, "disk");
-        rows.add([host, &count, "-", &state, &used(&disks), ""].map(str::to_owned));
+        rows.add([host, &count, "-", &state, &used(&disks), "", ""].map(str::to_owned));
         for disk in &disks {
             let state = disk.state();
             // The row of a host that is down says all about its disks.
             if disk.idle.is_some() || (up > 0 && (lists_all || state != "up")) {
                 let (used, error) = (used([disk]), disk.idle.map_or("", |idle| &idle.error));
-                rows.add([host, disk.path(), disk.name(), &state, &used, error].map(str::to_owned));
+                let drive = disk.member.and_then(|member| drives.get(&member.id));
+                let drive = drive.map(Drive::to_string).unwrap_or_default();
+                rows.add([host, disk.path(), disk.name(), &state, &used, &drive, error].map(str::to_owned));
             }
         }
     }
@@ -149,7 +152,11 @@ mod tests {
         let answer = json!({ "members": Value::from_iter(members), "idle_disks": [idle] });
         let cluster = RestAnswer::<ClusterJson>::from_json(answer).expect("readable");
         let words = |line: &str| Vec::from_iter(line.split_whitespace()).join(" ");
-        disk_table(&cluster).to_string().lines().map(words).collect()
+        disk_table(&cluster, &BTreeMap::new())
+            .to_string()
+            .lines()
+            .map(words)
+            .collect()
     }
 
     #[test]

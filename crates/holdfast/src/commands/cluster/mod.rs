@@ -10,24 +10,23 @@ mod member_endpoints;
 mod rename_host;
 pub mod repair;
 mod space;
+mod status;
 pub mod top;
-
-use std::collections::BTreeSet;
 
 use clap::Subcommand;
 use holdfast_client::field;
 use holdfast_client::rest::RestAnswer;
-use holdfast_client::types::cluster::{ClusterJson, HealthVerdict, MemberJson, NodeJson};
+use holdfast_client::types::cluster::{ClusterJson, NodeJson};
 use holdfast_client::types::events::EventJson;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::byte_size::show_bytes;
 use crate::commands::buckets::ownership::{self, ClusterDefaultsArgs};
-use crate::commands::cluster::disk_table::{disk_table, member_state};
+use crate::commands::cluster::disk_table::member_state;
 use crate::commands::cluster::layout::LayoutCommand;
 use crate::commands::connection::RestArgs;
-use crate::failure::{Exit, Failure};
+use crate::failure::Failure;
 use crate::terminal::print::{Printer, escape_control, table};
 
 /// Show the state of the cluster, and change its members
@@ -39,9 +38,12 @@ pub enum ClusterCommand {
         #[command(flatten)]
         rest: RestArgs,
     },
-    /// Say how the cluster is, and what to do. Exit code 4 if a node, disk, clock or certificate has
+    /// Say what broke, what is at risk, and what to do. Exit code 4 if a node, disk, clock or certificate has
     /// failed or requests are refused, 1 if data may be lost
     Status {
+        /// Also list every finding and disk
+        #[arg(long)]
+        details: bool,
         #[command(flatten)]
         rest: RestArgs,
     },
@@ -84,7 +86,7 @@ pub enum ClusterCommand {
 pub async fn run(command: ClusterCommand, json: bool) -> Result<(), Failure> {
     match command {
         ClusterCommand::Members { rest } => members(&rest, json).await,
-        ClusterCommand::Status { rest } => status(&rest, json).await,
+        ClusterCommand::Status { details, rest } => status::run(&rest, details, json).await,
         ClusterCommand::Space { rest } => space::run(&rest, json).await,
         ClusterCommand::Token { rest } => join_token::run(&rest, json).await,
         ClusterCommand::Events { rest } => events(&rest, json).await,
@@ -204,87 +206,5 @@ fn source_line(cluster: &ClusterJson) -> String {
             "As seen from {seen_from}, which registered with {} at {}.",
             with.node.name, with.address
         ),
-    }
-}
-
-/// Prints the health that the node reports. Computing it here could contradict the console and the alerts.
-async fn status(rest: &RestArgs, json: bool) -> Result<(), Failure> {
-    let cluster = rest.client()?.cluster().await?;
-    let is_gateway = cluster.role == "gateway";
-    let absent = cluster.members.iter().filter(|member| !is_gateway && !member.up);
-    let (planned, down): (Vec<&MemberJson>, Vec<&MemberJson>) = absent.partition(|member| member.maintenance);
-    let down: Vec<_> = down.into_iter().map(|member| &member.name).collect();
-    let mut out = Printer::new(json);
-    out.lines(status_text(&cluster), || {
-        if is_gateway {
-            return cluster.json().clone();
-        }
-        let mut summary = json!({
-            "nodes": cluster.members.len(), "down": down, "maintenance": planned.len(), "status": cluster.sentence,
-            "headline": field!(cluster.headline).json(), "level": field!(cluster.level).json(),
-            "verdict": field!(cluster.verdict).json(), "findings": field!(cluster.findings).json(),
-            "unsafe_no_sync": field!(cluster.unsafe_no_sync).json(), "forgetting": field!(cluster.forgetting).json(),
-            "backup": field!(cluster.backup).json(),
-        });
-        if cluster.members_are_disks || !cluster.idle_disks.is_empty() {
-            for name in ["members_are_disks", "idle_disks", "tolerance"] {
-                summary[name] = cluster.json()[name].clone();
-            }
-        }
-        summary
-    })?;
-    out.finish()?;
-    let is_alarm = cluster.level == "alarm";
-    let exit = match field!(cluster.verdict).if_sent() {
-        Some(HealthVerdict::Ok) => return Ok(()),
-        Some(HealthVerdict::DataLoss) => Exit::Failed,
-        Some(HealthVerdict::Degraded | HealthVerdict::Unknown) => Exit::Unavailable,
-        // A server of the first release gives no verdict.
-        None if !down.is_empty() || (is_gateway && is_alarm) => Exit::Unavailable,
-        None if is_alarm => Exit::Failed,
-        None => return Ok(()),
-    };
-    if !json {
-        return Err(Failure::already_reported(exit));
-    }
-    let failure = match cluster.findings.first() {
-        Some(worst) => Failure::new(&worst.message, &worst.what_to_do),
-        None => Failure::new(&cluster.sentence, "see `holdfast cluster members`"),
-    };
-    Err(failure.exit(exit))
-}
-
-/// The headline, each finding with its advice, what may fail, the last backup, and the disks by host. Findings may
-/// share their advice.
-fn status_text(cluster: &RestAnswer<ClusterJson>) -> String {
-    let headline = field!(cluster.headline).if_sent();
-    let mut lines = vec![escape_control(headline.unwrap_or(&cluster.sentence)).into_owned()];
-    let mut given = BTreeSet::new();
-    for finding in &cluster.findings {
-        // An older node has no headline, and its sentence holds the messages.
-        lines.extend(headline.map(|_| format!("- {}", escape_control(&finding.message))));
-        let advice = format!("  do: {}", escape_control(&finding.what_to_do));
-        lines.extend(given.insert(advice.clone()).then_some(advice));
-    }
-    let tolerance = cluster.tolerance.as_deref();
-    lines.extend(tolerance.map(|sentence| escape_control(sentence).into_owned()));
-    let backup = cluster.backup.as_ref();
-    lines.extend(backup.map(|backup| escape_control(&backup.message).into_owned()));
-    lines.extend((cluster.members_are_disks).then(|| format!("\n{}", disk_table(cluster))));
-    lines.join("\n")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_status_is_a_headline_and_a_list() {
-        let shown = |answer: &Value| status_text(&RestAnswer::from_json(answer.clone()).expect("readable"));
-        let finding = |message| json!({ "message": message, "what_to_do": "start b" });
-        let mut answer = json!({ "sentence": "One. Two.", "findings": [finding("One."), finding("Two.")] });
-        assert_eq!(shown(&answer), "One. Two.\n  do: start b");
-        answer["headline"] = "Head.".into();
-        assert_eq!(shown(&answer), "Head.\n- One.\n  do: start b\n- Two.");
     }
 }

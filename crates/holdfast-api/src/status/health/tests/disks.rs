@@ -16,7 +16,7 @@ pub(super) fn host_of(member: u64, disks_per_host: u64) -> String {
 
 impl Story {
     /// Hosts of twelve disks each.
-    fn of_disks(disks: u64) -> Self {
+    pub(super) fn of_disks(disks: u64) -> Self {
         let mut story = Self::of(disks);
         story.disks_per_host = Some(12);
         for number in 1..=disks {
@@ -45,7 +45,7 @@ impl Story {
         self
     }
 
-    fn failed(self, number: u64) -> Self {
+    pub(super) fn failed(self, number: u64) -> Self {
         self.down(number as usize, 120).idle(number, IdleCause::Failed)
     }
 
@@ -71,7 +71,8 @@ fn disks_and_hosts_are_counted() {
 #[test]
 fn a_failed_disk_is_named_instead_of_its_member() {
     let story = Story::of_disks(12).failed(3);
-    let text = "The disk at /mnt/d3 on host a (a-d3) has failed: Input/output error. It has been idle for 2 min.";
+    let text =
+        "The disk at /mnt/d3 on host a (a-d3) has failed: Input/output error. It has been out of service for 2 min.";
     story.mentions(Warning, Degraded, text);
     assert_eq!(story.kinds(), ["disk_failed", "copies_missing"]);
     let summary = story.judge();
@@ -84,8 +85,7 @@ fn a_failed_disk_is_named_instead_of_its_member() {
     ] {
         story.advises(FindingKind::DiskFailed, part);
     }
-    // The autopilot does nothing while a second member is down.
-    story.down(4, 5).advises(FindingKind::DiskFailed, "prints the command");
+    story.down(4, 5).advises(FindingKind::DiskFailed, "`holdfast recover`");
 }
 
 #[test]
@@ -102,7 +102,7 @@ fn a_node_without_a_launcher_is_not_told_to_mount_a_disk() {
     (story.idle[0].by, story.idle[0].has_launcher) = (NodeId(3), false);
     story.mentions(Warning, Degraded, "The disk at /mnt/d3 on host node-3");
     story.advises(FindingKind::DiskFailed, "start the node again");
-    story.advises(FindingKind::DiskFailed, "`holdfast cluster replace node-3 NEW`");
+    story.advises(FindingKind::DiskFailed, "`holdfast recover`");
 }
 
 #[test]
@@ -168,9 +168,9 @@ fn a_spare_comes_with_its_command() {
     story.report(6).path = Some("/mnt/d3".to_owned());
     story.advises(FindingKind::DiskUnused, "`holdfast cluster add a-d3-2`");
     let mut story = story.down(2, 60).down(3, 60);
-    story.advises(FindingKind::DiskUnused, "`holdfast cluster replace a-d3 a-d3-2`");
+    assert!(story.judge().sentence.contains("can take the place of a-d3."));
     story.reports.remove(&NodeId(3));
-    story.advises(FindingKind::DiskUnused, "`holdfast cluster replace a-d3 a-d3-2`");
+    assert!(story.judge().sentence.contains("can take the place of a-d3."));
     story.member(3).name = "a-d9".to_owned();
     story.member(6).name = "--yes".to_owned();
     story.advises(
@@ -180,7 +180,7 @@ fn a_spare_comes_with_its_command() {
 }
 
 /// Five disks, of which these have died and have a spare at their path.
-fn swapped(bays: &[usize]) -> Story {
+pub(super) fn swapped(bays: &[usize]) -> Story {
     let mut story = Story::of_disks(5 + bays.len() as u64);
     story.spares = bays.len();
     for (spare, bay) in (6..).zip(bays) {
@@ -192,27 +192,8 @@ fn swapped(bays: &[usize]) -> Story {
 }
 
 #[test]
-fn one_swapped_disk_takes_over_by_itself() {
-    let story = swapped(&[3]);
-    story.advises(FindingKind::NodeDown, "takes over by itself");
-    story.advises(FindingKind::NodeDown, "`holdfast cluster replace a-d3 a-d3-2`");
-    let story = story.down(4, 2);
-    story.advises(FindingKind::DiskUnused, "first bring back a-d4");
-}
-
-#[test]
-fn two_swapped_disks_get_one_command() {
-    let story = swapped(&[2, 4]);
-    let command = "`holdfast cluster replace a-d2 a-d2-2 a-d4 a-d4-2 --give-up`";
-    story.advises(FindingKind::NodeDown, command);
-    story.advises(FindingKind::DiskUnused, command);
-    let summary = story.judge();
+fn a_dead_disk_and_its_successor_count_once() {
+    let summary = swapped(&[2, 4]).judge();
     assert!(summary.headline.ends_with("2 of 5 disks are down."));
     assert!(!summary.sentence.contains("is down for"));
-}
-
-#[test]
-fn a_disk_that_no_majority_can_admit_names_the_forced_removal() {
-    let story = Story::of_disks(4).down(2, 60).down(3, 60).idle(5, IdleCause::Waiting);
-    story.advises(FindingKind::DiskUnused, "`holdfast cluster remove a-d2 a-d3 --force`");
 }

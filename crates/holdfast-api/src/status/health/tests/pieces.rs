@@ -61,7 +61,7 @@ fn a_code_that_no_bucket_has_is_not_judged() {
 fn a_member_that_rebuilds_its_fragments_counts_as_missing() {
     let mut story = coded(4, 2);
     story.member(2).facts.insert(facts()).pieces.is_refilling = true;
-    story.mentions(Warning, Degraded, "node-2 lost its disk and rebuilds its fragments");
+    story.mentions(Warning, Degraded, "node-2 rebuilds its large objects");
     story.mentions(Warning, Degraded, "5 of their 6 fragments");
     story.member(2).facts = Some(facts());
     story.says(Good, Ok, WELL);

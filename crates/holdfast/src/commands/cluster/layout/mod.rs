@@ -3,6 +3,7 @@
 mod erasure;
 mod member_rows;
 mod output;
+pub mod recover;
 mod wait;
 
 use clap::{Args, Subcommand};
@@ -50,12 +51,12 @@ pub enum LayoutCommand {
         #[command(flatten)]
         how: ChangeArgs,
     },
-    /// Let a spare take the place of a member, dead or alive
+    /// Let a spare take the place of a member, dead or alive. Without names, the same as `holdfast recover`
     Replace {
-        /// Name or id of the member that leaves
-        old: String,
-        /// Name or id of the spare
-        new: String,
+        /// Name or id of the member that leaves, or host:NAME for all disks of a host
+        old: Option<String>,
+        /// Name or id of the spare, or host:NAME. Without it, the cluster chooses among its spares
+        new: Option<String>,
         /// Further pairs of OLD and NEW. Replace several dead members in one command, because each waits for the others
         #[arg(value_name = "MORE")]
         more: Vec<String>,
@@ -184,6 +185,20 @@ fn replacements(mut names: impl Iterator<Item = String>) -> Result<Vec<MemberRep
     Ok(pairs)
 }
 
+fn recovery_args(last_resort: &LastResortArgs, how: ChangeArgs) -> Result<recover::RecoverArgs, Failure> {
+    if last_resort.force || how.ignore_space {
+        let advice = "name the members, or run `holdfast recover`";
+        return Err(Failure::usage("--force and --ignore-space need names", advice));
+    }
+    Ok(recover::RecoverArgs {
+        yes: how.yes,
+        dry_run: how.dry_run,
+        no_wait: how.no_wait,
+        give_up: last_resort.give_up,
+        rest: how.rest,
+    })
+}
+
 pub async fn run(command: LayoutCommand, json: bool) -> Result<(), Failure> {
     let mut request = ChangeRequest::default();
     let how = match command {
@@ -197,13 +212,19 @@ pub async fn run(command: LayoutCommand, json: bool) -> Result<(), Failure> {
             how
         }
         LayoutCommand::Replace {
-            old,
+            old: None,
+            last_resort,
+            how,
+            ..
+        } => return recover::run(recovery_args(&last_resort, how)?, json).await,
+        LayoutCommand::Replace {
+            old: Some(old),
             new,
             more,
             last_resort,
             how,
         } => {
-            request.replace = replacements([old, new].into_iter().chain(more))?;
+            request.replace = replacements([old, new.unwrap_or_default()].into_iter().chain(more))?;
             (request.give_up, request.force) = (last_resort.give_up, last_resort.force);
             how
         }

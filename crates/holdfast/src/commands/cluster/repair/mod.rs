@@ -21,7 +21,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
 
 use crate::commands::cluster::member_endpoints::{ANSWER_WITHIN, MemberEndpoints};
-use crate::commands::cluster::repair::output::{RepairSummary, SkipReason, node_line, summarize};
+use crate::commands::cluster::repair::output::{RepairContext, RepairSummary, SkipReason, node_line, summarize};
 use crate::commands::connection::RestArgs;
 use crate::commands::secrets::master_key::require_after_repair;
 use crate::failure::{Changes, Exit, Failure};
@@ -95,7 +95,14 @@ pub async fn run(args: RepairArgs, json: bool) -> Result<(), Failure> {
             return Err(interrupted(&args));
         }
     }
-    print_result(&members, json)?;
+    // The result of the repair must be printed even if the node no longer answers.
+    let context = args
+        .rest
+        .client()?
+        .cluster()
+        .await
+        .map(|cluster| RepairContext::of(&cluster));
+    print_result(&members, &context.unwrap_or_default(), json)?;
     require_after_repair(&args.rest.client()?).await
 }
 
@@ -256,14 +263,14 @@ fn print_started(members: &[RepairingNode], json: bool) -> Result<(), Failure> {
         [] => Ok(()),
         skipped => Err(Failure::new(
             format!("the repair did not start on {}", skipped.join(", ")),
-            "start the nodes that are down, and run `holdfast repair` again",
+            "do what `holdfast cluster status` says, and run `holdfast repair` again",
         )
         .changes(Changes::Partial("the repair is running on the other nodes".to_owned()))
         .exit(Exit::Partly)),
     }
 }
 
-fn print_result(members: &[RepairingNode], json: bool) -> Result<(), Failure> {
+fn print_result(members: &[RepairingNode], context: &RepairContext, json: bool) -> Result<(), Failure> {
     let mut out = Printer::new(json);
     for member in members {
         out.line(node_line(member), || value_of(member))?;
@@ -278,7 +285,7 @@ fn print_result(members: &[RepairingNode], json: bool) -> Result<(), Failure> {
         sentence,
         total,
         failure,
-    } = summarize(members);
+    } = summarize(members, context);
     out.line(&sentence, || total)?;
     out.finish()?;
     failure.map_or(Ok(()), Err)

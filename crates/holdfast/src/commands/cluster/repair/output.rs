@@ -5,12 +5,14 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use holdfast_client::field;
+use holdfast_client::types::cluster::{ClusterJson, MemberJson};
 use holdfast_client::types::repair::{HealedJson, Repair};
 use serde_json::{Value, json};
 
 use crate::byte_size::show_bytes;
 use crate::commands::cluster::repair::lost::{object_check, path_of};
 use crate::commands::cluster::repair::{RepairState, RepairingNode};
+use crate::commands::wording::amount;
 use crate::failure::{Changes, Exit, Failure};
 
 /// Limits how many unhealed keys the summary names.
@@ -147,7 +149,41 @@ fn findings_text(report: &Repair) -> String {
     }
 }
 
-pub fn summarize(members: &[RepairingNode]) -> RepairSummary {
+/// What the cluster's status adds to the reports of a repair.
+#[derive(Default)]
+pub struct RepairContext {
+    pub members_are_disks: bool,
+    /// The full disks, which cannot take what the repair finds missing.
+    pub full: Vec<String>,
+    /// What the cluster can lose now, in sentences.
+    pub tolerance: String,
+}
+
+impl RepairContext {
+    pub fn of(cluster: &ClusterJson) -> Self {
+        let place = |member: &MemberJson| match member.path.as_ref().filter(|_| cluster.members_are_disks) {
+            Some(path) => format!("{}:{path}", member.host),
+            None => member.name.clone(),
+        };
+        let full = cluster.members.iter().filter(|member| member.up && member.disk_full);
+        Self {
+            members_are_disks: cluster.members_are_disks,
+            full: full.map(place).collect(),
+            tolerance: cluster.tolerance.clone().unwrap_or_default(),
+        }
+    }
+
+    fn full_disks_text(&self) -> Option<String> {
+        let text = format!(
+            " No room is left on {}, so objects written since then lack their copy or fragment there. {}",
+            self.full.join(", "),
+            self.tolerance
+        );
+        (!self.full.is_empty()).then(|| text.trim_end().to_owned())
+    }
+}
+
+pub fn summarize(members: &[RepairingNode], context: &RepairContext) -> RepairSummary {
     let over = members
         .iter()
         .filter(|member| member.state == RepairState::Over)
@@ -174,7 +210,7 @@ pub fn summarize(members: &[RepairingNode]) -> RepairSummary {
         // Release 0.2.0 has neither the check nor the field.
         skipped.push("The objects were not checked for lost data".to_owned());
     }
-    let nodes = if over == 1 { "1 node" } else { &format!("{over} nodes") };
+    let nodes = amount(over as u64, if context.members_are_disks { "disk" } else { "node" });
     let mut sentence = format!(
         "Checked {records} records and {chunks} chunks ({}) on {nodes}: ",
         show_bytes(bytes)
@@ -206,6 +242,7 @@ pub fn summarize(members: &[RepairingNode]) -> RepairSummary {
     for why in &skipped {
         sentence.push_str(&format!(" {why}."));
     }
+    sentence.extend(context.full_disks_text());
     let total = json!({
         "status": sentence, "nodes": over, "records": records, "chunks": chunks, "bytes": bytes,
         "damaged": damaged, "differences": differences,
@@ -214,11 +251,12 @@ pub fn summarize(members: &[RepairingNode]) -> RepairSummary {
         "objects": { "checked": checked, "unchecked": unchecked }, "lost": { "count": lost, "keys": lost_keys },
     });
     let failure = if lost > 0 {
-        let advice = "`holdfast repair --lost` lists them all; copy them from a restored backup, or delete them";
+        let advice = "bring back every disk that is out of service, and repair again; restore what `holdfast repair \
+                      --lost` then lists from a backup";
         let state = "lost objects stay listed, and reads of them fail".to_owned();
         Some(Failure::new(&sentence, advice).changes(Changes::Partial(state)))
     } else {
-        failure_of(&sentence, unhealed > 0, !skipped.is_empty())
+        failure_of(&sentence, unhealed > 0, !skipped.is_empty(), context)
     };
     RepairSummary {
         sentence,
@@ -227,22 +265,26 @@ pub fn summarize(members: &[RepairingNode]) -> RepairSummary {
     }
 }
 
-fn failure_of(sentence: &str, is_unhealed: bool, is_partial: bool) -> Option<Failure> {
+fn failure_of(sentence: &str, is_unhealed: bool, is_partial: bool, context: &RepairContext) -> Option<Failure> {
     let state = |what: &str| Changes::Partial(what.to_owned());
+    if (is_unhealed || is_partial) && !context.full.is_empty() {
+        let advice = "enlarge the full disks or add one, and run `holdfast repair` again; `holdfast cluster status` \
+                      names any other cause";
+        let failure = Failure::new(sentence, advice).changes(state("what belongs on the full disks is still missing"));
+        return Some(failure.exit(if is_unhealed { Exit::Failed } else { Exit::Partly }));
+    }
     if is_unhealed {
         let advice = "bring back every node and disk that may have a good copy, and run the repair again; keys without any good \
-                      copy must be written again or deleted";
+                      copy must come from a backup";
         let failure = Failure::new(sentence, advice);
         return Some(failure.changes(state("all other data is in order")));
     }
     is_partial.then(|| {
         Failure::new(
             sentence,
-            "start the nodes that are down, and run `holdfast repair` again",
+            "do what `holdfast cluster status` says, and run `holdfast repair` again",
         )
-        .changes(state(
-            "all nodes that could be reached were checked, and their data is in order",
-        ))
+        .changes(state("what could be checked and compared is in order"))
         .exit(Exit::Partly)
     })
 }
@@ -283,6 +325,26 @@ fn unhealed_keys(members: &[RepairingNode]) -> BTreeSet<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    fn summarize(members: &[RepairingNode]) -> RepairSummary {
+        super::summarize(members, &RepairContext::default())
+    }
+
+    /// With all disks up and one full, the advice was to start the nodes that are down.
+    #[test]
+    fn a_full_disk_is_named_as_the_cause() {
+        let mut compared = report(0, 0, &[]);
+        compared["left_out"] = json!([{ "name": "a-d1" }]);
+        let context = RepairContext {
+            full: vec!["a:/mnt/d1".to_owned()],
+            ..RepairContext::default()
+        };
+        let failure = super::summarize(&[over("a-d2", compared)], &context)
+            .failure
+            .expect("incomplete");
+        assert!(failure.what.contains("No room is left on a:/mnt/d1") && failure.advice.starts_with("enlarge"));
+        assert_eq!(failure.exit, Exit::Partly);
+    }
 
     fn over(name: &str, report: Value) -> RepairingNode {
         RepairingNode::with(name, RepairState::Over, report)

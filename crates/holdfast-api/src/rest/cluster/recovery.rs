@@ -1,0 +1,112 @@
+//! Proposes the safest step after a failure, and carries it out. `status/health/recovery.rs` chooses the step.
+
+use axum::body::Body;
+use axum::extract::State;
+use holdfast_client::types::layout::ChangeApplied;
+use holdfast_client::types::recovery::{Recovery, RecoveryProposal, RecoveryRequest};
+use holdfast_client::types::status::Success;
+use http::StatusCode;
+use tracing::info;
+
+use super::layout_change::{apply_request, plan, prompt_document};
+use crate::json::SortedJson;
+use crate::problem::{ApiResult, Problem};
+use crate::rest::problem_responses::{AnyConflict, BadRequest, NoVote, NotThisNode};
+use crate::rest::{App, By, RestState};
+use crate::status::health::RecoveryPlan;
+use crate::status::layout_change::stamp_text;
+use crate::status::view_json::diagnosis_json;
+
+/// Propose the safest step after a failure
+///
+/// Changes nothing. Needs the admin token or the root key.
+#[utoipa::path(
+    get, path = "/v1/cluster/recovery", operation_id = "recovery", tag = "cluster",
+    responses(
+        (status = 200, description = "What broke, and what the cluster can do about it", body = Recovery),
+        AnyConflict, NotThisNode, NoVote,
+    )
+)]
+pub(crate) async fn propose(State(app): App, caller: By) -> ApiResult<SortedJson<Recovery>> {
+    caller.require_operator()?;
+    app.backend.require_node("recovery")?;
+    let (_, health) = app.watch.state().current_health().await;
+    let diagnosis = diagnosis_json(&health);
+    let proposal = match health.diagnosis.and_then(|diagnosis| diagnosis.plan) {
+        Some(chosen) => Some(previewed(&app, chosen).await?),
+        None => None,
+    };
+    Ok(SortedJson(Recovery {
+        status: Success::Success,
+        diagnosis,
+        proposal,
+    }))
+}
+
+async fn previewed(app: &RestState, chosen: RecoveryPlan) -> ApiResult<RecoveryProposal> {
+    let mut proposal = RecoveryProposal::default();
+    (proposal.id, proposal.summary, proposal.risks) = (chosen.id, chosen.summary, chosen.risks);
+    (proposal.step, proposal.gives_up) = (chosen.step.name().into(), chosen.step.gives_up());
+    if let Some(change) = &chosen.change {
+        let (_, preview) = plan(app, change).await.map_err(|refusal| match refusal.error {
+            "no_room" => Problem {
+                what_to_do: "add a disk or node that has room; `holdfast cluster remove` and `replace` overrule this \
+                             estimate with --ignore-space",
+                ..refusal
+            },
+            _ => refusal,
+        })?;
+        proposal.risks.extend(preview.warnings);
+    }
+    Ok(proposal)
+}
+
+/// Carry out a proposed recovery
+///
+/// Acts only if the cluster would still propose the same step. The data move afterwards. Needs the admin token or
+/// the root key.
+#[utoipa::path(
+    post, path = "/v1/cluster/recovery", operation_id = "recover", tag = "cluster", request_body = RecoveryRequest,
+    responses(
+        (status = 200, description = "The recovery has begun", body = ChangeApplied),
+        BadRequest, AnyConflict, NotThisNode, NoVote,
+    )
+)]
+pub(crate) async fn carry_out(State(app): App, caller: By, body: Body) -> ApiResult<SortedJson<ChangeApplied>> {
+    caller.require_operator()?;
+    let node = app.backend.require_node("recovery")?;
+    let request: RecoveryRequest = prompt_document(body).await?;
+    let (_, health) = app.watch.state().current_health().await;
+    let chosen = health.diagnosis.and_then(|diagnosis| diagnosis.plan);
+    let Some(chosen) = chosen.filter(|chosen| chosen.id == request.id) else {
+        return Err(Problem::new(
+            StatusCode::CONFLICT,
+            "proposal_outdated",
+            "the cluster has changed since that proposal",
+            "run `holdfast recover` again, and read the new proposal",
+        ));
+    };
+    if chosen.step.gives_up() && !request.give_up {
+        return Err(Problem::new(
+            StatusCode::CONFLICT,
+            "would_lose_data",
+            "this step may lose acknowledged writes",
+            "bring back what is missing; otherwise make a backup, and run `holdfast recover --give-up`",
+        ));
+    }
+    info!(
+        by = caller.principal,
+        step = chosen.summary,
+        "an operator begins a recovery"
+    );
+    if let Some(change) = &chosen.change {
+        return apply_request(&app, &caller, change).await;
+    }
+    app.watch.state().give_up_refills();
+    let stamp = node.layout().stamp();
+    Ok(SortedJson(ChangeApplied {
+        status: Success::Success,
+        stamp: stamp_text(stamp),
+        epoch: stamp.epoch,
+    }))
+}

@@ -1,0 +1,192 @@
+//! Folds the findings into three lines: what broke, what is at risk, and what to do (decision 71).
+//!
+//! **Invariant**: a finding that needs action is the problem, or is listed among the others, or is a consequence of
+//! a cause that is shown.
+
+use holdfast_core::layout::Layout;
+
+use super::outage::Outage;
+use super::recovery::{NextStep, RecoveryPlan, RecoveryStep};
+use super::{ClusterHealth, FindingKind, HealthFinding, HealthLevel, HealthSummary, IdleDiskHealth};
+use crate::status::layout_change::{auto_advice, unusable_space};
+use crate::status::wording::sentence;
+
+pub(crate) struct HealthDiagnosis {
+    pub(crate) kind: FindingKind,
+    pub(crate) problem: String,
+    pub(crate) risk: String,
+    pub(crate) action: String,
+    pub(crate) plan: Option<RecoveryPlan>,
+    /// Whether carrying out the plan is the next thing to do.
+    pub(crate) is_ready: bool,
+    pub(crate) others: Vec<HealthFinding>,
+}
+
+impl HealthDiagnosis {
+    /// The first cause is the problem.
+    pub(super) fn of_causes(mut causes: Vec<HealthFinding>) -> Option<Self> {
+        let first = (!causes.is_empty()).then(|| causes.remove(0))?;
+        Some(Self {
+            kind: first.kind,
+            problem: first.text,
+            risk: fixed_risk(first.kind).unwrap_or("Requests fail.").to_owned(),
+            action: sentence(&first.advice),
+            plan: None,
+            is_ready: false,
+            others: causes,
+        })
+    }
+}
+
+impl ClusterHealth<'_> {
+    /// `findings` are sorted by severity.
+    pub(super) fn diagnose(&self, findings: &[HealthFinding], idle: &[IdleDiskHealth]) -> Option<HealthDiagnosis> {
+        if let Some(outage) = Outage::of(self, idle) {
+            return Some(self.diagnose_outage(&outage, findings));
+        }
+        let mut causes = Vec::from_iter(findings.iter().filter(|one| needs_action(one.kind)).cloned());
+        // A member that is being removed needs nothing more, so the change is what the operator waits for.
+        if causes.iter().any(|one| one.kind == FindingKind::Changing) {
+            causes.sort_by_key(|one| one.kind == FindingKind::DiskFailed);
+        }
+        if causes.iter().any(|one| takes_copies(one.kind)) {
+            causes.retain(|one| !is_consequence(one.kind));
+        }
+        if let Some(NextStep { action, plan, is_ready }) = self.step_without_outage() {
+            let (kind, problem) = match self.stuck_refills() {
+                Some(stuck) => (FindingKind::Refilling, self.stuck_refill_text(&stuck)),
+                None => (
+                    FindingKind::FewerNodesThanCopies,
+                    format!("Too few {} hold data.", self.members_noun()),
+                ),
+            };
+            let adds = plan.as_ref().is_some_and(|plan| plan.step == RecoveryStep::Add);
+            let is_mended = |kind| adds && matches!(kind, FindingKind::EmptySlots | FindingKind::SingleCopy);
+            causes.retain(|one| one.kind != kind && !is_mended(one.kind));
+            return Some(HealthDiagnosis {
+                kind,
+                problem,
+                risk: self.present_risk(),
+                action,
+                plan,
+                is_ready,
+                others: causes,
+            });
+        }
+        let mut diagnosis = HealthDiagnosis::of_causes(causes)?;
+        match fixed_risk(diagnosis.kind) {
+            None => diagnosis.risk = self.present_risk(),
+            // The findings on failing requests may have been folded under a cause that comes later.
+            Some(_) => diagnosis
+                .risk
+                .extend(self.failing_requests().map(|text| format!(" {text}"))),
+        }
+        Some(diagnosis)
+    }
+
+    fn diagnose_outage(&self, outage: &Outage<'_>, findings: &[HealthFinding]) -> HealthDiagnosis {
+        use FindingKind::{AuditFailing, ChangeStuck, Changing, DiskFailed, NodeDown, Unavailable};
+        let has = |kind| findings.iter().any(|one| one.kind == kind);
+        let is_explained = |kind| {
+            is_consequence(kind)
+                || matches!(kind, NodeDown | DiskFailed | ChangeStuck | Changing)
+                || (kind == AuditFailing && has(Unavailable))
+        };
+        let is_apart = |idle: &&IdleDiskHealth| outage.dead.iter().all(|dead| Some(dead.id) != idle.member);
+        let mut others = Vec::from_iter(findings.iter().filter(|one| !is_explained(one.kind)).cloned());
+        others.extend(self.idle_disk_findings(outage.idle.iter().filter(is_apart)));
+        others.retain(|one| needs_action(one.kind));
+        let NextStep { action, plan, is_ready } = outage.next_step();
+        HealthDiagnosis {
+            kind: if has(DiskFailed) { DiskFailed } else { NodeDown },
+            problem: outage.problem(),
+            risk: self.present_risk(),
+            action,
+            plan,
+            is_ready,
+            others,
+        }
+    }
+
+    /// Which requests fail now, and how much more the cluster can lose.
+    fn present_risk(&self) -> String {
+        let requests = (self.failing_requests()).unwrap_or_else(|| "All requests work.".to_owned());
+        let is_stale = self.view.half.as_ref().is_some_and(|half| half.has_restarted);
+        let stale = if is_stale {
+            " Reads are stale if the missing half ran on alone."
+        } else {
+            ""
+        };
+        let protection = self.protection();
+        let margin = match &protection.sentence {
+            _ if protection.is_exceeded => "Some writes may exist only on what is missing.",
+            sentence => sentence,
+        };
+        format!("{requests} {margin}{stale}")
+    }
+}
+
+impl HealthSummary {
+    /// Improvements that can wait, and would distract during a failure. Finding them walks all partitions, so they are
+    /// no part of the summary that each scrape of the metrics computes.
+    pub(crate) fn tips(&self, layout: &Layout) -> Vec<String> {
+        let findings = &self.findings;
+        if findings.iter().any(|one| takes_copies(one.kind)) {
+            return Vec::new();
+        }
+        let optional = findings.iter().filter(|one| {
+            use FindingKind::{AllNodesNeeded, DiskUnused};
+            matches!(one.kind, DiskUnused | AllNodesNeeded)
+        });
+        optional
+            .map(|one| format!("{} {}", one.text, sentence(&one.advice)))
+            .chain(auto_advice(layout).map(|why| format!("{why} Run `holdfast cluster erasure auto`.")))
+            .chain(unusable_space(layout))
+            .collect()
+    }
+}
+
+fn needs_action(kind: FindingKind) -> bool {
+    kind.level() > HealthLevel::Good && !matches!(kind, FindingKind::WritesWaiting | FindingKind::Repairing)
+}
+
+/// Whether this cause puts copies out of reach, and so explains the consequences.
+const fn takes_copies(kind: FindingKind) -> bool {
+    use FindingKind::{ChangeStuck, Changing, DiskFailed, DiskFull, EmptySlots, Maintenance, NodeDown, Refilling};
+    matches!(
+        kind,
+        NodeDown | DiskFailed | DiskFull | Refilling | EmptySlots | Maintenance | ChangeStuck | Changing
+    )
+}
+
+const fn is_consequence(kind: FindingKind) -> bool {
+    use FindingKind::{CatchingUp, CopiesMissing, FragmentsMissing, GarbageBacklog, StraysStay, Unavailable};
+    matches!(
+        kind,
+        Unavailable | CopiesMissing | FragmentsMissing | CatchingUp | StraysStay | GarbageBacklog
+    )
+}
+
+/// What a cause puts at risk. `None` if that depends on the members that are left.
+const fn fixed_risk(kind: FindingKind) -> Option<&'static str> {
+    use FindingKind as Kind;
+    Some(match kind {
+        Kind::DataLoss | Kind::ChunkShort => "A disk that is out of service, or a backup, may hold the last copy.",
+        Kind::MasterKeyMissing | Kind::MasterKeyFileChanged => "Encrypted objects are lost with the key's last copy.",
+        Kind::CertificateExpired | Kind::CertificateExpiring => "Clients cannot connect without a valid certificate.",
+        Kind::ChecksumsDiffer | Kind::CodingMismatch | Kind::DeletionRefused => "Faulty hardware may damage data.",
+        Kind::DiskStalled => "Requests may be slow, and the disk may be about to fail.",
+        Kind::ClockOff => "Signed requests may be refused there, and deletions free no space.",
+        Kind::ClockJumped => "Accepting a wrong time would expire objects and end locks early.",
+        Kind::EventQueueFull | Kind::EventsWaiting => "No event is lost, but a full queue refuses writes.",
+        Kind::AuditFailing | Kind::AuditDropped => "The log may miss requests.",
+        Kind::ReplicationBehind => "Losing this cluster would lose the writes that were not sent.",
+        Kind::ImportStalled => "Objects that are not copied yet depend on the source.",
+        Kind::RestoreUnfinished => "Objects that are not restored yet are only in the archive.",
+        Kind::BackupOld => "Losing this cluster would lose all writes since the last backup.",
+        Kind::DiskLow | Kind::GarbageBacklog => "Writes fail once the disks are full.",
+        Kind::UnsafeNoSync => "Clients rely on writes that may not last.",
+        Kind::VersionsDiffer => "New features wait until the upgrade is finished.",
+        _ => return None,
+    })
+}

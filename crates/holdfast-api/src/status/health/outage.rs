@@ -1,0 +1,100 @@
+//! Finds the members that are down without the operator's intent, and names them as a person would look for them.
+
+use holdfast_objects::server::MemberStatus;
+
+use super::idle_disks::{after_colon, predicates};
+use super::{ClusterHealth, IdleDiskHealth};
+use crate::http::IdleCause;
+use crate::status::wording::join_names;
+
+/// Of more dead disks only the paths are named, and the details have their drives.
+const DRIVES_NAMED_MAX: usize = 3;
+
+pub(super) struct Outage<'a> {
+    pub(super) health: &'a ClusterHealth<'a>,
+    pub(super) idle: &'a [IdleDiskHealth],
+    pub(super) dead: Vec<&'a MemberStatus>,
+}
+
+impl<'a> Outage<'a> {
+    pub(super) fn of(health: &'a ClusterHealth<'a>, idle: &'a [IdleDiskHealth]) -> Option<Self> {
+        let dead = Vec::new();
+        let mut outage = Self { health, idle, dead };
+        let is_dead =
+            |member: &&MemberStatus| !member.maintenance || health.is_swapped(member) || outage.has_empty_disk(member);
+        outage.dead = health.absent_members().filter(is_dead).collect();
+        outage.dead.sort_by_key(|&member| (member.name.len(), &member.name));
+        (!outage.dead.is_empty()).then_some(outage)
+    }
+
+    pub(super) fn idle_disk(&self, member: &MemberStatus) -> Option<&'a IdleDiskHealth> {
+        self.idle.iter().find(|idle| idle.member == Some(member.id))
+    }
+
+    /// Whether an empty disk at this member's path waits to join.
+    pub(super) fn has_empty_disk(&self, member: &MemberStatus) -> bool {
+        (self.idle_disk(member)).is_some_and(|idle| idle.disk.cause == IdleCause::Waiting)
+    }
+
+    /// What broke, in sentences.
+    pub(super) fn problem(&self) -> String {
+        let (health, mut hosts) = (self.health, self.health.absent_hosts());
+        hosts.retain(|host, _| self.dead.iter().any(|dead| health.host(dead.id) == *host));
+        let mut disks = self.dead.clone();
+        disks.retain(|dead| !hosts.contains_key(health.host(dead.id)));
+        let of_hosts = match Vec::from_iter(hosts.keys().copied())[..] {
+            [] => None,
+            [host] => (health.absent_host_finding(host, &hosts[host])).map(|finding| finding.text),
+            ref several => Some(format!("Hosts {} are down.", join_names(several))),
+        };
+        let of_disks = (!disks.is_empty()).then(|| self.dead_disks_text(&disks));
+        Vec::from_iter(of_hosts.into_iter().chain(of_disks)).join(" ")
+    }
+
+    fn dead_disks_text(&self, dead: &[&MemberStatus]) -> String {
+        let fault = |member: &MemberStatus| self.idle_disk(member).map(|idle| &idle.disk);
+        if !self.health.has_disks() && dead.iter().any(|member| fault(member).is_none()) {
+            return match dead {
+                [_] | [_, _] => self.health.down_members(dead),
+                _ => format!("{} are down.", self.health.names_of(dead)),
+            };
+        }
+        let is_swapped = |member: &MemberStatus| self.has_empty_disk(member) || self.health.is_swapped(member);
+        let state = |member: &MemberStatus| match fault(member) {
+            _ if is_swapped(member) => Some(["was swapped for an empty one", "were swapped for empty ones"]),
+            fault => fault.map(|disk| predicates(disk.cause)),
+        };
+        let shared = state(dead[0]).filter(|first| dead.iter().all(|member| state(member) == Some(*first)));
+        let [one, several] = shared.unwrap_or(["is down", "are down"]);
+        let described = |member: &&MemberStatus| match self.health.drive(member.id, self.idle) {
+            Some(drive) if dead.len() <= DRIVES_NAMED_MAX => format!("{} ({drive})", self.place(member)),
+            _ => self.place(member),
+        };
+        let names = joined(dead.iter().map(described));
+        match dead {
+            [only] => {
+                let error = fault(only).filter(|_| !is_swapped(only));
+                let error = error.map_or_else(String::new, |disk| after_colon(&disk.error));
+                format!("Disk {names} {one}{error}.")
+            }
+            _ => format!("{} disks {several}: {names}.", dead.len()),
+        }
+    }
+
+    pub(super) fn places(&self, members: &[&MemberStatus]) -> String {
+        joined(members.iter().map(|member| self.place(member)))
+    }
+
+    /// The launcher knows the present path, whereas a member's name and last report may tell a former one.
+    fn place(&self, member: &MemberStatus) -> String {
+        match self.idle_disk(member) {
+            Some(idle) => format!("{}:{}", idle.host, idle.disk.path),
+            None => self.health.places([member]),
+        }
+    }
+}
+
+fn joined(names: impl Iterator<Item = String>) -> String {
+    let names = Vec::from_iter(names);
+    join_names(&Vec::from_iter(names.iter().map(String::as_str)))
+}

@@ -1,0 +1,437 @@
+//! Chooses the safest next step after a failure. The status names it, and `holdfast recover` carries it out
+//! (decision 71).
+//!
+//! **Invariants**: a step gives up writes only beyond the budget (rule T1) or without a majority, and then says so. No
+//! step removes a member that is up, or one in maintenance whose disk has not been swapped.
+//!
+//! **Weak**: nobody can tell a lost machine from one that is switched off, so the operator must know.
+
+use holdfast_client::types::layout::{ChangeRequest, MemberReplacement};
+use holdfast_core::layout::{Losses, MemberRole};
+use holdfast_core::registry::N_DEFAULT;
+use holdfast_core::types::erasure::Code;
+use holdfast_core::types::ids::NodeId;
+use holdfast_core::types::quorum::majority;
+use holdfast_objects::server::MemberStatus;
+
+use super::outage::Outage;
+use super::{ClusterHealth, IdleDiskHealth, backup_text};
+use crate::http::IdleCause;
+use crate::status::layout_change::{member_names, stamp_text};
+use crate::status::wording::sentence;
+
+/// Members need some seconds after a start or a death to find that they are a half. Until then we must not advise
+/// giving up.
+const HALF_KNOWN_WITHIN_MS: u64 = 15_000;
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum RecoveryStep {
+    /// Spares take the places of dead members.
+    Replace,
+    /// The remaining members share the places of dead ones.
+    Remove,
+    /// Spares fill the places that a removal has left empty.
+    Add,
+    /// Half of a machine goes on without the other half (rule T6).
+    TakeOver,
+    /// Dead members go, although they may hold the only copies of some writes.
+    GiveUp,
+    /// Members that have no complete source to refill from serve with what they have (rule T7).
+    EndRefill,
+}
+
+impl RecoveryStep {
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Replace => "replace",
+            Self::Remove => "remove",
+            Self::Add => "add",
+            Self::TakeOver => "take_over",
+            Self::GiveUp => "give_up",
+            Self::EndRefill => "end_refill",
+        }
+    }
+
+    pub(crate) const fn gives_up(self) -> bool {
+        matches!(self, Self::GiveUp | Self::EndRefill)
+    }
+}
+
+#[derive(Debug)]
+pub(crate) struct RecoveryPlan {
+    /// Equal on all nodes that propose the same step for the same members and layout.
+    pub(crate) id: String,
+    pub(crate) step: RecoveryStep,
+    pub(crate) summary: String,
+    pub(crate) risks: Vec<String>,
+    /// `None` for [`RecoveryStep::EndRefill`], which changes no layout.
+    pub(crate) change: Option<ChangeRequest>,
+}
+
+/// What the operator should do, and the step that the cluster can take now, if any.
+pub(super) struct NextStep {
+    pub(super) action: String,
+    pub(super) plan: Option<RecoveryPlan>,
+    /// False if new hardware should come first. The plan is then for an operator who has none.
+    pub(super) is_ready: bool,
+}
+
+impl NextStep {
+    const fn manual(action: String) -> Self {
+        Self {
+            action,
+            plan: None,
+            is_ready: false,
+        }
+    }
+
+    fn proposed(action: impl Into<String>, plan: RecoveryPlan) -> Self {
+        Self {
+            action: action.into(),
+            plan: Some(plan),
+            is_ready: true,
+        }
+    }
+}
+
+impl Outage<'_> {
+    pub(super) fn next_step(&self) -> NextStep {
+        let health = self.health;
+        let is_planned = |other: &&MemberStatus| self.dead.iter().all(|dead| dead.id != other.id);
+        let planned = health.names_of(&Vec::from_iter(health.absent_members().filter(is_planned)));
+        if !planned.is_empty() {
+            return NextStep::manual(format!(
+                "First start {planned}, or end the maintenance there. Then run `holdfast recover`."
+            ));
+        }
+        if self.is_taken_over() {
+            return NextStep::manual(
+                "Keep the empty disks mounted. They join and are filled by themselves.".to_owned(),
+            );
+        }
+        if let Some(plan) = health.end_of_refills() {
+            return NextStep::proposed(self.last_resort(""), plan);
+        }
+        let (has_majority, gives_up) = (health.has_majority(), self.may_lose_writes());
+        if (gives_up || !has_majority) && health.members_up().any(|member| health.is_refilling(member)) {
+            return NextStep::manual(format!("{} Otherwise wait until the refill has ended.", self.revival()));
+        }
+        if !has_majority {
+            return self.without_majority(gives_up);
+        }
+        if self
+            .dead
+            .iter()
+            .any(|dead| self.has_empty_disk(dead) && !health.is_swapped(dead))
+        {
+            return NextStep::manual("Wait until each new disk has joined, then run `holdfast recover`.".to_owned());
+        }
+        self.with_majority(gives_up)
+    }
+
+    /// The core's refusal counts the homes of each partition (rule G4), and the budget also counts stand-ins.
+    fn may_lose_writes(&self) -> bool {
+        let (health, layout) = (self.health, self.health.layout);
+        let losses = Losses {
+            down: health.losses().down,
+            ..Losses::default()
+        };
+        let holds_data = self.dead.iter().any(|dead| !layout.is_spare_or_drained_spare(dead.id));
+        health.must_give_up(self.dead.iter().copied())
+            || (holds_data && layout.budget(&health.code_facts(), &losses).is_exceeded)
+    }
+
+    fn is_taken_over(&self) -> bool {
+        let lost = self.health.layout.taken_over_from();
+        self.dead.iter().all(|dead| lost.contains(&dead.id))
+    }
+
+    fn with_majority(&self, gives_up: bool) -> NextStep {
+        let (health, pairs) = (self.health, self.successors());
+        let mut unpaired = self.dead.clone();
+        unpaired.retain(|dead| health.layout.is_serving(dead.id) && pairs.iter().all(|(old, _)| *old != dead.id));
+        let is_short = !unpaired.is_empty() && self.leaves_too_few(&pairs);
+        let is_space_low = health
+            .members_up()
+            .any(|member| health.is_low(member) || health.is_full(member));
+        let replacement = |(old, new): &(NodeId, NodeId)| MemberReplacement {
+            old: old.to_string(),
+            new: new.to_string(),
+        };
+        let change = ChangeRequest {
+            remove: ids(&self.dead),
+            replace: pairs.iter().map(replacement).collect(),
+            give_up: health.must_give_up(self.dead.iter().copied()),
+            // Deleted objects free no space while a member is down, so full disks must not prevent this removal.
+            ignore_space: is_short && pairs.is_empty() && self.is_of_single_disks(),
+            ..ChangeRequest::default()
+        };
+        let (old, new) = (health.names_of(&self.dead), pairs.iter().map(|(_, new)| *new));
+        let (step, summary) = match member_names(health.layout, new) {
+            none if none.is_empty() => (
+                RecoveryStep::Remove,
+                format!("Remove {old}, and rebuild on the other {}.", health.members_noun()),
+            ),
+            new => (RecoveryStep::Replace, format!("Replace {old} by {new}.")),
+        };
+        let (revival, supply) = (self.revival(), self.supply(&unpaired));
+        let step = if gives_up { RecoveryStep::GiveUp } else { step };
+        let needs_no_hardware = !gives_up && !is_short && self.is_of_single_disks();
+        let action = if gives_up {
+            self.last_resort(&supply)
+        } else if self.dead.iter().all(|dead| health.is_swapped(dead)) {
+            "Run `holdfast recover`.".to_owned()
+        } else if is_short && is_space_low {
+            let names = Vec::from_iter(self.dead.iter().map(|dead| health.argument(dead))).join(" ");
+            format!(
+                "{revival} Otherwise {supply}run `holdfast recover`. Space is low: \
+                 `holdfast cluster remove {names}` frees deleted data."
+            )
+        } else if is_short {
+            return NextStep::manual(format!("{revival} Otherwise {supply}run `holdfast recover`."));
+        } else if needs_no_hardware && !unpaired.is_empty() {
+            format!("{revival} Otherwise run `holdfast recover`, which rebuilds on the other disks.")
+        } else {
+            format!("{revival} Otherwise {supply}run `holdfast recover`.")
+        };
+        NextStep {
+            action,
+            plan: Some(health.plan(step, summary, &self.dead, Some(change))),
+            is_ready: unpaired.is_empty() || needs_no_hardware,
+        }
+    }
+
+    /// Whether copies or fragments would lack a home, or too few hosts would be left to survive the loss of one.
+    fn leaves_too_few(&self, pairs: &[(NodeId, NodeId)]) -> bool {
+        let health = self.health;
+        let before = || health.layout.serving().map(|member| member.id);
+        let staying = before().filter(|id| self.dead.iter().all(|dead| dead.id != *id));
+        let after = Vec::from_iter(staying.chain(pairs.iter().map(|(_, new)| *new)));
+        after.len() < health.most_homes().into()
+            || health.host_count(after) < health.host_count(before()).min(N_DEFAULT.into())
+    }
+
+    /// No new member can join without a majority, so the dead ones go first.
+    fn without_majority(&self, gives_up: bool) -> NextStep {
+        let (health, names) = (self.health, self.health.names_of(&self.dead));
+        let mut unswapped = self.dead.clone();
+        unswapped.retain(|dead| health.layout.is_serving(dead.id) && !self.has_empty_disk(dead));
+        let is_half = health.view.half.is_some();
+        let is_recent = |member: &MemberStatus| health.now_ms.saturating_sub(member.since_ms) < HALF_KNOWN_WITHIN_MS;
+        if health.is_one_machine() && !is_half && !gives_up && health.view.members.iter().any(is_recent) {
+            return NextStep::manual(format!("{} Ask again in a few seconds.", self.revival()));
+        }
+        // Only an empty disk at its path shows that the old one is out, and is not just unmounted.
+        if health.is_one_machine() && !unswapped.is_empty() {
+            let supply = self.supply(&unswapped);
+            return NextStep::manual(if is_half && !gives_up {
+                format!("{} Otherwise {supply}run `holdfast recover`.", self.revival())
+            } else {
+                self.last_resort(&supply)
+            });
+        }
+        let change = ChangeRequest {
+            remove: if is_half { Vec::new() } else { ids(&self.dead) },
+            force: true,
+            give_up: health.must_give_up(self.dead.iter().copied()),
+            ignore_space: true,
+            ..ChangeRequest::default()
+        };
+        let summary = if is_half {
+            format!("Go on without {names}, rebuild on what is mounted there now, and accept writes again.")
+        } else {
+            format!(
+                "Remove {names} without a majority. New {} can join afterwards.",
+                health.members_noun()
+            )
+        };
+        let (step, action) = if is_half && !gives_up {
+            (RecoveryStep::TakeOver, "Run `holdfast recover`.".to_owned())
+        } else {
+            (RecoveryStep::GiveUp, self.last_resort(""))
+        };
+        NextStep::proposed(action, health.plan(step, summary, &self.dead, Some(change)))
+    }
+
+    /// Pairs dead members with spares. A new disk at a dead one's path comes first.
+    fn successors(&self) -> Vec<(NodeId, NodeId)> {
+        let mut pairs = Vec::from_iter(self.health.swaps().iter().map(|(old, new)| (old.id, new.id)));
+        let is_free = |id: &NodeId| pairs.iter().all(|(old, new)| old != id && new != id);
+        let old = Vec::from_iter(self.dead.iter().map(|dead| dead.id).filter(is_free));
+        let spares = Vec::from_iter(self.health.usable_spares().map(|spare| spare.id).filter(is_free));
+        pairs.extend(self.health.layout.pair_with_spares(&old, &spares));
+        pairs
+    }
+
+    /// Whether every dead member is a disk of a host that still runs.
+    fn is_of_single_disks(&self) -> bool {
+        let health = self.health;
+        let host_runs = |dead: &&MemberStatus| health.members_up().any(|up| health.host(up.id) == health.host(dead.id));
+        health.has_disks() && self.dead.iter().all(host_runs)
+    }
+
+    /// The first advice, because a member that returns loses nothing.
+    fn revival(&self) -> String {
+        let idle = Vec::from_iter(self.dead.iter().filter_map(|dead| self.idle_disk(dead)));
+        let is_mendable = |idle: &&&IdleDiskHealth| matches!(idle.disk.cause, IdleCause::Full | IdleCause::Refused);
+        if let Some(idle) = idle.iter().find(is_mendable) {
+            return sentence(&self.health.remedy(idle, &idle.disk.path, false));
+        }
+        let is_retired = idle.iter().any(|idle| idle.disk.cause == IdleCause::Retired);
+        match (self.is_of_single_disks(), self.dead.len()) {
+            (false, _) if idle.is_empty() => "Start Holdfast there if you can.",
+            (false, _) => "Check the disk, and start Holdfast there if you can.",
+            _ if is_retired => "Try fsck, and restart the server.",
+            (true, 1) => "Bring it back if you can.",
+            (true, _) => "Bring them back if you can.",
+        }
+        .to_owned()
+    }
+
+    /// How these members get successors, as a clause that ends in "and". Empty if there are none.
+    fn supply(&self, unpaired: &[&MemberStatus]) -> String {
+        let (disks, nodes) = match unpaired.len() {
+            0 => return String::new(),
+            1 => ("an empty disk", "a new machine"),
+            _ if self.health.host_count(unpaired.iter().map(|dead| dead.id)) == 1 && self.health.has_disks() => {
+                ("empty disks", "a new machine")
+            }
+            _ => ("empty disks", "new machines"),
+        };
+        if !self.is_of_single_disks() {
+            format!("let {nodes} join (`holdfast cluster token`), and ")
+        } else if unpaired.len() == self.dead.len() {
+            format!("mount {disks} there, and ")
+        } else {
+            format!("mount {disks} at {}, and ", self.places(unpaired))
+        }
+    }
+
+    fn last_resort(&self, supply: &str) -> String {
+        let supply = if supply.is_empty() { "and " } else { supply };
+        format!(
+            "{} Otherwise make a backup, {supply}run `holdfast recover --give-up`. Erase nothing.",
+            self.revival()
+        )
+    }
+}
+
+impl ClusterHealth<'_> {
+    /// The next step while no member is dead.
+    pub(super) fn step_without_outage(&self) -> Option<NextStep> {
+        if self.absent_members().next().is_some() {
+            return None;
+        }
+        if let Some(plan) = self.end_of_refills() {
+            let action = "Put the newer data back if they exist. Otherwise make a backup, and run `holdfast recover \
+                          --give-up`, or restart once with `--disk-lost=give-up`.";
+            return Some(NextStep::proposed(action, plan));
+        }
+        let spares = Some(Vec::from_iter(self.usable_spares())).filter(|spares| !spares.is_empty())?;
+        let is_too_wide = |code: Code| self.layout.serving().count() < code.width().into();
+        let is_short = self.too_few_nodes().is_some() || self.layout.needed_codes().into_iter().any(is_too_wide);
+        (is_short && !self.layout.is_changing()).then(|| {
+            let change = ChangeRequest {
+                add: ids(&spares),
+                ..ChangeRequest::default()
+            };
+            let summary = format!("Rebuild the missing copies on {}.", self.names_of(&spares));
+            let plan = self.plan(RecoveryStep::Add, summary, &spares, Some(change));
+            NextStep::proposed("Run `holdfast recover`, which gives the spares their share.", plan)
+        })
+    }
+
+    fn end_of_refills(&self) -> Option<RecoveryPlan> {
+        let stuck = self.stuck_refills()?;
+        let summary = format!("Let {} serve with the data that are left.", self.names_of(&stuck));
+        // A member that goes down after the proposal may have the missing writes, so it must change the id.
+        let involved = Vec::from_iter(stuck.into_iter().chain(self.absent_members()));
+        Some(self.plan(RecoveryStep::EndRefill, summary, &involved, None))
+    }
+
+    fn plan(
+        &self,
+        step: RecoveryStep,
+        summary: String,
+        involved: &[&MemberStatus],
+        mut change: Option<ChangeRequest>,
+    ) -> RecoveryPlan {
+        let stamp = stamp_text(self.layout.stamp());
+        let content = serde_json::json!([self.view.cluster, stamp, step.name(), ids(involved), change]);
+        if let Some(change) = &mut change {
+            change.based_on = Some(stamp);
+        }
+        RecoveryPlan {
+            id: blake3::hash(content.to_string().as_bytes()).to_hex().to_string(),
+            step,
+            summary,
+            risks: self.risks_of(step),
+            change,
+        }
+    }
+
+    /// The route adds the warnings of the layout's preview.
+    fn risks_of(&self, step: RecoveryStep) -> Vec<String> {
+        let risks: &[&str] = match step {
+            RecoveryStep::Add => &[],
+            RecoveryStep::Replace | RecoveryStep::Remove | RecoveryStep::TakeOver if self.protection().is_exceeded => {
+                &[
+                    "Other disks have damage, of which the missing ones may hold the last good copy.",
+                    "First run `holdfast repair`, and keep the old disks.",
+                ]
+            }
+            RecoveryStep::Replace | RecoveryStep::Remove => &[
+                "No acknowledged write is lost.",
+                "Keep the old disks until `holdfast repair` finds nothing lost.",
+            ],
+            RecoveryStep::TakeOver => &[
+                "No acknowledged write is lost, unless the missing disks have run without these, or these come from \
+                 a snapshot.",
+                "Keep the old disks until you know that no object is missing.",
+            ],
+            RecoveryStep::GiveUp => &[
+                "Writes that only the missing disks hold are lost for good, and nobody can list them.",
+                "Keep the old disks, which may hold the last copies.",
+            ],
+            RecoveryStep::EndRefill => &[
+                "Writes that no running disk has are lost for good, even locked versions.",
+                "Where only old records are left, deleted objects may return.",
+            ],
+        };
+        let backup = step.gives_up().then(|| {
+            let last = backup_text(self.backups, self.now_ms);
+            format!("{last} First save what is left: `holdfast backup create ARCHIVE --key-file FILE`.")
+        });
+        risks.iter().map(|risk| (*risk).to_owned()).chain(backup).collect()
+    }
+
+    /// The members that are down, and that nobody has removed.
+    pub(super) fn absent_members(&self) -> impl Iterator<Item = &MemberStatus> {
+        let stays = |member: &MemberStatus| !matches!(self.layout.role(member.id), None | Some(MemberRole::Gone));
+        self.view
+            .members
+            .iter()
+            .filter(move |member| !member.up && stays(member))
+    }
+
+    fn usable_spares(&self) -> impl Iterator<Item = &MemberStatus> {
+        self.members_up()
+            .filter(|member| !member.maintenance && self.layout.role(member.id) == Some(MemberRole::Spare))
+    }
+
+    pub(super) fn has_majority(&self) -> bool {
+        let able = self.ids_up(|member| !self.is_refilling(member));
+        self.layout.voters().filter(|voter| able.contains(voter)).count() >= majority(self.layout.voters().count())
+    }
+
+    pub(super) fn names_of(&self, members: &[&MemberStatus]) -> String {
+        member_names(self.layout, members.iter().map(|member| member.id))
+    }
+}
+
+/// Sorted, so that every node makes the same request.
+fn ids(members: &[&MemberStatus]) -> Vec<String> {
+    let mut ids = Vec::from_iter(members.iter().map(|member| member.id.to_string()));
+    ids.sort_unstable();
+    ids
+}

@@ -1,0 +1,181 @@
+//! Tests of the three lines, and of the step that each failure gets.
+
+use holdfast_client::types::drive::Drive;
+use holdfast_core::layout::Half;
+use holdfast_core::types::erasure::Code;
+use holdfast_core::types::ids::{BucketId, NodeId};
+use holdfast_core::types::member::facts::Trust;
+
+use super::disks::swapped;
+use super::{Story, facts};
+use crate::http::IdleCause;
+use crate::status::health::recovery::RecoveryStep::{self, Add, EndRefill, GiveUp, Remove, Replace, TakeOver};
+use crate::status::health::{FindingKind, HealthDiagnosis};
+
+impl Story {
+    fn diagnosis(&self) -> HealthDiagnosis {
+        self.judge().diagnosis.unwrap()
+    }
+
+    #[track_caller]
+    fn proposes(&self, step: Option<RecoveryStep>, advice: &str) {
+        let found = self.diagnosis();
+        assert_eq!(found.plan.map(|plan| plan.step), step, "{}", found.action);
+        assert!(found.action.contains(advice), "{}", found.action);
+    }
+
+    fn with_photos(self) -> Self {
+        let mut story = self.bucket("photos", 3, true);
+        story.buckets[0].1.id = BucketId(7);
+        story
+    }
+
+    fn without_half(mut self, lost: &[u64]) -> Self {
+        self.view.half = Some(Half {
+            lost: lost.iter().copied().map(NodeId).collect(),
+            has_restarted: true,
+        });
+        lost.iter().copied().fold(self, Self::failed)
+    }
+}
+
+fn machine(disks: u64, k: u8, has_five_copies: bool) -> Story {
+    let mut story = Story::of_disks(disks).with_photos();
+    (story.code, story.has_raised_default) = (Code::new(k, 2), has_five_copies);
+    story
+}
+
+#[test]
+fn two_dead_disks_with_their_drives_take_under_80_words() {
+    let drive = r#"{"device":"/dev/sdc","model":"WDC WD40EFRX-68N32N0","serial":"WD-7K1","is_remembered":true}"#;
+    for mut story in [
+        machine(6, 4, true).failed(2).failed(3),
+        machine(6, 4, false).failed(2).failed(3),
+        machine(12, 6, true).failed(2).failed(3),
+        machine(4, 2, true).without_half(&[2, 3]),
+        Story::of_disks(3).with_photos().failed(2).failed(3),
+    ] {
+        for idle in &mut story.idle {
+            idle.disk.drive = Some(serde_json::from_str::<Drive>(drive).unwrap());
+        }
+        let found = story.diagnosis();
+        let text = format!("Problem: {} Risk: {} Do: {}", found.problem, found.risk, found.action);
+        assert!(
+            text.split_whitespace().count() < 80 && found.others.is_empty(),
+            "{text}"
+        );
+        assert!(
+            text.contains("a:/mnt/d2 (last seen as /dev/sdc") && text.contains("WD-7K1"),
+            "{text}"
+        );
+        for jargon in ["node", "member", "stray", "partition", "idle", "network"] {
+            assert!(!text.contains(jargon), "{text}");
+        }
+    }
+}
+
+#[test]
+fn the_risk_names_the_requests_that_fail() {
+    let risk = |story: Story| story.failed(2).failed(3).diagnosis().risk;
+    assert!(risk(machine(6, 4, true)).starts_with("All requests work. Can lose no disk."));
+    assert!(risk(machine(6, 4, false)).starts_with("Some multipart uploads and conditional writes fail."));
+    assert!(risk(Story::of(5).with_photos()).starts_with("Some reads, multipart uploads and"));
+}
+
+#[test]
+fn consequences_fold_under_their_cause_and_other_causes_stay() {
+    let mut story = Story::of(3).with_photos();
+    story.report(1).hints = vec![(2, 5)];
+    assert!(story.judge().diagnosis.is_none());
+    (2..=3).for_each(|number| story.report(number).is_full = true);
+    story.report(1).unsafe_no_sync = true;
+    let found = story.diagnosis();
+    assert_eq!(found.kind, FindingKind::DiskFull);
+    assert!(found.risk.starts_with("Writes fail."), "{}", found.risk);
+    assert_eq!(
+        Vec::from_iter(found.others.iter().map(|other| other.kind)),
+        [FindingKind::UnsafeNoSync]
+    );
+}
+
+#[test]
+fn a_removal_that_leaves_slots_empty_is_offered_only_when_space_is_low() {
+    machine(12, 6, true)
+        .failed(2)
+        .failed(3)
+        .proposes(Some(Remove), "rebuilds on the other disks");
+    let mut story = machine(6, 4, true).failed(2);
+    story.proposes(None, "mount an empty disk there");
+    story.report(1).disk_bytes = Some((95 << 30, 100 << 30));
+    story.proposes(Some(Remove), "`holdfast cluster remove a-d2`");
+    assert!(!story.diagnosis().is_ready);
+}
+
+#[test]
+fn one_of_three_hosts_is_replaced_and_not_removed() {
+    let without_b = |disks| (13..=24).fold(Story::of_disks(disks).with_photos(), |story, disk| story.down(disk, 60));
+    without_b(36).proposes(None, "let a new machine join");
+    let mut story = without_b(48);
+    story.spares = 12;
+    story.proposes(Some(Replace), "run `holdfast recover`");
+    assert_eq!(story.diagnosis().plan.unwrap().change.unwrap().replace.len(), 12);
+}
+
+#[test]
+fn only_a_loss_beyond_the_budget_gives_up_and_a_backup_comes_first() {
+    swapped(&[2])
+        .with_photos()
+        .proposes(Some(Replace), "Run `holdfast recover`.");
+    let advice = "make a backup, and run `holdfast recover --give-up`";
+    swapped(&[2, 4]).with_photos().proposes(Some(GiveUp), advice);
+    let mut story = Story::of(3).with_photos().down(2, 60).down(3, 60);
+    story.proposes(Some(GiveUp), advice);
+    story.member(3).maintenance = true;
+    story.proposes(None, "First start node-3");
+}
+
+#[test]
+fn a_half_takes_over_once_every_dead_path_has_an_empty_disk() {
+    let mut story = machine(4, 2, true).without_half(&[2, 3]);
+    assert!(story.diagnosis().risk.contains("stale"));
+    story.idle[0].disk.cause = IdleCause::Waiting;
+    story.proposes(None, "mount an empty disk at a:/mnt/d3, and run `holdfast recover`.");
+    story.idle[1].disk.cause = IdleCause::Waiting;
+    story.proposes(Some(TakeOver), "Run `holdfast recover`.");
+    story.has_raised_default = false;
+    story.proposes(Some(GiveUp), "--give-up");
+}
+
+#[test]
+fn refills_are_given_up_only_when_all_are_stuck() {
+    let mut story = Story::of(3).with_photos();
+    (2..=3).for_each(|number| story.member(number).facts.insert(facts()).trust = Trust::Filling);
+    story.report(2).is_refill_stuck = true;
+    story.proposes(None, "Keep everything running");
+    story.report(3).is_refill_stuck = true;
+    story.proposes(Some(EndRefill), "`--disk-lost=give-up`");
+}
+
+#[test]
+fn spares_are_added_only_while_copies_lack_a_home() {
+    let mut story = Story::of(4).with_photos();
+    story.spares = 2;
+    story.proposes(Some(Add), "`holdfast recover`");
+    story.spares = 1;
+    assert!(story.judge().diagnosis.is_none_or(|found| found.plan.is_none()));
+}
+
+#[test]
+fn an_upgraded_machine_is_told_of_auto_while_nothing_is_broken() {
+    let tips = |story: Story| story.judge().tips(&story.layout()).concat();
+    assert!(tips(machine(6, 4, false)).ends_with("Run `holdfast cluster erasure auto`."));
+    assert_eq!(tips(machine(6, 4, false).failed(2)), "");
+    assert_eq!(tips(machine(6, 4, true)), "");
+}
+
+#[test]
+fn the_id_changes_with_the_members_and_not_with_time() {
+    let id = |dead, for_s| Story::of(5).down(dead, for_s).diagnosis().plan.unwrap().id;
+    assert_eq!(id(2, 60), id(2, 600));
+    assert_ne!(id(2, 60), id(3, 60));
+}

@@ -1,0 +1,83 @@
+//! What has gone wrong in a cluster, and the step that recovers from it.
+
+use std::borrow::Cow;
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use super::cluster::FindingJson;
+use super::drive::Drive;
+use super::status::Success;
+
+/// The fields of the cluster's state that tell an operator what to do
+#[derive(Default, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(default)]
+#[non_exhaustive]
+pub struct ClusterGuidance {
+    /// Null if nothing needs action
+    pub diagnosis: Option<Diagnosis>,
+    /// Optional improvements, in sentences. Empty during a failure
+    pub tips: Vec<String>,
+    /// The drive of each member by its id, where the operating system knows it
+    pub drives: BTreeMap<String, Drive>,
+}
+
+/// The most urgent cause among the findings, together with its consequences
+#[derive(Default, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct Diagnosis {
+    /// The kind of the finding that is the cause
+    pub kind: Cow<'static, str>,
+    #[cfg_attr(feature = "openapi", schema(schema_with = super::words::levels))]
+    pub level: Cow<'static, str>,
+    /// What broke
+    pub problem: String,
+    /// What fails now, and what the next failure would cost
+    pub risk: String,
+    /// What to do. Commands stand in backticks
+    pub action: String,
+    /// Whether a recovery is the next thing to do. False while new hardware should come first
+    pub recoverable: bool,
+    /// Findings with another cause that also need action
+    pub others: Vec<FindingJson>,
+}
+
+/// The state of the cluster, and the safest step from there
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct Recovery {
+    pub status: Success,
+    /// Null if nothing needs action
+    pub diagnosis: Option<Diagnosis>,
+    /// Null if nothing is broken, or if a person must act first, as the diagnosis says
+    pub proposal: Option<RecoveryProposal>,
+}
+
+/// A step that the cluster can take now
+#[derive(Default, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct RecoveryProposal {
+    /// Names this step, with these members, in this layout
+    pub id: String,
+    /// `replace`, `remove`, `add`, `take_over`, `give_up` or `end_refill`
+    pub step: Cow<'static, str>,
+    pub summary: String,
+    pub risks: Vec<String>,
+    /// Whether acknowledged writes may be lost for good
+    pub gives_up: bool,
+}
+
+/// Accepts a proposal
+#[derive(Default, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct RecoveryRequest {
+    /// The `id` of the proposal that was shown
+    pub id: String,
+    /// Must be true if the proposal gives up writes
+    #[serde(default)]
+    pub give_up: bool,
+}

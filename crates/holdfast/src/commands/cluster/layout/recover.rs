@@ -1,0 +1,167 @@
+//! `holdfast recover`: shows the step that the node proposes, asks, and follows it to its end.
+
+use std::time::{Duration, Instant};
+
+use clap::Args;
+use holdfast_client::rest::RestClient;
+use holdfast_client::types::cluster::MemberJson;
+use holdfast_client::types::layout::{ChangePhase, LayoutStatus};
+use holdfast_client::types::recovery::{Recovery, RecoveryProposal};
+use serde_json::Value;
+use tokio::time::sleep;
+
+use super::{PREVIEWS_MAX, read_status, wait};
+use crate::commands::cluster::status;
+use crate::commands::connection::RestArgs;
+use crate::failure::{Changes, Exit, Failure};
+use crate::terminal::confirm::confirm;
+use crate::terminal::print::{Printer, escape_control};
+
+/// A recovery does not wait for the conversion that it has interrupted, which may take weeks.
+const ENDS: [ChangePhase; 2] = [ChangePhase::Idle, ChangePhase::Converting];
+/// Members learn of a death or a new disk within about this time of each other, and disagree until then.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Recover from lost disks or hosts: propose the safest step, say what it risks, and ask
+#[derive(Args, Debug)]
+pub struct RecoverArgs {
+    /// Do not ask. This alone never gives up data
+    #[arg(long)]
+    pub yes: bool,
+    /// Only show the proposal
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Return before the data are rebuilt
+    #[arg(long)]
+    pub no_wait: bool,
+    /// Allow a step that may lose acknowledged writes, if there is no other. Make a backup first
+    #[arg(long)]
+    pub give_up: bool,
+    #[command(flatten)]
+    pub rest: RestArgs,
+}
+
+pub async fn run(args: RecoverArgs, json: bool) -> Result<(), Failure> {
+    let (rest, mut out) = (args.rest.client()?, Printer::for_changes(json));
+    let mut proposals = 0;
+    let (before, applied, ends_refill) = loop {
+        proposals += 1;
+        let is_retried = |error: &holdfast_client::Error| {
+            (error.has_code("proposal_outdated") || error.has_code("layout_outdated")) && proposals < PREVIEWS_MAX
+        };
+        let recovery = match rest.recovery().await {
+            Err(error) if is_retried(&error) => continue,
+            Err(error) if error.has_code("no_such_resource") => {
+                let advice = "do what `holdfast cluster status` says, or ask a node that is upgraded";
+                return Err(Failure::new(
+                    "the node runs a release that proposes no recovery",
+                    advice,
+                ));
+            }
+            answer => answer?,
+        };
+        let before = read_status(&rest).await?;
+        let Some(proposal) = &recovery.proposal else {
+            out.line("The cluster has no step to propose.", || recovery.into_json())?;
+            out.finish()?;
+            return without_proposal(&args, &before, json).await;
+        };
+        out.lines(proposal_text(&recovery, proposal), || recovery.json().clone())?;
+        out.flush()?;
+        if args.dry_run {
+            return Ok(());
+        }
+        require_consent(proposal, &args)?;
+        match rest.recover(&proposal.id, args.give_up).await {
+            Ok(applied) => break (before, applied, proposal.step == "end_refill"),
+            // The next proposal might give up more than this one, and with --yes nobody would read it.
+            Err(error) if is_retried(&error) && !(args.give_up && args.yes) => {
+                wait::note_unless_json("The cluster has changed meanwhile. Here is a new proposal.", json);
+                sleep(POLL_INTERVAL).await;
+            }
+            Err(error) => return Err(error.into()),
+        }
+    };
+    if args.no_wait {
+        let text = "The recovery has begun. Follow it with `holdfast cluster status`.";
+        out.line(text, || applied.into_json())?;
+        return out.finish();
+    }
+    if ends_refill {
+        await_refills(&rest, json).await?;
+    } else {
+        wait::until(&ENDS, &args.rest, &before, applied.epoch, json).await?;
+    }
+    let text = "This step has ended. `holdfast repair` checks every object.";
+    out.line(text, || applied.into_json())?;
+    if !json {
+        out.lines(status::status_text(&rest.cluster().await?, false), || Value::Null)?;
+    }
+    out.finish()
+}
+
+/// The cluster may have begun to heal by itself since the operator read the status.
+async fn without_proposal(args: &RecoverArgs, layout: &LayoutStatus, json: bool) -> Result<(), Failure> {
+    let is_healing = !ENDS.contains(&layout.progress.phase) && layout.progress.stuck.is_none();
+    if is_healing && !args.dry_run && !args.no_wait {
+        wait::until(&ENDS, &args.rest, layout, layout.epoch, json).await?;
+    }
+    status::run(&args.rest, false, json).await
+}
+
+fn proposal_text(recovery: &Recovery, proposal: &RecoveryProposal) -> String {
+    let problem = recovery
+        .diagnosis
+        .iter()
+        .map(|found| format!("Problem:  {}", found.problem));
+    let risks = proposal.risks.iter().map(|risk| format!("- {risk}"));
+    let lines = problem.chain([format!("Proposal: {}", proposal.summary)]).chain(risks);
+    Vec::from_iter(lines.map(|line| escape_control(&line).into_owned())).join("\n")
+}
+
+fn require_consent(proposal: &RecoveryProposal, args: &RecoverArgs) -> Result<(), Failure> {
+    let warning = if proposal.gives_up {
+        "this step may lose acknowledged writes for good"
+    } else {
+        "this changes the cluster as shown"
+    };
+    if proposal.gives_up && !args.give_up {
+        let advice = "bring back what is missing; otherwise make a backup, and run `holdfast recover --give-up`";
+        return Err(Failure::usage(warning, advice));
+    }
+    if args.yes {
+        return Ok(());
+    }
+    confirm(warning, "run the command again when you are ready")
+}
+
+async fn await_refills(rest: &RestClient, json: bool) -> Result<(), Failure> {
+    let is_filling = |member: &&MemberJson| member.facts.as_ref().is_some_and(|facts| facts.soundness == "filling");
+    let mut reported_at = Instant::now();
+    loop {
+        let cluster = rest.cluster().await?;
+        let filling = cluster.members.iter().filter(|member| member.up).filter(is_filling);
+        let names = Vec::from_iter(filling.map(|member| member.name.as_str())).join(", ");
+        if names.is_empty() {
+            return Ok(());
+        }
+        if reported_at.elapsed() >= REPORT_INTERVAL {
+            // The order travels in datagrams, and a restart may forget it.
+            if rest
+                .recovery()
+                .await?
+                .proposal
+                .as_ref()
+                .is_some_and(|next| next.step == "end_refill")
+            {
+                let failure = Failure::new(format!("{names} did not end the refill"), "run the command again");
+                let state = Changes::Partial("other members may have ended theirs".to_owned());
+                return Err(failure.changes(state).exit(Exit::Partly));
+            }
+            wait::note_unless_json(&format!("Waiting for {names} to collect what is left."), json);
+            reported_at = Instant::now();
+        }
+        sleep(POLL_INTERVAL).await;
+    }
+}

@@ -1,0 +1,144 @@
+//! `cluster status`: three lines on what broke, or with `--details` every finding and disk.
+
+use std::collections::BTreeSet;
+
+use holdfast_client::field;
+use holdfast_client::rest::RestAnswer;
+use holdfast_client::types::cluster::{ClusterJson, HealthVerdict, MemberJson};
+use holdfast_client::types::recovery::ClusterGuidance;
+use serde_json::json;
+
+use crate::commands::cluster::disk_table::disk_table;
+use crate::commands::connection::RestArgs;
+use crate::failure::{Exit, Failure};
+use crate::terminal::print::{Printer, escape_control};
+
+/// Prints the health that the node reports. Computing it here could contradict the console and the alerts.
+pub(super) async fn run(rest: &RestArgs, details: bool, json: bool) -> Result<(), Failure> {
+    let cluster = rest.client()?.cluster().await?;
+    let is_gateway = cluster.role == "gateway";
+    let absent = cluster.members.iter().filter(|member| !is_gateway && !member.up);
+    let (planned, down): (Vec<&MemberJson>, Vec<&MemberJson>) = absent.partition(|member| member.maintenance);
+    let down: Vec<_> = down.into_iter().map(|member| &member.name).collect();
+    let mut out = Printer::new(json);
+    out.lines(status_text(&cluster, details), || {
+        if is_gateway {
+            return cluster.json().clone();
+        }
+        let mut summary = json!({
+            "nodes": cluster.members.len(), "down": down, "maintenance": planned.len(), "status": cluster.sentence,
+            "headline": field!(cluster.headline).json(), "level": field!(cluster.level).json(),
+            "verdict": field!(cluster.verdict).json(), "findings": field!(cluster.findings).json(),
+            "unsafe_no_sync": field!(cluster.unsafe_no_sync).json(), "forgetting": field!(cluster.forgetting).json(),
+            "backup": field!(cluster.backup).json(), "diagnosis": cluster.json()["diagnosis"],
+            "tips": cluster.json()["tips"], "drives": cluster.json()["drives"],
+            "protection": cluster.json()["protection"],
+        });
+        if cluster.members_are_disks || !cluster.idle_disks.is_empty() {
+            for name in ["members_are_disks", "idle_disks", "tolerance"] {
+                summary[name] = cluster.json()[name].clone();
+            }
+        }
+        summary
+    })?;
+    out.finish()?;
+    let is_alarm = cluster.level == "alarm";
+    let exit = match field!(cluster.verdict).if_sent() {
+        Some(HealthVerdict::Ok) => return Ok(()),
+        Some(HealthVerdict::DataLoss) => Exit::Failed,
+        Some(HealthVerdict::Degraded | HealthVerdict::Unknown) => Exit::Unavailable,
+        // A server of the first release gives no verdict.
+        None if !down.is_empty() || (is_gateway && is_alarm) => Exit::Unavailable,
+        None if is_alarm => Exit::Failed,
+        None => return Ok(()),
+    };
+    if !json {
+        return Err(Failure::already_reported(exit));
+    }
+    let failure = match cluster.findings.first() {
+        Some(worst) => Failure::new(&worst.message, &worst.what_to_do),
+        None => Failure::new(&cluster.sentence, "see `holdfast cluster members`"),
+    };
+    Err(failure.exit(exit))
+}
+
+/// `None` from a node of a release before 0.4.0.
+fn guidance_of(cluster: &RestAnswer<ClusterJson>) -> Option<ClusterGuidance> {
+    cluster.json().get("diagnosis")?;
+    Some(RestAnswer::from_json(cluster.json().clone()).ok()?.into_typed())
+}
+
+pub(super) fn status_text(cluster: &RestAnswer<ClusterJson>, details: bool) -> String {
+    let guidance = guidance_of(cluster);
+    let details = details || guidance.is_none();
+    let (guidance, mut lines) = (guidance.unwrap_or_default(), Vec::new());
+    if let Some(found) = &guidance.diagnosis {
+        lines.push(format!("Problem: {}", found.problem));
+        lines.push(format!("Risk:    {}", found.risk));
+        lines.push(format!("Do:      {}", found.action));
+        if details {
+            lines.push(String::new());
+        } else if !found.others.is_empty() {
+            lines.extend(found.others.iter().map(|other| format!("Also:    {}", other.message)));
+            lines.push("Add --details for advice on each.".to_owned());
+        }
+    }
+    if details || guidance.diagnosis.is_none() {
+        lines.push(field!(cluster.headline).if_sent().unwrap_or(&cluster.sentence).clone());
+        if details {
+            lines.extend(finding_lines(cluster));
+        }
+        lines.extend(cluster.tolerance.clone());
+    }
+    if details || cluster.verdict == HealthVerdict::Ok {
+        lines.extend(cluster.backup.as_ref().map(|backup| backup.message.clone()));
+    }
+    lines.extend(guidance.tips.iter().map(|tip| format!("Tip: {tip}")));
+    let text = Vec::from_iter(lines.iter().map(|line| escape_control(line))).join("\n");
+    if details && cluster.members_are_disks {
+        return format!("{text}\n\n{}", disk_table(cluster, &guidance.drives));
+    }
+    text
+}
+
+/// Each finding with its advice. Findings may share their advice.
+fn finding_lines(cluster: &RestAnswer<ClusterJson>) -> Vec<String> {
+    let (mut lines, mut given) = (Vec::new(), BTreeSet::new());
+    for finding in &cluster.findings {
+        // The first release has no headline, and its sentence holds the messages.
+        lines.extend(
+            field!(cluster.headline)
+                .if_sent()
+                .map(|_| format!("- {}", finding.message)),
+        );
+        lines.extend((given.insert(&finding.what_to_do)).then(|| format!("  do: {}", finding.what_to_do)));
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_older_node_gives_a_headline_and_a_list() {
+        let shown = |answer: &Value| status_text(&RestAnswer::from_json(answer.clone()).expect("readable"), false);
+        let finding = |message| json!({ "message": message, "what_to_do": "start b" });
+        let mut answer = json!({ "sentence": "One. Two.", "findings": [finding("One."), finding("Two.")] });
+        assert_eq!(shown(&answer), "One. Two.\n  do: start b");
+        answer["headline"] = "Head.".into();
+        assert_eq!(shown(&answer), "Head.\n- One.\n  do: start b\n- Two.");
+    }
+
+    #[test]
+    fn findings_need_the_flag_once_the_node_has_a_diagnosis() {
+        let diagnosis = json!({ "problem": "A\nB.", "risk": "C.", "action": "D." });
+        let answer = json!({ "headline": "Head.", "findings": [{ "message": "One." }], "diagnosis": diagnosis });
+        let cluster = RestAnswer::from_json(answer).expect("readable");
+        assert_eq!(
+            status_text(&cluster, false),
+            "Problem: A\\x0aB.\nRisk:    C.\nDo:      D."
+        );
+        assert!(status_text(&cluster, true).contains("D.\n\nHead.\n- One."));
+    }
+}
