@@ -400,7 +400,8 @@ fn a_get_finds_the_write_that_a_spare_has_coordinated() {
         let (cluster, roles) = five_nodes(fault);
         (with_bucket_and_spares(cluster, 1), roles)
     };
-    for versioning in [Versioning::Off, Versioning::Enabled] {
+    // The new version is a record of its own, for which no counted stand-in answers.
+    for (versioning, expected) in [(Versioning::Off, "new"), (Versioning::Enabled, UNAVAILABLE)] {
         holds_only_without(Planted::SpareCopyHidden, setting, |cluster, [a, b, c, d, e]| {
             let spare = 5;
             let settings = BucketSettings {
@@ -420,7 +421,7 @@ fn a_get_finds_the_write_that_a_spare_has_coordinated() {
             must_put(cluster, 2, spare, value("new"));
             cluster.part(e, spare);
             cluster.join(d, spare);
-            [spare, d].map(|at| shown(cluster.ask(at, get(settings)))) == ["new"; 2]
+            [spare, d].map(|at| shown(cluster.ask(at, get(settings)))) == [expected; 2]
         });
     }
 }
