@@ -179,13 +179,14 @@ impl Layout {
     /// What a request's R or W asks for beyond a majority, if it was meant for another N. Two of
     /// three must not become two of five, and three of five need not become three of three.
     ///
-    /// A raised default overrules for ever, so there one copy stays one. Quorums that overlap among three homes also do
-    /// among five: R=1 beside W=3 becomes a majority, and R=3 beside W=1 asks all homes.
+    /// A raised default overrules for ever, so there one home stays one, and all three become all five. Quorums that
+    /// overlapped then still do, also those of single requests. A bucket with W=3 gets majorities instead, because no
+    /// code fits W=5.
     pub(crate) fn overruled_quorum(&self, settings: &BucketSettings, wanted: u8) -> Option<usize> {
-        if self.follows_raised_default(settings.copies()) {
-            match (wanted, settings.r, settings.w) {
-                (1, _, ..N_DEFAULT) => return None,
-                (N_DEFAULT, N_DEFAULT, 1) => return Some(N_ALL.into()),
+        if self.follows_raised_default(settings.copies()) && settings.w < N_DEFAULT {
+            match wanted {
+                1 => return None,
+                N_DEFAULT => return Some(N_ALL.into()),
                 _ => {}
             }
         }

@@ -90,6 +90,12 @@ fn quorums_that_overlap_among_three_homes_do_among_five() {
         let [n, effective_r, effective_w] = quorums(&layout, row(1, [3, r, w]));
         assert_eq!(effective_r + effective_w > n, r + w > 3, "R={r}, W={w}");
         assert_eq!(effective_w, if w == 1 { 1 } else { 3 });
+        // A put with `?w=3` and a get with `?r=1` became three and one of five.
+        let of_request = |wanted| {
+            let overruled = layout.overruled_quorum(&row(1, [3, r, w]), wanted);
+            overruled.map_or(wanted.into(), |beyond| beyond.clamp(3, 5))
+        };
+        assert!(of_request(1) + of_request(3) > 5, "R={r}, W={w}");
     }
 }
 
