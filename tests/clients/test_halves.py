@@ -12,7 +12,7 @@ from fixtures.site import PROGRESS_S_MAX
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(900)]
 
-# The launcher looks for new disks after a twelfth of this timeout.
+# A dead worker is restarted after a twelfth of this timeout.
 FLAGS = ("--allow-shared-disk", "--unsafe-disk-timeout-s=36")
 BUCKET = "kept"
 SIZES = {"small": 100, "medium": 100_000, "large": 5 << 20}
@@ -39,10 +39,13 @@ def wait_for_half(machine, up):
             machine.wait_for(lambda url=f"{member['rest']}/health/ready": requests.get(url, timeout=20).ok, bool)
 
 
-def swap_and_take_over(machine, lost, count):
+def swap(lost):
     for path in lost:
         path.unlink()
         path.mkdir()
+
+
+def take_over(machine, lost, count):
     for path in lost:
         machine.wait_for_idle_disk(path, "waiting")
     epoch = machine.status()["epoch"]
@@ -123,7 +126,10 @@ def test_a_half_serves_reads_and_takes_over_after_the_swap(new_machine, work, ha
         with machine.request("POST", "/v1/layout/preview", TAKE_OVER) as answer:
             assert answer.status == 409 and b"disk_not_swapped" in answer.read()
 
-    swap_and_take_over(machine, paths[:half], len(paths))
+    swap(paths[:half])
+    # The launcher would notice a mount, but a new directory only after a minute.
+    machine.launcher.send_signal(signal.SIGHUP)
+    take_over(machine, paths[:half], len(paths))
     bodies |= put_versions(machine.s3(), 3)
 
     # The new disks alone have everything, so they were filled, and the new writes had their full W.
@@ -146,8 +152,9 @@ def test_two_halves_that_have_both_taken_over_are_neither_served_nor_changed(new
     for name, (own, lost) in zip(histories, (paths, paths[::-1]), strict=True):
         own.unlink()
         (work / name).rename(own)
+        swap([lost])
         machine.start(paths, *FLAGS, members_up=1)
-        swap_and_take_over(machine, [lost], 2)
+        take_over(machine, [lost], 2)
         machine.s3().put_object(Bucket=BUCKET, Key=name, Body=b"after the fork")
         machine.stop()
         for path, shelf in zip(paths, histories[name], strict=True):

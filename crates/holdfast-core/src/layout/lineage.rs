@@ -41,14 +41,17 @@ impl Layout {
         !self.lineage.earlier_eras.is_empty()
     }
 
-    /// Whether `other` belongs to another history of a single machine, which has done without this disk. Adopting it
-    /// would discard the disk's own history. Two layouts that one half has forced at once keep their disks, and the
-    /// higher one wins.
+    /// Whether `other` belongs to another history of a single machine, so that adopting it would discard this one. It
+    /// does without this disk, or counts on one that this layout does without. Of two layouts that the same half has
+    /// forced at once, neither is a rival, and the higher one wins.
     #[must_use]
     pub fn is_rivalled_by(&self, other: &Self, disk: NodeId) -> bool {
-        let is_dropped =
-            matches!(other.role(disk), None | Some(MemberRole::Gone)) || other.taken_over_from().contains(&disk);
-        is_dropped && self.is_single_machine() && have_forked(&self.eras(), &other.eras())
+        let is_of_other_half = other.does_without(disk) || other.voters().any(|voter| self.does_without(voter));
+        is_of_other_half && self.is_single_machine() && have_forked(&self.eras(), &other.eras())
+    }
+
+    fn does_without(&self, disk: NodeId) -> bool {
+        matches!(self.role(disk), None | Some(MemberRole::Gone)) || self.taken_over_from().contains(&disk)
     }
 
     pub(super) fn begin_era(&mut self, random: u16) {

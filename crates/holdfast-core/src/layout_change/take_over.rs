@@ -57,7 +57,8 @@ impl LayoutStep<'_> {
         }
         let is_back = |node| {
             let facts = self.membership().gossip.facts_of(node);
-            self.is_up(node) && facts.is_some_and(|facts| facts.trust == Trust::Sound)
+            self.is_up(node)
+                && facts.is_some_and(|facts| facts.trust == Trust::Sound && facts.epoch == self.layout().epoch())
         };
         let next = if self.layout().taken_over_from().iter().copied().any(is_back) {
             Some(self.layout().with_votes_returned())

@@ -7,6 +7,7 @@ use holdfast_core::layout::{Layout, LayoutChange, LayoutRefusal, Member, have_fo
 use holdfast_core::node::Input;
 use holdfast_core::registry::{bucket_row_key, system_settings};
 use holdfast_core::types::bucket::BucketSettings;
+use holdfast_core::types::erasure::Code;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::effect::ClientToken;
@@ -43,7 +44,11 @@ fn machine(disks: usize, bucket: BucketSettings, fault: Option<Planted>) -> Smal
         host: "a".into(),
         ..member(id)
     };
-    let layout = Layout::of_disks((1..=disks as u64).map(disk).collect(), PARTITION_BITS);
+    let mut layout = Layout::of_disks((1..=disks as u64).map(disk).collect(), PARTITION_BITS);
+    if disks >= 4 {
+        let code = Code::new(disks as u8 - 2, 2).expect("a code");
+        layout = layout.with_default_code(code).expect("it fits").with_raised_default();
+    }
     let mut cluster = SmallCluster::founded(layout, fault, |_| {});
     register_bucket(&mut cluster, "bucket", bucket);
     acknowledged(put(&mut cluster, 0, bucket, "old"));
@@ -332,6 +337,24 @@ fn a_disk_that_returns_before_it_is_replaced_gets_its_vote_back() {
     cluster.pass_ms(START_MS);
     assert_eq!(cluster.nodes[1].0.layout().voters().count(), 2);
     acknowledged(put(cluster, 1, WIDE, "new"));
+}
+
+#[test]
+fn two_take_overs_by_the_same_half_at_once_are_no_fork() {
+    let cluster = &mut machine(4, WIDE, None);
+    boot(cluster, &[0, 1]);
+    cluster.delay(|_, _, _| true);
+    for at in 0..2 {
+        let change = LayoutChange {
+            force: Some(at as u16),
+            ..take_over()
+        };
+        cluster.change(at, change).expect("takes over");
+    }
+    cluster.end_delays();
+    cluster.pass_ms(START_MS);
+    assert_eq!(cluster.nodes[0].0.layout(), cluster.nodes[1].0.layout());
+    assert_serves_reads(cluster, 0, "old");
 }
 
 #[test]
