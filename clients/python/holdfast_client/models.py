@@ -339,9 +339,17 @@ class Bucket(TypedDict):
     w: int
 
 
+class DeclaredQuorums(TypedDict):
+    """The quorums with which a bucket was created"""
+    n: int
+    r: int
+    w: int
+
+
 class Buckets(TypedDict):
     """All buckets"""
     buckets: list[Bucket]
+    following_default: NotRequired[dict[str, DeclaredQuorums]]
     status: Success
 
 
@@ -1096,6 +1104,12 @@ class Maintained(TypedDict):
     maintenance: bool
     member: Node
     members: list[Node]
+    status: Success
+    warning: NotRequired[str | None]
+
+
+class MaintenancePreview(TypedDict):
+    """What stopping a member or a host would mean"""
     status: Success
     warning: NotRequired[str | None]
 

@@ -568,6 +568,14 @@ class Operations(Transport):
         """End the maintenance of a member"""
         return self._json(Request("DELETE", "/v1/cluster/members/{}/maintenance", [member]))
 
+    def preview_maintenance(self, member: str) -> models.MaintenancePreview:
+        """Ask whether a member may be stopped
+
+        Changes nothing. Members that are down, damaged or in maintenance count as stopped, too. Needs the admin token or the root
+        key.
+        """
+        return self._json(Request("GET", "/v1/cluster/members/{}/maintenance", [member]))
+
     def begin_maintenance(self, member: str) -> models.Maintained:
         """Put a member in maintenance
 

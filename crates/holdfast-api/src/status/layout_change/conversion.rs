@@ -341,7 +341,7 @@ impl PlannedChange<'_> {
             }
         }
         if self.next.has_codes() && !self.before.has_codes() && !self.next.names_default_n() {
-            let cause = match self.next.codes_in_use().next().or(self.next.default_code()) {
+            let cause = match self.next.needed_codes().first() {
                 Some(_) => "After the first code",
                 None => "The layout records `off` like a code. After that",
             };
