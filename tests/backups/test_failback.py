@@ -49,9 +49,9 @@ class Sites:
         self.second.holdfast("replication", "promote", "photos", "--yes")
         self.out.requests.clear()
 
-    def fail_back(self, flag="--yes"):
+    def fail_back(self, *flags):
         """The fate of each listed key, and the last line that counts differences."""
-        lines = [json.loads(line) for line in self.first.holdfast(*self.command, flag, "--json").stdout.splitlines()]
+        lines = [json.loads(line) for line in self.first.holdfast(*self.command, *flags, "--yes", "--json").stdout.splitlines()]
         return {line["key"]: line["fate"] for line in lines if "fate" in line}, [line for line in lines if "differences" in line][-1]
 
     def assert_roles_are_restored(self, *keys):
@@ -89,11 +89,13 @@ def test_only_the_differences_travel_and_no_unsent_write_is_lost(sites):
     put_many(a, "photos", ["both", "here", "new here"])
     for key in ("deleted here", "revived"):
         a.delete_object(**PHOTOS, Key=key)
+    a.put_object_tagging(**PHOTOS, Key="untouched", Tagging=tag_set(by="first"))
     ours, theirs = inventory(a, "photos"), inventory(b, "photos")
     wait_for(first, lambda status: status["failure"])
-    assert "'new here'" in first.holdfast("replication", "status").stdout
+    assert "waiting: both, 'deleted here'" in first.holdfast("replication", "status").stdout
 
     expected = {"both": "saved", "here": "current", "new here": "current", "deleted here": "deleted", "revived": "overwritten"}
+    expected |= {"deleted there": "removed", "untouched": "amended"}
     differences = {"copied": 4, "copied_bytes": MIB + 900, "deleted": 1, "amended": 2}
     fates, preview = sites.fail_back("--dry-run")
     assert (fates, preview["differences"]) == (expected, differences)
@@ -106,7 +108,8 @@ def test_only_the_differences_travel_and_no_unsent_write_is_lost(sites):
     print(f"{sites.answered_bytes} bytes came back, and {sites.sent_bytes()} went out")
     assert sites.answered_bytes < MIB + 50_000 and sites.sent_bytes() < 50_000
     del theirs["deleted here"]
-    assert_holds(a, {"photos": theirs | {key: ours[key] for key in ("here", "new here")}, result["saved_in"]: {"both": ours["both"]}})
+    assert_holds(a, {"photos": theirs | {key: ours[key] for key in ("here", "new here", "untouched")}})
+    assert_holds(a, {result["saved_in"]: {"both": ours["both"]}})
     assert [first.rest("GET", path) for path in settings] == before
     a.delete_object(**PHOTOS, Key="new there")
     a.put_object_tagging(**PHOTOS, Key="tagged", Tagging=tag_set(by="first"))
@@ -118,8 +121,9 @@ def test_only_the_differences_travel_and_no_unsent_write_is_lost(sites):
     put(a, "photos", "both")
     put(b, "photos", "there")
     b.delete_object(**PHOTOS, Key="revived")
-    fates, result = sites.fail_back()
-    assert (fates, result["differences"]) == ({"both": "current"}, {"copied": 1, "copied_bytes": 300, "deleted": 1, "amended": 0})
+    fates, result = sites.fail_back("--keep-missing")
+    assert fates == {"both": "current", "revived": "current", "there": "saved"}
+    assert result["differences"] == {"copied": 1, "copied_bytes": 300, "deleted": 0, "amended": 0}
     sites.assert_roles_are_restored("there")
 
 
@@ -150,7 +154,7 @@ def test_versions_markers_locks_and_encryption_come_back(sites):
     stopped = sites.first.holdfast(*sites.command, "--yes", check=False)
     assert stopped.returncode == 1 and "named cannot be copied" in stopped.stderr and "offsite/photos takes writes" in stopped.stderr
     sites.first.holdfast("encryption-key", "create", "named")
-    assert sites.fail_back()[0] == {"both": "noncurrent", "held here": "locked"}
+    assert sites.fail_back()[0] == {"both": "noncurrent", "held here": "locked", "undeleted": "removed"}
     assert sites.answered_bytes < PART_BYTES_MIN + 100_000 and sites.sent_bytes() < 50_000
     expected["both"].insert(2, ours["both"][0])
     assert_holds(a, {"photos": expected | {"held here": ours["held here"]}})

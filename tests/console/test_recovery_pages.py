@@ -62,7 +62,14 @@ def first_disk(machine, directories):
 def pull(machine, directory):
     os.kill(machine.workers()[directory], signal.SIGKILL)
     directory.rename(f"{directory}-pulled")
+    # A missing directory would be created, and take the disk's place at once.
+    directory.touch()
     machine.wait_for(machine.status, lambda status: str(directory) in [idle["path"] for idle in status["idle_disks"]])
+
+
+def swap(directory):
+    directory.unlink()
+    directory.mkdir()
 
 
 def test_two_dead_disks_read_in_three_lines_and_heal(new_machine, new_site, opened, work):  # noqa: F811
@@ -114,7 +121,7 @@ def test_two_dead_disks_read_in_three_lines_and_heal(new_machine, new_site, open
         # The throttle keeps the new disks filling while the page is inspected.
         machine.holdfast("cluster", "tune", "--throttle", "1KiB", "--yes")
         for directory in (directories[2], directories[4]):
-            directory.mkdir(exist_ok=True)
+            swap(directory)
         machine.wait_for(lambda: machine.get("/v1/layout/status"), lambda layout: layout["progress"]["phase"] != "idle")
         open_overview(page)
         expect(figure(page, "Protection")).not_to_have_text("Can lose 2 disks")
@@ -135,7 +142,7 @@ def test_half_of_a_mirror_is_recovered_in_the_dialog(new_machine, opened, work):
         expect(health(page)).to_contain_text("read-only")
         inspect(page, "read-only")
 
-        directories[1].mkdir(exist_ok=True)
+        swap(directories[1])
         page.goto("/console/buckets")
         dialog = page.get_by_role("dialog", name="Recover")
         expect(health(page).get_by_role("button")).to_have_text("Recover…")

@@ -121,7 +121,7 @@ pub enum CliCommand {
     #[command(subcommand)]
     Backup(BackupCommand),
     Restore(Box<RestoreArgs>),
-    /// Watch the buckets that are sent to another store; promote replicas, and fail back
+    /// Watch replicated buckets, promote replicas, and fail back
     #[command(subcommand)]
     Replication(ReplicationCommand),
     Audit(Box<AuditArgs>),
@@ -146,10 +146,10 @@ pub enum CliCommand {
     /// Manage the webhooks that receive the events of buckets
     #[command(subcommand)]
     Webhook(WebhookCommand),
-    /// Manage the addresses and keys of other S3 stores, for import, replication, cp and sync
+    /// Manage the other S3 stores for import, replication, cp and sync
     #[command(subcommand)]
     Remote(RemoteCommand),
-    /// Show or change a bucket: versions, lock, expiry, quota, encryption, policy, website
+    /// Show or change a bucket: versions, lock, expiry, quota, policy and more
     #[command(subcommand)]
     Bucket(BucketCommand),
     /// Show the state of the cluster, and change its members

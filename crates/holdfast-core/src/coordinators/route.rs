@@ -31,11 +31,13 @@ use crate::replica::step::Step;
 use crate::stand_ins::may_stand_in;
 use crate::types::bucket::BucketSettings;
 use crate::types::ids::{NodeId, ObjectKey, SYSTEM_BUCKET, Tick};
+use crate::types::import::ImportState;
 use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::types::quorum::{Tally, Vote};
 use crate::types::storage::WriteSeq;
 use crate::wire::fault::{unavailable_write, unchanged, unknown, write_fault};
+use crate::wire::message::Refusal;
 use crate::wire::request::{ClientRequest, Get, List, Put, PutValue, Request, SALVAGE_READ, UploadStep, WriteFault};
 
 impl CoordinatorStep<'_> {
@@ -310,6 +312,10 @@ impl CoordinatorStep<'_> {
     fn begin_loaded_put(&mut self, incoming: IncomingPut) {
         let (buckets, settings) = (self.buckets(), &incoming.put.settings);
         let mut allowed = buckets.refuse_if_versioning_changed(settings.id, settings.version);
+        // A gateway of 0.3.0 repeats a write that a demotion has refused, with the new settings (rule M14).
+        if settings.import == ImportState::Replica && incoming.put.is_by_client() {
+            allowed = Err(Refusal::SettingsChanged);
+        }
         if incoming.put.is_shown() {
             allowed = buckets
                 .refuse_if_bucket_closed(settings.id, settings.version)

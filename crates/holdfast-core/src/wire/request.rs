@@ -124,6 +124,14 @@ impl Put {
         }
     }
 
+    /// Whether the write comes neither from the bucket's source nor from the move of side records.
+    pub(crate) const fn is_by_client(&self) -> bool {
+        match &self.value {
+            PutValue::Amendment(amendment) => matches!(amendment.by, Amender::Client),
+            _ => !self.is_by_import(),
+        }
+    }
+
     /// Whether the write comes from an import, and not from a client.
     #[must_use]
     pub const fn is_by_import(&self) -> bool {

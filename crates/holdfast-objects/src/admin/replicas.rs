@@ -193,7 +193,7 @@ pub struct ReplicationSite {
     pub bucket: Arc<Bucket>,
     pub origin: Option<OriginBinding>,
     pub now_ms: u64,
-    /// Older members would rank received versions below those of clients.
+    /// Older servers would rank received versions below those of clients.
     pub can_demote: bool,
 }
 
@@ -201,10 +201,12 @@ pub async fn site(backend: &Backend, name: &str) -> RequestResult<ReplicationSit
     backend.require_node("replicas")?;
     let bucket = backend.client.read_bucket(name).await?;
     let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
+    let node = backend.server.node().and_then(|node| node.running());
+    let has_older_gateway = node.is_some_and(|node| node.has_gateway_below(EVIDENCE_LEVEL));
     Ok(ReplicationSite {
         origin: OriginBinding::read(backend, bucket.settings.id).await?,
         now_ms: backend.agreed_ms(),
-        can_demote: !backend.server.view().has_member_below(EVIDENCE_LEVEL),
+        can_demote: !has_older_gateway && !backend.server.view().has_member_below(EVIDENCE_LEVEL),
         bucket,
     })
 }
@@ -226,7 +228,7 @@ pub async fn demote(
     let refusal = |why: &str, advice| RequestError::conflict("not_demoted", format!("the bucket {name} {why}"), advice);
     if !can_demote {
         return Err(refusal(
-            "is in a cluster with members of an older release",
+            "is in a cluster with servers of an older release",
             "upgrade all nodes and gateways first",
         ));
     }

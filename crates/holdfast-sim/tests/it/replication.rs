@@ -146,6 +146,14 @@ fn a_demoted_bucket_replaces_what_its_clients_have_written() {
             ..settings(2)
         };
         register_bucket(cluster, "bucket", settings);
+        let late = cluster.ask(
+            a,
+            Request::Put(Put {
+                settings,
+                ..value("late")
+            }),
+        );
+        assert!(format!("{late:?}").contains("SettingsChanged"), "{late:?}");
         let read = |cluster: &mut SmallCluster| match cluster.ask(b, whole_get(settings)) {
             Answer::WholeGot(got, _) => got.record,
             other => panic!("not read: {other:?}"),

@@ -93,8 +93,14 @@ impl RunningNode {
     /// Whether a gateway that cannot read buckets with versions is connected to this node.
     #[must_use]
     pub fn has_gateway_without_versions(&self) -> bool {
+        self.has_gateway_below(VERSIONS_LEVEL)
+    }
+
+    /// Whether a gateway of a lower format level is connected to this node.
+    #[must_use]
+    pub fn has_gateway_below(&self, level: u16) -> bool {
         let peers = self.inner.peers.get();
-        peers.is_some_and(|peers| peers.has_gateway_below(VERSIONS_LEVEL))
+        peers.is_some_and(|peers| peers.has_gateway_below(level))
     }
 }
 

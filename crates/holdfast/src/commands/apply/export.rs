@@ -18,7 +18,7 @@ use crate::terminal::print::{Printer, note};
 
 const HEAD: &str = "# Written by `holdfast export`. `holdfast apply FILE` makes a cluster match it.";
 
-/// Print the buckets, keys and settings of the cluster as a file for `apply`, without secrets
+/// Print the buckets, keys and settings as a file for `apply`, without secrets
 ///
 /// The file is TOML, or JSON with --json. With the key of a user, it has that user's buckets.
 #[derive(Args, Debug)]

@@ -28,7 +28,7 @@ use crate::failure::{Changes, Exit, Failure};
 use crate::terminal::print::Printer;
 use crate::terminal::progress::StatusBoard;
 
-/// Check all data now: every node reads its disk and compares its copies with the others
+/// Check all data now: every node reads its disk and compares it with the others
 ///
 /// Then one node checks that every object has its chunks, and names those whose data are lost.
 /// Ctrl-C ends only the watching. Run the command again to see the progress.

@@ -64,6 +64,9 @@ pub struct FailbackArgs {
     /// Trusted certificates of that cluster, in PEM, if they differ from those of this one
     #[arg(long, value_name = "FILE")]
     from_ca_bundle: Option<PathBuf>,
+    /// Keep the objects that are gone at the replica, because it may have lost them
+    #[arg(long)]
+    keep_missing: bool,
     /// Only show the differences; change nothing
     #[arg(long, short = 'n')]
     dry_run: bool,
@@ -94,6 +97,7 @@ struct Failback {
     replica: SiteBucket,
     /// The replica as `REMOTE/BUCKET`.
     target: String,
+    keeps_missing: bool,
     report: FailbackReport,
     /// What the rounds have carried out so far.
     done: FailbackCounts,
@@ -106,6 +110,7 @@ pub async fn run(args: &FailbackArgs, json: bool) -> Result<(), Failure> {
         replica: SiteBucket::connect(&args.replica_args(), &past.rules.target_bucket)?,
         target: format!("{}/{}", past.rules.remote, past.rules.target_bucket),
         origin,
+        keeps_missing: args.keep_missing,
         report: FailbackReport::new(json),
         done: FailbackCounts::default(),
     };
@@ -175,7 +180,7 @@ impl Failback {
             )
         } else if !ours.can_demote || !theirs.can_demote {
             (
-                "some nodes run an older release".to_owned(),
+                "some nodes or gateways run an older release".to_owned(),
                 "finish the upgrade at both sites".to_owned(),
             )
         } else {
@@ -231,6 +236,10 @@ impl Failback {
             text,
             || json!({"kind": "preview", "differences": counts, "pause_s": pause_s}),
         )?;
+        if counts.deleted > 0 && !self.keeps_missing {
+            self.report
+                .say("Those deletions are for good. If the replica may have lost data, add --keep-missing.")?;
+        }
         for (is_new, what) in [
             (theirs.has_versions && !ours.has_versions, "versioning"),
             (theirs.has_lock && !ours.has_lock, "object lock"),
@@ -320,7 +329,8 @@ impl Failback {
     /// Compares both buckets, and prints the fates. With `copies`, it carries out the plans.
     async fn round(&mut self, copies: bool) -> Result<FailbackCounts, Failure> {
         let theirs = self.replica.state().await?;
-        let past = self.origin.past(theirs.returned_ms).await?;
+        let mut past = self.origin.past(theirs.returned_ms).await?;
+        past.keeps_missing = self.keeps_missing;
         let sender = ReplicaOrigin {
             id: theirs.id,
             bucket: self.replica.name.clone(),

@@ -28,6 +28,8 @@ pub struct SharedPast {
     /// An earlier failback has returned what clients wrote to the replica before this time.
     pub returned_ms: u64,
     pub now_ms: u64,
+    /// The operator says that the replica may have lost objects, so their absence proves no deletion.
+    pub keeps_missing: bool,
 }
 
 /// What becomes of a write on which the sites disagree.
@@ -44,10 +46,16 @@ pub enum WriteFate {
     Deleted,
     /// Our deletion never arrived, and they have written the key since.
     Overwritten,
-    /// Our tags or ACL never arrived, and theirs replace them.
+    /// Our change of tags or ACL never arrived, and stays. It comes with their version, whose values it replaces.
+    Amended,
+    /// Our tags, ACL or lifted hold may never have arrived, and theirs replace them.
     Reverted,
     /// They have a weaker lock, or have removed the version, but our lock holds.
     Locked,
+    /// They have had our version, and have it no longer. It is deleted here, too.
+    Removed,
+    /// We have removed or lost the version that they still serve. It comes back.
+    Restored,
 }
 
 /// One step in the stream to the origin.
@@ -122,7 +130,7 @@ impl SharedPast {
         let may_be_it =
             |write: &WaitingWrite| !is_deletion(write) && write.kind != "amendment" && write.date_ms <= own.date_ms;
         self.is_returned(own)
-            || self.is_replicated(own)
+            || !self.keeps_missing && self.is_replicated(own)
                 && self.ledger.unqueued_since_ms.is_none_or(|ms| own.date_ms < ms)
                 && !self.ledger.failed_keys.contains(&own.key)
                 // An entry without a key is unreadable, and may be about any.
@@ -200,6 +208,9 @@ impl SharedPast {
         for (at, version) in order.iter().enumerate() {
             let Some(own) = held.get(&identity(version)).copied() else {
                 plan.steps.push(KeyStep::Copy((*version).clone()));
+                if self.ledger.has_passed && !self.is_new(version) {
+                    plan.fates.push(((*version).clone(), WriteFate::Restored));
+                }
                 continue;
             };
             let other = there.get(&identity(own)).map(|at| &theirs[*at]);
@@ -240,12 +251,16 @@ impl SharedPast {
             }
         }
         let (kept, gone): (Vec<_>, Vec<_>) = ours.iter().partition(|own| staying.contains(&own.id));
-        let gone = gone.into_iter().filter(|own| !own.is_hidden_sibling);
-        plan.steps.extend(gone.cloned().map(KeyStep::Delete));
+        for own in gone.into_iter().filter(|own| !own.is_hidden_sibling) {
+            plan.steps.push(KeyStep::Delete(own.clone()));
+            plan.fates
+                .extend((!self.is_returned(own)).then(|| (own.clone(), WriteFate::Removed)));
+        }
         kept
     }
 
-    /// Our version with their tags and ACL, and with the stronger lock. `None`: it has those already.
+    /// Our version with their tags and ACL unless a change of ours is queued, and with the stronger lock.
+    /// `None`: it has those already.
     fn amended(&self, own: &PortableVersion, other: &PortableVersion, plan: &mut KeyPlan) -> Option<PortableVersion> {
         let is_queued = self
             .waiting(&own.key)
@@ -264,7 +279,12 @@ impl SharedPast {
         let mut is_reverted = false;
         for name in [AmendedHeader::Tags.name(), AmendedHeader::Acl.name()] {
             let value = object_headers::get(&other.headers, name);
-            if value != object_headers::get(&own.headers, name) {
+            if value == object_headers::get(&own.headers, name) {
+                continue;
+            }
+            if is_queued && may_be_unsent {
+                plan.fates.push((other.clone(), WriteFate::Amended));
+            } else {
                 set(name, value);
                 is_reverted = may_be_unsent;
             }

@@ -75,7 +75,7 @@ impl FailbackReport {
 
     pub fn print_fate(&mut self, version: &PortableVersion, fate: WriteFate) -> Result<(), Failure> {
         if !self.has_fates() {
-            self.say("Writes that the replica lacks:")?;
+            self.say("Where the sites disagree:")?;
         }
         if !self
             .printed
@@ -85,18 +85,23 @@ impl FailbackReport {
         }
         let [tags, acl, lock] = [AmendedHeader::Tags, AmendedHeader::Acl, AmendedHeader::Lock]
             .map(|header| object_headers::get(&version.headers, header.name()));
-        let write = if version.is_marker { "delete marker" } else { "put" };
+        let write = if version.is_marker { "delete marker" } else { "object" };
+        let [tag_text, acl_text, lock_text] = [tags, acl, lock].map(|value| value.unwrap_or("none"));
         let words = match fate {
-            WriteFate::Current => format!("{write}; stays current"),
-            WriteFate::Noncurrent => format!("{write}; stays below a later version"),
-            WriteFate::Saved => "put; the replica's object replaces it, and it is saved in another bucket".to_owned(),
-            WriteFate::Deleted => "deletion; still holds".to_owned(),
-            WriteFate::Overwritten => "deletion; the replica's object replaces it".to_owned(),
+            WriteFate::Current => format!("the {write} never arrived; it stays current"),
+            WriteFate::Noncurrent => format!("the {write} never arrived; it stays below a later version"),
+            WriteFate::Saved => "the object never arrived; it is saved in another bucket, and replaced".to_owned(),
+            WriteFate::Deleted => "the deletion never arrived; it still holds".to_owned(),
+            WriteFate::Overwritten => "the deletion never arrived; the replica's object replaces it".to_owned(),
             WriteFate::Reverted => {
-                let [tags, acl, lock] = [tags, acl, lock].map(|value| value.unwrap_or("none"));
-                format!("tags {tags}, ACL {acl}, lock {lock}; the replica's replace them")
+                format!("tags {tag_text}, ACL {acl_text} and lock {lock_text} give way to the replica's")
             }
-            WriteFate::Locked => "lock; still holds".to_owned(),
+            WriteFate::Amended => {
+                format!("a change never arrived; it replaces the replica's tags {tag_text} and ACL {acl_text}")
+            }
+            WriteFate::Removed => format!("the {write} is gone at the replica; it is deleted here, too"),
+            WriteFate::Restored => "it is gone here, but the replica still serves it; it comes back".to_owned(),
+            WriteFate::Locked => "the replica lacks its lock, which still holds".to_owned(),
         };
         let (date, key) = (iso_date(version.date_ms), quote(&version.key));
         let id = if version.id == "null" {
@@ -106,7 +111,7 @@ impl FailbackReport {
         };
         self.out
             .line(format_args!("  {}  {key}{id}: {words}", short_date(&date)), || {
-                json!({"kind": "unsent", "key": version.key, "version": version.id, "date": date, "fate": fate,
+                json!({"kind": "key", "key": version.key, "version": version.id, "date": date, "fate": fate,
                 "is_marker": version.is_marker, "tags": tags, "acl": acl, "lock": lock})
             })?;
         self.out.flush()

@@ -80,6 +80,7 @@ impl SiteBucket {
                 demoted_ms: state.demoted_ms.filter(|_| state.is_replica),
                 returned_ms: returned_ms.unwrap_or(0),
                 now_ms: state.now_ms,
+                keeps_missing: false,
             });
         }
     }
