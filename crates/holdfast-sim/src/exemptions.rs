@@ -56,6 +56,9 @@ pub enum Exemption {
     /// `GarbageRemoved`: the network delayed the write of a chunk for longer than a whole collection takes, which is over an
     /// hour in a real cluster. The sweep finds that chunk after its commit deadline (rule D10).
     LateChunkAwaitsSweep,
+    /// `GarbageRemoved`: an old copy has brought back a piece that was collected. The sweep finds it after its commit
+    /// deadline, which lies beyond the run (rule T7).
+    RevivedChunkAwaitsSweep,
 }
 
 /// How often each exemption was used.

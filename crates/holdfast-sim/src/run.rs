@@ -254,6 +254,7 @@ impl Run {
         self.until("end the refills", FILLING_US_MAX, |run| run.world.are_all_sound());
         self.wait("settle", SETTLING_US);
         self.converge_and_read(within_us);
+        self.forget();
     }
 
     fn wait(&mut self, what: &str, lasts_us: u64) -> bool {

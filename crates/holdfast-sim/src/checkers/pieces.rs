@@ -114,7 +114,7 @@ pub fn check_sites(
         };
         let (placement, copies) = (chunk.placement(layout), chunk.settings.copies());
         let do_copies_survive = || {
-            most_at_one_site(&mut layout.homes(chunk.partition, copies))
+            most_at_one_site(&mut layout.old_homes(chunk.partition, copies))
                 < layout.settled_settings(chunk.settings).w.into()
         };
         let does_stripe_survive = |code: Code| most_at_one_site(&mut placement.homes()) <= code.m().into();

@@ -111,6 +111,8 @@ pub struct ChunksTruth {
     pub committed: BTreeSet<PartId>,
     /// The parts of which a write was in transit for longer than a collection takes, also in a run without codes.
     pub late_parts: BTreeSet<PartId>,
+    /// The parts of which an old copy has brought back a piece that its disk had removed, also in a run without codes.
+    pub revived_parts: BTreeSet<PartId>,
     /// The buckets of which a node has stored a fragment.
     pub coded_buckets: BTreeSet<BucketId>,
 }

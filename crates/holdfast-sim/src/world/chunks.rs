@@ -82,6 +82,10 @@ impl World {
                     monitor.chunks.late_parts.contains(&part),
                     Exemption::LateChunkAwaitsSweep,
                 )
+                && !exemptions.grant_if(
+                    monitor.chunks.revived_parts.contains(&part),
+                    Exemption::RevivedChunkAwaitsSweep,
+                )
         };
         forgotten::check_gone(&disks, self.layout.partition_count(), now_ms, is_noted)
             .or(due_tombstone)

@@ -3,10 +3,11 @@
 //!
 //! The loss strikes just before or soon after the other faults end, so no later fault adds to it.
 
+use holdfast_core::types::ids::SYSTEM_BUCKET;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::place::Place;
 use holdfast_core::types::storage::Space;
-use holdfast_core::wire::request::{Answer, Get, List, Request, WriteFault};
+use holdfast_core::wire::request::{Answer, Request, WriteFault};
 use holdfast_store::MemoryStore;
 
 use super::{InFlight, World};
@@ -132,17 +133,19 @@ impl World {
             let wants_all_homes = matches!(request, Request::Put(put) if put.w.is_some());
             return (!wants_all_homes).then_some(Promise::SurvivorsServe);
         }
-        let is_owed = match request {
-            Request::Get(Get { settings, .. }) | Request::List(List { settings, .. }) => {
-                let mut nodes = self.members.iter().filter_map(|of| of.running(self.now_us));
-                let mut proposals = self.members.iter().flat_map(|of| of.disk.store.rows(Space::Proposals));
-                let is_in_bucket = |row| Place::parse(row).is_some_and(|(place, _)| place.bucket == settings.id);
-                (!settings.strict || nodes.all(|node| node.trust() == Trust::Sound))
-                    && !proposals.any(|(row, _)| is_in_bucket(row))
-            }
-            other => matches!(other, Request::ReadChunk(_)),
+        let (settings, key) = match request {
+            Request::Get(get) => (get.settings, Some(&get.key.key)),
+            Request::List(list) => (list.settings, None),
+            other => return matches!(other, Request::ReadChunk(_)).then_some(Promise::HalvesRead),
         };
-        is_owed.then_some(Promise::HalvesRead)
+        let mut nodes = self.members.iter().filter_map(|of| of.running(self.now_us));
+        let has_restarted = nodes.any(|node| node.trust() != Trust::Sound);
+        let proposals = self.members.iter().flat_map(|of| of.disk.store.rows(Space::Proposals));
+        let mut proposed = proposals.filter_map(|(row, _)| Place::parse(row));
+        let awaits_round = (settings.strict || settings.id == SYSTEM_BUCKET)
+            && proposed.any(|(place, _)| place.bucket == settings.id && key.is_none_or(|key| *key == place.key));
+        let may_fail = awaits_round || settings.strict && has_restarted;
+        (!may_fail).then_some(Promise::HalvesRead)
     }
 
     pub(super) fn check_service(&self, monitor: &mut Monitor, asked: &InFlight, answer: &Answer) {

@@ -89,6 +89,9 @@ impl World {
         monitor.truth.copies[member].replaced(copies);
         self.note_lost_pieces(monitor, member);
         let of = &mut self.members[member];
+        let pieces = store.pieces().map(|piece| piece.id());
+        let revived = pieces.filter(|id| of.disk.stored((id.partition, id.chunk)).is_none());
+        monitor.chunks.revived_parts.extend(revived.map(|id| id.chunk.part));
         of.disk.replace_store(store);
         of.is_disk_lost = true;
         // The runtime keeps the newest layout apart from the store, but may lose that, too.

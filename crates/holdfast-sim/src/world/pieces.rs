@@ -133,7 +133,7 @@ impl World {
         let (losses, held) = (losses.unwrap_or(0), self.counted_pieces(chunk));
         let code_in = |layout: &Layout| chunk.placement(layout).code();
         let is_placement_known =
-            !self.plan.changes_members() && layouts().all(|of| !of.is_joint() && code_in(of) == code_in(&self.layout));
+            !self.plan.changes_members() && layouts().all(|of| !of.gives_up() && code_in(of) == code_in(&self.layout));
         let found = pieces::check_disks(chunk, &held, losses).or_else(|| {
             let member_of = |id: &NodeId| {
                 self.layout
@@ -143,7 +143,8 @@ impl World {
             };
             let members = is_placement_known.then(|| self.ids.iter().map(member_of))?;
             let members: Vec<Member> = members.collect();
-            pieces::check_sites(chunk, &held, &self.layout, &members, !self.plan.hosts.is_empty())
+            let found_in = |layout| pieces::check_sites(chunk, &held, layout, &members, !self.plan.hosts.is_empty());
+            layouts().map(found_in).min().flatten()
         });
         chunk.losses_owed = Some(losses);
         monitor.chunks.acked.push(id);

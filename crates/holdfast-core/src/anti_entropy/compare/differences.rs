@@ -280,7 +280,8 @@ impl CompareOp {
                 && !(chunk.holds(Piece::Copy) && step.is_planted(Planted::StrayCopiesRepaired))
             {
                 coded.push(chunk);
-            } else {
+            } else if placement.map_or(!step.disk().trust().is_filling(), |known| known.is_home(self.peer)) {
+                // A rolled-back disk has its chunks before it knows their buckets, so the list may rest on a guessed N.
                 self.tasks.push_back(Task::PushChunk(partition, id));
             }
         }
