@@ -246,6 +246,10 @@ impl GetOp {
             return;
         }
         let (me, partition) = (step.me(), self.place.partition);
+        // Stand-ins that refuse would otherwise replace each other until the deadline, with ever more messages.
+        for (_, failed) in self.tally.stand_ins(Vote::No).chain(self.tally.stand_ins(Vote::Down)) {
+            self.stand_ins.exclude(failed);
+        }
         let mut stand_ins = Vec::new();
         for home in self.tally.vacant(Vote::Down) {
             if self.tally.wants_stand_in(home) {
