@@ -48,8 +48,10 @@ def test_two_dead_disks_read_in_three_lines_and_one_command_heals(new_machine, w
     for path in dead:
         worker = machine.workers()[path]
         path.rename(f"{path}-lost")
+        # On a shared disk, a missing directory would be created again.
+        path.touch()
         os.kill(worker, signal.SIGKILL)
-    status_with(machine, "2 disks are not mounted")
+    machine.wait_for_members(disks - 2)
     text = status_with(machine, "mount empty disks there, and run `holdfast recover`")
     assert [line.split()[0] for line in text.splitlines()] == ["Problem:", "Risk:", "Do:"]
     assert len(text.split()) < 80 and all(str(path) in text for path in dead)
@@ -57,6 +59,7 @@ def test_two_dead_disks_read_in_three_lines_and_one_command_heals(new_machine, w
     assert machine.holdfast("recover", "--yes", check=False).returncode == UNAVAILABLE
 
     for path in dead:
+        path.unlink()
         path.mkdir()
     status_with(machine, "Run `holdfast recover`.")
     epoch = machine.status()["epoch"]

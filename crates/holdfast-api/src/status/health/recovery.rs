@@ -104,10 +104,8 @@ impl Outage<'_> {
                 "First start {planned}, or end the maintenance there. Then run `holdfast recover`."
             ));
         }
-        if self.is_taken_over() {
-            return NextStep::manual(
-                "Keep the empty disks mounted. They join and are filled by themselves.".to_owned(),
-            );
+        if let Some(action) = self.rest_of_take_over() {
+            return NextStep::manual(action);
         }
         if let Some(plan) = health.end_of_refills() {
             return NextStep::proposed(self.last_resort(""), plan);
@@ -141,9 +139,20 @@ impl Outage<'_> {
             || (holds_data && layout.budget(&health.code_facts(), &losses).is_exceeded)
     }
 
-    fn is_taken_over(&self) -> bool {
-        let lost = self.health.layout.taken_over_from();
-        self.dead.iter().all(|dead| lost.contains(&dead.id))
+    /// After a take-over, the core replaces the lost half once each of its disks has a spare with enough room.
+    fn rest_of_take_over(&self) -> Option<String> {
+        let (health, lost) = (self.health, self.health.layout.taken_over_from());
+        let is_further_loss = |dead: &&MemberStatus| health.layout.is_serving(dead.id) && !lost.contains(&dead.id);
+        if lost.is_empty() || self.dead.iter().any(is_further_loss) {
+            return None;
+        }
+        let smaller = (health.swaps().into_iter()).filter(|(old, new)| new.capacity_bytes < old.capacity_bytes);
+        Some(match health.places(smaller.map(|(_, new)| new)) {
+            none if none.is_empty() => {
+                "Keep empty disks mounted there. They join and are filled by themselves.".to_owned()
+            }
+            places => format!("If this lasts for a minute, the data do not fit: mount a larger disk at {places}."),
+        })
     }
 
     fn with_majority(&self, gives_up: bool) -> NextStep {
@@ -233,7 +242,7 @@ impl Outage<'_> {
         let change = ChangeRequest {
             remove: if is_half { Vec::new() } else { ids(&self.dead) },
             force: true,
-            give_up: health.must_give_up(self.dead.iter().copied()),
+            give_up: gives_up,
             ignore_space: true,
             ..ChangeRequest::default()
         };
