@@ -102,8 +102,11 @@ fn quorums_that_overlap_among_three_homes_do_among_five() {
 #[test]
 fn a_bucket_leaves_the_default_through_a_joint_layout_and_keeps_its_code() {
     let (layout, plain) = (coded().with_raised_default(), row(1, [3, 2, 2]));
-    for to in [3, 4, 6] {
-        let (bucket, from) = (plain.id, plain.n);
+    let (bucket, from) = (plain.id, plain.n);
+    // Six copies have W=4, for which the code has too little parity.
+    let refused = after(&layout, LayoutEdit::Copies { bucket, from, to: 6 }, &[plain]);
+    assert!(matches!(refused, Err(LayoutRefusal::CodeMisfit { .. })));
+    for to in [3, 4] {
         let joint = after(&layout, LayoutEdit::Copies { bucket, from, to }, &[plain]).expect("allowed");
         assert_eq!(joint.n_of(plain.copies()), [5, to]);
         let settled = joint.converted();
