@@ -65,7 +65,11 @@ pub(super) async fn run(rest: &RestArgs, details: bool, json: bool) -> Result<()
 /// `None` from a node of a release before 0.4.0.
 fn guidance_of(cluster: &RestAnswer<ClusterJson>) -> Option<ClusterGuidance> {
     cluster.json().get("diagnosis")?;
-    Some(RestAnswer::from_json(cluster.json().clone()).ok()?.into_typed())
+    Some(
+        RestAnswer::<ClusterGuidance>::from_json(cluster.json().clone())
+            .ok()?
+            .into_typed(),
+    )
 }
 
 pub(super) fn status_text(cluster: &RestAnswer<ClusterJson>, details: bool) -> String {
