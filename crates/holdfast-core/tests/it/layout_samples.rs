@@ -90,7 +90,9 @@ fn taken_over() -> Arc<Layout> {
     };
     let forced = Layout::of_disks((1..=2).map(member).collect(), 1).changed(&change, &QuorumsInUse::new());
     let mut bytes = forced.expect("a layout").encode();
-    *bytes.last_mut().expect("the state") += 64;
+    // The two lists, no bucket, and the state.
+    bytes.truncate(bytes.len() - 6);
+    bytes.extend([0, 1, 1, 0, 0, 4 + 8 + 64]);
     bytes.extend([&[1][..], &1_u32.to_be_bytes(), &[1], &2_u64.to_be_bytes()].concat());
     let layout = Layout::decode(&bytes).expect("a layout");
     assert!(layout.eras() == [1, 0x1_0e0f] && layout.voters().eq([NodeId(1)]));
