@@ -24,7 +24,7 @@ def fill(machine):
     contents.put(s3, "plain", "sse-s3", ServerSideEncryption="AES256")
     for key in LARGE_KEYS:
         contents.put(s3, "plain", key, 2**20)
-    machine.rest("PUT", "/v1/buckets/strict", {"strict": True})
+    machine.rest("PUT", "/v1/buckets/strict", {"mode": "strict"})
     contents.put_many(s3, "strict", "abc")
     contents.suspended(s3)
     contents.locked(s3)

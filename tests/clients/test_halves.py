@@ -1,5 +1,6 @@
 """Half of a machine's disks serve reads and take over on command, and two halves that have both done so stay apart (rules T5, T6)."""
 
+import json
 import os
 import random
 import signal
@@ -121,7 +122,10 @@ def test_a_half_serves_reads_and_takes_over_after_the_swap(new_machine, work, ha
         assert_is_read_only(machine, bodies, upload)
         assert sign_in(machine, ACCESS_KEY, SECRET_KEY) == sign_in(machine, key["access_key_id"], key["secret_access_key"]) == 200
         assert sign_in(machine, key["access_key_id"], SECRET_KEY) in (401, 403)
-        machine.holdfast("backup", "create", work / archive, "--key-file", "backup-key")
+        done = machine.holdfast("backup", "create", work / archive, "--key-file", "backup-key", "--json", check=False)
+        # A restarted half cannot know its age. That is its only gap.
+        backup = json.loads(done.stdout.splitlines()[-1])
+        assert done.returncode == (6 if archive == "restarted" else 0) and all("later writes" in gap for gap in backup["gaps"]), backup
         assert "Do:" in machine.holdfast("cluster", "status", check=False).stdout
         with machine.request("POST", "/v1/layout/preview", TAKE_OVER) as answer:
             assert answer.status == 409 and b"disk_not_swapped" in answer.read()

@@ -85,7 +85,7 @@ def test_objects_that_are_older_than_all_snapshots_survive(new_machine, work, ol
     machine.wait_for(lambda: soundness(machine), lambda seen: seen.count("filling") == old_count)
     rack.restart()
     diagnosis = machine.wait_for(lambda: machine.status()["diagnosis"], lambda found: found and found["recoverable"])
-    assert "old cop" in diagnosis["problem"] and "holdfast recover --give-up" in diagnosis["action"], diagnosis
+    assert "earlier state" in diagnosis["problem"] and "holdfast recover --give-up" in diagnosis["action"], diagnosis
     rack.follow_the_status(may_give_up=True)
 
     s3 = machine.s3()

@@ -25,6 +25,9 @@ use crate::records::side_records::{KeyLines, SideIndex};
 /// How many keys read their side records at once.
 const KEYS_AT_ONCE: usize = 32;
 
+/// Such a half cannot know its age (rule T5), so its backup must not displace a whole one.
+const RESTARTED_HALF: &str = "half of the disks are missing since the start, and may have later writes";
+
 /// Versions by key, and newest first within a key. Hidden siblings follow their null version on the same page.
 #[derive(Default, Debug)]
 pub struct ExportedPage {
@@ -76,7 +79,11 @@ async fn limited_page(
         count_max,
     };
     let (page, silent) = whole_page_of_versions(&backend.client, bucket, query).await?;
-    exported(backend, bucket, page, &silent).await
+    let mut page = exported(backend, bucket, page, &silent).await?;
+    if backend.server.view().half.is_some_and(|half| half.has_restarted) {
+        page.gaps.push(RESTARTED_HALF.to_owned());
+    }
+    Ok(page)
 }
 
 /// A page of the versions of one key. An empty `after` begins with the newest.
