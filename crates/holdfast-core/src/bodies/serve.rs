@@ -116,6 +116,7 @@ fn are_enough(step: &ReplicaStep<'_>, members: &BTreeSet<NodeId>) -> bool {
         !step.layout().has_codes() && facts.is_some_and(|facts| facts.format_level < EVIDENCE_LEVEL)
     };
     let is_done = |node: &NodeId| *node == step.me() || members.contains(node) || never_reports(*node);
-    serving().all(|node| is_done(&node) || !step.is_up(node))
+    // The other homes of a stripe name its chunk. But a member that is down may hold the last plain copy (rule T1).
+    serving().all(|node| is_done(&node) || (step.layout().has_codes() && !step.is_up(node)))
         && 2 * serving().filter(is_done).count() > serving().count()
 }

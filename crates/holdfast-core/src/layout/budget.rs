@@ -54,7 +54,7 @@ pub struct Losses {
 pub(crate) enum Cover {
     /// They are few enough, and so many more may be lost.
     Count { left: usize },
-    /// They share a host. This ends when chunks begin to move, so they must all be removed by one change.
+    /// They share a host. This ends when chunks begin to move, so no layout settles until they are all back or removed.
     Host,
 }
 
@@ -85,7 +85,9 @@ impl Layout {
         let until_half = self.losses_until_half(&lost, facts).filter(|_| !is_exceeded);
         let ends_in_half = |count: &usize| *count == writable_disks + 1 && *count <= durable_disks;
 
+        // A joint layout may settle at any moment, and its chunks then begin to move.
         let survives_any_host = unsound.is_empty()
+            && !self.is_joint()
             && self.are_writes_on_several_hosts(&quorums)
             && (sets.iter()).all(|(homes, needed)| homes.len() >= needed + self.most_on_one_host(*homes));
         Budget {

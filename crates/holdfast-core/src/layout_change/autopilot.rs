@@ -54,7 +54,7 @@ pub enum AutopilotObstacle {
         incoming_bytes: u64,
         total_bytes: u64,
     },
-    /// The replacement would have to wait for this member, which is stopped, refilling or in maintenance.
+    /// The replacement would have to wait for this member, which is stopped or in maintenance.
     MemberAway {
         member: NodeId,
     },
@@ -150,10 +150,9 @@ impl LayoutStep<'_> {
     /// A layout in which spares have the places of dead members, and the others share the rest. If none is possible,
     /// the obstacle is that of the best spares.
     fn layout_without(&self, Outage { down, dead }: &Outage) -> Result<Layout, AutopilotObstacle> {
-        let (lost, cover) = self.judge_losses(down);
+        let (_, cover) = self.judge_losses(down);
         let may_remove_some = cover.ok_or(AutopilotObstacle::OnlyCopies)? != Cover::Host;
-        let stays = |node: &&NodeId| !dead.contains(node) && self.layout().role(**node) != Some(MemberRole::Gone);
-        if let Some(&member) = lost.iter().find(stays).filter(|_| !may_remove_some) {
+        if let Some(&member) = down.iter().find(|node| !may_remove_some && !dead.contains(node)) {
             return Err(AutopilotObstacle::MemberAway { member });
         }
         let (mut spares, mut first_obstacle) = (self.layout().with_role(MemberRole::Spare), None);

@@ -94,10 +94,7 @@ impl LayoutStep<'_> {
         });
         let views = Vec::from_iter(views);
         let away = views.iter().filter(|view| view.state != MemberState::Up);
-        let (lost, mut cover) = self.judge_losses(&away.map(|view| view.node).collect());
-        if self.is_planted(Planted::HostReplacedPiecemeal) {
-            cover = cover.and(Some(Cover::Count { left: 0 }));
-        }
+        let (lost, cover) = self.judge_losses(&away.map(|view| view.node).collect());
         match succession(layout, &views, (&lost, cover), self.me(), predecessor) {
             DutyStep::Propose(_) if self.waits_while_joint() => DutyStep::Wait(DutyObstacle::ChangeUnderWay),
             step => step,
@@ -138,8 +135,7 @@ fn succession(
     if layout.settings().replace_after_ms == 0 {
         return DutyStep::Wait(DutyObstacle::AutopilotOff);
     }
-    let mut others = Vec::from_iter(lost.iter().copied().filter(|node| *node != predecessor));
-    let edits = match (old, others.first().copied()) {
+    let edits = match (old, lost.iter().copied().find(|node| *node != predecessor)) {
         (None, _) if layout.is_joint() || layout.is_moving_chunks() => Err(DutyObstacle::ChangeUnderWay),
         (None, None) => Ok(vec![LayoutEdit::Add(me)]),
         (None, Some(other)) => Err(DutyObstacle::OtherMemberAway(other)),
@@ -147,10 +143,13 @@ fn succession(
         (_, Some(other)) if cover.is_none() => Err(DutyObstacle::OtherMemberAway(other)),
         // A layout that has given up would accept any further removal.
         _ if cover.is_none() && layout.gives_up() => Err(DutyObstacle::ChangeUnderWay),
-        (Some(old), _) => {
-            others.retain(|node| cover == Some(Cover::Host) && layout.role(*node) != Some(MemberRole::Gone));
-            replacements(layout, members, (old, own), &others)
-        }
+        (Some(old), _) => match obstacle_to_replacing(layout, members, old, own) {
+            Some(obstacle) => Err(obstacle),
+            None => Ok(vec![
+                LayoutEdit::Remove(old.id),
+                LayoutEdit::Replace { old: old.id, new: me },
+            ]),
+        },
     };
     edits.map_or_else(DutyStep::Wait, |edits| {
         DutyStep::Propose(LayoutChange {
@@ -159,32 +158,6 @@ fn succession(
             ..LayoutChange::default()
         })
     })
-}
-
-/// Replaces `old` by `own`, and each of the `others` by another spare of their host.
-fn replacements(
-    layout: &Layout,
-    members: &[MemberView],
-    (old, own): (&Member, &Member),
-    others: &[NodeId],
-) -> Result<Vec<LayoutEdit>, DutyObstacle> {
-    obstacle_to_replacing(layout, members, old, own).map_or(Ok(()), Err)?;
-    let usable = members
-        .iter()
-        .filter(|view| view.state == MemberState::Up && view.maintenance.is_none());
-    let mut spares = Vec::from_iter(usable.map(|view| view.node));
-    spares.retain(|node| *node != own.id && layout.role(*node) == Some(MemberRole::Spare));
-    let mut pairs = layout.pair_with_spares(others, &spares);
-    pairs.retain(|(old, new)| {
-        let pair = layout.member(*old).zip(layout.member(*new));
-        pair.is_some_and(|(old, new)| obstacle_to_replacing(layout, members, old, new).is_none())
-    });
-    if let Some(unpaired) = others.iter().find(|other| pairs.iter().all(|(old, _)| old != *other)) {
-        return Err(DutyObstacle::OtherMemberAway(*unpaired));
-    }
-    pairs.push((old.id, own.id));
-    let edits = |(old, new)| [LayoutEdit::Remove(old), LayoutEdit::Replace { old, new }];
-    Ok(pairs.into_iter().flat_map(edits).collect())
 }
 
 /// What keeps `own` from replacing `old`.

@@ -3,7 +3,7 @@
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet};
 
-use crate::layout::Layout;
+use crate::layout::{Cover, Layout, MemberRole};
 use crate::layout_change::{ChooseOp, LayoutLayer, LayoutStep};
 use crate::replica::parts::Parts;
 use crate::replica::serve::layout::ask_about_layout;
@@ -87,7 +87,8 @@ impl SurveyOp {
             && copies.iter().all(|n| layout.may_settle(*n, |node| is_filled(node, *n)))
             && layout
                 .changing_copies()
-                .all(|(bucket, [old, _])| layout.may_settle(Copies::of(bucket, old), has_filled));
+                .all(|(bucket, [old, _])| layout.may_settle(Copies::of(bucket, old), has_filled))
+            && !would_end_host_cover(step);
         let mut settled = (is_ready || step.is_planted(Planted::SettledBeforeFilled)).then(|| layout.settled())?;
         settled.defer_raised_quorum(layout, &step.code_facts());
         if step.is_planted(Planted::SlotsByRank) {
@@ -95,6 +96,18 @@ impl SurveyOp {
         }
         Some(settled)
     }
+}
+
+/// Whether only their host covers some members that are away. Once chunks move, their removal would have to give up
+/// writes, and the handover could not end without it (rule T4).
+fn would_end_host_cover(step: &LayoutStep<'_>) -> bool {
+    let layout = step.layout();
+    let members = layout.members().iter().map(|member| member.id);
+    let (lost, cover) = step.judge_losses(&members.filter(|node| !step.is_up(*node)).collect());
+    cover == Some(Cover::Host)
+        && lost.iter().any(|node| layout.role(*node) != Some(MemberRole::Gone))
+        && !layout.gives_up()
+        && !step.is_planted(Planted::HostReplacedPiecemeal)
 }
 
 impl Operation<LayoutLayer> for SurveyOp {

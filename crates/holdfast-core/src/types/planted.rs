@@ -53,7 +53,7 @@ pub enum Planted {
     RefillEndsWithRows,
     /// T4: neither the autopilot nor a swapped disk acts in a joint layout.
     AutopilotWaitsWhileJoint,
-    /// T4: a swapped disk replaces its predecessor alone, although only their host covers the dead disks.
+    /// T4: a layout settles although only their host covers some dead disks that it keeps.
     HostReplacedPiecemeal,
     /// D2: every dot of an actor has the same life, whatever the disk has forgotten.
     LivesLeftOut,

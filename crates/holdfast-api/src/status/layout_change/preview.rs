@@ -298,33 +298,12 @@ impl PlannedChange<'_> {
         if self.before.is_registry_at_risk(&self.removed()) {
             warnings.push("The latest changes of buckets, access keys and settings may be undone.".to_owned());
         }
-        warnings.extend(self.partial_removal_warning());
         if !removed.is_empty() {
             warnings.push(format!(
                 "The data on {removed} will never be read again. A removed node can only return empty."
             ));
         }
         warnings
-    }
-
-    /// The budget covers the dead disks of a host only as long as no chunks move (rule T1).
-    fn partial_removal_warning(&self) -> Option<String> {
-        let staying = Vec::from_iter(
-            self.next
-                .serving()
-                .map(|member| member.id)
-                .filter(|node| !self.up.contains(node)),
-        );
-        let is_safe =
-            |layout: &Layout, gone: &[NodeId]| layout.at_risk_with(gone, self.quorums, self.code_facts).is_empty();
-        let spends_cover = self.next.is_joint()
-            && !staying.is_empty()
-            && is_safe(self.before, &[self.removed(), staying.clone()].concat())
-            && !is_safe(&self.next.settled(), &staying);
-        spends_cover.then(|| {
-            let names = member_names(self.before, staying);
-            format!("Removing {names} later would need --give-up. Name all that is lost for good in one command.")
-        })
     }
 
     /// A drain that leaves too few members for a code is refused, but a dead member must be removable (rule E8).

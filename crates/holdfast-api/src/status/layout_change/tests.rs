@@ -302,7 +302,7 @@ fn a_dead_host_is_replaced_by_the_spares_of_a_new_one() {
         assert_eq!(shown["partitions_at_risk"], json!([]));
     }
     let warnings = preview_of_disks(&layout, "b", json!({"remove": ["b-d2"]})).unwrap()["warnings"].to_string();
-    assert!(warnings.contains("later would need --give-up"), "{warnings}");
+    assert!(warnings.contains("wait for what is down: b and b-d3"), "{warnings}");
 }
 
 #[test]

@@ -90,10 +90,7 @@ impl Inner {
                 "the erasure code {code} would survive the loss of fewer hosts or zones. Let a spare of its host join"
             ),
             AutopilotObstacle::MemberAway { member } => {
-                format!(
-                    "the change would wait for {}. Start that member, or let it refill",
-                    name(member)
-                )
+                format!("the change would wait for {}. Start that member", name(member))
             }
             AutopilotObstacle::OnlyCopies => {
                 "the members that are away may hold the only copies of some writes. Start one if you can".to_owned()

@@ -194,7 +194,11 @@ fn a_wiped_disk_counts_as_lost_until_it_has_its_chunks() {
         cluster.wipe(b, true);
         cluster.pass_ms(4 * MINUTE_MS);
         assert_eq!(cluster.nodes[b].0.trust(), Trust::Sound);
-        let has_held = is_promise_true(cluster, a);
+        let mut has_held = is_promise_true(cluster, a);
+        cluster.isolate(a);
+        cluster.pass_ms(10_000);
+        has_held &= cluster.nodes[c].0.budget().is_exceeded;
+        cluster.join(a, c);
         cluster.loses = |_, _, _| false;
         cluster.restart(b);
         cluster.pass_ms(20_000);

@@ -188,3 +188,19 @@ fn a_wiped_disk_and_a_dead_one_do_not_wait_for_each_other() {
     destroy(&mut cluster, b);
     assert!(heals(&mut cluster, c, 2));
 }
+
+/// The replacement needs only its newcomer. It settled beside the dead host, whose removal was then refused.
+#[test]
+fn a_host_that_dies_during_another_change_is_removed() {
+    holds_only_without(
+        Planted::HostReplacedPiecemeal,
+        rack::<0, 6, 3, 1>,
+        |cluster, [a, b, c, ..]| {
+            let host = [b, (b + 3) % 6];
+            store_and_lose(cluster, &host);
+            edit(cluster, c, replace(a, 6));
+            cluster.pass_ms(MINUTE_MS / 2);
+            cluster.change(c, edits(&host.map(node_at).map(Remove))).is_ok() && heals(cluster, c, 1)
+        },
+    );
+}
