@@ -7,11 +7,12 @@
 use holdfast_core::types::planted::Planted;
 
 use crate::factors::FaultKind::{
-    self, ClockJump, DiskFull, DiskRefusesWrites, FalseNews, HostCutOff, Kill, LateDelivery, Loss, LostAnswers,
-    Partition, Pause, PowerCut, Reorder, Rot, ShiftingOutage, SlowDisk, WrongCodec, WrongParity,
+    self, ClockJump, DiskFull, DiskRefusesWrites, FalseNews, HostCutOff, HostPowerCut, Kill, LateDelivery, Loss,
+    LostAnswers, Partition, Pause, PowerCut, Reorder, Rot, ShiftingOutage, SlowDisk, WrongCodec, WrongParity,
 };
 use crate::factors::Feature::{
-    self, Collection, Copies, DeletedBuckets, Erasure, Hosts, Members, Plain, Rounds, Versions,
+    self, BudgetSpent, Collection, Copies, DeadMember, DeletedBuckets, Erasure, FiveCopies, Hosts, Members, Plain,
+    Rollback, Rounds, Versions,
 };
 use crate::factors::{Factor, Forced};
 
@@ -70,6 +71,18 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::DropAtWriteQuorum, &[Erasure], &[Kill], 1),
     (Planted::ConfirmAnyPiece, &[Erasure], &[Kill], 0),
     (Planted::CollectsWantedOnly, &[Erasure, Collection], &[Partition], 0),
+    (Planted::OnlyHomesCounted, &[Plain, BudgetSpent], &[ShiftingOutage, Partition], 0),
+    (Planted::EarlierRemovalForgotten, &[Erasure, DeadMember, BudgetSpent], &[SlowDisk], 0),
+    (Planted::RaisedQuorumCountsEarly, &[FiveCopies, BudgetSpent], &[DiskFull, SlowDisk], 0),
+    (Planted::TwoFragmentsOnOneDisk, &[FiveCopies], &[ShiftingOutage], 0),
+    (Planted::FragmentStandInIgnoresHosts, &[FiveCopies, Hosts], &[HostPowerCut, Kill], 0),
+    (Planted::HostsUncapped, &[FiveCopies], &[Partition, HostCutOff], 0),
+    (Planted::FallbackNeedsThreeHosts, &[FiveCopies, BudgetSpent], &[HostCutOff], 0),
+    (Planted::FillingWaitsForThree, &[FiveCopies, BudgetSpent], &[Kill], 0),
+    (Planted::AutopilotWaitsWhileJoint, &[FiveCopies, Members, BudgetSpent], &[Kill], 0),
+    (Planted::HalfWrites, &[Hosts, BudgetSpent], &[Kill], 0),
+    (Planted::SegmentsMovedAside, &[Erasure, Rollback], &[Kill], 0),
+    (Planted::OldRowsMerged, &[Plain, Rollback], &[Kill], 0),
 ];
 
 #[must_use]

@@ -50,6 +50,8 @@ impl RecordingDisk {
             hinted,
             ..Self::default()
         };
+        let has_rotten_piece = self.store.pieces().any(|piece| !self.store.has_piece(piece.id()));
+        self.reads.note_damage(has_rotten_piece);
     }
 
     #[must_use]

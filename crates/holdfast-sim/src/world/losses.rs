@@ -42,9 +42,12 @@ impl World {
         let [of_disks, of_hosts] = self.losses_of(budget.disks, budget.hosts);
         let takes_hosts = budget.hosts > 0 && self.loss_rng.per_mille(500);
         let mut losses = if takes_hosts { of_hosts } else { of_disks };
-        // No node can count rot that it has not found, so the rotting disk is one of those that are lost.
-        let has_rotted = !self.members[self.victim()].disk.rotted.is_empty() && self.unremoved().has(self.victim());
-        losses.retain(|loss| *loss != MachineSet::default() && (!has_rotted || loss.has(self.victim())));
+        // No node can count rot that it has not found, so the rotting disk is one of those that are lost. So is a disk that
+        // was refilled, because it may have copied a damaged register as damaged (rule C6).
+        let has_rotted = monitor.coverage.count(Situation::Rotted) > 0;
+        let may_be_damaged = |disk: &usize| has_rotted && (*disk == self.victim() || self.members[*disk].is_disk_lost);
+        let damaged = MachineSet::from_iter(self.unremoved().iter().filter(may_be_damaged));
+        losses.retain(|loss| *loss != MachineSet::default() && loss.includes(damaged));
         if losses.is_empty() {
             return false;
         }
@@ -54,12 +57,16 @@ impl World {
         if !forged.all(|chunk| self.survives_without(disks, chunk)) {
             return false;
         }
-        self.check_budget(monitor, reader);
-        let line = || format!("FAULT n{reader} says {budget:?}, and {disks:?} are destroyed");
-        monitor.trace.line(self.now_us, line);
         let voters = Vec::from_iter(self.layout.voters().filter_map(|voter| self.number_of(voter)));
         let lost_count = voters.iter().filter(|voter| disks.has(**voter)).count();
         let leaves_half = budget.disks > budget.writable_disks && 2 * lost_count == voters.len();
+        // A half that has accepted another layout cannot know whether that was chosen, and serves nothing (rule T5).
+        if leaves_half && self.voted_in == Some(self.layout.stamp()) {
+            return false;
+        }
+        self.check_budget(monitor, reader);
+        let line = || format!("FAULT n{reader} says {budget:?}, and {disks:?} are destroyed");
+        monitor.trace.line(self.now_us, line);
         let restarts = self.loss_rng.per_mille(400);
         for (situation, is_met) in [
             (Situation::BudgetsSpent, true),

@@ -132,6 +132,14 @@ impl World {
     /// Notes a step of a change, and may aim a fault at it. Returns whether the message is lost.
     pub(super) fn disturb_change(&mut self, monitor: &mut Monitor, ends: [usize; 2], message: &Message) -> bool {
         let Some(plan) = self.plan.changes else { return false };
+        if let Message::LayoutReply {
+            result: Ok(LayoutReply::Vote(_)),
+            ..
+        } = message
+        {
+            let stamp = self.members[ends[0]].layout.as_ref().map(|layout| layout.stamp());
+            self.voted_in = self.voted_in.max(stamp);
+        }
         // The chances make up for how often each message is sent.
         let (chance, loss) = match message {
             Message::Layout { ask, .. } => match &**ask {
