@@ -4,6 +4,7 @@ import json
 import os
 import shutil
 import signal
+from collections.abc import Callable
 from pathlib import Path
 
 import pytest
@@ -28,9 +29,7 @@ def start_with_an_object(machine: Machine, work: Path, disks: int) -> list[Path]
 
 
 def status_with(machine: Machine, part: str) -> str:
-    text = machine.wait_for(lambda: machine.holdfast("cluster", "status", check=False).stdout, lambda text: part in text)
-    print(text)
-    return text
+    return machine.wait_for(lambda: machine.holdfast("cluster", "status", check=False).stdout, lambda text: part in text)
 
 
 def refusal(site: Site, **request: object) -> str:
@@ -40,7 +39,7 @@ def refusal(site: Site, **request: object) -> str:
 
 
 @pytest.mark.parametrize("disks", [4, 6])
-def test_two_dead_disks_read_in_three_lines_and_one_command_heals(new_machine, work: Path, disks: int) -> None:
+def test_two_dead_disks_read_in_three_lines_and_one_command_heals(new_machine: Callable[[], Machine], work: Path, disks: int) -> None:
     machine = new_machine()
     dead = start_with_an_object(machine, work, disks)[1:3]
     machine.holdfast("cluster", "tune", "--autopilot", "off", "--yes")
@@ -65,7 +64,7 @@ def test_two_dead_disks_read_in_three_lines_and_one_command_heals(new_machine, w
     epoch = machine.status()["epoch"]
     assert "No acknowledged write is lost" in machine.holdfast("cluster", "replace", "--dry-run").stdout
     assert machine.holdfast("recover", check=False).returncode == USAGE and machine.status()["epoch"] == epoch
-    print(machine.holdfast("recover", "--yes").stdout)
+    machine.holdfast("recover", "--yes")
     assert [(member["role"], member["up"]) for member in machine.status()["members"]] == [("serving", True)] * disks
     status_with(machine, "Can lose 2 disks")
     assert machine.s3().get_object(Bucket="photos", Key="cat")["Body"].read() == BODY
@@ -87,11 +86,11 @@ def test_a_second_death_outdates_the_proposal_and_yes_gives_nothing_up(site: Sit
     refused = site.holdfast("recover", "--yes", check=False)
     assert refused.returncode == USAGE and "holdfast backup create" in refused.stdout
     assert [member["role"] for member in site.rest("GET", "/v1/cluster")["members"]] == ["serving"] * 5
-    print(site.holdfast("recover", "--give-up", "--yes").stdout)
+    site.holdfast("recover", "--give-up", "--yes")
     assert len(site.rest("GET", "/v1/cluster")["members"]) == 3
 
 
-def test_two_wiped_disks_that_wait_for_each_other_are_released(new_machine, work: Path) -> None:
+def test_two_wiped_disks_that_wait_for_each_other_are_released(new_machine: Callable[[], Machine], work: Path) -> None:
     machine = new_machine()
     paths = start_with_an_object(machine, work, 3)
     machine.stop()
@@ -99,6 +98,6 @@ def test_two_wiped_disks_that_wait_for_each_other_are_released(new_machine, work
         shutil.rmtree(path / "store")
     machine.launch(paths, "--allow-shared-disk", "--disk-lost=fill")
     assert "`holdfast recover --give-up`" in status_with(machine, "--disk-lost=give-up")
-    print(machine.holdfast("recover", "--give-up", "--yes").stdout)
+    machine.holdfast("recover", "--give-up", "--yes")
     status_with(machine, "Can lose 1 disk")
     assert machine.s3().get_object(Bucket="photos", Key="cat")["Body"].read() == BODY

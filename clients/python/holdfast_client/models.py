@@ -544,6 +544,12 @@ class DeletionBatch(TypedDict):
     objects: list[BatchDeletion]
 
 
+class DemoteBucket(TypedDict):
+    """Makes a bucket a replica of another one"""
+    origin_bucket: str
+    origin_id: str
+
+
 class EncryptionKeyList(TypedDict):
     """The named keys. No request returns a key itself"""
     encrypted_buckets: list[str]
@@ -852,6 +858,12 @@ class FreeingSpace(TypedDict):
 class Healthy(TypedDict):
     """The check passed"""
     status: Success
+
+
+class HostRenaming(TypedDict):
+    """A host's name in the cluster, and the one that it shall have"""
+    new: str
+    old: str
 
 
 class ImportKeys(TypedDict):
@@ -1468,6 +1480,57 @@ class ReadPlan(TypedDict):
     version_id: NotRequired[str]
 
 
+FindingKind: TypeAlias = Literal[
+    "data_loss", "chunk_short", "unavailable", "master_key_missing", "certificate_expired", "master_key_file_changed", "checksums_differ",
+    "deletion_refused", "node_down", "disk_failed", "disk_stalled", "disk_full", "change_stuck", "refilling", "empty_slots", "clock_off",
+    "clock_jumped", "event_queue_full", "maintenance", "changing", "copies_missing", "fragments_missing", "catching_up", "writes_waiting",
+    "strays_stay", "coding_mismatch", "events_waiting", "audit_failing", "audit_dropped", "replication_behind", "import_stalled",
+    "restore_unfinished", "backup_old", "disk_low", "garbage_backlog", "certificate_expiring", "unsafe_no_sync", "versions_differ",
+    "repairing", "single_copy", "converting", "strays", "disk_unused", "space_held", "all_nodes_needed", "fewer_nodes_than_copies",
+]
+
+
+class Finding(TypedDict):
+    """Something that an operator should know"""
+    kind: FindingKind
+    level: Literal["good", "watch", "alarm"]
+    message: str
+    what_to_do: str
+
+
+class Diagnosis(TypedDict):
+    """The most urgent cause among the findings, together with its consequences"""
+    action: str
+    kind: str
+    level: Literal["good", "watch", "alarm"]
+    others: list[Finding]
+    problem: str
+    recoverable: bool
+    risk: str
+
+
+class RecoveryProposal(TypedDict):
+    """A step that the cluster can take now"""
+    gives_up: bool
+    id: str
+    risks: list[str]
+    step: str
+    summary: str
+
+
+class Recovery(TypedDict):
+    """The state of the cluster, and the safest step from there"""
+    diagnosis: NotRequired[Diagnosis | None]
+    proposal: NotRequired[RecoveryProposal | None]
+    status: Success
+
+
+class RecoveryRequest(TypedDict):
+    """Accepts a proposal"""
+    give_up: NotRequired[bool]
+    id: str
+
+
 class RememberArchive(TypedDict):
     """A place to which the cluster has been backed up"""
     archive: str
@@ -1586,6 +1649,41 @@ class RepairBegun(TypedDict):
     repair: NotRequired[Repair | None]
     status: Success
     joined: bool
+
+
+class WaitingWrite(TypedDict):
+    """A write that the target has not confirmed"""
+    date_ms: int
+    key: str
+    kind: str
+    version: str
+
+
+class ReplicationLedger(TypedDict):
+    """What the target of a bucket may lack. Of several pages, the last one has the valid times and failed keys"""
+    failed_keys: list[str]
+    has_passed: bool
+    next: NotRequired[str | None]
+    rules: str
+    since_ms: int
+    unqueued_since_ms: NotRequired[int | None]
+    waiting: list[WaitingWrite]
+
+
+class ReplicationEnd(TypedDict):
+    """A bucket as one end of a replication. Times are Unix milliseconds"""
+    can_demote: bool
+    demoted_ms: NotRequired[int | None]
+    has_lock: bool
+    has_versions: bool
+    id: str
+    is_promoted: bool
+    is_replica: bool
+    ledger: NotRequired[ReplicationLedger | None]
+    now_ms: int
+    origin_id: NotRequired[str | None]
+    returned_ms: NotRequired[int | None]
+    status: Success
 
 
 class ReplicationPass(TypedDict):
@@ -2008,24 +2106,6 @@ class Checked(TypedDict):
     scrub: Scrub
 
 
-FindingKind: TypeAlias = Literal[
-    "data_loss", "chunk_short", "unavailable", "master_key_missing", "certificate_expired", "master_key_file_changed", "checksums_differ",
-    "deletion_refused", "node_down", "disk_failed", "disk_stalled", "disk_full", "change_stuck", "refilling", "empty_slots", "clock_off",
-    "clock_jumped", "event_queue_full", "maintenance", "changing", "copies_missing", "fragments_missing", "catching_up", "writes_waiting",
-    "strays_stay", "coding_mismatch", "events_waiting", "audit_failing", "audit_dropped", "replication_behind", "import_stalled",
-    "restore_unfinished", "backup_old", "disk_low", "garbage_backlog", "certificate_expiring", "unsafe_no_sync", "versions_differ",
-    "repairing", "single_copy", "converting", "strays", "disk_unused", "space_held", "all_nodes_needed", "fewer_nodes_than_copies",
-]
-
-
-class Finding(TypedDict):
-    """Something that an operator should know"""
-    kind: FindingKind
-    level: Literal["good", "watch", "alarm"]
-    message: str
-    what_to_do: str
-
-
 class Forgetting(TypedDict):
     """Overwritten and deleted objects whose disk space has not been freed"""
     bodies: int
@@ -2108,6 +2188,28 @@ class Member(TypedDict):
 HealthVerdict: TypeAlias = Literal["ok", "degraded", "data_loss"]
 
 
+class Drive(TypedDict):
+    """The drive beneath a data directory, as far as Linux knows it"""
+    device: str
+    is_remembered: bool
+    model: NotRequired[str | None]
+    serial: NotRequired[str | None]
+
+
+class Protection(TypedDict):
+    """What the cluster can still lose. In a cluster of nodes, `disks` are nodes"""
+    disks: int
+    durable_disks: int
+    healthy_disks: int
+    healthy_hosts: int
+    hosts: int
+    is_exceeded: bool
+    notes: list[str]
+    sentence: str
+    weaker_buckets: list[str]
+    writable_disks: int
+
+
 class View(TypedDict):
     """The cluster as seen by the node asked, with recent statistics of all members"""
     backup: NotRequired[KnownBackups | None]
@@ -2131,6 +2233,10 @@ class View(TypedDict):
     tolerance: NotRequired[str | None]
     unsafe_no_sync: bool
     verdict: HealthVerdict
+    diagnosis: NotRequired[Diagnosis | None]
+    drives: NotRequired[dict[str, Drive]]
+    tips: NotRequired[list[str]]
+    protection: NotRequired[Protection | None]
     stats: dict[str, Figures]
 
 
@@ -2251,6 +2357,10 @@ class Cluster(TypedDict):
     tolerance: NotRequired[str | None]
     unsafe_no_sync: bool
     verdict: HealthVerdict
+    diagnosis: NotRequired[Diagnosis | None]
+    drives: NotRequired[dict[str, Drive]]
+    tips: NotRequired[list[str]]
+    protection: NotRequired[Protection | None]
 
 
 class RepairTold(TypedDict):

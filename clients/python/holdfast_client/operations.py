@@ -583,6 +583,20 @@ class Operations(Transport):
         """
         return self._json(Request("POST", "/v1/cluster/members/{}/maintenance", [member]))
 
+    def recovery(self) -> models.Recovery:
+        """Propose the safest step after a failure
+
+        Changes nothing. Needs the admin token or the root key.
+        """
+        return self._json(Request("GET", "/v1/cluster/recovery"))
+
+    def recover(self, body: models.RecoveryRequest) -> models.ChangeApplied:
+        """Carry out a proposed recovery
+
+        Acts only if the cluster would still propose the same step. The data move afterwards. Needs the admin token or the root key.
+        """
+        return self._json(Request("POST", "/v1/cluster/recovery", json=body))
+
     def follow_cluster(self) -> Response:
         """Watch the whole cluster
 
@@ -736,6 +750,14 @@ class Operations(Transport):
         """
         return self._json(Request("POST", "/v1/layout/preview", json=body))
 
+    def rename_host(self, body: models.HostRenaming) -> models.ChangeApplied:
+        """Rename a host
+
+        All its members get the new host, also those that are down. They keep their own names, and no data move. Needs the admin token
+        or the root key.
+        """
+        return self._json(Request("POST", "/v1/layout/rename-host", json=body))
+
     def layout_status(self) -> models.LayoutStatus:
         """Get the roles of the members and the progress of a change
 
@@ -882,16 +904,39 @@ class Operations(Transport):
         """
         return self._json(Request("PUT", "/v1/replicas/{}", [bucket], json=body))
 
+    def demote_bucket(self, bucket: str, body: models.DemoteBucket) -> models.ReplicationList:
+        """Demote a bucket to a replica
+
+        The bucket keeps its objects and settings, refuses clients' writes, and takes those of the origin, which may replace what only
+        this bucket has. `holdfast replication failback` therefore compares both first. A promotion undoes this.
+        """
+        return self._json(Request("POST", "/v1/replicas/{}/demote", [bucket], json=body))
+
     def promote_replica(self, bucket: str) -> models.ReplicationList:
         """Promote a replica
 
-        The bucket takes clients' writes from now on, and refuses its origin for good. Its lifecycle rules begin to act.
+        The bucket takes clients' writes from now on, and refuses its origin. Its lifecycle rules begin to act.
         """
         return self._json(Request("POST", "/v1/replicas/{}/promote", [bucket]))
+
+    def return_versions(self, bucket: str, body: Body, *, headers: Mapping[str, str] | None = None) -> Response:
+        """Write versions of a failback
+
+        The bucket must be demoted, and the stream must begin with its origin. Versions keep their ids, dates and ETags. A request may
+        be repeated, and one that fails may have stored some of its versions.
+        """
+        return self._stream(Request("POST", "/v1/replicas/{}/versions", [bucket], headers={**(headers or {})}, body=body))
 
     def list_replication(self) -> models.ReplicationList:
         """List replicated buckets and replicas"""
         return self._json(Request("GET", "/v1/replication"))
+
+    def get_replication_end(self, bucket: str, *, after: str | None = None) -> models.ReplicationEnd:
+        """Show one end of a replication
+
+        The answer names the writes that wait for the bucket's target. It is 503 if nodes that may hold some are down.
+        """
+        return self._json(Request("GET", "/v1/replication/{}", [bucket], query={"after": after}))
 
     def order_replication_pass(self, bucket: str, body: models.OrderPass) -> models.OrderedPass:
         """Compare a bucket with its target

@@ -130,7 +130,7 @@ impl ClusterHealth<'_> {
         }
         let has_majority = self.has_majority();
         // After a restart, members answer nothing until a majority has confirmed their disks (rule S1).
-        reads |= !has_majority && self.view.half.is_none() && self.view.soundness != Trust::Sound;
+        reads |= !has_majority && self.view.half.is_none() && self.view.soundness == Trust::Unconfirmed;
         let requests = match (reads, writes, rounds) {
             (true, ..) if all_writes => return Some("Writes fail, and reads may fail.".to_owned()),
             _ if all_writes => return Some("Writes fail.".to_owned()),
@@ -149,7 +149,8 @@ impl ClusterHealth<'_> {
     fn homes_for_read(&self, replication: Replication) -> usize {
         match &self.view.half {
             Some(half) if half.has_restarted || !replication.sloppy => replication.n + 1 - replication.w,
-            _ if replication.sloppy && self.is_one_machine() => 1,
+            Some(_) => 1,
+            _ if replication.sloppy && self.is_one_machine() && self.has_majority() => 1,
             _ => replication.r,
         }
     }
