@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_core::layout::{Budget, MemberRole};
+use holdfast_core::node::Node;
 use holdfast_core::types::member::facts::Trust;
 
 use super::World;
@@ -14,8 +15,8 @@ use crate::factors::Feature;
 use crate::monitor::Monitor;
 
 impl World {
-    /// The budget of a node that can know it: it has the newest layout, and gossip has had the time to tell it of every
-    /// member that has returned with another disk.
+    /// The budget of a node that can know it: it has the newest layout and all buckets, and gossip has had the time to
+    /// tell it of every member that has returned with another disk.
     pub(super) fn informed_budget(&self, reader: usize) -> Option<Budget> {
         let of = &self.members[reader];
         let node = of.running(self.now_us)?;
@@ -24,9 +25,18 @@ impl World {
                 || of.connected_to[other].is_none()
                 || self.has_long_reached(reader, other, self.now_us)
         };
+        let registry = node.registry();
+        let has_buckets_of = |other: &Node| {
+            (other.registry().buckets()).all(|bucket| registry.bucket_by_id(bucket.settings.id).is_some())
+        };
         let is_informed = node.layout().stamp() == self.layout.stamp()
             && node.trust() == Trust::Sound
-            && self.present().into_iter().all(is_known);
+            && self.present().into_iter().all(is_known)
+            && self
+                .members
+                .iter()
+                .filter_map(|other| other.running(self.now_us))
+                .all(has_buckets_of);
         is_informed.then(|| node.budget())
     }
 

@@ -496,3 +496,17 @@ fn no_read_is_outdated_while_at_most_two_of_five_nodes_are_down() {
     assert!(answered > SEEDS * 50, "only {answered} reads were answered");
     assert!((0..SEEDS).any(|seed| reads_through_outages(seed, Some(Planted::MissedWriteNotHinted)).1 > 0));
 }
+
+/// Two stand-ins that abstained took each other's seat, and were asked in turn until the deadline.
+#[test]
+fn a_get_fails_at_once_when_all_stand_ins_refuse() {
+    let (mut cluster, [a, b, c, d, e]) = five_nodes(None);
+    cluster.isolate(b);
+    cluster.isolate(c);
+    for unconfirmed in [d, e] {
+        cluster.restart_alone(unconfirmed);
+        cluster.join(a, unconfirmed);
+    }
+    cluster.begin(1, a, get(sloppy_value("", 2).settings));
+    assert!(matches!(cluster.answers()[..], [Answer::ReadFailed(_)]));
+}
