@@ -92,7 +92,7 @@ def test_only_the_differences_travel_and_no_unsent_write_is_lost(sites):
     a.put_object_tagging(**PHOTOS, Key="untouched", Tagging=tag_set(by="first"))
     ours, theirs = inventory(a, "photos"), inventory(b, "photos")
     wait_for(first, lambda status: status["failure"])
-    assert "waiting: both, 'deleted here'" in first.holdfast("replication", "status").stdout
+    assert "waiting: 'deleted here', 'new here', both" in first.holdfast("replication", "status").stdout
 
     expected = {"both": "saved", "here": "current", "new here": "current", "deleted here": "deleted", "revived": "overwritten"}
     expected |= {"deleted there": "removed", "untouched": "amended"}
@@ -153,8 +153,9 @@ def test_versions_markers_locks_and_encryption_come_back(sites):
 
     stopped = sites.first.holdfast(*sites.command, "--yes", check=False)
     assert stopped.returncode == 1 and "named cannot be copied" in stopped.stderr and "offsite/photos takes writes" in stopped.stderr
+    assert f"undeleted ({marker}): the delete marker is gone at the replica" in stopped.stdout
     sites.first.holdfast("encryption-key", "create", "named")
-    assert sites.fail_back()[0] == {"both": "noncurrent", "held here": "locked", "undeleted": "removed"}
+    assert sites.fail_back()[0] == {"both": "noncurrent", "held here": "locked"}
     assert sites.answered_bytes < PART_BYTES_MIN + 100_000 and sites.sent_bytes() < 50_000
     expected["both"].insert(2, ours["both"][0])
     assert_holds(a, {"photos": expected | {"held here": ours["held here"]}})

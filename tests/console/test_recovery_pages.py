@@ -2,7 +2,9 @@
 
 import os
 import signal
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
+from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import browser
 import pytest
@@ -46,7 +48,7 @@ def open_overview(page):
 
 
 def with_photos(machine, directories):
-    machine.start(directories, "--allow-shared-disk")
+    machine.start(directories)
     s3 = machine.s3()
     s3.create_bucket(Bucket="photos")
     for number in range(10):
@@ -59,24 +61,43 @@ def first_disk(machine, directories):
     return machine.wait_for_paths(directories)[directories[0]]["rest"]
 
 
-def pull(machine, directory):
-    os.kill(machine.workers()[directory], signal.SIGKILL)
-    directory.rename(f"{directory}-pulled")
-    # A missing directory would be created, and take the disk's place at once.
-    directory.touch()
-    machine.wait_for(machine.status, lambda status: str(directory) in [idle["path"] for idle in status["idle_disks"]])
+class Bays:
+    """Each disk is a tmpfs. Their paths are short, as on a real machine, because they appear in the texts."""
+
+    def __init__(self, root):
+        self.root, self.mounts = root, {}
+
+    def fill(self, count, size="1g"):
+        for number in range(count):
+            self.insert(self.root / f"d{number + 1}", size)
+        return list(self.mounts)
+
+    def insert(self, directory, size="1g"):
+        self.mounts[directory] = ExitStack()
+        self.mounts[directory].enter_context(small_disk(directory, size))
+
+    def pull(self, machine, directory):
+        worker = machine.workers()[directory]
+        self.mounts.pop(directory).close()
+        with suppress(ProcessLookupError):
+            os.kill(worker, signal.SIGKILL)
+        machine.wait_for_idle_disk(directory, "not_mounted")
 
 
-def swap(directory):
-    directory.unlink()
-    directory.mkdir()
+@pytest.fixture
+def bays():
+    with TemporaryDirectory(prefix="") as root:
+        made = Bays(Path(root))
+        yield made
+        for mount in made.mounts.values():
+            mount.close()
 
 
-def test_two_dead_disks_read_in_three_lines_and_heal(new_machine, new_site, opened, work):  # noqa: F811
-    machine, replica, directories = new_machine("nas"), new_site(), [work / f"d{number + 1}" for number in range(6)]
+def test_two_dead_disks_read_in_three_lines_and_heal(bays, new_machine, new_site, opened):  # noqa: F811
+    machine, replica, directories = new_machine("nas"), new_site(), bays.fill(6)
     with_photos(machine, directories)
     machine.holdfast("backup", "key", "backup-key")
-    machine.holdfast("backup", "create", "archive", "--key-file", "backup-key")
+    machine.holdfast("backup", "create", bays.root / "archive", "--key-file", "backup-key")
     replica.holdfast("mb", "--replica", "hf://photos")
     machine.holdfast("remote", "set", "offsite", *replica.store().remote_arguments())
     machine.holdfast("bucket", "set", "photos", "--replicate-to", "offsite/photos")
@@ -88,10 +109,10 @@ def test_two_dead_disks_read_in_three_lines_and_heal(new_machine, new_site, open
         expect(figure(page, "Replicas")).to_have_text("Up to date")
         inspect(page, "healthy")
 
-        pull(machine, directories[2])
+        bays.pull(machine, directories[2])
         expect(figure(page, "Protection")).to_have_text("Can lose 1 disk")
         inspect(page, "one-dead")
-        pull(machine, directories[4])
+        bays.pull(machine, directories[4])
         expect(figure(page, "Protection")).to_have_text("Can lose no disk")
         expect(health(page).get_by_role("term")).to_have_text(["Problem", "Risk", "Do"])
         expect(health(page).get_by_role("listitem")).to_have_count(0)
@@ -121,20 +142,21 @@ def test_two_dead_disks_read_in_three_lines_and_heal(new_machine, new_site, open
         # The throttle keeps the new disks filling while the page is inspected.
         machine.holdfast("cluster", "tune", "--throttle", "1KiB", "--yes")
         for directory in (directories[2], directories[4]):
-            swap(directory)
-        machine.wait_for(lambda: machine.get("/v1/layout/status"), lambda layout: layout["progress"]["phase"] != "idle")
+            bays.insert(directory)
+        machine.wait_for(machine.status, lambda status: [one["role"] for one in status["members"] if one["up"]] == ["serving"] * 6)
         open_overview(page)
         expect(figure(page, "Protection")).not_to_have_text("Can lose 2 disks")
+        expect(page.get_by_role("heading", name="1 host and 6 disks up")).to_be_visible()
         inspect(page, "healing")
         machine.holdfast("cluster", "tune", "--throttle", "1GiB", "--yes")
         expect(figure(page, "Protection")).to_have_text("Can lose 2 disks", timeout=180_000)
 
 
-def test_half_of_a_mirror_is_recovered_in_the_dialog(new_machine, opened, work):  # noqa: F811
-    machine, directories = new_machine("nas"), [work / "d1", work / "d2"]
+def test_half_of_a_mirror_is_recovered_in_the_dialog(bays, new_machine, opened):  # noqa: F811
+    machine, directories = new_machine("nas"), bays.fill(2)
     expected = {"photos": inventory(with_photos(machine, directories), "photos")}
     console = first_disk(machine, directories)
-    pull(machine, directories[1])
+    bays.pull(machine, directories[1])
     assert refusal(machine.s3().put_object, Bucket="photos", Key="refused")[0] == 503
     with opened.page(console) as page:
         browser.sign_in(page, ACCESS_KEY, SECRET_KEY)
@@ -142,7 +164,7 @@ def test_half_of_a_mirror_is_recovered_in_the_dialog(new_machine, opened, work):
         expect(health(page)).to_contain_text("read-only")
         inspect(page, "read-only")
 
-        swap(directories[1])
+        bays.insert(directories[1])
         page.goto("/console/buckets")
         dialog = page.get_by_role("dialog", name="Recover")
         expect(health(page).get_by_role("button")).to_have_text("Recover…")
@@ -163,18 +185,9 @@ def test_half_of_a_mirror_is_recovered_in_the_dialog(new_machine, opened, work):
     put(machine.s3(), "photos", "accepted")
 
 
-@pytest.fixture
-def small_disks(work):
-    directories = [work / f"d{number + 1}" for number in range(4)]
-    with ExitStack() as mounts:
-        for directory in directories:
-            mounts.enter_context(small_disk(directory, "128m"))
-        yield directories
-
-
-def test_the_room_is_weighed_by_bytes_and_full_disks_keep_their_graphs(small_disks, new_machine, opened):  # noqa: F811
-    machine = new_machine("nas")
-    s3 = with_photos(machine, small_disks)
+def test_the_room_is_weighed_by_bytes_and_full_disks_keep_their_graphs(bays, new_machine, opened):  # noqa: F811
+    machine, directories = new_machine("nas"), bays.fill(4, "128m")
+    s3 = with_photos(machine, directories)
     # The mean object is now too small for the code, although large objects have 99 % of the bytes.
     put_many(s3, "photos", [f"small/{number}" for number in range(200)])
     room_mib, stored_mib = machine.get("/v1/overview")["room"]["bytes"] / MIB, 0
@@ -185,11 +198,12 @@ def test_the_room_is_weighed_by_bytes_and_full_disks_keep_their_graphs(small_dis
     print(f"the room was {room_mib:.0f} MiB, and {stored_mib} MiB have fitted")
     assert room_mib == pytest.approx(stored_mib, rel=0.15)
     machine.wait_for(lambda: machine.get("/v1/overview"), lambda now: sum(now["last_day"]["failed"]) and not now["room"]["bytes"])
-    with opened.page(first_disk(machine, small_disks)) as page:
+    with opened.page(first_disk(machine, directories)) as page:
         browser.sign_in(page, ACCESS_KEY, SECRET_KEY)
         open_overview(page)
         expect(figure(page, "Room")).to_have_text("Full")
         expect(page.get_by_role("region", name="Space").locator(".meter.alarm")).to_be_visible()
         inspect(page, "full")
-    # With the creation of the bucket, and the put that was refused.
-    machine.wait_for(lambda: sum(machine.get("/v1/overview")["last_day"]["requests"]), lambda seen: seen == 212 + stored_mib)
+    # The bucket, 210 objects, and those that filled the disks.
+    served = 211 + stored_mib
+    machine.wait_for(lambda: machine.get("/v1/overview")["last_day"], lambda day: sum(day["requests"]) - sum(day["failed"]) == served)

@@ -70,12 +70,13 @@ const causeOf = (idle) => /** @type {Record<string, string>} */ (IDLE_WORDS)[idl
 const isUnused = (idle) => ["removed", "waiting"].includes(idle.cause);
 
 /**
- * A bay is a member, or an idle directory without one. A new disk stands beside the member that it replaces.
+ * A bay is a member, or an idle directory without one. A new disk stands beside the member that it replaces, until
+ * that one is removed.
  * @param {View} view
  * @returns {Host[]}
  */
 export function hostsOf(view) {
-  return grouped(view.members, (member) => member.host).map((members) => {
+  return grouped(view.members.filter((member) => member.role !== "gone"), (member) => member.host).map((members) => {
     const name = members[0].host;
     const idles = view.idle_disks.filter((idle) => idle.host === name);
     /** @type {Bay[]} */

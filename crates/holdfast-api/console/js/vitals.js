@@ -32,7 +32,7 @@ function protectionOf({ protection, members_are_disks: areDisks }) {
   const isReduced = disks < healthyDisks || hosts < healthyHosts;
   const detail = [
     areDisks && hosts > 0 && `Or ${counted(hosts, "whole host")}.`,
-    protection.writable_disks < disks && "It is then read-only.",
+    protection.writable_disks < disks && "It would then be read-only.",
     isReduced && `When healthy: ${counted(healthyDisks, noun)}${areDisks && healthyHosts ? ` or ${counted(healthyHosts, "host")}` : ""}.`,
     ...protection.notes,
   ].filter(Boolean).join(" ");

@@ -124,7 +124,7 @@ function viewControls(address, change, signal) {
   };
   const search = h("input", {
     type: "search", class: "grow", value: address.search, "aria-label": "Search names", spellcheck: "false", autocapitalize: "none",
-    placeholder: "Search by any part of a name", on: { input },
+    placeholder: "Search names", on: { input },
   });
   const order = h("select", { "aria-label": "Order", on: { change: () => change({ sort: order.value }) } },
     [...ORDERS].map(([value, title]) => h("option", { value }, title)));
