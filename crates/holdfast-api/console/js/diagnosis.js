@@ -25,10 +25,16 @@ function recoverButton(isDue) {
 const findingItem = ({ message, what_to_do: advice }) =>
   h("li", {}, withCode(message), !advice.startsWith("nothing") && h("div", { class: "dim" }, withCode(`What to do: ${advice}.`)));
 
+/**
+ * Drives in brackets and long paths would push what has happened out of the line.
+ * @param {string} text
+ */
+const shortened = (text) => text.replace(/ \([^()]*\/dev\/[^()]*\)/g, "").replace(/:\/[^\s/]\S{7,}\//g, ":…/");
+
 /** @type {(health: Health, mayRecover: boolean) => HTMLElement} */
 export function healthLine({ level, headline, diagnosis }, mayRecover) {
   const text = diagnosis?.problem ?? headline;
-  return h("div", { class: "health brief" }, sign(level), h("p", { title: text }, withCode(text)),
+  return h("div", { class: "health brief" }, sign(level), h("p", { title: text }, withCode(shortened(text))),
     diagnosis && (diagnosis.recoverable && mayRecover ? recoverButton(true) : h("a", { class: "button", href: "/console/" }, "What to do")));
 }
 
