@@ -113,7 +113,7 @@ def test_two_dead_disks_read_in_three_lines_and_heal(bays, new_machine, new_site
         expect(figure(page, "Protection")).to_have_text("Can lose 1 disk")
         inspect(page, "one-dead")
         bays.pull(machine, directories[4])
-        expect(figure(page, "Protection")).to_have_text("Can lose no disk")
+        expect(figure(page, "Protection")).to_have_text("Cannot afford to lose a disk")
         expect(health(page).get_by_role("term")).to_have_text(["Problem", "Risk", "Do"])
         expect(health(page).get_by_role("listitem")).to_have_count(0)
         inspect(page, "two-dead")

@@ -36,7 +36,7 @@ function protectionOf({ protection, members_are_disks: areDisks }) {
     isReduced && `When healthy: ${counted(healthyDisks, noun)}${areDisks && healthyHosts ? ` or ${counted(healthyHosts, "host")}` : ""}.`,
     ...protection.notes,
   ].filter(Boolean).join(" ");
-  if (!disks) return [isReduced ? "alarm" : "watch", `Can lose no ${noun}`, detail];
+  if (!disks) return [isReduced ? "alarm" : "watch", `Cannot afford to lose a ${noun}`, detail];
   return [isReduced ? "watch" : "good", `Can lose ${counted(disks, noun)}`, detail || "Every object survives that, and requests go on."];
 }
 

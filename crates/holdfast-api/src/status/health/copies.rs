@@ -221,6 +221,10 @@ impl ClusterHealth<'_> {
                 {
                     "add a third disk: name it in --data, and restart the server".clone_into(&mut finding.advice);
                 }
+                FindingKind::SingleCopy if self.has_disks() => {
+                    "mount empty disks at the paths in --data, or name further ones there"
+                        .clone_into(&mut finding.advice);
+                }
                 FindingKind::AllNodesNeeded if self.has_disks() => {
                     "add a disk, or use buckets whose r and w are smaller than the number of disks"
                         .clone_into(&mut finding.advice);

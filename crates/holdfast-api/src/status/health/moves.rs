@@ -200,6 +200,13 @@ impl ClusterHealth<'_> {
                     self.autopilot_plan(dead)
                 )
             }
+            _ if down
+                .iter()
+                .all(|dead| self.layout.role(dead.id) == Some(MemberRole::Spare)) =>
+            {
+                let names = Vec::from_iter(down.iter().map(|dead| self.argument(dead))).join(" ");
+                format!("For a spare that is lost for good, run `holdfast cluster remove {names}`")
+            }
             _ => format!("For what is lost for good, {RECOVER}"),
         }
     }

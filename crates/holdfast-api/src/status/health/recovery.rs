@@ -2,7 +2,7 @@
 //! (decision 71).
 //!
 //! **Invariants**: a step gives up writes only beyond the budget (rule T1) or without a majority, and then says so. No
-//! step removes a member that is up, or one in maintenance whose disk has not been swapped.
+//! step removes a spare, a member that is up, or one in maintenance whose disk has not been swapped.
 //!
 //! **Weak**: nobody can tell a lost machine from one that is switched off, so the operator must know.
 
@@ -11,6 +11,7 @@ use holdfast_core::layout::{Losses, MemberRole};
 use holdfast_core::registry::N_DEFAULT;
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::NodeId;
+use holdfast_core::types::member::state::MemberState;
 use holdfast_core::types::quorum::majority;
 use holdfast_objects::server::MemberStatus;
 
@@ -185,6 +186,10 @@ impl Outage<'_> {
         };
         let (revival, supply) = (self.revival(), self.supply(&unpaired));
         let step = if gives_up { RecoveryStep::GiveUp } else { step };
+        // A member that only this node cannot reach may be about to connect.
+        let is_confirmed = |dead: &&MemberStatus| {
+            !matches!(dead.state, MemberState::Up | MemberState::Suspect) || health.is_swapped(dead)
+        };
         let needs_no_hardware = !gives_up && !is_short && self.is_of_single_disks();
         let action = if gives_up {
             self.last_resort(&supply)
@@ -206,7 +211,7 @@ impl Outage<'_> {
         NextStep {
             action,
             plan: Some(health.plan(step, summary, &self.dead, Some(change))),
-            is_ready: unpaired.is_empty() || needs_no_hardware,
+            is_ready: (unpaired.is_empty() || needs_no_hardware) && self.dead.iter().all(is_confirmed),
         }
     }
 
@@ -414,9 +419,15 @@ impl ClusterHealth<'_> {
         risks.iter().map(|risk| (*risk).to_owned()).chain(backup).collect()
     }
 
-    /// The members that are down, and that nobody has removed.
+    /// The members that are down, and that nobody has removed. Spares are left out, because one that is still joining
+    /// looks down.
     pub(super) fn absent_members(&self) -> impl Iterator<Item = &MemberStatus> {
-        let stays = |member: &MemberStatus| !matches!(self.layout.role(member.id), None | Some(MemberRole::Gone));
+        let stays = |member: &MemberStatus| {
+            matches!(
+                self.layout.role(member.id),
+                Some(MemberRole::Serving | MemberRole::Leaving)
+            )
+        };
         self.view
             .members
             .iter()

@@ -122,10 +122,10 @@ pub(crate) fn stop_warning(
 /// Such as "Can lose 2 disks or 1 host."
 pub(crate) fn budget_sentence(layout: &Layout, budget: Budget) -> String {
     let are_disks = layout.settings().members_are_disks;
-    let members = match budget.disks {
-        0 if are_disks => "no disk".to_owned(),
-        0 => "no node".to_owned(),
-        count => members_text(layout, count),
+    let beginning = match budget.disks {
+        0 if are_disks => "Cannot afford to lose a disk".to_owned(),
+        0 => "Cannot afford to lose a node".to_owned(),
+        count => format!("Can lose {}", members_text(layout, count)),
     };
     let ending = match budget {
         Budget {
@@ -136,7 +136,7 @@ pub(crate) fn budget_sentence(layout: &Layout, budget: Budget) -> String {
         Budget { hosts: 1.., .. } if are_disks => format!(" or {}", counted(budget.hosts as u64, "host", "hosts")),
         _ => String::new(),
     };
-    format!("Can lose {members}{ending}.")
+    format!("{beginning}{ending}.")
 }
 
 fn facts_of(buckets: Vec<BucketSettings>) -> CodeFacts {
@@ -261,8 +261,8 @@ mod tests {
                 0,
                 "Can lose 1 disk, but is then read-only. All disks are in one host",
             ),
-            ("x2", 1, "Can lose no disk, and is read-only."),
-            ("x4", 2, "Can lose no disk. Some writes may exist only on"),
+            ("x2", 1, "Cannot afford to lose a disk, and is read-only."),
+            ("x4", 2, "Cannot afford to lose a disk. Some writes may exist only on"),
             ("x7 x4 x4", 0, "Can lose 1 disk or 1 host."),
             ("x8 x4 x4", 0, "Can lose 1 disk. Without host a, which has 8 of the 16"),
         ] {
@@ -273,7 +273,7 @@ mod tests {
         assert_eq!(of_nodes("x1 x1 x1"), "Can lose 1 node.");
         assert_eq!(
             of_nodes("x1 x1"),
-            "Can lose no node. Losing 1 node would make requests fail, but destroy no object."
+            "Cannot afford to lose a node. Losing 1 node would make requests fail, but destroy no object."
         );
     }
 
@@ -290,7 +290,7 @@ mod tests {
         );
         assert_eq!(
             sentence(&layout, &buckets, 0),
-            "Can lose no disk. The quorums of scratch lower that."
+            "Cannot afford to lose a disk. The quorums of scratch lower that."
         );
         let losses = Losses {
             damaged: [NodeId(2)].into(),
@@ -298,7 +298,7 @@ mod tests {
         };
         assert_eq!(
             protection_text(&protection(&layout, &[], &CodeFacts::default(), &losses)),
-            "Can lose no disk. The damage on b counts as a loss until it is repaired."
+            "Cannot afford to lose a disk. The damage on b counts as a loss until it is repaired."
         );
     }
 

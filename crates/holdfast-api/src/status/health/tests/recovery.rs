@@ -77,7 +77,7 @@ fn two_dead_disks_with_their_drives_take_under_80_words() {
 #[test]
 fn the_risk_names_the_requests_that_fail() {
     let risk = |story: Story| story.failed(2).failed(3).diagnosis().risk;
-    assert!(risk(machine(6, 4, true)).starts_with("All requests work. Can lose no disk."));
+    assert!(risk(machine(6, 4, true)).starts_with("All requests work. Cannot afford to lose a disk."));
     assert!(risk(machine(6, 4, false)).starts_with("Some multipart uploads and conditional writes fail."));
     assert!(risk(Story::of(5).with_photos()).starts_with("Some reads, multipart uploads and"));
 }
@@ -171,6 +171,14 @@ fn an_upgraded_machine_is_told_of_auto_while_nothing_is_broken() {
     assert!(tips(machine(6, 4, false)).ends_with("Run `holdfast cluster erasure auto`."));
     assert_eq!(tips(machine(6, 4, false).failed(2)), "");
     assert_eq!(tips(machine(6, 4, true)), "");
+}
+
+/// New disks that had joined but not started yet were taken for dead, and removed.
+#[test]
+fn a_spare_that_looks_down_is_not_removed() {
+    let mut story = Story::of_disks(3).with_photos().down(2, 0).down(3, 0);
+    story.spares = 2;
+    story.proposes(None, "joins within a minute");
 }
 
 #[test]
