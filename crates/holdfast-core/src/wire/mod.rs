@@ -1,7 +1,7 @@
 //! What crosses the boundary of a node: the requests of clients, messages between nodes, effects for the
 //! runtime. These are plain values, and [`format`] has their bytes.
 //!
-//! `request` and `registry_change` are what clients ask, and `fault` is why they are refused. `message` is
+//! `request` and `registry_change` are what clients ask, and `request_error` and `fault` say why that fails. `message` is
 //! what nodes say, with `round_message`, `layout_message`, `piece_message` and `route_reply` for Paxos, layouts,
 //! erasure coding and gateways. `effect` goes to the runtime, `load` names rows to read from the disk, and `operation` is the state
 //! machine that awaits replies.
@@ -16,6 +16,7 @@ pub(crate) mod operation;
 pub mod piece_message;
 pub mod registry_change;
 pub mod request;
+mod request_error;
 pub mod round_message;
 pub mod route_reply;
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use crate::types::amendment::{Amender, Amendment};
 use crate::types::bucket::{BucketSettings, Versioning};
-use crate::types::condition::{Unmet, WriteCondition};
+use crate::types::condition::WriteCondition;
 use crate::types::content::{Manifest, StoredBody};
 use crate::types::context::Context;
 use crate::types::ids::{ChunkId, Dot, NodeId, ObjectKey, PartId, Partition, Position, RequestId, UploadId, VersionId};
@@ -16,6 +16,7 @@ use crate::types::import::{ImportedValue, ImportedVersion};
 use crate::types::record::Record;
 use crate::types::version::VersionRank;
 use crate::wire::format::encoded::EncodedRecord;
+pub use crate::wire::request_error::{ReadFault, StateChange, WriteError, WriteFault};
 
 /// A request with what all requests share.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -499,114 +500,4 @@ pub struct Location {
     pub preference_list: Vec<NodeId>,
     /// How many of them are homes.
     pub homes: u8,
-}
-
-/// A write that failed.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct WriteError {
-    pub state: StateChange,
-    pub fault: WriteFault,
-}
-
-/// Whether a failed write has changed anything.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum StateChange {
-    Unchanged,
-    /// The write may take effect, now or later. A retry with the same request id is safe.
-    Unknown,
-}
-
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum WriteFault {
-    /// Fewer homes can be reached than copies are needed.
-    Unavailable {
-        needed: u8,
-        reached: u8,
-        /// Homes that could not be reached.
-        down: Vec<NodeId>,
-    },
-    /// Too few homes answered before the deadline.
-    TimedOut {
-        needed: u8,
-        synced: u8,
-    },
-    /// The put's context is so old that more than 100 siblings would be left (rule D4).
-    TooManySiblings,
-    /// The request id was used before for another key or another content (rule D7).
-    RequestIdReused,
-    /// A tick is more than 60 s ahead of a home's clock (rule S4).
-    ClockRefused,
-    DiskFull,
-    /// This node's copy of the key is damaged, and no other copy could be read.
-    Damaged,
-    /// There is no open upload with this id.
-    NoSuchUpload,
-    /// The commit deadline of the body has passed (rule D10).
-    CommitDeadlinePassed,
-    Overloaded,
-    /// A round has found that the condition does not hold. That is final: no attempt at this request
-    /// has taken effect, and none will (rule C8).
-    Unmet(Unmet),
-    /// Other writers of the key came first until the deadline.
-    Contended,
-    /// The write needs a round, and a home runs a release without rounds (rule L8).
-    NeedsUpgrade,
-    /// The bucket is closed while a deletion checks that it is empty (rule B5).
-    BucketDeleting,
-    BucketDeleted,
-    /// The bucket's versioning has changed since the settings of this write were read (rule V4).
-    SettingsChanged,
-    /// The members that can be reached lie on fewer hosts than the copies must (rule K6).
-    TooFewHosts {
-        needed: u8,
-        reached: u8,
-        /// Homes that could not be reached.
-        down: Vec<NodeId>,
-    },
-    /// Half of a single machine's disks are down, and the others are fewer than W (rule T5).
-    ReadOnly {
-        needed: u8,
-        reached: u8,
-        down: Vec<NodeId>,
-    },
-}
-
-impl WriteFault {
-    /// Whether another node may succeed.
-    #[must_use]
-    pub const fn may_be_cured(&self) -> bool {
-        matches!(
-            self,
-            Self::Unavailable { .. }
-                | Self::TooFewHosts { .. }
-                | Self::ReadOnly { .. }
-                | Self::DiskFull
-                | Self::Damaged
-                | Self::Overloaded
-                | Self::ClockRefused
-        )
-    }
-}
-
-/// Why a read failed.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum ReadFault {
-    /// Fewer homes can be reached than answers are needed.
-    Unavailable {
-        needed: u8,
-        reached: u8,
-        /// Homes that could not be reached.
-        down: Vec<NodeId>,
-    },
-    /// Too few homes answered before the deadline.
-    TimedOut {
-        needed: u8,
-        answered: u8,
-    },
-    /// Every copy that could be reached is damaged. That does not mean *absent* (rule Q3).
-    Damaged,
-    NoSuchUpload,
-    Overloaded,
-    /// Every member has answered, and none has an intact copy of the chunk (rule D11).
-    Lost,
 }
