@@ -26,7 +26,7 @@ use crate::records::side_records::{KeyLines, SideIndex};
 const KEYS_AT_ONCE: usize = 32;
 
 /// Such a half cannot know its age (rule T5), so its backup must not displace a whole one.
-const RESTARTED_HALF: &str = "half of the disks are missing since the start, and may have later writes";
+pub(super) const RESTARTED_HALF: &str = "half of the disks are missing since the start, and may have later writes";
 
 /// Versions by key, and newest first within a key. Hidden siblings follow their null version on the same page.
 #[derive(Default, Debug)]

@@ -32,6 +32,8 @@ pub async fn page(backend: &Backend, bucket: &Bucket, key: Option<&str>, after: 
     let is_abstaining = |member| view.trust_of(member).is_some_and(|trust| trust != Trust::Sound);
     let silent = Vec::from_iter(view.members.iter().filter(|member| !member.up || is_abstaining(member)));
     let may_find_more = match &whole {
+        // The disks of a restarted half have all answered, although they are unconfirmed (rule T5).
+        Ok(page) if page.gaps == [export::RESTARTED_HALF] => false,
         Ok(page) => !page.gaps.is_empty() && silent.iter().any(|member| member.up),
         Err(error) => matches!(error, OperationError::Read(ReadFault::Unavailable { .. })),
     };
