@@ -102,6 +102,8 @@ EXCLUDED += ["--exclude-operation-id", "set_remote"]
 EXCLUDED += ["--exclude-path", "/v1/secrets/{name}/replace"]
 # So would one that drained the node.
 EXCLUDED += ["--exclude-path", "/v1/layout/apply", "--exclude-operation-id", "recover"]
+# A demoted bucket would refuse all later writes.
+EXCLUDED += ["--exclude-operation-id", "demote_bucket"]
 # Schemathesis cannot make a stream of versions.
 EXCLUDED += ["--exclude-operation-id", "export_bodies", "--exclude-operation-id", "restore_versions"]
 EXCLUDED += ["--exclude-operation-id", "return_versions"]

@@ -115,6 +115,8 @@ def needs(op: str) -> Json:
         return {".keep_versions_days": 0}
     if op in IMPORT_NEEDS:
         return IMPORT_NEEDS[op]
+    if op == "demote_bucket":
+        return {".origin_id": "cluster/bucket", ".origin_bucket": "elsewhere"}
     if op == "start_restore":
         return {".source": "probe", ".definition": SAVED_BUCKET}
     if op in ("delete_objects", "move_objects"):
@@ -390,6 +392,27 @@ def _(op: str, name: str) -> None:
         time.sleep(0.2)
     assert (last["surplus"], last["pruned"]) == (2, 1)
     assert [call("read_object", bucket=target, key=key).status_code for key in ("a", "b")] == [404, 200]
+    ok("remove_bucket_configuration", bucket=bucket, kind="replication")
+
+
+@probe("demote_bucket", ".origin_id .origin_bucket")
+def demotion(op: str, name: str) -> None:
+    given = needs(op) | {"bucket": ok("create_bucket", bucket=fresh())["name"]}
+    assert call(op, given | {name: ""}).status_code == 400
+    assert ok(op, given)["replicas"][0]["origin"] == "elsewhere"
+    assert ok("get_replication_end", bucket=given["bucket"])["origin_id"] == "cluster/bucket"
+    assert call(op, given | {".origin_id": "another"}).status_code == call("put_object", bucket=given["bucket"]).status_code == 409
+    ok("promote_replica", bucket=given["bucket"])
+
+
+@probe("get_replication_end", "after")
+def page_of_the_queue(op: str, name: str) -> None:
+    bucket = ok("create_bucket", bucket=fresh())["name"]
+    rules = {"Role": "itself", "Rules": [{"Status": "Enabled", "Destination": {"Bucket": fresh()}}]}
+    ok("replace_bucket_configuration", {".configuration": rules}, bucket=bucket, kind="replication")
+    ok("put_object", bucket=bucket)
+    assert [len(ok(op, {name: position}, bucket=bucket)["ledger"]["waiting"]) for position in ("", "z")] == [1, 0]
+    assert call(op, {name: "z" * 1025}, bucket=bucket).status_code == 400
     ok("remove_bucket_configuration", bucket=bucket, kind="replication")
 
 

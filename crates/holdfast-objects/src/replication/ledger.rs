@@ -5,9 +5,10 @@
 use std::sync::Arc;
 
 use holdfast_core::types::bucket::Bucket;
-use holdfast_core::types::ids::Tick;
+use holdfast_core::types::ids::{KEY_BYTES_MAX, Tick};
 use holdfast_core::wire::request::WantedBodies;
 use holdfast_s3::configuration::replication::REPLICATION;
+use holdfast_s3::error::ErrorCode::InvalidArgument;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 
 use super::queue::lateness_ms;
@@ -46,6 +47,10 @@ pub async fn page(backend: &Backend, bucket: &Bucket, after: &str) -> BackendRes
     let Some(rules) = backend.configuration_document(bucket, REPLICATION).await? else {
         return Ok(None);
     };
+    if after.len() > KEY_BYTES_MAX {
+        let invalid = "The parameter after must be empty, or the position that the previous page has returned.";
+        return Err(InvalidArgument.because(invalid).into());
+    }
     let (id, queues) = (
         bucket.settings.id,
         hidden_bucket(&backend.client, REPLICATION_BUCKET).await?,
