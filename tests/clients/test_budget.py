@@ -33,7 +33,8 @@ def test_a_host_is_stopped_and_replaced_within_the_budget(new_machine, work):
         s3.put_object(Bucket="photos", Key=key, Body=body)
     rack.lose((1, 1, 1))
     rack.restart()
-    wait_for_sentence(rack, "Cannot afford to lose a disk.")
+    protection = rack.first.status()["protection"]
+    assert (protection["disks"], protection["hosts"], protection["is_exceeded"]) == (0, 0, False)
     assert "3 disks of host b" in warning_of_maintenance(rack, "host:c")
     assert "may be lost" not in holdfast("cluster", "remove", "host:b", "--dry-run").stdout
     assert "no spare" in holdfast("cluster", "replace", "host:b", "--yes", check=False).stderr
