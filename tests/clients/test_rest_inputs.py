@@ -344,6 +344,15 @@ def _(op: str, name: str) -> None:
     assert ok(op, report)["last_whole"][name[1:]] == report[name] == ok("last_backup")["last"][name[1:]]
 
 
+@probe("rename_host", ".old .new")
+def _(op: str, name: str) -> None:
+    host, other = ok("layout_status")["members"][0]["host"], fresh()
+    assert call(op, {".old": other, ".new": fresh()}).status_code == 404
+    for old, new in ((host, other), (other, host)):
+        ok(op, {".old": old, ".new": new})
+        assert ok("layout_status")["members"][0]["host"] == new
+
+
 @probe("remember_archive", ".archive .dry_run")
 def _(op: str, name: str) -> None:
     asked = {".archive": fresh(), ".dry_run": name == ".dry_run"}
