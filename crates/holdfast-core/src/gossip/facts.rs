@@ -37,6 +37,8 @@ struct KnownFacts {
     priority: u8,
     /// [`FactTable::sent_count`] when they were last sent.
     last_sent: u64,
+    /// They hide the facts of another run with the same generation, so their member must be shown them.
+    is_disputed: bool,
 }
 
 /// The priority that a member's facts get when they replace earlier ones.
@@ -56,11 +58,24 @@ fn priority_of(before: &MemberFacts, after: &MemberFacts) -> u8 {
     }
 }
 
+/// Whether two runs of a member have taken the same generation. That can happen after a wiped disk, whose boots are
+/// counted anew.
+fn collide(one: &MemberFacts, other: &MemberFacts) -> bool {
+    one.generation == other.generation && one.facts.run != other.facts.run
+}
+
 impl FactTable {
+    pub(super) fn collides_with(&self, stated: &MemberFacts) -> bool {
+        (self.known.get(&stated.node)).is_some_and(|known| collide(&known.member, stated))
+    }
+
     /// Stores facts unless newer ones are known.
     pub(crate) fn learn(&mut self, member: MemberFacts) {
-        let (priority, last_sent) = match self.known.get(&member.node) {
-            Some(known) if known.member.age() >= member.age() => return,
+        let (priority, last_sent) = match self.known.get_mut(&member.node) {
+            Some(known) if known.member.age() >= member.age() => {
+                known.is_disputed |= collide(&known.member, &member);
+                return;
+            }
             Some(known) => (known.priority.max(priority_of(&known.member, &member)), known.last_sent),
             None => (NEWS_REPEATS, 0),
         };
@@ -73,6 +88,7 @@ impl FactTable {
             member,
             priority,
             last_sent,
+            is_disputed: false,
         };
         self.known.insert(known.member.node, known);
     }
@@ -113,6 +129,11 @@ impl FactTable {
     /// priority. Among equal ones, those go first that have waited longest.
     pub(crate) fn piggyback(&mut self, me: NodeId, to: NodeId, count_max: usize) -> Vec<MemberFacts> {
         let mut chosen = Vec::from_iter(self.known.get(&me).map(|known| known.member.clone()));
+        if let Some(known) = self.known.get_mut(&to)
+            && core::mem::take(&mut known.is_disputed)
+        {
+            chosen.push(known.member.clone());
+        }
         while chosen.len() < count_max {
             let is_wanted = |node| node != to && !chosen.iter().any(|other| other.node == node);
             let wanted = self.known.values_mut().filter(|known| is_wanted(known.member.node));

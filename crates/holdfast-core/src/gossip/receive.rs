@@ -65,6 +65,8 @@ impl Gossip {
                 if is_ending {
                     self.apply_goodbye(now, node, generation, effects);
                 }
+            } else if stated.node == self.me && self.facts.collides_with(&stated) {
+                self.disown_earlier_facts(now, effects);
             }
         }
         self.learn_marks(&datagram.marks, storage, effects);

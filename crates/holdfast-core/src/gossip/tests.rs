@@ -396,6 +396,18 @@ fn a_node_on_a_wiped_disk_is_heard() {
     );
 }
 
+/// The facts of an earlier run had the same generation and a higher version, so one member ignored the present ones.
+#[test]
+fn facts_of_an_earlier_run_in_the_same_generation_give_way() {
+    let (mut cluster, node) = (Cluster::new(3), NodeId(2));
+    cluster.run(5);
+    let facts = &mut cluster.nodes[0].as_mut().unwrap().facts;
+    (1..=50).for_each(|run| facts.change(node, |facts| facts.run = run));
+    cluster.run(10);
+    let mut tables = cluster.nodes.iter().flatten().map(|gossip| &gossip.facts);
+    assert!(cluster.all_up() && tables.all(|facts| facts.of(node).unwrap().run == 0));
+}
+
 #[test]
 fn old_datagrams_change_nothing() {
     let mut cluster = Cluster::new(4);
