@@ -126,7 +126,8 @@ mod tests {
 
     #[test]
     fn an_older_node_gives_a_headline_and_a_list() {
-        let shown = |answer: &Value| status_text(&RestAnswer::from_json(answer.clone()).expect("readable"), false);
+        let shown =
+            |answer: &serde_json::Value| status_text(&RestAnswer::from_json(answer.clone()).expect("readable"), false);
         let finding = |message| json!({ "message": message, "what_to_do": "start b" });
         let mut answer = json!({ "sentence": "One. Two.", "findings": [finding("One."), finding("Two.")] });
         assert_eq!(shown(&answer), "One. Two.\n  do: start b");
