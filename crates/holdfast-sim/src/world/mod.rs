@@ -12,6 +12,7 @@ mod codes;
 mod dead_disks;
 mod disk;
 mod effects;
+mod event;
 mod failing_disk;
 mod faults;
 mod gateway;
@@ -37,16 +38,12 @@ mod rot;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use holdfast_core::gateway::GatewayInput;
 use holdfast_core::layout::{Budget, Layout, LayoutStamp};
 use holdfast_core::node::Input;
 use holdfast_core::types::ids::{ChunkId, ClusterId, NodeId, Partition};
-use holdfast_core::types::old_copy::OldRecordsCursor;
 use holdfast_core::types::planted::Planted;
-use holdfast_core::types::storage::{ChunkToken, WriteSeq};
 use holdfast_core::wire::effect::ClientToken;
-use holdfast_core::wire::message::Envelope;
 use holdfast_core::wire::request::{Answer, ClientRequest};
 use holdfast_store::LoadedRows;
 
@@ -58,6 +55,7 @@ use crate::rng::{Rng, Stream};
 use crate::truth::WriteIx;
 
 pub use disk::RecordingDisk;
+use event::{Event, addressee};
 pub use faults::ActiveFault;
 pub use machine::{Process, SimulatedMachine};
 pub use network::Network;
@@ -95,98 +93,6 @@ struct RareWork {
     sweeps: bool,
     /// Includes comparisons.
     scrubs: bool,
-}
-
-enum Event {
-    Deliver {
-        from: usize,
-        to: usize,
-        to_incarnation: u32,
-        envelope: Box<Envelope>,
-    },
-    Timer {
-        member: usize,
-        planned_us: u64,
-        incarnation: u32,
-    },
-    Datagram {
-        from: usize,
-        to: usize,
-        bytes: Bytes,
-    },
-    GossipTimer {
-        member: usize,
-        planned_us: u64,
-        incarnation: u32,
-    },
-    /// Checks what members think of each other.
-    Inspect,
-    GatewayTimer {
-        planned_us: u64,
-        incarnation: u32,
-    },
-    GatewayDies,
-    SyncDone {
-        member: usize,
-        incarnation: u32,
-        seq: WriteSeq,
-    },
-    ChunkDone {
-        member: usize,
-        incarnation: u32,
-        token: ChunkToken,
-    },
-    LoadDone(Box<loads::PendingLoad>),
-    Coded(Box<codes::PendingJob>),
-    Arrive {
-        member: usize,
-        token: ClientToken,
-        request: Box<ClientRequest>,
-    },
-    Client(ClientEvent),
-    /// Ends the pause of a client early.
-    Rush(ClientIx),
-    Detect {
-        from: usize,
-        to: usize,
-    },
-    Start {
-        member: usize,
-    },
-    /// A fault strikes this machine, or any.
-    BeginFault(Option<usize>),
-    /// An operator asks for a change of the members.
-    Operate,
-    ChangeCode,
-    /// The operator takes the next step after a loss within the budget.
-    Recover,
-    ReadOldRecords(usize, OldRecordsCursor),
-    VictimDies,
-    VictimReturns,
-    EndFault(Box<ActiveFault>),
-    /// Takes or restores the backup of a disk, if that is possible now.
-    AdvanceBackup,
-    /// Moves a node's data aside, if the process is still the same.
-    MoveDataAside {
-        member: usize,
-        incarnation: u32,
-    },
-    /// Restarts a node that asked for it, if the process is still the same.
-    StartAgain {
-        member: usize,
-        incarnation: u32,
-    },
-    /// Ends a process whose disk hangs, if the process is still the same.
-    DiskTimesOut {
-        member: usize,
-        incarnation: u32,
-        is_final: bool,
-    },
-    /// Cuts the power, if the process is still the same.
-    PowerFails {
-        member: usize,
-        incarnation: u32,
-    },
 }
 
 /// A request that waits for its reply.
@@ -575,39 +481,5 @@ impl World {
         };
         let cause = Cause::of(&input, node);
         self.feed_loaded(monitor, member, input, cause, LoadedRows::default(), None);
-    }
-}
-
-fn addressee(event: &Event) -> Option<usize> {
-    match event {
-        Event::Deliver { to: member, .. }
-        | Event::Datagram { to: member, .. }
-        | Event::Timer { member, .. }
-        | Event::GossipTimer { member, .. }
-        | Event::SyncDone { member, .. }
-        | Event::ChunkDone { member, .. }
-        | Event::Arrive { member, .. }
-        | Event::Detect { from: member, .. } => Some(*member),
-        Event::LoadDone(load) => Some(load.member),
-        Event::Coded(job) => Some(job.member),
-        Event::Client(_)
-        | Event::Rush(_)
-        | Event::Start { .. }
-        | Event::BeginFault(_)
-        | Event::Operate
-        | Event::ChangeCode
-        | Event::Recover
-        | Event::ReadOldRecords(..)
-        | Event::VictimDies
-        | Event::VictimReturns
-        | Event::EndFault(_)
-        | Event::AdvanceBackup
-        | Event::MoveDataAside { .. }
-        | Event::StartAgain { .. }
-        | Event::DiskTimesOut { .. }
-        | Event::PowerFails { .. }
-        | Event::GatewayTimer { .. }
-        | Event::GatewayDies
-        | Event::Inspect => None,
     }
 }
