@@ -74,7 +74,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "the space of what was deleted waits for {{ $labels.member }}"
-          do: "`holdfast cluster status` says why; start that member, or set its clock"
+          do: "`holdfast cluster status --details` says why; start that member, or set its clock"
       - alert: HoldfastGarbageBacklog
         expr: max by (job) (holdfast_health_finding{kind="garbage_backlog"}) == 1
         for: 1h
@@ -112,7 +112,7 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: "coded chunks have lacked fragments for 15 minutes, and no member is in maintenance"
-          do: "`holdfast cluster status` says how many more they can lose; stop nothing else until all members are up and have disk space"
+          do: "`holdfast cluster status --details` says how many more they can lose; stop nothing else until all members are up and have disk space"
       - alert: HoldfastEmptySlots
         expr: max by (job) (holdfast_health_finding{kind="empty_slots"}) == 1
         for: 15m

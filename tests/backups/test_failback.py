@@ -29,7 +29,7 @@ class Sites:
         token = first.work / "second-token"
         token.touch(mode=0o600)
         token.write_text(second.cluster.environment["HOLDFAST_ADMIN_TOKEN"])
-        self.command = ["replication", "failback", "photos", "--from", back.url, "--from-token-file", token]
+        self.command = ["replication", "failback", "photos", "--from", back.url, "--from-token-file", token, "--delete-missing"]
         back.fault = self.count_answer
 
     def count_answer(self, request):
@@ -101,6 +101,8 @@ def test_only_the_differences_travel_and_no_unsent_write_is_lost(sites):
     assert (fates, preview["differences"]) == (expected, differences)
     unasked = first.holdfast(*sites.command, check=False)
     assert unasked.returncode == 2 and "--yes" in unasked.stderr and "'new here'" in unasked.stdout
+    undecided = first.holdfast(*sites.command[:-1], "--yes", check=False)
+    assert undecided.returncode == 2 and "--delete-missing" in undecided.stderr
     assert inventory(a, "photos") == ours and not first.rest("GET", "/v1/replication")["replicas"]
 
     fates, result = sites.fail_back()

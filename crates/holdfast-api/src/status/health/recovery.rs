@@ -97,6 +97,21 @@ impl NextStep {
 
 impl Outage<'_> {
     pub(super) fn next_step(&self) -> NextStep {
+        // A member that only this node cannot reach may be about to connect.
+        let is_confirmed = |dead: &&MemberStatus| {
+            !matches!(dead.state, MemberState::Up | MemberState::Suspect)
+                || self.health.is_swapped(dead)
+                || self.has_empty_disk(dead)
+        };
+        let step = self.step_for_dead();
+        if self.dead.iter().all(is_confirmed) {
+            step
+        } else {
+            NextStep::manual(step.action)
+        }
+    }
+
+    fn step_for_dead(&self) -> NextStep {
         let health = self.health;
         let is_planned = |other: &&MemberStatus| self.dead.iter().all(|dead| dead.id != other.id);
         let planned = health.names_of(&Vec::from_iter(health.absent_members().filter(is_planned)));
@@ -186,10 +201,6 @@ impl Outage<'_> {
         };
         let (revival, supply) = (self.revival(), self.supply(&unpaired));
         let step = if gives_up { RecoveryStep::GiveUp } else { step };
-        // A member that only this node cannot reach may be about to connect.
-        let is_confirmed = |dead: &&MemberStatus| {
-            !matches!(dead.state, MemberState::Up | MemberState::Suspect) || health.is_swapped(dead)
-        };
         let needs_no_hardware = !gives_up && !is_short && self.is_of_single_disks();
         let action = if gives_up {
             self.last_resort(&supply)
@@ -211,7 +222,7 @@ impl Outage<'_> {
         NextStep {
             action,
             plan: Some(health.plan(step, summary, &self.dead, Some(change))),
-            is_ready: (unpaired.is_empty() || needs_no_hardware) && self.dead.iter().all(is_confirmed),
+            is_ready: unpaired.is_empty() || needs_no_hardware,
         }
     }
 

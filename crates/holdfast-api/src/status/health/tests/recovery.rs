@@ -5,6 +5,7 @@ use holdfast_core::layout::Half;
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{BucketId, NodeId};
 use holdfast_core::types::member::facts::Trust;
+use holdfast_core::types::member::state::MemberState;
 
 use super::disks::swapped;
 use super::{Story, facts};
@@ -72,6 +73,14 @@ fn two_dead_disks_with_their_drives_take_under_80_words() {
             assert!(!text.contains(jargon), "{text}");
         }
     }
+}
+
+#[test]
+fn a_disk_that_is_only_suspected_is_not_removed() {
+    let mut story = machine(12, 6, true).failed(2);
+    story.proposes(Some(Remove), "holdfast recover");
+    story.member(2).state = MemberState::Suspect;
+    story.proposes(None, "holdfast recover");
 }
 
 #[test]

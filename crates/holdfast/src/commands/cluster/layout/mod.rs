@@ -186,15 +186,19 @@ fn replacements(mut names: impl Iterator<Item = String>) -> Result<Vec<MemberRep
 }
 
 fn recovery_args(last_resort: &LastResortArgs, how: ChangeArgs) -> Result<recover::RecoverArgs, Failure> {
-    if last_resort.force || how.ignore_space {
+    // A script whose variables are empty must not give up data.
+    if last_resort.force || last_resort.give_up || how.ignore_space {
         let advice = "name the members, or run `holdfast recover`";
-        return Err(Failure::usage("--force and --ignore-space need names", advice));
+        return Err(Failure::usage(
+            "--force, --give-up and --ignore-space need names",
+            advice,
+        ));
     }
     Ok(recover::RecoverArgs {
         yes: how.yes,
         dry_run: how.dry_run,
         no_wait: how.no_wait,
-        give_up: last_resort.give_up,
+        give_up: false,
         rest: how.rest,
     })
 }

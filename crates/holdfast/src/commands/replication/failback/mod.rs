@@ -67,6 +67,9 @@ pub struct FailbackArgs {
     /// Keep the objects that are gone at the replica, because it may have lost them
     #[arg(long)]
     keep_missing: bool,
+    /// Delete those objects here, too. With --yes, one of these two flags must decide
+    #[arg(long, overrides_with = "keep_missing")]
+    delete_missing: bool,
     /// Only show the differences; change nothing
     #[arg(long, short = 'n')]
     dry_run: bool,
@@ -135,10 +138,15 @@ pub async fn run(args: &FailbackArgs, json: bool) -> Result<(), Failure> {
                 .await?;
             failback.await_status(true).await?;
         }
-        let warning = failback.preview(&ours, &theirs, &past).await?;
+        let (warning, deletions) = failback.preview(&ours, &theirs, &past).await?;
         if !args.dry_run {
             if !args.yes {
                 confirm(&warning, "run the command again when the clients can move")?;
+            } else if deletions > 0 && !args.keep_missing && !args.delete_missing {
+                return Err(Failure::usage(
+                    format!("{} would be deleted here for good", amount(deletions, "version")),
+                    "add --delete-missing, or --keep-missing if the replica may have lost data",
+                ));
             }
             failback.switch(&ours, &theirs).await?;
         }
@@ -215,13 +223,13 @@ impl Failback {
         }
     }
 
-    /// Returns the warning that the operator must accept.
+    /// Returns the warning that the operator must accept, and the number of deletions.
     async fn preview(
         &mut self,
         ours: &ReplicationEnd,
         theirs: &ReplicationEnd,
         past: &SharedPast,
-    ) -> Result<String, Failure> {
+    ) -> Result<(String, u64), Failure> {
         let began = Instant::now();
         let counts = self.round(false).await?;
         let (name, target, pause_s) = (&self.origin.name, &self.target, began.elapsed().as_secs() + 1);
@@ -250,10 +258,12 @@ impl Failback {
             }
         }
         self.report.out.flush()?;
-        Ok(format!(
-            "hf://{name} is read-only while that is copied. Then {target} becomes read-only, and about {} later clients must write here",
+        let warning = format!(
+            "hf://{name} is read-only while that is copied, with {}. Then {target} becomes read-only, and about {} later clients must write here",
+            amount(counts.deleted, "deletion"),
             rough_duration(pause_s)
-        ))
+        );
+        Ok((warning, counts.deleted))
     }
 
     async fn switch(&mut self, ours: &ReplicationEnd, theirs: &ReplicationEnd) -> Result<(), Failure> {
