@@ -265,6 +265,8 @@ listed_enum! {
         HalvesDestroyed,
         DestroyedWhileJoint,
         SurvivorsRestarted,
+        /// The loss of a half was put off, because a vote on the layout was under way (rule T5).
+        HalvesSparedByVote,
         /// Requests that had to succeed without the destroyed disks.
         RequestsAfterLoss,
         ReadsOfHalves,
@@ -281,7 +283,8 @@ listed_enum! {
 
 impl Situation {
     /// Situations that a few hundred seeds may miss.
-    pub const RARE: [Self; 15] = [
+    pub const RARE: [Self; 16] = [
+        Self::HalvesSparedByVote,
         Self::HalvesDestroyed,
         Self::ReadsOfHalves,
         Self::TakeOvers,

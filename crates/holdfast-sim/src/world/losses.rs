@@ -45,7 +45,9 @@ impl World {
         // No node can count rot that it has not found, so the rotting disk is one of those that are lost. So is a disk that
         // was refilled, because it may have copied a damaged register as damaged (rule C6).
         let has_rotted = monitor.coverage.count(Situation::Rotted) > 0;
-        let may_be_damaged = |disk: &usize| has_rotted && (*disk == self.victim() || self.members[*disk].is_disk_lost);
+        let has_spread = monitor.coverage.count(Situation::RegistersDamaged) > 0;
+        let may_be_damaged =
+            |disk: &usize| has_rotted && (*disk == self.victim() || has_spread && self.members[*disk].is_disk_lost);
         let damaged = MachineSet::from_iter(self.unremoved().iter().filter(may_be_damaged));
         losses.retain(|loss| *loss != MachineSet::default() && loss.includes(damaged));
         if losses.is_empty() {
@@ -61,7 +63,8 @@ impl World {
         let lost_count = voters.iter().filter(|voter| disks.has(**voter)).count();
         let leaves_half = budget.disks > budget.writable_disks && 2 * lost_count == voters.len();
         // A half that has accepted another layout cannot know whether that was chosen, and serves nothing (rule T5).
-        if leaves_half && self.voted_in == Some(self.layout.stamp()) {
+        if leaves_half && self.voting_until >= Some((self.layout.stamp(), self.now_us)) {
+            monitor.coverage.note(Situation::HalvesSparedByVote);
             return false;
         }
         self.check_budget(monitor, reader);

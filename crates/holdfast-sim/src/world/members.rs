@@ -18,6 +18,9 @@ use crate::monitor::Monitor;
 /// A node has all its connections this long after its start.
 pub(super) const CONNECTED_US: u64 = 3_000_000;
 
+/// A promise that is this young may still reach its proposer, which then accepts its own layout.
+const PROMISE_TRAVELS_US: u64 = 1_000_000;
+
 impl World {
     /// The numbers of the members of the newest layout.
     #[must_use]
@@ -129,17 +132,26 @@ impl World {
         }
     }
 
+    fn note_vote(&mut self, from: usize, message: &Message) {
+        let until_us = match message {
+            Message::Layout { ask, .. } if matches!(**ask, LayoutRequest::Accept(..)) => u64::MAX,
+            Message::LayoutReply {
+                result: Ok(LayoutReply::Vote(_)),
+                ..
+            } => self.now_us + PROMISE_TRAVELS_US,
+            _ => return,
+        };
+        let voting = self.members[from]
+            .layout
+            .as_ref()
+            .map(|layout| (layout.stamp(), until_us));
+        self.voting_until = self.voting_until.max(voting);
+    }
+
     /// Notes a step of a change, and may aim a fault at it. Returns whether the message is lost.
     pub(super) fn disturb_change(&mut self, monitor: &mut Monitor, ends: [usize; 2], message: &Message) -> bool {
         let Some(plan) = self.plan.changes else { return false };
-        if let Message::LayoutReply {
-            result: Ok(LayoutReply::Vote(_)),
-            ..
-        } = message
-        {
-            let stamp = self.members[ends[0]].layout.as_ref().map(|layout| layout.stamp());
-            self.voted_in = self.voted_in.max(stamp);
-        }
+        self.note_vote(ends[0], message);
         // The chances make up for how often each message is sent.
         let (chance, loss) = match message {
             Message::Layout { ask, .. } => match &**ask {

@@ -139,8 +139,8 @@ pub struct World {
     asked_changes: BTreeMap<ClientToken, operator::AskedChange>,
     /// The newest layout in which an operator was left without the outcome of a change.
     undecided_in: Option<LayoutStamp>,
-    /// The newest layout in which a member has voted on the next one.
-    voted_in: Option<LayoutStamp>,
+    /// The newest layout whose successor a member may accept or have accepted, and until when.
+    voting_until: Option<(LayoutStamp, u64)>,
     /// When the safety phase began.
     faults_from_us: Option<u64>,
     queue: EventQueue<Event>,
@@ -227,7 +227,7 @@ impl World {
             loss: None,
             recovery: None,
             undecided_in: None,
-            voted_in: None,
+            voting_until: None,
             loss_rng: Rng::new(plan.seed, Stream::Losses),
             events: 0,
             ids,
