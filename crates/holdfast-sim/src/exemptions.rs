@@ -59,10 +59,6 @@ pub enum Exemption {
     /// `GarbageRemoved`: an old copy has brought back a piece that was collected. The sweep finds it after its commit
     /// deadline, which lies beyond the run (rule T7).
     RevivedChunkAwaitsSweep,
-    /// `SurvivorsServe`: a home lacks the version that a round removes or amends, and a stand-in holds hints (rule V8).
-    VersionMayBeHinted,
-    /// `SurvivorsServe`: the first lock on a null version needs all members (rule V8).
-    NullLockNeedsAllMembers,
 }
 
 /// How often each exemption was used.

@@ -381,7 +381,7 @@ impl World {
         self.check_sloppy_answer(monitor, member, token, &answer);
         let is_garbage = in_flight.is_some_and(|asked| self.check_chunk_answer(monitor, &asked, &answer));
         if let Some(asked) = in_flight.filter(|_| !is_garbage) {
-            self.check_service(monitor, token, &asked, &answer);
+            self.check_service(monitor, &asked, &answer);
         }
         if self.is_calm() && !is_garbage {
             monitor.report(

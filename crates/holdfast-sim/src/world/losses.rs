@@ -3,24 +3,17 @@
 //!
 //! The loss strikes just before or soon after the other faults end, so no later fault adds to it.
 
-use std::collections::BTreeMap;
-
-use holdfast_core::types::amendment::Change;
 use holdfast_core::types::ids::SYSTEM_BUCKET;
-use holdfast_core::types::lock::Lock;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::place::Place;
-use holdfast_core::types::storage::{Space, Storage};
-use holdfast_core::wire::effect::ClientToken;
-use holdfast_core::wire::format::record::decode_row;
-use holdfast_core::wire::request::{Answer, PutValue, Request, WriteFault};
+use holdfast_core::types::storage::Space;
+use holdfast_core::wire::request::{Answer, Request, WriteFault};
 use holdfast_store::MemoryStore;
 
 use super::{InFlight, World};
 use crate::checkers::budget::MachineSet;
 use crate::checkers::{Promise, layouts};
 use crate::coverage::Situation;
-use crate::exemptions::Exemption;
 use crate::monitor::Monitor;
 use crate::plan::FaultKind;
 
@@ -36,8 +29,6 @@ pub(super) struct Loss {
     pub(super) were_running: bool,
     /// Whether requests that begin now must succeed.
     is_service_owed: bool,
-    /// Those requests, each with the promise that it breaks if it fails.
-    owed: BTreeMap<ClientToken, (Promise, Request)>,
 }
 
 impl World {
@@ -96,7 +87,6 @@ impl World {
             leaves_half,
             were_running: !self.plan.has(FaultKind::CleanRestart) || disks.iter().all(is_known_to_run),
             is_service_owed: false,
-            owed: BTreeMap::new(),
         });
         self.destroy(monitor, disks, restarts);
         true
@@ -143,52 +133,11 @@ impl World {
 
     #[must_use]
     pub fn owes_answers(&self) -> bool {
-        let mut owed = self.loss.iter().flat_map(|loss| loss.owed.keys());
-        owed.any(|token| self.in_flight.contains_key(token))
-    }
-
-    pub(super) fn note_if_owed(&mut self, token: ClientToken, request: &Request) {
-        if let Some(promise) = self.promise_of_service(request)
-            && let Some(loss) = &mut self.loss
-        {
-            loss.owed.insert(token, (promise, request.clone()));
-        }
-    }
-
-    /// Why rule V8 may refuse a round while a member is down.
-    fn excuse_by_locks(&self, request: &Request) -> Option<Exemption> {
-        let Request::Put(put) = request else { return None };
-        let (version, amendment) = match &put.value {
-            PutValue::Amendment(amendment) => (amendment.version, Some(amendment)),
-            PutValue::Removal { version, .. } if put.needs_round() && !version.is_null() => (*version, None),
-            _ => return None,
-        };
-        let place = Place::of(&put.settings, &put.key.key, self.layout.partition_bits()).of_version(version);
-        let is_lock = amendment.is_some_and(|it| matches!(it.change, Change::Retention(_) | Change::LegalHold(_)));
-        let has_rows_in = |space| self.members.iter().any(|of| of.disk.store.rows(space).next().is_some());
-        let has_hints = has_rows_in(Space::Hints) || has_rows_in(Space::ChunkHints);
-        let survivors = self.members.iter().filter(|of| of.may_run());
-        let mut homes = survivors.filter(|of| self.layout.is_home(of.id, place.partition, put.settings.copies()));
-        homes.find_map(|home| {
-            let row = home.disk.store.get(Space::Rows, &place.row_key()).ok().flatten();
-            let record = row
-                .and_then(|row| decode_row(row).ok())
-                .map(|(_, record)| record)
-                .unwrap_or_default();
-            let sibling = match amendment.filter(|_| version.is_null()) {
-                Some(amendment) => record.find_request(amendment.sibling),
-                None => record.shown(),
-            };
-            match sibling {
-                None => has_hints.then_some(Exemption::VersionMayBeHinted),
-                Some(sibling) => (is_lock && version.is_null() && sibling.content.lock() == Lock::default())
-                    .then_some(Exemption::NullLockNeedsAllMembers),
-            }
-        })
+        self.in_flight.values().any(|asked| asked.owed_by.is_some())
     }
 
     /// The promise by which a request that begins now must succeed.
-    fn promise_of_service(&self, request: &Request) -> Option<Promise> {
+    pub(super) fn promise_of_service(&self, request: &Request) -> Option<Promise> {
         let loss = self.loss.as_ref().filter(|loss| loss.is_service_owed)?;
         if !loss.leaves_half {
             let wants_all_homes = matches!(request, Request::Put(put) if put.w.is_some());
@@ -209,11 +158,9 @@ impl World {
         (!may_fail).then_some(Promise::HalvesRead)
     }
 
-    pub(super) fn check_service(&self, monitor: &mut Monitor, token: ClientToken, asked: &InFlight, answer: &Answer) {
-        let Some((promise, request)) = self.loss.as_ref().and_then(|loss| loss.owed.get(&token)) else {
-            return;
-        };
-        monitor.coverage.note(if *promise == Promise::HalvesRead {
+    pub(super) fn check_service(&self, monitor: &mut Monitor, asked: &InFlight, answer: &Answer) {
+        let Some(promise) = asked.owed_by else { return };
+        monitor.coverage.note(if promise == Promise::HalvesRead {
             Situation::ReadsOfHalves
         } else {
             Situation::RequestsAfterLoss
@@ -225,7 +172,7 @@ impl World {
                 "n{} fails a request after a loss within the budget: {answer:?}",
                 asked.member
             );
-            monitor.report_unless(self.now_us, *promise, Some(what), self.excuse_by_locks(request));
+            monitor.violated(self.now_us, promise, what);
         }
     }
 }

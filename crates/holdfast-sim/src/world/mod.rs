@@ -47,6 +47,7 @@ use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::request::{Answer, ClientRequest};
 use holdfast_store::LoadedRows;
 
+use crate::checkers::Promise;
 use crate::monitor::Monitor;
 use crate::observation::Cause;
 use crate::plan::SeedPlan;
@@ -101,6 +102,8 @@ struct InFlight {
     member: usize,
     write: Option<(WriteIx, u8)>,
     chunk: Option<pieces::ChunkRequest>,
+    /// The promise that it breaks if it fails.
+    owed_by: Option<Promise>,
 }
 
 pub enum WorldStep {
@@ -327,7 +330,6 @@ impl World {
     ) -> ClientToken {
         self.next_token += 1;
         let token = ClientToken(self.next_token);
-        self.note_if_owed(token, &request.what);
         let request = Box::new(request);
         let arrival_us = self.now_us + self.rng.between(50, 500);
         self.in_flight.insert(
@@ -337,6 +339,7 @@ impl World {
                 member,
                 write,
                 chunk: None,
+                owed_by: self.promise_of_service(&request.what),
             },
         );
         self.queue.push(arrival_us, Event::Arrive { member, token, request });
