@@ -31,7 +31,7 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::StandInOnCountedHost, &[Hosts], &[HostCutOff], 2),
     (Planted::OutdatedHomeBelieved, &[Plain, Rounds], &[Partition], 4),
     (Planted::ReturnedHomesSuffice, &[Plain], &[ShiftingOutage], 2),
-    (Planted::MissedWriteNotHinted, &[Rounds], &[ShiftingOutage], 42),
+    (Planted::MissedWriteNotHinted, &[Rounds], &[ShiftingOutage], 40),
     (Planted::PresentLifeForgotten, &[Collection], &[PowerCut], 1),
     (Planted::AbandonedKept, &[Collection], &[Kill], 0),
     (Planted::WrittenWhileReadUncounted, &[Plain], &[Kill, SlowDisk, Partition], 3),

@@ -19,7 +19,7 @@ use oracle::{Folder, KeyHistory, Rules};
 pub const CASES: &[&str] = &[RETAGGED_EARLY, RETAGGED_LATE, LOCKED, HIDDEN, REMOVED];
 pub const PLANTED: &[(Planted, u64)] = &[
     (Planted::ExpiryByPlainRead, 3),
-    (Planted::ExpiryIgnoresRetag, 12),
+    (Planted::ExpiryIgnoresRetag, 9),
     (Planted::OwnClockTrusted, 10),
 ];
 

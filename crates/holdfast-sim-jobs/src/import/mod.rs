@@ -61,7 +61,7 @@ pub const PLANTED: &[(Planted, u64)] = &[
     (Planted::CopyAtPresentTime, 0),
     (Planted::CopyAtSourceTime, 0),
     (Planted::ImportedSiblingKept, 1),
-    (Planted::ClientDeletionCollected, 0),
+    (Planted::ClientDeletionCollected, 4),
     (Planted::RemovalUnmarked, 4),
     (Planted::ImportNotFenced, 7),
     (Planted::HintTakesCopy, 0),
@@ -69,7 +69,7 @@ pub const PLANTED: &[(Planted, u64)] = &[
     (Planted::CopyGetsNewId, 0),
     (Planted::CopyBelieved, 0),
     (Planted::RemovalUntold, 0),
-    (Planted::RemovalBeforeCopy, 0),
+    (Planted::RemovalBeforeCopy, 2),
     (Planted::ListingBelieved, 4),
     (Planted::CopyReplacesLockedNull, 4),
 ];

@@ -43,7 +43,7 @@ pub const CASES: &[&str] = &[
 ];
 
 pub const PLANTED: &[(Planted, u64)] = &[
-    (Planted::MarkerRemovalUnsent, 5),
+    (Planted::MarkerRemovalUnsent, 7),
     (Planted::LockedVersionNotMoved, 5),
     (Planted::LiftedHoldSkipped, 21),
     (Planted::ExpiredMarkerSkipped, 23),
