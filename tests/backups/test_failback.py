@@ -251,7 +251,7 @@ def test_a_bucket_that_is_not_its_replica_is_refused(sites, new_site):
     other.holdfast("mb", "--replica", "hf://photos")
     other.holdfast("replication", "promote", "photos", "--yes")
     for wrong in (other, sites.first):
-        sites.command[-1].write_text(wrong.cluster.environment["HOLDFAST_ADMIN_TOKEN"])
+        sites.command[-2].write_text(wrong.cluster.environment["HOLDFAST_ADMIN_TOKEN"])
         sites.back.store.url = wrong.cluster.rest_endpoints[0]
         refused = sites.first.holdfast(*sites.command, "--yes", check=False)
         assert refused.returncode == 1 and "is no promoted replica" in refused.stderr
