@@ -111,6 +111,7 @@ def test_a_node_is_lost(site):
     site.holdfast("dev", "add-node", "--data", site.cluster.data)
     site.kill(2)
     site.wait_until_deaths_are_noticed()
+    site.wait_for_proposal()
     [replacement] = BLOCKS["A disk or a node is lost"]
     manual.run(site, replacement)
     assert_holds(site.s3(), expected)
@@ -126,6 +127,7 @@ def test_too_many_nodes_are_lost(site, archive):
     expected = current(s3)
     site.kill(3, 4)
     site.wait_until_deaths_are_noticed()
+    site.wait_for_proposal()
     [give_up] = BLOCKS["Too many nodes are lost"]
     manual.run(site, give_up, NEW_ARCHIVE=site.work / "what-is-left")
     assert 0 < len(bring_back_what_is_lost(site, archive)) < len(keys) / 2

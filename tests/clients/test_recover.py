@@ -73,8 +73,7 @@ def test_two_dead_disks_read_in_three_lines_and_one_command_heals(new_machine: C
 @pytest.mark.cluster(nodes=5)
 def test_a_second_death_outdates_the_proposal_and_yes_gives_nothing_up(site: Site) -> None:
     def proposal(step: str) -> dict:
-        # Nothing is proposed while a member is only suspected.
-        wait_for_status(lambda: site.rest("GET", "/v1/cluster/recovery")["proposal"], bool)
+        site.wait_for_proposal()
         return wait_for_status(lambda: site.result("recover", "--dry-run")["proposal"], lambda found: found["step"] == step)
 
     site.s3().create_bucket(Bucket="photos")
