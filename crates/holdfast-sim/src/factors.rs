@@ -185,7 +185,7 @@ impl Factor {
     const fn chance(self, has_five_copies: bool) -> u64 {
         use FaultKind as Fault;
         match self {
-            // Five copies are the default of coded disks, which would be too rare as a coincidence of three draws.
+            // Real clusters combine five copies with a code and hosts. Independent draws would seldom do so.
             Self::Feature(Feature::Erasure) if has_five_copies => 1_000,
             Self::Feature(Feature::Hosts) if has_five_copies => 750,
             Self::Feature(Feature::FiveCopies) => 120,

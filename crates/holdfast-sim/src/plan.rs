@@ -31,7 +31,7 @@ const JOINERS_MAX: u64 = 3;
 /// Machines that replace two dead disks.
 const NEW_DISKS: usize = 2;
 
-/// Founders and joiners together, unless the cluster has a [`Shape`].
+/// The most machines in a run, including those that join later, unless the cluster has a [`Shape`].
 const MACHINES_MAX: usize = 8;
 
 /// The least N whose majority survives two lost disks.

@@ -3,7 +3,7 @@
 //! The autopilot acts only if the budget covers all members that are away. More of them may be cut off together, and
 //! be acknowledging writes that no other member has. It leaves alone a node that was stopped in order or is in
 //! maintenance, and the disks of a silent host. It never lowers the number of copies, or of their zones or hosts.
-//! Neither does it leave a slot empty, or lower what the fragments of a code survive (rule E8).
+//! The autopilot never leaves a slot empty, or reduces the failures that a stripe survives (rule E8).
 //!
 //! **Weak**: every member that goes down or returns begins the wait again.
 

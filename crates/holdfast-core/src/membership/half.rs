@@ -10,7 +10,7 @@ use crate::types::ids::NodeId;
 
 #[derive(Default)]
 pub(crate) struct HalfWatch {
-    /// The result of the last survey.
+    /// The half on which all remaining disks agreed when this node last polled them.
     pub(crate) agreed: Option<Half>,
     /// When the disks are counted next, in monotonic microseconds.
     pub(crate) check_us: u64,

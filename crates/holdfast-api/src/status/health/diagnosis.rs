@@ -167,7 +167,7 @@ const fn is_consequence(kind: FindingKind) -> bool {
     )
 }
 
-/// What a cause puts at risk. `None` if that depends on the members that are left.
+/// The status's "Risk" line for a kind of finding. `None`: the line depends on which members are still up.
 const fn fixed_risk(kind: FindingKind) -> Option<&'static str> {
     use FindingKind as Kind;
     Some(match kind {

@@ -74,7 +74,7 @@ pub struct NodeFacts {
 pub struct PieceFacts {
     /// It may hold the only copies of a write that fell back, in any partition.
     pub holds_strays: bool,
-    /// It has lost its disk, and does not have all its pieces again.
+    /// The member has lost its disk, and has not yet rebuilt all its copies and fragments.
     pub is_refilling: bool,
 }
 

@@ -147,7 +147,7 @@ async fn await_refills(rest: &RestClient, json: bool) -> Result<(), Failure> {
             return Ok(());
         }
         if reported_at.elapsed() >= REPORT_INTERVAL {
-            // The order travels in datagrams, and a restart may forget it.
+            // A lost datagram or a member's restart can drop the request to give up. The step is then proposed again.
             if rest
                 .recovery()
                 .await?

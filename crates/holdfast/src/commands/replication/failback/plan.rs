@@ -133,7 +133,7 @@ impl SharedPast {
             || !self.keeps_missing && self.is_replicated(own)
                 && self.ledger.unqueued_since_ms.is_none_or(|ms| own.date_ms < ms)
                 && !self.ledger.failed_keys.contains(&own.key)
-                // An entry without a key is unreadable, and may be about any.
+                // A queue entry that cannot be parsed has an empty key, and may belong to any object.
                 && !self.waiting(&own.key).chain(self.waiting("")).any(may_be_it)
     }
 
@@ -235,7 +235,7 @@ impl SharedPast {
         plan
     }
 
-    /// Deletes what the replica has had and has no longer. Returns the versions that stay.
+    /// Plans the deletion of versions that had reached the replica and are now missing there. Returns the versions that stay.
     fn repeat_deletions<'a>(
         &self,
         ours: &'a [PortableVersion],
