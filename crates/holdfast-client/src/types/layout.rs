@@ -132,7 +132,7 @@ pub struct ChangeRequest {
     pub replace: Vec<MemberReplacement>,
     pub set: Vec<MemberUpdate>,
     /// A new number of copies, from 1 to 254, by the name of the bucket. Its `r` and `w` become the majority.
-    /// The name `*` sets the cluster's default, to 3 or 5
+    /// The name `*` sets the cluster's default, to 3, 5 or 6
     pub copies: BTreeMap<String, u8>,
     /// A new erasure code by the name of the bucket: data and parity fragments such as `4+2`, `auto`, `off` for
     /// copies, or `default` to follow the cluster

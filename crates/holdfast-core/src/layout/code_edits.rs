@@ -122,10 +122,11 @@ impl Layout {
         check_fit(Some(row.id), code, (row.n, row.w), row.versioning == Versioning::Locked)
     }
 
-    /// The default code must also fit the buckets that keep N=3 under a raised default.
+    /// The default code must fit the old N too, because the change may be cancelled. Buckets that keep N=3 under a raised
+    /// default are checked one by one.
     pub(super) fn check_default(&self, code: Code) -> Result<(), LayoutRefusal> {
-        let w = majority(self.default_n()[1].into()) as u8;
-        check_fit(None, code, (N_DEFAULT, w), false)
+        let [old, new] = self.default_n();
+        check_fit(None, code, (old.min(new), majority(new.into()) as u8), false)
     }
 
     pub(super) fn check_width(&self, code: Code) -> Result<(), LayoutRefusal> {

@@ -19,6 +19,8 @@ use crate::types::quorum::majority;
 pub const N_DEFAULT: u8 = 3;
 /// The N of a raised default. Its majority survives two lost disks, and is still there without them.
 pub const N_RAISED: u8 = 5;
+/// The highest default. Its majority survives three lost disks, so half of six disks serve reads (rule T5).
+pub const N_RAISED_MAX: u8 = 6;
 
 /// The layout stores the default as the N of this id, so the default changes as the N of any bucket does.
 pub const DEFAULT_BUCKET: BucketId = BucketId(u64::MAX);
@@ -51,7 +53,7 @@ const fn with_majority_of(n: u8, row: BucketSettings) -> BucketSettings {
 }
 
 impl LayoutEdit {
-    /// Gives the default another N, which is [`N_DEFAULT`] or [`N_RAISED`].
+    /// Gives the default another N, which is [`N_DEFAULT`], [`N_RAISED`] or [`N_RAISED_MAX`].
     #[must_use]
     pub const fn default_copies(to: u8) -> Self {
         let (bucket, from) = (DEFAULT_BUCKET, N_DEFAULT);
@@ -107,14 +109,15 @@ impl Layout {
     }
 
     /// The N by which the homes of uncoded chunks are looked up. A chunk never changes, so it needs no majority, and
-    /// three copies survive what a raised default promises. A bucket that leaves the default for a lower N does not
+    /// W copies survive what a raised default promises. A bucket that leaves the default for a lower N does not
     /// get five copies on the way.
     #[must_use]
     pub fn chunk_copies(&self, copies: Copies) -> Copies {
         let has_followed = copies.n == N_DEFAULT && copies.bucket.is_some_and(|id| !self.copies.contains_key(&id));
         let keeps_three = || self.follows_default(copies) || has_followed && self.n_of(copies)[1] <= N_DEFAULT;
         if self.has_raised_default() && keeps_three() {
-            N_DEFAULT.into()
+            let [old, new] = self.default_n();
+            majority_of(old.max(new)).into()
         } else {
             copies
         }

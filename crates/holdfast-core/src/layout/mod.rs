@@ -35,7 +35,7 @@ pub use crate::layout::code_edits::{CodeFacts, CodeMisfit};
 pub use crate::layout::codes::CodeChoice;
 use crate::layout::codes::Codes;
 pub use crate::layout::conversion::{CodeChange, Conversion, ConversionPause};
-pub use crate::layout::copies::{DEFAULT_BUCKET, DEFAULT_COPIES, N_DEFAULT, N_RAISED};
+pub use crate::layout::copies::{DEFAULT_BUCKET, DEFAULT_COPIES, N_DEFAULT, N_RAISED, N_RAISED_MAX};
 pub use crate::layout::encode::{LayoutDecodeError, MEMBERS_MAX, PARTITION_BITS_MAX, PLACE_NAME_BYTES_MAX};
 pub use crate::layout::half::Half;
 pub use crate::layout::homes::N_ALL;

@@ -120,7 +120,7 @@ pub(super) fn code_edits(
         };
         let bucket = Some(row.id);
         edits.push(LayoutEdit::Code { bucket, choice });
-        let is_raised = new_n == N_RAISED || edits.contains(&LayoutEdit::default_copies(N_RAISED));
+        let is_raised = new_n >= N_RAISED || edits.contains(&LayoutEdit::default_copies(N_RAISED));
         if needs_three_copies(choice)
             && is_raised
             && layout.follows_default(row.copies())

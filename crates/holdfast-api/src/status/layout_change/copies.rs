@@ -3,7 +3,7 @@
 //! **Weak**: only the bodies of visible objects are counted, without records and open uploads.
 
 use holdfast_client::types::layout::{ChangePreview, PreviewedBucket};
-use holdfast_core::layout::{Layout, LayoutEdit, N_DEFAULT, N_RAISED};
+use holdfast_core::layout::{Layout, LayoutEdit, N_DEFAULT, N_RAISED, N_RAISED_MAX};
 use holdfast_core::types::bucket::BucketSettings;
 
 use super::PlannedChange;
@@ -21,9 +21,9 @@ pub(crate) fn settings_in(layout: &Layout, row: BucketSettings) -> [BucketSettin
 
 /// The edit for `cluster copies --default`. Asking for the present N again changes nothing.
 pub(super) fn default_copies_edit(to: u8) -> ApiResult<LayoutEdit> {
-    if ![N_DEFAULT, N_RAISED].contains(&to) {
+    if ![N_DEFAULT, N_RAISED, N_RAISED_MAX].contains(&to) {
         return Err(Problem::bad_request(
-            format!("the default is {N_DEFAULT} or {N_RAISED} copies"),
+            format!("the default is {N_DEFAULT} or {N_RAISED} copies, or {N_RAISED_MAX} to survive three lost disks"),
             "give other numbers to single buckets, with `holdfast cluster copies BUCKET N`",
         ));
     }
@@ -64,9 +64,15 @@ impl PlannedChange<'_> {
                 .push(format!("These buckets keep their own quorums: {}.", join_names(&own)));
         }
         if n < before {
+            let now = if n == N_DEFAULT {
+                "one lost disk"
+            } else {
+                "two lost disks"
+            };
+            let earlier = if before == N_RAISED { "two" } else { "three" };
             preview
                 .warnings
-                .push("New writes will survive one lost disk instead of two.".to_owned());
+                .push(format!("New writes will survive {now} instead of {earlier}."));
         } else if !self.before.names_default_n() {
             preview
                 .warnings

@@ -97,7 +97,7 @@ pub enum LayoutCommand {
         /// Reads and writes will need the majority of them
         #[arg(value_name = "N", value_parser = clap::value_parser!(u8).range(1..=254), required_unless_present = "default")]
         copies: Option<u8>,
-        /// Set the cluster's default instead, which its own buckets follow too: 3, or 5 to survive two lost disks
+        /// Set the cluster's default instead, which its own buckets follow too: 3, 5 to survive two lost disks, or 6 for three
         #[arg(long, value_name = "N", conflicts_with = "bucket")]
         default: Option<u8>,
         #[command(flatten)]
