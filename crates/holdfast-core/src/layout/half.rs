@@ -1,19 +1,20 @@
 //! Half of a single machine's disks: when they are a half, and the layouts by which they take over (rules T5, T6).
 //!
-//! A take-over has two steps. A forced layout takes the votes of the lost disks, so that empty disks can join. The lost
-//! disks keep their places meanwhile, so no write gets by with fewer copies. A joint layout then replaces all at once.
+//! A take-over has two steps. First a forced layout excludes the lost disks from voting, so that the others can admit
+//! empty disks. The lost disks remain homes meanwhile, so the write quorum does not shrink. A joint layout then replaces
+//! all of them at once.
 //!
-//! **Invariant**: a layout that has taken votes is settled, and the disks without a vote are serving.
+//! **Invariant**: a layout that excludes disks from voting is settled, and those disks are serving.
 
 use alloc::vec::Vec;
 
-use crate::layout::{Layout, LayoutChange, LayoutRefusal, MemberRole};
-use crate::types::ids::NodeId;
+use crate::layout::{Layout, LayoutChange, LayoutRefusal, MemberRole, N_ALL};
+use crate::types::ids::{NodeId, Partition};
 
 /// Half of a single machine's disks, which serve reads without the others.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Half {
-    /// The serving disks that are down. As many are up.
+    /// The disks of the other half, which are down.
     pub lost: Vec<NodeId>,
     /// No majority has confirmed one of the disks since its start. The half may thus be an old copy, or the other half
     /// may have taken over.
@@ -37,27 +38,47 @@ impl Layout {
         self.settings.members_are_disks && hosts.all(|host| Some(host) == first)
     }
 
-    /// The serving disks that are down, if they are exactly half of a single machine whose layout is settled.
+    /// The disks that are down, if they are exactly half of a single machine.
+    ///
+    /// In a joint layout the old homes count, because every write has had a quorum of them (rule L3). If the layout has
+    /// given up some old homes, as at the end of a take-over, the remaining ones must all be up, and the new homes count.
     pub(crate) fn lost_half(&self, is_up: impl Fn(NodeId) -> bool) -> Option<Vec<NodeId>> {
-        if self.is_joint() || !self.is_single_machine() {
+        if !self.is_single_machine() || self.gives_up() && !self.voters().all(&is_up) {
             return None;
         }
-        let serving = || self.serving().map(|member| member.id);
-        let lost = Vec::from_iter(serving().filter(|node| !is_up(*node)));
-        (2 * lost.len() == serving().count()).then_some(lost)
+        let disks = if self.gives_up() {
+            self.new_homes(Partition(0), N_ALL)
+        } else {
+            self.old_list(Partition(0), N_ALL)
+        };
+        let host = &self.serving().next()?.host;
+        let mut members = self.members.iter().filter(|member| disks.contains(&member.id));
+        let lost = Vec::from_iter(members.clone().map(|member| member.id).filter(|node| !is_up(*node)));
+        (2 * lost.len() == disks.len() && members.all(|member| member.host == *host)).then_some(lost)
     }
 
-    /// The lost disks whose votes a take-over has taken, until empty disks replace them.
+    /// Whether the disks that are down could have a majority in `next`, or reach a write quorum that they cannot reach
+    /// in this layout. If not, it makes no difference to a half's reads whether `next` was chosen.
+    pub(crate) fn may_be_outrun_in(&self, next: &Self, is_up: impl Fn(NodeId) -> bool) -> bool {
+        let is_absent_newcomer = |node| !is_up(node) && self.voters().all(|voter| voter != node);
+        2 * next.voters().filter(|voter| !is_up(*voter)).count() > next.voters().count()
+            || next.serving().any(|member| is_absent_newcomer(member.id))
+            || next.copies != self.copies
+            || next.gives_up()
+    }
+
+    /// The lost disks that a take-over has excluded from voting, until empty disks replace them.
     #[must_use]
     pub fn taken_over_from(&self) -> &[NodeId] {
         &self.lineage.taken_over_from
     }
 
-    /// The forced layout in which only the disks of this half vote.
-    pub(crate) fn taken_over(&self, half: &Half, random: u16) -> Self {
+    /// The forced layout in which only the disks of this half vote. `cancelled` is the successor of a joint layout that
+    /// returns to the old homes.
+    pub(crate) fn taken_over(&self, half: &Half, random: u16, cancelled: Option<Self>) -> Self {
+        let mut next = cancelled.unwrap_or_else(|| self.successor());
         // One bit tells the two halves apart, so that they never draw the same era.
-        let has_lost_first = self.serving().next().is_some_and(|first| half.lost.contains(&first.id));
-        let mut next = self.successor();
+        let has_lost_first = next.serving().next().is_some_and(|first| half.lost.contains(&first.id));
         next.begin_era(random << 1 | u16::from(has_lost_first));
         next.list_era_of(self);
         next.lineage.taken_over_from.clone_from(&half.lost);

@@ -1,7 +1,7 @@
 //! Asks the remaining half of a machine's disks whether they may serve reads (rule T5).
 //!
-//! Half of the disks include one of every majority. So if all have this layout, none has accepted another and none has
-//! lost data, no later layout was chosen, and together they hold all that a majority has acknowledged.
+//! Half of the disks intersect every majority. So if all have this layout and none has lost data, they together hold
+//! every write that a majority has acknowledged, and one of them has accepted any next layout that was chosen.
 //!
 //! **Weak**: after a restart, a half cannot tell that all its disks are old copies, or that the other half has taken over.
 
@@ -49,7 +49,9 @@ impl HalfSurveyOp {
         if !(up.clone()).all(|node| step.membership().is_known_to_have(node, EVIDENCE_LEVEL)) {
             return;
         }
-        let awaited = up.filter(|node| layout.is_serving(*node)).collect();
+        let awaited = up
+            .filter(|node| layout.is_serving(*node) || layout.voters().any(|voter| voter == *node))
+            .collect();
         let op = Self {
             id: step.new_op(),
             half: Half {

@@ -15,7 +15,7 @@ use crate::replica::step::Step;
 use crate::types::member::facts::Trust;
 use crate::wire::EVIDENCE_LEVEL;
 
-/// The layout that a forced change would give. No majority can vote.
+/// The layout that a forced change would give. The caller has checked that no majority can vote.
 pub(super) fn plan_forced(
     layout: &Layout,
     membership: &Membership,
@@ -38,15 +38,22 @@ pub(super) fn plan_forced(
         return Err(LayoutRefusal::Outdated);
     }
     let half = membership.half(layout).ok_or(LayoutRefusal::NoMajority)?;
+    let members = layout.members().iter().map(|member| member.id);
     let losses = Losses {
-        down: half.lost.iter().copied().collect(),
+        down: members.filter(|node| !membership.is_up(*node)).collect(),
         ..Losses::default()
     };
     if layout.budget(facts, &losses).is_exceeded && !change.gives_up {
-        // Any disk may have been a stand-in, so no partition is safe.
+        // Any disk may have been a stand-in, so every partition may lose writes.
         return Err(LayoutRefusal::WouldLoseData(layout.partitions().collect()));
     }
-    Ok(layout.taken_over(half, random))
+    // The old homes hold every write, so a running change is cancelled. Its new disks become spares, and are used again.
+    let cancel = LayoutChange {
+        edits: alloc::vec![LayoutEdit::Cancel],
+        ..LayoutChange::default()
+    };
+    let cancelled = layout.is_joint().then(|| layout.changed_with(&cancel, quorums, facts));
+    Ok(layout.taken_over(half, random, cancelled.transpose()?))
 }
 
 impl LayoutStep<'_> {

@@ -2,8 +2,8 @@
 
 use std::ops::Range;
 
-use holdfast_core::layout::LayoutEdit::Remove;
-use holdfast_core::layout::{Layout, LayoutChange, LayoutRefusal, Member, have_forked};
+use holdfast_core::layout::LayoutEdit::{self, Add, Remove, Replace};
+use holdfast_core::layout::{CodeChoice, Layout, LayoutChange, LayoutRefusal, Member, N_RAISED_MAX, have_forked};
 use holdfast_core::node::Input;
 use holdfast_core::registry::{bucket_row_key, system_settings};
 use holdfast_core::types::bucket::BucketSettings;
@@ -326,6 +326,139 @@ fn after_a_take_over_writes_resume_only_with_the_full_w() {
         boot(cluster, &Vec::from_iter(2 * half..3 * half));
         assert_serves_reads(cluster, 2 * half, "new");
     }
+}
+
+/// Keeps a joint layout from settling.
+fn stall_filling(cluster: &mut SmallCluster) {
+    cluster.loses =
+        |_, _, message| matches!(message, Message::Layout { ask, .. } if matches!(**ask, LayoutRequest::Digests(..)));
+}
+
+fn replacement(old: usize, new: usize) -> LayoutChange {
+    let (old, new) = (node_at(old), node_at(new));
+    edits(&[Remove(old), Replace { old, new }])
+}
+
+/// The layout is at rest, and the new disks alone have the value of `k`.
+#[track_caller]
+fn assert_rebuilt(cluster: &mut SmallCluster, new_disks: &[usize], text: &str) {
+    let layout = cluster.nodes[0].0.layout();
+    assert!(!layout.is_joint() && !layout.is_moving_chunks());
+    boot(cluster, new_disks);
+    assert_serves_reads(cluster, new_disks[0], text);
+}
+
+/// Two of four disks served nothing in a joint layout, and could go on only by giving up.
+#[test]
+fn a_second_disk_that_dies_during_a_replacement_leaves_a_half() {
+    let cluster = &mut machine(4, WIDE, None);
+    lose(cluster, 3..4);
+    swap(cluster, 3..4);
+    stall_filling(cluster);
+    cluster.change(0, replacement(3, 4)).expect("replaces");
+    acknowledged(put(cluster, 0, WIDE, "new"));
+    lose(cluster, 2..3);
+    for _ in 0..2 {
+        cluster.pass_ms(500);
+        for at in [0, 1, 4] {
+            assert!(cluster.nodes[at].0.layout().is_joint());
+            assert!(is_read_only(&put(cluster, at, WIDE, "refused")));
+            assert_serves_reads(cluster, at, "new");
+        }
+        boot(cluster, &[0, 1, 4]);
+    }
+    cluster.change(0, take_over()).expect("takes over");
+    cluster.loses = |_, _, _| false;
+    cluster.pass_ms(START_MS);
+    swap(cluster, 2..4);
+    assert_rebuilt(cluster, &[4, 5], "new");
+}
+
+#[test]
+fn while_a_mirror_is_rebuilt_only_its_old_disk_reads_alone() {
+    let cluster = &mut machine(2, WIDE, None);
+    lose(cluster, 1..2);
+    cluster.change(0, take_over()).expect("takes over");
+    stall_filling(cluster);
+    swap(cluster, 1..2);
+    assert!(cluster.nodes[0].0.layout().is_joint());
+    lose(cluster, 2..3);
+    for _ in 0..2 {
+        cluster.pass_ms(500);
+        assert!(is_read_only(&put(cluster, 0, WIDE, "refused")));
+        assert_eq!(get(cluster, 0, WIDE).as_deref(), Some("old"));
+        assert!(reads_registry(cluster, 0));
+        assert_eq!(get(cluster, 2, WIDE), None);
+        boot(cluster, &[0]);
+    }
+    cluster.loses = |_, _, _| false;
+    swap(cluster, 1..3);
+    cluster.change(0, replacement(2, 3)).expect("replaces");
+    cluster.pass_ms(30_000);
+    assert_rebuilt(cluster, &[3], "old");
+}
+
+/// The first disk of a mirror accepts a change, and is cut off before it learns that the change was chosen.
+fn interrupt_vote(cluster: &mut SmallCluster, change: LayoutChange) {
+    cluster.loses =
+        |_, _, message| matches!(message, Message::Layout { ask, .. } if matches!(**ask, LayoutRequest::Adopt(_)));
+    cluster.feed(1, Input::ChangeLayout(ClientToken(1), change));
+    assert!(cluster.nodes[1].0.layout().epoch() > cluster.nodes[0].0.layout().epoch());
+    cluster.layout_answer = None;
+    cluster.isolate(0);
+    cluster.loses = |_, _, _| false;
+    cluster.pass_ms(500);
+}
+
+#[test]
+fn a_running_half_reads_and_takes_over_after_an_interrupted_vote() {
+    let cluster = &mut machine(2, WIDE, None);
+    interrupt_vote(cluster, wait_minutes(5));
+    assert_serves_reads(cluster, 0, "old");
+    cluster.change(0, take_over()).expect("takes over");
+    swap(cluster, 1..2);
+    assert_rebuilt(cluster, &[2], "old");
+}
+
+#[test]
+fn a_half_whose_vote_has_added_an_absent_disk_goes_on_only_by_a_forced_removal() {
+    let cluster = &mut machine(2, WIDE, None);
+    swap(cluster, 0..0);
+    interrupt_vote(cluster, edits(&[Add(node_at(2))]));
+    assert_eq!(cluster.change(0, take_over()), Err(LayoutRefusal::NoMajority));
+    boot(cluster, &[0]);
+    let removal = LayoutChange {
+        edits: vec![Remove(node_at(1))],
+        ..take_over()
+    };
+    cluster.change(0, removal).expect("removes");
+    cluster.pass_ms(START_MS);
+    assert_eq!(get(cluster, 0, WIDE).as_deref(), Some("old"));
+    acknowledged(put(cluster, 0, WIDE, "new"));
+}
+
+#[test]
+fn with_six_copies_either_half_of_six_disks_reads_and_takes_over() {
+    let bucket = settings(2);
+    let cluster = &mut machine(6, bucket, None);
+    let six_copies = edits(&[LayoutEdit::default_copies(N_RAISED_MAX)]);
+    let refusal = cluster.change(0, six_copies.clone());
+    assert!(
+        matches!(refusal, Err(LayoutRefusal::CodeMisfit { .. })),
+        "W=4 needs three parity fragments"
+    );
+    let choice = CodeChoice::from(Code::new(3, 3));
+    for change in [edits(&[LayoutEdit::Code { bucket: None, choice }]), six_copies] {
+        cluster.change(0, change).expect("changes");
+        cluster.pass_ms(60_000);
+    }
+    assert_eq!(cluster.nodes[0].0.layout().chunk_copies(bucket.copies()).n, 4);
+    for disks @ [at, ..] in [[3, 4, 5], [0, 1, 2]] {
+        boot(cluster, &disks);
+        assert_eq!(get(cluster, at, bucket).as_deref(), Some("old"));
+        assert!(is_read_only(&put(cluster, at, bucket, "refused")));
+    }
+    cluster.change(0, take_over()).expect("takes over");
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! The operator's side of a take-over by half of a machine: the swap that it needs, and its warnings (rule T6).
 
 use holdfast_client::types::layout::{ChangePreview, ChangeRequest};
-use holdfast_core::layout::{Half, Layout};
+use holdfast_core::layout::{Half, Layout, MemberRole};
 use holdfast_core::types::ids::NodeId;
 use http::StatusCode;
 
@@ -37,7 +37,9 @@ pub(crate) fn check_take_over<'a>(
     idle: impl IntoIterator<Item = &'a IdleDisk>,
     preview: &mut ChangePreview,
 ) -> ApiResult<()> {
-    let missing = unswapped(half, idle);
+    let mut missing = unswapped(half, idle);
+    // A majority has already agreed to remove these, and a successor may be running at the same path.
+    missing.retain(|node| layout.role(*node) != Some(MemberRole::Gone));
     if !missing.is_empty() {
         return Err(Problem::new(
             StatusCode::CONFLICT,

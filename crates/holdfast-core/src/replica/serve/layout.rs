@@ -64,8 +64,13 @@ pub(super) fn serve_layout(step: &mut ReplicaStep<'_>, from: NodeId, op: OpId, a
 
 /// Agrees to serve reads without these disks (rule T5).
 fn agree_on_half(step: &ReplicaStep<'_>, lost: &[NodeId]) -> Result<LayoutReply, Refusal> {
-    // With this member's vote, the lost disks may have chosen other homes. After a take-over they have no votes.
-    let may_be_outdated = step.layouts().is_choosing() && step.layout().taken_over_from() != lost;
+    let (layout, accepted) = (step.layout(), step.layouts().vote().accepted.as_ref());
+    // The lost disks may have learnt that a layout which this member has accepted was chosen, and have gone on in it.
+    let may_have_missed_writes = accepted.is_some_and(|(_, next)| {
+        !step.disk().trust().is_confirmed() || layout.may_be_outrun_in(next, |node| step.is_up(node))
+    });
+    let has_lost_voter = layout.voters().any(|voter| lost.contains(&voter));
+    let may_be_outdated = has_lost_voter && (may_have_missed_writes || step.layouts().is_behind());
     let sees_same_half = step.membership().lost_half(step.layout()).as_deref() == Some(lost);
     if sees_same_half && !may_be_outdated && step.disk().is_fit_for_half() {
         Ok(LayoutReply::Half(step.disk().trust().is_confirmed()))
