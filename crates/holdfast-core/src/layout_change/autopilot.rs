@@ -62,6 +62,8 @@ pub enum AutopilotObstacle {
     OnlyCopies,
     /// An operator's removal would be refused as well, or a member's disk is not known yet.
     Refused,
+    /// The layout that would end a take-over is refused (rule T6). A notice has the reason.
+    TakeOverRefused,
 }
 
 impl AutopilotObstacle {

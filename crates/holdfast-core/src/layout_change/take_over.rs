@@ -14,6 +14,7 @@ use crate::membership::Membership;
 use crate::replica::step::Step;
 use crate::types::member::facts::Trust;
 use crate::wire::EVIDENCE_LEVEL;
+use crate::wire::effect::{Effect, Notice};
 
 /// The layout that a forced change would give. The caller has checked that no majority can vote.
 pub(super) fn plan_forced(
@@ -57,8 +58,9 @@ pub(super) fn plan_forced(
 }
 
 impl LayoutStep<'_> {
-    /// Proposes the layout that ends a take-over, if that is possible now.
+    /// Proposes the layout that ends a take-over, or else reports what prevents it.
     pub(super) fn complete_take_over(&mut self) {
+        let reported = self.work.stats.autopilot_blocked.take();
         if self.work.steering > 0 || !self.is_first_voter() {
             return;
         }
@@ -67,41 +69,63 @@ impl LayoutStep<'_> {
             self.is_up(node)
                 && facts.is_some_and(|facts| facts.trust == Trust::Sound && facts.epoch == self.layout().epoch())
         };
-        let next = if self.layout().taken_over_from().iter().copied().any(is_back) {
-            Some(self.layout().with_votes_returned())
-        } else {
-            self.replacement_of_lost_half()
-                .and_then(|change| self.plan(&change).ok())
-        };
-        if let Some(next) = next {
-            ChooseOp::propose(self, next);
+        let lost = self.layout().taken_over_from();
+        if lost.iter().copied().any(is_back) {
+            let next = self.layout().with_votes_returned();
+            return ChooseOp::propose(self, next);
         }
-    }
-
-    /// `None` until each lost disk has a spare on its host that is large enough.
-    fn replacement_of_lost_half(&self) -> Option<LayoutChange> {
-        let layout = self.layout();
-        let mut members = Vec::from_iter(layout.members());
-        members.sort_by_key(|member| Reverse(member.capacity_bytes));
-        let is_ready = |node| layout.role(node) == Some(MemberRole::Spare) && self.is_up(node);
-        let mut spares = members.iter().filter(|member| is_ready(member.id));
+        let pairs = self.successors_of_lost_half();
+        if pairs.len() < lost.len() {
+            return;
+        }
         let mut edits = Vec::new();
-        for old in members.iter().filter(|old| layout.taken_over_from().contains(&old.id)) {
-            let new = spares.find(|new| new.host == old.host && self.has_room(new, old))?;
+        for (old, new) in &pairs {
+            if let Some(obstacle) = self.lack_of_room(old, new) {
+                self.work.stats.autopilot_blocked = Some((old.id, obstacle));
+                return;
+            }
             let (old, new) = (old.id, new.id);
             edits.extend([LayoutEdit::Remove(old), LayoutEdit::Replace { old, new }]);
         }
-        Some(LayoutChange {
+        let change = LayoutChange {
             edits,
-            // The remaining homes must count as all. The take-over has checked what that may lose.
+            // Otherwise the old homes would have no quorum. `plan_forced` has checked the loss against the budget.
             gives_up: true,
             ..LayoutChange::default()
-        })
+        };
+        match self.plan(&change) {
+            Ok(next) => ChooseOp::propose(self, next),
+            Err(refusal) => {
+                self.work.stats.autopilot_blocked = Some((lost[0], AutopilotObstacle::TakeOverRefused));
+                if self.work.stats.autopilot_blocked != reported {
+                    self.emit(Effect::Notice(Notice::TakeOverRefused(refusal)));
+                }
+            }
+        }
     }
 
-    fn has_room(&self, new: &Member, old: &Member) -> bool {
-        // Disks of one nominal size differ by up to a twentieth.
-        new.capacity_bytes >= old.capacity_bytes - old.capacity_bytes / 20
-            || self.stored_bytes() <= new.capacity_bytes / 100 * AutopilotObstacle::USED_PERCENT_MAX
+    /// Pairs lost disks with the running spares of their host, largest first.
+    fn successors_of_lost_half(&self) -> Vec<(Member, Member)> {
+        let layout = self.layout();
+        let mut members = layout.members().to_vec();
+        members.sort_by_key(|member| Reverse(member.capacity_bytes));
+        let is_ready = |node| layout.role(node) == Some(MemberRole::Spare) && self.is_up(node);
+        let mut spares = members.iter().filter(|member| is_ready(member.id));
+        let lost = members.iter().filter(|old| layout.taken_over_from().contains(&old.id));
+        lost.filter_map(|old| Some((old.clone(), spares.find(|new| new.host == old.host)?.clone())))
+            .collect()
+    }
+
+    /// The lost disk is assumed to have held as much as this one.
+    fn lack_of_room(&self, old: &Member, new: &Member) -> Option<AutopilotObstacle> {
+        // Disks of the same nominal size differ by up to 5 %.
+        let has_room = new.capacity_bytes >= old.capacity_bytes - old.capacity_bytes / 20
+            || self.stored_bytes() <= new.capacity_bytes / 100 * AutopilotObstacle::USED_PERCENT_MAX;
+        (!has_room).then(|| AutopilotObstacle::NoRoom {
+            member: new.id,
+            used_bytes: 0,
+            incoming_bytes: self.stored_bytes(),
+            total_bytes: new.capacity_bytes,
+        })
     }
 }

@@ -61,6 +61,8 @@ pub enum Effect {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Notice {
     DutyDelayed(DiskDuty, DutyObstacle),
+    /// The empty disks cannot replace the lost half (rule T6).
+    TakeOverRefused(LayoutRefusal),
     /// The layout has the change that this node has proposed.
     DutyDone(DiskDuty),
     /// A deletion has failed its last check, and the data stay. `key` is that of the row or chunk on disk.

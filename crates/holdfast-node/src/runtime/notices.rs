@@ -33,6 +33,9 @@ impl Inner {
                 let why = obstacle_text(obstacle, &layout, me, Some(*predecessor));
                 info!("this disk does not take the place of the failed one yet: {why}");
             }
+            Notice::TakeOverRefused(refusal) => {
+                tracing::warn!("the take-over is stuck: {}", refusal_text(refusal, &layout));
+            }
             Notice::DutyDone(DiskDuty::DeclareDisks) => info!("the cluster now counts its members as disks"),
             Notice::DutyDone(DiskDuty::Replace(predecessor)) => {
                 info!(%predecessor, "this disk has taken the place of the failed one, and is being filled");

@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use holdfast_core::layout::LayoutEdit::{self, Add, Remove, Replace};
 use holdfast_core::layout::{CodeChoice, Layout, LayoutChange, LayoutRefusal, Member, N_RAISED_MAX, have_forked};
-use holdfast_core::node::Input;
+use holdfast_core::node::{AutopilotObstacle, Input};
 use holdfast_core::registry::{bucket_row_key, system_settings};
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::erasure::Code;
@@ -459,6 +459,27 @@ fn with_six_copies_either_half_of_six_disks_reads_and_takes_over() {
         assert!(is_read_only(&put(cluster, at, bucket, "refused")));
     }
     cluster.change(0, take_over()).expect("takes over");
+}
+
+#[test]
+fn a_take_over_reports_a_new_disk_that_is_too_small() {
+    let capacity_bytes = 2 * member(3).capacity_bytes;
+    let disk = |id| Member {
+        host: "a".into(),
+        capacity_bytes,
+        ..member(id)
+    };
+    let cluster = &mut SmallCluster::founded(Layout::of_disks(vec![disk(1), disk(2)], PARTITION_BITS), None, |_| {});
+    cluster.pass_ms(START_MS);
+    cluster.nodes[0].0.set_stored_bytes(capacity_bytes);
+    lose(cluster, 1..2);
+    cluster.change(0, take_over()).expect("takes over");
+    swap(cluster, 1..2);
+    let obstacle = |cluster: &SmallCluster| cluster.nodes[0].0.move_progress().1.autopilot_blocked;
+    assert!(matches!(obstacle(cluster), Some((_, AutopilotObstacle::NoRoom { member, .. })) if member == node_at(2)));
+    cluster.nodes[0].0.set_stored_bytes(0);
+    cluster.pass_ms(30_000);
+    assert!(obstacle(cluster).is_none() && cluster.nodes[0].0.layout().is_serving(node_at(2)));
 }
 
 #[test]

@@ -65,6 +65,7 @@ fn obstacle_text(layout: &Layout, dead: NodeId, obstacle: AutopilotObstacle) -> 
         }
         AutopilotObstacle::MemberAway { member } => format!("that would wait for {}", member_names(layout, [member])),
         AutopilotObstacle::OnlyCopies => "it may hold the only copies of some writes".to_owned(),
+        AutopilotObstacle::TakeOverRefused => "the change is refused, and the server's log says why".to_owned(),
         AutopilotObstacle::Refused => "`holdfast cluster remove --dry-run` says why".to_owned(),
     };
     format!("{}: {why}", member_names(layout, [dead]))

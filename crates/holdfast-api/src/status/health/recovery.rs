@@ -16,7 +16,7 @@ use holdfast_core::types::quorum::majority;
 use holdfast_objects::server::MemberStatus;
 
 use super::outage::Outage;
-use super::{ClusterHealth, IdleDiskHealth, backup_text};
+use super::{ClusterHealth, FindingKind, IdleDiskHealth, backup_text};
 use crate::http::IdleCause;
 use crate::status::layout_change::{member_names, stamp_text};
 use crate::status::wording::sentence;
@@ -162,13 +162,16 @@ impl Outage<'_> {
         if lost.is_empty() || self.dead.iter().any(is_further_loss) {
             return None;
         }
-        let smaller = (health.swaps().into_iter()).filter(|(old, new)| new.capacity_bytes < old.capacity_bytes);
-        Some(match health.places(smaller.map(|(_, new)| new)) {
-            none if none.is_empty() => {
-                "Keep empty disks mounted there. They join and are filled by themselves.".to_owned()
-            }
-            places => format!("If this lasts for a minute, the data do not fit: mount a larger disk at {places}."),
-        })
+        let blocked = health.raised(FindingKind::NodeDown).into_iter().next();
+        Some(blocked.map_or_else(
+            || "Keep empty disks mounted there. They join and are filled by themselves.".to_owned(),
+            |(_, condition)| {
+                format!(
+                    "The take-over cannot replace {}. Remove that obstacle, or mount another disk there.",
+                    condition.detail
+                )
+            },
+        ))
     }
 
     fn with_majority(&self, gives_up: bool) -> NextStep {

@@ -95,6 +95,8 @@ impl Inner {
             AutopilotObstacle::OnlyCopies => {
                 "the members that are away may hold the only copies of some writes. Start one if you can".to_owned()
             }
+            // Its notice has been logged with the reason.
+            AutopilotObstacle::TakeOverRefused => return,
             AutopilotObstacle::Refused => {
                 "the change is refused. `holdfast cluster remove --dry-run` says why".to_owned()
             }
