@@ -123,9 +123,10 @@ def test_a_half_serves_reads_and_takes_over_after_the_swap(new_machine, work, ha
         assert sign_in(machine, ACCESS_KEY, SECRET_KEY) == sign_in(machine, key["access_key_id"], key["secret_access_key"]) == 200
         assert sign_in(machine, key["access_key_id"], SECRET_KEY) in (401, 403)
         done = machine.holdfast("backup", "create", work / archive, "--key-file", "backup-key", "--json", check=False)
-        # A restarted half cannot know its age. That is its only gap.
+        # A restarted half cannot know whether the other half has later writes. That is the only gap.
         backup = json.loads(done.stdout.splitlines()[-1])
         assert done.returncode == (6 if archive == "restarted" else 0) and all("later writes" in gap for gap in backup["gaps"]), backup
+        assert "retrying" not in done.stderr
         assert "Do:" in machine.holdfast("cluster", "status", check=False).stdout
         with machine.request("POST", "/v1/layout/preview", TAKE_OVER) as answer:
             assert answer.status == 409 and b"disk_not_swapped" in answer.read()

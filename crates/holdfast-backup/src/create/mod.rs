@@ -262,6 +262,13 @@ async fn report(
         bytes: summary.bytes(),
         age_s_max: options.age_s_max,
     };
-    let reported = nodes.ask(ANSWER_TIMEOUT, async |node| node.report_backup(&report).await);
-    reported.await.map(drop)
+    // A cluster without a write quorum, such as half of a machine, would refuse every retry. Each node is asked once then.
+    let reported = nodes.ask_for_whole(
+        async |node| match node.report_backup(&report).await {
+            Err(error) if error.has_code("unavailable") => Ok(Some(error)),
+            answer => answer.map(|_| None),
+        },
+        Option::is_none,
+    );
+    reported.await?.map_or(Ok(()), Err)
 }
