@@ -7,7 +7,7 @@ use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::layout::codes::{CodeChoice, Codes, Recoding, Scope, takes_default_code};
-use crate::layout::{DEFAULT_BUCKET, Layout, LayoutRefusal, MemberRole, N_DEFAULT};
+use crate::layout::{DEFAULT_BUCKET, Layout, LayoutRefusal, MemberRole};
 use crate::types::bucket::{BucketSettings, Copies, Versioning};
 use crate::types::erasure::Code;
 use crate::types::ids::{BucketId, NodeId, Partition, SYSTEM_BUCKET};

@@ -4,7 +4,7 @@ use holdfast_core::layout::duty::{DiskDuty, DutyObstacle};
 use holdfast_core::layout::{Layout, LayoutRefusal};
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::wire::effect::Notice;
-use tracing::{error, info};
+use tracing::{error, info, warn};
 
 use super::Inner;
 
@@ -34,7 +34,7 @@ impl Inner {
                 info!("this disk does not take the place of the failed one yet: {why}");
             }
             Notice::TakeOverRefused(refusal) => {
-                tracing::warn!("the take-over is stuck: {}", refusal_text(refusal, &layout));
+                warn!("the take-over is stuck: {}", refusal_text(refusal, &layout));
             }
             Notice::DutyDone(DiskDuty::DeclareDisks) => info!("the cluster now counts its members as disks"),
             Notice::DutyDone(DiskDuty::Replace(predecessor)) => {

@@ -402,9 +402,8 @@ fn while_a_mirror_is_rebuilt_only_its_old_disk_reads_alone() {
 fn interrupt_vote(cluster: &mut SmallCluster, change: LayoutChange) {
     cluster.loses =
         |_, _, message| matches!(message, Message::Layout { ask, .. } if matches!(**ask, LayoutRequest::Adopt(_)));
-    cluster.feed(1, Input::ChangeLayout(ClientToken(1), change));
+    cluster.change(1, change).expect("is chosen");
     assert!(cluster.nodes[1].0.layout().epoch() > cluster.nodes[0].0.layout().epoch());
-    cluster.layout_answer = None;
     cluster.isolate(0);
     cluster.loses = |_, _, _| false;
     cluster.pass_ms(500);

@@ -226,7 +226,15 @@ fn code_misfit(buckets: &[NamedBucket<'_>], bucket: Option<BucketId>, code: Code
                 "with w={w} a write survives {} lost disks, so it needs as many parity fragments",
                 w.saturating_sub(1)
             ),
-            "give that bucket a code with more parity, or `off`: `holdfast bucket set BUCKET --erasure CODE`",
+            match bucket {
+                Some(_) => {
+                    "give that bucket a code with more parity, or `off`: `holdfast bucket set BUCKET --erasure CODE`"
+                }
+                None => {
+                    "first let `holdfast cluster erasure CODE` convert to more parity, or choose fewer copies with \
+                         `holdfast cluster copies --default N`"
+                }
+            },
         ),
         CodeMisfit::TooMuchParity { n } => (
             format!(
