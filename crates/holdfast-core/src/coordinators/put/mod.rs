@@ -420,6 +420,8 @@ impl PutOp {
             }
             Err(refusal) => {
                 self.pass.tally.set(from, Vote::No);
+                // Two stand-ins that refuse would otherwise replace each other until the deadline.
+                self.pass.stand_ins.exclude(from);
                 self.refusal.get_or_insert(refusal);
             }
         }

@@ -3,12 +3,14 @@
 use holdfast_core::types::condition::WriteCondition;
 use holdfast_core::types::content::{Manifest, ManifestPart};
 use holdfast_core::types::ids::{PartId, UploadId};
+use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::{
     Answer, Put, PutValue, Request, StateChange, Upload, UploadPart, UploadStep, WriteError, WriteFault,
 };
 
 use crate::members::{BUCKET, cluster, object, write};
-use crate::small_cluster::{key, put, settings};
+use crate::one_key::place;
+use crate::small_cluster::{SmallCluster, key, node_at, put, settings};
 
 const PART_BYTES: u32 = 1_000;
 
@@ -105,4 +107,23 @@ fn the_parts_of_an_upload_are_freed_once_and_only_with_their_object() {
     };
     write(&mut cluster, 0, deletion);
     assert_eq!(cluster.nodes[0].0.garbage().bytes, u64::from(PART_BYTES));
+}
+
+/// Full stand-ins replaced each other until the deadline, and each was sent the record again and again.
+#[test]
+fn a_put_asks_no_stand_in_again_that_has_refused() {
+    let mut cluster = SmallCluster::new(6);
+    let list = cluster.layout.preference_list(place("k").partition);
+    let list = Vec::from_iter(list.map(|node| node.0 as usize - 1));
+    cluster.isolate(list[2]);
+    list[3..].iter().for_each(|at| cluster.nodes[*at].1.set_full(true));
+    // Each refusal is delivered by hand, because an endless exchange would not let the story go on.
+    cluster.delay(|_, _, message| matches!(message, Message::WriteReply { result: Err(_), .. }));
+    cluster.begin(1, list[0], put(settings(3), key("k")));
+    for _ in 0..3 {
+        let (from, to, refusal) = cluster.delayed.pop().expect("a stand-in has refused");
+        cluster.deliver(to, vec![(node_at(from), refusal)]);
+    }
+    assert!(cluster.delayed.is_empty());
+    assert!(matches!(&cluster.answers()[..], [Answer::WriteFailed(error)] if error.fault == WriteFault::DiskFull));
 }
