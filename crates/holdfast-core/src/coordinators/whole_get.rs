@@ -21,9 +21,23 @@ use crate::wire::message::{Message, OpId, ReadResult, RecordCopy};
 use crate::wire::operation::{Operation, Progress};
 use crate::wire::request::{Answer, Get, GetOutcome, ReadFault, ReadGap, WantedBodies};
 
-pub(crate) struct WholeGetOp {
+/// Who waits for a whole get: a client, or a write of a round.
+pub(crate) trait WholeReader: Send {
+    fn take_answer(&mut self, step: &mut CoordinatorStep<'_>, answer: Answer);
+
+    /// Called whenever the get asks slow members again.
+    fn keep_waiting(&self, _: &mut CoordinatorStep<'_>, _: OpId) {}
+}
+
+impl WholeReader for Origin {
+    fn take_answer(&mut self, step: &mut CoordinatorStep<'_>, answer: Answer) {
+        self.answer(step, answer);
+    }
+}
+
+pub(crate) struct WholeGetOp<Reader> {
     id: OpId,
-    origin: Origin,
+    reader: Reader,
     place: Place,
     settings: BucketSettings,
     wants_bodies: bool,
@@ -37,10 +51,10 @@ pub(crate) struct WholeGetOp {
     deadline_us: u64,
 }
 
-impl WholeGetOp {
+impl<Reader: WholeReader> WholeGetOp<Reader> {
     pub(crate) fn new(
         step: &mut CoordinatorStep<'_>,
-        origin: Origin,
+        reader: Reader,
         deadline_ms: u32,
         get: &Get,
         is_salvage: bool,
@@ -49,7 +63,7 @@ impl WholeGetOp {
         let place = step.buckets().place(&get.settings, &get.key);
         Self {
             id: step.new_op(),
-            origin,
+            reader,
             place: place.of_version(get.version.unwrap_or_default()),
             settings: get.settings,
             wants_bodies: get.bodies != WantedBodies::None,
@@ -120,7 +134,7 @@ impl WholeGetOp {
         }
     }
 
-    fn finish(&self, step: &mut CoordinatorStep<'_>, version: VersionId) -> Progress {
+    fn finish(&mut self, step: &mut CoordinatorStep<'_>, version: VersionId) -> Progress {
         let RecordCopy { record, bodies } = self.answers.copy(version).cloned().unwrap_or_default();
         let (partition, is_heard) = (self.place.partition, |node| self.heard.contains(&node));
         let mut gap = ReadGap::default();
@@ -138,12 +152,12 @@ impl WholeGetOp {
             stand_ins: Vec::new(),
             holders_unheard: Vec::new(),
         };
-        self.origin.answer(step, Answer::WholeGot(Box::new(got), gap));
+        self.reader.take_answer(step, Answer::WholeGot(Box::new(got), gap));
         Progress::Done
     }
 
-    fn fail(&self, step: &mut CoordinatorStep<'_>, fault: ReadFault) -> Progress {
-        self.origin.answer(step, Answer::ReadFailed(fault));
+    fn fail(&mut self, step: &mut CoordinatorStep<'_>, fault: ReadFault) -> Progress {
+        self.reader.take_answer(step, Answer::ReadFailed(fault));
         Progress::Done
     }
 
@@ -155,7 +169,7 @@ impl WholeGetOp {
     }
 }
 
-impl Operation<CoordinatorLayer> for WholeGetOp {
+impl<Reader: WholeReader> Operation<CoordinatorLayer> for WholeGetOp<Reader> {
     fn id(&self) -> OpId {
         self.id
     }
@@ -191,6 +205,7 @@ impl Operation<CoordinatorLayer> for WholeGetOp {
         if step.now().mono_us >= self.deadline_us {
             return self.fail(step, timed_out_read(self.settings.r.min(self.settings.n), 0));
         }
+        self.reader.keep_waiting(step, self.id);
         self.roll.time_out(step);
         self.ask(step)
     }

@@ -75,7 +75,7 @@ impl ChainRanking {
 }
 
 /// The context with which a received null version replaces the values of clients. It covers no imported sibling, because
-/// the hidden siblings of the same offer must stay. `None`: there is nothing to replace.
+/// the hidden siblings of the same offer must stay. `None`: the copy needs no context.
 #[must_use]
 pub fn client_writes(record: &Record) -> Option<Context> {
     let dots = record
@@ -85,7 +85,8 @@ pub fn client_writes(record: &Record) -> Option<Context> {
     let mut context = Context::new();
     dots.filter(|dot| !dot.is_imported()).for_each(|dot| context.add(dot));
     let has_client_write = record.siblings().iter().any(|own| !own.dot.is_imported());
-    (record.version().is_null() && has_client_write).then_some(context)
+    // Without the lock fence, a copy would lose every merge (rule V8).
+    (record.version().is_null() && (has_client_write || context.has_lock_fence())).then_some(context)
 }
 
 /// Ranks the versions of one key, which a sender offers oldest first.

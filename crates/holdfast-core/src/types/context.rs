@@ -132,6 +132,15 @@ impl Context {
         self.tick_of(actor, life).unwrap_or_default()
     }
 
+    /// Whether this context descends from the round in which a client first locked the null version (rule V8).
+    pub(crate) fn has_lock_fence(&self) -> bool {
+        self.covers(LOCK_FENCE)
+    }
+
+    pub(crate) fn add_lock_fence(&mut self) {
+        self.add(LOCK_FENCE);
+    }
+
     /// The least context that covers both: the maximum of each entry.
     pub fn merge(&mut self, other: &Self) {
         for ((actor, life), tick) in &other.entries {
@@ -158,6 +167,13 @@ impl Context {
         }
     }
 }
+
+/// No write has this dot: its actor is no disk, and its life is no time.
+const LOCK_FENCE: Dot = Dot {
+    actor: ActorId(u64::MAX - 1),
+    life: Tick(0),
+    tick: Tick(1),
+};
 
 /// Marks an entry for attempts at a client write. Lives are times and never have this bit.
 const ATTEMPTS: u64 = 1 << 63;

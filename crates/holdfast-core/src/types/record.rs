@@ -250,6 +250,9 @@ impl Record {
     /// Writes a sibling: drops the siblings that `context` covers, adds the new one, and extends
     /// the context (rule D3).
     pub fn put(&mut self, context: &Context, mut sibling: Sibling) {
+        if context.has_lock_fence() && !self.context.has_lock_fence() {
+            self.siblings.clear();
+        }
         for old in &self.siblings {
             sibling.merge_amendments(old);
         }
@@ -277,12 +280,25 @@ impl Record {
         self.context.add(CLIENT_MARK);
     }
 
+    /// Makes the siblings of this copy supersede those of every copy without the fence (rule V8). Only a round may do
+    /// that, and only after it has merged every acknowledged write.
+    pub(crate) fn add_lock_fence(&mut self) {
+        self.context.add_lock_fence();
+    }
+
     /// Merges another copy. A sibling stays if both copies have it, or if the other copy's context
     /// does not cover it. Commutative, associative and idempotent (rule D3). Returns whether this
     /// copy has changed.
     pub fn merge(&mut self, other: &Self) -> bool {
         if !other.version.is_null() {
             return self.merge_version(other);
+        }
+        // A copy without the lock fence may hold an unacknowledged write whose context covers the locked sibling.
+        if self.context.has_lock_fence() != other.context.has_lock_fence() {
+            if other.context.has_lock_fence() {
+                self.siblings.clone_from(&other.siblings);
+            }
+            return self.merge_context(other);
         }
         let is_amended = |sibling: &&Sibling| sibling.content.revision.number > 0;
         let amended: Vec<Sibling> = self
@@ -466,6 +482,23 @@ mod tests {
             prop_assert_eq!(merged(&a, &b), merged(&b, &a));
             prop_assert_eq!(merged(&merged(&a, &b), &c), merged(&a, &merged(&b, &c)));
             prop_assert_eq!(merged(&a, &a), a);
+        }
+
+        /// A round fences one copy, and a later round replaces its siblings. The other copies know of neither.
+        #[test]
+        fn a_lock_fence_supersedes_older_copies_in_any_order(actions in vec(action(), 0..40)) {
+            let [mut fenced, old, other, _] = history(&actions);
+            fenced.add_lock_fence();
+            let mut removed = fenced.clone();
+            removed.put(fenced.context(), sibling(COPIES, 2 * LINE.0));
+            prop_assert_eq!(&merged(&old, &fenced).siblings, &fenced.siblings);
+            prop_assert_eq!(&merged(&merged(&old, &fenced), &removed).siblings, &removed.siblings);
+            let copies = [fenced, removed, old, other];
+            for at in 0..64 {
+                let [a, b, c] = [at % 4, at / 4 % 4, at / 16].map(|at: usize| &copies[at]);
+                prop_assert_eq!(merged(a, b), merged(b, a));
+                prop_assert_eq!(merged(&merged(a, b), c), merged(a, &merged(b, c)));
+            }
         }
 
         #[test]

@@ -5,11 +5,10 @@
 
 use holdfast_core::types::amendment::Change;
 use holdfast_core::types::bucket::Versioning;
-use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::lock::{Lock, Retention};
-use holdfast_core::types::record::Sibling;
+use holdfast_core::wire::EVIDENCE_LEVEL;
 use holdfast_core::wire::registry_change::CHANGE_ATTEMPTS_MAX;
-use holdfast_core::wire::request::{ReadFault, StateChange, WantedBodies, WriteError, WriteFault};
+use holdfast_core::wire::request::{StateChange, WantedBodies, WriteError, WriteFault};
 use holdfast_node::clock::unix_ms;
 use holdfast_s3::configuration::notification::EventName;
 use holdfast_s3::encoding::time::iso_date;
@@ -132,7 +131,7 @@ impl ObjectRef<'_> {
             let is_first_of_null = found.version.is_null() && found.sibling.content.lock() == Lock::default();
             let explain = |error| {
                 if is_first_of_null {
-                    needs_all_nodes(error)
+                    needs_absent_nodes(error)
                 } else {
                     error
                 }
@@ -141,11 +140,10 @@ impl ObjectRef<'_> {
                 if !locks {
                     return Ok(found);
                 }
-                if !Box::pin(self.is_null_on_all_homes(&found.sibling))
-                    .await
-                    .map_err(explain)?
-                {
-                    continue;
+                // An older coordinator would set the lock without its fence.
+                if self.backend.server.view().has_member_below(EVIDENCE_LEVEL) {
+                    let (state, fault) = (StateChange::Unchanged, WriteFault::NeedsUpgrade);
+                    return Err(WriteError { state, fault }.into());
                 }
             }
             if locks {
@@ -161,21 +159,6 @@ impl ObjectRef<'_> {
             }
         }
         Err(CONTENDED)
-    }
-
-    /// A single home may hold a write from before the bucket had object lock. A round could miss that write, and it would
-    /// replace the null version in a later merge, whatever its lock.
-    async fn is_null_on_all_homes(self, sibling: &Sibling) -> BackendResult<bool> {
-        let mut bucket = self.bucket.clone();
-        bucket.settings = bucket.settings.on_all_homes();
-        self.unjudged().at(Some(VersionId::NULL)).copy_first().await?;
-        let null = self
-            .backend
-            .object(&bucket, self.key)
-            .unjudged()
-            .at(Some(VersionId::NULL));
-        let record = null.read(None, WantedBodies::None).await?.record;
-        Ok(record.visible().is_some_and(|held| held.request == sibling.request))
     }
 
     /// Whether the caller may bypass governance retention. A job never may. A request without the right is not refused
@@ -203,12 +186,11 @@ impl ObjectRef<'_> {
 }
 
 /// The usual message counts the replicas of the key, which may all be up.
-fn needs_all_nodes(error: OperationError) -> OperationError {
-    let message = "The first lock of a null version needs all nodes up and caught up; nothing was changed. Try again \
+fn needs_absent_nodes(error: OperationError) -> OperationError {
+    let message = "The first lock of a null version needs a node that is down; nothing was changed. Try again \
                    later, or copy the version onto its key and lock the copy.";
     match error {
-        OperationError::Read(ReadFault::Unavailable { .. })
-        | OperationError::Write(WriteError {
+        OperationError::Write(WriteError {
             state: StateChange::Unchanged,
             fault: WriteFault::Unavailable { .. },
         }) => ServiceUnavailable.because(message).into(),

@@ -82,7 +82,7 @@ const TOMBSTONE_LIFE_MS: u64 = 40_000;
 pub async fn run(sim: Simulation) {
     let (mut rng, store) = (sim.rng(), ForeignStore::new(sim.rng()));
     let link = WanLink::new(rng.next_u64(), store.clone());
-    // Some races occur only in a healthy cluster. The first lock on a null version needs all nodes, reads contact all
+    // Some races occur only in a healthy cluster. Reads contact all
     // homes after an outage, and faults delay the cut-over until every stalled write has arrived.
     let only_stalls = sim.options.seed % 3 == 1;
     // Any outage postpones garbage collection, so that needs a healthy cluster too.

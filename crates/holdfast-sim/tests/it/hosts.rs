@@ -29,7 +29,7 @@ fn cluster_of(hosts: &str, fault: Option<Planted>) -> SmallCluster {
 }
 
 /// Three hosts with two disks each, and the homes of `k`.
-fn three_hosts(fault: Option<Planted>) -> (SmallCluster, [usize; 3]) {
+pub(crate) fn three_hosts(fault: Option<Planted>) -> (SmallCluster, [usize; 3]) {
     let cluster = cluster_of("aabbcc", fault);
     let homes = cluster.layout.new_homes(place("k").partition, 3);
     let homes = [0, 1, 2].map(|rank| homes[rank].0 as usize - 1);
@@ -37,7 +37,7 @@ fn three_hosts(fault: Option<Planted>) -> (SmallCluster, [usize; 3]) {
 }
 
 /// The other disk of a host that has two.
-const fn beside(disk: usize) -> usize {
+pub(crate) const fn beside(disk: usize) -> usize {
     disk ^ 1
 }
 

@@ -273,6 +273,13 @@ impl PutOp {
         mut own: Context,
     ) -> Result<(), NotBegun> {
         let mut after = before.clone().unwrap_or_default();
+        // A write with settings from before object lock must not inherit the lock fence. Only a replica's copy may,
+        // because no client can lock a version there (rule V8).
+        let is_fenced = after.record.context().has_lock_fence() || own.has_lock_fence();
+        if is_fenced && self.request.fixed_dot.is_none() {
+            self.fail(step, WriteFault::SettingsChanged);
+            return Err(NotBegun::Answered);
+        }
         self.sibling.dot = self.new_dot(step, &mut after, &mut own)?;
         if self.place.version.is_null() {
             after.record.put(&own, self.own_sibling());
@@ -397,6 +404,10 @@ impl PutOp {
 
     fn note(&mut self, step: &CoordinatorStep<'_>, from: NodeId, result: Result<WriteReceipt, Refusal>) {
         match result {
+            // The node has dropped this write in its merge (rule V8).
+            Ok(written) if written.context.has_lock_fence() && !self.copy.record.context().has_lock_fence() => {
+                self.note(step, from, Err(Refusal::SettingsChanged));
+            }
             Ok(written) => {
                 // The reply may be to a message from before this node stood in for more homes.
                 if usize::from(written.stands_for) >= self.pass.stand_ins.owed_by(from).len() {

@@ -6,7 +6,7 @@
 use alloc::vec::Vec;
 
 use crate::coordinators::CoordinatorStep;
-use crate::coordinators::round::versions::DraftVersions;
+use crate::coordinators::round::versions::{DraftVersions, require_lock_fences, unavailable};
 use crate::coordinators::round::write::{Intent, RoundWrite};
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
@@ -112,6 +112,33 @@ impl Draft {
             && self.versions.suffice_for(write, &self.proposal.copy.record)
     }
 
+    /// Whether a write needs a whole read that it has not had yet, or one that has expired (rules V8, G2).
+    pub(super) fn awaits_whole_read(&self, step: &CoordinatorStep<'_>, write: &RoundWrite) -> bool {
+        match &write.whole_read {
+            Some(read) => step.is_outlived(read.begun_ms),
+            None => self.receipt(write.receipt).is_none() && self.needs_whole_read(step, write),
+        }
+    }
+
+    fn needs_whole_read(&self, step: &CoordinatorStep<'_>, write: &RoundWrite) -> bool {
+        let null = &self.proposal.copy.record;
+        write.is_first_null_lock(null) || self.versions.may_be_only_hinted(step, write, null)
+    }
+
+    /// Adds what a write's whole read has found to the proposal. Fails if the decision depends on what it may have missed.
+    fn merge_whole_read(&mut self, step: &CoordinatorStep<'_>, write: &RoundWrite) -> Result<(), WriteFault> {
+        let Some(read) = &write.whole_read else { return Ok(()) };
+        if read.copy.record.version().is_null() {
+            self.proposal.copy.merge(read.copy.clone());
+        } else {
+            self.versions.propose(read.copy.clone());
+        }
+        match &read.gap {
+            Some(silent) if self.needs_whole_read(step, write) => Err(unavailable(silent.clone())),
+            _ => Ok(()),
+        }
+    }
+
     /// The question that the homes must answer before this draft can be proposed. `None`: nothing is missing.
     pub(super) fn missing_versions(&self) -> Option<VersionQuestion> {
         self.versions.missing(self.decided > 0)
@@ -190,9 +217,10 @@ impl Draft {
         if write.content.is_past_commit(self.now_ms) {
             return Err(WriteFault::CommitDeadlinePassed);
         }
-        self.versions
-            .refuse_if_only_hinted(step, write, &self.proposal.copy.record)?;
-        write.refuse_unsafe_null_lock(step, &self.proposal.copy.record)?;
+        self.merge_whole_read(step, write)?;
+        if write.is_first_null_lock(&self.proposal.copy.record) {
+            require_lock_fences(step)?;
+        }
         let highest = self.proposal.copy.record.tick_max().max(self.versions.highest());
         let tick = if write.put.is_by_import() {
             // A removal wins by its class and an amendment by its revision, so any tick below the line will do.

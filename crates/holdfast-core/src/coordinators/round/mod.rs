@@ -4,7 +4,7 @@
 //!
 //! 1. `propose.rs` asks the homes for a promise, and for what they hold.
 //! 2. `decide.rs` tests each write's condition in turn, and builds the record that results. `versions.rs`
-//!    does that where a write concerns versions, locks or amendments.
+//!    does that where a write concerns versions, locks or amendments. `whole_read.rs` fetches what only stand-ins may hold.
 //! 3. `propose.rs` asks the homes to accept that record. With a majority it is chosen.
 //! 4. `commit.rs` has the homes merge the record into their own, and answers the clients.
 //!
@@ -16,6 +16,7 @@ mod decide;
 mod propose;
 mod strict_read;
 mod versions;
+mod whole_read;
 mod write;
 
 use alloc::boxed::Box;
@@ -56,7 +57,7 @@ pub struct RoundStats {
 pub(crate) struct Rounds {
     /// A key has a queue exactly while it has a [`ProposeOp`].
     queues: BTreeMap<Place, VecDeque<RoundWrite>>,
-    /// Writes in all queues, and in the rounds that are not chosen yet.
+    /// Writes in all queues, in whole reads, and in the rounds that are not chosen yet.
     waiting: usize,
     /// The highest number in a ballot that this run has issued or met.
     ballot_number: u64,
@@ -76,12 +77,13 @@ impl Rounds {
 impl CoordinatorStep<'_> {
     /// Adds a write to the next round of its key.
     pub(crate) fn begin_round_write(&mut self, incoming: IncomingPut, intent: Intent) {
-        let (place, n) = (
-            self.buckets().place(&incoming.put.settings, &incoming.put.key),
-            incoming.put.settings.n,
-        );
         let write = RoundWrite::new(self, incoming, intent);
-        let queue = self.queue_of(&place, n);
+        self.queue_for_round(write);
+    }
+
+    fn queue_for_round(&mut self, write: RoundWrite) {
+        let place = self.buckets().place(&write.put.settings, &write.put.key);
+        let queue = self.queue_of(&place, write.put.settings.n);
         if queue.len() >= QUEUED_PER_KEY_MAX {
             self.disk_mut().note_refused();
             return write.fail(self, WriteFault::Overloaded);

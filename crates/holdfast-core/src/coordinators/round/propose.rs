@@ -10,7 +10,6 @@ use crate::coordinators::round::commit::CommitOp;
 use crate::coordinators::round::decide::{Decision, Draft};
 use crate::coordinators::round::write::RoundWrite;
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
-use crate::origin::Origin;
 use crate::replica::parts::Parts;
 use crate::replica::step::{About, Step};
 use crate::types::fingerprint::Digest;
@@ -44,7 +43,7 @@ pub(super) struct ProposeOp {
     id: OpId,
     place: Place,
     n: u8,
-    /// The writes of the present round. `None`: one whose deadline has passed.
+    /// The writes of the present round. `None`: one that has failed, or has left for a whole read.
     batch: Vec<Option<RoundWrite>>,
     /// What the homes are asked. `None`: the proposer pauses.
     ask: Option<RoundRequest>,
@@ -57,7 +56,7 @@ pub(super) struct ProposeOp {
     question: Option<VersionQuestion>,
     /// One for each of `batch`, once the proposal is made.
     decisions: Vec<Option<Decision>>,
-    /// When the round began, in Unix milliseconds. No record in it was read earlier (rule G2).
+    /// When the round or its earliest whole read began, in Unix milliseconds. No record in it was read earlier (rule G2).
     content_ms: u64,
     asked_us: u64,
     wake_us: u64,
@@ -343,6 +342,12 @@ impl ProposeOp {
             if write.as_ref().is_some_and(|write| !draft.can_decide(write)) {
                 break;
             }
+            if let Some(write) = write.take_if(|write| draft.awaits_whole_read(step, write)) {
+                write.begin_whole_read(step);
+            }
+            if let Some(read) = write.as_ref().and_then(|write| write.whole_read.as_ref()) {
+                self.content_ms = self.content_ms.min(read.begun_ms);
+            }
             self.decisions.push(write.as_mut().map(|write| {
                 write.is_proposed = true;
                 draft.decide(step, write)
@@ -464,10 +469,7 @@ impl Operation<CoordinatorLayer> for ProposeOp {
         self.fail_overdue(step);
         step.note_unanswered(&self.tally.asked(), self.asked_us);
         for write in self.batch.iter().flatten() {
-            // The node that forwarded the write would otherwise begin a competing round elsewhere.
-            if let Origin::Forwarded { up_to, .. } = write.origin {
-                write.origin.request_lease(step, self.id, up_to);
-            }
+            write.renew_lease(step, self.id);
         }
         for home in self.tally.with(Vote::No).collect::<Vec<_>>() {
             self.tally.ask_again(home);

@@ -17,7 +17,7 @@ use crate::replica::step::Step;
 use crate::types::amendment::{Amender, Amendment, Change};
 use crate::types::condition::Unmet;
 use crate::types::context::Context;
-use crate::types::ids::{Dot, RequestId, Tick, VersionId};
+use crate::types::ids::{Dot, NodeId, RequestId, Tick, VersionId};
 use crate::types::import::{ImportState, ImportedVersion, LINE};
 use crate::types::paxos::{ROUND_ACTOR, Receipt, round_dot};
 use crate::types::planted::Planted;
@@ -58,30 +58,36 @@ impl RoundWrite {
             && (step.hints().index().are_of(of) || step.membership().gossip.hint_holders(of).next().is_some())
     }
 
-    /// Fails a client's first lock of a null version while a plain write could still replace it (rule V8). A stand-in
-    /// may hold one from before the bucket had object lock, and an older member removes null versions without a round.
-    pub(super) fn refuse_unsafe_null_lock(&self, step: &CoordinatorStep<'_>, null: &Record) -> Result<(), WriteFault> {
-        let is_first_lock = matches!(&self.put.value, PutValue::Amendment(amendment)
+    /// Whether this is a client's first lock of a null version, which a plain write could replace until then (rule V8).
+    pub(super) fn is_first_null_lock(&self, null: &Record) -> bool {
+        matches!(&self.put.value, PutValue::Amendment(amendment)
             if amendment.version.is_null()
                 && amendment.by == Amender::Client
                 && matches!(amendment.change, Change::Retention(_) | Change::LegalHold(_))
-                && null.find_request(amendment.sibling).is_some_and(|own| !own.content.has_had_lock()));
-        if !is_first_lock {
-            return Ok(());
-        }
-        let layout = step.layout();
-        let members = layout.members().iter().map(|member| member.id);
-        let members = members.filter(|node| layout.role(*node) != Some(MemberRole::Gone));
-        let (up, down): (Vec<_>, Vec<_>) = members.partition(|node| step.is_up(*node));
-        if !down.is_empty() || self.may_have_hints(step) {
-            let (needed, reached) = (1, 0);
-            return Err(WriteFault::Unavailable { needed, reached, down });
-        }
-        let is_upgraded = |node| step.membership().is_known_to_have(node, EVIDENCE_LEVEL);
-        up.into_iter()
-            .all(is_upgraded)
-            .then_some(())
-            .ok_or(WriteFault::NeedsUpgrade)
+                && null.find_request(amendment.sibling).is_some_and(|own| !own.content.has_had_lock()))
+    }
+}
+
+/// The error of a write that cannot be decided without these members.
+pub(super) const fn unavailable(down: Vec<NodeId>) -> WriteFault {
+    let (needed, reached) = (1, 0);
+    WriteFault::Unavailable { needed, reached, down }
+}
+
+/// Fails unless every member obeys a lock fence. An older one would let a plain write replace the locked version. A
+/// member that is down counts with the release that it was last seen to run.
+pub(super) fn require_lock_fences(step: &CoordinatorStep<'_>) -> Result<(), WriteFault> {
+    let layout = step.layout();
+    let may_be_older = |node: &NodeId| {
+        layout.role(*node) != Some(MemberRole::Gone) && !step.membership().is_known_to_have(*node, EVIDENCE_LEVEL)
+    };
+    let older = Vec::from_iter(layout.members().iter().map(|member| member.id).filter(may_be_older));
+    if older.is_empty() || layout.format_level() >= EVIDENCE_LEVEL {
+        Ok(())
+    } else if older.iter().any(|node| step.is_up(*node)) {
+        Err(WriteFault::NeedsUpgrade)
+    } else {
+        Err(unavailable(older))
     }
 }
 
@@ -123,7 +129,7 @@ impl DraftVersions {
         }
     }
 
-    fn propose(&mut self, copy: RecordCopy) {
+    pub(super) fn propose(&mut self, copy: RecordCopy) {
         self.highest = self.highest.max(copy.record.tick_max());
         self.proposed.insert(copy.record.version());
         self.answers.merge(copy);
@@ -181,14 +187,9 @@ impl DraftVersions {
         Some(dot)
     }
 
-    /// Fails a removal or an amendment if the homes lack its version and hints exist for the partition. A stand-in may
-    /// then hold the only copy, whose lock the round cannot check (rule V8).
-    pub(super) fn refuse_if_only_hinted(
-        &self,
-        step: &CoordinatorStep<'_>,
-        write: &RoundWrite,
-        null: &Record,
-    ) -> Result<(), WriteFault> {
+    /// Whether the round lacks the version of a removal or an amendment while hints exist for the partition. A stand-in may
+    /// then hold the only copy (rule V8).
+    pub(super) fn may_be_only_hinted(&self, step: &CoordinatorStep<'_>, write: &RoundWrite, null: &Record) -> bool {
         let record = self.answers.record(write.version);
         let is_missing = match &write.put.value {
             _ if write.intent == Intent::AbortUpload || step.is_planted(Planted::UnreadVersionRemoved) => false,
@@ -200,14 +201,7 @@ impl DraftVersions {
             PutValue::Amendment(_) => record.is_none(),
             _ => false,
         };
-        if is_missing && write.may_have_hints(step) {
-            return Err(WriteFault::Unavailable {
-                needed: 1,
-                reached: 0,
-                down: Vec::new(),
-            });
-        }
-        Ok(())
+        is_missing && write.may_have_hints(step)
     }
 
     /// Tests the condition of a put, a deletion or an expiry.
@@ -327,6 +321,9 @@ impl DraftVersions {
         // A home notices by the round's tick that it has lost this commit.
         let mut context = Context::new();
         context.add(round_dot(dot.tick));
+        if null.record.context().has_lock_fence() {
+            context.add_lock_fence();
+        }
         let (request, content) = (imported.sibling_request(), new.clone());
         null.merge(RecordCopy {
             record: Record::from_parts(context, alloc::vec![Sibling { dot, request, content }]),
@@ -344,6 +341,11 @@ impl DraftVersions {
     ) -> Result<(), Unmet> {
         let version = amendment.version;
         self.propose_if_stale(version);
+        let is_first_null_lock = write.is_first_null_lock(&null.record);
+        // The whole read may have found a later sibling. The client has then read a value that is no longer shown.
+        if is_first_null_lock && null.record.visible().is_none_or(|own| own.request != amendment.sibling) {
+            return Err(Unmet::NoObject);
+        }
         let mut other = (!version.is_null()).then(|| self.answers.copy(version).cloned().unwrap_or_default());
         let record = &mut other.as_mut().unwrap_or(null).record;
         let content = record
@@ -351,6 +353,9 @@ impl DraftVersions {
             .filter(|content| !content.is_deletion());
         let is_replica = write.put.settings.import == ImportState::Replica;
         amendment.apply(content.ok_or(Unmet::NoObject)?, self.earliest_ms, is_replica)?;
+        if is_first_null_lock {
+            record.add_lock_fence();
+        }
         other.into_iter().for_each(|copy| self.propose(copy));
         Ok(())
     }

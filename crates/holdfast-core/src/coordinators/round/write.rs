@@ -19,7 +19,7 @@ use crate::types::record::Record;
 use crate::wire::fault::{unchanged, unknown};
 use crate::wire::format::field::Field;
 use crate::wire::format::record::bytes_digest;
-use crate::wire::message::MultipartRow;
+use crate::wire::message::{MultipartRow, OpId, RecordCopy};
 use crate::wire::request::{ClientRequest, Put, PutValue, Request, WriteFault};
 
 /// What a request asks of a round.
@@ -31,6 +31,15 @@ pub(crate) enum Intent {
     RepeatCompletion,
     /// To close an upload and leave the record alone, unless a completion has come first.
     AbortUpload,
+}
+
+/// What all members together hold of the record that a write changes (rule V8).
+pub(super) struct WholeRead {
+    pub(super) copy: RecordCopy,
+    /// Set if the read may have missed an acknowledged write, with the silent members as far as they are known.
+    pub(super) gap: Option<Vec<NodeId>>,
+    /// When the read began, in Unix milliseconds (rule G2).
+    pub(super) begun_ms: u64,
 }
 
 pub(super) struct RoundWrite {
@@ -59,6 +68,7 @@ pub(super) struct RoundWrite {
     pub(super) intent: Intent,
     /// A proposal with this write may exist, so no error may say that nothing has changed.
     pub(super) is_proposed: bool,
+    pub(super) whole_read: Option<WholeRead>,
 }
 
 impl RoundWrite {
@@ -101,6 +111,7 @@ impl RoundWrite {
             deadline_us: step.now().after_ms(incoming.deadline_ms.into()),
             intent,
             is_proposed: incoming.may_have_begun,
+            whole_read: None,
             put,
         }
     }
@@ -132,6 +143,17 @@ impl RoundWrite {
         }
     }
 
+    pub(super) fn left_ms(&self, step: &CoordinatorStep<'_>) -> u32 {
+        (self.deadline_us.saturating_sub(step.now().mono_us) / 1_000) as u32
+    }
+
+    /// Keeps the node that forwarded the write from beginning a competing round elsewhere.
+    pub(super) fn renew_lease(&self, step: &mut CoordinatorStep<'_>, op: OpId) {
+        if let Origin::Forwarded { up_to, .. } = self.origin {
+            self.origin.request_lease(step, op, up_to);
+        }
+    }
+
     /// The rows that close an upload do not travel with a forwarded write.
     pub(super) const fn may_be_forwarded(&self) -> bool {
         self.uploads.is_empty()
@@ -141,7 +163,7 @@ impl RoundWrite {
     pub(super) fn forward(self, step: &mut CoordinatorStep<'_>, homes: &[NodeId]) {
         let request = ClientRequest {
             request: self.request,
-            deadline_ms: (self.deadline_us.saturating_sub(step.now().mono_us) / 1_000) as u32,
+            deadline_ms: self.left_ms(step),
             what: Request::Put(self.put),
         };
         let mut op = ForwardOp::new(step, self.origin, request, self.content_ms, homes.iter().copied());

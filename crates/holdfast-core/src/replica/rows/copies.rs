@@ -373,6 +373,9 @@ fn drops_only_replaced(own: &Record, theirs: &Record, merged: &Record) -> bool {
         let is_removed_by_round = || theirs.is_tombstone() && theirs.find(Dot::default()).is_none();
         return !own.is_locked_version() || merged.shown().is_some() || is_removed_by_round();
     }
+    if theirs.context().has_lock_fence() && !own.context().has_lock_fence() {
+        return merged.siblings() == theirs.siblings();
+    }
     let mut dropped = own
         .siblings()
         .iter()

@@ -9,12 +9,15 @@ use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::invariant::DeletionCheck;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::Space;
+use holdfast_core::wire::message::Message;
 use holdfast_core::wire::registry_change::{BucketDeletion, DeleteBucketFault};
 use holdfast_core::wire::request::{Put, PutValue, WriteFault};
 
+use crate::hosts::{beside, three_hosts};
 use crate::members::MINUTE_MS;
-use crate::one_key::{bucket, damage, must_put, place, put_without, roles};
+use crate::one_key::{bucket, damage, etags, must_put, place, put_without, roles, row_of, stored};
 use crate::planted::{holds_only_without, is_saved_by};
+use crate::small_cluster::SmallCluster;
 use crate::versions::requests::{
     AHEAD_MS, DAY_MS, LostStep, NOTHING, amendment, break_off, by_id, compliance, locked_version, marker, reconnect,
     refusal, removal, settings_of, under, version, with_lock, with_one_copy, with_versions, write,
@@ -60,10 +63,6 @@ fn a_locked_null_version_outlasts_removal_and_expiry() {
     let (cluster, null) = (&mut cluster, VersionId::NULL);
     must_put(cluster, 1, a, under(Versioning::Suspended, version("old")));
     cluster.pass_ms(MINUTE_MS);
-    cluster.isolate(other);
-    let unsure = refusal(cluster, 2, a, retention(null, DAY_MS));
-    assert!(matches!(unsure, Some(WriteFault::Unavailable { .. })), "{unsure:?}");
-    reconnect(cluster, other);
     must_put(cluster, 3, a, retention(null, 2 * MINUTE_MS));
     put_without(cluster, c, 4, a, retention(null, 4 * MINUTE_MS));
     cluster.pass_ms(MINUTE_MS);
@@ -76,6 +75,121 @@ fn a_locked_null_version_outlasts_removal_and_expiry() {
     cluster.pass_ms(2 * MINUTE_MS);
     must_put(cluster, 7, other, removal_by_round(null));
     assert_eq!(by_id(cluster, b, 3, null), NOTHING);
+}
+
+/// A put of the null version by a front end that has not heard of object lock.
+fn null_version(text: &str) -> Put {
+    under(Versioning::Suspended, version(text))
+}
+
+const fn sloppy(mut put: Put) -> Put {
+    put.settings.sloppy = true;
+    put
+}
+
+fn with_null_version() -> (SmallCluster, [usize; 4]) {
+    let (mut cluster, roles) = with_versions(None);
+    must_put(&mut cluster, 1, roles[0], null_version("old"));
+    cluster.pass_ms(MINUTE_MS);
+    (cluster, roles)
+}
+
+/// Only the last home and the stand-in get this put. Then `lost` goes down. Gossip reports the hint, which stays undelivered.
+fn put_on_minority(cluster: &mut SmallCluster, id: u128, put: Put, lost: usize) -> VersionId {
+    let [a, b, c, other] = roles();
+    cluster.loses = |_, to, message| roles()[..2].contains(&to) && matches!(message, Message::Write(_));
+    cluster.part(c, a);
+    cluster.part(c, b);
+    let outcome = must_put(cluster, id, c, sloppy(put));
+    assert!(row_of(cluster, other, Space::Hints, &place("k").of_version(outcome.version)).is_some());
+    reconnect(cluster, c);
+    cluster.pass_ms(5_000);
+    cluster.isolate(lost);
+    outcome.version
+}
+
+/// The first lock of a null version was refused while any member was down, because of such a put.
+#[test]
+fn a_null_version_is_locked_without_a_home_that_holds_an_unacknowledged_put() {
+    let (mut cluster, [a, b, c, _]) = with_null_version();
+    let (cluster, null) = (&mut cluster, VersionId::NULL);
+    cluster.freeze(c);
+    assert!(refusal(cluster, 2, c, null_version("unacknowledged")).is_some());
+    assert_eq!(etags(&stored(cluster, c, "k").unwrap()), ["unacknowledged"]);
+    cluster.isolate(c);
+    must_put(cluster, 3, a, retention(null, DAY_MS));
+    reconnect(cluster, c);
+    cluster.pass_ms(MINUTE_MS);
+    // No node has heard of object lock, so only the fence refuses these. `c` lacks it, and `a` has it.
+    for (id, at) in [(4, c), (5, a)] {
+        assert_eq!(
+            refusal(cluster, id, at, null_version("late")),
+            Some(WriteFault::SettingsChanged)
+        );
+    }
+    assert_eq!(by_id(cluster, c, 3, null), "old");
+    cluster.pass_ms(MINUTE_MS);
+    assert_eq!(by_id(cluster, c, 1, null), "old");
+    assert_eq!(refusal(cluster, 6, b, removal_by_round(null)), LOCKED);
+}
+
+#[test]
+fn the_first_lock_of_a_null_version_undoes_no_acknowledged_put() {
+    for lost in &roles()[2..] {
+        let (mut cluster, [a, b, ..]) = with_null_version();
+        let cluster = &mut cluster;
+        let null = put_on_minority(cluster, 2, null_version("new"), *lost);
+        let hold = |put_id| {
+            sloppy(under(
+                Versioning::Locked,
+                amendment(null, put_id, Change::LegalHold(true)),
+            ))
+        };
+        assert_eq!(
+            refusal(cluster, 3, a, hold(1)),
+            Some(WriteFault::Unmet(Unmet::NoObject))
+        );
+        must_put(cluster, 4, a, hold(2));
+        assert_eq!(by_id(cluster, b, 2, null), "new");
+    }
+}
+
+#[test]
+fn a_round_fails_if_silent_members_may_hold_all_copies_of_a_put() {
+    let (mut cluster, [a, _, c, other]) = with_null_version();
+    let cluster = &mut cluster;
+    let id = put_on_minority(cluster, 2, version("hidden"), c);
+    cluster.isolate(other);
+    for (request, put) in [(3, removal_by_round(id)), (4, retention(VersionId::NULL, DAY_MS))] {
+        let fault = refusal(cluster, request, a, sloppy(put));
+        assert!(matches!(fault, Some(WriteFault::Unavailable { .. })), "{fault:?}");
+    }
+}
+
+/// Any hint for the partition failed these requests, and the hints for a dead disk stay until it is replaced.
+#[test]
+fn a_round_decides_about_versions_that_its_homes_lack() {
+    for lost in &roles()[2..] {
+        let (mut cluster, [a, b, ..]) = with_lock(None);
+        let cluster = &mut cluster;
+        let id = put_on_minority(cluster, 1, locked_version("locked", compliance(DAY_MS)), *lost);
+        assert_eq!(refusal(cluster, 2, a, sloppy(removal_by_round(id))), LOCKED);
+        assert_eq!(by_id(cluster, b, 2, id), "locked");
+        let absent = VersionId(7);
+        must_put(cluster, 3, a, sloppy(removal_by_round(absent)));
+        let fault = refusal(cluster, 4, a, sloppy(retention(absent, DAY_MS)));
+        assert_eq!(fault, Some(WriteFault::Unmet(Unmet::NoObject)));
+    }
+}
+
+#[test]
+fn a_null_version_is_locked_without_a_whole_host() {
+    let (mut cluster, [a, _, c]) = three_hosts(None);
+    must_put(&mut cluster, 1, a, null_version("old"));
+    cluster.pass_ms(MINUTE_MS);
+    cluster.isolate(c);
+    cluster.isolate(beside(c));
+    must_put(&mut cluster, 2, a, sloppy(retention(VersionId::NULL, DAY_MS)));
 }
 
 #[test]
