@@ -22,6 +22,12 @@ pub(crate) fn owe_chunk_anew(step: &mut ReplicaStep<'_>, key: &[u8]) -> bool {
     if owner.is_none() && step.chunks().are_changing(partition) {
         return false;
     }
+    if owner
+        .as_ref()
+        .is_some_and(|owner| step.buckets().may_have_forgotten(owner.bucket))
+    {
+        return false;
+    }
     // A chunk that was never stored, or that is gone, is owed to no home.
     let n = owner.map_or(0.into(), |owner| step.buckets().copies_of(owner.bucket));
     let homes = Placement::of_partition(step.layout(), partition, n).homes();

@@ -280,8 +280,7 @@ impl CompareOp {
                 && !(chunk.holds(Piece::Copy) && step.is_planted(Planted::StrayCopiesRepaired))
             {
                 coded.push(chunk);
-            } else if placement.map_or(!step.disk().trust().is_filling(), |known| known.is_home(self.peer)) {
-                // A rolled-back disk has its chunks before it knows their buckets, so the list may rest on a guessed N.
+            } else {
                 self.tasks.push_back(Task::PushChunk(partition, id));
             }
         }
@@ -312,15 +311,22 @@ impl CompareOp {
         Progress::Until(step.now().mono_us)
     }
 
-    /// Begins to read a chunk that is to be sent. `None`: it is gone.
+    /// Begins to read a chunk that is to be sent. `None`: it is gone, or the member may be no home of it.
     pub(super) fn begin_push(
         &mut self,
         step: &mut AntiEntropyStep<'_>,
         partition: Partition,
         id: ChunkId,
     ) -> Option<Progress> {
-        let op = step.new_op();
         // A chunk that cannot be read differs again in the next comparison.
+        let header = step.chunks().header(partition, id).ok()??;
+        // The list may rest on a guessed N: damage can hide a bucket, and a rolled-back disk has its chunks before it
+        // knows their buckets. Nothing would remove the copy from a member that is no home.
+        let may_guess = !step.disk().trust().is_filling() && !step.buckets().may_have_forgotten(header.owner.bucket);
+        if !Placement::of_header(step.buckets(), &header).map_or(may_guess, |known| known.is_home(self.peer)) {
+            return None;
+        }
+        let op = step.new_op();
         self.pushing = Some(PushChunk::begin(step.replica_mut(), op, partition, id).ok()??);
         self.attempts = 0;
         self.id = op;

@@ -8,13 +8,14 @@ use holdfast_core::types::place::Place;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::Space;
 use holdfast_core::wire::message::Message;
-use holdfast_core::wire::request::Put;
+use holdfast_core::wire::request::{Answer, Put, Request, WriteChunk};
 
 use crate::one_key::{
-    damage, four_nodes, four_nodes_with_bucket, must_put, place, register_bucket, roles, stored, value,
+    chunk, damage, four_nodes, four_nodes_with_bucket, has_chunk, must_put, place, register_bucket, roles, stored,
+    value,
 };
 use crate::planted::holds_only_without;
-use crate::small_cluster::{PARTITION_BITS, SmallCluster, settings};
+use crate::small_cluster::{PARTITION_BITS, SmallCluster, key, settings};
 
 fn entry(bucket: &str) -> Place {
     Place::of(&system_settings(4), &bucket_row_key(bucket), PARTITION_BITS)
@@ -123,4 +124,48 @@ fn a_node_that_has_forgotten_a_bucket_makes_itself_no_home() {
             stored(cluster, third, "k").is_none()
         },
     );
+}
+
+fn write_chunk_with_two_homes(cluster: &mut SmallCluster, at: usize) {
+    let write = WriteChunk {
+        settings: BucketSettings { n: 2, ..settings(2) },
+        owner: key("k"),
+        id: chunk(),
+        commit_deadline_ms: u64::MAX,
+        body: b"a chunk".as_slice().into(),
+    };
+    assert_eq!(cluster.ask(at, Request::WriteChunk(write)), Answer::ChunkWritten);
+}
+
+/// A home compared its chunks while it could not read their bucket's entry. It assumed three homes instead of two, and
+/// gave the third member a copy that nothing ever removed. So did a stand-in that rewrote a damaged hint.
+#[test]
+fn a_node_that_has_forgotten_a_bucket_sends_its_chunks_to_no_guessed_home() {
+    for is_stand_in in [false, true] {
+        holds_only_without(
+            Planted::ForgottenBucketHasDefaultN,
+            four_nodes,
+            |cluster, [a, b, third, fourth]| {
+                register_bucket(cluster, "bucket", BucketSettings { n: 2, ..settings(2) });
+                let forgetful = if is_stand_in { fourth } else { a };
+                if is_stand_in {
+                    cluster.isolate(b);
+                    cluster.part(a, third);
+                }
+                write_chunk_with_two_homes(cluster, a);
+                if is_stand_in {
+                    let store = &mut cluster.nodes[fourth].1;
+                    let hint = store.rows(Space::ChunkHints).next().expect("a hint").0.to_vec();
+                    assert!(store.corrupt(Space::ChunkHints, &hint));
+                }
+                damage(cluster, forgetful, Space::Bodies, &entry("bucket"));
+                cluster.loses = |_, _, message| matches!(message, Message::ReadReply { .. } | Message::Write(_));
+                cluster.loses_comparisons = false;
+                cluster.restart(forgetful);
+                cluster.pass_ms(120_000);
+                assert!(!knows(cluster, forgetful, "bucket"));
+                !has_chunk(cluster, third)
+            },
+        );
+    }
 }
