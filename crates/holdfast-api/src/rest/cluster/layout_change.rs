@@ -10,7 +10,7 @@ use holdfast_client::types::layout::{
     BucketCopies, ChangeApplied, ChangePhase, ChangePreview, ChangePreviewed, ChangeRequest, LayoutStatus, MemberShare,
 };
 use holdfast_client::types::status::Success;
-use holdfast_core::layout::{CodeChoice, Layout, LayoutChange, LayoutEdit, LayoutRefusal};
+use holdfast_core::layout::{CodeChoice, Layout, LayoutChange, LayoutEdit, LayoutRefusal, LayoutStamp};
 use holdfast_core::types::ids::{BucketId, NodeId};
 use holdfast_node::random::random_bytes;
 use holdfast_node::runtime::RunningNode;
@@ -170,11 +170,15 @@ pub(super) async fn apply_request(
         let registry = app.backend.client.registry();
         explain_refusal(&refusal, &node.layout(), &named_buckets(&registry))
     })?;
-    Ok(SortedJson(ChangeApplied {
+    Ok(change_applied(stamp))
+}
+
+pub(super) fn change_applied(stamp: LayoutStamp) -> SortedJson<ChangeApplied> {
+    SortedJson(ChangeApplied {
         status: Success::Success,
         stamp: stamp_text(stamp),
         epoch: stamp.epoch,
-    }))
+    })
 }
 
 pub(super) async fn plan(app: &RestState, request: &ChangeRequest) -> ApiResult<(LayoutChange, ChangePreview)> {

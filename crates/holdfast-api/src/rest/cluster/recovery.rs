@@ -8,13 +8,12 @@ use holdfast_client::types::status::Success;
 use http::StatusCode;
 use tracing::info;
 
-use super::layout_change::{apply_request, plan, prompt_document};
+use super::layout_change::{apply_request, change_applied, plan, prompt_document};
 use crate::json::SortedJson;
 use crate::problem::{ApiResult, Problem};
 use crate::rest::problem_responses::{AnyConflict, BadRequest, NoVote, NotThisNode};
 use crate::rest::{App, By, RestState};
 use crate::status::health::RecoveryPlan;
-use crate::status::layout_change::stamp_text;
 use crate::status::view_json::diagnosis_json;
 
 /// Propose the safest step after a failure
@@ -103,10 +102,5 @@ pub(crate) async fn carry_out(State(app): App, caller: By, body: Body) -> ApiRes
         return apply_request(&app, &caller, change).await;
     }
     app.watch.state().give_up_refills();
-    let stamp = node.layout().stamp();
-    Ok(SortedJson(ChangeApplied {
-        status: Success::Success,
-        stamp: stamp_text(stamp),
-        epoch: stamp.epoch,
-    }))
+    Ok(change_applied(node.layout().stamp()))
 }

@@ -4,17 +4,17 @@
 use axum::body::Body;
 use axum::extract::State;
 use holdfast_client::types::layout::{ChangeApplied, HostRenaming};
-use holdfast_client::types::status::Success;
 use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit};
 use http::StatusCode;
 use tracing::info;
 
+use super::layout_change::change_applied;
 use crate::http::document;
 use crate::json::SortedJson;
 use crate::problem::{ApiResult, Problem};
 use crate::rest::problem_responses::{AnyConflict, BadRequest, NoSuchMember, NoVote, NotThisNode};
 use crate::rest::{App, By};
-use crate::status::layout_change::{explain_refusal, members_named, stamp_text};
+use crate::status::layout_change::{explain_refusal, members_named};
 
 /// As for `holdfast server --host`.
 const HOST_BYTES_MAX: usize = 253;
@@ -44,11 +44,7 @@ pub(crate) async fn rename(State(app): App, caller: By, body: Body) -> ApiResult
     };
     let chosen = node.change_layout(change).await;
     let stamp = chosen.map_err(|refusal| explain_refusal(&refusal, &layout, &[]))?;
-    Ok(SortedJson(ChangeApplied {
-        status: Success::Success,
-        stamp: stamp_text(stamp),
-        epoch: stamp.epoch,
-    }))
+    Ok(change_applied(stamp))
 }
 
 fn check_renaming(layout: &Layout, old: &str, new: &str) -> ApiResult<()> {

@@ -37,6 +37,7 @@ mod stalled_disk;
 #[cfg(test)]
 mod tests;
 
+use std::cell::OnceCell;
 use std::collections::BTreeMap;
 
 use holdfast_client::types::cluster::{HealthVerdict, RefillProgress};
@@ -80,6 +81,8 @@ pub(crate) struct ClusterHealth<'a> {
     pub(crate) repair: &'a RepairReport,
     pub(crate) backups: &'a BackupHistory,
     pub(crate) now_ms: u64,
+    /// Starts empty. It caches the budget, whose computation visits every partition.
+    pub(crate) protection: OnceCell<Protection>,
 }
 
 /// The health summary.
@@ -238,7 +241,7 @@ impl ClusterHealth<'_> {
         };
         let summary = HealthSummary::new(findings, nodes);
         HealthSummary {
-            protection: Some(self.protection()),
+            protection: Some(self.protection().clone()),
             losses: self.losses(),
             diagnosis: self.diagnose(&summary.findings, &idle_disks),
             members: members.iter().map(|member| (member.id, health(member))).collect(),

@@ -228,7 +228,7 @@ impl ClusterHealth<'_> {
             "leaves a stopped node alone".to_owned()
         } else if serving < 3 {
             "cannot act now: it needs three serving members".to_owned()
-        } else if layout.budget(&self.code_facts(), &self.losses()).is_exceeded {
+        } else if self.protection().is_exceeded {
             "cannot act now: that might lose writes".to_owned()
         } else if serving <= usize::from(self.most_homes()) && layout.with_role(MemberRole::Spare).is_empty() {
             format!("replaces it after {} if a spare has joined", duration_text(wait_ms))

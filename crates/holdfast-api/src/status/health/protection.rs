@@ -16,8 +16,19 @@ impl ClusterHealth<'_> {
         }
     }
 
-    pub(super) fn protection(&self) -> Protection {
-        protection(self.layout, self.buckets, &self.code_facts(), &self.losses())
+    pub(super) fn protection(&self) -> &Protection {
+        self.protection
+            .get_or_init(|| protection(self.layout, self.buckets, &self.code_facts(), &self.losses()))
+    }
+
+    /// Whether the budget is exceeded even if damage is not counted, which is how the core judges a removal.
+    pub(super) fn is_exceeded_without_damage(&self) -> bool {
+        let mut losses = self.losses();
+        if losses.damaged.is_empty() {
+            return self.protection().is_exceeded;
+        }
+        losses.damaged.clear();
+        self.layout.budget(&self.code_facts(), &losses).is_exceeded
     }
 }
 

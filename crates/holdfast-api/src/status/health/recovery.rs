@@ -7,7 +7,7 @@
 //! **Weak**: nobody can tell a lost machine from one that is switched off, so the operator must know.
 
 use holdfast_client::types::layout::{ChangeRequest, MemberReplacement};
-use holdfast_core::layout::{Losses, MemberRole};
+use holdfast_core::layout::MemberRole;
 use holdfast_core::registry::N_DEFAULT;
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::NodeId;
@@ -146,13 +146,8 @@ impl Outage<'_> {
     /// The core's refusal counts the homes of each partition (rule G4), and the budget also counts stand-ins.
     fn may_lose_writes(&self) -> bool {
         let (health, layout) = (self.health, self.health.layout);
-        let losses = Losses {
-            down: health.losses().down,
-            ..Losses::default()
-        };
         let holds_data = self.dead.iter().any(|dead| !layout.is_spare_or_drained_spare(dead.id));
-        health.must_give_up(self.dead.iter().copied())
-            || (holds_data && layout.budget(&health.code_facts(), &losses).is_exceeded)
+        health.must_give_up(self.dead.iter().copied()) || (holds_data && health.is_exceeded_without_damage())
     }
 
     /// After a take-over, the core replaces the lost half once each of its disks has a spare with enough room.
@@ -189,7 +184,7 @@ impl Outage<'_> {
         let change = ChangeRequest {
             remove: ids(&self.dead),
             replace: pairs.iter().map(replacement).collect(),
-            give_up: health.must_give_up(self.dead.iter().copied()),
+            give_up: gives_up && health.must_give_up(self.dead.iter().copied()),
             // Deleted objects free no space while a member is down, so full disks must not prevent this removal.
             ignore_space: is_short && pairs.is_empty() && self.is_of_single_disks(),
             ..ChangeRequest::default()

@@ -163,6 +163,7 @@ impl Story {
             repair: &self.repair,
             backups: &self.backups,
             now_ms: NOW_MS,
+            protection: Default::default(),
         }
         .judge()
     }

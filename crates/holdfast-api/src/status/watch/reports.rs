@@ -140,6 +140,7 @@ impl WatchState {
             repair: &node.repair_report(),
             backups: &BackupHistory::cached(&registry),
             now_ms: unix_ms(),
+            protection: Default::default(),
         }
         .judge()
     }
