@@ -55,7 +55,8 @@ def test_two_dead_disks_read_in_three_lines_and_one_command_heals(new_machine: C
     assert [line.split()[0] for line in text.splitlines()] == ["Problem:", "Risk:", "Do:"]
     assert len(text.split()) < 80 and all(str(path) in text for path in dead)
     assert "fragments" in machine.holdfast("cluster", "status", "--details", check=False).stdout
-    assert machine.holdfast("recover", "--yes", check=False).returncode == UNAVAILABLE
+    too_early = machine.holdfast("recover", "--yes", check=False)
+    assert too_early.returncode == UNAVAILABLE and too_early.stdout.startswith("Problem:")
 
     for path in dead:
         path.unlink()

@@ -23,7 +23,7 @@ export function open() {
     try {
       const { diagnosis, proposal } = await get(ROUTE);
       if (proposal) put(body, diagnosis && h("p", { class: "dim" }, withCode(diagnosis.problem)), question(proposal, accept, () => dialog.close()));
-      else if (diagnosis) put(body, h("p", {}, "The cluster has no step to take now."), threeLines(diagnosis));
+      else if (diagnosis) put(body, threeLines(diagnosis));
       else put(body, h("p", {}, "Nothing needs recovery."));
     } catch (problem) {
       put(body, problemSheet(problem, propose));

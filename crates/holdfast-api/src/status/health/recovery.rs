@@ -104,11 +104,18 @@ impl Outage<'_> {
                 || self.has_empty_disk(dead)
         };
         let step = self.step_for_dead();
-        if self.dead.iter().all(is_confirmed) {
+        if step.plan.is_none() || self.dead.iter().all(is_confirmed) {
             step
         } else {
-            NextStep::manual(step.action)
+            self.await_confirmation()
         }
+    }
+
+    fn await_confirmation(&self) -> NextStep {
+        NextStep::manual(format!(
+            "{} Otherwise wait a few seconds until the failure is confirmed, and run `holdfast recover`.",
+            self.revival()
+        ))
     }
 
     fn step_for_dead(&self) -> NextStep {
@@ -242,7 +249,7 @@ impl Outage<'_> {
         let is_half = health.view.half.is_some();
         let is_recent = |member: &MemberStatus| health.now_ms.saturating_sub(member.since_ms) < HALF_KNOWN_WITHIN_MS;
         if health.is_one_machine() && !is_half && !gives_up && health.view.members.iter().any(is_recent) {
-            return NextStep::manual(format!("{} Ask again in a few seconds.", self.revival()));
+            return self.await_confirmation();
         }
         // Only an empty disk at its path shows that the old one is out, and is not just unmounted.
         if health.is_one_machine() && !unswapped.is_empty() {

@@ -80,7 +80,10 @@ fn a_disk_that_is_only_suspected_is_not_removed() {
     let mut story = machine(12, 6, true).failed(2);
     story.proposes(Some(Remove), "holdfast recover");
     story.member(2).state = MemberState::Suspect;
-    story.proposes(None, "holdfast recover");
+    story.proposes(
+        None,
+        "wait a few seconds until the failure is confirmed, and run `holdfast recover`",
+    );
 }
 
 #[test]

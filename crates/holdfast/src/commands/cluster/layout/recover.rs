@@ -63,7 +63,10 @@ pub async fn run(args: RecoverArgs, json: bool) -> Result<(), Failure> {
         };
         let before = read_status(&rest).await?;
         let Some(proposal) = &recovery.proposal else {
-            out.line("The cluster has no step to propose.", || recovery.into_json())?;
+            // If something is broken, the status that follows says what to do or to wait for.
+            if json || recovery.diagnosis.is_none() {
+                out.line("The cluster has no step to propose.", || recovery.into_json())?;
+            }
             out.finish()?;
             return without_proposal(&args, &before, json).await;
         };
