@@ -2,10 +2,13 @@
 
 import json
 import random
+import re
 from contextlib import ExitStack
 from itertools import count
+from pathlib import Path
 
 import pytest
+from fixtures.machine import Machine
 from fixtures.pieces import allocated_bytes, misplaced, pieces_in
 from fixtures.rack import Rack, Shape
 from fixtures.small_disk import small_disk
@@ -53,6 +56,21 @@ def test_the_space_of_objects_with_all_disks_and_without_one(new_machine, work, 
     machine.wait_for(lambda: misplaced(work / "a", (4, 2), keys), lambda found: not found)
 
 
+def assert_repair_names_what_is_missing(machine: Machine, full: Path, keys: list[str]) -> None:
+    def belongs_there(key: str) -> bool:
+        return member in [home["id"] for home in machine.get(f"/v1/buckets/full/chunks/{key}")["chunks"][0]["homes"]]
+
+    member = machine.members()[full]["id"]
+    # Repairs may use half of the disk's reserve, so the first one still stores some pieces.
+    machine.holdfast("repair", check=False)
+    stored = {piece.key for piece in pieces_in(full)}
+    done = machine.holdfast("repair", check=False)
+    named = set(re.findall("^degraded  hf://full/(.+)$", done.stdout, re.MULTILINE))
+    missing = set(filter(belongs_there, keys)) - {piece.key for piece in pieces_in(full)}
+    assert done.returncode != 0 and f"No room is left on a:{full}" in done.stdout
+    assert missing and missing <= named and stored and not stored & named
+
+
 def test_writes_beside_a_full_disk_survive_the_loss_of_two_others(new_machine, work):
     """They had five fragments of 4+2, which was chosen whatever the sizes of the disks, and all of them were lost."""
     machine, body, numbers = new_machine(), random.randbytes(MIB), count()
@@ -72,6 +90,10 @@ def test_writes_beside_a_full_disk_survive_the_loss_of_two_others(new_machine, w
         keys = [f"late-{number}" for number in range(20)]
         for key in keys:
             s3.put_object(Bucket="full", Key=key, Body=body)
+        copied = [f"copied-{number}" for number in range(60)]
+        for key in copied:
+            s3.put_object(Bucket="full", Key=key, Body=body[:200_000])
+        assert_repair_names_what_is_missing(machine, paths[0], keys + copied)
         machine.power_off()
         machine.start(paths[:4])
         assert [key for key in keys if machine.s3().get_object(Bucket="full", Key=key)["Body"].read() != body] == []

@@ -10,7 +10,7 @@ use super::status::Success;
 /// Progress of a node's repair
 #[derive(Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
-#[cfg_attr(feature = "openapi", schema(as = RepairTold))]
+#[cfg_attr(feature = "openapi", schema(as = RepairOfNode))]
 pub struct RepairStatus {
     pub status: Success,
     /// The node asked

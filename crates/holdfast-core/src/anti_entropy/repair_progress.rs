@@ -294,6 +294,17 @@ impl RepairProgress {
         }
     }
 
+    /// Notes that a member lacks its piece of a chunk of this key, and could not store it.
+    pub(crate) fn note_degraded(&mut self, node: NodeId, key: &ObjectKey) {
+        if self.wants_degraded_keys(node) {
+            self.report.degraded_keys.insert(key.clone());
+        }
+    }
+
+    pub(crate) fn wants_degraded_keys(&self, node: NodeId) -> bool {
+        self.is_comparing(node) && self.report.degraded_keys.len() < NAMED_MAX
+    }
+
     pub(crate) fn comparison_ended(&mut self, node: NodeId, is_complete: bool) {
         if self.is_comparing(node) {
             self.comparison_result = Some(is_complete);

@@ -17,7 +17,7 @@ pub(crate) const WHOLE_CHUNK: u32 = u32::MAX;
 
 /// A chunk that is being read or sent.
 pub(crate) struct PushChunk {
-    header: ChunkHeader,
+    pub(crate) header: ChunkHeader,
     body: Option<Bytes>,
 }
 

@@ -4,6 +4,7 @@
 //! the beginning: it leaves out what clients write later, and what they delete counts as checked in
 //! the end.
 
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use crate::types::ids::{NodeId, ObjectKey};
@@ -43,6 +44,8 @@ pub struct RepairReport {
     pub unhealed: u64,
     /// The keys of the first [`NAMED_MAX`]. Not all that is damaged still says which key it was.
     pub unhealed_keys: Vec<ObjectKey>,
+    /// The first [`NAMED_MAX`] keys with a chunk whose copy or fragment another home lacks, and could not store.
+    pub degraded_keys: BTreeSet<ObjectKey>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default, Debug)]

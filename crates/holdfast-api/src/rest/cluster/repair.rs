@@ -42,11 +42,22 @@ pub(crate) struct RepairQuery {
     check_objects: Option<bool>,
 }
 
+/// Progress of a node's repair
+#[derive(Serialize, ToSchema)]
+#[schema(as = RepairTold)]
+pub(crate) struct RepairAnswer {
+    // A new field in the client's released type would break programs that construct it.
+    #[serde(flatten)]
+    status: RepairStatus,
+    /// Up to a hundred objects that lack a copy or fragment which another member could not store, as on a full disk
+    degraded_keys: Vec<UnhealedKey>,
+}
+
 /// A repair that was started or joined
 #[derive(Serialize, ToSchema)]
 pub(crate) struct RepairBegun {
     #[serde(flatten)]
-    status: RepairStatus,
+    status: RepairAnswer,
     /// Whether a repair was already running
     joined: bool,
 }
@@ -99,23 +110,32 @@ async fn audit_afterwards(backend: Arc<Backend>, number: u64) {
 /// Needs the admin token or the root key.
 #[utoipa::path(
     get, path = "/v1/repair", operation_id = "repair_report", tag = "cluster",
-    responses((status = 200, description = "Progress or result of the repair", body = RepairStatus))
+    responses((status = 200, description = "Progress or result of the repair", body = RepairAnswer))
 )]
-pub(crate) async fn report(State(app): App, by: By) -> ApiResult<SortedJson<RepairStatus>> {
+pub(crate) async fn report(State(app): App, by: By) -> ApiResult<SortedJson<RepairAnswer>> {
     by.require_operator()?;
     let node = app.backend.require_node("data to repair")?;
     Ok(SortedJson(status_of(&app, &node.repair_report()).await))
 }
 
-async fn status_of(app: &RestState, report: &RepairReport) -> RepairStatus {
+async fn status_of(app: &RestState, report: &RepairReport) -> RepairAnswer {
     let names = NodeNames::of(&app.backend);
-    RepairStatus {
+    let status = RepairStatus {
         status: Success::Success,
         node: names.node(app.backend.server.view().node),
         repair: match report.number {
             0 => None,
             _ => Some(shape(app, &names, report).await),
         },
+    };
+    let degraded_keys = report.degraded_keys.iter().map(|key| key_json(app, key)).collect();
+    RepairAnswer { status, degraded_keys }
+}
+
+fn key_json(app: &RestState, of: &ObjectKey) -> UnhealedKey {
+    UnhealedKey {
+        bucket: app.backend.bucket_name(of.bucket),
+        key: of.key.clone(),
     }
 }
 
@@ -124,10 +144,6 @@ async fn shape(app: &RestState, names: &NodeNames, report: &RepairReport) -> Rep
         member: names.node(member.node),
         state: member_state_name(member.state).into(),
         parts: portion(member.parts),
-    };
-    let unhealed = |of: &ObjectKey| UnhealedKey {
-        bucket: app.backend.bucket_name(of.bucket),
-        key: of.key.clone(),
     };
     let left_out: Vec<_> = report.left_out().collect();
     let audit = app.backend.lost.audit_of(report.number);
@@ -158,7 +174,7 @@ async fn shape(app: &RestState, names: &NodeNames, report: &RepairReport) -> Rep
         },
         unhealed: Unhealed {
             count: report.unhealed,
-            keys: report.unhealed_keys.iter().map(unhealed).collect(),
+            keys: report.unhealed_keys.iter().map(|key| key_json(app, key)).collect(),
         },
         objects: match audit {
             Some(audit) => Some(checked_objects(app, audit).await),

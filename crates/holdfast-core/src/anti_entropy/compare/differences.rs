@@ -233,6 +233,15 @@ impl CompareOp {
                     }
                 }
                 Task::NameChunks(chunks) => return self.name_chunks(step, chunks),
+                Task::PushChunk(partition, id) if self.is_peer_full => {
+                    if let Ok(Some(header)) = step.chunks().header(partition, id) {
+                        step.anti_entropy.repair.note_degraded(self.peer, &header.owner);
+                    }
+                    if !step.anti_entropy.repair.wants_degraded_keys(self.peer) {
+                        return self.finish(step);
+                    }
+                    return Progress::Until(step.now().mono_us);
+                }
                 Task::PushChunk(partition, id) => {
                     if let Some(progress) = self.begin_push(step, partition, id) {
                         return progress;
@@ -305,6 +314,9 @@ impl CompareOp {
                 return Progress::Until(naming.wake_us);
             };
             self.is_partial |= outcome.left > 0;
+            for key in &outcome.left_keys {
+                step.anti_entropy.repair.note_degraded(self.peer, key);
+            }
             (0..outcome.made).for_each(|_| step.anti_entropy.repair.note_sent());
         }
         (self.naming, self.id) = (None, step.new_op());

@@ -105,6 +105,8 @@ pub(crate) struct CompareOp {
     /// accept something. Damage on the member's disk does not count: the member asks this node for
     /// everything there.
     is_partial: bool,
+    /// The member's disk is full, so it is sent no more copies. A repair on demand goes on to list what it lacks.
+    is_peer_full: bool,
 }
 
 impl CompareOp {
@@ -132,6 +134,7 @@ impl CompareOp {
             begun_us: step.now().mono_us,
             missing: Some(BTreeSet::new()),
             is_partial: false,
+            is_peer_full: false,
         };
         step.spawned.push(Box::new(op));
     }
@@ -441,12 +444,15 @@ impl Operation<AntiEntropyLayer> for CompareOp {
                 self.take_fetched(step, result)
             }
             Message::WriteChunkReply { result, .. } if from == self.peer && self.pushing.is_some() => {
-                self.pushing = None;
+                if let Some(refused) = self.pushing.take().filter(|_| result.is_err()) {
+                    step.anti_entropy.repair.note_degraded(self.peer, &refused.header.owner);
+                }
                 match &result {
                     Ok(()) => step.anti_entropy.repair.note_sent(),
                     Err(_) => self.is_partial = true,
                 }
-                if result == Err(Refusal::DiskFull) {
+                self.is_peer_full = result == Err(Refusal::DiskFull);
+                if self.is_peer_full && !step.anti_entropy.repair.wants_degraded_keys(self.peer) {
                     // Its full disk would refuse one body after the other.
                     return self.finish(step);
                 }

@@ -24,7 +24,7 @@ use crate::replica::step::{About, Step};
 use crate::types::erasure::{ChecksumsDigest, Piece};
 use crate::types::event::ClusterEvent;
 use crate::types::garbage::{GcReply, GcRequest};
-use crate::types::ids::{ChunkId, NodeId, PartId, Partition};
+use crate::types::ids::{ChunkId, NodeId, ObjectKey, PartId, Partition};
 use crate::types::invariant::DeletionCheck;
 use crate::types::place::Place;
 use crate::types::storage::StoredChunk;
@@ -71,6 +71,8 @@ pub(crate) enum Scope {
 pub(crate) struct PageOutcome {
     /// Chunks that must be offered again.
     pub(crate) left: u64,
+    /// The keys of those chunks, for the report of a repair.
+    pub(crate) left_keys: Vec<ObjectKey>,
     /// A home that holds up some of them.
     pub(crate) waits_for: Option<NodeId>,
     /// Bytes of the pieces that homes still lack.
@@ -404,6 +406,7 @@ impl PieceHandover {
                 let bytes = lacking.map(|home| home.piece.length(header.length, step.config().block_bytes));
                 self.outcome.lacking_bytes += bytes.map(u64::from).sum::<u64>();
                 self.outcome.left += 1;
+                self.outcome.left_keys.push(header.owner.clone());
                 let is_stuck = |node: &NodeId| offer.home(*node).is_some_and(|home| home.state != HomeState::Lacks);
                 self.outcome.waits_for = awaited.filter(is_stuck).or(self.outcome.waits_for);
             }

@@ -13,7 +13,7 @@ use clap::Args;
 use futures_util::future::join_all;
 use holdfast_client::rest::{AnswerField, RestAnswer, RestClient};
 use holdfast_client::types::cluster::MemberJson;
-use holdfast_client::types::repair::{Repair, RepairStatus};
+use holdfast_client::types::repair::{Repair, RepairStatus, UnhealedKey};
 use holdfast_client::{ErrorKind, field};
 use holdfast_core::wire::SHARING_LEVEL;
 use serde_json::{Value, json};
@@ -21,7 +21,9 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
 
 use crate::commands::cluster::member_endpoints::{ANSWER_WITHIN, MemberEndpoints};
-use crate::commands::cluster::repair::output::{RepairContext, RepairSummary, SkipReason, node_line, summarize};
+use crate::commands::cluster::repair::output::{
+    RepairContext, RepairSummary, SkipReason, degraded_keys, node_line, summarize,
+};
 use crate::commands::connection::RestArgs;
 use crate::commands::secrets::master_key::require_after_repair;
 use crate::failure::{Changes, Exit, Failure};
@@ -196,6 +198,16 @@ impl RepairingNode {
         field!(status.repair).some()
     }
 
+    /// Empty if the node runs a release before 0.4.0.
+    fn degraded_keys(&self) -> Vec<UnhealedKey> {
+        let keys = self
+            .status
+            .as_ref()
+            .map(|status| status.json()["degraded_keys"].clone());
+        keys.and_then(|keys| serde_json::from_value(keys).ok())
+            .unwrap_or_default()
+    }
+
     fn update(&mut self, answer: RestAnswer<RepairStatus>) {
         self.answered_at = Instant::now();
         let Some(report) = &answer.repair else {
@@ -275,7 +287,10 @@ fn print_result(members: &[RepairingNode], context: &RepairContext, json: bool) 
     for member in members {
         out.line(node_line(member), || value_of(member))?;
     }
-    // With `--json`, the summary line lists the lost keys.
+    // With `--json`, the summary line lists these keys.
+    for key in degraded_keys(members).iter().filter(|_| !json) {
+        out.line(format!("degraded  hf://{key}"), Value::default)?;
+    }
     if let Some(check) = lost::object_check(members).filter(|_| !json) {
         for key in check.lost_keys.iter().map(lost::path_of) {
             out.line(format!("lost  hf://{key}"), Value::default)?;

@@ -6,7 +6,7 @@ use std::fmt;
 
 use holdfast_client::field;
 use holdfast_client::types::cluster::{ClusterJson, MemberJson};
-use holdfast_client::types::repair::{HealedJson, Repair};
+use holdfast_client::types::repair::{HealedJson, Repair, UnhealedKey};
 use serde_json::{Value, json};
 
 use crate::byte_size::show_bytes;
@@ -239,6 +239,11 @@ pub fn summarize(members: &[RepairingNode], context: &RepairContext) -> RepairSu
         1 => sentence.push_str(" The data of 1 object are lost."),
         _ => sentence.push_str(&format!(" The data of {lost} objects are lost.")),
     }
+    let degraded = degraded_keys(members);
+    if !degraded.is_empty() {
+        let count = amount(degraded.len() as u64, "object");
+        sentence.push_str(&format!(" A copy or fragment is still missing for at least {count}."));
+    }
     for why in &skipped {
         sentence.push_str(&format!(" {why}."));
     }
@@ -247,7 +252,7 @@ pub fn summarize(members: &[RepairingNode], context: &RepairContext) -> RepairSu
         "status": sentence, "nodes": over, "records": records, "chunks": chunks, "bytes": bytes,
         "damaged": damaged, "differences": differences,
         "healed": { "records": healed[0], "chunks": healed[1], "sent": healed[2] },
-        "unhealed": { "count": unhealed, "keys": keys }, "left_out": skipped,
+        "unhealed": { "count": unhealed, "keys": keys }, "left_out": skipped, "degraded": { "keys": degraded },
         "objects": { "checked": checked, "unchecked": unchecked }, "lost": { "count": lost, "keys": lost_keys },
     });
     let failure = if lost > 0 {
@@ -318,8 +323,16 @@ fn skipped_sentences(members: &[RepairingNode]) -> Vec<String> {
 fn unhealed_keys(members: &[RepairingNode]) -> BTreeSet<String> {
     let reports = members.iter().filter_map(RepairingNode::report);
     let keys = reports.flat_map(|report| &report.typed().unhealed.keys);
-    keys.map(|of| format!("{}/{}", of.bucket.as_deref().unwrap_or("?"), of.key))
-        .collect()
+    keys.map(key_text).collect()
+}
+
+pub fn degraded_keys(members: &[RepairingNode]) -> BTreeSet<String> {
+    let keys = members.iter().flat_map(RepairingNode::degraded_keys);
+    keys.map(|key| key_text(&key)).collect()
+}
+
+fn key_text(of: &UnhealedKey) -> String {
+    format!("{}/{}", of.bucket.as_deref().unwrap_or("?"), of.key)
 }
 
 #[cfg(test)]
