@@ -2,7 +2,7 @@
 // Links to the objects and nodes that events and requests name. What has no page is said in words.
 
 import { h } from "./dom.js";
-import { live, member } from "./live.js";
+import { live, member, memberNoun } from "./live.js";
 import { paths } from "./router.js";
 
 /**
@@ -30,4 +30,4 @@ export function objectLink(bucket, key) {
  */
 export const nodeLink = ({ id, name }) => (name && (!live.view || member(id))
   ? h("a", { href: paths.node(name) }, name)
-  : h("span", { title: id }, name || live.names.get(id) || "a former node"));
+  : h("span", { title: id }, name || live.names.get(id) || `a former ${memberNoun()}`));

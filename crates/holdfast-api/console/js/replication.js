@@ -59,7 +59,7 @@ function lagInWords(one) {
   // Older command lines depend on the words of this failure, but a failback needs the replication to stay on.
   const trouble = one.failure ? [one.failure.replace("and turn the replication off", "or run `holdfast replication failback`")] : one.problems.slice(0, 3).map(({ key, why }) => `${key}: ${why}`);
   if (!one.failure && one.problems.length > 3) trouble.push(`holdfast replication status names ${counted(one.problems.length - 3, "further key")}.`);
-  if (one.last_pass?.has_gaps) trouble.push("The last comparison may have missed writes, because nodes were down.");
+  if (one.last_pass?.has_gaps) trouble.push("The last comparison may have missed writes, because a part of the cluster was down.");
   const lag = one.lag_ms ? `${span(Math.ceil(one.lag_ms / 1000))} behind, ${one.has_more_waiting ? "over " : ""}${counted(one.writes_waiting, "write")} waiting`
     : trouble.length ? "Not complete" : one.last_pass ? "Up to date" : "Sending what exists";
   return [one.is_paused ? state("away", "Paused") : state(trouble.length || one.lag_ms >= LATE_MS ? "watch" : "good", lag),

@@ -234,7 +234,9 @@ pub(crate) fn forecast(room_bytes: Option<u64>, growth: Option<StoredGrowth>) ->
         .zip(growing)
         .map(|(room, growth)| room as f64 / growth.bytes_per_day);
     let message = match growth {
-        _ if room_bytes == Some(0) => "A disk is full. Add a node, enlarge the disk, or delete objects.".to_owned(),
+        _ if room_bytes == Some(0) => {
+            "A disk is full. Enlarge it, add a disk or machine, or delete objects.".to_owned()
+        }
         None => "There is no forecast yet: it needs a day of history.".to_owned(),
         Some(StoredGrowth {
             bytes_per_day,

@@ -152,7 +152,7 @@ function linksOf(stats, one) {
   const isOwn = stats.node.id === one?.id;
   const told = stats.links.filter((link) => isOwn || link.member.id === one?.id);
   const from = isOwn ? "From here" : `From ${stats.node.name}`;
-  if (!told.length) return h("p", { class: "dim" }, "There are no other nodes.");
+  if (!told.length) return h("p", { class: "dim" }, `There are no other ${memberNoun()}s.`);
   return [h("p", { class: "dim small" }, `${from}. Round trips are measured every few seconds.`),
     table("Connections", [["To"], ["Connection"], ["Round trip", "num"], ["Sent", "num"], ["Received", "num"]],
       live.view.members_are_disks && isOwn ? grouped(told, (link) => member(link.member.id)?.host ?? "").map(hostLinkRow) : told.map(linkRow))];

@@ -3,7 +3,7 @@
 import { ask, at, get, metaOf, previewOf } from "../api.js";
 import { confirm, empty, facts, h, meter, put, state, table } from "../dom.js";
 import { bytes, count, counted, leaf, when } from "../format.js";
-import { live, member, stateOf } from "../live.js";
+import { live, member, memberNoun, stateOf } from "../live.js";
 import { say, sayProblem } from "../notice.js";
 import { preview } from "../preview.js";
 import { go, paths } from "../router.js";
@@ -185,7 +185,7 @@ function body(told) {
     codes.map((code) => h("p", { class: "dim" }, `With the code ${code}, each disk holds one fragment of a chunk, and any ${parseInt(code)} of them give it back.`)),
     lost > 0 && h("p", {}, state("alarm", `${codes.length ? "Too little is left of" : "No disk has"} ${counted(lost, "chunk")}.`)),
     missing.length > lost && h("p", {}, state("watch", `${counted(missing.length - lost, "chunk")} cannot be reached now.`)),
-    shares.length > 0 && table("Chunks by node", [["On"], ["Share"], ["Chunks", "num"]], shares),
+    shares.length > 0 && table(`Chunks by ${memberNoun()}`, [["On"], ["Share"], ["Chunks", "num"]], shares),
     h("details", { open: missing.length > 0 }, h("summary", {}, "Every chunk"),
       table("Chunks", [["Chunk", "num"], ["State"], ["Bytes", "num"], ["Position", "optional"], ["Homes"]], listed.map((chunk) => [
         count(chunk.number), state(...CHUNK_STATES[chunk.state]), bytes(chunk.bytes), h("code", {}, chunk.position), homesText(chunk),

@@ -49,7 +49,7 @@ async fn previewed(app: &RestState, chosen: RecoveryPlan) -> ApiResult<RecoveryP
     if let Some(change) = &chosen.change {
         let (_, preview) = plan(app, change).await.map_err(|refusal| match refusal.error {
             "no_room" => Problem {
-                what_to_do: "add a disk or node that has room; `holdfast cluster remove` and `replace` overrule this \
+                what_to_do: "add a disk or machine that has room; `holdfast cluster remove` and `replace` overrule this \
                              estimate with --ignore-space",
                 ..refusal
             },

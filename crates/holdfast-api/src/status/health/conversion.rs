@@ -111,20 +111,21 @@ impl ClusterHealth<'_> {
         let (text, advice) = if let Some(ConversionPause::TooFewMembers(code)) = conversion.pause {
             (
                 format!(
-                    "The conversion waits for more members: the code {code} needs {}.",
+                    "The conversion waits for more {}: the code {code} needs {}.",
+                    self.members_noun(),
                     code.width()
                 ),
-                "add members with `holdfast cluster add`, or give a narrower code",
+                "add more with `holdfast cluster add`, or give a narrower code",
             )
         } else if !down.is_empty() {
             (
                 format!("The conversion waits for what is down: {down}."),
-                "start it; if it is lost for good, use `holdfast cluster replace` or `holdfast cluster remove`",
+                "start it; if it is lost for good, run `holdfast recover`",
             )
         } else if !full.is_empty() {
             (
                 format!("The conversion waits for free space on {full}."),
-                "delete objects or add a member; `holdfast cluster cancel` converts back",
+                "delete objects, or add a disk or machine; `holdfast cluster cancel` converts back",
             )
         } else {
             let idle_s = idle_s.min().filter(|idle_s| *idle_s >= STUCK_AFTER_S)?;
@@ -133,7 +134,7 @@ impl ClusterHealth<'_> {
                     "The conversion has made no progress for {}.",
                     duration_text(idle_s * 1_000)
                 ),
-                "`holdfast cluster layout` shows which members have work left, and their logs say why",
+                "`holdfast cluster layout` shows where work is left, and the log there says why",
             )
         };
         Some(HealthFinding {

@@ -221,7 +221,7 @@ impl ClusterHealth<'_> {
                 {
                     "add a third disk: name it in --data, and restart the server".clone_into(&mut finding.advice);
                 }
-                FindingKind::SingleCopy if self.has_disks() => {
+                FindingKind::SingleCopy | FindingKind::FewerNodesThanCopies if self.has_disks() => {
                     "mount empty disks at the paths in --data, or name further ones there"
                         .clone_into(&mut finding.advice);
                 }

@@ -315,9 +315,7 @@ impl FindingKind {
                 "bring back every disk that may have a good copy and run `holdfast repair`; the server's log \
                  names the keys"
             }
-            Self::Unavailable => {
-                "start the nodes that are down, check the network to them, and free space on full disks"
-            }
+            Self::Unavailable => "start what is down, check the network to it, and free space on full disks",
             Self::CertificateExpired | Self::CertificateExpiring => {
                 "renew the certificate, and send the process SIGHUP"
             }

@@ -58,7 +58,7 @@ fn obstacle_text(layout: &Layout, dead: NodeId, obstacle: AutopilotObstacle) -> 
             bytes_text(incoming_bytes)
         ),
         AutopilotObstacle::EmptySlot { code } => {
-            format!("the code {code} needs {} members, so a spare must join", code.width())
+            format!("the code {code} needs {} disks, so a spare must join", code.width())
         }
         AutopilotObstacle::WeakerStripes { code } => {
             format!("the code {code} would survive fewer lost hosts or zones, so a spare of its host must join")

@@ -93,12 +93,12 @@ impl ClusterHealth<'_> {
         } else if layout.is_moving_chunks() && layout.chunk_holders().all(is_up) {
             (
                 ChangePhase::Finishing,
-                "Waiting for the members to record that all data are in place.".to_owned(),
+                "Waiting for the cluster to record that all data are in place.".to_owned(),
             )
         } else if let Some((name, _)) = outdated {
             (
                 ChangePhase::Finishing,
-                format!("Waiting for a majority of the members to record the new number of copies of bucket {name}."),
+                format!("Waiting for a majority to record the new number of copies of bucket {name}."),
             )
         } else {
             (ChangePhase::Idle, "No change is under way.".to_owned())
@@ -225,9 +225,9 @@ impl ClusterHealth<'_> {
         if wait_ms == 0 {
             "is off".to_owned()
         } else if is_left_alone {
-            "leaves a stopped node alone".to_owned()
+            "leaves a stopped server alone".to_owned()
         } else if serving < 3 {
-            "cannot act now: it needs three serving members".to_owned()
+            format!("cannot act now: it needs three serving {}", self.members_noun())
         } else if self.protection().is_exceeded {
             "cannot act now: that might lose writes".to_owned()
         } else if serving <= usize::from(self.most_homes()) && layout.with_role(MemberRole::Spare).is_empty() {

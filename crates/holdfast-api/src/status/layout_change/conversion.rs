@@ -18,7 +18,7 @@ use super::auto::{auto_advice, auto_code, unusable_space};
 use super::codes::{WantedCode, code_name, code_text, is_about_codes};
 use super::failure_sentence::failure_sentence;
 use super::preview::PlannedChange;
-use super::refusal::members_text;
+use super::refusal::{member_noun, members_text};
 use super::{NamedBucket, throttled_unit};
 use crate::status::shares::{MemberShares, StorageForm, add_shares, coded_bytes_min};
 use crate::status::wording::{bytes_text, counted, duration_text};
@@ -329,12 +329,12 @@ impl PlannedChange<'_> {
                 self.next.survival_of_copies(n.unwrap_or(3)),
             );
             let kinds = [
-                (coded.members, copies.members, "member", "members"),
-                (coded.hosts, copies.hosts, "host", "hosts"),
-                (coded.zones, copies.zones, "zone", "zones"),
+                (coded.members, copies.members, member_noun(self.next)),
+                (coded.hosts, copies.hosts, "host"),
+                (coded.zones, copies.zones, "zone"),
             ];
-            if let Some((coded, copies, one, many)) = kinds.into_iter().find(|(coded, copies, ..)| coded < copies) {
-                let coded = counted(coded as u64, one, many);
+            if let Some((coded, copies, noun)) = kinds.into_iter().find(|(coded, copies, ..)| coded < copies) {
+                let coded = counted(coded as u64, noun, &format!("{noun}s"));
                 warnings.push(format!(
                     "With {code}, objects survive the loss of {coded}. Copies survive {copies}."
                 ));
@@ -346,11 +346,11 @@ impl PlannedChange<'_> {
                 None => "The layout records `off` like a code. After that",
             };
             warnings.push(format!(
-                "{cause}, no node can go back to a release without erasure coding."
+                "{cause}, no server can go back to a release without erasure coding."
             ));
         }
         if self.next.serving().any(|member| !self.up.contains(&member.id)) {
-            warnings.push("The conversion begins only when all members are up.".to_owned());
+            warnings.push("The conversion begins only when everything is up.".to_owned());
         }
         warnings
     }

@@ -76,7 +76,7 @@ impl PlannedChange<'_> {
         } else if !self.before.names_default_n() {
             preview
                 .warnings
-                .push("Afterwards, no node can go back to a release before 0.4.0.".to_owned());
+                .push("Afterwards, no server can go back to a release before 0.4.0.".to_owned());
         }
     }
 

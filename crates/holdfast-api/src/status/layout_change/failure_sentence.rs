@@ -8,7 +8,7 @@ use holdfast_core::layout::{Budget, CodeFacts, Layout, Losses, Member, Service};
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::ids::NodeId;
 
-use super::refusal::members_text;
+use super::refusal::{member_noun, members_text};
 use super::tolerance::group_sizes;
 use super::{NamedBucket, member_names};
 use crate::status::wording::{counted, join_names};
@@ -123,8 +123,7 @@ pub(crate) fn stop_warning(
 pub(crate) fn budget_sentence(layout: &Layout, budget: Budget) -> String {
     let are_disks = layout.settings().members_are_disks;
     let beginning = match budget.disks {
-        0 if are_disks => "Cannot afford to lose a disk".to_owned(),
-        0 => "Cannot afford to lose a node".to_owned(),
+        0 => format!("Cannot afford to lose a {}", member_noun(layout)),
         count => format!("Can lose {}", members_text(layout, count)),
     };
     let ending = match budget {
@@ -169,7 +168,7 @@ fn weaker_buckets<'a>(layout: &Layout, buckets: &[NamedBucket<'a>]) -> Vec<&'a s
 /// A clause on what may fail while all requests keep working.
 pub(super) fn tolerance_text(layout: &Layout, tolerance: Option<FailureTolerance>) -> String {
     match tolerance {
-        None => "some requests fail, because too many members are down".to_owned(),
+        None => format!("some requests fail, because too many {}s are down", member_noun(layout)),
         Some(tolerance) if layout.settings().members_are_disks => text_for_disks(layout, tolerance),
         Some(FailureTolerance { nodes: 0, .. }) => "the next failure of a node can make requests fail".to_owned(),
         Some(FailureTolerance { nodes, zones: 0, .. }) => {

@@ -76,7 +76,8 @@ pub(crate) fn settings_text(settings: LayoutSettings) -> String {
     match settings.replace_after_ms {
         0 => format!("{throttle} The autopilot is off."),
         ms => format!(
-            "{throttle} The autopilot replaces a member that is dead for {}.",
+            "{throttle} The autopilot replaces a {} that is dead for {}.",
+            if settings.members_are_disks { "disk" } else { "node" },
             duration_text(ms)
         ),
     }

@@ -14,7 +14,7 @@ use http::StatusCode;
 use super::codes::is_about_codes;
 use super::copies::bucket_summary;
 use super::failure_sentence::{failure_sentence, tolerance_text};
-use super::refusal::leaves_no_copy;
+use super::refusal::{leaves_no_copy, member_noun, members_text};
 use super::tolerance::{bucket_codes, group_sizes, tolerances};
 use super::{
     NamedBucket, largest_n, member_names, one_disk_warning, partition_counts, role_name, settings_text, throttled_unit,
@@ -194,9 +194,9 @@ impl PlannedChange<'_> {
         );
         let bytes = bytes_text(preview.bytes);
         lines.push(match preview.duration_s {
-            _ if preview.moves.is_empty() => "No member gets new data.".to_owned(),
+            _ if preview.moves.is_empty() => format!("No {} gets new data.", member_noun(self.next)),
             _ if !is_size_known => {
-                "How much will move is unknown: the members have not told the size of the data.".to_owned()
+                "How much will move is unknown: the size of the data has not been reported yet.".to_owned()
             }
             None => format!("About {bytes} will move, without a throttle."),
             Some(seconds) => format!(
@@ -300,7 +300,8 @@ impl PlannedChange<'_> {
         }
         if !removed.is_empty() {
             warnings.push(format!(
-                "The data on {removed} will never be read again. A removed node can only return empty."
+                "The data on {removed} will never be read again. A removed {} can only return empty.",
+                member_noun(self.next)
             ));
         }
         warnings
@@ -313,9 +314,9 @@ impl PlannedChange<'_> {
         let too_wide = codes.filter(|code| left < before.min(code.width().into()));
         let warning = |code: Code| {
             format!(
-                "The code {code} needs {} members, and {left} will be left. Its objects lack fragments until you add \
-                 a member, or convert to a narrower code.",
-                code.width()
+                "The code {code} needs {}, and {left} will be left. Its objects lack fragments until you add \
+                 more, or convert to a narrower code.",
+                members_text(self.next, code.width().into())
             )
         };
         too_wide.map(warning).collect()
@@ -400,7 +401,7 @@ pub(crate) fn require_room(preview: &ChangePreview) -> ApiResult<()> {
                     full.name,
                     bytes_text(full.receives_bytes)
                 ),
-                "add a node or free space first, or lower that member's capacity with `holdfast cluster set`; \
+                "add a disk or machine, free space, or lower its capacity with `holdfast cluster set`; \
              --ignore-space overrules this estimate",
             ))
         }

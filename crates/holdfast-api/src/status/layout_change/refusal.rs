@@ -17,7 +17,7 @@ pub(super) fn no_such_member(name: &str) -> Problem {
         StatusCode::NOT_FOUND,
         "no_such_member",
         format!("{name} is no member"),
-        "`holdfast cluster layout` lists the members; a new node must join first, see `holdfast cluster token`",
+        "`holdfast cluster layout` lists the names; a new machine must join first, see `holdfast cluster token`",
     )
 }
 
@@ -34,6 +34,7 @@ pub(crate) fn explain_refusal(refusal: &LayoutRefusal, layout: &Layout, buckets:
     let conflict = |error, message: &str, advice| Problem::new(StatusCode::CONFLICT, error, message, advice);
     let unavailable =
         |error, message: &str, advice| Problem::new(StatusCode::SERVICE_UNAVAILABLE, error, message, advice);
+    let noun = member_noun(layout);
     match refusal {
         LayoutRefusal::Outdated => conflict(
             "layout_outdated",
@@ -44,29 +45,29 @@ pub(crate) fn explain_refusal(refusal: &LayoutRefusal, layout: &Layout, buckets:
         LayoutRefusal::WrongRole(node, role) => wrong_role(&name(node), *role),
         LayoutRefusal::NameTaken(name) => conflict(
             "name_taken",
-            &format!("two members are called {name}"),
-            "replace one of them by a node with another --name",
+            &format!("two {noun}s are called {name}"),
+            "replace one of them by a server with another --name",
         ),
         LayoutRefusal::TooLarge => conflict(
             "layout_too_large",
             "the layout would be too large to store",
-            "use fewer members with larger disks, or shorter names",
+            "use fewer and larger disks, or shorter names",
         ),
         LayoutRefusal::NoMemberLeft => conflict(
             "no_member_left",
-            "no member would be left to hold the data",
-            "add another node first, or use `holdfast cluster replace`",
+            &format!("no {noun} would be left to hold the data"),
+            "add another one first, or use `holdfast cluster replace`",
         ),
         LayoutRefusal::NothingToCancel | LayoutRefusal::NoConversion => conflict(
             "nothing_to_cancel",
             "nothing can be cancelled: only a conversion can, and a change of members or copies in its first step",
-            "make the opposite change: `holdfast cluster add` keeps a member that is leaving, `drain` undoes `add`, \
+            "make the opposite change: `holdfast cluster add` keeps what is leaving, `drain` undoes `add`, \
              `copies` takes the former number, and `erasure` or `bucket set --erasure` the former code",
         ),
         LayoutRefusal::WouldLoseData(partitions) => conflict(
             "would_lose_data",
             &format!(
-                "the removed members may hold the only copies of some writes in {} of {} partitions{}",
+                "the removed {noun}s may hold the only copies of some writes in {} of {} partitions{}",
                 partitions.len(),
                 layout.partition_count(),
                 if layout.is_moving_chunks() {
@@ -94,21 +95,21 @@ pub(crate) fn explain_refusal(refusal: &LayoutRefusal, layout: &Layout, buckets:
         LayoutRefusal::NeedsUpgrade(node) => unavailable(
             "needs_upgrade",
             &format!("{} is not known to run a release that can make this change", name(node)),
-            "upgrade all nodes, then try again",
+            "upgrade all servers, then try again",
         ),
         LayoutRefusal::HasMajority => conflict(
             "has_majority",
-            "a majority of the members can vote",
+            &format!("a majority of the {noun}s can vote"),
             "leave --force out",
         ),
         LayoutRefusal::NoMajority => unavailable(
             "no_majority",
-            "no majority of the members can vote on the change",
-            "start the nodes that are down; if they are lost for good, use `holdfast cluster remove --force`",
+            &format!("no majority of the {noun}s can vote on the change"),
+            "bring back what is down; if it is lost for good, run `holdfast recover`, or `holdfast cluster remove --force`",
         ),
         LayoutRefusal::Undecided => unavailable(
             "undecided",
-            "the change was proposed, and the members may still choose it",
+            "the change was proposed, and the cluster may still choose it",
             "look at `holdfast cluster layout` when a majority is up, and repeat the change if it is missing",
         )
         .with_unknown_state(),
@@ -162,11 +163,21 @@ pub(crate) fn what_is_at_risk(
         "Objects of any age are at risk if that change has not reached them".to_owned()
     } else {
         format!(
-            "At risk are the writes of the last seconds before the failure, which this node noticed at {}, and those \
-             that a member had missed while it was down, cut off or full. All other objects survive",
-            time(failed_ms)
+            "At risk are the writes of the last seconds before the failure, which was noticed at {}, and those \
+             that a {} had missed while it was down, cut off or full. All other objects survive",
+            time(failed_ms),
+            member_noun(layout)
         )
     })
+}
+
+/// What people call a member of this cluster. The plural adds an s.
+pub(super) const fn member_noun(layout: &Layout) -> &'static str {
+    if layout.settings().members_are_disks {
+        "disk"
+    } else {
+        "node"
+    }
 }
 
 /// `3 nodes`, or `3 disks`.
@@ -187,9 +198,9 @@ fn too_few_members(layout: &Layout, code: Code, serving: usize) -> Problem {
             members_text(layout, code.width().into())
         ),
         if serving > usize::from(Code::K_MIN) {
-            "give a narrower code or `auto`, or first add members with `holdfast cluster add`"
+            "give a narrower code or `auto`, or first add more with `holdfast cluster add`"
         } else {
-            "keep copies, or first add members: the narrowest code, 2+1, needs three"
+            "keep copies, or first add more: the narrowest code, 2+1, needs three"
         },
     )
 }
@@ -204,7 +215,7 @@ fn drain_below_code(layout: &Layout, buckets: &[NamedBucket<'_>], code: Code, le
             members_text(layout, code.width().into())
         ),
         if layout.default_code() == Some(code) || buckets.iter().any(has_code) {
-            "add a member first, or convert to a narrower code and wait until that is done; `holdfast cluster \
+            "add another one first, or convert to a narrower code and wait until that is done; `holdfast cluster \
              erasure` shows what has this code"
         } else {
             "no bucket has this code any more: set the cluster's present default again with `holdfast cluster \
@@ -266,7 +277,7 @@ fn wrong_role(name: &str, role: MemberRole) -> Problem {
         ),
         MemberRole::Spare => (
             "is a spare, and holds no data",
-            "name the old member first: `holdfast cluster replace OLD NEW`",
+            "name the old one first: `holdfast cluster replace OLD NEW`",
         ),
         MemberRole::Leaving => (
             "is leaving already",

@@ -185,7 +185,7 @@ fn updated_member(update: &MemberUpdate, member: &Member) -> ApiResult<Member> {
     {
         return Err(Problem::bad_request(
             "a capacity is more than 0 and at most 8 PiB",
-            "give the size of the disk; to empty a member, use `holdfast cluster drain`",
+            "give the size of the disk; to empty it, use `holdfast cluster drain`",
         ));
     }
     Ok(Member {
@@ -200,7 +200,7 @@ fn copies_edit(layout: &Layout, (name, row): &NamedBucket<'_>, to: u8, down: &[N
     if !(1..N_ALL).contains(&to) {
         return Err(Problem::bad_request(
             "a bucket has 1 to 254 copies",
-            "3 copies serve with one node down, and 5 with two",
+            "3 copies serve with one of them down, and 5 with two",
         ));
     }
     if row.versioning == Versioning::Locked && to < LOCKED_COPIES_MIN {
@@ -228,10 +228,10 @@ fn copies_edit(layout: &Layout, (name, row): &NamedBucket<'_>, to: u8, down: &[N
             StatusCode::CONFLICT,
             "member_down",
             format!(
-                "a change of copies needs all serving members, and {} cannot be reached",
+                "a change of copies needs everything to be up, and {} cannot be reached",
                 member_names(layout, down.iter().copied())
             ),
-            "start what is down; if it is lost for good, first use `holdfast cluster remove` or `holdfast cluster replace`",
+            "start what is down; if it is lost for good, first run `holdfast recover`",
         ));
     }
     Ok(LayoutEdit::Copies {

@@ -22,7 +22,7 @@ pub async fn run(args: &RestArgs, json: bool) -> Result<(), Failure> {
     }
     if let Some(down) = cluster.down.first() {
         let what = format!("no space can be freed while {} is down", down.name);
-        return Err(Failure::new(what, "start all nodes, and run the command again").exit(Exit::Unavailable));
+        return Err(Failure::new(what, "start what is down, and run the command again").exit(Exit::Unavailable));
     }
     let endpoints = MemberEndpoints::find(args, &cluster).await?;
     let mut out = Printer::for_changes(json);
@@ -44,11 +44,11 @@ pub async fn run(args: &RestArgs, json: bool) -> Result<(), Failure> {
             format!("{} minutes", wait_s.div_ceil(60))
         };
         let sentence = format!(
-            "That takes about {wait} if all nodes stay up, and longer for millions of objects. Running downloads of \
+            "That takes about {wait} if everything stays up, and longer for millions of objects. Running downloads of \
              deleted or overwritten objects may break."
         );
         out.line(sentence, || json!({ "summary": { "wait_s": wait_s } }))?;
-        failed = failed.map(|failure| failure.changes(Changes::Partial("the nodes listed have begun".to_owned())));
+        failed = failed.map(|failure| failure.changes(Changes::Partial("those listed have begun".to_owned())));
     }
     out.finish()?;
     failed.map_or(Ok(()), Err)

@@ -7,10 +7,10 @@ use crate::failure::Failure;
 use crate::terminal::confirm::{can_ask, confirm};
 use crate::terminal::print::{Printer, escape_control, print_warnings};
 
-/// Put a node or a host in maintenance, so that nobody is alerted while it is down
+/// Put a disk, node or host in maintenance, so that nobody is alerted while it is down
 #[derive(Args, Debug)]
 pub struct MaintenanceArgs {
-    /// Name or id of the node, or host:NAME for all disks of a host
+    /// Name or id of the disk or node, or host:NAME for all disks of a host
     node: String,
     /// End the maintenance
     #[arg(long)]
@@ -43,7 +43,7 @@ pub async fn run(args: MaintenanceArgs, json: bool) -> Result<(), Failure> {
     let mut out = Printer::new(json);
     let subject = match answer.members.len() {
         0 | 1 => format!("{node} is"),
-        count => format!("All {count} members of {node} are"),
+        count => format!("All {count} disks of {node} are"),
     };
     let sentence = if args.off {
         format!("{subject} no longer in maintenance.")

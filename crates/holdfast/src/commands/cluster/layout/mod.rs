@@ -372,7 +372,7 @@ async fn change(mut request: ChangeRequest, how: &ChangeArgs, json: bool) -> Res
         // We do not wait: surplus copies are dropped only when all replicas are up, and a dead one is the usual
         // reason to cancel.
         out.line(
-            "Cancelled. What was already copied is dropped once all members are up.",
+            "Cancelled. What was already copied is dropped once everything is up.",
             || applied.into_json(),
         )?;
     } else if how.no_wait {
@@ -410,7 +410,7 @@ fn closing_sentence(preview: &ChangePreview, status: &LayoutStatus) -> Result<&'
         Some(codes) if codes.buckets.is_empty() => "Done.",
         Some(_) => "Done. All objects are converted. The disks free the old space in the background.",
         None if status.members.iter().any(is_absent) => {
-            "Done on the members that are up. The others catch up when they return."
+            "Done on everything that is up. The rest catches up when it returns."
         }
         None if edited.is_empty() => "Done. The bucket has its new number of copies.",
         None => "Done. All data have moved.",

@@ -159,7 +159,7 @@ async fn await_refills(rest: &RestClient, json: bool) -> Result<(), Failure> {
                 .is_some_and(|next| next.step == "end_refill")
             {
                 let failure = Failure::new(format!("{names} did not end the refill"), "run the command again");
-                let state = Changes::Partial("other members may have ended theirs".to_owned());
+                let state = Changes::Partial("the others may have ended theirs".to_owned());
                 return Err(failure.changes(state).exit(Exit::Partly));
             }
             wait::note_unless_json(&format!("Waiting for {names} to collect what is left."), json);

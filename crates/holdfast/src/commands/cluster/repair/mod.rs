@@ -121,7 +121,7 @@ async fn find(args: &RepairArgs) -> Result<Vec<RepairingNode>, Failure> {
         let node = args.node.as_deref().unwrap_or("?");
         return Err(Failure::new(
             format!("the cluster has no node {node}"),
-            "`holdfast cluster members` lists all nodes",
+            "`holdfast cluster members` lists the names",
         )
         .exit(Exit::NotFound));
     }
@@ -277,7 +277,7 @@ fn print_started(members: &[RepairingNode], json: bool) -> Result<(), Failure> {
             format!("the repair did not start on {}", skipped.join(", ")),
             "do what `holdfast cluster status` says, and run `holdfast repair` again",
         )
-        .changes(Changes::Partial("the repair is running on the other nodes".to_owned()))
+        .changes(Changes::Partial("the repair is running on the others".to_owned()))
         .exit(Exit::Partly)),
     }
 }
@@ -322,7 +322,7 @@ fn interrupted(args: &RepairArgs) -> Failure {
         format!("watch it again with `holdfast repair{}`", node.unwrap_or_default()),
     )
     .changes(Changes::Partial(
-        "the repair goes on; each node logs its end".to_owned(),
+        "the repair goes on; each server logs its end".to_owned(),
     ))
     .exit(Exit::Interrupted)
 }

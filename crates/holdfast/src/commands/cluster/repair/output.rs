@@ -279,7 +279,7 @@ fn failure_of(sentence: &str, is_unhealed: bool, is_partial: bool, context: &Rep
         return Some(failure.exit(if is_unhealed { Exit::Failed } else { Exit::Partly }));
     }
     if is_unhealed {
-        let advice = "bring back every node and disk that may have a good copy, and run the repair again; keys without any good \
+        let advice = "bring back every disk that may have a good copy, and run the repair again; keys without any good \
                       copy must come from a backup";
         let failure = Failure::new(sentence, advice);
         return Some(failure.changes(state("all other data is in order")));
