@@ -1,7 +1,7 @@
 // Calls the REST API with the session's cookie, and this origin's secret (see the server's
 // console/csrf.rs). Every failure becomes a Problem: what failed, whether state changed, what to do.
 
-/** The server's advice names routes, for programs. People get the page that shows the same. */
+/** The server's advice names REST routes. The console names the matching page instead. */
 const ROUTE_ADVICE = /(?:with|from) GET \/v1\/(cluster|keys|remotes|buckets)\S*/;
 const PAGE_OF_ROUTE = { cluster: "on the Overview", keys: "on the page Keys", remotes: "from the page Remotes", buckets: "on its page" };
 

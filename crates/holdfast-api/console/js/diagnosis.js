@@ -26,7 +26,7 @@ const findingItem = ({ message, what_to_do: advice }) =>
   h("li", {}, withCode(message), !advice.startsWith("nothing") && h("div", { class: "dim" }, withCode(`What to do: ${advice}.`)));
 
 /**
- * Drives in brackets and long paths would push what has happened out of the line.
+ * Drops the drives' details and shortens long paths, so that the failure itself fits in one line.
  * @param {string} text
  */
 const shortened = (text) => text.replace(/ \([^()]*\/dev\/[^()]*\)/g, "").replace(/:\/[^\s/]\S{7,}\//g, ":…/");

@@ -126,7 +126,7 @@ export function idleNote(idle) {
 }
 
 /**
- * Another drive may have got the device name of one that is gone.
+ * A missing drive is "last seen as" its device, because Linux may have given that name to another drive.
  * @type {(drive: Drive | undefined) => string[]}
  */
 export const driveLines = (drive) =>

@@ -3,7 +3,7 @@
 
 /**
  * Makes the only child of `parent` look like `fresh`. It keeps the elements that stay the same, so that an update
- * takes neither the focus, nor a click, nor the selection of an error text.
+ * does not lose the focus, a click in progress, or selected text.
  * @param {Element} parent
  * @param {Element} fresh
  */

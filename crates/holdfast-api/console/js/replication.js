@@ -56,7 +56,7 @@ export function replicationRules(now, remotes, form, removal) {
 
 /** @type {(one: Replicated) => unknown[]} */
 function lagInWords(one) {
-  // Older command lines depend on the words of this failure, but a failback needs the replication to stay on.
+  // The server keeps this wording for older clients. Its advice is replaced here, because a failback needs the replication on.
   const trouble = one.failure ? [one.failure.replace("and turn the replication off", "or run `holdfast replication failback`")] : one.problems.slice(0, 3).map(({ key, why }) => `${key}: ${why}`);
   if (!one.failure && one.problems.length > 3) trouble.push(`holdfast replication status names ${counted(one.problems.length - 3, "further key")}.`);
   if (one.last_pass?.has_gaps) trouble.push("The last comparison may have missed writes, because a part of the cluster was down.");

@@ -23,7 +23,7 @@ use super::wording::{bytes_text, copies_text, counted};
 
 /// A week of history says nothing about a longer time.
 const FORECAST_DAYS_MAX: f64 = 3_650.0;
-/// A form with a smaller part of the bytes counts, but the text does not mention it.
+/// A storage form with a smaller share of the bytes is included in the estimate, but not named in the text.
 const NAMED_WEIGHT_MIN: f64 = 0.02;
 
 /// A member that stores a part of all new data.

@@ -116,8 +116,8 @@ impl BucketBytes {
         Self { count, sample }
     }
 
-    /// The bytes in each form, if large chunks have this one. A sample may miss the few objects that hold most bytes. So
-    /// it only measures the small ones, and the rest of the bucket's bytes are large.
+    /// Splits the bucket's bytes by storage form, given the form of large chunks. A sample may miss the few objects that
+    /// hold most bytes, so it estimates only the small objects. All remaining bytes count as large.
     pub(crate) fn by_form(&self, layout: &Layout, copies: Copies, of_large: StorageForm) -> [(StorageForm, f64); 3] {
         let (all, scale) = (
             self.count.bytes as f64,

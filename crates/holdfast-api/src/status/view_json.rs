@@ -41,7 +41,7 @@ pub(crate) struct View {
 #[derive(Serialize, ToSchema)]
 #[schema(as = Cluster)]
 pub(crate) struct ClusterStatus {
-    // The client's released type cannot get further fields.
+    // A new field in the client's released type would break programs that construct it.
     #[serde(flatten)]
     state: ClusterJson,
     #[serde(flatten)]

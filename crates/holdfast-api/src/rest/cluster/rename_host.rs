@@ -16,7 +16,7 @@ use crate::rest::problem_responses::{AnyConflict, BadRequest, NoSuchMember, NoVo
 use crate::rest::{App, By};
 use crate::status::layout_change::{explain_refusal, members_named};
 
-/// As for `holdfast server --host`.
+/// The same limit as for `holdfast server --host`.
 const HOST_BYTES_MAX: usize = 253;
 
 /// Rename a host

@@ -145,7 +145,8 @@ impl ClusterHealth<'_> {
         Some(Vec::from_iter(requests.into_iter().chain(registry)).join(" ")).filter(|text| !text.is_empty())
     }
 
-    /// On one machine, one home and the stand-ins suffice (rule Q6), as does a half that has every write (rule T5).
+    /// How many homes a read needs. On a single machine that can be fewer than R, because the read also asks the
+    /// stand-ins (rule Q6), or because the remaining half of the disks has every write (rule T5).
     fn homes_for_read(&self, replication: Replication) -> usize {
         match &self.view.half {
             Some(half) if half.has_restarted || !replication.sloppy => replication.n + 1 - replication.w,
@@ -269,7 +270,7 @@ impl ClusterHealth<'_> {
     pub(super) fn too_few_nodes(&self) -> Option<HealthFinding> {
         let nodes = self.layout.serving().count();
         let asked = |row: &BucketSettings| usize::from(settings_in(self.layout, *row)[1].n);
-        // Under the default of five copies, four disks are a complete cluster (rule T2).
+        // Under the default of five copies, four disks are enough and get no warning (rule T2).
         let is_complete = |row: &BucketSettings| nodes >= 4 && self.layout.follows_default(row.copies());
         let short = (self.buckets.iter()).filter(|(_, row)| asked(row) > nodes && !is_complete(row));
         let most = short.clone().map(|(_, row)| asked(row)).max()?;

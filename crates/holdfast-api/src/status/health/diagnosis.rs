@@ -45,7 +45,7 @@ impl ClusterHealth<'_> {
             return Some(self.diagnose_outage(&outage, findings));
         }
         let mut causes = Vec::from_iter(findings.iter().filter(|one| needs_action(one.kind)).cloned());
-        // A member that is being removed needs nothing more, so the change is what the operator waits for.
+        // A failed disk that is already being removed needs no action, so the running change is shown first.
         if causes.iter().any(|one| one.kind == FindingKind::Changing) {
             causes.sort_by_key(|one| one.kind == FindingKind::DiskFailed);
         }
@@ -76,7 +76,7 @@ impl ClusterHealth<'_> {
         let mut diagnosis = HealthDiagnosis::of_causes(causes)?;
         match fixed_risk(diagnosis.kind) {
             None => diagnosis.risk = self.present_risk(),
-            // The findings on failing requests may have been folded under a cause that comes later.
+            // The findings on failing requests may have been dropped above as consequences, so the risk names them.
             Some(_) => diagnosis
                 .risk
                 .extend(self.failing_requests().map(|text| format!(" {text}"))),

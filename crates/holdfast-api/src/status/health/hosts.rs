@@ -29,7 +29,7 @@ impl ClusterHealth<'_> {
         self.reports.get(&member)?.path.as_deref()
     }
 
-    /// The launcher's word comes first, because it also knows the drive of a member that is down.
+    /// Prefers the launcher's report, because it also has the drive of a member that is down.
     pub(super) fn drive<'d>(&'d self, member: NodeId, idle: &'d [IdleDiskHealth]) -> Option<&'d Drive> {
         let listed = idle.iter().find(|idle| idle.member == Some(member));
         (listed.and_then(|idle| idle.disk.drive.as_ref())).or_else(|| self.reports.get(&member)?.drive.as_ref())

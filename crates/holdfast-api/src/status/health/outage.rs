@@ -7,7 +7,7 @@ use super::{ClusterHealth, IdleDiskHealth};
 use crate::http::IdleCause;
 use crate::status::wording::join_names;
 
-/// Of more dead disks only the paths are named, and the details have their drives.
+/// With more dead disks than this, the status names only their paths. `--details` still lists the drives.
 const DRIVES_NAMED_MAX: usize = 3;
 
 pub(super) struct Outage<'a> {
@@ -85,7 +85,7 @@ impl<'a> Outage<'a> {
         joined(members.iter().map(|member| self.place(member)))
     }
 
-    /// The launcher knows the present path, whereas a member's name and last report may tell a former one.
+    /// Prefers the launcher's path, because a member's name and its last report may date from before a remount.
     fn place(&self, member: &MemberStatus) -> String {
         match self.idle_disk(member) {
             Some(idle) => format!("{}:{}", idle.host, idle.disk.path),

@@ -21,8 +21,8 @@ use crate::http::IdleCause;
 use crate::status::layout_change::{member_names, stamp_text};
 use crate::status::wording::sentence;
 
-/// Members need some seconds after a start or a death to find that they are a half. Until then we must not advise
-/// giving up.
+/// Members need some seconds after a start or a death to agree that exactly half of the disks are left (rule T5).
+/// Until then the status must not advise giving up.
 const HALF_KNOWN_WITHIN_MS: u64 = 15_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -35,7 +35,7 @@ pub(crate) enum RecoveryStep {
     Add,
     /// Half of a machine goes on without the other half (rule T6).
     TakeOver,
-    /// Dead members go, although they may hold the only copies of some writes.
+    /// Dead members are removed, although they may hold the only copies of some writes.
     GiveUp,
     /// Members that have no complete source to refill from serve with what they have (rule T7).
     EndRefill,
@@ -150,7 +150,7 @@ impl Outage<'_> {
         self.with_majority(gives_up)
     }
 
-    /// The core's refusal counts the homes of each partition (rule G4), and the budget also counts stand-ins.
+    /// Both checks are needed: rule G4 counts only the homes of each partition, while the budget also counts stand-ins.
     fn may_lose_writes(&self) -> bool {
         let (health, layout) = (self.health, self.health.layout);
         let holds_data = self.dead.iter().any(|dead| !layout.is_spare_or_drained_spare(dead.id));
@@ -241,7 +241,7 @@ impl Outage<'_> {
             || health.host_count(after) < health.host_count(before()).min(N_DEFAULT.into())
     }
 
-    /// No new member can join without a majority, so the dead ones go first.
+    /// No new member can join without a majority, so the dead ones are removed first.
     fn without_majority(&self, gives_up: bool) -> NextStep {
         let (health, names) = (self.health, self.health.names_of(&self.dead));
         let mut unswapped = self.dead.clone();
@@ -300,7 +300,7 @@ impl Outage<'_> {
         health.has_disks() && self.dead.iter().all(host_runs)
     }
 
-    /// The first advice, because a member that returns loses nothing.
+    /// Advises bringing the dead members back. This always comes first, because it cannot lose data.
     fn revival(&self) -> String {
         let idle = Vec::from_iter(self.dead.iter().filter_map(|dead| self.idle_disk(dead)));
         let is_mendable = |idle: &&&IdleDiskHealth| matches!(idle.disk.cause, IdleCause::Full | IdleCause::Refused);
@@ -400,7 +400,7 @@ impl ClusterHealth<'_> {
         }
     }
 
-    /// The route adds the warnings of the layout's preview.
+    /// The fixed risks of a step. The REST route appends the warnings of the layout change's preview.
     fn risks_of(&self, step: RecoveryStep) -> Vec<String> {
         let risks: &[&str] = match step {
             RecoveryStep::Add => &[],

@@ -36,7 +36,7 @@ impl ClusterHealth<'_> {
         self.reports.get(&member.id).is_some_and(|report| report.is_rolled_back)
     }
 
-    /// The members that refill, if none of them can finish. One that still can may become a source for the others.
+    /// The refilling members, if all of them are stuck. A member that can still finish may later supply the others.
     pub(super) fn stuck_refills(&self) -> Option<Vec<&MemberStatus>> {
         let refilling = Vec::from_iter(self.members_up().filter(|member| self.is_refilling(member)));
         let is_stuck = |member: &&MemberStatus| self.reports.get(&member.id).is_some_and(|own| own.is_refill_stuck);

@@ -30,7 +30,7 @@ pub(crate) struct MemberReport {
     pub(crate) path: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) drive: Option<Drive>,
-    /// It refills because its disk was an old copy, and not because that was lost (rule T7).
+    /// The member refills because its disk was rolled back to an older state, not lost (rule T7).
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_rolled_back: bool,
     /// Its refill waits for members that are down or refilling too.

@@ -40,7 +40,7 @@ pub(crate) fn auto_advice(layout: &Layout) -> Option<String> {
         .then(|| format!("The code {code} survives two lost disks, but records and new writes survive only one."))
 }
 
-/// Names the capacity that stays empty because the first member is full before the others, if that is much.
+/// Names the capacity that stays empty because one member fills up before the others, unless it is negligible.
 pub(crate) fn unusable_space(layout: &Layout) -> Option<String> {
     let code = layout.default_code();
     let unusable = layout.unusable_bytes(code.map_or(N_DEFAULT, Code::width));

@@ -66,7 +66,7 @@ fn needs_three_copies(choice: CodeChoice) -> bool {
     choice.code().is_some_and(|code| code.m() == 1)
 }
 
-/// The edits of codes, and of the N that goes with them (rule T2). An N that the request names itself stays.
+/// The edits of codes, and of the N that goes with them (rule T2). An explicit N in the request takes precedence.
 pub(super) fn code_edits(
     request: &ChangeRequest,
     layout: &Layout,
@@ -74,7 +74,7 @@ pub(super) fn code_edits(
 ) -> ApiResult<Vec<LayoutEdit>> {
     let auto = |bucket| auto_code(layout, bucket);
     let mut edits = Vec::new();
-    // One command has changed N and asked for the conversion that waits behind it, so one command cancels both.
+    // The change of N and the conversion queued after it came from one command, so they are cancelled together.
     let is_waiting = |conversion: Conversion| conversion.partitions_done + conversion.partitions_in_step == 0;
     let [old_n, new_n] = layout.default_n();
     let changes_n = old_n != new_n
@@ -133,7 +133,7 @@ pub(super) fn code_edits(
     Ok(edits)
 }
 
-/// The default's N moves no chunks, and is previewed with the codes.
+/// A change of the default N moves no chunks, so it is previewed together with the codes.
 pub(super) const fn is_about_codes(edit: &LayoutEdit) -> bool {
     matches!(
         edit,

@@ -41,7 +41,7 @@ impl PlannedChange<'_> {
             .collect()
     }
 
-    /// Adds what another N of the default means (rule T2).
+    /// Adds the effects of changing the default N to the preview (rule T2).
     pub(super) fn add_default_copies(&self, preview: &mut ChangePreview) {
         let [before, n] = [self.before, self.next].map(|layout| layout.default_n()[1]);
         if before == n {

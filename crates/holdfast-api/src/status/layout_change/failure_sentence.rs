@@ -198,8 +198,8 @@ fn text_for_disks(layout: &Layout, tolerance: FailureTolerance) -> String {
     )
 }
 
-/// Says that no host may be lost. The registry lives on all serving members, so a host with half of them takes its
-/// majority along.
+/// Says that no host may be lost. The registry lives on all serving members, so it loses its majority with a host
+/// that has half of them.
 fn host_note(layout: &Layout) -> Option<String> {
     let mut disks: BTreeMap<&str, usize> = BTreeMap::new();
     for member in layout.serving() {

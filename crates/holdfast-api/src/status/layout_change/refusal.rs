@@ -116,7 +116,7 @@ pub(crate) fn explain_refusal(refusal: &LayoutRefusal, layout: &Layout, buckets:
     }
 }
 
-/// Whether a partition loses even the objects of which every home has its piece.
+/// Whether the removal leaves too few copies or fragments in a partition, even of fully replicated objects.
 pub(super) fn leaves_no_copy(
     layout: &Layout,
     buckets: &[NamedBucket<'_>],
@@ -135,7 +135,7 @@ pub(super) fn leaves_no_copy(
     buckets.iter().any(is_gone) || layout.codes_in_use().any(is_short)
 }
 
-/// Says which objects a removal beyond the budget may lose. `down_since_ms` is when this node began to miss a member.
+/// Says which objects a removal beyond the budget may lose. `down_since_ms` is when this node saw a member go down.
 pub(crate) fn what_is_at_risk(
     layout: &Layout,
     buckets: &[NamedBucket<'_>],

@@ -28,7 +28,7 @@ pub(super) fn pair_replacements(request: &mut ChangeRequest, layout: &Layout, up
             }
             (_, Some(NamedMembers::Host(members))) => members,
             (NamedMembers::One(_), None) => layout.members().iter().collect(),
-            // The spares of a host that serves would put two copies on that host.
+            // Spares on another serving host are skipped, because that host would then hold two copies.
             (NamedMembers::Host(disks), None) => {
                 let is_free = |host: &str| host == disks[0].host || layout.serving().all(|other| other.host != host);
                 layout.members().iter().filter(|spare| is_free(&spare.host)).collect()
@@ -40,7 +40,7 @@ pub(super) fn pair_replacements(request: &mut ChangeRequest, layout: &Layout, up
             NamedMembers::One(member) => vec![member.id],
             NamedMembers::Host(disks) => disks.iter().map(|disk| disk.id).collect(),
         };
-        // Unless another host is named, the working disks stay beside those that have failed.
+        // Unless another host is named, only the failed disks of a partly working host are replaced.
         let keeps_working = asked.new.is_empty()
             && leaving
                 .iter()

@@ -1,5 +1,5 @@
 //! How many members, hosts or zones may fail before some request loses its quorum, for the figures of a preview.
-//! What may be lost for good is a matter of the core's budget (rule T1).
+//! The core's budget decides how many may be lost permanently (rule T1).
 //!
 //! Requests count only homes, because reads, uploads and conditional writes take no stand-ins. A coded chunk is read
 //! from k of its slots. Its write needs no slots, because it falls back to copies (rule E3).

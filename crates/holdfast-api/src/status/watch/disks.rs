@@ -197,7 +197,7 @@ fn parts_of(disks: Vec<IdleDisk>) -> impl Iterator<Item = IdleListPart> {
     })
 }
 
-/// Cuts the texts so that the directory fits a datagram. JSON may double every byte, and then a part must do.
+/// Truncates the texts until the entry fits a datagram. JSON escaping can double their length, so one cut may not suffice.
 fn bounded(disk: &IdleDisk) -> IdleDisk {
     let cut = |bytes_max| IdleDisk {
         path: bounded_text(&disk.path, PATH_BYTES_MAX),

@@ -60,7 +60,7 @@ pub(super) enum WatchMessage {
     SaveWanted,
     /// The answer to `SaveWanted`, also if there was nothing to save or the write has failed.
     LoadSaved,
-    /// An operator gives up what the receiver's refill cannot get.
+    /// Tells the receiver to end its refill without the data that it cannot fetch. Only an operator causes this.
     GiveUpRefill,
     /// Precedes `LoadSaved` if the write has failed.
     LoadUnsaved(UnsavedLoad),

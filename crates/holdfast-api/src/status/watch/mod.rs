@@ -67,7 +67,7 @@ struct PeerReports {
     failures: BTreeMap<NodeId, ReceivedFailure>,
     /// The members that have saved their load since this server last asked them to.
     load_saved: BTreeSet<NodeId>,
-    /// What those members could not save.
+    /// The load figures that those members could not save.
     load_unsaved: Vec<UnsavedLoad>,
     size_samples: sizes::SizeSamples,
 }

@@ -173,7 +173,7 @@ impl WatchState {
         self.send_datagram(None, &WatchMessage::SizeWanted.encode());
     }
 
-    /// Has the members that are refilling do without what they cannot get (rule T7). If a datagram is lost, its
+    /// Tells the refilling members to finish without the unreachable data (rule T7). If a datagram is lost, its
     /// member stays stuck, and the status proposes this again.
     pub(crate) fn give_up_refills(&self) {
         for _ in 0..2 {

@@ -10,7 +10,7 @@ use holdfast_core::wire::request::ObjectCount;
 use super::WatchState;
 use crate::status::shares::BucketBytes;
 
-/// The smaller buckets hardly move the estimate, and count by their mean object.
+/// Smaller buckets hardly affect the estimate, so their mean object size is used instead of a sample.
 const SAMPLED_BUCKETS_MAX: usize = 16;
 /// A bucket is sampled again once its objects or its bytes have changed by this fraction.
 const RESAMPLED_AT_ONE_IN: u64 = 20;
@@ -19,7 +19,7 @@ const RESAMPLED_AT_ONE_IN: u64 = 20;
 pub(super) type SizeSamples = BTreeMap<String, (ObjectCount, SizeSample)>;
 
 impl WatchState {
-    /// Keeps each sample as soon as it is read, so a caller may give up waiting.
+    /// Stores each sample as soon as it is read, so a caller's timeout loses no finished work.
     pub(super) async fn sample_sizes(&self, counts: &[(String, ObjectCount)]) {
         let mut largest = Vec::from_iter(counts.iter().filter(|(_, count)| count.bytes > 0));
         largest.sort_by_key(|(_, count)| Reverse(count.bytes));

@@ -26,7 +26,7 @@ pub async fn run(args: MaintenanceArgs, json: bool) -> Result<(), Failure> {
     let (rest, node) = (args.rest.client()?, &args.node);
     let mut confirmed = None;
     if !args.off && !args.yes && !json && can_ask() {
-        // An earlier release has no preview. Any other failure repeats itself below.
+        // Errors are ignored: an earlier release has no preview, and the next request reports any other failure.
         confirmed = (rest.preview_maintenance(node).await.ok()).and_then(|preview| preview.warning.clone());
     }
     if let Some(warning) = &confirmed {
