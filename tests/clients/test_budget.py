@@ -12,6 +12,24 @@ def wait_for_sentence(rack, sentence):
     rack.first.wait_for(lambda: rack.first.status()["protection"], lambda seen: seen["sentence"] == sentence)
 
 
+def wait_for_metric(rack: Rack, disks: int, hosts: int) -> None:
+    expected = {'holdfast_can_lose{unit="disks"}': disks, 'holdfast_can_lose{unit="hosts"}': hosts}
+    rack.first.wait_for(rack.first.metrics, lambda metrics: expected.items() <= metrics.items())
+
+
+def answer_maintenance(rack: Rack, answer: str) -> tuple[int, str]:
+    """Marks host c at a terminal. Its disks must be marked exactly if the command succeeds."""
+    status, shown = rack.first.at_terminal(answer, "cluster", "maintenance", "host:c")
+    wait_for_marks(rack, 3 if status == 0 else 0)
+    rack.first.holdfast("cluster", "maintenance", "host:c", "--off")
+    wait_for_marks(rack, 0)
+    return status, shown
+
+
+def wait_for_marks(rack: Rack, count: int) -> None:
+    rack.first.wait_for(rack.first.status, lambda status: sum(member["maintenance"] for member in status["members"]) == count)
+
+
 def warning_of_maintenance(rack, name):
     said = rack.first.holdfast("cluster", "maintenance", name).stderr
     rack.first.holdfast("cluster", "maintenance", name, "--off")
@@ -23,9 +41,15 @@ def test_a_host_is_stopped_and_replaced_within_the_budget(new_machine, work):
     holdfast = rack.first.holdfast
     said = warning_of_maintenance(rack, "host:c")
     assert "some requests may fail" in said and "holdfast cluster erasure auto" in said
+    for answer, expected in (("no", 1), ("yes", 0)):
+        status, shown = answer_maintenance(rack, answer)
+        assert status == expected and "Type yes" in shown and shown.count("some requests may fail") == 1, shown
     holdfast("cluster", "erasure", "auto", "--yes")
     wait_for_sentence(rack, "Can lose 2 disks or 1 host.")
     assert warning_of_maintenance(rack, "host:c") == ""
+    status, shown = answer_maintenance(rack, "no")
+    assert status == 0 and "Type yes" not in shown, shown
+    wait_for_metric(rack, disks=2, hosts=1)
 
     s3, bodies = rack.first.s3(), {f"k{size}": os.urandom(size) for size in (100, 100_000, 1 << 20)}
     s3.create_bucket(Bucket="photos")
@@ -35,6 +59,7 @@ def test_a_host_is_stopped_and_replaced_within_the_budget(new_machine, work):
     rack.restart()
     protection = rack.first.status()["protection"]
     assert (protection["disks"], protection["hosts"], protection["is_exceeded"]) == (0, 0, False)
+    wait_for_metric(rack, disks=0, hosts=0)
     assert "3 disks of host b" in warning_of_maintenance(rack, "host:c")
     assert "may be lost" not in holdfast("cluster", "remove", "host:b", "--dry-run").stdout
     assert "no spare" in holdfast("cluster", "replace", "host:b", "--yes", check=False).stderr
