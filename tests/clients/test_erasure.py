@@ -209,7 +209,7 @@ def test_the_removal_of_a_dead_member_warns_that_the_code_no_longer_fits(site):
     site.kill(5)
     command = ["cluster", "remove", "node-5", "--dry-run"]
     done = wait_for_status(lambda: site.holdfast(*command, check=False), lambda done: done.returncode == 0)
-    assert "The code 4+2 needs 6 members, and 5 will be left" in done.stdout + done.stderr
+    assert "The code 4+2 needs 6 nodes, and 5 will be left" in done.stdout + done.stderr
 
 
 @soak

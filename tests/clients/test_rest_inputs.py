@@ -663,7 +663,7 @@ def _(op: str, name: str) -> None:
 LAYOUT_REFUSALS: dict[str, tuple[Json, str]] = {
     ".based_on": ({".based_on": "0.0"}, "since the preview"),
     ".add": ({".add": ["node-1"]}, "serving already"),
-    ".drain": ({".drain": ["node-0", "node-1", "node-2"]}, "no member would be left"),
+    ".drain": ({".drain": ["node-0", "node-1", "node-2"]}, "no node would be left"),
     ".remove": ({".remove": ["node-1"]}, "node-1 is up"),
     ".copies": ({".copies": {"nowhere": 5}}, "nowhere does not exist"),
     ".erasure": ({".erasure": {"nowhere": "4+2"}}, "nowhere does not exist"),

@@ -45,7 +45,7 @@ def in_maintenance(status):
 def test_a_failed_disk_shows_in_its_bay_and_a_host_is_one_name(machines, opened, work):
     a, b, c = machines
     disks_of_c = {f"c-d{number + 1}" for number in range(DISKS)}
-    assert "All 4 members of c are in maintenance." in a.holdfast("cluster", "maintenance", "c").stdout
+    assert "All 4 disks of c are in maintenance." in a.holdfast("cluster", "maintenance", "c").stdout
     b.wait_for(b.status, lambda status: in_maintenance(status) == disks_of_c)
     preview = a.holdfast("cluster", "drain", "host:c", "--dry-run").stdout
     assert preview.count("4 disks") == 3 and "warning: Copies will share a host" in preview

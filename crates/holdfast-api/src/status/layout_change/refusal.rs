@@ -56,7 +56,7 @@ pub(crate) fn explain_refusal(refusal: &LayoutRefusal, layout: &Layout, buckets:
         LayoutRefusal::NoMemberLeft => conflict(
             "no_member_left",
             &format!("no {noun} would be left to hold the data"),
-            "add another one first, or use `holdfast cluster replace`",
+            "add another node or disk first, or use `holdfast cluster replace`",
         ),
         LayoutRefusal::NothingToCancel | LayoutRefusal::NoConversion => conflict(
             "nothing_to_cancel",
@@ -95,7 +95,7 @@ pub(crate) fn explain_refusal(refusal: &LayoutRefusal, layout: &Layout, buckets:
         LayoutRefusal::NeedsUpgrade(node) => unavailable(
             "needs_upgrade",
             &format!("{} is not known to run a release that can make this change", name(node)),
-            "upgrade all servers, then try again",
+            "upgrade all nodes, then try again",
         ),
         LayoutRefusal::HasMajority => conflict(
             "has_majority",

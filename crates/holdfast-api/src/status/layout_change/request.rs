@@ -138,7 +138,7 @@ fn edits_of(request: &ChangeRequest, layout: &Layout, up: &BTreeSet<NodeId>) -> 
                 "{} is down, and cannot hand its data over",
                 member_names(layout, [*down])
             ),
-            "start it; if it is lost for good, use `holdfast cluster remove` or `holdfast cluster replace`",
+            "start it; if it is lost for good, run `holdfast recover`",
         ));
     }
     edits.extend(ids(&request.add, &[Spare])?.into_iter().map(LayoutEdit::Add));
