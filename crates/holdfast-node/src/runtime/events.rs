@@ -121,7 +121,7 @@ impl Inner {
                     ?chunk,
                     left_out,
                     "the pieces of a chunk have different checksums, so they are not combined and none is dropped. Test \
-                     the memory of the members, run `holdfast cluster repair`, and report this as a bug"
+                     the memory of the members, run `holdfast repair`, and report this as a bug"
                 );
             }
             ClusterEvent::CodingMismatch { bucket, chunk } if let Some(left_out) = allow("coding mismatch") => {
@@ -137,7 +137,7 @@ impl Inner {
                 key = of.key,
                 bucket = %of.bucket,
                 left_out,
-                "too few fragments of a chunk are left to read an object. `holdfast cluster repair` lists all lost \
+                "too few fragments of a chunk are left to read an object. `holdfast repair` lists all lost \
                  objects; upload them again, or restore them from a backup"
             ),
             _ => {}
