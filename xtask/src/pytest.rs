@@ -48,6 +48,10 @@ pub fn console(arguments: &[String]) -> Outcome {
         "--only=overview_page",
         "--only=audit_page",
         "--only=forms",
+        "--only=disks_pages",
+        "--only=erasure_pages",
+        "--only=recovery_pages",
+        "--only=replication_sheet",
         "--capture=no",
     ];
     run_with(&own, arguments)
