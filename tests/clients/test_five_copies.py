@@ -61,14 +61,13 @@ def assert_repair_names_what_is_missing(machine: Machine, full: Path, keys: list
         return member in [home["id"] for home in machine.get(f"/v1/buckets/full/chunks/{key}")["chunks"][0]["homes"]]
 
     member = machine.members()[full]["id"]
-    # Repairs may use half of the disk's reserve, so the first one still stores some pieces.
-    machine.holdfast("repair", check=False)
     stored = {piece.key for piece in pieces_in(full)}
     done = machine.holdfast("repair", check=False)
     named = set(re.findall("^degraded  hf://full/(.+)$", done.stdout, re.MULTILINE))
     missing = set(filter(belongs_there, keys)) - {piece.key for piece in pieces_in(full)}
-    assert done.returncode != 0 and f"No room is left on a:{full}" in done.stdout
+    assert done.returncode == 6 and f"No room is left on a:{full}" in done.stdout
     assert missing and missing <= named and stored and not stored & named
+    assert "data_loss" not in machine.findings()
 
 
 def test_writes_beside_a_full_disk_survive_the_loss_of_two_others(new_machine, work):

@@ -15,8 +15,8 @@ import { problemSheet, say } from "./notice.js";
 
 const POLL_MS = 1000;
 
-/** @type {(repair: Repair | null) => unknown} */
-function repairInWords(repair) {
+/** @type {(repair: Repair | null, degraded: unknown[]) => unknown} */
+function repairInWords(repair, degraded) {
   if (!repair) return h("p", { class: "dim" }, `A repair reads all data on this ${memberNoun()}, compares it with the other copies, and mends what is damaged or missing.`);
   if (repair.running) return [h("p", {}, `Repairing: ${Math.floor(repair.percent)} %`), h("progress", { max: 100, value: repair.percent, "aria-label": "Progress of the repair" })];
   const { healed, unhealed, objects, left_out: leftOut } = repair;
@@ -25,6 +25,7 @@ function repairInWords(repair) {
     unhealed.count > 0 && state("alarm", `${counted(unhealed.count, "copy", "copies")} could not be mended.`),
     objects?.lost ? state("alarm", `${counted(objects.lost, "object is", "objects are")} lost.`) : false,
     objects?.unchecked ? state("watch", `${counted(objects.unchecked, "object")} could not be checked.`) : false,
+    degraded.length > 0 && state("watch", `A copy or fragment is still missing for at least ${counted(degraded.length, "object")}.`),
     leftOut.length > 0 && state("watch", `${counted(leftOut.length, memberNoun())} could not be compared.`),
   ].filter(Boolean);
   const outcome = mended ? `It mended ${counted(mended, "copy", "copies")}.` : !faults.length && !repair.damaged && "Nothing was damaged.";
@@ -37,8 +38,8 @@ export function upkeepSheet(name, signal) {
   let timer = 0;
   async function poll() {
     try {
-      const { repair } = await get("/v1/repair", {}, signal);
-      put(progress, repairInWords(repair));
+      const { repair, degraded_keys: degraded = [] } = await get("/v1/repair", {}, signal);
+      put(progress, repairInWords(repair, degraded));
       clearTimeout(timer);
       if (repair?.running) timer = setTimeout(poll, POLL_MS);
     } catch (problem) {

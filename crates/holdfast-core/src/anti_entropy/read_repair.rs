@@ -54,6 +54,8 @@ pub(crate) struct ReadRepairOp {
     /// A home that was up did not answer or confirm, or this node's damaged copy could not be
     /// replaced.
     is_partial: bool,
+    /// A home had no room for the merged record.
+    lacks_room: bool,
     deadline_us: u64,
     /// When the repair began, in Unix milliseconds. Nothing that it writes was read before (rule
     /// G2).
@@ -80,6 +82,7 @@ impl ReadRepairOp {
             sent: Vec::new(),
             has_written: false,
             is_partial: false,
+            lacks_room: false,
             deadline_us: step.now().after_ms(REPLY_WAIT_MS),
             content_ms: step.now().wall_ms,
         };
@@ -166,10 +169,8 @@ impl ReadRepairOp {
         }
         for node in &stale {
             if *node == me {
-                self.is_partial |= step
-                    .rows_mut()
-                    .merge_copy(&self.place, &copy, Batch::default())
-                    .is_err();
+                let written = step.rows_mut().merge_copy(&self.place, &copy, Batch::default());
+                self.note_refusal(written.err());
             } else {
                 let write = repair_write(self.id, self.place.clone(), merged.clone(), copy.bodies.clone());
                 step.send(*node, Message::Write(write), About::as_of(self.content_ms));
@@ -180,6 +181,14 @@ impl ReadRepairOp {
             self.finish(step)
         } else {
             Progress::Until(self.deadline_us)
+        }
+    }
+
+    const fn note_refusal(&mut self, refusal: Option<Refusal>) {
+        match refusal {
+            Some(Refusal::DiskFull) => self.lacks_room = true,
+            Some(_) => self.is_partial = true,
+            None => {}
         }
     }
 
@@ -205,16 +214,17 @@ impl ReadRepairOp {
         step.anti_entropy.repairing.remove(&self.place);
         let ended = match (self.is_partial || !self.sent.is_empty(), self.has_written) {
             (true, _) => KeyRepairOutcome::Failed,
+            _ if self.lacks_room => KeyRepairOutcome::NoRoom,
             (false, true) => KeyRepairOutcome::Repaired,
             (false, false) => KeyRepairOutcome::Equal,
         };
         step.anti_entropy.records_repaired += u64::from(ended == KeyRepairOutcome::Repaired);
         let others = other_homes(step, &self.place, self.n).len();
-        if ended != KeyRepairOutcome::Failed && self.answered >= others {
+        let has_failed = matches!(ended, KeyRepairOutcome::Failed | KeyRepairOutcome::NoRoom);
+        if !has_failed && self.answered >= others {
             step.hints_mut().end_repair(&self.place);
         }
         step.anti_entropy.repair.key_repair_ended(&self.place, ended);
-        let has_failed = ended == KeyRepairOutcome::Failed;
         step.anti_entropy.catch_up.key_repair_ended(&self.place, has_failed);
         step.note_equal_records();
         Progress::Done
@@ -325,7 +335,9 @@ impl Operation<AntiEntropyLayer> for ReadRepairOp {
                 self.judge(step)
             }
             Message::WriteReply { result, .. } => {
-                self.is_partial |= result.is_err() && self.sent.contains(&from);
+                if self.sent.contains(&from) {
+                    self.note_refusal(result.err());
+                }
                 self.sent.retain(|node| *node != from);
                 if self.sent.is_empty() {
                     self.finish(step)

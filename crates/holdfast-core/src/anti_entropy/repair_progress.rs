@@ -28,6 +28,8 @@ pub(crate) enum KeyRepairOutcome {
     Equal,
     /// Copies differed or were damaged, and are equal now.
     Repaired,
+    /// The record is intact, but a full disk could not store its copy.
+    NoRoom,
     /// A home did not answer or did not confirm, or the damaged copy here could not be replaced.
     Failed,
 }
@@ -152,6 +154,9 @@ impl RepairProgress {
             return;
         }
         self.report.healed.records += u64::from(ended == KeyRepairOutcome::Repaired);
+        if ended == KeyRepairOutcome::NoRoom {
+            self.note_degraded(&place.object_key());
+        }
         if !self.tracked.remove(place) || ended != KeyRepairOutcome::Failed {
             return;
         }
@@ -294,15 +299,15 @@ impl RepairProgress {
         }
     }
 
-    /// Notes that a member lacks its piece of a chunk of this key, and could not store it.
-    pub(crate) fn note_degraded(&mut self, node: NodeId, key: &ObjectKey) {
-        if self.wants_degraded_keys(node) {
+    /// Notes that a member lacks its copy or fragment of this key, and could not store it.
+    pub(crate) fn note_degraded(&mut self, key: &ObjectKey) {
+        if self.wants_degraded_keys() {
             self.report.degraded_keys.insert(key.clone());
         }
     }
 
-    pub(crate) fn wants_degraded_keys(&self, node: NodeId) -> bool {
-        self.is_comparing(node) && self.report.degraded_keys.len() < NAMED_MAX
+    pub(crate) fn wants_degraded_keys(&self) -> bool {
+        self.is_running() && self.report.degraded_keys.len() < NAMED_MAX
     }
 
     pub(crate) fn comparison_ended(&mut self, node: NodeId, is_complete: bool) {

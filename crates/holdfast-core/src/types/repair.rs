@@ -40,11 +40,11 @@ pub struct RepairReport {
     /// Rows and chunks that differed between this node and others.
     pub differences: u64,
     pub healed: Healed,
-    /// What could not be repaired: no other home that answered has it, or a home did not take it.
+    /// What could not be repaired: no other home that answered has it, or a home with room did not take it.
     pub unhealed: u64,
     /// The keys of the first [`NAMED_MAX`]. Not all that is damaged still says which key it was.
     pub unhealed_keys: Vec<ObjectKey>,
-    /// The first [`NAMED_MAX`] keys with a chunk whose copy or fragment another home lacks, and could not store.
+    /// The first [`NAMED_MAX`] keys whose copy or fragment a home lacks and could not store, as on a full disk.
     pub degraded_keys: BTreeSet<ObjectKey>,
 }
 

@@ -49,7 +49,7 @@ pub(crate) struct RepairAnswer {
     // A new field in the client's released type would break programs that construct it.
     #[serde(flatten)]
     status: RepairStatus,
-    /// Up to a hundred objects that lack a copy or fragment which another member could not store, as on a full disk
+    /// Up to a hundred objects that lack a copy or fragment which a member could not store, as on a full disk
     degraded_keys: Vec<UnhealedKey>,
 }
 

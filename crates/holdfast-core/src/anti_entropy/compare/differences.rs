@@ -235,9 +235,9 @@ impl CompareOp {
                 Task::NameChunks(chunks) => return self.name_chunks(step, chunks),
                 Task::PushChunk(partition, id) if self.is_peer_full => {
                     if let Ok(Some(header)) = step.chunks().header(partition, id) {
-                        step.anti_entropy.repair.note_degraded(self.peer, &header.owner);
+                        step.anti_entropy.repair.note_degraded(&header.owner);
                     }
-                    if !step.anti_entropy.repair.wants_degraded_keys(self.peer) {
+                    if !step.anti_entropy.repair.wants_degraded_keys() {
                         return self.finish(step);
                     }
                     return Progress::Until(step.now().mono_us);
@@ -315,7 +315,7 @@ impl CompareOp {
             };
             self.is_partial |= outcome.left > 0;
             for key in &outcome.left_keys {
-                step.anti_entropy.repair.note_degraded(self.peer, key);
+                step.anti_entropy.repair.note_degraded(key);
             }
             (0..outcome.made).for_each(|_| step.anti_entropy.repair.note_sent());
         }

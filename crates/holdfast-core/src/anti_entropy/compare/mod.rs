@@ -445,14 +445,14 @@ impl Operation<AntiEntropyLayer> for CompareOp {
             }
             Message::WriteChunkReply { result, .. } if from == self.peer && self.pushing.is_some() => {
                 if let Some(refused) = self.pushing.take().filter(|_| result.is_err()) {
-                    step.anti_entropy.repair.note_degraded(self.peer, &refused.header.owner);
+                    step.anti_entropy.repair.note_degraded(&refused.header.owner);
                 }
                 match &result {
                     Ok(()) => step.anti_entropy.repair.note_sent(),
                     Err(_) => self.is_partial = true,
                 }
                 self.is_peer_full = result == Err(Refusal::DiskFull);
-                if self.is_peer_full && !step.anti_entropy.repair.wants_degraded_keys(self.peer) {
+                if self.is_peer_full && !step.anti_entropy.repair.wants_degraded_keys() {
                     // Its full disk would refuse one body after the other.
                     return self.finish(step);
                 }

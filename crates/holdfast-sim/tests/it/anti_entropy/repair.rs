@@ -38,9 +38,13 @@ const fn chunk(number: u128) -> ChunkId {
 }
 
 fn write_chunk(cluster: &mut SmallCluster, number: u128) {
+    write_chunk_of(cluster, "large", number);
+}
+
+fn write_chunk_of(cluster: &mut SmallCluster, owner: &str, number: u128) {
     let write = WriteChunk {
         settings: settings(2),
-        owner: key("large"),
+        owner: key(owner),
         id: chunk(number),
         commit_deadline_ms: 1_800_000_000_000,
         body: Bytes::from(vec![7; 4_096]),
@@ -199,6 +203,33 @@ fn a_member_that_is_away_is_named_and_not_waited_for() {
     assert_eq!(state_of(node_at(1)), Some(RepairOfMemberState::Compared));
     assert_eq!(state_of(node_at(2)), Some(RepairOfMemberState::Down));
     assert!(report.ended_ms - report.begun_ms < 20_000, "{report:?}");
+}
+
+/// Records that a full disk refused counted as unhealed, so the status said that data may be lost. The chunks that it
+/// refused were not named at all.
+#[test]
+fn what_a_full_disk_lacks_is_named_and_is_no_loss() {
+    let mut cluster = three_with_keys(5);
+    write_chunk(&mut cluster, 77);
+    cluster.nodes[2].1.exhaust();
+    write_chunk_of(&mut cluster, "first", 78);
+    write_chunk_of(&mut cluster, "second", 79);
+    assert!(matches!(
+        cluster.ask_as(1_000, 0, put(settings(2), key("small"))),
+        Answer::Put(_)
+    ));
+    cluster.settle();
+    for (at, names) in [(0, &["first", "second", "small"][..]), (2, &["small"][..])] {
+        let report = repaired(&mut cluster, at);
+        assert_eq!(report.unhealed, 0, "{report:?}");
+        assert_eq!(
+            Vec::from_iter(report.degraded_keys.iter().map(|of| of.key.as_str())),
+            names
+        );
+    }
+    cluster.nodes[2].1.set_full(false);
+    assert!(repaired(&mut cluster, 0).degraded_keys.is_empty());
+    assert!(has_chunk(&cluster, 2, 78) && has_chunk(&cluster, 2, 79));
 }
 
 #[test]
