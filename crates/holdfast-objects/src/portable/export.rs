@@ -25,8 +25,27 @@ use crate::records::side_records::{KeyLines, SideIndex};
 /// How many keys read their side records at once.
 const KEYS_AT_ONCE: usize = 32;
 
-/// Such a half cannot know its age (rule T5), so its backup must not displace a whole one.
-pub(super) const RESTARTED_HALF: &str = "half of the disks are missing since the start, and may have later writes";
+/// Why a page may lack acknowledged writes.
+#[derive(PartialEq, Eq, Debug)]
+pub enum PageGap {
+    /// Members that may hold such writes have not answered. The text names them.
+    Silent(String),
+    /// The machine has started with only half of its disks, which cannot tell whether they are outdated (rule T5).
+    RestartedHalf,
+}
+
+impl PageGap {
+    pub(super) fn of_silent(backend: &Backend, silent: &[NodeId]) -> Option<Self> {
+        gap_in_words(backend, silent).map(Self::Silent)
+    }
+
+    fn into_words(self) -> String {
+        match self {
+            Self::Silent(words) => words,
+            Self::RestartedHalf => "half of the disks are missing since the start, and may have later writes".into(),
+        }
+    }
+}
 
 /// Versions by key, and newest first within a key. Hidden siblings follow their null version on the same page.
 #[derive(Default, Debug)]
@@ -34,14 +53,14 @@ pub struct ExportedPage {
     pub versions: Vec<PortableVersion>,
     /// The `after` of the next page.
     pub next: Option<String>,
-    /// Why acknowledged writes may be missing, in words.
-    pub gaps: Vec<String>,
+    pub gaps: Vec<PageGap>,
 }
 
 impl ExportedPage {
     /// The page as the stream of a listing.
     pub fn into_frames(self) -> impl Iterator<Item = VersionFrame> + Send {
         let Self { versions, next, gaps } = self;
+        let gaps = gaps.into_iter().map(PageGap::into_words).collect();
         let versions = versions
             .into_iter()
             .map(|version| VersionFrame::Version(Box::new(version)));
@@ -81,7 +100,7 @@ async fn limited_page(
     let (page, silent) = whole_page_of_versions(&backend.client, bucket, query).await?;
     let mut page = exported(backend, bucket, page, &silent).await?;
     if backend.server.view().half.is_some_and(|half| half.has_restarted) {
-        page.gaps.push(RESTARTED_HALF.to_owned());
+        page.gaps.push(PageGap::RestartedHalf);
     }
     Ok(page)
 }
@@ -96,7 +115,7 @@ pub async fn page_of_key(backend: &Backend, bucket: &Bucket, key: &str, after: &
         return Ok(ExportedPage {
             versions: describe_all(backend, bucket, vec![(key.to_owned(), got.record)]).await?,
             next: None,
-            gaps: Vec::from_iter(gap_in_words(backend, &gap.silent)),
+            gaps: Vec::from_iter(PageGap::of_silent(backend, &gap.silent)),
         });
     }
     let (after, count_max) = match after {
@@ -123,7 +142,7 @@ async fn exported(
     Ok(ExportedPage {
         versions: describe_all(backend, bucket, records).await?,
         next: page.next.as_ref().map(position_text),
-        gaps: Vec::from_iter(gap_in_words(backend, silent)),
+        gaps: Vec::from_iter(PageGap::of_silent(backend, silent)),
     })
 }
 

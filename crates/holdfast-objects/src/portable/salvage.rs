@@ -14,8 +14,7 @@ use holdfast_core::wire::request::ReadFault;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use holdfast_s3::portable::{VersionAddress, VersionFrame};
 
-use super::describe::gap_in_words;
-use super::export::{self, ExportedPage, describe_with, parse_position, position_text};
+use super::export::{self, ExportedPage, PageGap, describe_with, parse_position, position_text};
 use super::export_bodies::stream_bodies;
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
@@ -32,15 +31,15 @@ pub async fn page(backend: &Backend, bucket: &Bucket, key: Option<&str>, after: 
     let is_abstaining = |member| view.trust_of(member).is_some_and(|trust| trust != Trust::Sound);
     let silent = Vec::from_iter(view.members.iter().filter(|member| !member.up || is_abstaining(member)));
     let may_find_more = match &whole {
-        // The disks of a restarted half have all answered, although they are unconfirmed (rule T5).
-        Ok(page) if page.gaps == [export::RESTARTED_HALF] => false,
+        // All running disks have already answered this read (rule T5), so a salvage read would find nothing more.
+        Ok(page) if page.gaps == [PageGap::RestartedHalf] => false,
         Ok(page) => !page.gaps.is_empty() && silent.iter().any(|member| member.up),
         Err(error) => matches!(error, OperationError::Read(ReadFault::Unavailable { .. })),
     };
-    // Survivors abstain only because other members are down, so the gap names those.
+    // If any members are down, the gap names only them, because they are the reason why the running ones abstain.
     let is_any_down = silent.iter().any(|member| !member.up);
     let named = silent.iter().filter(|member| !is_any_down || !member.up);
-    let gap = gap_in_words(backend, &Vec::from_iter(named.map(|member| member.id)));
+    let gap = PageGap::of_silent(backend, &Vec::from_iter(named.map(|member| member.id)));
     match gap.filter(|_| may_find_more) {
         Some(gap) => Box::pin(salvaged_page(backend, bucket, key, after, gap))
             .await
@@ -54,7 +53,7 @@ async fn salvaged_page(
     bucket: &Bucket,
     key: Option<&str>,
     after: &str,
-    gap: String,
+    gap: PageGap,
 ) -> BackendResult<ExportedPage> {
     let query = VersionQuery {
         prefix: key.unwrap_or_default(),
