@@ -206,7 +206,7 @@ fn empty_summary(settings: &BackupSettings, options: &BackupOptions) -> BackupSu
         began_ms: settings.now_ms,
         ended_ms: settings.now_ms,
         is_partial: !options.buckets.is_empty(),
-        // The buckets are chosen by these settings, even if those at the end have no gap.
+        // These settings decide which buckets are saved, so their gaps count even if the final read of settings has none.
         gaps: settings.gaps.clone(),
         ..BackupSummary::default()
     }

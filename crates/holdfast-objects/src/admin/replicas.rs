@@ -1,6 +1,5 @@
 //! Creates, promotes and demotes replicas, and admits the cluster that fills one (rules M12, M14).
-//! Except for [`ReplicaAccess`], the
-//! caller must have checked that the client is an operator.
+//! Except for [`ReplicaAccess`], the caller must have checked that the client is an operator.
 //!
 //! **Invariants.** A replica belongs to the first origin that reaches it. Once it is promoted, homes refuse every write
 //! of that origin, including those of requests that began earlier (rule M4).
@@ -58,7 +57,7 @@ pub struct OriginBinding {
     /// When the bucket was last demoted. `None`: it has been a replica since its creation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub demoted_ms: Option<u64>,
-    /// The last demotion after which the origin has made contact. The origin has got what clients wrote here before it.
+    /// The `demoted_ms` of the last finished failback. The origin has all that clients wrote here before that time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub returned_ms: Option<u64>,
     /// The bucket was no replica before its demotion, so its promotion makes it an ordinary bucket again.
@@ -193,7 +192,7 @@ pub struct ReplicationSite {
     pub bucket: Arc<Bucket>,
     pub origin: Option<OriginBinding>,
     pub now_ms: u64,
-    /// Older servers would rank received versions below those of clients.
+    /// False while any server runs an older release, which would rank received versions below those of clients.
     pub can_demote: bool,
 }
 
@@ -251,7 +250,7 @@ pub async fn demote(
             "finish its import or restore, or promote it",
         ));
     }
-    // Homes then refuse the writes that clients have begun earlier (rule V4).
+    // Raising `changed_in` makes homes refuse the writes that clients began before the demotion (rule V4).
     let close = |row: &mut Bucket| {
         if !row.settings.has_source() && row.state == BucketState::Live {
             (row.settings.import, row.versions.changed_in) = (ImportState::Replica, row.settings.version + 1);
@@ -355,7 +354,7 @@ impl<'a> ReplicaAccess<'a> {
         receipts
     }
 
-    /// Also notes the origin's first contact after a demotion.
+    /// Decides where received versions rank. The origin's first contact after a demotion marks the failback as finished.
     async fn ranking(&self, bound: &OriginBinding, read_ms: u64) -> BackendResult<ChainRanking> {
         let Some(since_ms) = bound.demoted_ms else {
             return Ok(ChainRanking::BelowClients);

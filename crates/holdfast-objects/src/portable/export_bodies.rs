@@ -197,7 +197,7 @@ impl BodyExport {
     }
 }
 
-/// `None` unless it finds the very version that was listed. Another one might be older.
+/// Returns `None` unless the salvage read finds exactly the listed version, because any other may be outdated.
 async fn salvage_record(source: RecordRef<'_>, address: &VersionAddress) -> Option<(KeyLines, GetOutcome)> {
     let lines = lines_of(&SideIndex::Salvaged, source).await.ok()?;
     let got = source.salvage().await.ok()?;

@@ -97,8 +97,8 @@ impl RecordRef<'_> {
         BucketFeature::Replication.is_in(self.bucket) && !self.bucket.settings.has_source()
     }
 
-    /// Must precede the acknowledgement of a write. A failback may have listed the bucket and its queue before a write that
-    /// outlasted the demotion was stored there (rule M14). The demotion returns only when all leases show it (rule B7).
+    /// Fails a write whose bucket was demoted while it ran, because the failback's listing may have missed it (rule M14).
+    /// Call this before acknowledging. The cached registry suffices, because a demotion waits for all leases (rule B7).
     pub(crate) fn refuse_if_demoted(self) -> BackendResult<()> {
         if !self.may_be_replicated() && self.bucket.settings.import != ImportState::Promoted {
             return Ok(());

@@ -149,7 +149,7 @@ pub(crate) enum SideIndex {
     Listed(BTreeSet<String>),
     /// Each key may have some.
     Unknown,
-    /// Each key may have some, and whatever is left of them will do.
+    /// Any key may have side records. They are read by salvage reads, so they may be outdated or missing.
     Salvaged,
 }
 

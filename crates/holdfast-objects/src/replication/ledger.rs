@@ -1,6 +1,7 @@
 //! Lists the writes that a bucket's target has not confirmed, for operators and for a failback (rule M14).
 //!
-//! **Invariant**: a failback deletes by what is absent here, so all reads are confirmed ones (rule J1).
+//! **Invariant**: all reads are confirmed (rule J1), because a failback takes a write that is not listed here as sent,
+//! and may then delete it.
 
 use std::sync::Arc;
 

@@ -233,7 +233,7 @@ impl ReplicationRun {
         const SET_AGAIN: &str = "to use it as it is, remove the bucket's rules and set them again";
         let fail = |why: &str| Err(SendError::Target(why.to_owned()));
         let kind = target_kind(&self.backend, &self.sender.target.rules, self.id).await;
-        // A failback demotes this bucket before its target, which then still has writes that we lack (rule M14).
+        // Sending during a failback could overwrite writes at the target that have not been copied back yet (rule M14).
         if self.sender.reader().bucket.settings.has_source() {
             return fail(FAILING_BACK);
         }

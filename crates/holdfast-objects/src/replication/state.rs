@@ -252,7 +252,7 @@ impl ReplicationProgress {
         is_covered
     }
 
-    /// Owes a pass for the queued puts of this period, whose entries are about to be deleted.
+    /// Records that a pass must send the puts of this period, because their queue entries are about to be deleted.
     pub(super) fn replace_entries(&mut self, since_ms: u64, until_ms: u64) {
         let has_other_reason = ![0, self.replaced_until_ms].contains(&self.unqueued_until_ms);
         self.unqueued_until_ms = self.unqueued_until_ms.max(until_ms);
@@ -260,7 +260,7 @@ impl ReplicationProgress {
         self.replaced_since_ms = Some(self.replaced_since_ms.map_or(since_ms, |earlier| earlier.min(since_ms)));
     }
 
-    /// From when on a write may be unsent although neither the queue nor a problem names it. `None`: there is no such write.
+    /// The earliest date of a write that may be unsent without being queued or listed as a problem. `None`: there is none.
     pub(super) fn unqueued_since_ms(&self) -> Option<u64> {
         let is_complete =
             |last: &PassProgress| !last.has_gaps && last.problems.count <= last.problems.first.len() as u64;

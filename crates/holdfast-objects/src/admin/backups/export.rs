@@ -51,7 +51,7 @@ impl RegistryContents {
         Ok(Self::of(backend.client.registry_entries().await?))
     }
 
-    /// Without a majority, this node's copy is all that is left. The text is the gap.
+    /// Falls back to this node's copy if no majority answers, and then also returns the gap that the backup must report.
     async fn read_or_salvage(backend: &Backend) -> BackendResult<(Self, Option<String>)> {
         match backend.client.registry_entries().await {
             Err(ReadFault::Unavailable { .. }) => Ok((

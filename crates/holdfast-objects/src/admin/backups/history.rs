@@ -54,7 +54,7 @@ impl BackupHistory {
         Ok(Self::parse(backend.client.confirmed_setting(SETTING).await?.as_ref()))
     }
 
-    /// The same, or else this node's copy, because a backup is needed most when the majority is lost.
+    /// Falls back to this node's copy of the history, because backups must also work without a majority.
     pub async fn best_known(backend: &Backend) -> RequestResult<Self> {
         backend.require_node("backups")?;
         let confirmed = Self::read(backend).await;

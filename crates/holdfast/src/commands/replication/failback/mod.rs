@@ -159,7 +159,7 @@ pub async fn run(args: &FailbackArgs, json: bool) -> Result<(), Failure> {
 }
 
 impl Failback {
-    /// A comparison with the wrong bucket would take all objects for deleted.
+    /// Refuses buckets that are not origin and replica, because comparing them would treat every object as deleted.
     fn check_pair(&self, ours: &ReplicationEnd, theirs: &ReplicationEnd, past: &SharedPast) -> Result<(), Failure> {
         let (name, target) = (&self.origin.name, &self.target);
         let is_ours = theirs.origin_id.as_ref() == Some(&ours.id) && (theirs.is_replica || theirs.is_promoted);
@@ -197,8 +197,8 @@ impl Failback {
         Err(Failure::new(what, advice))
     }
 
-    /// Waits until the origin's job has found its target promoted, or no longer. The first proves that the remote and its
-    /// key still work, which the replication needs afterwards.
+    /// Waits until the origin's job reports that its target is promoted, or that it is not. A report of the promotion also
+    /// proves that the remote and its key still work, which the replication needs afterwards.
     async fn await_status(&self, is_promoted: bool) -> Result<(), Failure> {
         let (began, spinner) = (Instant::now(), Spinner::new(self.report.out.is_json()));
         loop {
@@ -380,7 +380,8 @@ impl Failback {
         Ok(counts)
     }
 
-    /// A bucket of its own is private, has no expiry, and keeps what an earlier failback has saved under the same key.
+    /// Each failback saves into a new bucket, so that no policy exposes the objects, and no expiry or later failback
+    /// deletes them.
     fn bucket_for_saved(&self, demoted_ms: Option<u64>) -> SiteBucket {
         // A bucket's name has at most 63 characters.
         let stem = format!("{:.40}", self.origin.name);

@@ -142,8 +142,9 @@ impl SharedPast {
         parse_dot(&theirs.stamp).is_none_or(|dot| !dot.is_imported()) && theirs.date_ms >= self.returned_ms
     }
 
-    /// Whether we need a version from before the promotion that we lack. The replica keeps what we have removed or
-    /// expired, and that must not return. But what it serves must, because the disaster may have taken it from us.
+    /// Whether to copy back a version from before the promotion that we lack. Noncurrent versions stay away, because a
+    /// replica keeps those that we have removed. Its current version returns unless our queue proves a removal, because we
+    /// may have lost it in the disaster.
     fn is_lost(&self, theirs: &PortableVersion, current: &PortableVersion, top: Option<&PortableVersion>) -> bool {
         let is_served = theirs.id == current.id
             && (top.is_some() || !theirs.is_marker)
@@ -163,7 +164,7 @@ impl SharedPast {
         let mut kept = self.repeat_deletions(ours, theirs, &mut plan);
         let held: HashMap<_, _> = kept.iter().map(|own| (identity(own), *own)).collect();
 
-        // Our own versions keep their order. Theirs follow, from the last one on that is among ours.
+        // Our own versions keep their order. After them come the replica's versions that are above the last shared one.
         let own_count = kept.iter().rposition(|own| !self.is_returned(own) || !is_there(own));
         let mut order = kept[..own_count.map_or(0, |last| last + 1)].to_vec();
         let common = order.iter().filter_map(|own| there.get(&identity(own))).max();
