@@ -189,6 +189,36 @@ def test_removed_versions_stay_away_and_null_versions_keep_their_place(sites):
 
 
 @one_node
+@pytest.mark.parametrize("keeps_queue", [True, False])
+def test_no_removal_is_undone_without_consent(sites: Sites, keeps_queue: bool) -> None:
+    """`--yes` brought removed versions back. After the replication had been turned off and on, they were not even listed."""
+    a, first = versioned_bucket(sites.first), sites.first
+    ids = {key: put(a, "photos", key) for key in ("before", "after", "unwanted")}
+    sites.replicate()
+    for key in ("before", "unwanted"):
+        a.delete_object(**PHOTOS, Key=key, VersionId=ids[key])
+    sites.promote()
+    a.delete_object(**PHOTOS, Key="after", VersionId=ids["after"])
+    if not keeps_queue:
+        first.holdfast("bucket", "set", "photos", "--replicate-to", "off")
+        first.holdfast("bucket", "set", "photos", "--replicate-to", "offsite/photos")
+    fates = sites.fail_back("--dry-run")[0]
+    assert fates["before"] == fates["unwanted"] == "restored"
+    assert fates["after"] == "deleted" or not keeps_queue
+    for flags in ([], ["--yes"]):
+        refused = first.holdfast(*sites.command, *flags, check=False)
+        assert refused.returncode == 2 and "removed or lost would come back" in refused.stderr
+    assert not keys_of(a, "photos") and not first.rest("GET", "/v1/replication")["replicas"]
+
+    for key in ["unwanted"] if keeps_queue else ["unwanted", "after"]:
+        sites.b.delete_object(**PHOTOS, Key=key, VersionId=ids[key])
+    done = first.holdfast(*sites.command, "--yes", "--restore-removed", check=False)
+    assert keys_of(a, "photos") == ["before"]
+    # The rule sends no removals, so the final comparison reports that the replica still serves "after".
+    assert done.returncode == (6 if keeps_queue else 0)
+
+
+@one_node
 def test_it_survives_being_killed_in_each_step_while_clients_write(sites):
     a, b, acknowledged = sites.a, sites.b, {}
     a.create_bucket(**PHOTOS)

@@ -27,7 +27,7 @@ use holdfast_s3::portable::{PortableVersion, ReplicaOrigin};
 use serde_json::json;
 use tokio::time::sleep;
 
-use self::plan::{KeyStep, SharedPast};
+use self::plan::{KeyStep, SharedPast, WriteFate};
 use self::report::{FailbackCounts, FailbackReport};
 use self::site::{KeyWalk, SiteBucket};
 use self::transfer::{STEPS_PER_REQUEST, VersionTransfer};
@@ -70,6 +70,9 @@ pub struct FailbackArgs {
     /// Delete those objects here, too. With --yes, one of these two flags must decide
     #[arg(long, overrides_with = "keep_missing")]
     delete_missing: bool,
+    /// With --yes, accept that versions come back which were removed or lost here
+    #[arg(long)]
+    restore_removed: bool,
     /// Only show the differences; change nothing
     #[arg(long, short = 'n')]
     dry_run: bool,
@@ -101,6 +104,7 @@ struct Failback {
     /// The replica as `REMOTE/BUCKET`.
     target: String,
     keeps_missing: bool,
+    is_new_origin: bool,
     report: FailbackReport,
     /// What the rounds have carried out so far.
     done: FailbackCounts,
@@ -114,6 +118,7 @@ pub async fn run(args: &FailbackArgs, json: bool) -> Result<(), Failure> {
         target: format!("{}/{}", past.rules.remote, past.rules.target_bucket),
         origin,
         keeps_missing: args.keep_missing,
+        is_new_origin: false,
         report: FailbackReport::new(json),
         done: FailbackCounts::default(),
     };
@@ -123,6 +128,7 @@ pub async fn run(args: &FailbackArgs, json: bool) -> Result<(), Failure> {
     };
     let theirs = failback.replica.state().await.map_err(at_replica)?;
     failback.check_pair(&ours, &theirs, &past)?;
+    failback.is_new_origin = theirs.origin_id.as_ref() != Some(&ours.id);
     if theirs.is_replica && !ours.is_replica {
         failback.report.say(&format!(
             "{} is a replica, so nothing has to come back.",
@@ -146,6 +152,11 @@ pub async fn run(args: &FailbackArgs, json: bool) -> Result<(), Failure> {
                 return Err(Failure::usage(
                     format!("{} would be deleted here for good", amount(deletions, "version")),
                     "add --delete-missing, or --keep-missing if the replica may have lost data",
+                ));
+            } else if let Some(restored) = failback.restored_text().filter(|_| !args.restore_removed) {
+                return Err(Failure::usage(
+                    restored,
+                    "add --restore-removed, or first remove at the replica what must stay removed",
                 ));
             }
             failback.switch(&ours, &theirs).await?;
@@ -223,6 +234,17 @@ impl Failback {
         }
     }
 
+    /// Restoring a version may undo a client's removal, so the operator must agree to it.
+    fn restored_text(&self) -> Option<String> {
+        let count = self.report.count(WriteFate::Restored);
+        (count > 0).then(|| {
+            format!(
+                "{} that this site has removed or lost would come back",
+                amount(count, "version")
+            )
+        })
+    }
+
     /// Returns the warning that the operator must accept, and the number of deletions.
     async fn preview(
         &mut self,
@@ -258,8 +280,9 @@ impl Failback {
             }
         }
         self.report.out.flush()?;
+        let restored = self.restored_text().map_or_else(String::new, |text| text + ". ");
         let warning = format!(
-            "hf://{name} is read-only while that is copied, with {}. Then {target} becomes read-only, and about {} later clients must write here",
+            "{restored}hf://{name} is read-only while the differences are copied, with {}. Then {target} becomes read-only, and about {} later clients must write here",
             amount(counts.deleted, "deletion"),
             rough_duration(pause_s)
         );
@@ -340,7 +363,7 @@ impl Failback {
     async fn round(&mut self, copies: bool) -> Result<FailbackCounts, Failure> {
         let theirs = self.replica.state().await?;
         let mut past = self.origin.past(theirs.returned_ms).await?;
-        past.keeps_missing = self.keeps_missing;
+        (past.keeps_missing, past.is_new_origin) = (self.keeps_missing, self.is_new_origin);
         let sender = ReplicaOrigin {
             id: theirs.id,
             bucket: self.replica.name.clone(),

@@ -30,6 +30,8 @@ pub struct SharedPast {
     pub now_ms: u64,
     /// The operator says that the replica may have lost objects, so their absence proves no deletion.
     pub keeps_missing: bool,
+    /// Another bucket has filled the replica, so a version that we lack is not one that we have removed.
+    pub is_new_origin: bool,
 }
 
 /// What becomes of a write on which the sites disagree.
@@ -54,7 +56,7 @@ pub enum WriteFate {
     Locked,
     /// They have had our version, and have it no longer. It is deleted here, too.
     Removed,
-    /// We have removed or lost the version that they still serve. It comes back.
+    /// We have removed or lost a version that they still have. It comes back.
     Restored,
 }
 
@@ -209,7 +211,7 @@ impl SharedPast {
         for (at, version) in order.iter().enumerate() {
             let Some(own) = held.get(&identity(version)).copied() else {
                 plan.steps.push(KeyStep::Copy((*version).clone()));
-                if self.ledger.has_passed && !self.is_new(version) {
+                if !self.is_new_origin && !self.is_new(version) {
                     plan.fates.push(((*version).clone(), WriteFate::Restored));
                 }
                 continue;

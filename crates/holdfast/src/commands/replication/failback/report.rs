@@ -65,6 +65,10 @@ impl FailbackReport {
         !self.printed.is_empty()
     }
 
+    pub fn count(&self, fate: WriteFate) -> u64 {
+        self.printed.iter().filter(|(.., printed)| *printed == fate).count() as u64
+    }
+
     /// Prints a line that only people read.
     pub fn say(&mut self, text: &str) -> Result<(), Failure> {
         if !self.out.is_json() {
@@ -100,7 +104,7 @@ impl FailbackReport {
                 format!("a change never arrived; it replaces the replica's tags {tag_text} and ACL {acl_text}")
             }
             WriteFate::Removed => format!("the {write} is gone at the replica; it is deleted here, too"),
-            WriteFate::Restored => "it is gone here, but the replica still serves it; it comes back".to_owned(),
+            WriteFate::Restored => "it is gone here, but the replica still has it; it comes back".to_owned(),
             WriteFate::Locked => "the replica lacks its lock, which still holds".to_owned(),
         };
         let (date, key) = (iso_date(version.date_ms), quote(&version.key));

@@ -81,6 +81,7 @@ impl SiteBucket {
                 returned_ms: returned_ms.unwrap_or(0),
                 now_ms: state.now_ms,
                 keeps_missing: false,
+                is_new_origin: false,
             });
         }
     }
