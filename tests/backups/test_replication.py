@@ -445,7 +445,15 @@ def test_the_manual_works_word_for_word(site, new_site):
     replica, s3 = new_site(), versioned_bucket(site)
     put(s3, "photos", "cat")
     page = (Path(__file__).parents[2] / "docs/operate/replication.md").read_text()
-    for at, block in zip((replica, site, replica), re.findall(r"```sh\n(.*?)```", page, re.DOTALL), strict=True):
-        manual.run(at, block, SECOND_SITE=replica.store().url)
+    token = site.work / "second-token"
+    token.touch(mode=0o600)
+    token.write_text(replica.cluster.environment["HOLDFAST_ADMIN_TOKEN"])
+    variables = {"SECOND_SITE": replica.store().url, "SECOND_REST": replica.cluster.rest_endpoints[0]}
+    variables["KEY_ID"] = site.result("key", "create", "app")["access_key_id"]
+    *blocks, failback = re.findall(r"```sh\n(.*?)```", page, re.DOTALL)
+    for at, block in zip((replica, site, site, replica), blocks, strict=True):
+        manual.run(at, block, **variables)
     assert read(replica.s3(), "photos", "cat") == read(s3, "photos", "cat")
     put(replica.s3(), "photos", "dog")
+    manual.run(site, failback, **variables)
+    assert keys_of(s3, "photos") == ["cat", "dog"]

@@ -80,7 +80,7 @@ expected-statuses = [{usual}, "400"]
 
 # Nor that settings and positions are those that a backup has read.
 [[operations]]
-include-operation-id = ["export_versions", "remember_archive", "report_backup", "restore_access", "start_restore"]
+include-operation-id = ["copy_replica_settings", "export_versions", "remember_archive", "report_backup", "restore_access", "start_restore"]
 [operations.checks.positive_data_acceptance]
 expected-statuses = [{usual}, "400"]
 

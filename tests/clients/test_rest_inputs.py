@@ -117,6 +117,8 @@ def needs(op: str) -> Json:
         return IMPORT_NEEDS[op]
     if op == "demote_bucket":
         return {".origin_id": "cluster/bucket", ".origin_bucket": "elsewhere"}
+    if op == "copy_replica_settings":
+        return {".origin_id": "cluster/bucket", ".definition": SAVED_BUCKET, ".keys": {}}
     if op == "start_restore":
         return {".source": "probe", ".definition": SAVED_BUCKET}
     if op in ("delete_objects", "move_objects"):
@@ -411,6 +413,16 @@ def demotion(op: str, name: str) -> None:
     assert ok(op, given)["replicas"][0]["origin"] == "elsewhere"
     assert ok("get_replication_end", bucket=given["bucket"])["origin_id"] == "cluster/bucket"
     assert call(op, given | {".origin_id": "another"}).status_code == call("put_object", bucket=given["bucket"]).status_code == 409
+    ok("promote_replica", bucket=given["bucket"])
+
+
+@probe("copy_replica_settings", ".origin_id .definition .keys .dry_run")
+def copy_of_settings(op: str, name: str) -> None:
+    given = needs(op) | {"bucket": ok("create_bucket", bucket=fresh())["name"]}
+    ok("demote_bucket", needs("demote_bucket"), bucket=given["bucket"])
+    value, status = {".origin_id": ("another", 409), ".definition": ({}, 400), ".keys": ({"id": {}}, 400), ".dry_run": (True, 200)}[name]
+    assert call(op, given | {name: value}).status_code == status
+    assert "add lifecycle" in ok(op, given)["changes"] and not ok(op, given)["changes"]
     ok("promote_replica", bucket=given["bucket"])
 
 

@@ -516,6 +516,7 @@ fn remote_resources() -> OpenApiRouter<Arc<RestState>> {
         .routes(routes!(buckets::replication::list))
         .routes(routes!(buckets::replication::order_pass))
         .routes(routes!(buckets::replicas::create))
+        .routes(routes!(buckets::replicas::copy_settings))
         .routes(routes!(buckets::replicas::promote))
         .routes(routes!(buckets::replicas::demote))
         .routes(routes!(buckets::replication::read))

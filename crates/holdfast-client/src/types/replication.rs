@@ -1,6 +1,7 @@
 //! Buckets that are replicated to another store, and buckets that are replicas.
 
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
 use super::status::Success;
 
@@ -168,4 +169,31 @@ pub struct DemoteBucket {
     pub origin_id: String,
     /// The origin's name, for people
     pub origin_bucket: String,
+}
+
+/// Gives a replica the settings of its origin. It may have secrets
+#[derive(Clone, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[serde(deny_unknown_fields)]
+pub struct CopySettings {
+    /// The `id` that `GET /v1/replication/BUCKET` shows at the origin
+    pub origin_id: String,
+    /// The bucket's `definition` in `GET /v1/backup/settings` at the origin
+    #[cfg_attr(feature = "openapi", schema(value_type = Object))]
+    pub definition: Value,
+    /// The entries of `access.keys` in that answer that shall be copied. A null entry deletes an earlier copy
+    #[cfg_attr(feature = "openapi", schema(value_type = Object))]
+    pub keys: Value,
+    #[serde(default)]
+    pub dry_run: bool,
+}
+
+/// What a copy of settings has changed, or would change
+#[derive(Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+pub struct CopiedSettings {
+    pub status: Success,
+    /// Such as `add quota`, `replace policy` or `remove key HF…`
+    pub changes: Vec<String>,
+    pub warnings: Vec<String>,
 }

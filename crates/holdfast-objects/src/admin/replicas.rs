@@ -22,6 +22,7 @@ use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 
+use super::copied_limits::without_copied_limits;
 use super::imports::fence;
 use crate::access::{Caller, WantedAction};
 use crate::backend::Backend;
@@ -303,7 +304,10 @@ pub struct ReplicaAccess<'a> {
 impl<'a> ReplicaAccess<'a> {
     /// The client needs `ReplicateObject` for `BUCKET/*`, so that it is judged before its request's body is read.
     pub async fn open(backend: &'a Backend, caller: &'a Caller, name: &str) -> BackendResult<Self> {
-        let bucket = backend.unjudged_bucket(caller, name).await?;
+        let bucket = match backend.unjudged_bucket(caller, name).await? {
+            Some(bucket) if is_or_was_replica(&bucket) => Some(without_copied_limits(backend, bucket).await?),
+            other => other,
+        };
         let wanted = WantedAction::on_object("ReplicateObject", "*");
         backend.require_replicator(caller, name, bucket.as_deref(), wanted)?;
         let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
@@ -403,7 +407,8 @@ impl<'a> ReplicaAccess<'a> {
                 locks: origin.has_lock,
                 default_retention: None,
             };
-            self.bucket = change_versioning(self.backend, &self.bucket, change).await?;
+            let changed = change_versioning(self.backend, &self.bucket, change).await?;
+            self.bucket = without_copied_limits(self.backend, changed).await?;
         }
         self.note_contact().await;
         Ok(bound)

@@ -27,7 +27,7 @@ use crate::status::view_json::backup_reports;
 use crate::validation::create_bucket_request;
 
 /// Room for about 100,000 access keys with small policies.
-const ACCESS_BYTES_MAX: usize = 64 << 20;
+pub(super) const ACCESS_BYTES_MAX: usize = 64 << 20;
 /// Room for a policy and every kind of configuration at their limits.
 const DEFINITION_BYTES_MAX: usize = 1 << 20;
 

@@ -1,14 +1,17 @@
-//! Replicas: create, promote and demote them.
+//! Replicas: create, configure, promote and demote them.
 
 use axum::body::Body;
 use axum::extract::{Path, State};
-use holdfast_client::types::replication::{DemoteBucket, ReplicaBucket, ReplicationList};
+use holdfast_client::types::replication::{CopiedSettings, CopySettings, DemoteBucket, ReplicaBucket, ReplicationList};
 use holdfast_client::types::status::Success;
 use holdfast_node::cluster::CreateBucket;
+use holdfast_objects::admin::backups::BucketDefinition;
+use holdfast_objects::admin::backups::replica_settings::{self, SettingsCopy};
 use holdfast_objects::admin::replicas::{self, ReplicaReport};
 
+use super::backups::ACCESS_BYTES_MAX;
 use super::{InBucket, NewSettings};
-use crate::http::document;
+use crate::http::{document, large_document};
 use crate::json::SortedJson;
 use crate::problem::ApiResult;
 use crate::rest::problem_responses::{AnyConflict, BadRequest, NoSuchBucket, NotThisNode, WriteFaults};
@@ -55,6 +58,42 @@ pub(crate) async fn create(
     settings.require_name(&bucket)?;
     let new = settings.validated(&bucket, &caller)?;
     Ok(list_of(replicas::create(&app.backend, &caller, &bucket, new).await?))
+}
+
+/// Copy settings and keys to a replica
+///
+/// The replica gets the settings of its origin, except for events, access log and replication. A copied key works only
+/// in the replicas for which it was copied. It is 409 if the bucket is no replica of this origin, or a key's id is taken.
+#[utoipa::path(
+    post, path = "/v1/replicas/{bucket}/settings", operation_id = "copy_replica_settings", tag = "replication", params(InBucket),
+    request_body = CopySettings,
+    responses(
+        (status = 200, description = "The changes", body = CopiedSettings),
+        BadRequest, NoSuchBucket, AnyConflict, NotThisNode, WriteFaults,
+    )
+)]
+pub(crate) async fn copy_settings(
+    State(app): App,
+    caller: By,
+    Path(InBucket { bucket }): Path<InBucket>,
+    body: Body,
+) -> ApiResult<SortedJson<CopiedSettings>> {
+    caller.require_operator()?;
+    app.backend.require_node("replicas")?;
+    let asked: CopySettings = large_document(body, ACCESS_BYTES_MAX).await?;
+    create_bucket_request::validate(&bucket, &CreateBucket::default())?;
+    let copy = SettingsCopy {
+        origin_id: asked.origin_id,
+        definition: BucketDefinition::parse(asked.definition)?,
+        keys: asked.keys,
+        dry_run: asked.dry_run,
+    };
+    let outcome = Box::pin(replica_settings::copy(&app.backend, &bucket, copy)).await?;
+    Ok(SortedJson(CopiedSettings {
+        status: Success::Success,
+        changes: outcome.changes,
+        warnings: outcome.warnings,
+    }))
 }
 
 /// Promote a replica

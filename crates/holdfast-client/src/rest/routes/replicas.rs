@@ -1,11 +1,11 @@
-//! The routes for buckets that another cluster fills. Each method answers with that one replica.
+//! The routes for buckets that another cluster fills.
 
 use reqwest::Method;
 
 use crate::error::Error;
 use crate::rest::{Call, RestAnswer, RestClient};
 use crate::types::buckets::NewBucket;
-use crate::types::replication::{DemoteBucket, ReplicationList};
+use crate::types::replication::{CopiedSettings, CopySettings, DemoteBucket, ReplicationList};
 
 impl RestClient {
     /// Creates a bucket that only another cluster can write to.
@@ -31,6 +31,16 @@ impl RestClient {
                 .repeatable(),
         )
         .await
+    }
+
+    /// Gives a replica the settings of its origin, and copies of access keys that work only in it.
+    pub async fn copy_replica_settings(
+        &self,
+        bucket: &str,
+        copy: &CopySettings,
+    ) -> Result<RestAnswer<CopiedSettings>, Error> {
+        let path = ["replicas", bucket, "settings"];
+        self.ask(Call::new(Method::POST, &path).json(copy).repeatable()).await
     }
 
     /// Opens a replica to clients' writes, and closes it to its origin.

@@ -258,7 +258,7 @@ impl SavedKey {
     }
 
     /// This accepts more than the creation of a key does, because earlier releases have accepted more.
-    fn is_wrong(&self) -> bool {
+    pub(super) fn is_wrong(&self) -> bool {
         !(1..=KEY_TEXT_BYTES_MAX).contains(&self.secret.len())
             || is_withheld(&self.secret)
             || !self.makers.as_deref().is_none_or(key_makers::can_store)

@@ -8,6 +8,7 @@ use holdfast_s3::configuration::KINDS;
 
 use crate::access::key_makers;
 use crate::access::sts::roles;
+use crate::admin::copied_limits::COPIED_LIMITS_SETTING;
 use crate::audit::setting::AUDIT_SETTING;
 use crate::buckets::ownership::DEFAULT_OWNERSHIP_SETTING;
 use crate::encryption::keyring::DEFAULT_KEY_SIGNED_ONLY;
@@ -54,6 +55,7 @@ const LEFT_OUT: &[&str] = &[
 
 /// These describe how one bucket is being filled or copied, which a restored bucket does not continue.
 const LEFT_OUT_OF_BUCKETS: &[&str] = &[
+    COPIED_LIMITS_SETTING,
     "import-orders",
     "replica-origin",
     "restore",

@@ -261,8 +261,12 @@ impl BucketDefinition {
         }
     }
 
+    pub(super) fn configuration(&self, kind: &ConfigurationKind) -> Option<&str> {
+        self.configurations.get(kind.name).map(String::as_str)
+    }
+
     pub(super) fn configurations(&self) -> impl Iterator<Item = (&'static ConfigurationKind, &str)> {
-        let document = |kind: &'static ConfigurationKind| Some((kind, self.configurations.get(kind.name)?.as_str()));
+        let document = |kind: &'static ConfigurationKind| Some((kind, self.configuration(kind)?));
         KINDS.into_iter().filter_map(document)
     }
 }

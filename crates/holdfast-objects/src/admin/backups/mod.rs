@@ -3,7 +3,8 @@
 //!
 //! `definition.rs` and `access.rs` are the two documents that archives store, and `format.rs` has what they share.
 //! `catalog.rs` decides for each setting whether a backup keeps it. `translation.rs` adapts policies to another cluster
-//! or bucket name. docs/internals/format-backup-settings.md describes the documents.
+//! or bucket name. docs/internals/format-backup-settings.md describes the documents. `replica_settings.rs` and
+//! `replica_keys.rs` apply them to a replica.
 
 mod access;
 mod catalog;
@@ -11,6 +12,8 @@ mod definition;
 pub mod export;
 mod format;
 pub mod history;
+mod replica_keys;
+pub mod replica_settings;
 pub mod restore_access;
 pub mod restore_bucket;
 mod translation;

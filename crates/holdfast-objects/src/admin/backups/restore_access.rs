@@ -234,11 +234,7 @@ impl<'a> AccessRestore<'a> {
     fn plan_keys(&mut self, identity: &ClusterIdentity) {
         let (backend, here) = (self.backend, self.here);
         let keys: BTreeMap<&str, &AccessKey> = here.keys.iter().map(|key| (key.id.as_str(), key)).collect();
-        let live = || here.keys.iter().filter(|key| key.state != KeyState::Deleted);
-        let owners = here.buckets.iter().map(|bucket| &bucket.access.ownership.user);
-        let users = live().map(|key| &key.user).chain(owners);
-        let users: BTreeSet<&str> = users.filter_map(Option::as_deref).collect();
-        let ids: BTreeSet<&str> = (live().map(|key| &*key.id).chain([&*identity.root_key_id])).collect();
+        let (users, ids) = names_in_use(here, identity);
         for (id, saved) in &self.saved.keys {
             let known = keys.get(id.as_str());
             let is_known = known.is_some() || *id == identity.root_key_id;
@@ -303,8 +299,26 @@ impl<'a> AccessRestore<'a> {
     }
 }
 
+/// The names of this cluster's users, and the ids of its keys.
+pub(super) fn names_in_use<'a>(
+    here: &'a RegistryContents,
+    identity: &'a ClusterIdentity,
+) -> (BTreeSet<&'a str>, BTreeSet<&'a str>) {
+    let live = || here.keys.iter().filter(|key| key.state != KeyState::Deleted);
+    let owners = here.buckets.iter().map(|bucket| &bucket.access.ownership.user);
+    let users = live().map(|key| &key.user).chain(owners);
+    let users: BTreeSet<&str> = users.filter_map(Option::as_deref).collect();
+    let ids: BTreeSet<&str> = (live().map(|key| &*key.id).chain([&*identity.root_key_id])).collect();
+    (users, ids)
+}
+
 /// The name by which a restored key would get the rights of a user here, or those of another key.
-fn ambiguous_name<'a>(id: &'a str, key: &'a SavedKey, users: &BTreeSet<&str>, ids: &BTreeSet<&str>) -> Option<&'a str> {
+pub(super) fn ambiguous_name<'a>(
+    id: &'a str,
+    key: &'a SavedKey,
+    users: &BTreeSet<&str>,
+    ids: &BTreeSet<&str>,
+) -> Option<&'a str> {
     let as_user = key.user.as_deref().filter(|user| ids.contains(user));
     as_user.or_else(|| users.contains(id).then_some(id))
 }

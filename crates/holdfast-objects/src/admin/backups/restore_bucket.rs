@@ -352,7 +352,11 @@ async fn missing_webhooks(backend: &Backend, kind: &ConfigurationKind, document:
 }
 
 /// Adapts policy and ACL to this cluster and to the bucket's name here. Returns warnings.
-async fn translate(backend: &Backend, name: &str, definition: &mut BucketDefinition) -> RequestResult<Vec<String>> {
+pub(super) async fn translate(
+    backend: &Backend,
+    name: &str,
+    definition: &mut BucketDefinition,
+) -> RequestResult<Vec<String>> {
     let (old, mut warnings) = (definition.name.as_str(), Vec::new());
     let mut translation = Translation {
         from: &definition.origin,
@@ -401,24 +405,7 @@ async fn review(backend: &Backend, name: &str, definition: &BucketDefinition) ->
             "{name} asks for {copies} copies, and gets only {nodes} until more nodes join"
         ));
     }
-    let parse = |text: &String| AccessPolicy::stored(text, PolicyHolder::Bucket(name)).ok();
-    let (policy, acl) = (
-        definition.policy.as_ref().and_then(parse),
-        Acl::stored(definition.acl.as_deref()),
-    );
-    if acl.is_public() || policy.as_ref().is_some_and(AccessPolicy::is_public) {
-        warnings.push(format!("{name} has a public policy or ACL"));
-    }
-    if definition.unsigned_writes {
-        warnings.push(format!(
-            "{name} takes unsigned writes where its policy or ACL allows them"
-        ));
-    }
-    let mut named = policy.map(|policy| policy.named_users()).unwrap_or_default();
-    named.extend(acl.named_ids().into_iter().map(str::to_owned));
-    named.extend(definition.user.clone());
-    named.sort();
-    named.dedup();
+    let mut named = review_access(name, definition, &mut warnings);
     let (registry, identity) = (backend.client.registry(), ClusterIdentity::of(backend).await?);
     named.retain(|who| !is_client(&registry, &identity, who));
     warnings.extend(named.iter().map(|who| {
@@ -444,6 +431,29 @@ async fn review(backend: &Backend, name: &str, definition: &BucketDefinition) ->
         }
     }
     Ok(warnings)
+}
+
+/// Warns of public access, and returns the users and keys that the bucket names.
+pub(super) fn review_access(name: &str, definition: &BucketDefinition, warnings: &mut Vec<String>) -> Vec<String> {
+    let parse = |text: &String| AccessPolicy::stored(text, PolicyHolder::Bucket(name)).ok();
+    let (policy, acl) = (
+        definition.policy.as_ref().and_then(parse),
+        Acl::stored(definition.acl.as_deref()),
+    );
+    if acl.is_public() || policy.as_ref().is_some_and(AccessPolicy::is_public) {
+        warnings.push(format!("{name} has a public policy or ACL"));
+    }
+    if definition.unsigned_writes {
+        warnings.push(format!(
+            "{name} takes unsigned writes where its policy or ACL allows them"
+        ));
+    }
+    let mut named = policy.map(|policy| policy.named_users()).unwrap_or_default();
+    named.extend(acl.named_ids().into_iter().map(str::to_owned));
+    named.extend(definition.user.clone());
+    named.sort();
+    named.dedup();
+    named
 }
 
 fn is_client(registry: &Registry, cluster: &ClusterIdentity, name: &str) -> bool {

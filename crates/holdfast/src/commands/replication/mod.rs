@@ -2,9 +2,11 @@
 //!
 //! `mb --replica` and `bucket set --replicate-to` set a replication up.
 
+mod copy_settings;
 mod failback;
 mod passes;
 mod status;
+mod target;
 
 use clap::{Args, Subcommand};
 use holdfast_client::field;
@@ -38,6 +40,7 @@ pub enum ReplicationCommand {
         #[arg(long)]
         yes: bool,
     },
+    CopySettings(copy_settings::CopySettingsArgs),
     /// Let clients write to a replica. It refuses its origin until a failback
     Promote {
         #[command(flatten)]
@@ -66,6 +69,7 @@ pub async fn run(command: ReplicationCommand, json: bool) -> Result<(), Failure>
         ReplicationCommand::Prune { args, dry_run, yes } => {
             passes::prune(&args.rest.client()?, &args.bucket, dry_run, yes, json).await
         }
+        ReplicationCommand::CopySettings(args) => copy_settings::run(&args, json).await,
         ReplicationCommand::Promote { args, yes } => promote(&args, yes, json).await,
         ReplicationCommand::Failback(args) => failback::run(&args, json).await,
     }

@@ -32,9 +32,10 @@ use self::report::{FailbackCounts, FailbackReport};
 use self::site::{KeyWalk, SiteBucket};
 use self::transfer::{STEPS_PER_REQUEST, VersionTransfer};
 use super::passes;
+use super::target::{at_site, other_site};
 use crate::byte_size::show_bytes;
 use crate::commands::arguments::bucket_name;
-use crate::commands::connection::{RestArgs, RestEndpointArgs};
+use crate::commands::connection::RestArgs;
 use crate::commands::wording::{amount, rough_duration};
 use crate::failure::{Changes, Exit, Failure};
 use crate::secret_file;
@@ -83,21 +84,6 @@ pub struct FailbackArgs {
     rest: RestArgs,
 }
 
-impl FailbackArgs {
-    fn replica_args(&self) -> RestArgs {
-        RestArgs {
-            to: RestEndpointArgs {
-                rest_endpoint: None,
-                rest_endpoints: Some(self.from.clone()),
-                admin_token_from_file: Some(self.from_token.clone()),
-                admin_token: None,
-                send_admin_token: false,
-            },
-            ca_bundle: self.from_ca_bundle.clone().or_else(|| self.rest.ca_bundle.clone()),
-        }
-    }
-}
-
 struct Failback {
     origin: SiteBucket,
     replica: SiteBucket,
@@ -113,8 +99,9 @@ struct Failback {
 pub async fn run(args: &FailbackArgs, json: bool) -> Result<(), Failure> {
     let origin = SiteBucket::connect(&args.rest, &args.bucket)?;
     let (ours, past) = (origin.state().await?, origin.past(None).await?);
+    let second = other_site(&args.rest, &args.from, &args.from_token, args.from_ca_bundle.as_ref());
     let mut failback = Failback {
-        replica: SiteBucket::connect(&args.replica_args(), &past.rules.target_bucket)?,
+        replica: SiteBucket::connect(&second, &past.rules.target_bucket)?,
         target: format!("{}/{}", past.rules.remote, past.rules.target_bucket),
         origin,
         keeps_missing: args.keep_missing,
@@ -122,10 +109,7 @@ pub async fn run(args: &FailbackArgs, json: bool) -> Result<(), Failure> {
         report: FailbackReport::new(json),
         done: FailbackCounts::default(),
     };
-    let at_replica = |failure: Failure| Failure {
-        what: format!("at {}: {}", args.from, failure.what),
-        ..failure
-    };
+    let at_replica = |failure| at_site(&args.from, failure);
     let theirs = failback.replica.state().await.map_err(at_replica)?;
     failback.check_pair(&ours, &theirs, &past)?;
     failback.is_new_origin = theirs.origin_id.as_ref() != Some(&ours.id);

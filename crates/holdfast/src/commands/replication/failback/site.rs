@@ -5,12 +5,12 @@ use std::rc::Rc;
 
 use holdfast_client::rest::RestClient;
 use holdfast_client::types::replication::{DemoteBucket, ReplicationEnd};
-use holdfast_s3::configuration::replication::REPLICATION;
 use holdfast_s3::portable::PortableVersion;
 
 use super::plan::SharedPast;
 use crate::commands::connection::RestArgs;
 use crate::commands::replication::status::not_replicated;
+use crate::commands::replication::target::rules_of;
 use crate::failure::{Exit, Failure};
 
 #[derive(Clone)]
@@ -63,18 +63,8 @@ impl SiteBucket {
                 after = next;
                 continue;
             }
-            let rules = REPLICATION
-                .parse(&ledger.rules)
-                .ok()
-                .and_then(|rules| rules.downcast().ok());
-            let unreadable = || {
-                Failure::new(
-                    "the rules of replication are unreadable",
-                    "use the program of the cluster's release",
-                )
-            };
             return Ok(SharedPast {
-                rules: rules.ok_or_else(unreadable)?,
+                rules: rules_of(&ledger)?,
                 ledger,
                 waiting,
                 demoted_ms: state.demoted_ms.filter(|_| state.is_replica),

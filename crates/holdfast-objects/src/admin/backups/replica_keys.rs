@@ -1,0 +1,168 @@
+//! Plans the copies of an origin's access keys in the cluster of its replica.
+//!
+//! **Invariants.** A copy has a boundary that confines it to the replicas for which it was copied. That boundary names the
+//! origin's cluster, and a key without such a boundary is never changed. No copy is ever enabled again by this module.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use holdfast_core::types::bucket::{AccessKey, KeyState, is_valid_key_id};
+use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
+use serde_json::{Value, json};
+
+use super::access::SavedKey;
+use super::export::RegistryContents;
+use super::format::invalid_document;
+use super::restore_access::{ambiguous_name, names_in_use};
+use super::translation::Translation;
+use crate::access::key_makers;
+use crate::backend::Backend;
+use crate::error::{RequestError, RequestResult};
+
+pub(super) struct KeyCopy {
+    pub(super) old: Option<AccessKey>,
+    pub(super) new: AccessKey,
+    makers: Option<String>,
+}
+
+impl KeyCopy {
+    pub(super) async fn store(&self, backend: &Backend) -> RequestResult<()> {
+        let id = &self.new.id;
+        if let Some(makers) = &self.makers {
+            key_makers::store(&backend.client, id, makers).await?;
+        }
+        let replace = |stored: Option<AccessKey>| (stored == self.old).then(|| self.new.clone());
+        let stored = backend.client.change_access_key(id, replace).await?;
+        if stored.as_ref() == Some(&self.new) {
+            Ok(())
+        } else {
+            Err(refusal(id, "has been changed meanwhile"))
+        }
+    }
+}
+
+fn refusal(id: &str, why: &str) -> RequestError {
+    RequestError::conflict("not_copied", format!("the key {id} {why}"), "leave this key out")
+}
+
+fn statement_id(translation: &Translation<'_>) -> String {
+    format!("CopiedFrom{}", translation.from.canonical_id)
+}
+
+/// The resources to which a key is confined. `None`: it is no copy from the origin's cluster.
+pub(super) fn scope_of_copy(key: &AccessKey, translation: &Translation<'_>) -> Option<BTreeSet<String>> {
+    let boundary: Value = serde_json::from_str(key.boundary.as_deref()?).ok()?;
+    let (last, id) = (boundary["Statement"].as_array()?.last()?, statement_id(translation));
+    let resources = last.get("Resource").or_else(|| last.get("NotResource"));
+    serde_json::from_value(resources.filter(|_| last["Sid"] == id)?.clone()).ok()
+}
+
+/// Only a `Deny` can narrow an existing boundary. Other keys get an `Allow`, with which they can still list their buckets.
+fn confined(boundary: Option<&str>, id: &str, scope: &BTreeSet<String>) -> Option<String> {
+    let Some(boundary) = boundary else {
+        let allow = json!({"Sid": id, "Effect": "Allow", "Action": "s3:*", "Resource": scope});
+        return Some(json!({"Version": "2012-10-17", "Statement": [allow]}).to_string());
+    };
+    let mut boundary: Value = serde_json::from_str(boundary).ok()?;
+    let statements = boundary.get_mut("Statement")?;
+    if !statements.is_array() {
+        *statements = Value::Array(vec![statements.take()]);
+    }
+    statements
+        .as_array_mut()?
+        .push(json!({"Sid": id, "Effect": "Deny", "Action": "s3:*", "NotResource": scope}));
+    Some(boundary.to_string())
+}
+
+fn copy_of(
+    id: &str,
+    saved: &mut SavedKey,
+    scope: &BTreeSet<String>,
+    translation: &Translation<'_>,
+) -> RequestResult<AccessKey> {
+    for policy in saved.policy.iter_mut().chain(&mut saved.boundary) {
+        translation.apply_to_policy(policy);
+    }
+    let boundary = confined(saved.boundary.as_deref(), &statement_id(translation), scope);
+    if boundary.is_none() || !is_valid_key_id(id) || saved.is_wrong() {
+        return Err(invalid_document(format!("the key {id:?} is malformed")));
+    }
+    saved.boundary = boundary;
+    let parse = |text: &str| {
+        AccessPolicy::stored(text, PolicyHolder::AccessKey)
+            .map_err(|error| refusal(id, &format!("cannot get its rights here: {}", error.message)))
+    };
+    saved.boundary.as_deref().map(parse).transpose()?;
+    if saved
+        .policy
+        .as_deref()
+        .map(parse)
+        .transpose()?
+        .is_some_and(|policy| policy.could_allow_replication())
+    {
+        return Err(refusal(id, "may replicate, so it could write to the replica"));
+    }
+    Ok(saved.restored(id))
+}
+
+/// Returns the keys that must change. In `offered`, `None` is a key that the origin has deleted.
+pub(super) fn plan_keys(
+    bucket: &str,
+    offered: BTreeMap<String, Option<SavedKey>>,
+    here: &RegistryContents,
+    translation: &Translation<'_>,
+    warnings: &mut Vec<String>,
+) -> RequestResult<Vec<KeyCopy>> {
+    let (arn, mut copies) = (format!("arn:aws:s3:::{bucket}"), Vec::new());
+    for key in here.keys.iter().filter(|key| key.state != KeyState::Deleted) {
+        match (scope_of_copy(key, translation), offered.get(&key.id)) {
+            (Some(_), Some(None)) => copies.push(KeyCopy {
+                old: Some(key.clone()),
+                new: AccessKey {
+                    state: KeyState::Deleted,
+                    ..key.clone()
+                },
+                makers: None,
+            }),
+            (Some(scope), None) if scope.contains(&arn) => {
+                warnings.push(format!(
+                    "the key {} was copied earlier, and is updated only if you name it",
+                    key.id
+                ));
+            }
+            _ => {}
+        }
+    }
+    let (users, ids) = names_in_use(here, translation.to);
+    for (id, mut saved) in offered.into_iter().filter_map(|(id, saved)| Some((id, saved?))) {
+        if translation.renaming.is_some() {
+            return Err(refusal(
+                &id,
+                "cannot be copied, because the replica has another name than its origin",
+            ));
+        }
+        let old = here.keys.iter().find(|key| key.id == id);
+        let scope = match old {
+            Some(old) => scope_of_copy(old, translation).filter(|_| old.state != KeyState::Deleted),
+            None if ids.contains(id.as_str()) || ambiguous_name(&id, &saved, &users, &ids).is_some() => None,
+            None => Some(BTreeSet::new()),
+        };
+        let mut scope =
+            scope.ok_or_else(|| refusal(&id, "collides with a key or user that the replica's cluster has or had"))?;
+        scope.extend([arn.clone(), format!("{arn}/*")]);
+        let mut new = copy_of(&id, &mut saved, &scope, translation)?;
+        if new.state == KeyState::Enabled && old.is_some_and(|old| old.state == KeyState::Disabled) {
+            new.state = KeyState::Disabled;
+            warnings.push(format!(
+                "the key {id} stays disabled at the replica until you enable it there"
+            ));
+        }
+        if old != Some(&new) {
+            copies.push(KeyCopy {
+                old: old.cloned(),
+                new,
+                makers: saved.makers,
+            });
+        }
+    }
+    Ok(copies)
+}

@@ -1,0 +1,114 @@
+//! `replication copy-settings`: reads a bucket's settings and keys as a backup does, and gives them to its replica.
+//!
+//! **Invariant**: the only secrets that go to the replica's cluster are those of the named keys.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use holdfast_client::types::replication::CopySettings;
+use serde_json::{Value, json};
+
+use super::status::not_replicated;
+use super::target::{at_site, other_site, rules_of};
+use crate::commands::arguments::bucket_name;
+use crate::commands::connection::RestArgs;
+use crate::commands::wording::amount;
+use crate::failure::{Exit, Failure};
+use crate::secret_file;
+use crate::terminal::confirm::confirm;
+use crate::terminal::print::{Printer, print_warnings};
+
+/// Give a replica the settings of its origin, and chosen access keys. It previews, and asks
+///
+/// Run it at the origin, and again after a change. A copied key keeps its id and secret, and works
+/// only in the replicas for which it was copied. Quota and expiry act after a promotion.
+#[derive(Args, Debug)]
+pub struct CopySettingsArgs {
+    /// The bucket at the origin, as BUCKET or hf://BUCKET
+    #[arg(value_parser = bucket_name)]
+    bucket: String,
+    /// REST endpoints of the cluster with the replica, separated by commas
+    #[arg(long = "to", value_name = "URLS", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    to_urls: String,
+    /// File with the admin token of that cluster
+    #[arg(long = "to-token-file", value_name = "FILE", value_parser = secret_file::read_argument)]
+    to_token: String,
+    /// Trusted certificates of that cluster, in PEM, if they differ from those of this one
+    #[arg(long, value_name = "FILE")]
+    to_ca_bundle: Option<PathBuf>,
+    /// Also copy the access key with this id. Repeat it for more keys
+    #[arg(long = "key", value_name = "ID")]
+    keys: Vec<String>,
+    /// Only show the changes
+    #[arg(long, short = 'n')]
+    dry_run: bool,
+    /// Do not ask
+    #[arg(short, long)]
+    yes: bool,
+    #[command(flatten)]
+    rest: RestArgs,
+}
+
+pub async fn run(args: &CopySettingsArgs, json: bool) -> Result<(), Failure> {
+    let origin = args.rest.client()?;
+    let replica = other_site(&args.rest, &args.to_urls, &args.to_token, args.to_ca_bundle.as_ref()).client()?;
+    let end = origin.replication_end(&args.bucket, "").await?.into_typed();
+    let rules = rules_of(&end.ledger.ok_or_else(|| not_replicated(&args.bucket))?)?;
+    let settings = origin.backup_settings().await?.into_typed();
+    if let Some(gap) = settings.gaps.first() {
+        return Err(Failure::new(gap.clone(), "check `holdfast cluster status`").exit(Exit::Unavailable));
+    }
+    let bucket = settings.buckets.into_iter().find(|bucket| bucket.name == args.bucket);
+    let mut request = CopySettings {
+        origin_id: end.id,
+        definition: bucket.ok_or_else(|| not_replicated(&args.bucket))?.definition,
+        keys: chosen_keys(&settings.access, &args.keys)?,
+        dry_run: true,
+    };
+    let send = async |request: &CopySettings| match replica.copy_replica_settings(&rules.target_bucket, request).await {
+        Ok(answer) => Ok(answer.into_typed()),
+        Err(error) => Err(at_site(&args.to_urls, error.into())),
+    };
+    let (preview, mut out) = (send(&request).await?, Printer::for_changes(json));
+    for change in &preview.changes {
+        out.line(change, || json!({"kind": "change", "change": change}))?;
+    }
+    out.flush()?;
+    print_warnings(&preview.warnings);
+    let (target, count) = (
+        format!("{}/{}", rules.remote, rules.target_bucket),
+        preview.changes.len() as u64,
+    );
+    let changes = amount(count, "change");
+    let text = if count == 0 {
+        format!("{target} has these settings already.")
+    } else if args.dry_run {
+        format!("This would make {changes} for {target}.")
+    } else {
+        if !args.yes {
+            confirm(
+                &format!("this makes {changes} for {target}"),
+                "set them at the replica by hand",
+            )?;
+        }
+        request.dry_run = false;
+        send(&request).await?;
+        format!("Made {changes} for {target}.")
+    };
+    out.line(
+        text,
+        || json!({"kind": "summary", "changes": count, "dry_run": args.dry_run}),
+    )?;
+    out.finish()
+}
+
+/// Deleted keys are null. They are always included, so that their copies are deleted, too.
+fn chosen_keys(access: &Value, ids: &[String]) -> Result<Value, Failure> {
+    let mut keys = access["keys"].as_object().cloned().unwrap_or_default();
+    if let Some(id) = ids.iter().find(|id| !keys.contains_key(*id)) {
+        let advice = "take an id from `holdfast key list`; the root key cannot be copied";
+        return Err(Failure::new(format!("there is no access key {id}"), advice).exit(Exit::NotFound));
+    }
+    keys.retain(|id, key| key.is_null() || ids.contains(id));
+    Ok(keys.into())
+}
