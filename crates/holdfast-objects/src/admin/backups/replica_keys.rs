@@ -18,13 +18,13 @@ use crate::access::key_makers;
 use crate::backend::Backend;
 use crate::error::{RequestError, RequestResult};
 
-pub(super) struct KeyCopy {
+pub(super) struct AccessKeyCopy {
     pub(super) old: Option<AccessKey>,
     pub(super) new: AccessKey,
     makers: Option<String>,
 }
 
-impl KeyCopy {
+impl AccessKeyCopy {
     pub(super) async fn store(&self, backend: &Backend) -> RequestResult<()> {
         let id = &self.new.id;
         if let Some(makers) = &self.makers {
@@ -111,11 +111,11 @@ pub(super) fn plan_keys(
     here: &RegistryContents,
     translation: &Translation<'_>,
     warnings: &mut Vec<String>,
-) -> RequestResult<Vec<KeyCopy>> {
+) -> RequestResult<Vec<AccessKeyCopy>> {
     let (arn, mut copies) = (format!("arn:aws:s3:::{bucket}"), Vec::new());
     for key in here.keys.iter().filter(|key| key.state != KeyState::Deleted) {
         match (scope_of_copy(key, translation), offered.get(&key.id)) {
-            (Some(_), Some(None)) => copies.push(KeyCopy {
+            (Some(_), Some(None)) => copies.push(AccessKeyCopy {
                 old: Some(key.clone()),
                 new: AccessKey {
                     state: KeyState::Deleted,
@@ -157,7 +157,7 @@ pub(super) fn plan_keys(
             ));
         }
         if old != Some(&new) {
-            copies.push(KeyCopy {
+            copies.push(AccessKeyCopy {
                 old: old.cloned(),
                 new,
                 makers: saved.makers,

@@ -20,7 +20,7 @@ use tracing::info;
 use super::definition::BucketDefinition;
 use super::export::RegistryContents;
 use super::format::{ClusterIdentity, invalid_document};
-use super::replica_keys::{KeyCopy, plan_keys, scope_of_copy};
+use super::replica_keys::{AccessKeyCopy, plan_keys, scope_of_copy};
 use super::restore_bucket::{review_access, translate};
 use super::translation::Translation;
 use crate::admin::copied_limits::mark_as_copied;
@@ -168,7 +168,7 @@ async fn store(
     bucket: &Bucket,
     definition: &BucketDefinition,
     kinds: &[&ConfigurationKind],
-    keys: &[KeyCopy],
+    keys: &[AccessKeyCopy],
 ) -> RequestResult<()> {
     let (access, retention) = (definition.access(), definition.new_bucket().default_retention);
     mark_as_copied(backend, bucket, &access, definition.configuration(QUOTA)).await?;
