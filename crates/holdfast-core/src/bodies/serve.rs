@@ -80,8 +80,8 @@ pub(crate) fn serve_piece(step: &mut ReplicaStep<'_>, from: NodeId, op: OpId, as
 
 /// Notes the beginning and the end of a refill, and gossips that and whether this node holds strays.
 ///
-/// A lost disk answers for its rows again long before it has its pieces. It has them once the members that
-/// are up have compared their chunks with it, since any home of a stripe names it.
+/// A lost disk answers for its rows again long before it has its pieces. It has them once the other members
+/// have compared their chunks with it.
 pub(crate) fn update_piece_facts(step: &mut ReplicaStep<'_>) {
     let is_refilling = step.chunks().pieces().refilled_by.is_some() || step.disk().trust().is_filling();
     if !step.layout().has_codes() && (!is_refilling || step.is_planted(Planted::RefillEndsWithRows)) {
@@ -101,13 +101,14 @@ pub(crate) fn update_piece_facts(step: &mut ReplicaStep<'_>) {
     }
     step.disk_mut().write_changes(batch);
     let mut facts = step.chunks().pieces().facts();
-    // A cluster without codes may have a member that would reject the datagram.
+    // Without codes, a member may run a release that rejects gossip with this flag.
     let can_read = |node| step.layout().has_codes() || step.membership().is_known_to_have(node, EVIDENCE_LEVEL);
     facts.is_refilling = facts.is_refilling && step.layout().members().iter().all(|member| can_read(member.id));
     step.io_mut().membership.gossip.set_piece_facts(facts);
 }
 
-/// Whether all serving members that are up are among these, and with this node they are a majority.
+/// Whether the comparisons with these members complete the refill. A member that is down may hold the last copy of a
+/// chunk, so the refill lasts until it returns or is removed. Codes make no exception, because small chunks are copied.
 fn are_enough(step: &ReplicaStep<'_>, members: &BTreeSet<NodeId>) -> bool {
     let serving = || step.layout().serving().map(|member| member.id);
     // An earlier release reports its comparisons only in a cluster with codes.
@@ -116,7 +117,5 @@ fn are_enough(step: &ReplicaStep<'_>, members: &BTreeSet<NodeId>) -> bool {
         !step.layout().has_codes() && facts.is_some_and(|facts| facts.format_level < EVIDENCE_LEVEL)
     };
     let is_done = |node: &NodeId| *node == step.me() || members.contains(node) || never_reports(*node);
-    // The other homes of a stripe name its chunk. But a member that is down may hold the last plain copy (rule T1).
-    serving().all(|node| is_done(&node) || (step.layout().has_codes() && !step.is_up(node)))
-        && 2 * serving().filter(is_done).count() > serving().count()
+    serving().all(|node| is_done(&node) || (step.is_planted(Planted::RefillSkipsAbsentMembers) && !step.is_up(node)))
 }

@@ -37,7 +37,9 @@ impl Layout {
         if self.cover(&lost, quorums, facts.planted).is_some() {
             return Vec::new();
         }
-        let loses_copies = self.loses_copies(gone, quorums);
+        let counts_refills = !Planted::RemovalTrustsRefillingMembers.is(facts.planted);
+        let refilling = Vec::from_iter(facts.refilling.iter().copied().filter(|_| counts_refills));
+        let loses_copies = self.loses_copies(gone, &refilling, quorums);
         let counts_slots = !Planted::RemovalCountsNHomes.is(facts.planted);
         let steady = self
             .codes
@@ -57,18 +59,35 @@ impl Layout {
     /// Whether these members may hold the only copies of a change of the registry.
     #[must_use]
     pub fn is_registry_at_risk(&self, gone: &[NodeId]) -> bool {
-        self.partitions().any(self.loses_copies(gone, &[(N_ALL, N_ALL)].into()))
+        self.partitions()
+            .any(self.loses_copies(gone, &[], &[(N_ALL, N_ALL)].into()))
     }
 
-    fn loses_copies(&self, gone: &[NodeId], quorums: &QuorumsInUse) -> impl Fn(Partition) -> bool {
+    /// Refilling members count only where a gone member holds copies, because elsewhere the removal loses nothing more.
+    fn loses_copies(
+        &self,
+        gone: &[NodeId],
+        refilling: &[NodeId],
+        quorums: &QuorumsInUse,
+    ) -> impl Fn(Partition) -> bool {
+        let lost_among = move |holders: &[NodeId]| {
+            let lost = holders
+                .iter()
+                .filter(|node| gone.contains(node) || refilling.contains(node));
+            if holders.iter().any(|node| gone.contains(node)) {
+                lost.count()
+            } else {
+                0
+            }
+        };
         // While chunks move, each of these may hold chunks of any partition, as did those removed before.
-        let holders = self.chunk_holders().filter(|node| gone.contains(node)).count();
+        let holders = lost_among(&Vec::from_iter(self.chunk_holders()));
         let moving = self.moving.filter(|_| holders > 0);
         let lost_anywhere = moving.map(|moving| holders + usize::from(moving.removed));
         move |partition: Partition| {
             quorums.iter().any(|(n, w)| {
                 let homes = self.old_list(partition, *n);
-                let lost = lost_anywhere.unwrap_or_else(|| homes.iter().filter(|home| gone.contains(home)).count());
+                let lost = lost_anywhere.unwrap_or_else(|| lost_among(homes));
                 lost >= usize::from(*w).clamp(1, majority(homes.len()))
             })
         }

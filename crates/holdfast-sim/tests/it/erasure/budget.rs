@@ -1,16 +1,17 @@
 //! Whatever the budget promises, the pieces on the disks survive (rule T1).
 
 use holdfast_core::layout::LayoutEdit::{Remove, Update};
-use holdfast_core::layout::{CodeFacts, Layout, LayoutEdit, Losses, Member};
+use holdfast_core::layout::{CodeFacts, Layout, LayoutChange, LayoutEdit, LayoutRefusal, Losses, Member, QuorumsInUse};
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::message::Message;
 
 use super::one_chunk::{
-    PARTITION, configure, copied, destroy, edit, erase, is_at_rest, is_make, on_hosts, survives, wait_for_layout, write,
+    PARTITION, body, chunk, coded, configure, copied, destroy, edit, erase, is_at_rest, is_make, on_hosts, survives,
+    wait_for_layout, write, write_as,
 };
-use crate::members::{MINUTE_MS, wait_minutes};
+use crate::members::{MINUTE_MS, edits, wait_minutes};
 use crate::one_key::register_bucket;
 use crate::planted::holds_only_without;
 use crate::small_cluster::{PARTITION_BITS, SmallCluster, member, node_at, settings};
@@ -204,4 +205,32 @@ fn a_wiped_disk_counts_as_lost_until_it_has_its_chunks() {
         cluster.pass_ms(20_000);
         has_held && cluster.nodes[a].0.budget().disks == 1 && is_promise_true(cluster, a)
     });
+}
+
+/// A chunk that is too small for a code lies on `a` and `b`. Then `b` is wiped, and `a` goes down when `b` has only its
+/// rows back. Returns whether the removal of `a` is refused.
+fn keeps_last_holder(cluster: &mut SmallCluster, [a, b, c, _]: [usize; 4]) -> bool {
+    write_as(cluster, a, chunk(), body().slice(..4));
+    erase(cluster, c);
+    cluster.loses = |_, _, message| matches!(message, Message::WriteChunk { .. }) || is_make(message);
+    cluster.wipe(b, true);
+    cluster.pass_ms(4 * MINUTE_MS);
+    assert_eq!(cluster.nodes[b].0.trust(), Trust::Sound);
+    destroy(cluster, a);
+    cluster.pass_ms(MINUTE_MS);
+    assert!(!survives(cluster, 0));
+    let removal = cluster.change(c, edits(&[Remove(node_at(a))]));
+    matches!(removal, Err(LayoutRefusal::WouldLoseData(_))) && cluster.nodes[c].0.budget().is_exceeded
+}
+
+/// With a code, a refill ended without the members that were down, and the budget then allowed their removal.
+#[test]
+fn a_refill_waits_for_a_member_that_is_down() {
+    holds_only_without(Planted::RefillSkipsAbsentMembers, coded::<2, 1, 4>, keeps_last_holder);
+}
+
+/// Without a code, a removal beyond the budget counted a refilling member as a holder of copies.
+#[test]
+fn a_removal_counts_a_refilling_member_as_lost() {
+    holds_only_without(Planted::RemovalTrustsRefillingMembers, copied::<4>, keeps_last_holder);
 }
