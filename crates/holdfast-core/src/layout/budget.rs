@@ -15,16 +15,17 @@ use crate::types::ids::{NodeId, Partition};
 use crate::types::planted::Planted;
 use crate::types::quorum::majority;
 
-/// What may still be lost, whichever members or hosts those are. *Disks* are members, also in a cluster of nodes.
+/// How many more members or hosts may fail, in the worst case. *Disks* means members, also in a cluster of nodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Budget {
-    /// After the loss of so many members, every acknowledged write is left, and can be read.
+    /// How many members may be lost while every acknowledged write stays readable.
     pub disks: usize,
-    /// The same for whole hosts, instead of members. All requests go on.
+    /// How many whole hosts may be lost instead, while all requests still succeed.
     pub hosts: usize,
-    /// After so many, all requests go on. This is below `disks` if the last loss leaves half of a machine (rule T5).
+    /// How many members may be lost while all requests still succeed. This is below `disks` if the last loss leaves a
+    /// read-only half of a machine (rule T5).
     pub writable_disks: usize,
-    /// After so many, every acknowledged write is left, although requests may fail.
+    /// How many members may be lost without losing an acknowledged write, although requests may fail.
     pub durable_disks: usize,
     /// The members that are lost already may hold the only copies of some writes. All figures are 0 then.
     pub is_exceeded: bool,
@@ -45,16 +46,17 @@ pub enum Service {
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Losses {
     pub down: BTreeSet<NodeId>,
-    /// Members with damage that is not repaired yet. For some object, each of them is as good as lost.
+    /// Members with damage that is not repaired yet. Each counts as lost, because it lacks a copy of some object.
     pub damaged: BTreeSet<NodeId>,
 }
 
-/// Why some lost members cannot have taken an acknowledged write along.
+/// The reason why every acknowledged write survives the loss of a set of members.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Cover {
-    /// They are few enough, and so many more may be lost.
+    /// The set is smaller than any write quorum, and `left` more members may be lost.
     Count { left: usize },
-    /// They share a host. This ends when chunks begin to move, so no layout settles until they are all back or removed.
+    /// The set lies on one host, and every write is on several. That is not guaranteed while chunks move, so no layout
+    /// settles until these members have all returned or been removed.
     Host,
 }
 
@@ -85,14 +87,16 @@ impl Layout {
         let until_half = self.losses_until_half(&lost, facts).filter(|_| !is_exceeded);
         let ends_in_half = |count: &usize| *count == writable_disks + 1 && *count <= durable_disks;
 
-        // A joint layout may settle at any moment, and its chunks then begin to move.
+        // A joint layout may settle at any moment, which ends `Cover::Host`, so it does not promise that cover.
         let survives_any_host = unsound.is_empty()
             && !self.is_joint()
             && self.are_writes_on_several_hosts(&quorums)
             && (sets.iter()).all(|(homes, needed)| homes.len() >= needed + self.most_on_one_host(*homes));
         Budget {
             disks: until_half.filter(ends_in_half).unwrap_or(writable_disks),
-            hosts: self.hosts_within(writable_disks, &lost).max(survives_any_host.into()),
+            hosts: self
+                .hosts_within(writable_disks, &lost, facts)
+                .max(survives_any_host.into()),
             writable_disks,
             durable_disks,
             is_exceeded,
@@ -107,12 +111,20 @@ impl Layout {
     /// Those of `down` that may hold a write, and the members that are refilling or being removed.
     pub(crate) fn lost_members(&self, down: &BTreeSet<NodeId>, facts: &CodeFacts) -> BTreeSet<NodeId> {
         let gone = self.with_role(MemberRole::Gone);
-        let may_hold = |node: &NodeId| !self.is_spare_or_drained_spare(*node) || facts.stray_holders.contains(node);
         let absent = down.iter().chain(&facts.refilling).chain(&gone);
-        absent.copied().filter(may_hold).collect()
+        absent
+            .copied()
+            .filter(|node| self.may_hold_writes(*node, facts))
+            .collect()
     }
 
-    /// `None`: these members may hold the only copies of a write, or too many of its fragments.
+    /// Gossip does not say whether a spare's hints have counted for a quorum, so we assume that they have.
+    fn may_hold_writes(&self, node: NodeId, facts: &CodeFacts) -> bool {
+        !self.is_spare_or_drained_spare(node) || facts.stray_holders.contains(&node)
+    }
+
+    /// Why the budget covers the loss of these members. `None`: they may hold the only copies of a write, or too many of
+    /// its fragments.
     pub(crate) fn cover(
         &self,
         lost: &BTreeSet<NodeId>,
@@ -137,8 +149,9 @@ impl Layout {
         if let Some(left) = allowed.checked_sub(count) {
             return Some(Cover::Count { left });
         }
+        let without_spares = lost.iter().filter(|node| !self.is_spare_or_drained_spare(**node));
         let is_covered = self.most_on_one_host(lost) == lost.len()
-            && lost.len() < majority(self.old_list(Partition(0), N_ALL).len())
+            && without_spares.count() < majority(self.old_list(Partition(0), N_ALL).len())
             && self.are_writes_on_several_hosts(quorums);
         is_covered.then_some(Cover::Host)
     }
@@ -194,8 +207,6 @@ impl Layout {
                 quorums.insert((settings.n, settings.r.max(settings.w), is_new));
             }
         }
-        // Where the operator has given up, the old homes that are left count as all (rule G4).
-        quorums.retain(|(_, _, is_new)| *is_new || !self.gives_up());
         let mut sets = Vec::new();
         for (n, wanted, is_new) in quorums {
             // The registry has the same homes in all partitions.
@@ -205,7 +216,12 @@ impl Layout {
                 } else {
                     self.old_list(at, n)
                 };
-                sets.push((homes, usize::from(wanted).clamp(majority(homes.len()), homes.len())));
+                let mut needed = usize::from(wanted).clamp(majority(homes.len()), homes.len());
+                // After the operator has given up, a quorum needs at most the old homes that are left (rule G4).
+                if !is_new && self.gives_up() {
+                    needed = needed.min(self.old_homes(at, n).count());
+                }
+                sets.push((homes, needed));
             }
         }
         sets
@@ -223,10 +239,10 @@ impl Layout {
         (disks.len() / 2).checked_sub(lost_count).filter(|_| may_serve)
     }
 
-    /// How many of the largest hosts together have at most so many members that are not lost yet.
-    fn hosts_within(&self, members_max: usize, lost: &BTreeSet<NodeId>) -> usize {
+    /// How many of the largest hosts together have at most `members_max` members that are not lost yet.
+    fn hosts_within(&self, members_max: usize, lost: &BTreeSet<NodeId>, facts: &CodeFacts) -> usize {
         let members = self.members.iter().map(|member| &member.id);
-        let left = members.filter(|node| !lost.contains(node) && !self.is_spare_or_drained_spare(**node));
+        let left = members.filter(|node| !lost.contains(node) && self.may_hold_writes(**node, facts));
         let mut sizes = Vec::from_iter(self.count_by_host(left).into_values());
         sizes.sort_unstable();
         let sums = sizes.iter().rev().scan(0, |sum, size| {
@@ -248,8 +264,8 @@ impl Layout {
         counts
     }
 
-    /// Keeps a W that this settled layout raises from counting until the chunks have moved. Older writes lack as many
-    /// pieces as if members had been removed, so the layout records the raise in the same way.
+    /// If this settled layout raises W, the budget must not rise until the chunks have moved, because older writes have
+    /// fewer pieces. The layout therefore records the increase as that many removed members.
     pub(crate) fn defer_raised_quorum(&mut self, joint: &Self, facts: &CodeFacts) {
         let has_sent_all = joint.sends_chunks_first() && !joint.has_codes();
         if has_sent_all || Planted::RaisedQuorumCountsEarly.is(facts.planted) {
@@ -267,7 +283,7 @@ impl Layout {
         }
     }
 
-    /// The copies that a chunk with so many homes needs before the budget may count on it.
+    /// How many copies the budget assumes of a chunk with this number of homes.
     pub(crate) fn copies_for_budget(&self, homes: usize) -> usize {
         majority(homes).max(self.default_settings().w.into()).min(homes)
     }

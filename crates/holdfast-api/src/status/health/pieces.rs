@@ -5,7 +5,7 @@
 
 use holdfast_core::layout::CodeFacts;
 use holdfast_core::types::erasure::Code;
-use holdfast_core::types::member::facts::PieceFacts;
+use holdfast_core::types::member::facts::{Hinted, PieceFacts};
 use holdfast_objects::server::MemberStatus;
 
 use super::{ClusterHealth, FindingKind, HealthFinding, PieceReport};
@@ -52,10 +52,16 @@ impl ClusterHealth<'_> {
             meant.map(|member| member.id).collect()
         };
         let is_unknown = |member: &MemberStatus| member.facts.is_none() && self.layout.is_serving(member.id);
+        let is_non_voter_with_hints = |member: &MemberStatus| {
+            (member.facts.as_ref()).is_some_and(|facts| facts.hinted != Hinted::of(&[]))
+                && self.layout.voters().all(|voter| voter != member.id)
+        };
         CodeFacts {
             buckets: self.buckets.iter().map(|(_, row)| *row).collect(),
             refilling: those(&|member| self.lacks_fragments(member)),
-            stray_holders: those(&|member| piece_facts(member).holds_strays || is_unknown(member)),
+            stray_holders: those(&|member| {
+                piece_facts(member).holds_strays || is_unknown(member) || is_non_voter_with_hints(member)
+            }),
             ..CodeFacts::default()
         }
     }

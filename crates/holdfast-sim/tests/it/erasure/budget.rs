@@ -11,7 +11,7 @@ use super::one_chunk::{
     PARTITION, body, chunk, coded, configure, copied, destroy, edit, erase, is_at_rest, is_make, on_hosts, survives,
     wait_for_layout, write, write_as,
 };
-use crate::members::{MINUTE_MS, edits, wait_minutes};
+use crate::members::{MINUTE_MS, edits, replace, wait_minutes};
 use crate::one_key::register_bucket;
 use crate::planted::holds_only_without;
 use crate::small_cluster::{PARTITION_BITS, SmallCluster, member, node_at, settings};
@@ -233,4 +233,48 @@ fn a_refill_waits_for_a_member_that_is_down() {
 #[test]
 fn a_removal_counts_a_refilling_member_as_lost() {
     holds_only_without(Planted::RemovalTrustsRefillingMembers, copied::<4>, keeps_last_holder);
+}
+
+/// The layout of [`layout_of`], with a spare on the first host.
+fn with_spare(k: u8, disks: usize, hosts: usize) -> Layout {
+    let spare = Member {
+        host: "h0".into(),
+        ..member(node_at(disks).0)
+    };
+    let join = edits(&[LayoutEdit::Join(spare, String::new())]);
+    layout_of(k, disks, hosts)
+        .changed(&join, &QuorumsInUse::new())
+        .expect("valid")
+}
+
+/// The sentence ignored a spare with hints while it was up, but the spare counted as a loss once its host was down.
+#[test]
+fn the_promised_hosts_may_be_lost_with_their_spares() {
+    for (k, hosts) in [(0, 3), (3, 5)] {
+        let (layout, spare) = (with_spare(k, hosts, hosts), node_at(hosts));
+        let facts = CodeFacts {
+            stray_holders: [spare].into(),
+            ..CodeFacts::default()
+        };
+        assert_eq!(layout.budget(&facts, &Losses::default()).hosts, 1);
+        let losses = Losses {
+            down: [node_at(0), spare].into(),
+            ..Losses::default()
+        };
+        assert!(!layout.budget(&facts, &losses).is_exceeded);
+    }
+}
+
+/// The budget ignored the old homes of a layout that gives up, although rounds need all three that are left of four.
+#[test]
+fn giving_up_promises_no_further_loss() {
+    let change = LayoutChange {
+        gives_up: true,
+        ..edits(&[Remove(node_at(0)), replace(0, 4)])
+    };
+    let layout = with_spare(2, 4, 4)
+        .changed(&change, &QuorumsInUse::new())
+        .expect("valid");
+    let budget = layout.budget(&CodeFacts::default(), &Losses::default());
+    assert_eq!([budget.disks, budget.hosts, budget.durable_disks], [0, 0, 1]);
 }
