@@ -31,7 +31,7 @@ use crate::replica::parts::{Parts, ReplicaStep};
 use crate::types::ids::NodeId;
 use crate::types::place::Place;
 use crate::types::repair::RepairReport;
-use crate::types::scrub::{DiskHealth, ScrubReport};
+use crate::types::scrub::{DiskHealth, RegisterDamage, ScrubReport};
 use crate::wire::operation::{Layer, Operation};
 use chunk_repair::ChunkRepairs;
 use repair_progress::RepairProgress;
@@ -112,7 +112,7 @@ impl AntiEntropy {
     }
 
     /// What has been found on this node's disk.
-    pub(crate) fn disk_health(&self, fingerprints: &FingerprintIndex) -> DiskHealth {
+    pub(crate) fn disk_health(&self, fingerprints: &FingerprintIndex, registers: Option<RegisterDamage>) -> DiskHealth {
         DiskHealth {
             is_read: fingerprints.are_known(),
             differences: self.differences,
@@ -121,6 +121,7 @@ impl AntiEntropy {
             records_repaired: self.records_repaired,
             chunks_repaired: self.chunks_repaired,
             copies_lost: self.copies_lost,
+            registers,
         }
     }
 

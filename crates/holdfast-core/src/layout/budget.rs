@@ -123,8 +123,8 @@ impl Layout {
         !self.is_spare_or_drained_spare(node) || facts.stray_holders.contains(&node)
     }
 
-    /// Why the budget covers the loss of these members. `None`: they may hold the only copies of a write, or too many of
-    /// its fragments.
+    /// Why the budget covers the loss of these members. `None`: they may hold the only copies of a write, or too many
+    /// of its fragments.
     pub(crate) fn cover(
         &self,
         lost: &BTreeSet<NodeId>,

@@ -16,7 +16,7 @@ use crate::replica::serve::layout::{ask_about_layout, is_filled_by};
 use crate::replica::step::{About, Step};
 use crate::types::fingerprint::Digest;
 use crate::types::ids::NodeId;
-use crate::types::place::bucket_of_row;
+use crate::types::place::{Place, bucket_of_row};
 use crate::types::planted::Planted;
 use crate::types::storage::Space;
 use crate::wire::layout_message::{LayoutReply, LayoutRequest};
@@ -160,6 +160,8 @@ impl FillOp {
         if page.states.iter().any(|(_, copy)| copy.is_none()) && !step.layout().gives_up() {
             return None;
         }
+        page.states
+            .retain(|(place, copy)| copy.is_some() || !copies_all_remaining_homes(step, place));
         let states = page
             .states
             .iter()
@@ -180,6 +182,16 @@ impl FillOp {
         }
         Progress::Done
     }
+}
+
+/// Whether so many homes of a key were given up that this node copies all the others. It then gets every vote that is
+/// left, and can skip a damaged acceptor state instead of inheriting the damage.
+fn copies_all_remaining_homes(step: &LayoutStep<'_>, place: &Place) -> bool {
+    let layout = step.layout();
+    step.buckets().known_n(place.bucket).is_some_and(|n| {
+        let left = layout.old_homes(place.partition, n).count();
+        left < layout.old_list(place.partition, n).len() && left <= layout.sources_needed(n)
+    })
 }
 
 /// The rows without which these acceptor states would look damaged here.

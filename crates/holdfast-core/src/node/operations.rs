@@ -316,6 +316,7 @@ impl Turn<'_> {
         self.step.coordinators_mut().finish_overdue_rounds();
         self.step.acceptor_mut().expire_receipts_if_due();
         self.step.acceptor_mut().scrub_if_due();
+        self.step.acceptor_mut().retry_repairs_if_due();
         self.step.check_layout_if_due();
         HalfSurveyOp::spawn_if_due(&mut self.step);
         loop {

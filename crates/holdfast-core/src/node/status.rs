@@ -224,7 +224,8 @@ impl Node {
     /// What scrubs, comparisons and repairs have found on this node's disk.
     #[must_use]
     pub fn disk_health(&self) -> DiskHealth {
-        self.anti_entropy.disk_health(self.replica.fingerprints())
+        let registers = self.replica.acceptor().worst_damage(self.config.layout.stamp());
+        self.anti_entropy.disk_health(self.replica.fingerprints(), registers)
     }
 
     /// Progress of the repair that an operator asked for, or the result of the last one.

@@ -31,6 +31,18 @@ pub struct DiskHealth {
     /// Keys that were written again from undamaged homes while other homes were damaged, too. More
     /// than 0: a write may be lost.
     pub copies_lost: u64,
+    /// The most urgent case among the registers that are known to be damaged now.
+    pub registers: Option<RegisterDamage>,
+}
+
+/// The state of the repair of a damaged register (rule C6), in ascending order of urgency.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum RegisterDamage {
+    Repairing,
+    /// The register is damaged on too many other homes as well.
+    Lost,
+    /// Too few homes have it, apart from those that are being removed. Their removal cannot finish (rule L5).
+    NeedsRemovedHomes,
 }
 
 impl ScrubReport {

@@ -55,6 +55,11 @@ impl ClusterHealth<'_> {
         if let Some(NextStep { action, plan, is_ready }) = self.step_without_outage() {
             let (kind, problem) = match self.stuck_refills() {
                 Some(stuck) => (FindingKind::Refilling, self.stuck_refill_text(&stuck)),
+                None if plan.as_ref().is_some_and(|plan| plan.step == RecoveryStep::GiveUp) => (
+                    FindingKind::ChangeStuck,
+                    "The rebuild is stuck: votes on conditional writes are damaged, and too few copies are left."
+                        .to_owned(),
+                ),
                 None => (
                     FindingKind::FewerNodesThanCopies,
                     format!("Too few {} hold data.", self.members_noun()),

@@ -9,6 +9,7 @@ use holdfast_objects::certificate::CertificateValidity;
 use holdfast_objects::server::MemberStatus;
 
 use super::finding::RECOVER;
+use super::report::RegisterReport;
 use super::{ClusterHealth, FindingKind, HealthFinding, IdleDiskHealth};
 use crate::status::layout_change::member_names;
 use crate::status::wording::{
@@ -117,6 +118,17 @@ impl ClusterHealth<'_> {
                     "{count} could not be repaired: the report of the last repair on {name} lists them."
                 )));
             }
+            let votes = format!("{name} has damaged votes on conditional writes");
+            findings.extend(report.registers.map(|state| match state {
+                RegisterReport::Lost => HealthFinding {
+                    advice: format!(
+                        "restart {name} once with `--disk-lost=give-up`, and write the keys that its log names; their \
+                         last conditional write may be lost"
+                    ),
+                    ..FindingKind::DataLoss.says(format!("{votes}, and too few intact copies are left."))
+                },
+                _ => FindingKind::Repairing.says(format!("{votes}.")),
+            }));
             if report.damaged > 0 {
                 let count = counted(report.damaged, "damaged copy", "damaged copies");
                 findings.push(

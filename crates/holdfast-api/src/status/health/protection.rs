@@ -21,13 +21,10 @@ impl ClusterHealth<'_> {
             .get_or_init(|| protection(self.layout, self.buckets, &self.code_facts(), &self.losses()))
     }
 
-    /// Whether the budget is exceeded even if damage is not counted, which is how the core judges a removal.
-    pub(super) fn is_exceeded_without_damage(&self) -> bool {
+    /// Whether the members that are down may hold the last intact copy of something that is damaged elsewhere.
+    pub(super) fn is_exceeded_with_damage(&self) -> bool {
         let mut losses = self.losses();
-        if losses.damaged.is_empty() {
-            return self.protection().is_exceeded;
-        }
-        losses.damaged.clear();
+        losses.down.append(&mut losses.damaged);
         self.layout.budget(&self.code_facts(), &losses).is_exceeded
     }
 }
@@ -35,5 +32,5 @@ impl ClusterHealth<'_> {
 /// The pieces that a full disk lacks are no damage: their writes were acknowledged without it (rule E3).
 fn has_damage(report: &MemberReport) -> bool {
     let lacks_pieces = report.pieces.is_some_and(|pieces| pieces.short || pieces.missing > 0);
-    report.damaged > 0 || (!report.is_full && (lacks_pieces || report.unhealed > 0))
+    report.damaged > 0 || report.registers.is_some() || (!report.is_full && (lacks_pieces || report.unhealed > 0))
 }

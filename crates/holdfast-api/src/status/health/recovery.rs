@@ -16,6 +16,7 @@ use holdfast_core::types::quorum::majority;
 use holdfast_objects::server::MemberStatus;
 
 use super::outage::Outage;
+use super::report::RegisterReport;
 use super::{ClusterHealth, FindingKind, IdleDiskHealth, backup_text};
 use crate::http::IdleCause;
 use crate::status::layout_change::{member_names, stamp_text};
@@ -154,7 +155,7 @@ impl Outage<'_> {
     fn may_lose_writes(&self) -> bool {
         let (health, layout) = (self.health, self.health.layout);
         let holds_data = self.dead.iter().any(|dead| !layout.is_spare_or_drained_spare(dead.id));
-        health.must_give_up(self.dead.iter().copied()) || (holds_data && health.is_exceeded_without_damage())
+        health.must_give_up(self.dead.iter().copied()) || (holds_data && health.protection().is_exceeded)
     }
 
     /// After a take-over, the core replaces the lost half once each of its disks has a spare with enough room.
@@ -357,6 +358,10 @@ impl ClusterHealth<'_> {
                           --give-up`, or restart once with `--disk-lost=give-up`.";
             return Some(NextStep::proposed(action, plan));
         }
+        if let Some(plan) = self.end_of_stalled_removal() {
+            let action = "Make a backup, and run `holdfast recover --give-up`. Erase nothing.";
+            return Some(NextStep::proposed(action, plan));
+        }
         let spares = Some(Vec::from_iter(self.usable_spares())).filter(|spares| !spares.is_empty())?;
         let is_too_wide = |code: Code| self.layout.serving().count() < code.width().into();
         let is_short = self.too_few_nodes().is_some() || self.layout.needed_codes().into_iter().any(is_too_wide);
@@ -368,6 +373,25 @@ impl ClusterHealth<'_> {
             let summary = format!("Rebuild the missing copies on {}.", self.names_of(&spares));
             let plan = self.plan(RecoveryStep::Add, summary, &spares, Some(change));
             NextStep::proposed("Run `holdfast recover`, which gives the spares their share.", plan)
+        })
+    }
+
+    /// New homes wait for the repair of a damaged register (rule L5). If that needs the removed members, only giving
+    /// them up ends the wait.
+    fn end_of_stalled_removal(&self) -> Option<RecoveryPlan> {
+        let is_stalled =
+            (self.reporting()).any(|(_, report)| report.registers == Some(RegisterReport::NeedsRemovedHomes));
+        let is_gone = |member: &&MemberStatus| self.layout.role(member.id) == Some(MemberRole::Gone);
+        let gone = Vec::from_iter(self.view.members.iter().filter(is_gone));
+        (is_stalled && !gone.is_empty() && !self.layout.gives_up()).then(|| {
+            let change = ChangeRequest {
+                remove: ids(&gone),
+                give_up: true,
+                ignore_space: true,
+                ..ChangeRequest::default()
+            };
+            let summary = format!("Finish the rebuild without the votes of {}.", self.names_of(&gone));
+            self.plan(RecoveryStep::GiveUp, summary, &gone, Some(change))
         })
     }
 
@@ -404,7 +428,7 @@ impl ClusterHealth<'_> {
     fn risks_of(&self, step: RecoveryStep) -> Vec<String> {
         let risks: &[&str] = match step {
             RecoveryStep::Add => &[],
-            RecoveryStep::Replace | RecoveryStep::Remove | RecoveryStep::TakeOver if self.protection().is_exceeded => {
+            RecoveryStep::Replace | RecoveryStep::Remove | RecoveryStep::TakeOver if self.is_exceeded_with_damage() => {
                 &[
                     "Other disks have damage, of which the missing ones may hold the last good copy.",
                     "First run `holdfast repair`, and keep the old disks.",

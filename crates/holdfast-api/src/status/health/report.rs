@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_client::types::drive::Drive;
+use holdfast_core::types::scrub::RegisterDamage;
 use holdfast_objects::certificate::CertificateValidity;
 use holdfast_objects::encryption::key_report::MasterKeyReport;
 use holdfast_objects::server::conditions::RaisedCondition;
@@ -62,6 +63,9 @@ pub(crate) struct MemberReport {
     pub(crate) unhealed: u64,
     /// Damaged copies that its running scrub has found.
     pub(crate) damaged: u64,
+    /// Absent while it knows of no damaged register.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) registers: Option<RegisterReport>,
     /// The ids of the members for which it holds most hints, each with their number.
     pub(crate) hints: Vec<(u64, u64)>,
     /// The ids of the first few members with which it has not caught up.
@@ -94,6 +98,26 @@ impl MemberReport {
             None => return self.hints.pop().is_some() || self.path.take().is_some(),
         }
         true
+    }
+}
+
+/// A [`RegisterDamage`] as it travels in a report.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum RegisterReport {
+    Lost,
+    NeedsRemovedHomes,
+    #[serde(other)]
+    Repairing,
+}
+
+impl From<RegisterDamage> for RegisterReport {
+    fn from(damage: RegisterDamage) -> Self {
+        match damage {
+            RegisterDamage::Repairing => Self::Repairing,
+            RegisterDamage::Lost => Self::Lost,
+            RegisterDamage::NeedsRemovedHomes => Self::NeedsRemovedHomes,
+        }
     }
 }
 

@@ -1,5 +1,6 @@
 //! Tests of the health summary in each state of a cluster.
 
+mod budget;
 mod disks;
 mod pieces;
 mod recovery;

@@ -284,6 +284,7 @@ impl WatchState {
             copies_lost: view.checked.copies_lost,
             unhealed: node.repair_report().unhealed,
             damaged: if scrub.is_running { scrub.damaged } else { 0 },
+            registers: view.checked.registers.map(Into::into),
             hints: most_owed(view).map(|member| (member.id.0, member.hints_owed)).collect(),
             not_caught_up: view
                 .not_caught_up

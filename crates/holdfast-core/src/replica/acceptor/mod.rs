@@ -15,6 +15,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
+use crate::layout::LayoutStamp;
 use crate::replica::acceptor::receipts::ReceiptExpiry;
 use crate::replica::acceptor::rejoin::RejoinOp;
 use crate::replica::buckets::Buckets;
@@ -28,6 +29,7 @@ use crate::types::paxos::{AcceptorState, Ballot, round_tick};
 use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::types::record::Record;
+use crate::types::scrub::RegisterDamage;
 use crate::types::storage::{Batch, ReadError, Space, Storage};
 use crate::wire::format::field::Field;
 use crate::wire::format::rows::{decode, encode};
@@ -58,6 +60,10 @@ pub(crate) struct AcceptorIndex {
     scrub: Option<(u64, Vec<u8>)>,
     /// Keys whose damaged acceptor state is being replaced, with the operation that may do so.
     rejoining: BTreeMap<Place, OpId>,
+    /// Keys whose acceptor state is known to be damaged, with the result of the last failed repair and its layout.
+    damaged: BTreeMap<Place, Option<(LayoutStamp, RegisterDamage)>>,
+    /// When failed repairs are retried, in monotonic microseconds. That needs no timer, because gossip wakes the node.
+    retry_us: u64,
     receipt_expiry: ReceiptExpiry,
 }
 
@@ -88,6 +94,15 @@ impl AcceptorIndex {
 
     pub(crate) fn unfinished_count(&self) -> usize {
         self.unfinished.len()
+    }
+
+    /// A repair that has failed in an earlier layout may succeed in this one.
+    pub(crate) fn worst_damage(&self, layout: LayoutStamp) -> Option<RegisterDamage> {
+        let each = self.damaged.values().map(|failure| match failure {
+            Some((stamp, damage)) if *stamp == layout => *damage,
+            _ => RegisterDamage::Repairing,
+        });
+        each.max()
     }
 
     pub(crate) fn has_unfinished_in(&self, bucket: BucketId) -> bool {
@@ -163,6 +178,7 @@ impl Acceptor<'_> {
         );
         // A copy that was begun before this vote would not contain the vote.
         self.state.rejoining.remove(place);
+        self.state.damaged.remove(place);
         batch.put(Space::Registers, place.row_key(), encode(state, 128));
     }
 

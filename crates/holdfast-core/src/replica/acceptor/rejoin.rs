@@ -7,13 +7,15 @@
 //! After a lost disk this is the last step of filling it (rule S2). A damaged acceptor state is replaced
 //! alone, and the home goes on voting for other keys.
 //!
-//! **Weak**: if damage hides even the keys of some acceptor states, this node cannot be a source.
+//! **Weak**: if damage hides even the keys of some acceptor states, this node cannot be a source. A restart
+//! forgets which states are damaged, until a round, a new home or the scrub reads them again.
 
 use alloc::boxed::Box;
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
+use crate::layout::MemberRole;
 use crate::replica::ReplicaLayer;
 use crate::replica::acceptor::Acceptor;
 use crate::replica::acceptor::receipts::decode_scanned;
@@ -25,6 +27,7 @@ use crate::types::ids::{NodeId, SYSTEM_BUCKET, Tick};
 use crate::types::paxos::round_tick;
 use crate::types::place::{Place, after_prefix};
 use crate::types::planted::Planted;
+use crate::types::scrub::RegisterDamage;
 use crate::types::storage::{Batch, ReadError, Space};
 use crate::wire::load::{KeyRows, Load};
 use crate::wire::message::{Message, OpId, Refusal};
@@ -40,6 +43,12 @@ const VOTE_LIVES_TO_WAIT: u64 = 3;
 
 /// A member is skipped after this many unanswered requests.
 const RESENDS_MAX: u32 = 20;
+
+/// Time between two attempts to repair a damaged acceptor state, in milliseconds.
+const RETRY_EVERY_MS: u64 = 60_000;
+
+/// The most damaged acceptor states that are remembered for retries. The scrub finds the others again.
+const REMEMBERED_MAX: usize = 1_024;
 
 /// Copies acceptor states and receipts from one member after the other.
 pub(crate) struct RejoinOp {
@@ -59,6 +68,9 @@ struct DamagedState {
     /// The first id of the operation, under which it may replace the acceptor state.
     permit: OpId,
     sources_missing: usize,
+    /// The sources that may still help in a later attempt: they have not answered, and are not being removed.
+    silent: Vec<NodeId>,
+    has_removed_source: bool,
     merged: AcceptorCopy,
 }
 
@@ -80,9 +92,16 @@ impl RejoinOp {
         if step.state.rejoining.contains_key(place) || !step.is_state_damaged(place) {
             return;
         }
+        if step.state.damaged.len() < REMEMBERED_MAX {
+            step.state.damaged.entry(place.clone()).or_default();
+        }
+        step.tell(ClusterEvent::RegisterDamaged { of: place.object_key() });
+        Self::spawn_for_key(step, place, n);
+    }
+
+    fn spawn_for_key(step: &mut Acceptor<'_>, place: &Place, n: u8) {
         let id = step.new_op();
         step.state.rejoining.insert(place.clone(), id);
-        step.tell(ClusterEvent::RegisterDamaged { of: place.object_key() });
         // Every majority of a joint layout includes one of the old homes.
         let sources: VecDeque<NodeId> = step
             .layout()
@@ -90,6 +109,9 @@ impl RejoinOp {
             .filter(|home| *home != step.me())
             .collect();
         let sources_missing = step.layout().sources_needed(place.copies(n)).min(sources.len());
+        let stays = |home: &NodeId| step.layout().role(*home) != Some(MemberRole::Gone);
+        let silent = Vec::from_iter(sources.iter().copied().filter(stays));
+        let has_removed_source = silent.len() < sources.len();
         let lives = if step.is_planted(Planted::RejoinWithoutWait) {
             0
         } else {
@@ -110,6 +132,8 @@ impl RejoinOp {
                 place: place.clone(),
                 permit: id,
                 sources_missing,
+                silent,
+                has_removed_source,
                 merged,
             }),
         };
@@ -141,9 +165,12 @@ impl RejoinOp {
 
     fn next_source(&mut self, step: &mut ReplicaStep<'_>, is_copied: bool) -> Progress {
         match (self.sources.pop_front(), &mut self.damaged) {
-            (_, Some(damaged)) => damaged.sources_missing = damaged.sources_missing.saturating_sub(is_copied.into()),
+            (source, Some(damaged)) if is_copied => {
+                damaged.sources_missing = damaged.sources_missing.saturating_sub(1);
+                damaged.silent.retain(|home| Some(*home) != source);
+            }
             (Some(source), None) => step.disk_mut().acceptor_states_copied(source, is_copied),
-            (None, None) => {}
+            _ => {}
         }
         let only = self.cursor.only.take();
         self.ask_from(
@@ -162,6 +189,7 @@ impl RejoinOp {
         if let Some(damaged) = &mut self.damaged {
             for (_, theirs) in page.states.drain(..) {
                 let Some(theirs) = theirs else {
+                    damaged.silent.retain(|home| Some(home) != self.sources.front());
                     return self.next_source(step, false);
                 };
                 damaged.merged.merge(theirs);
@@ -175,13 +203,15 @@ impl RejoinOp {
         }
     }
 
-    /// If too few homes were heard, the next round of the key begins another attempt.
+    /// If too few homes were heard, the next round of the key or the next retry begins another attempt.
     fn finish(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
         let is_permitted =
             |damaged: &DamagedState| step.acceptor().state.rejoining.get(&damaged.place) == Some(&damaged.permit);
         let Some(DamagedState {
             place,
             sources_missing,
+            silent,
+            has_removed_source,
             mut merged,
             ..
         }) = self.damaged.take().filter(is_permitted)
@@ -192,10 +222,20 @@ impl RejoinOp {
         if step.config().gives_up_lost_data {
             merged.state.committed_tick = Tick(0);
         }
-        if (sources_missing == 0 || step.config().gives_up_lost_data) && step.acceptor().is_state_damaged(&place) {
+        let stamp = step.layout().stamp();
+        if !step.acceptor().is_state_damaged(&place) {
+            step.acceptor_mut().state.damaged.remove(&place);
+        } else if sources_missing == 0 || step.config().gives_up_lost_data {
             let mut batch = Batch::default();
             step.acceptor_mut().adopt_state(&place, &merged, &mut batch);
             step.disk_mut().write_vote(batch);
+        } else if let Some(failure) = step.acceptor_mut().state.damaged.get_mut(&place) {
+            let damage = if has_removed_source {
+                RegisterDamage::NeedsRemovedHomes
+            } else {
+                RegisterDamage::Lost
+            };
+            *failure = (silent.len() < sources_missing).then_some((stamp, damage));
         }
         Progress::Done
     }
@@ -297,6 +337,21 @@ impl Acceptor<'_> {
             self.disk_mut().acceptor_states_copied(source, true);
         } else {
             RejoinOp::spawn_for_disk(self, source);
+        }
+    }
+
+    /// Known damage lowers the budget (rule T1), so a failed repair must not wait for the key's next round.
+    pub(crate) fn retry_repairs_if_due(&mut self) {
+        if self.now().mono_us < self.state.retry_us {
+            return;
+        }
+        self.state.retry_us = self.now().after_ms(RETRY_EVERY_MS);
+        let idle = (self.state.damaged.keys()).filter(|place| !self.state.rejoining.contains_key(place));
+        for place in Vec::from_iter(idle.cloned()) {
+            match self.buckets().known_n(place.bucket) {
+                Some(copies) => RejoinOp::spawn_for_key(self, &place, copies.n),
+                None => _ = self.state.damaged.remove(&place),
+            }
         }
     }
 

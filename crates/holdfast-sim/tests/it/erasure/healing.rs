@@ -1,20 +1,23 @@
 //! Every loss within the budget heals without giving anything up (rule T4).
 
 use holdfast_core::layout::LayoutEdit::{Drain, Remove};
-use holdfast_core::layout::LayoutRefusal;
 use holdfast_core::layout::duty::DiskDuty;
+use holdfast_core::layout::{LayoutChange, LayoutRefusal};
 use holdfast_core::node::{AutopilotObstacle, Input};
+use holdfast_core::types::condition::WriteCondition;
 use holdfast_core::types::planted::Planted;
-use holdfast_core::wire::request::{Put, PutValue};
+use holdfast_core::types::scrub::RegisterDamage;
+use holdfast_core::types::storage::Space;
+use holdfast_core::wire::request::{Answer, Put, PutValue, Request, WriteFault};
 
 use super::budget::rack;
 use super::one_chunk::{
     commit, destroy, edit, happens, holdings, is_at_rest, is_in_place, is_read, pieces, wait_for, write,
 };
 use crate::members::{MINUTE_MS, edits, replace, wait_minutes};
-use crate::one_key::{must_put, sloppy_value};
+use crate::one_key::{damage, must_put, place, sloppy_value};
 use crate::planted::holds_only_without;
-use crate::small_cluster::{SmallCluster, node_at};
+use crate::small_cluster::{SmallCluster, node_at, settings};
 
 fn store_and_lose(cluster: &mut SmallCluster, dead: &[usize]) {
     write(cluster, 0);
@@ -203,4 +206,73 @@ fn a_host_that_dies_during_another_change_is_removed() {
             cluster.change(c, edits(&host.map(node_at).map(Remove))).is_ok() && heals(cluster, c, 1)
         },
     );
+}
+
+fn create() -> Put {
+    Put {
+        condition: Some(Box::new(WriteCondition::absent())),
+        ..sloppy_value("first", 2)
+    }
+}
+
+/// Whether a round on the key succeeds, and finds the object.
+fn is_taken(cluster: &mut SmallCluster, at: usize) -> bool {
+    let answer = cluster.ask_as(cluster.passed_ms().into(), at, Request::Put(create()));
+    matches!(answer, Answer::WriteFailed(error) if matches!(error.fault, WriteFault::Unmet(_)))
+}
+
+/// Seven disks, and the five homes of a key. The register of the key is damaged on the first `count` of them.
+fn with_damaged_registers(count: usize) -> (SmallCluster, [usize; 5]) {
+    let (mut cluster, _) = rack::<2, 7, 1, 0>(None);
+    let homes = cluster.layout.homes(place("k").partition, settings(2).copies());
+    let homes = Vec::from_iter(homes.map(|home| home.0 as usize - 1));
+    must_put(&mut cluster, 1, 0, create());
+    for home in &homes[..count] {
+        damage(&mut cluster, *home, Space::Registers, &place("k"));
+    }
+    (cluster, homes.try_into().expect("five homes"))
+}
+
+fn register_damage(cluster: &SmallCluster, at: usize) -> Option<RegisterDamage> {
+    cluster.nodes[at].0.disk_health().registers
+}
+
+/// The removal waited for ever, and nothing said why. Giving up then spread the damage to a majority of the new homes.
+#[test]
+fn a_damaged_register_beside_two_lost_disks_is_reported_and_giving_up_heals_it() {
+    let (mut cluster, [a, b, c, d, _]) = with_damaged_registers(1);
+    [b, c].into_iter().for_each(|at| cluster.isolate(at));
+    cluster.pass_ms(3 * MINUTE_MS);
+    assert!(cluster.nodes[d].0.layout().is_joint());
+    assert_eq!(register_damage(&cluster, a), Some(RegisterDamage::NeedsRemovedHomes));
+    let change = LayoutChange {
+        gives_up: true,
+        ..edits(&[b, c].map(node_at).map(Remove))
+    };
+    cluster.change(d, change).expect("chosen");
+    cluster.pass_ms(3 * MINUTE_MS);
+    assert_eq!(register_damage(&cluster, a), None);
+    assert_eq!(cluster.nodes[d].0.budget().disks, 2);
+    assert!(is_taken(&mut cluster, d));
+}
+
+#[test]
+fn the_repair_of_a_register_is_retried_when_its_homes_were_only_away() {
+    let (mut cluster, [a, b, c, d, _]) = with_damaged_registers(1);
+    cluster.change(0, wait_minutes(60)).expect("chosen");
+    assert!(is_taken(&mut cluster, d));
+    [b, c].into_iter().for_each(|at| cluster.isolate(at));
+    cluster.pass_ms(MINUTE_MS);
+    assert_eq!(register_damage(&cluster, a), Some(RegisterDamage::Repairing));
+    cluster.restart(b);
+    cluster.pass_ms(2 * MINUTE_MS);
+    assert_eq!(register_damage(&cluster, a), None);
+}
+
+#[test]
+fn a_register_that_is_damaged_on_a_majority_is_reported_as_lost() {
+    let (mut cluster, [a, .., e]) = with_damaged_registers(3);
+    assert!(!is_taken(&mut cluster, e));
+    cluster.pass_ms(MINUTE_MS);
+    assert_eq!(register_damage(&cluster, a), Some(RegisterDamage::Lost));
 }

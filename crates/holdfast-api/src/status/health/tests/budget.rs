@@ -1,0 +1,49 @@
+//! Tests of what lowers the status's budget besides dead disks (rule T1).
+
+use holdfast_core::layout::LayoutEdit;
+use holdfast_core::types::ids::NodeId;
+use holdfast_core::types::member::facts::Hinted;
+
+use super::{Story, facts};
+use crate::status::health::recovery::RecoveryStep;
+use crate::status::health::report::RegisterReport;
+
+fn promised_disks(story: &Story) -> u64 {
+    story.judge().protection.unwrap().disks
+}
+
+/// The autopilot counted such a spare, and so refused to heal a loss that the status had promised to survive.
+#[test]
+fn a_down_spare_with_hints_counts_as_lost() {
+    let mut story = Story::of(4).down(4, 60);
+    story.spares = 1;
+    assert_eq!(promised_disks(&story), 1);
+    story.member(4).facts.insert(facts()).hinted = Hinted::Many;
+    assert_eq!(promised_disks(&story), 0);
+}
+
+#[test]
+fn a_damaged_register_counts_as_lost_and_each_stall_has_a_remedy() {
+    let mut story = Story::of(4);
+    story.report(1).registers = Some(RegisterReport::Repairing);
+    assert_eq!(promised_disks(&story), 0);
+    story.report(1).registers = Some(RegisterReport::Lost);
+    assert!(
+        story
+            .judge()
+            .diagnosis
+            .unwrap()
+            .action
+            .contains("`--disk-lost=give-up`")
+    );
+
+    let plan = |story: &Story| story.judge().diagnosis.unwrap().plan;
+    story = story.down(4, 60);
+    story.report(1).registers = Some(RegisterReport::Repairing);
+    assert!(plan(&story).unwrap().risks[0].contains("have damage"));
+    story.edit = Some(LayoutEdit::Remove(NodeId(4)));
+    assert!(plan(&story).is_none());
+    story.report(1).registers = Some(RegisterReport::NeedsRemovedHomes);
+    let proposed = plan(&story).unwrap();
+    assert!(proposed.step == RecoveryStep::GiveUp && proposed.change.unwrap().give_up);
+}
