@@ -3,7 +3,7 @@
 //! The row may have been one of the W copies of a completion or of a newer part. If the first row that arrives replaced
 //! it, an outdated home could open the upload again. So all other homes are read first.
 //!
-//! **Weak:** a repair that fails is not retried until a comparison or a client sends the row again.
+//! **Weak:** a repair that fails or exceeds the limit waits until a comparison or a client sends the row again.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -19,9 +19,12 @@ use crate::wire::load::Load;
 use crate::wire::message::{Message, MultipartRange, MultipartRow, OpId, Refusal};
 use crate::wire::operation::{Operation, OperationEvent, Progress};
 
+/// The most repairs in flight. One damaged block can hold the rows of many parts.
+const REPAIRS_MAX: usize = 256;
+
 pub(crate) struct UploadRepairOp {
     id: OpId,
-    /// The row that has met the damage, merged with the answers so far.
+    /// The incoming row whose write found the damage, merged with the answers so far.
     row: MultipartRow,
     waiting: Vec<NodeId>,
     deadline_us: u64,
@@ -35,7 +38,10 @@ impl UploadRepairOp {
             return;
         };
         let waiting = other_homes(step, &place, step.buckets().n_of(place.bucket));
-        if waiting.iter().all(|home| step.is_up(*home)) {
+        if waiting.iter().all(|home| step.is_up(*home))
+            && step.anti_entropy.repairing_uploads.len() < REPAIRS_MAX
+            && step.anti_entropy.repairing_uploads.insert(row.key.clone())
+        {
             let op = Self {
                 id: step.new_op(),
                 row,
@@ -47,6 +53,11 @@ impl UploadRepairOp {
         }
     }
 
+    fn finish(&self, step: &mut AntiEntropyStep<'_>) -> Progress {
+        step.anti_entropy.repairing_uploads.remove(&self.row.key);
+        Progress::Done
+    }
+
     fn advance(&self, step: &mut AntiEntropyStep<'_>) -> Progress {
         if !self.waiting.is_empty() {
             return Progress::Until(self.deadline_us);
@@ -54,7 +65,7 @@ impl UploadRepairOp {
         if !step.is_outlived(self.content_ms) && step.rows_mut().repair_multipart_row(&self.row).is_ok() {
             step.anti_entropy.records_repaired += 1;
         }
-        Progress::Done
+        self.finish(step)
     }
 }
 
@@ -90,13 +101,13 @@ impl Operation<AntiEntropyLayer> for UploadRepairOp {
     }
 
     fn reply(&mut self, step: &mut AntiEntropyStep<'_>, from: NodeId, message: Message) -> Progress {
-        // Nothing can be had from a home whose row is damaged too, however long this node waits.
+        // A home whose row is damaged too counts as read, because both repairs would otherwise wait for each other.
         let Message::ReadMultipartReply {
             result: result @ (Ok(_) | Err(Refusal::Damaged)),
             ..
         } = message
         else {
-            return Progress::Done;
+            return self.finish(step);
         };
         for theirs in result.into_iter().flatten().flat_map(|(rows, _)| rows) {
             if let Some(merged) = merge_values(self.row.space, Some(&self.row.value), &theirs.value) {
@@ -107,12 +118,12 @@ impl Operation<AntiEntropyLayer> for UploadRepairOp {
         self.advance(step)
     }
 
-    fn timer(&mut self, _: &mut AntiEntropyStep<'_>) -> Progress {
-        Progress::Done
+    fn timer(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
+        self.finish(step)
     }
 
-    fn layout_changed(&mut self, _: &mut AntiEntropyStep<'_>) -> Option<Progress> {
-        Some(Progress::Done)
+    fn layout_changed(&mut self, step: &mut AntiEntropyStep<'_>) -> Option<Progress> {
+        Some(self.finish(step))
     }
 
     fn peer_down(&mut self, step: &mut AntiEntropyStep<'_>, _: NodeId) -> Progress {

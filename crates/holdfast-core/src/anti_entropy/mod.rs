@@ -69,6 +69,8 @@ pub(crate) struct AntiEntropy {
     next_registry_repair_us: Option<u64>,
     /// Keys being repaired, so that a popular stale key is repaired only once.
     repairing: BTreeSet<Place>,
+    /// The keys of the rows of uploads and parts that are being repaired.
+    repairing_uploads: BTreeSet<Vec<u8>>,
     chunk_repairs: ChunkRepairs,
     /// Homes to which a handoff is running.
     handing_off: BTreeSet<NodeId>,

@@ -17,13 +17,14 @@ use crate::types::ids::NodeId;
 use crate::types::old_copy::OldRecordsCursor;
 use crate::types::place::{Place, after_key};
 use crate::types::storage::{ReadError, Space, Storage};
+use crate::wire::effect::{Effect, Notice};
 use crate::wire::format::record::decode_row;
 use crate::wire::layout_message::MovedRows;
 use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId, RecordCopy};
 use crate::wire::operation::{Operation, OperationEvent, Progress, RESEND_MS};
 
-/// A page of old records. The default is the last page, and stands for rows that no longer exist.
+/// A page of old records. The default is an empty last page, for an old copy that has been deleted.
 #[derive(Clone, Default, Debug)]
 pub struct OldRecords {
     rows: MovedRows,
@@ -31,7 +32,7 @@ pub struct OldRecords {
 }
 
 impl OldRecords {
-    /// Reads a page of the rows that went aside, and skips damaged records. The runtime calls this without the node.
+    /// Reads a page of an old copy, and skips damaged records. The runtime calls this outside the core's lock.
     pub fn read(old: &dyn Storage, cursor: &OldRecordsCursor) -> Result<Self, ReadError> {
         let (mut keys, mut rows) = (Vec::new(), MovedRows::default());
         scan_skipping_corruption(old, Space::Rows, &cursor.from, &END, &mut |key, row| {
@@ -46,7 +47,7 @@ impl OldRecords {
         }
         let next = match keys.get(PAGE_ROWS_MAX - 1) {
             Some(last) => Some((cursor.copy_index, after_key(last))),
-            // These rows were themselves being refilled after a rollback, so the earlier ones are needed too.
+            // This copy was still refilling after an earlier rollback, so the copy before it must be read too.
             None => is_rolled_back(old).then(|| (cursor.copy_index + 1, Vec::new())),
         };
         let next = next.map(|(copy_index, from)| OldRecordsCursor { copy_index, from });
@@ -72,13 +73,35 @@ pub(crate) struct OldRecordsOp {
     id: OpId,
     page: OldRecords,
     is_merged: bool,
+    has_reported_failure: bool,
 }
 
 impl OldRecordsOp {
-    pub(crate) fn spawn(step: &mut ReplicaStep<'_>, mut page: OldRecords) {
-        (page.rows.records).retain(|(place, _)| step.disk().takes_old_record(place));
-        let (id, is_merged) = (step.new_op(), false);
-        step.io_mut().spawned.push(Box::new(Self { id, page, is_merged }));
+    pub(crate) fn spawn(step: &mut ReplicaStep<'_>, page: OldRecords) {
+        let op = Self {
+            id: step.new_op(),
+            page,
+            is_merged: false,
+            has_reported_failure: false,
+        };
+        step.io_mut().spawned.push(Box::new(op));
+    }
+
+    fn merge(&mut self, step: &mut ReplicaStep<'_>) {
+        // A sound home may have returned since the page was read, so each attempt checks the records again.
+        (self.page.rows.records).retain(|(place, _)| step.disk().takes_old_record(place));
+        match step.rows_mut().merge_moved(&self.page.rows) {
+            Ok(()) => {
+                self.is_merged = true;
+                let seq = step.io().storage.last_write();
+                step.disk_mut().wait(seq, SyncWaiter::OwnCopy(self.id));
+            }
+            Err(_) if self.has_reported_failure => {}
+            Err(cause) => {
+                self.has_reported_failure = true;
+                step.emit(Effect::Notice(Notice::OldRecordsDelayed(cause)));
+            }
+        }
     }
 }
 
@@ -101,10 +124,8 @@ impl Operation<ReplicaLayer> for OldRecordsOp {
 
     /// A merge that fails, as on a full disk, is retried.
     fn timer(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
-        if !self.is_merged && step.rows_mut().merge_moved(&self.page.rows).is_ok() {
-            self.is_merged = true;
-            let seq = step.io().storage.last_write();
-            step.disk_mut().wait(seq, SyncWaiter::OwnCopy(self.id));
+        if !self.is_merged {
+            self.merge(step);
         }
         Progress::Until(step.now().after_ms(RESEND_MS))
     }

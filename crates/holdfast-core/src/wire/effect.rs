@@ -15,7 +15,7 @@ use crate::types::ids::NodeId;
 use crate::types::invariant::DeletionCheck;
 use crate::types::old_copy::OldRecordsCursor;
 use crate::wire::load::{Load, LoadToken};
-use crate::wire::message::{Envelope, OpId};
+use crate::wire::message::{Envelope, OpId, Refusal};
 use crate::wire::request::Answer;
 
 /// Names a client's request. Chosen by the runtime, unique per process.
@@ -65,6 +65,8 @@ pub enum Notice {
     TakeOverRefused(LayoutRefusal),
     /// The layout has the change that this node has proposed.
     DutyDone(DiskDuty),
+    /// A rolled-back disk cannot store its old records, and keeps trying (rule T7).
+    OldRecordsDelayed(Refusal),
     /// A deletion has failed its last check, and the data stay. `key` is that of the row or chunk on disk.
     DeletionRefused {
         check: DeletionCheck,

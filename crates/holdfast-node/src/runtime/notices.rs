@@ -23,6 +23,10 @@ impl Inner {
                     );
                 }
             }
+            Notice::OldRecordsDelayed(cause) => error!(
+                ?cause,
+                "the old records cannot be stored, so this disk keeps trying. Free space on it, or check it"
+            ),
             Notice::DutyDelayed(DiskDuty::DeclareDisks, obstacle) => {
                 info!(
                     "further disks cannot join yet: {}",

@@ -93,14 +93,21 @@ pub(crate) fn closes_upload(row: &MultipartRow) -> bool {
     row.space == Space::Uploads && is_closed(&row.value)
 }
 
+/// Whether a row has the highest state of an upload, so that no other row can be newer.
+fn completes_upload(row: &MultipartRow) -> bool {
+    row.space == Space::Uploads && decode_upload(&row.value).is_ok_and(|row| row.info.state == UploadState::Completed)
+}
+
 impl Rows<'_> {
     /// Adds rows to a batch, merged with those on disk. Rows that would not change are left out. A damaged row may
-    /// have been newer, so it is repaired first, unless the new row closes the upload.
+    /// have been newer, so it is repaired first, unless the new row completes the upload.
     pub(crate) fn merge_multipart_rows(&mut self, rows: &[MultipartRow], batch: &mut Batch) -> Result<(), Refusal> {
         let mut stored = Vec::new();
         for row in rows {
             match self.io().storage.get(row.space, &row.key) {
-                Err(ReadError::Corrupt) if !closes_upload(row) && !self.is_planted(Planted::DamagedUploadReopened) => {
+                Err(ReadError::Corrupt)
+                    if !completes_upload(row) && !self.is_planted(Planted::DamagedUploadReopened) =>
+                {
                     let content_ms = self.io().content_ms;
                     self.io_mut().follow_ups.upload_repairs.push((row.clone(), content_ms));
                 }

@@ -6,7 +6,8 @@ use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::old_copy::KeptData;
 use holdfast_core::types::planted::Planted;
-use holdfast_core::wire::message::Message;
+use holdfast_core::wire::effect::Notice;
+use holdfast_core::wire::message::{Message, Refusal};
 use holdfast_core::wire::request::{Answer, Put, PutValue, Request, WriteChunk};
 use holdfast_store::MemoryStore;
 
@@ -213,4 +214,20 @@ fn the_sweep_removes_the_kept_piece_of_a_deleted_object() {
     roll_back(&mut cluster, snapshots);
     assert!(!is_collected(&cluster));
     assert!(happens(&mut cluster, 3 * COLLECTION_MS, is_collected));
+}
+
+/// A full disk retried the merge of its old records in silence, so giving up seemed to do nothing.
+#[test]
+fn a_full_disk_reports_once_that_it_cannot_store_its_old_records() {
+    let (mut cluster, [a, b, c, _]) = four_nodes_with_bucket(None);
+    must_put(&mut cluster, 1, a, value("old"));
+    let snapshots = take_snapshots(&mut cluster, &[a, b, c]);
+    roll_back(&mut cluster, snapshots);
+    cluster.nodes[a].1.exhaust();
+    cluster.feed(a, Input::GiveUpRefill);
+    cluster.pass_ms(20_000);
+    assert_eq!(cluster.notices, [Notice::OldRecordsDelayed(Refusal::DiskFull)]);
+    cluster.nodes[a].1.set_full(false);
+    cluster.pass_ms(20_000);
+    assert!(stored(&cluster, a, "k").is_some());
 }

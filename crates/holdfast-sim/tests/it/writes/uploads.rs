@@ -246,3 +246,35 @@ fn a_part_is_collected_that_a_home_named_before_it_learned_of_the_abort() {
     cluster.pass_ms(100 * MINUTE_MS);
     assert!((0..4).all(|at| !has_chunk(&cluster, at)));
 }
+
+/// An abort raced with a completion, and then replaced the damaged row of the completed upload. The object kept its
+/// chunks, but a repeated completion could be told that the upload does not exist.
+#[test]
+fn a_late_abort_does_not_replace_a_damaged_completion() {
+    holds_only_without(
+        Planted::DamagedUploadReopened,
+        four_nodes_with_bucket,
+        |cluster, [a, b, c, _]| {
+            upload_chunk(cluster, a);
+            cluster.delay(|_, _, message| matches!(message, Message::WriteMultipart { .. }));
+            cluster.begin(9, c, upload(settings(2), UploadStep::Abort { id: UPLOAD }));
+            cluster.part(b, c);
+            complete(cluster, b);
+            damage(cluster, a, Space::Uploads, &place("k"));
+
+            // The abort arrives twice, but only one repair asks the two other homes.
+            cluster.delayed.extend_from_within(..);
+            cluster.delay(|_, _, message| matches!(message, Message::ReadMultipart { .. }));
+            cluster.deliver_delayed();
+            assert!(cluster.delayed.len() <= 2);
+            cluster.end_delays();
+            let row = cluster.nodes[a].1.get(Space::Uploads, &place("k").upload_key(UPLOAD));
+            let row = decode_upload(row.expect("repaired").expect("created")).expect("an upload");
+
+            cluster.join(b, c);
+            cluster.pass_ms(100 * MINUTE_MS);
+            assert!(has_chunk(cluster, a));
+            row.info.state == UploadState::Completed
+        },
+    );
+}
