@@ -1,11 +1,13 @@
 //! Replaces members that have been dead for an hour (rules L2, T4). `duties.rs` does it at once for swapped disks.
 //!
-//! The autopilot acts only if the budget covers all members that are away. More of them may be cut off together, and
-//! be acknowledging writes that no other member has. It leaves alone a node that was stopped in order or is in
+//! The autopilot acts only if the budget covers all members that are away. A larger group may be behind a network
+//! partition, and be acknowledging writes that no other member has.
+//!
+//! It leaves alone a node that was stopped in order or is in
 //! maintenance, and the disks of a silent host. It never lowers the number of copies, or of their zones or hosts.
 //! The autopilot never leaves a slot empty, or reduces the failures that a stripe survives (rule E8).
 //!
-//! **Weak**: every member that goes down or returns begins the wait again.
+//! **Weak**: the timer restarts whenever a member goes down or returns.
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
@@ -75,13 +77,13 @@ impl AutopilotObstacle {
 #[derive(Clone, PartialEq, Eq)]
 pub(super) struct Outage {
     down: BTreeSet<NodeId>,
-    /// Those that nobody expects back. There is at least one.
+    /// Those of `down` that have failed, as opposed to being stopped on purpose. There is at least one.
     dead: Vec<NodeId>,
 }
 
 impl LayoutStep<'_> {
-    /// The outage whose time is up. A timer for each member would remove the last one to return from a long
-    /// partition, seconds before it does. A restart of this node begins the wait again, too.
+    /// The present outage, if it has lasted for the autopilot's wait. It has one timer, which a restart of this node
+    /// resets. With a timer for each member, the last one to reconnect after a long partition would be removed at once.
     pub(super) fn overdue_members(&mut self) -> Option<Outage> {
         let (outage, now_us) = (self.outage(), self.now().mono_us);
         let known = self
@@ -95,7 +97,7 @@ impl LayoutStep<'_> {
         if known.is_none() || wait_ms == 0 {
             self.work.stats.autopilot_blocked = None;
         }
-        // A running change keeps this node busy with surveys, which must not use up the attempt.
+        // Nothing can be proposed during a survey or a vote, so the outage stays due until that has ended.
         if !is_due || self.work.steering > 0 || self.waits_while_joint() {
             self.work.outage = outage.map(|outage| (outage, since_us));
             return None;
@@ -166,7 +168,7 @@ impl LayoutStep<'_> {
                 Ok(next) => return Ok(next),
                 Err(obstacle) => obstacle,
             };
-            // One spare for two dead disks still rebuilds the pieces of one.
+            // With too few spares, we replace only the dead members that have one.
             let paired = Vec::from_iter(pairs.iter().map(|(old, _)| *old));
             if may_remove_some
                 && paired.len() < dead.len()

@@ -98,8 +98,8 @@ impl SurveyOp {
     }
 }
 
-/// Whether only their host covers some members that are away. Once chunks move, their removal would have to give up
-/// writes, and the handover could not end without it (rule T4).
+/// Whether some members that are down are within the budget only because they share a host. Settling would end that
+/// cover: the handover would wait for them, and removing them would then mean giving up writes (rule T4).
 fn would_end_host_cover(step: &LayoutStep<'_>) -> bool {
     let layout = step.layout();
     let members = layout.members().iter().map(|member| member.id);

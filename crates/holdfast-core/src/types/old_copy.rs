@@ -1,6 +1,7 @@
-//! What a disk keeps when it proves to be an old copy (rule T7). Both stores carry this out.
+//! What a disk keeps when it proves to be an old copy (rule T7). The real and the simulated store share this.
 //!
-//! Old records could bring back what was deleted, so they go aside. A piece cannot, and it may be the last one.
+//! Old records could bring back what was deleted, so they are moved aside. Pieces stay, because they cannot
+//! revive an object and may be a chunk's last copy.
 
 use alloc::vec::Vec;
 
@@ -36,7 +37,7 @@ impl KeptData {
 /// Where a page of old records begins.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct OldRecordsCursor {
-    /// Which of the rows that went aside: 0 for the latest, 1 for those before.
+    /// Which old copy is read: 0 for the latest, 1 for the one before it.
     pub copy_index: usize,
     pub from: Vec<u8>,
 }

@@ -25,9 +25,9 @@ use crate::wire::effect::Effect;
 /// What the status shows of a refill. Both are false on a disk that is not refilling.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct RefillStatus {
-    /// The disk was an old copy. It has kept its pieces, and its records lie aside.
+    /// The disk was an old copy. It has kept its pieces, and its records have been moved aside.
     pub is_rolled_back: bool,
-    /// It has copied all that the sound members that are up have, and that is too little.
+    /// The disk has copied from every sound member that is up, but needs more sources to finish.
     pub is_stuck: bool,
 }
 
@@ -37,20 +37,20 @@ enum GivingUp {
     No,
     /// An operator has given up. That takes effect once the refill is stuck.
     Ordered,
-    /// Old records are being read. The sound homes are known only for this layout.
+    /// Old records are being read. Another layout has other homes, so reading restarts if this one changes.
     TakingOldRecords(LayoutStamp),
 }
 
 #[derive(Default, Debug)]
 pub(crate) struct RefillState {
     pub(super) status: RefillStatus,
-    /// The members that were seen refilling since this disk was rolled back. They never count as sound homes,
-    /// or the first to give up would hide the old records of the others.
+    /// The members that were seen refilling since this disk was rolled back. They never count as sound homes.
+    /// Otherwise, once one of them had given up, the others would skip their own old records, which may be newer.
     fellows: BTreeSet<NodeId>,
     giving_up: GivingUp,
 }
 
-/// Whether these rows began with a rollback, and are not refilled yet.
+/// Whether this store has replaced an old copy, and has not finished its refill.
 pub(crate) fn is_rolled_back(storage: &dyn Storage) -> bool {
     storage.get(Space::Meta, ROLLED_BACK_KEY) != Ok(None)
 }
@@ -82,7 +82,7 @@ impl Disk<'_> {
         }
     }
 
-    /// Runs at the end of each input.
+    /// Updates whether the refill is stuck, and if so carries out an order to give up. Runs at the end of each input.
     pub(crate) fn judge_refill(&mut self) {
         if !self.state.trust.is_filling() {
             return;
@@ -139,7 +139,8 @@ impl Disk<'_> {
             && !homes().any(|home| self.state.trust.has_copied(home) && !refill.fellows.contains(&home))
     }
 
-    /// Rows of the registry never return, because they would revive revoked keys and deleted buckets.
+    /// Whether an old record may be merged. Rows of the registry never are, because they would revive revoked keys and
+    /// deleted buckets.
     pub(in crate::replica) fn takes_old_record(&self, place: &Place) -> bool {
         let bucket = self.buckets().registry().bucket_by_id(place.bucket);
         self.state.refill.giving_up == GivingUp::TakingOldRecords(self.layout().stamp())
