@@ -51,9 +51,9 @@ pub enum Planted {
     HandoverSkipsAbsentHomes,
     /// T1: without codes, a wiped disk counts again before it has its chunks.
     RefillEndsWithRows,
-    /// Breaks rule E8: a refill ends without the members that are down.
+    /// E8: a refill ends without the members that are down.
     RefillSkipsAbsentMembers,
-    /// Breaks rule G4: a removal assumes that refilling members hold their copies.
+    /// G4: a removal assumes that refilling members hold their copies.
     RemovalTrustsRefillingMembers,
     /// T4: neither the autopilot nor a swapped disk acts in a joint layout.
     AutopilotWaitsWhileJoint,

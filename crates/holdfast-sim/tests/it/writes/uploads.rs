@@ -45,11 +45,12 @@ pub(crate) fn complete(cluster: &mut SmallCluster, at: usize) {
     let PutValue::Object {
         etag,
         headers,
-        body: StoredBody::Chunked { manifest, .. },
+        body: StoredBody::Chunked { mut manifest, .. },
     } = chunked_value()
     else {
         unreachable!()
     };
+    manifest.parts[0].id = chunk().part;
     let step = UploadStep::Complete {
         id: UPLOAD,
         etag,
