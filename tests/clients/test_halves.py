@@ -1,14 +1,19 @@
 """Half of a machine's disks serve reads and take over on command, and two halves that have both done so stay apart (rules T5, T6)."""
 
+import itertools
 import json
 import os
 import random
 import signal
+from collections.abc import Callable
+from pathlib import Path
 
 import pytest
 import requests
 from botocore.exceptions import ClientError
-from fixtures.machine import ACCESS_KEY, SECRET_KEY, contents
+from fixtures.machine import ACCESS_KEY, SECRET_KEY, Machine, contents
+from fixtures.operations import READS, WRITES, Operations
+from fixtures.rack import Rack, Shape
 from fixtures.site import PROGRESS_S_MAX
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(900)]
@@ -144,6 +149,52 @@ def test_a_half_serves_reads_and_takes_over_after_the_swap(new_machine, work, ha
     machine.launch(paths, *FLAGS)
     wait_for_half(machine, half)
     assert_is_read_only(machine, bodies, upload)
+
+
+@pytest.mark.parametrize("phase", ["filling", "moving"])
+@pytest.mark.parametrize("disks", [2, 4], ids=["new-disk-of-mirror", "second-of-four"])
+def test_a_disk_that_dies_during_a_rebuild_loses_nothing(new_machine: Callable[..., Machine], work: Path, disks: int, phase: str) -> None:
+    rack = Rack(new_machine, work, Shape(1, disks, f"Can lose {disks // 2} disk"))
+    machine, is_mirror = rack.first, disks == 2
+    rack.wait_until_ready()
+    operations = Operations(machine.s3())
+    assert operations.served(machine.s3()) == READS | WRITES
+    # The lower throttle holds up the records, and the higher one only the bodies.
+    machine.holdfast("cluster", "tune", "--throttle", "10" if phase == "filling" else "32KiB", "--yes")
+
+    def swap_and_recover(may_give_up: bool) -> None:
+        rack.bring_new_hardware()
+        machine.launcher.send_signal(signal.SIGHUP)
+
+        def is_replaced() -> bool:
+            if proposal := machine.get("/v1/cluster/recovery").get("proposal"):
+                assert may_give_up or not proposal["gives_up"], proposal
+                request = json.dumps({"id": proposal["id"], "give_up": may_give_up}).encode()
+                # The command would wait for the rebuild. A proposal that a new disk has overtaken is refused.
+                with machine.request("POST", "/v1/cluster/recovery", request) as answer:
+                    print(proposal["summary"], answer.status)
+            return [member["up"] for member in machine.status()["members"] if member["role"] == "serving"] == [True] * disks
+
+        machine.wait_for(is_replaced, bool)
+
+    rack.lose((0,))
+    swap_and_recover(may_give_up=False)
+    machine.wait_for(lambda: machine.get("/v1/layout/status")["progress"]["phase"], lambda seen: seen == phase)
+    rack.wait_until_ready()
+    assert machine.status()["tolerance"].startswith("Can lose") == (not is_mirror and phase == "moving")
+    if is_mirror:
+        rack.numbers = itertools.count(disks)
+    rack.lose((0,))
+    for is_restarted in (False, True):
+        if is_restarted:
+            rack.restart()
+        wait_for_half(machine, disks - 1)
+        assert operations.served(machine.s3(), READS) == READS
+    # The layout does not record which disk of a mirror is the new one, so the loss of either exceeds the budget.
+    swap_and_recover(may_give_up=is_mirror)
+    machine.holdfast("cluster", "tune", "--throttle", "64MiB", "--yes")
+    rack.follow_the_status()
+    assert operations.served(machine.s3()) == READS | WRITES
 
 
 def test_two_halves_that_have_both_taken_over_are_neither_served_nor_changed(new_machine, work):
