@@ -498,6 +498,8 @@ impl Operation<CoordinatorLayer> for PutOp {
                 // A home without room, or with a damaged copy, is treated like one that is down: a
                 // stand-in takes the write.
                 self.ask_stand_ins(step, Vote::No);
+                // The refusal may also be that of the stand-in for a home that is down.
+                self.ask_stand_ins(step, Vote::Down);
             }
         }
         self.judge(step)

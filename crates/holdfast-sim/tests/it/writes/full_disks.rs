@@ -109,21 +109,26 @@ fn the_parts_of_an_upload_are_freed_once_and_only_with_their_object() {
     assert_eq!(cluster.nodes[0].0.garbage().bytes, u64::from(PART_BYTES));
 }
 
-/// Full stand-ins replaced each other until the deadline, and each was sent the record again and again.
+/// The full stand-ins of a full home replaced each other until the deadline. That of a dead home was not replaced at all.
 #[test]
-fn a_put_asks_no_stand_in_again_that_has_refused() {
-    let mut cluster = SmallCluster::new(6);
-    let list = cluster.layout.preference_list(place("k").partition);
-    let list = Vec::from_iter(list.map(|node| node.0 as usize - 1));
-    cluster.isolate(list[2]);
-    list[3..].iter().for_each(|at| cluster.nodes[*at].1.set_full(true));
-    // Each refusal is delivered by hand, because an endless exchange would not let the story go on.
-    cluster.delay(|_, _, message| matches!(message, Message::WriteReply { result: Err(_), .. }));
-    cluster.begin(1, list[0], put(settings(3), key("k")));
-    for _ in 0..3 {
-        let (from, to, refusal) = cluster.delayed.pop().expect("a stand-in has refused");
-        cluster.deliver(to, vec![(node_at(from), refusal)]);
+fn a_put_asks_each_full_stand_in_once() {
+    for is_home_down in [false, true] {
+        let mut cluster = SmallCluster::new(6);
+        let list = cluster.layout.preference_list(place("k").partition);
+        let list = Vec::from_iter(list.map(|node| node.0 as usize - 1));
+        list[2..].iter().for_each(|at| cluster.nodes[*at].1.set_full(true));
+        if is_home_down {
+            cluster.isolate(list[2]);
+        }
+        // Each refusal is delivered by hand, because an endless exchange would not let the story go on.
+        cluster.delay(|_, _, message| matches!(message, Message::WriteReply { result: Err(_), .. }));
+        cluster.begin(1, list[0], put(settings(3), key("k")));
+        for full in &list[2 + usize::from(is_home_down)..] {
+            let (from, to, refusal) = cluster.delayed.pop().expect("the next member was asked");
+            assert_eq!(from, *full);
+            cluster.deliver(to, vec![(node_at(from), refusal)]);
+        }
+        assert!(cluster.delayed.is_empty());
+        assert!(matches!(&cluster.answers()[..], [Answer::WriteFailed(error)] if error.fault == WriteFault::DiskFull));
     }
-    assert!(cluster.delayed.is_empty());
-    assert!(matches!(&cluster.answers()[..], [Answer::WriteFailed(error)] if error.fault == WriteFault::DiskFull));
 }
