@@ -533,6 +533,21 @@ class Chunks(TypedDict):
     status: Success
 
 
+class CopiedSettings(TypedDict):
+    """What a copy of settings has changed, or would change"""
+    changes: list[str]
+    status: Success
+    warnings: list[str]
+
+
+class CopySettings(TypedDict):
+    """Gives a replica the settings of its origin. It may have secrets"""
+    definition: dict[str, Any]
+    dry_run: NotRequired[bool]
+    keys: dict[str, Any]
+    origin_id: str
+
+
 class BatchDeletion(TypedDict):
     """An object to delete"""
     key: str
@@ -1648,6 +1663,7 @@ class RepairBegun(TypedDict):
     node: Node
     repair: NotRequired[Repair | None]
     status: Success
+    degraded_keys: list[UnhealedKey]
     joined: bool
 
 
@@ -2368,3 +2384,4 @@ class RepairTold(TypedDict):
     node: Node
     repair: NotRequired[Repair | None]
     status: Success
+    degraded_keys: list[UnhealedKey]

@@ -919,6 +919,14 @@ class Operations(Transport):
         """
         return self._json(Request("POST", "/v1/replicas/{}/promote", [bucket]))
 
+    def copy_replica_settings(self, bucket: str, body: models.CopySettings) -> models.CopiedSettings:
+        """Copy settings and keys to a replica
+
+        The replica gets the settings of its origin, except for events, access log and replication. A copied key works only in the
+        replicas for which it was copied. It is 409 if the bucket is no replica of this origin, or a key's id is taken.
+        """
+        return self._json(Request("POST", "/v1/replicas/{}/settings", [bucket], json=body))
+
     def return_versions(self, bucket: str, body: Body, *, headers: Mapping[str, str] | None = None) -> Response:
         """Write versions of a failback
 
