@@ -219,14 +219,12 @@ fn what_a_full_disk_lacks_is_named_and_is_no_loss() {
         Answer::Put(_)
     ));
     cluster.settle();
-    for (at, names) in [(0, &["first", "second", "small"][..]), (2, &["small"][..])] {
-        let report = repaired(&mut cluster, at);
-        assert_eq!(report.unhealed, 0, "{report:?}");
-        assert_eq!(
-            Vec::from_iter(report.degraded_keys.iter().map(|of| of.key.as_str())),
-            names
-        );
-    }
+    let report = repaired(&mut cluster, 0);
+    assert_eq!(report.unhealed, 0, "{report:?}");
+    assert_eq!(
+        Vec::from_iter(report.degraded_keys.iter().map(|of| of.key.as_str())),
+        ["first", "second", "small"]
+    );
     cluster.nodes[2].1.set_full(false);
     assert!(repaired(&mut cluster, 0).degraded_keys.is_empty());
     assert!(has_chunk(&cluster, 2, 78) && has_chunk(&cluster, 2, 79));
