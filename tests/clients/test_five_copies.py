@@ -67,6 +67,7 @@ def assert_repair_names_what_is_missing(machine: Machine, full: Path, keys: list
     missing = set(filter(belongs_there, keys)) - {piece.key for piece in pieces_in(full)}
     assert done.returncode == 6 and f"No room is left on a:{full}" in done.stdout
     assert missing and missing <= named and stored and not stored & named
+    assert done.stdout.count("could not compare") == 1
     assert "data_loss" not in machine.findings()
 
 

@@ -1,7 +1,7 @@
 //! Describes a repair: a line for each node, and in the end a sentence about what was checked,
 //! damaged, different and healed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use holdfast_client::field;
@@ -306,6 +306,7 @@ fn skipped_sentences(members: &[RepairingNode]) -> Vec<String> {
         _ => None,
     };
     let mut sentences: Vec<String> = members.iter().filter_map(left).collect();
+    let mut incomplete: BTreeMap<String, Vec<&str>> = BTreeMap::new();
     for member in members.iter().filter(|member| member.state == RepairState::Over) {
         let others = member.report().into_iter().flat_map(|report| &report.typed().left_out);
         let others = others.map(|other| other.name.as_str()).filter(|name| {
@@ -315,13 +316,14 @@ fn skipped_sentences(members: &[RepairingNode]) -> Vec<String> {
         });
         let others: Vec<&str> = others.collect();
         if !others.is_empty() {
-            let others = others.join(" and ");
-            sentences.push(format!(
-                "{} could not compare all that it holds with {others}",
-                member.name
-            ));
+            incomplete.entry(others.join(" and ")).or_default().push(&member.name);
         }
     }
+    sentences.extend(
+        incomplete
+            .iter()
+            .map(|(others, names)| format!("{} could not compare everything with {others}", names.join(", "))),
+    );
     sentences
 }
 
