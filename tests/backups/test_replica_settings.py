@@ -55,8 +55,8 @@ def test_copied_keys_work_only_in_their_replicas_and_replace_no_other_key(site: 
     replicate(site, second, "photos", "videos")
     wait_for(site, is_sent)
     app, bounded, both = client(second, "app"), client(second, "bounded"), ["--key=app", "--key=bounded"]
-    for flag, why in (("--key=taken", "collides"), ("--key=filler", "may replicate"), ("--key=typo", "no access key"), ("--key=app", "--yes")):
-        refused = site.holdfast("replication", "copy-settings", "photos", *address(second), *both, flag, check=False)
+    for name, why in (("taken", "collides"), ("filler", "may replicate"), ("typo", "no access key"), ("app", "--yes")):
+        refused = site.holdfast("replication", "copy-settings", "photos", *address(second), *both, "--key", name, check=False)
         assert refused.returncode and why in refused.stderr
     assert copy(site, second, *both, "--dry-run") == copy(site, second, *both) == ["add key app", "add key bounded"]
     assert copy(site, second, *both) == []
@@ -108,7 +108,11 @@ def test_copied_limits_bind_clients_but_never_the_origin(site: Site, new_site: C
     second.holdfast("replication", "promote", "photos", "--yes")
     assert refusal(there.put_object, **PHOTOS, Key="refused", Body=b"x")[1] == "QuotaExceeded"
     there.delete_object(**PHOTOS, Key="large")
-    site.holdfast("replication", "failback", "photos", *address(second, "--from"), "--yes")
+    failback = ["replication", "failback", "photos", *address(second, "--from"), "--yes"]
+    denied = site.holdfast(*failback, check=False)
+    assert "ReplicateObject" in denied.stderr and "offsite/photos takes writes" in denied.stderr
+    a.delete_bucket_policy(**PHOTOS)
+    site.holdfast(*failback)
     assert keys_of(here, "photos") == ["before the promotion"]
     assert_arrives("after the failback")
 
