@@ -12,7 +12,7 @@ from fixtures.cluster import until
 from fixtures.comparison import assert_holds, inventory, listed_versions, read, refusal
 from fixtures.contents import MIB, PART_BYTES_MIN, days_from_now, put, put_many, put_parts, tag_set
 from fixtures.faulty_proxy import error, proxying
-from fixtures.site import PROGRESS_S_MAX
+from fixtures.site import PROGRESS_S_MAX, wait_for_status
 from test_replication import CUSTOMER_KEY, assert_equal, is_sent, keys_of, replicate, versioned_bucket, wait_for
 
 pytestmark = pytest.mark.soak
@@ -189,33 +189,43 @@ def test_removed_versions_stay_away_and_null_versions_keep_their_place(sites):
 
 
 @one_node
-@pytest.mark.parametrize("keeps_queue", [True, False])
-def test_no_removal_is_undone_without_consent(sites: Sites, keeps_queue: bool) -> None:
-    """`--yes` brought removed versions back. After the replication had been turned off and on, they were not even listed."""
+def test_no_removal_is_undone_without_consent(sites: Sites) -> None:
+    """`--yes` brought removed versions back, no flag kept them away, and a queued removal was dated 1970."""
     a, first = versioned_bucket(sites.first), sites.first
-    ids = {key: put(a, "photos", key) for key in ("before", "after", "unwanted")}
+    ids = {key: put(a, "photos", key) for key in ("before", "after")}
     sites.replicate()
-    for key in ("before", "unwanted"):
-        a.delete_object(**PHOTOS, Key=key, VersionId=ids[key])
+    a.delete_object(**PHOTOS, Key="before", VersionId=ids["before"])
     sites.promote()
     a.delete_object(**PHOTOS, Key="after", VersionId=ids["after"])
-    if not keeps_queue:
-        first.holdfast("bucket", "set", "photos", "--replicate-to", "off")
-        first.holdfast("bucket", "set", "photos", "--replicate-to", "offsite/photos")
-    fates = sites.fail_back("--dry-run")[0]
-    assert fates["before"] == fates["unwanted"] == "restored"
-    assert fates["after"] == "deleted" or not keeps_queue
+    put(sites.b, "photos", "new")
+    assert sites.fail_back("--dry-run")[0] == {"before": "restored", "after": "deleted"}
     for flags in ([], ["--yes"]):
         refused = first.holdfast(*sites.command, *flags, check=False)
-        assert refused.returncode == 2 and "removed or lost would come back" in refused.stderr
+        assert refused.returncode == 2 and "removed or lost would come back" in refused.stderr and "1970-" not in refused.stdout
     assert not keys_of(a, "photos") and not first.rest("GET", "/v1/replication")["replicas"]
+    # The rule sends no removals, so the final comparison reports that the replica still serves both.
+    done = first.holdfast(*sites.command, "--yes", "--keep-removed", check=False)
+    assert done.returncode == 6 and "stays only at the replica" in done.stdout
+    assert (keys_of(a, "photos"), keys_of(sites.b, "photos")) == (["new"], ["after", "before", "new"])
 
-    for key in ["unwanted"] if keeps_queue else ["unwanted", "after"]:
-        sites.b.delete_object(**PHOTOS, Key=key, VersionId=ids[key])
-    done = first.holdfast(*sites.command, "--yes", "--restore-removed", check=False)
-    assert keys_of(a, "photos") == ["before"]
-    # The rule sends no removals, so the final comparison reports that the replica still serves "after".
-    assert done.returncode == (6 if keeps_queue else 0)
+
+@one_node
+def test_a_removed_version_is_listed_and_restored_after_the_replication_was_off(sites: Sites) -> None:
+    """Such an origin was taken for a new bucket, so the version came back unlisted."""
+    a, first = versioned_bucket(sites.first), sites.first
+    removed = put(a, "photos", "cat")
+    sites.replicate()
+    a.delete_object(**PHOTOS, Key="cat", VersionId=removed)
+    sites.promote()
+    for target in ("off", "offsite/photos"):
+        first.holdfast("bucket", "set", "photos", "--replicate-to", target)
+    assert sites.fail_back("--dry-run")[0] == {"cat": "restored"}
+    command = [*sites.command, "--yes", "--restore-removed"]
+    assert "holdfast cluster free-space" in first.holdfast(*command, check=False).stderr
+    first.holdfast("cluster", "free-space")
+    wait_for_status(lambda: first.holdfast(*command, check=False).returncode, lambda status: status == 0)
+    assert keys_of(a, "photos") == ["cat"]
+    sites.assert_roles_are_restored("cat")
 
 
 @one_node

@@ -14,7 +14,7 @@ use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 
 use super::queue::lateness_ms;
 use super::state::{ReplicationOrders, ReplicationProgress, rules_digest};
-use crate::attributes::{Attributes, QueuedKey};
+use crate::attributes::{Attributes, ChangeKind, QueuedKey};
 use crate::backend::Backend;
 use crate::error::BackendResult;
 use crate::hidden_buckets::REPLICATION_BUCKET;
@@ -72,7 +72,11 @@ pub async fn page(backend: &Backend, bucket: &Bucket, after: &str) -> BackendRes
             key: write.key,
             kind: write.kind.word(),
             version: write.version,
-            date_ms: Tick(write.tick).millis(),
+            date_ms: match write.kind {
+                // A removal takes no tick, so its queue entry has the only date.
+                ChangeKind::Removal => entry.modified_ms,
+                _ => Tick(write.tick).millis(),
+            },
         }
     }));
     // The progress is read last, because the job notes that it owes a pass before it drops entries unsent.

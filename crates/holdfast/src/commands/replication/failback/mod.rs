@@ -71,8 +71,11 @@ pub struct FailbackArgs {
     /// Delete those objects here, too. With --yes, one of these two flags must decide
     #[arg(long, overrides_with = "keep_missing")]
     delete_missing: bool,
-    /// With --yes, accept that versions come back which were removed or lost here
+    /// Do not bring back the versions that were removed or lost here. The replica keeps them
     #[arg(long)]
+    keep_removed: bool,
+    /// Bring those versions back. With --yes, one of these two flags must decide
+    #[arg(long, overrides_with = "keep_removed")]
     restore_removed: bool,
     /// Only show the differences; change nothing
     #[arg(long, short = 'n')]
@@ -91,6 +94,7 @@ struct Failback {
     target: String,
     keeps_missing: bool,
     is_new_origin: bool,
+    keeps_removed: bool,
     report: FailbackReport,
     /// What the rounds have carried out so far.
     done: FailbackCounts,
@@ -106,6 +110,7 @@ pub async fn run(args: &FailbackArgs, json: bool) -> Result<(), Failure> {
         origin,
         keeps_missing: args.keep_missing,
         is_new_origin: false,
+        keeps_removed: args.keep_removed,
         report: FailbackReport::new(json),
         done: FailbackCounts::default(),
     };
@@ -140,7 +145,7 @@ pub async fn run(args: &FailbackArgs, json: bool) -> Result<(), Failure> {
             } else if let Some(restored) = failback.restored_text().filter(|_| !args.restore_removed) {
                 return Err(Failure::usage(
                     restored,
-                    "add --restore-removed, or first remove at the replica what must stay removed",
+                    "add --keep-removed, or --restore-removed if this site may have lost data",
                 ));
             }
             failback.switch(&ours, &theirs).await?;
@@ -264,7 +269,9 @@ impl Failback {
             }
         }
         self.report.out.flush()?;
-        let restored = self.restored_text().map_or_else(String::new, |text| text + ". ");
+        let restored = self
+            .restored_text()
+            .map_or_else(String::new, |text| text + ", unless you add --keep-removed. ");
         let warning = format!(
             "{restored}hf://{name} is read-only while the differences are copied, with {}. Then {target} becomes read-only, and about {} later clients must write here",
             amount(counts.deleted, "deletion"),
@@ -348,6 +355,7 @@ impl Failback {
         let theirs = self.replica.state().await?;
         let mut past = self.origin.past(theirs.returned_ms).await?;
         (past.keeps_missing, past.is_new_origin) = (self.keeps_missing, self.is_new_origin);
+        past.keeps_removed = self.keeps_removed && !self.is_new_origin;
         let sender = ReplicaOrigin {
             id: theirs.id,
             bucket: self.replica.name.clone(),

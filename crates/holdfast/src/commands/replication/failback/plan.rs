@@ -32,6 +32,8 @@ pub struct SharedPast {
     pub keeps_missing: bool,
     /// Another bucket has filled the replica, so a version that we lack is not one that we have removed.
     pub is_new_origin: bool,
+    /// The operator says that we have lost nothing, so no version from before the promotion is copied back.
+    pub keeps_removed: bool,
 }
 
 /// What becomes of a write on which the sites disagree.
@@ -58,6 +60,8 @@ pub enum WriteFate {
     Removed,
     /// We have removed or lost a version that they still have. It comes back.
     Restored,
+    /// The same, but by the operator's choice it stays only at the replica.
+    Withheld,
 }
 
 /// One step in the stream to the origin.
@@ -175,7 +179,11 @@ impl SharedPast {
             let is_wanted = || self.is_new(it) || self.is_lost(it, &theirs[theirs.len() - 1], top);
             (Some(&at) > common && (held.contains_key(&identity(it)) || is_wanted())).then_some(it)
         });
-        let mut later = Vec::from_iter(later);
+        let is_withheld =
+            |it: &&PortableVersion| self.keeps_removed && !self.is_new(it) && !held.contains_key(&identity(it));
+        let (withheld, mut later): (Vec<_>, Vec<_>) = later.partition(is_withheld);
+        plan.fates
+            .extend(withheld.into_iter().map(|it| (it.clone(), WriteFate::Withheld)));
         if let Some(at) = later.iter().position(|it| is_null(it)) {
             // The values of a null version are written together, and replace all of ours.
             later.retain(|it| !is_null(it));

@@ -105,6 +105,7 @@ impl FailbackReport {
             }
             WriteFate::Removed => format!("the {write} is gone at the replica; it is deleted here, too"),
             WriteFate::Restored => "it is gone here, but the replica still has it; it comes back".to_owned(),
+            WriteFate::Withheld => "it is gone here, and stays only at the replica".to_owned(),
             WriteFate::Locked => "the replica lacks its lock, which still holds".to_owned(),
         };
         let (date, key) = (iso_date(version.date_ms), quote(&version.key));

@@ -72,6 +72,7 @@ impl SiteBucket {
                 now_ms: state.now_ms,
                 keeps_missing: false,
                 is_new_origin: false,
+                keeps_removed: false,
             });
         }
     }
