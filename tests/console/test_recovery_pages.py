@@ -2,6 +2,7 @@
 
 import os
 import signal
+from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -11,7 +12,7 @@ import pytest
 from botocore.exceptions import ClientError
 from fixtures.comparison import assert_holds, inventory, refusal
 from fixtures.contents import MIB, put, put_many
-from fixtures.machine import ACCESS_KEY, SECRET_KEY
+from fixtures.machine import ACCESS_KEY, SECRET_KEY, Machine
 from fixtures.small_disk import small_disk
 from playwright.sync_api import expect
 from test_disks_pages import opened  # noqa: F401
@@ -183,6 +184,34 @@ def test_half_of_a_mirror_is_recovered_in_the_dialog(bays, new_machine, opened):
         expect(figure(page, "Protection")).to_have_text("Can lose 1 disk", timeout=180_000)
     assert_holds(machine.s3(), expected)
     put(machine.s3(), "photos", "accepted")
+
+
+def test_a_loss_beyond_the_budget_needs_the_words_give_up(bays: Bays, new_machine: Callable[[str], Machine], opened: browser.Browser) -> None:  # noqa: F811
+    machine, directories = new_machine("nas"), bays.fill(3)
+    expected = {"photos": inventory(with_photos(machine, directories), "photos")}
+    # Afterwards the first disk has every object, so giving up loses none.
+    machine.holdfast("repair")
+    with opened.page(first_disk(machine, directories)) as page:
+        browser.sign_in(page, ACCESS_KEY, SECRET_KEY)
+        open_overview(page)
+        for directory in directories[1:]:
+            bays.pull(machine, directory)
+        expect(health(page)).to_contain_text("make a backup")
+        inspect(page, "beyond")
+
+        for directory in directories[1:]:
+            bays.insert(directory)
+        machine.wait_for(lambda: machine.get("/v1/cluster/recovery")["proposal"], bool)
+        press(page, "Recover…")
+        dialog = page.get_by_role("dialog", name="Recover")
+        expect(dialog).to_contain_text("lost for good")
+        dialog.get_by_role("textbox").fill("recover")
+        expect(dialog.get_by_role("button", name="Give up and recover")).to_be_disabled()
+        inspect(page, "give-up")
+        dialog.get_by_role("textbox").fill("give up")
+        press(page, "Give up and recover")
+        machine.wait_for_members(3)
+    assert_holds(machine.s3(), expected)
 
 
 def test_the_room_is_weighed_by_bytes_and_full_disks_keep_their_graphs(bays, new_machine, opened):  # noqa: F811
