@@ -220,7 +220,7 @@ impl ReadRepairOp {
         };
         step.anti_entropy.records_repaired += u64::from(ended == KeyRepairOutcome::Repaired);
         let others = other_homes(step, &self.place, self.n).len();
-        let has_failed = matches!(ended, KeyRepairOutcome::Failed | KeyRepairOutcome::NoRoom);
+        let has_failed = ended.is_failure();
         if !has_failed && self.answered >= others {
             step.hints_mut().end_repair(&self.place);
         }

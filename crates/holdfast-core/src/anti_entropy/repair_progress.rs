@@ -34,6 +34,12 @@ pub(crate) enum KeyRepairOutcome {
     Failed,
 }
 
+impl KeyRepairOutcome {
+    pub(crate) const fn is_failure(self) -> bool {
+        matches!(self, Self::NoRoom | Self::Failed)
+    }
+}
+
 /// What is remembered of the repair that is running, or of the last one.
 #[derive(Debug, Default)]
 pub(crate) struct RepairProgress {
@@ -154,24 +160,25 @@ impl RepairProgress {
             return;
         }
         self.report.healed.records += u64::from(ended == KeyRepairOutcome::Repaired);
-        if ended == KeyRepairOutcome::NoRoom {
-            self.note_degraded(&place.object_key());
-        }
-        if !self.tracked.remove(place) || ended != KeyRepairOutcome::Failed {
+        if !self.tracked.remove(place) || !ended.is_failure() {
             return;
         }
         if self.retried.contains(place) || self.failed.len() + self.retried.len() >= FAILED_MAX {
-            self.give_up(place);
+            self.give_up(place, ended);
         } else {
             self.failed.insert(place.clone());
         }
     }
 
-    fn give_up(&mut self, place: &Place) {
+    fn give_up(&mut self, place: &Place, ended: KeyRepairOutcome) {
         if self.given_up.len() < FAILED_MAX && !self.given_up.insert(place.clone()) {
             return;
         }
         self.count_unrepaired(Some(&place.object_key()));
+        if ended == KeyRepairOutcome::NoRoom {
+            self.report.without_room += 1;
+            self.note_degraded(&place.object_key());
+        }
     }
 
     /// Counts something that could not be repaired, and names its key if that is known.

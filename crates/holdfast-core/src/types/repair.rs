@@ -40,8 +40,10 @@ pub struct RepairReport {
     /// Rows and chunks that differed between this node and others.
     pub differences: u64,
     pub healed: Healed,
-    /// What could not be repaired: no other home that answered has it, or a home with room did not take it.
+    /// What could not be repaired: no other home that answered has it, or a home did not take it.
     pub unhealed: u64,
+    /// How many of those are intact records that a full disk could not store.
+    pub without_room: u64,
     /// The keys of the first [`NAMED_MAX`]. Not all that is damaged still says which key it was.
     pub unhealed_keys: Vec<ObjectKey>,
     /// The first [`NAMED_MAX`] keys whose copy or fragment a home lacks and could not store, as on a full disk.
@@ -122,6 +124,12 @@ impl Portion {
 }
 
 impl RepairReport {
+    /// What could not be repaired for another reason than a full disk, and so may be lost.
+    #[must_use]
+    pub const fn possibly_lost(&self) -> u64 {
+        self.unhealed.saturating_sub(self.without_room)
+    }
+
     /// The whole progress in thousandths. 1,000 only when the repair is over.
     #[must_use]
     pub fn permille(&self) -> u16 {

@@ -282,7 +282,7 @@ impl WatchState {
             master_key: Some(self.backend.keyring.last_report()),
             unsafe_no_sync: view.unsafe_no_sync,
             copies_lost: view.checked.copies_lost,
-            unhealed: node.repair_report().unhealed,
+            unhealed: node.repair_report().possibly_lost(),
             damaged: if scrub.is_running { scrub.damaged } else { 0 },
             registers: view.checked.registers.map(Into::into),
             hints: most_owed(view).map(|member| (member.id.0, member.hints_owed)).collect(),

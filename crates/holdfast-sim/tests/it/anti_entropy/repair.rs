@@ -205,7 +205,7 @@ fn a_member_that_is_away_is_named_and_not_waited_for() {
     assert!(report.ended_ms - report.begun_ms < 20_000, "{report:?}");
 }
 
-/// Records that a full disk refused counted as unhealed, so the status said that data may be lost. The chunks that it
+/// Records that a full disk refused counted as damage, so the status said that data may be lost. The chunks that it
 /// refused were not named at all.
 #[test]
 fn what_a_full_disk_lacks_is_named_and_is_no_loss() {
@@ -220,7 +220,7 @@ fn what_a_full_disk_lacks_is_named_and_is_no_loss() {
     ));
     cluster.settle();
     let report = repaired(&mut cluster, 0);
-    assert_eq!(report.unhealed, 0, "{report:?}");
+    assert_eq!((report.unhealed, report.possibly_lost()), (1, 0), "{report:?}");
     assert_eq!(
         Vec::from_iter(report.degraded_keys.iter().map(|of| of.key.as_str())),
         ["first", "second", "small"]
