@@ -121,10 +121,7 @@ impl ClusterHealth<'_> {
             let votes = format!("{name} has damaged votes on conditional writes");
             findings.extend(report.registers.map(|state| match state {
                 RegisterReport::Lost => HealthFinding {
-                    advice: format!(
-                        "restart {name} once with `--disk-lost=give-up`, and write the keys that its log names; their \
-                         last conditional write may be lost"
-                    ),
+                    advice: self.lost_register_advice(name),
                     ..FindingKind::DataLoss.says(format!("{votes}, and too few intact copies are left."))
                 },
                 _ => FindingKind::Repairing.says(format!("{votes}.")),
@@ -137,6 +134,18 @@ impl ClusterHealth<'_> {
             }
         }
         findings
+    }
+
+    /// The flag applies to every disk of a machine, and would let an empty or refilling one serve while incomplete.
+    fn lost_register_advice(&self, name: &str) -> String {
+        let is_refilling = self.members_up().any(|member| self.lacks_fragments(member));
+        if is_refilling || self.absent_members().next().is_some() || !self.idle.is_empty() {
+            return "first bring back or replace every disk that is out of service, and let all refills end".to_owned();
+        }
+        format!(
+            "make a backup, restart {name} with `--disk-lost=give-up`, and write the keys that its log names; then \
+             restart without the flag. Their last conditional write may be lost"
+        )
     }
 
     pub(super) fn down_members(&self, down: &[&MemberStatus]) -> String {

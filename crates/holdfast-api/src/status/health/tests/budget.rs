@@ -2,7 +2,7 @@
 
 use holdfast_core::layout::LayoutEdit;
 use holdfast_core::types::ids::NodeId;
-use holdfast_core::types::member::facts::Hinted;
+use holdfast_core::types::member::facts::{Hinted, Trust};
 
 use super::{Story, facts};
 use crate::status::health::recovery::RecoveryStep;
@@ -46,4 +46,14 @@ fn a_damaged_register_counts_as_lost_and_each_stall_has_a_remedy() {
     story.report(1).registers = Some(RegisterReport::NeedsRemovedHomes);
     let proposed = plan(&story).unwrap();
     assert!(proposed.step == RecoveryStep::GiveUp && proposed.change.unwrap().give_up);
+}
+
+#[test]
+fn the_flag_for_lost_registers_is_not_advised_beside_an_incomplete_disk() {
+    let mut refilling = Story::of(4);
+    refilling.member(2).facts.insert(facts()).trust = Trust::Filling;
+    for mut story in [refilling, Story::of(4).down(2, 60)] {
+        story.report(1).registers = Some(RegisterReport::Lost);
+        assert!(story.judge().findings[0].advice.starts_with("first bring back"));
+    }
 }
