@@ -70,15 +70,16 @@ fn a_refill_covers_the_step_of_a_conversion() {
 #[test]
 fn a_chunk_out_of_reach_holds_up_a_refill_only_if_an_object_names_it() {
     for is_named in [false, true] {
-        let (mut cluster, [a, b, c, d, _]) = comparing::<2, 2, 5>();
+        let (mut cluster, [a, b, c, d, outsider]) = comparing::<2, 2, 5>();
         write(&mut cluster, a);
         if is_named {
             commit(&mut cluster, a);
         }
         cluster.delay(|_, _, message| is_make(message));
         lose_disk(&mut cluster, a);
-        erase(&mut cluster, c);
-        cluster.isolate(d);
+        [c, d].into_iter().for_each(|home| erase(&mut cluster, home));
+        // This member is outside the stripe, so it has finished its comparison. It may still hold a stray.
+        cluster.isolate(outsider);
         cluster.end_delays();
         assert_eq!(is_refilled(&mut cluster, b, a), !is_named);
     }
