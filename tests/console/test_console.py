@@ -1,7 +1,7 @@
 """The console in a real browser, before five real nodes under load: every task that it is there for, in two sizes and two
 themes, one node killed in the middle and started again.
 
-`cargo xtask console` starts the cluster and runs this; HOLDFAST_PICTURES=DIR keeps pictures of what was seen.
+`cargo xtask console` starts the cluster and runs this; `--pictures DIR` keeps pictures of what was seen.
 """
 
 import re

@@ -261,12 +261,7 @@ pub fn summarize(members: &[RepairingNode], context: &RepairContext) -> RepairSu
         let state = "lost objects stay listed, and reads of them fail".to_owned();
         Some(Failure::new(&sentence, advice).changes(Changes::Partial(state)))
     } else {
-        failure_of(
-            &sentence,
-            unhealed > 0,
-            !skipped.is_empty() || !degraded.is_empty(),
-            context,
-        )
+        failure_of(&sentence, unhealed > 0, !skipped.is_empty(), context)
     };
     RepairSummary {
         sentence,
