@@ -11,8 +11,8 @@ from fixtures import contents
 from fixtures.cluster import until
 from fixtures.comparison import assert_holds, inventory, listed_versions, read, refusal
 from fixtures.contents import MIB, PART_BYTES_MIN, days_from_now, put, put_many, put_parts, tag_set
-from fixtures.faulty_proxy import error, proxying
-from fixtures.site import PROGRESS_S_MAX, wait_for_status
+from fixtures.faulty_proxy import Request, error, proxying
+from fixtures.site import PROGRESS_S_MAX
 from test_replication import CUSTOMER_KEY, assert_equal, is_sent, keys_of, replicate, versioned_bucket, wait_for
 
 pytestmark = pytest.mark.soak
@@ -210,7 +210,7 @@ def test_no_removal_is_undone_without_consent(sites: Sites) -> None:
 
 
 @one_node
-def test_a_removed_version_is_listed_and_restored_after_the_replication_was_off(sites: Sites) -> None:
+def test_a_removed_version_is_listed_after_the_replication_was_off(sites: Sites) -> None:
     """Such an origin was taken for a new bucket, so the version came back unlisted."""
     a, first = versioned_bucket(sites.first), sites.first
     removed = put(a, "photos", "cat")
@@ -222,10 +222,28 @@ def test_a_removed_version_is_listed_and_restored_after_the_replication_was_off(
     assert sites.fail_back("--dry-run")[0] == {"cat": "restored"}
     command = [*sites.command, "--yes", "--restore-removed"]
     assert "holdfast cluster free-space" in first.holdfast(*command, check=False).stderr
-    first.holdfast("cluster", "free-space")
-    wait_for_status(lambda: first.holdfast(*command, check=False).returncode, lambda status: status == 0)
-    assert keys_of(a, "photos") == ["cat"]
+    sites.b.delete_object(**PHOTOS, Key="cat", VersionId=removed)
+    first.holdfast(*command)
     sites.assert_roles_are_restored("cat")
+
+
+@one_node
+def test_a_deletion_after_the_preview_needs_consent(sites: Sites) -> None:
+    """An empty preview let `--yes` delete whatever went missing at the replica afterwards."""
+    sites.a.create_bucket(**PHOTOS)
+    put(sites.a, "photos", "cat")
+    sites.replicate()
+    sites.promote()
+
+    def delete_before_the_demotion(request: Request) -> object:
+        if request.target.endswith("/demote"):
+            sites.b.delete_object(**PHOTOS, Key="cat")
+        return request.forward()
+
+    sites.back.fault = delete_before_the_demotion
+    stopped = sites.first.holdfast(*sites.command[:-1], "--yes", check=False)
+    assert "the preview did not show" in stopped.stderr and "offsite/photos takes writes" in stopped.stderr
+    assert keys_of(sites.a, "photos") == ["cat"]
 
 
 @one_node

@@ -68,6 +68,14 @@ def test_copied_keys_work_only_in_their_replicas_and_replace_no_other_key(site: 
     assert copy(site, second, "--key=app", bucket="videos") == ["replace key app"]
     assert read(app, "videos", "cat") and read(app, "photos", "cat")
 
+    command = ["replication", "copy-settings", "photos", *address(second), "--yes"]
+    assert "was copied earlier" in site.holdfast(*command, "--key=app", check=False).stderr
+    second.rest("PUT", "/v1/keys/app/policy", {"rights": ["read"]})
+    second.holdfast("bucket", "set", "photos", "--quota", "1GB")
+    refused = site.holdfast(*command, *both, check=False)
+    assert refused.returncode == 2 and "loses its own quota" in refused.stderr and "app loses the policy" in refused.stderr
+    assert copy(site, second, *both, "--overwrite") == ["remove quota", "replace key app"]
+
     second.rest("POST", "/v1/keys/app/disable")
     for name in ("bounded", "taken"):
         site.rest("DELETE", f"/v1/keys/{name}")

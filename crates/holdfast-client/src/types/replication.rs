@@ -195,5 +195,7 @@ pub struct CopiedSettings {
     pub status: Success,
     /// Such as `add quota`, `replace policy` or `remove key HF…`
     pub changes: Vec<String>,
+    /// Limits set at the replica that are overwritten, and its own keys that gain rights. Check them in a dry run
+    pub conflicts: Vec<String>,
     pub warnings: Vec<String>,
 }

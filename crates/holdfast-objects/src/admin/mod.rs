@@ -2,7 +2,6 @@
 //! The exception is `own_keys`, by which users manage their own access keys.
 
 pub mod backups;
-mod copied_limits;
 pub mod imports;
 pub mod keys;
 pub mod orphans;

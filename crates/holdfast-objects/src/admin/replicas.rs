@@ -22,12 +22,12 @@ use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 
-use super::copied_limits::without_copied_limits;
 use super::imports::fence;
 use crate::access::{Caller, WantedAction};
 use crate::backend::Backend;
 use crate::buckets::ownership::create_bucket;
 use crate::buckets::versioning::{VersioningChange, change_versioning, require_versions_level};
+use crate::configurations::copied_limits::without_copied_limits;
 use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
 use crate::hidden_buckets::IMPORT_BUCKET;
 use crate::imports::state::{ORIGIN_SETTING, forget_import, import_bucket, read_entry, write_entry};
@@ -305,7 +305,9 @@ impl<'a> ReplicaAccess<'a> {
     /// The client needs `ReplicateObject` for `BUCKET/*`, so that it is judged before its request's body is read.
     pub async fn open(backend: &'a Backend, caller: &'a Caller, name: &str) -> BackendResult<Self> {
         let bucket = match backend.unjudged_bucket(caller, name).await? {
-            Some(bucket) if is_or_was_replica(&bucket) => Some(without_copied_limits(backend, bucket).await?),
+            Some(bucket) if is_or_was_replica(&bucket) => {
+                Some(without_copied_limits(backend, bucket, caller.user.as_deref()).await?)
+            }
             other => other,
         };
         let wanted = WantedAction::on_object("ReplicateObject", "*");
@@ -408,7 +410,7 @@ impl<'a> ReplicaAccess<'a> {
                 default_retention: None,
             };
             let changed = change_versioning(self.backend, &self.bucket, change).await?;
-            self.bucket = without_copied_limits(self.backend, changed).await?;
+            self.bucket = without_copied_limits(self.backend, changed, self.caller.user.as_deref()).await?;
         }
         self.note_contact().await;
         Ok(bound)

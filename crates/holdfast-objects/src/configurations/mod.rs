@@ -1,5 +1,6 @@
 //! Stores each configuration of a bucket, such as its CORS rules, as a setting in the registry.
 
+pub(crate) mod copied_limits;
 mod features;
 mod leading_slashes;
 

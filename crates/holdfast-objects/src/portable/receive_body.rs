@@ -25,6 +25,7 @@ use tokio::sync::{OnceCell, SemaphorePermit, mpsc};
 use super::receive_checks::CheckedVersion;
 use crate::attributes::StoredHeaders;
 use crate::configurations::BucketFeature;
+use crate::configurations::copied_limits::has_copied_encryption;
 use crate::encryption::blocks::BlockSealer;
 use crate::encryption::object_key::{BodyKey, WHOLE, keep_key_id};
 use crate::error::OperationError;
@@ -308,7 +309,9 @@ impl BodyReception<'_, '_> {
         let (RecordRef { backend, bucket, .. }, version) = (self.target, self.version);
         let mut encryption = version.encryption.clone();
         if self.reception.is_replica && version.is_sealed {
-            self.target.admit_customer_key().await?;
+            if !Box::pin(has_copied_encryption(backend, bucket)).await? {
+                self.target.admit_customer_key().await?;
+            }
         } else if self.reception.is_replica && encryption.is_none() {
             encryption = self.target.default_encryption().await?;
         }

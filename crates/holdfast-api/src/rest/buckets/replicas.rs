@@ -92,6 +92,7 @@ pub(crate) async fn copy_settings(
     Ok(SortedJson(CopiedSettings {
         status: Success::Success,
         changes: outcome.changes,
+        conflicts: outcome.conflicts,
         warnings: outcome.warnings,
     }))
 }

@@ -8,9 +8,9 @@ use holdfast_s3::configuration::KINDS;
 
 use crate::access::key_makers;
 use crate::access::sts::roles;
-use crate::admin::copied_limits::COPIED_LIMITS_SETTING;
 use crate::audit::setting::AUDIT_SETTING;
 use crate::buckets::ownership::DEFAULT_OWNERSHIP_SETTING;
+use crate::configurations::copied_limits::COPIED_LIMITS_SETTING;
 use crate::encryption::keyring::DEFAULT_KEY_SIGNED_ONLY;
 use crate::events::rules::AWS_FORM_SETTING;
 use crate::events::webhooks::WEBHOOKS_SETTING;

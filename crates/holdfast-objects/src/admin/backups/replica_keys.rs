@@ -25,6 +25,15 @@ pub(super) struct AccessKeyCopy {
 }
 
 impl AccessKeyCopy {
+    pub(super) fn conflict(&self) -> Option<String> {
+        let old = self.old.as_ref().filter(|old| old.policy != self.new.policy)?;
+        let is_copied = old
+            .boundary
+            .as_deref()?
+            .contains(policy_hash(old.policy.as_deref()).as_str());
+        (!is_copied).then(|| format!("the key {} loses the policy that it was given at the replica", old.id))
+    }
+
     pub(super) async fn store(&self, backend: &Backend) -> RequestResult<()> {
         let id = &self.new.id;
         if let Some(makers) = &self.makers {
@@ -44,6 +53,11 @@ fn refusal(id: &str, why: &str) -> RequestError {
     RequestError::conflict("not_copied", format!("the key {id} {why}"), "leave this key out")
 }
 
+/// Ends the statement id in a copy's boundary, so that a later copy notices a policy that was changed here.
+fn policy_hash(policy: Option<&str>) -> String {
+    blake3::hash(policy.unwrap_or_default().as_bytes()).to_string()
+}
+
 fn statement_id(translation: &Translation<'_>) -> String {
     format!("CopiedFrom{}", translation.from.canonical_id)
 }
@@ -53,7 +67,12 @@ pub(super) fn scope_of_copy(key: &AccessKey, translation: &Translation<'_>) -> O
     let boundary: Value = serde_json::from_str(key.boundary.as_deref()?).ok()?;
     let (last, id) = (boundary["Statement"].as_array()?.last()?, statement_id(translation));
     let resources = last.get("Resource").or_else(|| last.get("NotResource"));
-    serde_json::from_value(resources.filter(|_| last["Sid"] == id)?.clone()).ok()
+    serde_json::from_value(
+        resources
+            .filter(|_| last["Sid"].as_str().is_some_and(|sid| sid.starts_with(id.as_str())))?
+            .clone(),
+    )
+    .ok()
 }
 
 /// Only a `Deny` can narrow an existing boundary. Other keys get an `Allow`, with which they can still list their buckets.
@@ -82,7 +101,8 @@ fn copy_of(
     for policy in saved.policy.iter_mut().chain(&mut saved.boundary) {
         translation.apply_to_policy(policy);
     }
-    let boundary = confined(saved.boundary.as_deref(), &statement_id(translation), scope);
+    let sid = [statement_id(translation), policy_hash(saved.policy.as_deref())].concat();
+    let boundary = confined(saved.boundary.as_deref(), &sid, scope);
     if boundary.is_none() || !is_valid_key_id(id) || saved.is_wrong() {
         return Err(invalid_document(format!("the key {id:?} is malformed")));
     }
@@ -123,10 +143,13 @@ pub(super) fn plan_keys(
                 },
                 makers: None,
             }),
-            (Some(scope), None) if scope.contains(&arn) => {
-                warnings.push(format!(
-                    "the key {} was copied earlier, and is updated only if you name it",
-                    key.id
+            // Skipping it would leave rights in force that the origin may have revoked.
+            (Some(scope), None) if scope.contains(&arn) && key.state == KeyState::Enabled => {
+                let message = format!("the key {} was copied earlier, and would not be updated", key.id);
+                return Err(RequestError::conflict(
+                    "not_copied",
+                    message,
+                    "name it with --key, or disable it at the replica",
                 ));
             }
             _ => {}

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 
 use holdfast_core::types::bucket::{Bucket, BucketAccess, KeyState};
 use holdfast_core::types::import::ImportState;
+use holdfast_s3::configuration::encryption::ENCRYPTION;
 use holdfast_s3::configuration::logging::LOGGING;
 use holdfast_s3::configuration::notification::NOTIFICATION;
 use holdfast_s3::configuration::quota::QUOTA;
@@ -23,11 +24,11 @@ use super::format::{ClusterIdentity, invalid_document};
 use super::replica_keys::{AccessKeyCopy, plan_keys, scope_of_copy};
 use super::restore_bucket::{review_access, translate};
 use super::translation::Translation;
-use crate::admin::copied_limits::mark_as_copied;
 use crate::admin::replicas::{self, ReplicationSite};
 use crate::backend::Backend;
 use crate::buckets::versioning::{VersioningChange, change_versioning};
 use crate::configurations::BucketFeature;
+use crate::configurations::copied_limits::{LimitHashes, limit_hashes, mark_as_copied, overwritten_limits};
 use crate::error::{RequestError, RequestResult};
 use crate::records::side_records::prepare_side_records;
 
@@ -46,6 +47,8 @@ pub struct SettingsCopy {
 pub struct SettingsOutcome {
     /// Such as `add quota` or `remove key HF…`.
     pub changes: Vec<String>,
+    /// What the copy takes from the replica's own protection, or gives to its own users.
+    pub conflicts: Vec<String>,
     pub warnings: Vec<String>,
 }
 
@@ -63,6 +66,8 @@ pub async fn copy(backend: &Backend, name: &str, mut asked: SettingsCopy) -> Req
     };
     let keys = plan_keys(name, offered, &here, &translation, &mut warnings)?;
 
+    let mut conflicts = overwritten_limits(backend, bucket, &limits_of(definition)).await?;
+    conflicts.extend(keys.iter().filter_map(AccessKeyCopy::conflict));
     let mut named = BTreeSet::from_iter(review_access(name, definition, &mut warnings));
     named.extend(keys.iter().filter_map(|key| key.new.user.as_deref().map(str::to_owned)));
     for key in here.keys.iter().filter(|key| key.state != KeyState::Deleted) {
@@ -71,7 +76,7 @@ pub async fn copy(backend: &Backend, name: &str, mut asked: SettingsCopy) -> Req
             .flatten()
             .find(|who| named.contains(*who));
         if let Some(who) = who.filter(|_| scope_of_copy(key, &translation).is_none()) {
-            warnings.push(format!(
+            conflicts.push(format!(
                 "the key {} of the replica's cluster is no copy, but gets the rights of {who} in {name}",
                 key.id
             ));
@@ -108,7 +113,19 @@ pub async fn copy(backend: &Backend, name: &str, mut asked: SettingsCopy) -> Req
         stored.map_err(|error| error.unfinished("copy the settings again"))?;
         info!(bucket = name, ?changes, "a replica has got the settings of its origin");
     }
-    Ok(SettingsOutcome { changes, warnings })
+    Ok(SettingsOutcome {
+        changes,
+        conflicts,
+        warnings,
+    })
+}
+
+fn limits_of(definition: &BucketDefinition) -> LimitHashes {
+    limit_hashes(
+        &definition.access(),
+        definition.configuration(QUOTA),
+        definition.configuration(ENCRYPTION),
+    )
 }
 
 fn require_replica_of(site: &ReplicationSite, origin_id: &str) -> RequestResult<()> {
@@ -171,7 +188,7 @@ async fn store(
     keys: &[AccessKeyCopy],
 ) -> RequestResult<()> {
     let (access, retention) = (definition.access(), definition.new_bucket().default_retention);
-    mark_as_copied(backend, bucket, &access, definition.configuration(QUOTA)).await?;
+    mark_as_copied(backend, bucket, limits_of(definition)).await?;
     if retention != bucket.versions.default_retention {
         // One of the two buckets has a default retention, so the origin has object lock.
         let change = VersioningChange {

@@ -39,6 +39,9 @@ pub struct CopySettingsArgs {
     /// Also copy the access key with this id. Repeat it for more keys
     #[arg(long = "key", value_name = "ID")]
     keys: Vec<String>,
+    /// Also replace limits that were set at the replica, and accept its users of the same name
+    #[arg(long)]
+    overwrite: bool,
     /// Only show the changes
     #[arg(long, short = 'n')]
     dry_run: bool,
@@ -75,6 +78,7 @@ pub async fn run(args: &CopySettingsArgs, json: bool) -> Result<(), Failure> {
     }
     out.flush()?;
     print_warnings(&preview.warnings);
+    print_warnings(&preview.conflicts);
     let (target, count) = (
         format!("{}/{}", rules.remote, rules.target_bucket),
         preview.changes.len() as u64,
@@ -84,6 +88,8 @@ pub async fn run(args: &CopySettingsArgs, json: bool) -> Result<(), Failure> {
         format!("{target} has these settings already.")
     } else if args.dry_run {
         format!("This would make {changes} for {target}.")
+    } else if let Some(conflict) = preview.conflicts.first().filter(|_| !args.overwrite) {
+        return Err(Failure::usage(conflict.clone(), "add --overwrite if you mean that"));
     } else {
         if !args.yes {
             confirm(

@@ -78,7 +78,8 @@ pub async fn run(command: ReplicationCommand, json: bool) -> Result<(), Failure>
 async fn promote(args: &BucketArgs, yes: bool, json: bool) -> Result<(), Failure> {
     if !yes {
         let warning = format!(
-            "{} will refuse its origin until you run `holdfast replication failback` there",
+            "{} will refuse its origin until you run `holdfast replication failback` there. Its lifecycle rules begin to \
+             delete, even a version that a removal has made current again at the origin",
             args.bucket
         );
         confirm(

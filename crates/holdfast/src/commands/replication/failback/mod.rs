@@ -95,6 +95,8 @@ struct Failback {
     keeps_missing: bool,
     is_new_origin: bool,
     keeps_removed: bool,
+    deletes_missing: bool,
+    restores_removed: bool,
     report: FailbackReport,
     /// What the rounds have carried out so far.
     done: FailbackCounts,
@@ -111,6 +113,8 @@ pub async fn run(args: &FailbackArgs, json: bool) -> Result<(), Failure> {
         keeps_missing: args.keep_missing,
         is_new_origin: false,
         keeps_removed: args.keep_removed,
+        deletes_missing: args.delete_missing,
+        restores_removed: args.restore_removed,
         report: FailbackReport::new(json),
         done: FailbackCounts::default(),
     };
@@ -350,6 +354,20 @@ impl Failback {
         Ok(state.map(|_| saved.name))
     }
 
+    /// Without a flag, the operator has agreed only to the deletions and restorations that the preview listed.
+    fn require_consent(&self, version: &PortableVersion, fate: WriteFate) -> Result<(), Failure> {
+        let (verb, flags) = match fate {
+            _ if self.report.has_printed(version, fate) => return Ok(()),
+            WriteFate::Removed if !self.deletes_missing => ("deleted", "--delete-missing or --keep-missing"),
+            WriteFate::Restored if !self.restores_removed => ("restored", "--restore-removed or --keep-removed"),
+            _ => return Ok(()),
+        };
+        Err(Failure::new(
+            format!("{:?} would be {verb} here, which the preview did not show", version.key),
+            format!("run the command again; if clients keep deleting, add {flags}"),
+        ))
+    }
+
     /// Compares both buckets, and prints the fates. With `copies`, it carries out the plans.
     async fn round(&mut self, copies: bool) -> Result<FailbackCounts, Failure> {
         let theirs = self.replica.state().await?;
@@ -379,6 +397,9 @@ impl Failback {
             let Some(key) = key else { break };
             let plan = past.plan(&here.take(&key), &there.take(&key));
             for (version, fate) in &plan.fates {
+                if copies {
+                    self.require_consent(version, *fate)?;
+                }
                 spinner.suspend(|| self.report.print_fate(version, *fate))?;
             }
             plan.steps.iter().for_each(|step| counts.add(step));

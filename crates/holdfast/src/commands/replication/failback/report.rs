@@ -65,6 +65,11 @@ impl FailbackReport {
         !self.printed.is_empty()
     }
 
+    pub fn has_printed(&self, version: &PortableVersion, fate: WriteFate) -> bool {
+        self.printed
+            .contains(&(version.key.clone(), version.id.clone(), version.date_ms, fate))
+    }
+
     pub fn count(&self, fate: WriteFate) -> u64 {
         self.printed.iter().filter(|(.., printed)| *printed == fate).count() as u64
     }
