@@ -186,7 +186,7 @@ def test_half_of_a_mirror_is_recovered_in_the_dialog(bays, new_machine, opened):
     put(machine.s3(), "photos", "accepted")
 
 
-def test_a_loss_beyond_the_budget_needs_the_words_give_up(bays: Bays, new_machine: Callable[[str], Machine], opened: browser.Browser) -> None:  # noqa: F811
+def test_giving_up_writes_needs_those_words_typed(bays: Bays, new_machine: Callable[[str], Machine], opened: browser.Browser) -> None:  # noqa: F811
     machine, directories = new_machine("nas"), bays.fill(3)
     expected = {"photos": inventory(with_photos(machine, directories), "photos")}
     # Afterwards the first disk has every object, so giving up loses none.
