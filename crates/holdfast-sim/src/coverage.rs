@@ -193,6 +193,8 @@ listed_enum! {
         VersionsRemoved,
         VersionsExpired,
         VersionsAmended,
+        /// A client changed the lock of a null version.
+        NullVersionsLocked,
         /// A version that had been locked was removed.
         LocksEnded,
         /// A lock forbade a removal or an amendment.

@@ -136,6 +136,11 @@ impl RollCall {
         }
     }
 
+    /// Makes the read retry every slow member, because even one silent member leaves a gap.
+    pub(super) const fn require_all(&mut self) {
+        self.copies = 1;
+    }
+
     /// Begins to wait for those of these members that have not been given up on.
     pub(super) fn call(&mut self, step: &CoordinatorStep<'_>, members: impl Iterator<Item = NodeId>) {
         self.waiting = members.filter(|node| !self.silent.contains(node)).collect();

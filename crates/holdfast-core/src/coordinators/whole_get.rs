@@ -9,6 +9,7 @@ use alloc::vec::Vec;
 use crate::coordinators::current::{CurrentSearch, VersionAnswers};
 use crate::coordinators::roll_call::{RollCall, about_read, possible_holders, require_home};
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
+use crate::layout::MemberRole;
 use crate::origin::Origin;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
@@ -19,7 +20,7 @@ use crate::types::planted::Planted;
 use crate::wire::fault::timed_out_read;
 use crate::wire::message::{Message, OpId, ReadResult, RecordCopy};
 use crate::wire::operation::{Operation, Progress};
-use crate::wire::request::{Answer, Get, GetOutcome, ReadFault, ReadGap, WantedBodies};
+use crate::wire::request::{Answer, Get, GetOutcome, LOCK_READ, ReadFault, ReadGap, WantedBodies};
 
 /// Who waits for a whole get: a client, or a write of a round.
 pub(crate) trait WholeReader: Send {
@@ -42,6 +43,7 @@ pub(crate) struct WholeGetOp<Reader> {
     settings: BucketSettings,
     wants_bodies: bool,
     is_salvage: bool,
+    is_before_lock: bool,
     /// Set if the get searches for the current version. `None`: it reads one known record.
     search: Option<CurrentSearch>,
     answers: VersionAnswers,
@@ -68,12 +70,27 @@ impl<Reader: WholeReader> WholeGetOp<Reader> {
             settings: get.settings,
             wants_bodies: get.bodies != WantedBodies::None,
             is_salvage,
+            is_before_lock: false,
             search: seeks_current.then(CurrentSearch::default),
             answers: VersionAnswers::default(),
             heard: Vec::new(),
             roll: RollCall::new(step, &get.settings, deadline_ms),
             is_last_stage: false,
             deadline_us: step.now().after_ms(u64::from(deadline_ms)),
+        }
+    }
+
+    /// Makes this a [`LOCK_READ`]. It asks spares too, and its gap names every unheard member that has not been removed.
+    pub(super) const fn prepare_lock(&mut self) {
+        self.is_before_lock = true;
+        self.roll.require_all();
+    }
+
+    fn members_to_ask(&self, step: &CoordinatorStep<'_>) -> Vec<NodeId> {
+        if self.is_before_lock {
+            step.layout().members().iter().map(|member| member.id).collect()
+        } else {
+            possible_holders(step, &self.settings, self.place.partition)
         }
     }
 
@@ -90,7 +107,7 @@ impl<Reader: WholeReader> WholeGetOp<Reader> {
     fn begin_stage(&mut self, step: &mut CoordinatorStep<'_>, is_last: bool) -> Progress {
         (self.id, self.is_last_stage) = (step.new_op(), is_last);
         let asks_homes = is_last != step.is_planted(Planted::HomesAskedBeforeStandIns);
-        let mut members = possible_holders(step, &self.settings, self.place.partition);
+        let mut members = self.members_to_ask(step);
         members.retain(|node| self.is_home(step, *node) == asks_homes && step.is_up(*node));
         self.roll.call(step, members.into_iter());
         self.ask(step)
@@ -110,7 +127,11 @@ impl<Reader: WholeReader> WholeGetOp<Reader> {
                 to_merge: false,
                 versions: self.search.as_ref().map(|search| search.question.clone()),
             };
-            step.send(*node, message, about_read(&self.settings, self.is_salvage));
+            let mut about = about_read(&self.settings, self.is_salvage);
+            if self.is_before_lock {
+                about.request = LOCK_READ;
+            }
+            step.send(*node, message, about);
         }
         self.advance(step)
     }
@@ -138,9 +159,15 @@ impl<Reader: WholeReader> WholeGetOp<Reader> {
         let RecordCopy { record, bodies } = self.answers.copy(version).cloned().unwrap_or_default();
         let (partition, is_heard) = (self.place.partition, |node| self.heard.contains(&node));
         let mut gap = ReadGap::default();
-        gap.add_partition(step, &self.settings, partition, |node| {
-            !self.is_salvage && is_heard(node)
-        });
+        if self.is_before_lock {
+            gap.silent = self.members_to_ask(step);
+            gap.silent
+                .retain(|node| !is_heard(*node) && step.layout().role(*node) != Some(MemberRole::Gone));
+        } else {
+            gap.add_partition(step, &self.settings, partition, |node| {
+                !self.is_salvage && is_heard(node)
+            });
+        }
         let homes: Vec<NodeId> = step.layout().homes(partition, self.settings.copies()).collect();
         let got = GetOutcome {
             record,

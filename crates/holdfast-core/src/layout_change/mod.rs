@@ -29,6 +29,7 @@ use crate::anti_entropy::AntiEntropyStep;
 use crate::coordinators::CoordinatorStep;
 use crate::layout::duty::DiskDuty;
 use crate::layout::{CodeFacts, Cover, Layout, LayoutChange, LayoutRefusal};
+use crate::membership::code_facts::code_facts;
 use crate::replica::layouts::{HandoverStage, LayoutState};
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
@@ -40,7 +41,7 @@ use crate::wire::operation::{Layer, Operation};
 pub use autopilot::AutopilotObstacle;
 pub(crate) use choose::ChooseOp;
 pub(crate) use half_survey::HalfSurveyOp;
-pub(crate) use plan::{code_facts, plan};
+pub(crate) use plan::plan;
 
 /// Time between two checks of what a change needs next, in milliseconds.
 const CHECK_MS: u64 = 500;

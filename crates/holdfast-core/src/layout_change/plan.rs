@@ -1,13 +1,12 @@
 //! Checks a change against what this node knows of the members now. A preview ends here.
 
-use alloc::collections::BTreeSet;
-
-use crate::layout::{CodeFacts, Layout, LayoutChange, LayoutEdit, LayoutRefusal, MemberRole};
+use crate::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal, MemberRole};
 use crate::layout_change::take_over::plan_forced;
 use crate::membership::Membership;
+use crate::membership::code_facts::code_facts;
 use crate::registry::Registry;
 use crate::types::ids::NodeId;
-use crate::types::member::facts::{Hinted, Trust};
+use crate::types::member::facts::Trust;
 use crate::types::planted::Planted;
 use crate::types::quorum::majority;
 
@@ -77,42 +76,4 @@ pub(crate) fn plan(
         Some(older) if next.has_codes() => Err(LayoutRefusal::NeedsUpgrade(older)),
         _ => Ok(next),
     }
-}
-
-pub(crate) fn code_facts(
-    layout: &Layout,
-    membership: &Membership,
-    registry: &Registry,
-    planted: Option<Planted>,
-) -> CodeFacts {
-    let mut facts = CodeFacts {
-        buckets: registry.buckets().map(|bucket| bucket.settings).collect(),
-        planted,
-        ..CodeFacts::default()
-    };
-    if Planted::HiddenBucketKeepsThree.is(planted) {
-        let rows = registry.buckets().zip(&mut facts.buckets);
-        rows.filter(|(bucket, _)| bucket.name.starts_with('_'))
-            .for_each(|(_, row)| row.r = 1);
-    }
-    if layout.has_codes() {
-        let live: BTreeSet<_> = facts.buckets.iter().map(|row| row.id).collect();
-        let known = registry.all_bucket_settings().map(|row| row.id);
-        let known = known.chain(registry.past_buckets().into_keys());
-        facts.deleted = known.filter(|bucket| !live.contains(bucket)).collect();
-    }
-    for node in layout.members().iter().map(|member| member.id) {
-        let told = membership.gossip.facts_of(node);
-        // A joining member is a stand-in, and keeps its hints if a cancelled change makes it a spare again.
-        let holds_hints =
-            told.is_some_and(|told| told.hinted != Hinted::of(&[])) && layout.voters().all(|voter| voter != node);
-        // After a restart nobody may remember what a dead member told last.
-        if holds_hints || told.map_or(!layout.is_spare_or_drained_spare(node), |told| told.pieces.holds_strays) {
-            facts.stray_holders.insert(node);
-        }
-        if told.is_some_and(|told| told.pieces.is_refilling || told.trust == Trust::Filling) {
-            facts.refilling.insert(node);
-        }
-    }
-    facts
 }

@@ -5,6 +5,7 @@
 //! [`chord_node`] finds the way to a key for clients that do not know the layout.
 
 pub(crate) mod chord_node;
+pub(crate) mod code_facts;
 mod half;
 pub(crate) mod unresponsive;
 mod witness;

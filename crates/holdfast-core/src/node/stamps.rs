@@ -7,7 +7,8 @@ use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
 
 use crate::layout::{Budget, CodeFacts, Layout, LayoutChange, LayoutRefusal, LayoutStamp, Losses};
-use crate::layout_change::{MoveStats, code_facts, plan};
+use crate::layout_change::{MoveStats, plan};
+use crate::membership::code_facts::code_facts;
 use crate::node::{Input, Node, Turn};
 use crate::replica::disk::announce::AnnounceOp;
 use crate::replica::layouts::HandoverStage;

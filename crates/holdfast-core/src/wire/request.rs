@@ -50,6 +50,10 @@ pub enum Request {
 /// needs no home. Other reads have no id, and releases before 0.4.0 ignore this one, so it needs no format level.
 pub const SALVAGE_READ: RequestId = RequestId(u128::MAX);
 
+/// The request id of the whole read before the first lock of a null version (rule V8). A member answers it only if it
+/// will refuse every write with earlier settings. Releases below format level 7 ignore it.
+pub(crate) const LOCK_READ: RequestId = RequestId(u128::MAX - 1);
+
 impl Request {
     #[must_use]
     pub const fn is_read(&self) -> bool {

@@ -125,6 +125,16 @@ pub fn check_ack(history: &KeyHistory, write: &VersionWrite, named: VersionId, c
         ended_us,
         is_final: false,
     };
+    if write.is_null()
+        && matches!(write.action, Action::Store(..) | Action::Remove { .. })
+        && let Some(locked) = history.locked_null(span)
+    {
+        return broken(
+            Promise::LocksKept,
+            locked,
+            &format!("is replaced by {}", describe(write)),
+        );
+    }
     if matches!(write.action, Action::Remove { .. }) {
         let mut named = history
             .standing(span)
@@ -272,6 +282,12 @@ pub fn check_current(history: &KeyHistory, shown: Option<&VersionWrite>, span: S
 
 /// Checks what a read finds under an id.
 pub fn check_named(history: &KeyHistory, id: VersionId, shown: Option<&VersionWrite>, span: Span) -> Verdict {
+    if id.is_null()
+        && let Some(locked) = history.locked_null(span)
+        && shown.is_none_or(|shown| shown.request != locked.request)
+    {
+        return broken(Promise::LocksKept, locked, "is no longer the null version");
+    }
     match shown {
         Some(shown) if shown.version != Some(id) => broken(Promise::VersionsKept, shown, &format!("is shown for {id}")),
         _ => check_newest(history, shown, span, |version| version.version == Some(id)),

@@ -297,6 +297,17 @@ impl KeyHistory {
         left
     }
 
+    /// The null version that has a legal hold or a compliance retention throughout this span.
+    #[must_use]
+    pub fn locked_null(&self, span: Span) -> Option<&VersionWrite> {
+        self.versions().filter(|version| version.is_null()).find(|version| {
+            self.locks(version).filter(|(by, _)| by.is_due(span)).any(|set| {
+                let left = self.left_of(version, set, span.ended_us);
+                left.legal_hold == Some(true) || left.retention.is_some_and(|own| own.mode == RetentionMode::Compliance)
+            })
+        })
+    }
+
     /// Whether a lock is sure to have forbidden a removal. An amendment that has succeeded came before
     /// every removal by a round, because it would not have found the version otherwise.
     #[must_use]

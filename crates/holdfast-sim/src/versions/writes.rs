@@ -250,7 +250,7 @@ impl Draft {
     }
 
     fn amendment(mut self, rng: &mut Rng, of: &SeenVersion) -> Call {
-        let may_lock = self.settings.versioning == Versioning::Locked && !of.id.is_null();
+        let may_lock = self.settings.versioning == Versioning::Locked;
         let change = match rng.weighted(if may_lock { &[25, 35, 10, 30] } else { &[1] }) {
             0 => Change::Tags(format!("tag={:x}", rng.next_u64())),
             1 => Change::Retention(Some(self.retention(rng))),
@@ -343,6 +343,10 @@ fn situation_of(history: &KeyHistory, write: &VersionWrite) -> Situation {
         Action::Hide(_) | Action::Expire => Situation::VersionsExpired,
         Action::Remove { .. } if history.versions().any(was_locked) => Situation::LocksEnded,
         Action::Remove { .. } => Situation::VersionsRemoved,
+        Action::Amend(Amendment {
+            change: Change::Retention(_) | Change::LegalHold(_),
+            ..
+        }) if write.is_null() => Situation::NullVersionsLocked,
         Action::Amend(_) => Situation::VersionsAmended,
     }
 }

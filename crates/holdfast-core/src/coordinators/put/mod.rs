@@ -28,7 +28,7 @@ use crate::replica::parts::Parts;
 use crate::replica::rows::copies::LocalCopy;
 use crate::replica::step::Step;
 use crate::stand_ins::StandIns;
-use crate::types::bucket::BucketSettings;
+use crate::types::bucket::{BucketSettings, Versioning};
 use crate::types::content::Content;
 use crate::types::context::Context;
 use crate::types::ids::{ActorId, Dot, NodeId, RequestId, Tick};
@@ -265,6 +265,33 @@ impl PutOp {
         }
     }
 
+    /// Fails a plain write of the null version that could replace a locked sibling, or be dropped by its fence (rule V8).
+    fn refuse_if_fenced(
+        &mut self,
+        step: &mut CoordinatorStep<'_>,
+        held: &Record,
+        own: &Context,
+    ) -> Result<(), NotBegun> {
+        let (buckets, settings) = (step.buckets(), &self.request.settings);
+        // This node may have answered the read before a lock since the write's first pass.
+        let is_stale = self.place.version.is_null()
+            && buckets.knows_lock(settings.id, settings.version)
+            && buckets
+                .refuse_if_versioning_changed(settings.id, settings.version)
+                .is_err();
+        // Only a copy may pass, if its receiver has read the fenced record and has therefore checked the lock.
+        let is_fenced = if own.has_lock_fence() {
+            settings.versioning != Versioning::Locked || self.request.fixed_dot.is_none() || self.request.is_expiry
+        } else {
+            held.context().has_lock_fence()
+        };
+        if is_stale || is_fenced {
+            self.fail(step, WriteFault::SettingsChanged);
+            return Err(NotBegun::Answered);
+        }
+        Ok(())
+    }
+
     /// Writes this node's copy with a new dot.
     fn write_own(
         &mut self,
@@ -273,13 +300,7 @@ impl PutOp {
         mut own: Context,
     ) -> Result<(), NotBegun> {
         let mut after = before.clone().unwrap_or_default();
-        // A write with settings from before object lock must not inherit the lock fence. Only a replica's copy may,
-        // because no client can lock a version there (rule V8).
-        let is_fenced = after.record.context().has_lock_fence() || own.has_lock_fence();
-        if is_fenced && self.request.fixed_dot.is_none() {
-            self.fail(step, WriteFault::SettingsChanged);
-            return Err(NotBegun::Answered);
-        }
+        self.refuse_if_fenced(step, &after.record, &own)?;
         self.sibling.dot = self.new_dot(step, &mut after, &mut own)?;
         if self.place.version.is_null() {
             after.record.put(&own, self.own_sibling());

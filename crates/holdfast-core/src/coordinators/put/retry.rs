@@ -105,6 +105,8 @@ impl PutOp {
         copy: LocalCopy,
         context: Option<&Context>,
     ) -> Result<(), NotBegun> {
+        // A lock fence also drops writes that no client has seen or replaced.
+        self.refuse_if_fenced(step, &copy.record, &Context::new())?;
         let bodies = step
             .hints()
             .read_held_bodies(&self.place, &self.role, &copy.record, WantedBodies::All)

@@ -60,11 +60,19 @@ impl RoundWrite {
 
     /// Whether this is a client's first lock of a null version, which a plain write could replace until then (rule V8).
     pub(super) fn is_first_null_lock(&self, null: &Record) -> bool {
-        matches!(&self.put.value, PutValue::Amendment(amendment)
-            if amendment.version.is_null()
-                && amendment.by == Amender::Client
-                && matches!(amendment.change, Change::Retention(_) | Change::LegalHold(_))
-                && null.find_request(amendment.sibling).is_some_and(|own| !own.content.has_had_lock()))
+        let sibling = self
+            .null_sibling_to_lock()
+            .and_then(|request| null.find_request(request));
+        sibling.is_some_and(|own| !own.content.has_had_lock())
+    }
+
+    /// The sibling of the null version whose lock a client changes with this write.
+    pub(super) fn null_sibling_to_lock(&self) -> Option<RequestId> {
+        let PutValue::Amendment(amendment) = &self.put.value else {
+            return None;
+        };
+        let changes_lock = matches!(amendment.change, Change::Retention(_) | Change::LegalHold(_));
+        (changes_lock && amendment.version.is_null() && amendment.by == Amender::Client).then_some(amendment.sibling)
     }
 }
 
@@ -74,8 +82,7 @@ pub(super) const fn unavailable(down: Vec<NodeId>) -> WriteFault {
     WriteFault::Unavailable { needed, reached, down }
 }
 
-/// Fails unless every member obeys a lock fence. An older one would let a plain write replace the locked version. A
-/// member that is down counts with the release that it was last seen to run.
+/// Fails unless every member obeys a lock fence. An older one would let a plain write replace the locked version.
 pub(super) fn require_lock_fences(step: &CoordinatorStep<'_>) -> Result<(), WriteFault> {
     let layout = step.layout();
     let may_be_older = |node: &NodeId| {

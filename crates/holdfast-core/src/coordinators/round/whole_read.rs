@@ -8,15 +8,15 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use crate::coordinators::CoordinatorStep;
-use crate::coordinators::roll_call::copies_of_write;
 use crate::coordinators::round::write::{RoundWrite, WholeRead};
 use crate::coordinators::whole_get::{WholeGetOp, WholeReader};
+use crate::layout::MemberRole;
+use crate::membership::code_facts::code_facts;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
-use crate::stand_ins::host_of;
 use crate::types::ids::NodeId;
 use crate::wire::message::{OpId, RecordCopy};
-use crate::wire::request::{Answer, Get, Put, WantedBodies};
+use crate::wire::request::{Answer, Get, WantedBodies};
 
 struct PausedWrite {
     /// `None` once it is back in its queue.
@@ -34,12 +34,15 @@ impl RoundWrite {
             bodies: WantedBodies::All,
             version: Some(self.version),
         };
-        let left_ms = self.left_ms(step);
+        let (left_ms, locks_null) = (self.left_ms(step), self.null_sibling_to_lock().is_some());
         let paused = PausedWrite {
             write: Some(self),
             begun_ms: step.now().wall_ms,
         };
-        let op = WholeGetOp::new(step, paused, left_ms, &get, false);
+        let mut op = WholeGetOp::new(step, paused, left_ms, &get, false);
+        if locks_null {
+            op.prepare_lock();
+        }
         step.spawned.push(Box::new(op));
     }
 }
@@ -50,7 +53,9 @@ impl WholeReader for PausedWrite {
         let (copy, gap) = match answer {
             Answer::WholeGot(got, gap) => {
                 let (record, bodies) = (got.record, got.bodies);
-                let is_whole = gap.is_empty() || are_on_dispensable_host(step, &write.put, &gap.silent);
+                // An unheard member could return with an older release, and merge its own put into the fenced record.
+                let needs_all = write.null_sibling_to_lock().is_some() && !step.layout().pins_evidence_level();
+                let is_whole = gap.silent.is_empty() || !needs_all && are_within_budget(step, &gap.silent);
                 (RecordCopy { record, bodies }, (!is_whole).then_some(gap.silent))
             }
             _ => (RecordCopy::default(), Some(Vec::new())),
@@ -68,14 +73,16 @@ impl WholeReader for PausedWrite {
     }
 }
 
-/// Whether these disks share a host that has fewer than W homes of the key. Every acknowledged write then has a copy on
-/// another host (rule K6).
-fn are_on_dispensable_host(step: &CoordinatorStep<'_>, put: &Put, disks: &[NodeId]) -> bool {
-    let (layout, partition) = (step.layout(), step.buckets().place(&put.settings, &put.key).partition);
-    let host = disks.first().and_then(|disk| host_of(layout, *disk));
-    let is_there = |disk: &NodeId| host.is_some() && host_of(layout, *disk) == host;
-    let homes = layout.old_homes(partition, put.settings.copies());
-    !layout.is_moving_chunks()
-        && disks.iter().all(is_there)
-        && homes.filter(is_there).count() < copies_of_write(step, &put.settings, partition)
+/// Whether every acknowledged write has a copy outside these members. That also depends on the members that have lost
+/// their disks or have been removed (rule T1).
+fn are_within_budget(step: &CoordinatorStep<'_>, silent: &[NodeId]) -> bool {
+    let (layout, registry) = (step.layout(), step.buckets().registry());
+    let facts = code_facts(layout, step.membership(), registry, step.config().planted);
+    // Refills and removals do not wait for a spare, so the other copies of its hints may be gone.
+    let may_hide_hints = |node: &NodeId| {
+        layout.role(*node) == Some(MemberRole::Spare)
+            && (facts.stray_holders.contains(node) || step.membership().gossip.facts_of(*node).is_none())
+    };
+    let lost = layout.lost_members(&silent.iter().copied().collect(), &facts);
+    !silent.iter().any(may_hide_hints) && layout.cover(&lost, &registry.quorums(layout), facts.planted).is_some()
 }

@@ -13,7 +13,7 @@ use crate::registry::{N_DEFAULT, Registry};
 use crate::registry_history::RegistryHistory;
 use crate::replica::step::{Io, Step};
 use crate::trusted_time::{TIME_SETTING, TrustedTime};
-use crate::types::bucket::{BucketSettings, BucketState, Copies};
+use crate::types::bucket::{BucketSettings, BucketState, Copies, Versioning};
 use crate::types::ids::{BucketId, NodeId, ObjectKey, Partition, SYSTEM_BUCKET};
 use crate::types::import::ImportState;
 use crate::types::place::Place;
@@ -102,6 +102,12 @@ impl Buckets<'_> {
             return Err(Refusal::SettingsChanged);
         }
         Ok(())
+    }
+
+    /// Whether this node has a bucket's settings in this version or a later one, and they include object lock.
+    pub(crate) fn knows_lock(&self, id: BucketId, settings_version: u64) -> bool {
+        let settings = self.registry().bucket_by_id(id).map(|bucket| bucket.settings);
+        settings.is_some_and(|own| own.versioning == Versioning::Locked && own.version >= settings_version)
     }
 
     /// Refuses a proposal that was prepared before the last fence of an import, because it may hold a copy (rule M4).

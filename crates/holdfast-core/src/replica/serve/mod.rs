@@ -10,6 +10,7 @@ pub(crate) mod loads;
 pub(crate) mod tombstones;
 pub(crate) mod write;
 
+use crate::layout::MemberRole;
 use crate::replica::hints::Role;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::serve::garbage::serve_gc_request;
@@ -22,12 +23,15 @@ use crate::types::ids::NodeId;
 use crate::types::place::Place;
 use crate::wire::format::record::record_digest;
 use crate::wire::message::{Envelope, Message, ReadResult, RecordCopy, Refusal};
-use crate::wire::request::{SALVAGE_READ, WantedBodies};
+use crate::wire::request::{LOCK_READ, SALVAGE_READ, WantedBodies};
 
 /// Answers a member's request. Replies to this node's own operations do not come here.
 pub(crate) fn serve(step: &mut ReplicaStep<'_>, from: NodeId, envelope: Envelope) {
     let settings_version = envelope.header.settings_version;
     let is_salvage = envelope.header.request == SALVAGE_READ;
+    // The copy of a spare counts for no quorum, so a spare need not know the settings.
+    let is_before_lock =
+        envelope.header.request == LOCK_READ && step.layout().role(step.me()) != Some(MemberRole::Spare);
     match envelope.message {
         Message::Announce { op, said } => step.disk_mut().serve_announce(from, op, &said),
         Message::Write(write) => serve_write(step, from, &write, settings_version),
@@ -43,6 +47,8 @@ pub(crate) fn serve(step: &mut ReplicaStep<'_>, from: NodeId, envelope: Envelope
         } => {
             let may_speak = if to_merge {
                 step.disk().refuse_if_unconfirmed()
+            } else if is_before_lock && !step.buckets().knows_lock(place.bucket, settings_version) {
+                Err(Refusal::SettingsChanged)
             } else {
                 step.disk().refuse_read(place.partition, place.bucket, is_salvage)
             };
@@ -54,7 +60,14 @@ pub(crate) fn serve(step: &mut ReplicaStep<'_>, from: NodeId, envelope: Envelope
                 }
                 None => serve_read(step, &place, known, bodies),
             });
-            step.reply(from, Message::ReadReply { op, result });
+            let reply = Message::ReadReply { op, result };
+            if is_before_lock {
+                // A power cut must not make this node forget the settings.
+                let seq = step.io().storage.last_write();
+                step.disk_mut().reply_when_synced(seq, from, reply);
+            } else {
+                step.reply(from, reply);
+            }
         }
         Message::List { op, walk, shards } => {
             let result = shards

@@ -1,11 +1,14 @@
 //! A locked version outlasts stand-ins, wrong clocks, old settings and the deletion of its bucket (rules
 //! V8, V11).
 
+use holdfast_core::layout::{LayoutEdit, N_DEFAULT, N_RAISED};
 use holdfast_core::registry::system_settings;
+use holdfast_core::replication::client_writes;
 use holdfast_core::types::amendment::Change;
 use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::condition::Unmet;
-use holdfast_core::types::ids::VersionId;
+use holdfast_core::types::ids::{Tick, VersionId};
+use holdfast_core::types::import::{ImportState, ImportedValue, ImportedVersion};
 use holdfast_core::types::invariant::DeletionCheck;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::Space;
@@ -14,8 +17,8 @@ use holdfast_core::wire::registry_change::{BucketDeletion, DeleteBucketFault};
 use holdfast_core::wire::request::{Put, PutValue, WriteFault};
 
 use crate::hosts::{beside, three_hosts};
-use crate::members::MINUTE_MS;
-use crate::one_key::{bucket, damage, etags, must_put, place, put_without, roles, row_of, stored};
+use crate::members::{MINUTE_MS, edits};
+use crate::one_key::{bucket, damage, etags, must_put, place, put_without, register_bucket, roles, row_of, stored};
 use crate::planted::{holds_only_without, is_saved_by};
 use crate::small_cluster::SmallCluster;
 use crate::versions::requests::{
@@ -59,7 +62,7 @@ fn a_version_goes_only_when_its_retention_has_ended_and_its_hold_is_lifted() {
 
 #[test]
 fn a_locked_null_version_outlasts_removal_and_expiry() {
-    let (mut cluster, [a, b, c, other]) = with_versions(None);
+    let (mut cluster, [a, b, c, other]) = with_lock(None);
     let (cluster, null) = (&mut cluster, VersionId::NULL);
     must_put(cluster, 1, a, under(Versioning::Suspended, version("old")));
     cluster.pass_ms(MINUTE_MS);
@@ -87,8 +90,29 @@ const fn sloppy(mut put: Put) -> Put {
     put
 }
 
+/// Raises the default and lowers it again. Keys keep their three homes, and the layout needs format level 7 for good.
+fn pin_level(cluster: &mut SmallCluster) {
+    let loses_comparisons = std::mem::take(&mut cluster.loses_comparisons);
+    for n in [N_RAISED, N_DEFAULT] {
+        cluster.pass_ms(MINUTE_MS);
+        cluster
+            .change(0, edits(&[LayoutEdit::default_copies(n)]))
+            .expect("the default changes");
+        cluster.pass_ms(10 * MINUTE_MS);
+    }
+    cluster.loses_comparisons = loses_comparisons;
+}
+
+#[track_caller]
+fn assert_lock_unavailable(cluster: &mut SmallCluster, id: u128, at: usize) {
+    let fault = refusal(cluster, id, at, sloppy(retention(VersionId::NULL, DAY_MS)));
+    assert!(matches!(fault, Some(WriteFault::Unavailable { .. })), "{fault:?}");
+}
+
+/// All settings have the same version, so rule V4 refuses no write.
 fn with_null_version() -> (SmallCluster, [usize; 4]) {
-    let (mut cluster, roles) = with_versions(None);
+    let (mut cluster, roles) = with_lock(None);
+    pin_level(&mut cluster);
     must_put(&mut cluster, 1, roles[0], null_version("old"));
     cluster.pass_ms(MINUTE_MS);
     (cluster, roles)
@@ -120,7 +144,7 @@ fn a_null_version_is_locked_without_a_home_that_holds_an_unacknowledged_put() {
     must_put(cluster, 3, a, retention(null, DAY_MS));
     reconnect(cluster, c);
     cluster.pass_ms(MINUTE_MS);
-    // No node has heard of object lock, so only the fence refuses these. `c` lacks it, and `a` has it.
+    // Only the fence refuses these. `c` lacks it, and `a` has it.
     for (id, at) in [(4, c), (5, a)] {
         assert_eq!(
             refusal(cluster, id, at, null_version("late")),
@@ -154,6 +178,96 @@ fn the_first_lock_of_a_null_version_undoes_no_acknowledged_put() {
     }
 }
 
+/// Only one member was silent, so the read had no gap. The fence then dropped the last copy of the put.
+#[test]
+fn a_first_lock_waits_for_the_stand_in_of_a_put_whose_home_was_wiped() {
+    let (mut cluster, [a, b, c, other]) = with_null_version();
+    let cluster = &mut cluster;
+    let null = put_on_minority(cluster, 2, null_version("new"), other);
+    cluster.wipe(c, true);
+    cluster.isolate(other);
+    cluster.loses = |_, _, _| false;
+    cluster.loses_comparisons = false;
+    cluster.pass_ms(10 * MINUTE_MS);
+    assert_eq!(by_id(cluster, c, 3, null), "old");
+    assert_lock_unavailable(cluster, 3, a);
+    reconnect(cluster, other);
+    cluster.pass_ms(MINUTE_MS);
+    assert_eq!(by_id(cluster, b, 3, null), "new");
+}
+
+/// Such members acknowledged a put after they had answered the read, and the unfinished round later dropped it.
+#[test]
+fn members_that_have_not_heard_of_object_lock_allow_no_fence() {
+    let (mut cluster, [a, b, ..]) = with_versions(None);
+    let (cluster, null) = (&mut cluster, VersionId::NULL);
+    must_put(cluster, 1, a, null_version("old"));
+    cluster.pass_ms(MINUTE_MS);
+    assert_lock_unavailable(cluster, 2, a);
+    must_put(cluster, 3, b, null_version("new"));
+    assert_eq!(by_id(cluster, a, 3, null), "new");
+}
+
+/// The retry took the locked sibling for the write of a client that had seen and replaced the put.
+#[test]
+fn the_retry_of_a_put_that_the_fence_has_dropped_is_not_acknowledged() {
+    let (mut cluster, [a, _, c, _]) = with_null_version();
+    let (cluster, null) = (&mut cluster, VersionId::NULL);
+    cluster.freeze(c);
+    assert!(refusal(cluster, 2, c, null_version("dropped")).is_some());
+    cluster.isolate(c);
+    must_put(cluster, 3, a, retention(null, DAY_MS));
+    reconnect(cluster, c);
+    cluster.pass_ms(5_000);
+    assert_eq!(by_id(cluster, c, 3, null), "old");
+    assert_eq!(
+        refusal(cluster, 2, c, null_version("dropped")),
+        Some(WriteFault::SettingsChanged)
+    );
+}
+
+/// The absent member could return with a release that ignores the fence.
+#[test]
+fn a_first_lock_needs_all_members_unless_the_layout_excludes_older_releases() {
+    let (mut cluster, [a, .., other]) = with_lock(None);
+    let cluster = &mut cluster;
+    cluster.add_spare();
+    must_put(cluster, 1, a, null_version("old"));
+    cluster.pass_ms(MINUTE_MS);
+    cluster.isolate(other);
+    assert_lock_unavailable(cluster, 2, a);
+    reconnect(cluster, other);
+    cluster.pass_ms(MINUTE_MS);
+    must_put(cluster, 3, a, retention(VersionId::NULL, DAY_MS));
+}
+
+/// A copy that had read the record before its lock inherited the fence from its coordinator, and replaced the version.
+#[test]
+fn a_copy_replaces_a_fenced_record_only_if_it_has_read_the_fence() {
+    let (mut cluster, [a, b, ..]) = with_null_version();
+    let (cluster, null) = (&mut cluster, VersionId::NULL);
+    let copy_after_read = |cluster: &SmallCluster| {
+        let deletion = ImportedVersion {
+            version: null,
+            tick: Tick(2),
+            date_ms: 0,
+            value: ImportedValue::Deletion,
+        };
+        let mut put = under(Versioning::Locked, write(PutValue::Imported(Box::new(deletion))));
+        put.settings.import = ImportState::Replica;
+        put.context = client_writes(&stored(cluster, a, "k").unwrap());
+        put
+    };
+    let late = copy_after_read(cluster);
+    must_put(cluster, 2, a, lock_change(null, Change::LegalHold(true)));
+    assert_eq!(refusal(cluster, 3, a, late), Some(WriteFault::SettingsChanged));
+    assert_eq!(by_id(cluster, b, 3, null), "old");
+    must_put(cluster, 4, a, lock_change(null, Change::LegalHold(false)));
+    let fresh = copy_after_read(cluster);
+    must_put(cluster, 5, a, fresh);
+    assert_eq!(by_id(cluster, b, 3, null), NOTHING);
+}
+
 #[test]
 fn a_round_fails_if_silent_members_may_hold_all_copies_of_a_put() {
     let (mut cluster, [a, _, c, other]) = with_null_version();
@@ -185,6 +299,8 @@ fn a_round_decides_about_versions_that_its_homes_lack() {
 #[test]
 fn a_null_version_is_locked_without_a_whole_host() {
     let (mut cluster, [a, _, c]) = three_hosts(None);
+    register_bucket(&mut cluster, "bucket", settings_of(Versioning::Locked));
+    pin_level(&mut cluster);
     must_put(&mut cluster, 1, a, null_version("old"));
     cluster.pass_ms(MINUTE_MS);
     cluster.isolate(c);
