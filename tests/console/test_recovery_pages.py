@@ -117,6 +117,7 @@ def test_two_dead_disks_read_in_three_lines_and_heal(bays, new_machine, new_site
         expect(figure(page, "Protection")).to_have_text("Cannot afford to lose a disk")
         expect(health(page).get_by_role("term")).to_have_text(["Problem", "Risk", "Do"])
         expect(health(page).get_by_role("listitem")).to_have_count(0)
+        expect(page.get_by_role("region", name="Room", exact=True)).to_contain_text("Less while a disk is down")
         inspect(page, "two-dead")
         health(page).get_by_text("Details").click()
         expect(health(page).get_by_role("listitem").first).to_be_visible()

@@ -9,6 +9,7 @@ import { ago, bytes, counted, span } from "./format.js";
  *   healthy_disks: number, healthy_hosts: number }} Protection
  * @typedef {{ archive: string, began_ms: number, is_whole: boolean }} Backup
  * @typedef {{ members_are_disks: boolean, protection?: Protection | null, findings: { kind: string }[],
+ *   members: { up: boolean, role: string | null }[],
  *   backup?: { last: Backup | null, last_whole: Backup | null } | null }} View
  * @typedef {{ buckets: import("./replication.js").Replicated[], replicas: import("./replication.js").Replica[] }} Replication
  * @typedef {import("./pages/overview.js").Overview} Overview
@@ -47,10 +48,14 @@ export function roomLevel({ room, stored, forecast }) {
   return room.bytes < LOW_ROOM_PART * (room.bytes + stored.bytes) || (forecast.days_left ?? Infinity) < SOON_DAYS ? "watch" : "good";
 }
 
-/** @type {(overview: Overview | null) => Vital} */
-function roomOf(overview) {
+/** @type {(overview: Overview | null, view: View | null) => Vital} */
+function roomOf(overview, view) {
   if (!overview?.room) return ["away", "Unknown", ""];
   const { bytes: room, limited_by: limits } = overview.room;
+  // The estimate counts the members that are down. Without them, writes take more space or fail.
+  if (room && view?.members.some((one) => !one.up && one.role === "serving")) {
+    return ["watch", bytes(room), `Less while a ${view.members_are_disks ? "disk" : "node"} is down.`];
+  }
   const first = limits.length === 1 ? limits[0].name : "A shared file system";
   return [roomLevel(overview), room ? bytes(room) : "Full", `${first} ${room ? "fills first" : "has no room left"}.`];
 }
@@ -94,7 +99,7 @@ export function vitals(view, overview, replication) {
     h("h2", { class: "state" }, sign(level), href ? h("a", { href }, title) : title), h("p", { class: "value" }, figure), h("p", { class: "dim small" }, withCode(detail)));
   return h("div", { class: "vitals" },
     tile("Protection", view ? protectionOf(view) : LOADING, "/console/nodes"),
-    tile("Room", overview === undefined ? LOADING : roomOf(overview)),
+    tile("Room", overview === undefined ? LOADING : roomOf(overview, view)),
     tile("Last backup", view ? backupOf(view) : LOADING),
     tile("Replicas", replication === undefined ? LOADING : lagOf(replication), "/console/buckets"));
 }
