@@ -90,8 +90,8 @@ def served_by_minio(work: Path, drives: int, lost: int, parity: int | None) -> l
         return [running, operations.served(restarted.s3())]
 
 
-@pytest.mark.parametrize(("shape", "parity"), [("1x2", None), ("1x4", None), ("1x6", 2), ("1x6-3+3", None)])
-def test_minio_serves_the_same_with_the_same_directories_and_parity(work: Path, shape: str, parity: int | None) -> None:
+@pytest.mark.parametrize(("shape", "parity"), [("1x2", None), ("1x4", None), ("1x6", None), ("1x6", 2), ("1x6-3+3", None)])
+def test_minio_serves_the_same_with_the_same_directories(work: Path, shape: str, parity: int | None) -> None:
     for loss in SHAPES[shape].losses:
         lost = len(loss.disks)
         assert served_by_minio(work / str(lost), SHAPES[shape].disks, lost, parity) == [loss.served] * 2, loss

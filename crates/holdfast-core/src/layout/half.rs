@@ -61,10 +61,16 @@ impl Layout {
     /// in this layout. If not, it makes no difference to a half's reads whether `next` was chosen.
     pub(crate) fn may_be_outrun_in(&self, next: &Self, is_up: impl Fn(NodeId) -> bool) -> bool {
         let is_absent_newcomer = |node| !is_up(node) && self.voters().all(|voter| voter != node);
+        // While this layout is joint, the half reads its old homes. A settled successor no longer writes to those.
+        let gains_absent_home = |partition| {
+            let (old, new) = (self.old_list(partition, N_ALL), next.old_list(partition, N_ALL));
+            (1..=new.len()).any(|n| !is_up(new[n - 1]) && old.iter().take(n).all(|home| *home != new[n - 1]))
+        };
         2 * next.voters().filter(|voter| !is_up(*voter)).count() > next.voters().count()
             || next.serving().any(|member| is_absent_newcomer(member.id))
             || next.copies != self.copies
             || next.gives_up()
+            || self.partitions().any(gains_absent_home)
     }
 
     /// The lost disks that a take-over has excluded from voting, until empty disks replace them.

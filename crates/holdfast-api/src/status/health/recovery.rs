@@ -139,7 +139,9 @@ impl Outage<'_> {
             return NextStep::manual(format!("{} Otherwise wait until the refill has ended.", self.revival()));
         }
         if !has_majority {
-            return self.without_majority(gives_up);
+            // The rebuild skips damaged registers, whose only intact copy may lie on the dead disks (rule T4).
+            let has_damaged_votes = health.reporting().any(|(_, report)| report.registers.is_some());
+            return self.without_majority(gives_up || has_damaged_votes);
         }
         if self
             .dead

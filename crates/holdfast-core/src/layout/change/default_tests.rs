@@ -6,7 +6,7 @@ use crate::layout::{CodeFacts, Layout, Member};
 use crate::registry::system_settings;
 use crate::types::bucket::BucketSettings;
 use crate::types::erasure::Code;
-use crate::types::ids::BucketId;
+use crate::types::ids::{BucketId, NodeId};
 
 fn row(id: u64, [n, r, w]: [u8; 3]) -> BucketSettings {
     BucketSettings {
@@ -155,4 +155,13 @@ fn auto_chooses_by_room() {
     assert_eq!(unequal.unusable_bytes(6), 800);
     assert_eq!(machine(&[99, 100, 100, 100, 100, 101]).auto_code(3, 2), Code::new(4, 2));
     assert_eq!(machine(&[10, 300, 300, 300]).auto_code(3, 2), None);
+}
+
+/// Rule T5: the absent half may have learnt alone that the layout has settled, and have written to its new homes.
+#[test]
+fn a_half_does_not_read_after_a_vote_that_moves_homes_to_the_absent_disks() {
+    let joint = after(&machine(&[100; 8]), LayoutEdit::Drain(NodeId(8)), &[]).expect("allowed");
+    let is_up = |node: NodeId| node.0 <= 4;
+    assert!(joint.may_be_outrun_in(&joint.settled(), is_up));
+    assert!(!joint.may_be_outrun_in(&joint, is_up));
 }

@@ -11,6 +11,7 @@ use super::disks::swapped;
 use super::{Story, facts};
 use crate::http::IdleCause;
 use crate::status::health::recovery::RecoveryStep::{self, Add, EndRefill, GiveUp, Remove, Replace, TakeOver};
+use crate::status::health::report::RegisterReport;
 use crate::status::health::{FindingKind, HealthDiagnosis};
 
 impl Story {
@@ -154,6 +155,9 @@ fn a_half_takes_over_once_every_dead_path_has_an_empty_disk() {
     story.proposes(None, "mount an empty disk at a:/mnt/d3, and run `holdfast recover`.");
     story.idle[1].disk.cause = IdleCause::Waiting;
     story.proposes(Some(TakeOver), "Run `holdfast recover`.");
+    story.report(1).registers = Some(RegisterReport::Repairing);
+    story.proposes(Some(GiveUp), "--give-up");
+    story.report(1).registers = None;
     story.has_raised_default = false;
     story.proposes(Some(GiveUp), "--give-up");
 }
