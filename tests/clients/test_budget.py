@@ -13,7 +13,7 @@ def wait_for_sentence(rack, sentence):
 
 
 def wait_for_metric(rack: Rack, disks: int, hosts: int) -> None:
-    expected = {'holdfast_can_lose{unit="disks"}': disks, 'holdfast_can_lose{unit="hosts"}': hosts}
+    expected = {'holdfast_can_lose{worker="a-d1",unit="disks"}': disks, 'holdfast_can_lose{worker="a-d1",unit="hosts"}': hosts}
     rack.first.wait_for(rack.first.metrics, lambda metrics: expected.items() <= metrics.items())
 
 
