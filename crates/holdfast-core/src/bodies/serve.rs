@@ -6,6 +6,7 @@ use bytes::Bytes;
 use crate::bodies::make::{MakeCause, confirm, serve_make};
 use crate::bodies::strays::note_if_stray;
 use crate::bodies::write::write_refusal;
+use crate::layout::MemberRole;
 use crate::replica::chunks::ChunkWaiter;
 use crate::replica::chunks::pieces::REFILLING_KEY;
 use crate::replica::parts::{Parts, ReplicaStep};
@@ -107,15 +108,30 @@ pub(crate) fn update_piece_facts(step: &mut ReplicaStep<'_>) {
     step.io_mut().membership.gossip.set_piece_facts(facts);
 }
 
+/// Whether this node holds hints or strays, which comparisons do not cover. A lost disk may have had their other copy,
+/// whichever home they are meant for, so its refill must not end yet (rule E8).
+pub(crate) fn holds_undelivered(step: &ReplicaStep<'_>) -> bool {
+    let layout = step.layout();
+    // Beside an empty slot, strays stay even after delivery (rule E6), so waiting for them would never end.
+    let can_drop_strays = layout.codes_in_use().all(|code| layout.empty_slots_count(code) == 0);
+    let holds_strays = can_drop_strays && step.chunks().pieces().facts().holds_strays;
+    let holds_hints = step.hints().index().all().next().is_some();
+    (holds_strays || holds_hints) && !step.is_planted(Planted::RefillSkipsUndelivered)
+}
+
 /// Whether the comparisons with these members complete the refill. A member that is down may hold the last copy of a
 /// chunk, so the refill lasts until it returns or is removed. Codes make no exception, because small chunks are copied.
 fn are_enough(step: &ReplicaStep<'_>, members: &BTreeSet<NodeId>) -> bool {
-    let serving = || step.layout().serving().map(|member| member.id);
+    let layout = step.layout();
+    let mut draining = layout.with_role(MemberRole::Leaving);
+    draining
+        .retain(|node| !layout.is_spare_or_drained_spare(*node) && !step.is_planted(Planted::RefillSkipsUndelivered));
+    let mut holders = layout.serving().map(|member| member.id).chain(draining);
     // An earlier release reports its comparisons only in a cluster with codes.
     let never_reports = |node| {
         let facts = step.membership().gossip.facts_of(node);
         !step.layout().has_codes() && facts.is_some_and(|facts| facts.format_level < EVIDENCE_LEVEL)
     };
     let is_done = |node: &NodeId| *node == step.me() || members.contains(node) || never_reports(*node);
-    serving().all(|node| is_done(&node) || (step.is_planted(Planted::RefillSkipsAbsentMembers) && !step.is_up(node)))
+    holders.all(|node| is_done(&node) || (step.is_planted(Planted::RefillSkipsAbsentMembers) && !step.is_up(node)))
 }

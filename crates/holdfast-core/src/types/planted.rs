@@ -53,6 +53,8 @@ pub enum Planted {
     RefillEndsWithRows,
     /// E8: a refill ends without the members that are down.
     RefillSkipsAbsentMembers,
+    /// E8: a refill ends although hints, strays or the chunks of a draining member have not reached their homes.
+    RefillSkipsUndelivered,
     /// G4: a removal assumes that refilling members hold their copies.
     RemovalTrustsRefillingMembers,
     /// T4: neither the autopilot nor a swapped disk acts in a joint layout.

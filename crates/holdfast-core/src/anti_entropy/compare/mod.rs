@@ -25,6 +25,7 @@ use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
 use crate::bodies::compare::{CHUNKS_PER_STEP, is_refilling, may_share_chunks};
 use crate::bodies::piece_handover::PieceHandover;
 use crate::bodies::push::PushChunk;
+use crate::bodies::serve::holds_undelivered;
 use crate::replica::disk::trust::MissingRow;
 use crate::replica::layouts::HandoverStage;
 use crate::replica::parts::Parts;
@@ -379,7 +380,8 @@ impl CompareOp {
         let is_complete = self.what().is_none() && !self.is_partial;
         if self.partition > 0 && is_complete {
             step.anti_entropy.compared_without_chunks.insert(self.peer, 0);
-            if step.layout().has_codes() || step.membership().is_known_to_have(self.peer, EVIDENCE_LEVEL) {
+            let can_read = step.layout().has_codes() || step.membership().is_known_to_have(self.peer, EVIDENCE_LEVEL);
+            if can_read && !holds_undelivered(step.replica()) {
                 step.ask_about_piece(self.peer, self.id, PieceRequest::Compared);
             }
         } else if let Some(times) = step.anti_entropy.compared_without_chunks.get_mut(&self.peer) {

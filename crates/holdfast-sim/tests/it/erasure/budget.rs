@@ -8,8 +8,8 @@ use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::message::Message;
 
 use super::one_chunk::{
-    PARTITION, body, chunk, coded, configure, copied, destroy, edit, erase, is_at_rest, is_make, on_hosts, survives,
-    wait_for_layout, write, write_as,
+    PARTITION, body, chunk, coded, comparing_with, configure, copied, destroy, edit, erase, happens, is_at_rest,
+    is_make, on_hosts, survives, wait_for_layout, write, write_as, write_copies,
 };
 use crate::members::{MINUTE_MS, edits, replace, wait_minutes};
 use crate::one_key::register_bucket;
@@ -233,6 +233,72 @@ fn a_refill_waits_for_a_member_that_is_down() {
 #[test]
 fn a_removal_counts_a_refilling_member_as_lost() {
     holds_only_without(Planted::RemovalTrustsRefillingMembers, copied::<4>, keeps_last_holder);
+}
+
+fn stop_deliveries(cluster: &mut SmallCluster) {
+    cluster.loses = |_, _, message| matches!(message, Message::WriteChunk { .. }) || is_make(message);
+}
+
+/// Wipes one of the chunk's two holders. Returns whether the budget stays true until deliveries resume.
+fn counts_until_delivery(cluster: &mut SmallCluster, wiped: usize) -> bool {
+    assert!(survives(cluster, 1));
+    cluster.wipe(wiped, true);
+    cluster.pass_ms(6 * MINUTE_MS);
+    assert_eq!(cluster.nodes[wiped].0.trust(), Trust::Sound);
+    assert!(!survives(cluster, 1));
+    let has_held = is_promise_true(cluster, wiped);
+    cluster.loses = |_, _, _| false;
+    let has_recovered = |cluster: &SmallCluster| cluster.nodes[wiped].0.budget().disks == 1;
+    assert!(happens(cluster, 10 * MINUTE_MS, has_recovered));
+    has_held && is_promise_true(cluster, wiped)
+}
+
+#[test]
+fn a_refill_waits_for_a_hint_that_is_owed_to_another_home() {
+    holds_only_without(
+        Planted::RefillSkipsUndelivered,
+        comparing_with::<0, 0, 4>,
+        |cluster, [a, b, c, stand_in]| {
+            cluster.isolate(b);
+            cluster.isolate(c);
+            write(cluster, a);
+            stop_deliveries(cluster);
+            for (one, other) in [(a, b), (a, c), (b, c), (stand_in, b), (stand_in, c)] {
+                cluster.join(one, other);
+            }
+            counts_until_delivery(cluster, a)
+        },
+    );
+}
+
+#[test]
+fn a_refill_waits_for_a_stray() {
+    holds_only_without(
+        Planted::RefillSkipsUndelivered,
+        comparing_with::<2, 1, 4>,
+        |cluster, [a, _, c, _]| {
+            write_copies(cluster, a);
+            stop_deliveries(cluster);
+            erase(cluster, c);
+            counts_until_delivery(cluster, a)
+        },
+    );
+}
+
+#[test]
+fn a_refill_waits_for_a_draining_member() {
+    holds_only_without(
+        Planted::RefillSkipsUndelivered,
+        comparing_with::<0, 0, 4>,
+        |cluster, [a, b, c, _]| {
+            write(cluster, a);
+            stop_deliveries(cluster);
+            erase(cluster, c);
+            edit(cluster, a, LayoutEdit::Drain(node_at(b)));
+            wait_for_layout(cluster, a, |layout| !layout.is_joint());
+            counts_until_delivery(cluster, a)
+        },
+    );
 }
 
 /// The layout of [`layout_of`], with a spare on the first host.
