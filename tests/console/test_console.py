@@ -283,7 +283,8 @@ def few_and_many(opened):
                 assert overflows(page) <= 0
                 page.get_by_role("link", name="Buckets", exact=True).click()
                 page.get_by_role("button", name="New bucket", exact=True).click()
-                assert page.locator("form select").first.locator("option").count() == min(count, 9), "at most one copy a node"
+                default, *copies = page.locator("form select").first.locator("option").all_text_contents()
+                assert "default" in default and len(copies) == min(count, 9), "at most one copy a node"
                 opened.complaints.clear()  # The invented stream ends, and is asked for again.
 
 
