@@ -96,11 +96,6 @@ impl Layout {
         self.stored_n(DEFAULT_BUCKET).is_some()
     }
 
-    /// Whether every later layout needs format level 7, too. The first change of the default can still be cancelled.
-    pub(crate) fn pins_evidence_level(&self) -> bool {
-        self.copies.contains_key(&DEFAULT_BUCKET) || self.lists_eras()
-    }
-
     /// Whether a bucket has the default's N, whichever that is.
     #[must_use]
     pub fn follows_default(&self, Copies { bucket, n }: Copies) -> bool {

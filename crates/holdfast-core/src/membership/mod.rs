@@ -7,16 +7,18 @@
 pub(crate) mod chord_node;
 pub(crate) mod code_facts;
 mod half;
+mod levels;
 pub(crate) mod unresponsive;
 mod witness;
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
 use crate::config::NodeConfig;
 use crate::gossip::Gossip;
 use crate::layout::Layout;
 use crate::types::ids::NodeId;
+use crate::types::storage::Storage;
 use crate::types::time::Now;
 use crate::wire::LAYOUTS_LEVEL;
 use crate::wire::effect::Effect;
@@ -34,19 +36,21 @@ pub(crate) struct Membership {
     pub(crate) chord: ChordNode,
     /// Members that this node has a connection to.
     connected: BTreeSet<NodeId>,
+    stored_levels: BTreeMap<NodeId, u64>,
     unresponsive: UnresponsivePeers,
     pub(crate) witness: Witness,
     pub(crate) half_watch: HalfWatch,
 }
 
 impl Membership {
-    pub(crate) fn new(config: &NodeConfig, gossip: Gossip) -> Self {
+    pub(crate) fn new(config: &NodeConfig, gossip: Gossip, storage: &dyn Storage) -> Self {
         let members = config.layout.members().iter().map(|member| member.id);
         Self {
             me: config.node,
             gossip,
             chord: ChordNode::new(config.node, members),
             connected: BTreeSet::new(),
+            stored_levels: levels::stored_levels(storage),
             unresponsive: UnresponsivePeers::default(),
             witness: Witness::default(),
             half_watch: HalfWatch::default(),
@@ -67,12 +71,6 @@ impl Membership {
         self.gossip
             .facts_of(node)
             .is_some_and(|facts| facts.format_level < LAYOUTS_LEVEL)
-    }
-
-    /// Whether gossip says that a member has this format level, or a later one.
-    pub(crate) fn is_known_to_have(&self, node: NodeId, level: u16) -> bool {
-        let facts = self.gossip.facts_of(node);
-        node == self.me || facts.is_some_and(|facts| facts.format_level >= level)
     }
 
     /// Whether a member can be used. This node itself always can.

@@ -32,7 +32,7 @@ impl Node {
         gossip.set_hinted_partitions(&replica.hints().partitions());
         gossip.set_piece_facts(replica.chunks().pieces().facts());
         let seq = storage.write(batch);
-        let membership = Membership::new(&config, gossip);
+        let membership = Membership::new(&config, gossip, storage);
         Ok((
             Self {
                 config,

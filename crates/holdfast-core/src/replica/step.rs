@@ -146,6 +146,7 @@ impl Io<'_> {
         self.membership
             .gossip
             .datagram(self.clock, from, bytes, self.storage, self.effects);
+        self.membership.store_levels(&self.config.layout, self.storage);
     }
 
     /// Sets or removes a member's mark of maintenance, on disk and in gossip.

@@ -53,9 +53,7 @@ impl WholeReader for PausedWrite {
         let (copy, gap) = match answer {
             Answer::WholeGot(got, gap) => {
                 let (record, bodies) = (got.record, got.bodies);
-                // An unheard member could return with an older release, and merge its own put into the fenced record.
-                let needs_all = write.null_sibling_to_lock().is_some() && !step.layout().pins_evidence_level();
-                let is_whole = gap.silent.is_empty() || !needs_all && are_within_budget(step, &gap.silent);
+                let is_whole = gap.silent.is_empty() || are_within_budget(step, &gap.silent);
                 (RecordCopy { record, bodies }, (!is_whole).then_some(gap.silent))
             }
             _ => (RecordCopy::default(), Some(Vec::new())),

@@ -1,7 +1,6 @@
 //! A locked version outlasts stand-ins, wrong clocks, old settings and the deletion of its bucket (rules
 //! V8, V11).
 
-use holdfast_core::layout::{LayoutEdit, N_DEFAULT, N_RAISED};
 use holdfast_core::registry::system_settings;
 use holdfast_core::replication::client_writes;
 use holdfast_core::types::amendment::Change;
@@ -17,7 +16,7 @@ use holdfast_core::wire::registry_change::{BucketDeletion, DeleteBucketFault};
 use holdfast_core::wire::request::{Put, PutValue, WriteFault};
 
 use crate::hosts::{beside, three_hosts};
-use crate::members::{MINUTE_MS, edits};
+use crate::members::MINUTE_MS;
 use crate::one_key::{bucket, damage, etags, must_put, place, put_without, register_bucket, roles, row_of, stored};
 use crate::planted::{holds_only_without, is_saved_by};
 use crate::small_cluster::SmallCluster;
@@ -90,19 +89,6 @@ const fn sloppy(mut put: Put) -> Put {
     put
 }
 
-/// Raises the default and lowers it again. Keys keep their three homes, and the layout needs format level 7 for good.
-fn pin_level(cluster: &mut SmallCluster) {
-    let loses_comparisons = std::mem::take(&mut cluster.loses_comparisons);
-    for n in [N_RAISED, N_DEFAULT] {
-        cluster.pass_ms(MINUTE_MS);
-        cluster
-            .change(0, edits(&[LayoutEdit::default_copies(n)]))
-            .expect("the default changes");
-        cluster.pass_ms(10 * MINUTE_MS);
-    }
-    cluster.loses_comparisons = loses_comparisons;
-}
-
 #[track_caller]
 fn assert_lock_unavailable(cluster: &mut SmallCluster, id: u128, at: usize) {
     let fault = refusal(cluster, id, at, sloppy(retention(VersionId::NULL, DAY_MS)));
@@ -112,7 +98,6 @@ fn assert_lock_unavailable(cluster: &mut SmallCluster, id: u128, at: usize) {
 /// All settings have the same version, so rule V4 refuses no write.
 fn with_null_version() -> (SmallCluster, [usize; 4]) {
     let (mut cluster, roles) = with_lock(None);
-    pin_level(&mut cluster);
     must_put(&mut cluster, 1, roles[0], null_version("old"));
     cluster.pass_ms(MINUTE_MS);
     (cluster, roles)
@@ -226,19 +211,20 @@ fn the_retry_of_a_put_that_the_fence_has_dropped_is_not_acknowledged() {
     );
 }
 
-/// The absent member could return with a release that ignores the fence.
+/// After the restart nobody knew the dead member's release, so the lock waited for its removal.
 #[test]
-fn a_first_lock_needs_all_members_unless_the_layout_excludes_older_releases() {
-    let (mut cluster, [a, .., other]) = with_lock(None);
+fn a_null_version_is_locked_after_a_restart_without_a_dead_member() {
+    let (mut cluster, [a, b, c, other]) = with_null_version();
     let cluster = &mut cluster;
-    cluster.add_spare();
-    must_put(cluster, 1, a, null_version("old"));
+    cluster.isolate(c);
+    for at in [a, b, other] {
+        cluster.restart_alone(at);
+    }
+    for (one, another) in [(a, b), (a, other), (b, other)] {
+        cluster.join(one, another);
+    }
     cluster.pass_ms(MINUTE_MS);
-    cluster.isolate(other);
-    assert_lock_unavailable(cluster, 2, a);
-    reconnect(cluster, other);
-    cluster.pass_ms(MINUTE_MS);
-    must_put(cluster, 3, a, retention(VersionId::NULL, DAY_MS));
+    must_put(cluster, 2, a, retention(VersionId::NULL, DAY_MS));
 }
 
 /// A copy that had read the record before its lock inherited the fence from its coordinator, and replaced the version.
@@ -300,7 +286,6 @@ fn a_round_decides_about_versions_that_its_homes_lack() {
 fn a_null_version_is_locked_without_a_whole_host() {
     let (mut cluster, [a, _, c]) = three_hosts(None);
     register_bucket(&mut cluster, "bucket", settings_of(Versioning::Locked));
-    pin_level(&mut cluster);
     must_put(&mut cluster, 1, a, null_version("old"));
     cluster.pass_ms(MINUTE_MS);
     cluster.isolate(c);
