@@ -29,7 +29,7 @@ use rusty_s3::{Bucket, UrlStyle};
 use crate::connection::body_upload::{self, StallTimeouts};
 use crate::connection::connect_error::ConnectError;
 use crate::connection::{Credentials, Endpoints};
-use crate::error::Error;
+use crate::error::{Changes, Error};
 use crate::random::random_bytes;
 use crate::s3::remote::NamedRemote;
 use crate::s3::response::{from_response, is_retryable};
@@ -218,7 +218,7 @@ impl S3Client {
         let mut backoff = BACKOFF;
         let mut may_have_happened = false;
         // A node that says why it cannot serve explains more than a node that is down.
-        let mut answered = None;
+        let mut answered: Option<Error> = None;
         for attempt in 1.. {
             let at = self.current.load(Ordering::Relaxed) % self.endpoints.len();
             let outcome = self.send_once(&self.endpoints[at], &call, more).await;
@@ -229,14 +229,16 @@ impl S3Client {
                     return Err(from_response(response, &call, may_have_happened).await);
                 }
                 Ok(response) => {
-                    may_have_happened |= call.writes();
-                    answered = Some(response);
+                    let failure = from_response(response, &call, may_have_happened).await;
+                    may_have_happened |= failure.changes == Changes::Unknown;
+                    answered = Some(failure);
                 }
                 Err(error) => {
                     may_have_happened |= call.writes() && !error.is_unsent();
                     if last {
                         return Err(match answered {
-                            Some(response) => from_response(response, &call, may_have_happened).await,
+                            Some(failure) if may_have_happened => failure.changes(Changes::Unknown),
+                            Some(failure) => failure,
                             None => error.failure(&self.endpoints, may_have_happened),
                         });
                     }
