@@ -42,7 +42,7 @@ pub struct SharedPast {
 pub enum WriteFate {
     /// Our version never arrived, and is still the current one.
     Current,
-    /// Our version never arrived, and stays below a later one.
+    /// Our version never arrived, and stays below the current one, which may be older.
     Noncurrent,
     /// Our object never arrived, and theirs replaces it. It moves to another bucket.
     Saved,

@@ -98,7 +98,7 @@ impl FailbackReport {
         let [tag_text, acl_text, lock_text] = [tags, acl, lock].map(|value| value.unwrap_or("none"));
         let words = match fate {
             WriteFate::Current => format!("the {write} never arrived; it stays current"),
-            WriteFate::Noncurrent => format!("the {write} never arrived; it stays below a later version"),
+            WriteFate::Noncurrent => format!("the {write} never arrived; it stays as a noncurrent version"),
             WriteFate::Saved => "the object never arrived; it is saved in another bucket, and replaced".to_owned(),
             WriteFate::Deleted => "the deletion never arrived; it still holds".to_owned(),
             WriteFate::Overwritten => "the deletion never arrived; the replica's object replaces it".to_owned(),
