@@ -7,7 +7,6 @@ use holdfast_client::rest::RestClient;
 use holdfast_client::types::cluster::MemberJson;
 use holdfast_client::types::layout::{ChangePhase, LayoutStatus};
 use holdfast_client::types::recovery::{Recovery, RecoveryProposal};
-use serde_json::Value;
 use tokio::time::sleep;
 
 use super::{PREVIEWS_MAX, read_status, wait};
@@ -22,6 +21,8 @@ const ENDS: [ChangePhase; 2] = [ChangePhase::Idle, ChangePhase::Converting];
 /// Members learn of a death or a new disk within about this time of each other, and disagree until then.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const REPORT_INTERVAL: Duration = Duration::from_secs(10);
+/// Members compare their records after a rebuild. That may take long in a large cluster, so the wait is limited.
+const CATCH_UP_WITHIN: Duration = Duration::from_secs(30);
 
 /// Recover from lost disks or hosts: propose the safest step, say what it risks, and ask
 #[derive(Args, Debug)]
@@ -44,6 +45,7 @@ pub struct RecoverArgs {
 
 pub async fn run(args: RecoverArgs, json: bool) -> Result<(), Failure> {
     let (rest, mut out) = (args.rest.client()?, Printer::for_changes(json));
+    note_mount_delay(&rest, json).await;
     let mut proposals = 0;
     let (before, applied, ends_refill) = loop {
         proposals += 1;
@@ -80,7 +82,7 @@ pub async fn run(args: RecoverArgs, json: bool) -> Result<(), Failure> {
             Ok(applied) => break (before, applied, proposal.step == "end_refill"),
             // The next proposal might give up more than this one, and with --yes nobody would read it.
             Err(error) if is_retried(&error) && !(args.give_up && args.yes) => {
-                wait::note_unless_json("The cluster has changed meanwhile. Here is a new proposal.", json);
+                wait::note_unless_json("The cluster has changed meanwhile. Checking it again.", json);
                 sleep(POLL_INTERVAL).await;
             }
             Err(error) => return Err(error.into()),
@@ -96,12 +98,45 @@ pub async fn run(args: RecoverArgs, json: bool) -> Result<(), Failure> {
     } else {
         wait::until(&ENDS, &args.rest, &before, applied.epoch, json).await?;
     }
-    let text = "This step has ended. `holdfast repair` checks every object.";
-    out.line(text, || applied.into_json())?;
-    if !json {
-        out.lines(status::status_text(&rest.cluster().await?, false), || Value::Null)?;
-    }
+    let text = if json { String::new() } else { final_state(&rest).await? };
+    out.lines(text, || applied.into_json())?;
     out.finish()
+}
+
+/// A launcher looks for new mounts only once per tick, and the disk's new state must then reach the node that we ask.
+async fn note_mount_delay(rest: &RestClient, json: bool) {
+    if !json
+        && let Ok(cluster) = rest.cluster().await
+        && cluster.idle_disks.iter().any(|disk| disk.cause == "not_mounted")
+    {
+        let note = "A new mount takes some seconds to show. If you have just mounted a disk, run this again in 15 s.";
+        wait::note_unless_json(note, json);
+    }
+}
+
+/// Waits briefly for the members to catch up, and says whether the recovery is complete.
+async fn final_state(rest: &RestClient) -> Result<String, Failure> {
+    let began_at = Instant::now();
+    loop {
+        let cluster = rest.cluster().await?;
+        let (diagnosis, status) = (&cluster.json()["diagnosis"], status::status_text(&cluster, false));
+        if diagnosis.is_null() {
+            return Ok(format!(
+                "The recovery is complete. `holdfast repair` checks every object.\n{status}"
+            ));
+        }
+        if diagnosis["kind"] != "catching_up" || !diagnosis["others"][0].is_null() {
+            return Ok(format!(
+                "This step has ended. `holdfast repair` checks every object. What remains:\n{status}"
+            ));
+        }
+        if began_at.elapsed() >= CATCH_UP_WITHIN {
+            let text = "The recovery is not complete yet: the data have moved, but the copies are still being compared. \
+                        Keep everything running until `holdfast cluster status` shows no problem.";
+            return Ok(text.to_owned());
+        }
+        sleep(POLL_INTERVAL).await;
+    }
 }
 
 /// The cluster may have begun to heal by itself since the operator read the status.
