@@ -102,9 +102,14 @@ impl ClusterHealth<'_> {
         others.extend(self.idle_disk_findings(outage.idle.iter().filter(is_apart)));
         others.retain(|one| needs_action(one.kind));
         let NextStep { action, plan, is_ready } = outage.next_step();
+        let mut problem = outage.problem();
+        // An earlier loss lowers the margin until it is rebuilt. During a take-over, the problem names that loss already.
+        if has(Changing) && self.layout.taken_over_from().is_empty() {
+            problem.push_str(" An earlier rebuild or layout change is unfinished.");
+        }
         HealthDiagnosis {
             kind: if has(DiskFailed) { DiskFailed } else { NodeDown },
-            problem: outage.problem(),
+            problem,
             risk: self.present_risk(),
             action,
             plan,

@@ -298,9 +298,11 @@ impl PlannedChange<'_> {
         if self.before.is_registry_at_risk(&self.removed()) {
             warnings.push("The latest changes of buckets, access keys and settings may be undone.".to_owned());
         }
-        if !removed.is_empty() {
+        let is_new = |node: &NodeId| self.before.role(*node) != Some(MemberRole::Gone);
+        let newly_removed = member_names(self.before, self.removed().into_iter().filter(is_new));
+        if !newly_removed.is_empty() {
             warnings.push(format!(
-                "The data on {removed} will never be read again. A removed {} can only return empty.",
+                "The data on {newly_removed} will never be read again. A removed {} can only return empty.",
                 member_noun(self.next)
             ));
         }

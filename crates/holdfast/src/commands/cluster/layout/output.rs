@@ -18,7 +18,7 @@ pub fn status_text(status: &LayoutStatus) -> String {
         (&one.host, &one.role, &one.zone, !one.up)
     }) {
         let bytes = |of: fn(&MemberShare) -> u64| size_cell(row.iter().copied().map(of).fold(0, u64::saturating_add));
-        let share = |of: fn(&MemberShare) -> f64| row.iter().copied().map(of).sum();
+        let share = |of: fn(&MemberShare) -> f64| row_share(&row, &status.members, of, are_disks);
         let names = name_cells(are_disks, &row[0].host, row.iter().map(|member| &member.name));
         rows.add(names.into_iter().chain([
             row[0].role.to_string(),
@@ -86,7 +86,7 @@ fn previewed_members(members: &[PreviewedMember], are_disks: bool) -> String {
     for row in member_rows(members, are_disks, |one| (&one.host, one.edited, &one.role, &one.zone)) {
         let bytes =
             |of: fn(&PreviewedMember) -> u64| size_cell(row.iter().copied().map(of).fold(0, u64::saturating_add));
-        let share = |of: fn(&PreviewedMember) -> f64| row.iter().copied().map(of).sum();
+        let share = |of: fn(&PreviewedMember) -> f64| row_share(&row, members, of, are_disks);
         let names = name_cells(are_disks, &row[0].host, row.iter().map(|member| &member.name));
         rows.add(names.into_iter().chain([
             row[0].role.to_string(),
@@ -99,6 +99,13 @@ fn previewed_members(members: &[PreviewedMember], are_disks: bool) -> String {
         ]));
     }
     rows.to_string()
+}
+
+/// The server's shares add up to the number of copies, so the plain sum for a host's disks could exceed 100 %.
+fn row_share<T>(row: &[&T], all: &[T], of: fn(&T) -> f64, are_disks: bool) -> f64 {
+    let share: f64 = row.iter().copied().map(of).sum();
+    let total: f64 = all.iter().map(of).sum();
+    if are_disks && total > 0.0 { share / total } else { share }
 }
 
 fn share_cell(before: f64, after: f64) -> String {
@@ -141,10 +148,7 @@ mod tests {
         assert_eq!([rows(true).len(), rows(false).len()], [22, 252]);
         assert_eq!(
             rows(true)[..2],
-            [
-                "h00 11 disks serving z - 11 % up -",
-                "h00 h00-d3 serving z - 1 % down -"
-            ]
+            ["h00 11 disks serving z - 4 % up -", "h00 h00-d3 serving z - 0 % down -"]
         );
     }
 }
