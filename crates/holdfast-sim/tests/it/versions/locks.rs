@@ -168,12 +168,13 @@ fn the_first_lock_of_a_null_version_undoes_no_acknowledged_put() {
 fn a_first_lock_waits_for_the_stand_in_of_a_put_whose_home_was_wiped() {
     let (mut cluster, [a, b, c, other]) = with_null_version();
     let cluster = &mut cluster;
-    let null = put_on_minority(cluster, 2, null_version("new"), other);
+    let null = put_on_minority(cluster, 2, null_version("new"), c);
+    // The stand-in is a home of other keys, so the wiped disk needs it to refill its rows.
     cluster.wipe(c, true);
-    cluster.isolate(other);
-    cluster.loses = |_, _, _| false;
     cluster.loses_comparisons = false;
     cluster.pass_ms(10 * MINUTE_MS);
+    cluster.isolate(other);
+    cluster.loses = |_, _, _| false;
     assert_eq!(by_id(cluster, c, 3, null), "old");
     assert_lock_unavailable(cluster, 3, a);
     reconnect(cluster, other);
