@@ -427,9 +427,10 @@ impl From<S3Error> for Problem {
                 Self::new(code.status(), "too_many_buckets", message, "see `holdfast user list`")
             }
             ErrorCode::ServiceUnavailable => Self::new(code.status(), "unavailable", message, "use another node"),
-            ErrorCode::KmsNotFound => {
-                Self::bad_request(message, "use a key that exists, or restore the object from a backup")
-            }
+            ErrorCode::KmsNotFound => Self::bad_request(
+                message,
+                "for new objects, run `holdfast encryption-key create NAME` there; restore old ones from a backup",
+            ),
             ErrorCode::MethodNotAllowed => {
                 Self::new(StatusCode::FORBIDDEN, "denied", message, "ask the bucket's owner")
             }

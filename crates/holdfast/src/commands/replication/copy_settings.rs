@@ -70,7 +70,7 @@ pub async fn run(args: &CopySettingsArgs, json: bool) -> Result<(), Failure> {
     };
     let send = async |request: &CopySettings| match replica.copy_replica_settings(&rules.target_bucket, request).await {
         Ok(answer) => Ok(answer.into_typed()),
-        Err(error) => Err(at_site(&args.to_urls, with_key_advice(error.into()))),
+        Err(error) => Err(at_site(&args.to_urls, error.into())),
     };
     let (preview, mut out) = (send(&request).await?, Printer::for_changes(json));
     for change in &preview.changes {
@@ -106,15 +106,6 @@ pub async fn run(args: &CopySettingsArgs, json: bool) -> Result<(), Failure> {
         || json!({"kind": "summary", "changes": count, "dry_run": args.dry_run}),
     )?;
     out.finish()
-}
-
-/// A missing encryption key has no error code of its own, and the server's advice is meant for readers of an object.
-fn with_key_advice(failure: Failure) -> Failure {
-    if failure.what.contains("`holdfast encryption-key list`") {
-        failure.with_advice("run `holdfast encryption-key create NAME` at the second site, then this command again")
-    } else {
-        failure
-    }
 }
 
 /// Deleted keys are null. They are always included, so that their copies are deleted, too.
