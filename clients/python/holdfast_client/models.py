@@ -536,6 +536,7 @@ class Chunks(TypedDict):
 class CopiedSettings(TypedDict):
     """What a copy of settings has changed, or would change"""
     changes: list[str]
+    conflicts: list[str]
     status: Success
     warnings: list[str]
 
