@@ -276,7 +276,7 @@ impl Buckets {
             AfterLook::ChangeVersioning => {
                 row.settings.versioning = match row.settings.versioning {
                     Versioning::Locked => return None,
-                    Versioning::Enabled if self.has_locks && rng.per_mille(200) => Versioning::Locked,
+                    Versioning::Enabled if self.has_locks && rng.per_mille(600) => Versioning::Locked,
                     Versioning::Enabled => Versioning::Suspended,
                     Versioning::Off | Versioning::Suspended => Versioning::Enabled,
                 };

@@ -34,6 +34,14 @@ struct Draft {
 
 pub(super) fn draw(rng: &mut Rng, bucket: &KnownBucket, world: &World, has_uploads: bool) -> Call {
     let mut draft = Draft::new(bucket, bucket.draw_settings(rng), bucket.draw_key(rng), world.now_us);
+    // A lock bucket gets no new null versions, so clients must lock the few old ones before they are removed (rule V8).
+    let mut known = bucket.seen.get(&draft.key.key).into_iter().flatten();
+    if draft.settings.versioning == Versioning::Locked
+        && let Some(null) = known.find(|seen| seen.id.is_null() && !seen.etag.is_empty())
+        && rng.per_mille(600)
+    {
+        return draft.amendment(rng, null);
+    }
     let seen = bucket.draw_version(rng, &draft.key);
     let value = seen.clone().filter(|seen| !seen.etag.is_empty());
     let versioning = draft.settings.versioning;
