@@ -100,12 +100,18 @@ impl SurveyOp {
 
 /// Whether some members that are down are within the budget only because they share a host. Settling would end that
 /// cover: the handover would wait for them, and removing them would then mean giving up writes (rule T4).
+///
+/// A refilling member that is up must not delay settling. Its refill waits for all hints (rule E8), and those for a
+/// removed member stay until the layout has settled.
 fn would_end_host_cover(step: &LayoutStep<'_>) -> bool {
     let layout = step.layout();
     let members = layout.members().iter().map(|member| member.id);
     let (lost, cover) = step.judge_losses(&members.filter(|node| !step.is_up(*node)).collect());
+    let is_awaited = |node| !step.is_up(node) || step.is_planted(Planted::SettlingWaitsForRefill);
     cover == Some(Cover::Host)
-        && lost.iter().any(|node| layout.role(*node) != Some(MemberRole::Gone))
+        && lost
+            .iter()
+            .any(|node| is_awaited(*node) && layout.role(*node) != Some(MemberRole::Gone))
         && !layout.gives_up()
         && !step.is_planted(Planted::HostReplacedPiecemeal)
 }

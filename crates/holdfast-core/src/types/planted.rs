@@ -61,6 +61,8 @@ pub enum Planted {
     AutopilotWaitsWhileJoint,
     /// T4: a layout settles although only their host covers some dead disks that it keeps.
     HostReplacedPiecemeal,
+    /// T4: the removal of a disk does not settle while another disk of its host is refilling.
+    SettlingWaitsForRefill,
     /// D2: every dot of an actor has the same life, whatever the disk has forgotten.
     LivesLeftOut,
     /// D4: a write without a context is not written again above what the homes showed.

@@ -208,6 +208,32 @@ fn a_host_that_dies_during_another_change_is_removed() {
     );
 }
 
+/// The removal waited for the refill, the refill for a hint, and the hint for the end of the removal.
+#[test]
+fn a_removal_settles_while_another_disk_of_its_host_refills() {
+    holds_only_without(
+        Planted::SettlingWaitsForRefill,
+        rack::<0, 6, 3, 0>,
+        |cluster, [a, b, ..]| {
+            let neighbour = (a + 3) % 6;
+            destroy(cluster, a);
+            destroy(cluster, neighbour);
+            write(cluster, b);
+            commit(cluster, b);
+            cluster.wipe(neighbour, true);
+            cluster.isolate(a);
+            cluster.pass_ms(10_000);
+            edit(cluster, b, Remove(node_at(a)));
+            // Comparisons end a refill, and the periodic ones are an hour apart here.
+            for _ in 0..2 {
+                cluster.pass_ms(MINUTE_MS);
+                (0..6).filter(|at| *at != a).for_each(|at| cluster.repair(at));
+            }
+            heals(cluster, b, 1)
+        },
+    );
+}
+
 fn create() -> Put {
     Put {
         condition: Some(Box::new(WriteCondition::absent())),
