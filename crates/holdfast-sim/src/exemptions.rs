@@ -46,6 +46,8 @@ pub enum Exemption {
     DamagedDiskRead,
     /// `PiecesAtHome`: a power cut kept a copy without its row of the worklist, and the run is too short for a sweep (rule E6).
     StrayAwaitsSweep,
+    /// `DeadSeenDown`: the observer is late by less than the time in which it was isolated and had to judge nobody (rule F3).
+    ObserverWasIsolated,
     /// `FailedDiskReplaced`: the last that a member has heard of the failed one is the goodbye of an earlier run (rule K2).
     EarlierGoodbyeHeard,
     /// `GarbageRemoved`: a wrong clock has dated a tombstone in the future, so it is not old enough (rule G3).

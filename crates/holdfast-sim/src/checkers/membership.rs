@@ -67,6 +67,33 @@ pub fn check_dead(now_us: u64, pair: &MemberPair) -> Option<String> {
         .then(|| format!("n{observer} sees n{of} as {:?}, but it has long been dead", pair.state))
 }
 
+/// The past intervals in which a member had to judge nobody, because no datagram had reached it (rule F3).
+/// An isolation counts only after its end, because an isolated node must show unconnected members as down.
+#[derive(Default, Debug)]
+pub struct Isolations {
+    heard_us: u64,
+    intervals_us: Vec<(u64, u64)>,
+}
+
+impl Isolations {
+    pub fn note_datagram(&mut self, now_us: u64) {
+        let from_us = self.heard_us + ISOLATED_AFTER_US;
+        if from_us < now_us {
+            self.intervals_us.push((from_us, now_us));
+        }
+        self.heard_us = now_us;
+    }
+
+    /// Whether the observer still has time to notice the death, if its isolations since then do not count.
+    #[must_use]
+    pub fn explain_delay(&self, now_us: u64, pair: &MemberPair) -> bool {
+        let since_us = pair.dead_since_us.max(pair.observer_runs_since_us).unwrap_or(0);
+        let overlap_us = |&(from_us, to_us): &(u64, u64)| to_us.saturating_sub(from_us.max(since_us));
+        let isolated_us: u64 = self.intervals_us.iter().map(overlap_us).sum();
+        now_us < since_us + DEAD_WITHIN_US + isolated_us
+    }
+}
+
 /// There have been no faults for long.
 #[must_use]
 pub fn check_up(pair: &MemberPair) -> Option<String> {
@@ -86,4 +113,29 @@ pub fn check_facts(observer: usize, view: &MemberView, truth: &Node) -> Option<S
             view.node
         )
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_isolation_after_a_death_extends_the_time_to_notice_it() {
+        let mut isolations = Isolations::default();
+        for second in (0..=28).chain(44..=50) {
+            isolations.note_datagram(second * 1_000_000);
+        }
+        for (died, extension) in [(25, 12), (40, 4), (45, 0)] {
+            let pair = MemberPair {
+                names: (0, 1),
+                state: Some(MemberState::Suspect),
+                good_since_us: None,
+                observer_runs_since_us: Some(0),
+                dead_since_us: Some(died * 1_000_000),
+            };
+            let due_us = (died + extension) * 1_000_000 + DEAD_WITHIN_US;
+            assert!(isolations.explain_delay(due_us - 1, &pair));
+            assert!(!isolations.explain_delay(due_us, &pair));
+        }
+    }
 }

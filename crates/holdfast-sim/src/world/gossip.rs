@@ -18,6 +18,7 @@ use super::{Event, Process, SimulatedMachine, World};
 use crate::checkers::membership::{self, MemberPair};
 use crate::checkers::{Promise, failed_disks};
 use crate::coverage::Situation;
+use crate::exemptions::Exemption;
 use crate::monitor::Monitor;
 
 /// Time between two inspections of what members think of each other.
@@ -94,6 +95,7 @@ impl World {
                 .trace
                 .mix([self.now_us, from as u64, to as u64, bytes.len() as u64]);
             self.contacts[to][from].heard_us = self.now_us;
+            self.members[to].isolations.note_datagram(self.now_us);
             let sender = self.ids[from];
             self.feed(monitor, to, Input::Datagram(sender, bytes));
         }
@@ -211,7 +213,10 @@ impl World {
             let found = membership::check_held_down(self.now_us, &pair);
             monitor.report(self.now_us, Promise::HealthySeenUp, found);
             let found = membership::check_dead(self.now_us, &pair);
-            monitor.report(self.now_us, Promise::DeadSeenDown, found);
+            let isolations = &self.members[pair.names.0].isolations;
+            let is_excused = found.is_some() && isolations.explain_delay(self.now_us, &pair);
+            let excuse = is_excused.then_some(Exemption::ObserverWasIsolated);
+            monitor.report_unless(self.now_us, Promise::DeadSeenDown, found, excuse);
         }
         self.swap_failed_disk(monitor);
         self.check_replaced(monitor);

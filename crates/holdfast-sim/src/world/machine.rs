@@ -12,6 +12,7 @@ use holdfast_store::MemoryStore;
 
 use super::clock::NodeClock;
 use super::disk::RecordingDisk;
+use crate::checkers::membership::Isolations;
 
 pub enum Process {
     Down,
@@ -69,6 +70,7 @@ pub struct SimulatedMachine {
     /// When the next `Timer` input for gossip is planned.
     pub gossip_at_us: Option<u64>,
     pub down_since_us: u64,
+    pub isolations: Isolations,
     /// Power fails during the next sync, and stays off for this long.
     pub doomed_us: Option<u64>,
     /// Time between a clean stop and the next start.
@@ -127,6 +129,7 @@ impl SimulatedMachine {
             timer_at_us: None,
             gossip_at_us: None,
             down_since_us: 0,
+            isolations: Isolations::default(),
             doomed_us: None,
             restart_after_us: 0,
             syncing: false,
