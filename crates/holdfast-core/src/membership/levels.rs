@@ -34,6 +34,11 @@ impl Membership {
         node == self.me || self.level_of(node) >= Some(level.into())
     }
 
+    /// Whether this is a spare that has joined, but that gossip has never reported as running.
+    pub(crate) fn is_unstarted_spare(&self, layout: &Layout, node: NodeId) -> bool {
+        layout.is_spare_or_drained_spare(node) && self.level_of(node).is_none()
+    }
+
     /// Stores the members' levels if gossip has changed one.
     pub(crate) fn store_levels(&mut self, layout: &Layout, storage: &mut dyn Storage) {
         let members = layout.members().iter();

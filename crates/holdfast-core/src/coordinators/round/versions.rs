@@ -86,7 +86,9 @@ pub(super) const fn unavailable(down: Vec<NodeId>) -> WriteFault {
 pub(super) fn require_lock_fences(step: &CoordinatorStep<'_>) -> Result<(), WriteFault> {
     let layout = step.layout();
     let may_be_older = |node: &NodeId| {
-        layout.role(*node) != Some(MemberRole::Gone) && !step.membership().is_known_to_have(*node, EVIDENCE_LEVEL)
+        layout.role(*node) != Some(MemberRole::Gone)
+            && !step.membership().is_unstarted_spare(layout, *node)
+            && !step.membership().is_known_to_have(*node, EVIDENCE_LEVEL)
     };
     let older = Vec::from_iter(layout.members().iter().map(|member| member.id).filter(may_be_older));
     if older.is_empty() || layout.format_level() >= EVIDENCE_LEVEL {

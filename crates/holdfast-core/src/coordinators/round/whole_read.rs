@@ -79,6 +79,7 @@ fn are_within_budget(step: &CoordinatorStep<'_>, silent: &[NodeId]) -> bool {
     // Refills and removals do not wait for a spare, so the other copies of its hints may be gone.
     let may_hide_hints = |node: &NodeId| {
         layout.role(*node) == Some(MemberRole::Spare)
+            && !step.membership().is_unstarted_spare(layout, *node)
             && (facts.stray_holders.contains(node) || step.membership().gossip.facts_of(*node).is_none())
     };
     let lost = layout.lost_members(&silent.iter().copied().collect(), &facts);

@@ -1,6 +1,7 @@
 //! A locked version outlasts stand-ins, wrong clocks, old settings and the deletion of its bucket (rules
 //! V8, V11).
 
+use holdfast_core::layout::LayoutEdit;
 use holdfast_core::registry::system_settings;
 use holdfast_core::replication::client_writes;
 use holdfast_core::types::amendment::Change;
@@ -16,10 +17,10 @@ use holdfast_core::wire::registry_change::{BucketDeletion, DeleteBucketFault};
 use holdfast_core::wire::request::{Put, PutValue, WriteFault};
 
 use crate::hosts::{beside, three_hosts};
-use crate::members::MINUTE_MS;
+use crate::members::{MINUTE_MS, edits};
 use crate::one_key::{bucket, damage, etags, must_put, place, put_without, register_bucket, roles, row_of, stored};
 use crate::planted::{holds_only_without, is_saved_by};
-use crate::small_cluster::SmallCluster;
+use crate::small_cluster::{SmallCluster, member};
 use crate::versions::requests::{
     AHEAD_MS, DAY_MS, LostStep, NOTHING, amendment, break_off, by_id, compliance, locked_version, marker, reconnect,
     refusal, removal, settings_of, under, version, with_lock, with_one_copy, with_versions, write,
@@ -226,6 +227,15 @@ fn a_null_version_is_locked_after_a_restart_without_a_dead_member() {
     }
     cluster.pass_ms(MINUTE_MS);
     must_put(cluster, 2, a, retention(VersionId::NULL, DAY_MS));
+}
+
+/// The lock failed between a spare's admission and its start.
+#[test]
+fn a_spare_that_has_never_run_holds_up_no_lock() {
+    let (mut cluster, [a, ..]) = with_null_version();
+    let join = LayoutEdit::Join(member(5), "spare:9002".into());
+    cluster.change(a, edits(&[join])).expect("joins");
+    must_put(&mut cluster, 2, a, retention(VersionId::NULL, DAY_MS));
 }
 
 /// A copy that had read the record before its lock inherited the fence from its coordinator, and replaced the version.
