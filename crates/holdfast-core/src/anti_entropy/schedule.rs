@@ -11,7 +11,9 @@ use crate::anti_entropy::AntiEntropyStep;
 use crate::anti_entropy::chunk_repair::ChunkRepairOp;
 use crate::anti_entropy::compare::CompareOp;
 use crate::anti_entropy::damaged_registry::REPAIR_EVERY_MS;
+use crate::bodies::compare::is_refilling;
 use crate::bodies::placement::stripe_peers;
+use crate::bodies::serve::holds_undelivered;
 use crate::replica::disk::trust::FILL_EVERY_MS;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
@@ -79,6 +81,7 @@ impl AntiEntropyStep<'_> {
             return;
         }
         self.disk_mut().plan_filling();
+        self.repeat_unreported_comparisons();
         let every_us = self.compare_every_us();
         let due_us = *self
             .anti_entropy
@@ -93,6 +96,19 @@ impl AntiEntropyStep<'_> {
         ChunkRepairOp::retry_damaged(self);
         if let Some(node) = self.anti_entropy.turns.next(me, &preferred, &unrelated) {
             CompareOp::spawn(self, node);
+        }
+    }
+
+    /// A refill waits for the report of a comparison, and the member's next turn may be hours away (rule E8).
+    fn repeat_unreported_comparisons(&mut self) {
+        if self.anti_entropy.unreported.is_empty() || holds_undelivered(self.replica()) {
+            return;
+        }
+        for node in core::mem::take(&mut self.anti_entropy.unreported) {
+            if self.is_up(node) && is_refilling(self.replica(), node) {
+                self.anti_entropy.compared_without_chunks.remove(&node);
+                CompareOp::spawn(self, node);
+            }
         }
     }
 

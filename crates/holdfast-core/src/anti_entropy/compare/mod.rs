@@ -381,7 +381,9 @@ impl CompareOp {
         if self.partition > 0 && is_complete {
             step.anti_entropy.compared_without_chunks.insert(self.peer, 0);
             let can_read = step.layout().has_codes() || step.membership().is_known_to_have(self.peer, EVIDENCE_LEVEL);
-            if can_read && !holds_undelivered(step.replica()) {
+            if holds_undelivered(step.replica()) {
+                step.anti_entropy.unreported.insert(self.peer);
+            } else if can_read {
                 step.ask_about_piece(self.peer, self.id, PieceRequest::Compared);
             }
         } else if let Some(times) = step.anti_entropy.compared_without_chunks.get_mut(&self.peer) {

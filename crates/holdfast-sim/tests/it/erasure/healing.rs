@@ -224,11 +224,7 @@ fn a_removal_settles_while_another_disk_of_its_host_refills() {
             cluster.isolate(a);
             cluster.pass_ms(10_000);
             edit(cluster, b, Remove(node_at(a)));
-            // Comparisons end a refill, and the periodic ones are an hour apart here.
-            for _ in 0..2 {
-                cluster.pass_ms(MINUTE_MS);
-                (0..6).filter(|at| *at != a).for_each(|at| cluster.repair(at));
-            }
+            cluster.pass_ms(2 * MINUTE_MS);
             heals(cluster, b, 1)
         },
     );
