@@ -71,7 +71,7 @@ pub(crate) struct AntiEntropy {
     repairing: BTreeSet<Place>,
     /// The keys of the rows of uploads and parts that are being repaired.
     repairing_uploads: BTreeSet<Vec<u8>>,
-    /// Members whose last comparison was not reported to them, because this node held hints or strays (rule E8).
+    /// Members whose last comparison was not reported to them, because hints or strays were undelivered (rule E8).
     unreported: BTreeSet<NodeId>,
     chunk_repairs: ChunkRepairs,
     /// Homes to which a handoff is running.

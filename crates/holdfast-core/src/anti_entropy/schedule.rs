@@ -13,7 +13,7 @@ use crate::anti_entropy::compare::CompareOp;
 use crate::anti_entropy::damaged_registry::REPAIR_EVERY_MS;
 use crate::bodies::compare::is_refilling;
 use crate::bodies::placement::stripe_peers;
-use crate::bodies::serve::holds_undelivered;
+use crate::bodies::serve::awaits_deliveries;
 use crate::replica::disk::trust::FILL_EVERY_MS;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
@@ -101,7 +101,7 @@ impl AntiEntropyStep<'_> {
 
     /// A refill waits for the report of a comparison, and the member's next turn may be hours away (rule E8).
     fn repeat_unreported_comparisons(&mut self) {
-        if self.anti_entropy.unreported.is_empty() || holds_undelivered(self.replica()) {
+        if self.anti_entropy.unreported.is_empty() || awaits_deliveries(self.replica()) {
             return;
         }
         for node in core::mem::take(&mut self.anti_entropy.unreported) {

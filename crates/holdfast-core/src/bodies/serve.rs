@@ -108,15 +108,14 @@ pub(crate) fn update_piece_facts(step: &mut ReplicaStep<'_>) {
     step.io_mut().membership.gossip.set_piece_facts(facts);
 }
 
-/// Whether this node holds hints or strays, which comparisons do not cover. A lost disk may have had their other copy,
-/// whichever home they are meant for, so its refill must not end yet (rule E8).
-pub(crate) fn holds_undelivered(step: &ReplicaStep<'_>) -> bool {
-    let layout = step.layout();
-    // Beside an empty slot, strays stay even after delivery (rule E6), so waiting for them would never end.
-    let can_drop_strays = layout.codes_in_use().all(|code| layout.empty_slots_count(code) == 0);
-    let holds_strays = can_drop_strays && step.chunks().pieces().facts().holds_strays;
-    let holds_hints = step.hints().index().all().next().is_some();
-    (holds_strays || holds_hints) && !step.is_planted(Planted::RefillSkipsUndelivered)
+/// Whether this node has strays to deliver, or any member holds hints. Comparisons cover neither, and a lost disk may
+/// have had their other copy. Another member's hint counts because it may reach this node after a comparison (rule E8).
+pub(crate) fn awaits_deliveries(step: &ReplicaStep<'_>) -> bool {
+    let strays = &step.chunks().pieces().strays;
+    let may_deliver = |node| step.layout().role(node).is_some_and(|role| role != MemberRole::Gone);
+    let has_hints =
+        step.hints().index().all().next().is_some() || step.membership().gossip.all_hint_holders().any(may_deliver);
+    (has_hints || strays.count > strays.unawaited) && !step.is_planted(Planted::RefillSkipsUndelivered)
 }
 
 /// Whether the comparisons with these members complete the refill. A member that is down may hold the last copy of a

@@ -72,6 +72,8 @@ pub(crate) struct StraysOp {
     page: Option<PieceHandover>,
     /// Rows that stay.
     kept: u64,
+    /// Those of them that a home still waits for, or that this pass could not offer.
+    awaited: u64,
     has_dropped: bool,
     /// How many rows this node had added when the pass began, and when the page did.
     added_before: [u64; 2],
@@ -100,6 +102,7 @@ impl StraysOp {
                 from: Some(Vec::new()),
                 page: None,
                 kept: 0,
+                awaited: 0,
                 has_dropped: false,
                 added_before: [added; 2],
                 begun_us: now.mono_us,
@@ -114,7 +117,7 @@ impl StraysOp {
             return self.finish(step);
         };
         let Ok(keys) = step.chunks().stray_keys(&from, PAGE_ROWS) else {
-            self.kept += 1;
+            self.keep_unoffered();
             return self.finish(step);
         };
         self.from = keys.get(PAGE_ROWS - 1).map(|last| after_key(last));
@@ -125,8 +128,8 @@ impl StraysOp {
             // is damaged, the row is removed, and the daily sweep adds it again.
             let is_changing = name.is_some_and(|(_, id)| step.chunks().is_changing(id));
             match name.map_or(Ok(None), |(partition, id)| step.chunks().stored(partition, id)) {
-                _ if is_changing => self.kept += 1,
-                Err(ReadError::Io | ReadError::Overloaded) => self.kept += 1,
+                _ if is_changing => self.keep_unoffered(),
+                Err(ReadError::Io | ReadError::Overloaded) => self.keep_unoffered(),
                 Ok(Some(chunk)) if may_have_strays(step, &chunk) => chunks.push(chunk),
                 _ => batch.remove(Space::Strays, key),
             }
@@ -136,6 +139,11 @@ impl StraysOp {
         self.added_before[1] = step.chunks().pieces().strays.added;
         self.page = Some(PieceHandover::new(step, self.id, chunks, Scope::Everything));
         self.advance(step, OperationEvent::Start)
+    }
+
+    const fn keep_unoffered(&mut self) {
+        self.kept += 1;
+        self.awaited += 1;
     }
 
     fn advance(&mut self, step: &mut ReplicaStep<'_>, event: OperationEvent) -> Progress {
@@ -151,6 +159,7 @@ impl StraysOp {
     /// The rows of dropped strays stay for the next pass, which sees whether the chunk has others by then.
     fn end_page(&mut self, step: &mut ReplicaStep<'_>, outcome: &PageOutcome) {
         (self.page, self.has_dropped) = (None, self.has_dropped || outcome.dropped > 0);
+        self.awaited += outcome.left;
         // A write since the page was read may have made one of these chunks whole.
         if step.chunks().pieces().strays.added == self.added_before[1] {
             let mut batch = Batch::default();
@@ -166,6 +175,7 @@ impl StraysOp {
         let now = step.now();
         let list = &mut step.chunks_mut().pieces_mut().strays;
         (list.is_passing, list.count) = (false, self.kept + list.added - self.added_before[0]);
+        list.unawaited = self.kept.saturating_sub(self.awaited);
         if self.has_dropped {
             list.hurry();
         } else if list.next_pass_us > 0 {

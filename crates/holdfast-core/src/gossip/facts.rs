@@ -148,6 +148,10 @@ impl FactTable {
         chosen
     }
 
+    pub(crate) fn all_hint_holders(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.with_hints.iter().copied()
+    }
+
     /// The other members that may hold hints for a partition.
     pub(crate) fn hint_holders(&self, partition: Partition) -> impl Iterator<Item = NodeId> + '_ {
         let may_hold = move |node: &NodeId| self.of(*node).is_some_and(|facts| facts.hinted.may_hold(partition));

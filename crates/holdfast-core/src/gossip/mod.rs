@@ -318,6 +318,11 @@ impl Gossip {
             .change(self.me, |facts| facts.hinted = Hinted::of(partitions));
     }
 
+    /// Other members that hold hints for any partition.
+    pub(crate) fn all_hint_holders(&self) -> impl Iterator<Item = NodeId> + '_ {
+        self.facts.all_hint_holders()
+    }
+
     /// Other members that may hold hints for a partition.
     pub(crate) fn hint_holders(&self, partition: Partition) -> impl Iterator<Item = NodeId> + '_ {
         self.facts.hint_holders(partition)

@@ -25,7 +25,7 @@ use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
 use crate::bodies::compare::{CHUNKS_PER_STEP, is_refilling, may_share_chunks};
 use crate::bodies::piece_handover::PieceHandover;
 use crate::bodies::push::PushChunk;
-use crate::bodies::serve::holds_undelivered;
+use crate::bodies::serve::awaits_deliveries;
 use crate::replica::disk::trust::MissingRow;
 use crate::replica::layouts::HandoverStage;
 use crate::replica::parts::Parts;
@@ -108,6 +108,8 @@ pub(crate) struct CompareOp {
     is_partial: bool,
     /// The member's disk is full, so it is sent no more copies. A repair on demand goes on to list what it lacks.
     is_peer_full: bool,
+    /// Hints or strays were undelivered at the start, so this comparison cannot complete a refill (rule E8).
+    precedes_deliveries: bool,
 }
 
 impl CompareOp {
@@ -136,6 +138,7 @@ impl CompareOp {
             missing: Some(BTreeSet::new()),
             is_partial: false,
             is_peer_full: false,
+            precedes_deliveries: awaits_deliveries(step.replica()),
         };
         step.spawned.push(Box::new(op));
     }
@@ -381,7 +384,7 @@ impl CompareOp {
         if self.partition > 0 && is_complete {
             step.anti_entropy.compared_without_chunks.insert(self.peer, 0);
             let can_read = step.layout().has_codes() || step.membership().is_known_to_have(self.peer, EVIDENCE_LEVEL);
-            if holds_undelivered(step.replica()) {
+            if self.precedes_deliveries || awaits_deliveries(step.replica()) {
                 step.anti_entropy.unreported.insert(self.peer);
             } else if can_read {
                 step.ask_about_piece(self.peer, self.id, PieceRequest::Compared);

@@ -33,6 +33,8 @@ pub(crate) struct Making {
 pub(crate) struct Worklist {
     /// Its rows. Rows are written without a look at the disk, so only the end of a pass makes this exact.
     pub(crate) count: u64,
+    /// Rows of the last pass for which no home waits. They stay beside an empty slot, a conflict or a short stripe.
+    pub(crate) unawaited: u64,
     /// Rows that were written in this run.
     pub(crate) added: u64,
     /// When the next pass may begin, in monotonic microseconds.

@@ -271,6 +271,25 @@ fn a_refill_waits_for_a_hint_that_is_owed_to_another_home() {
     );
 }
 
+/// The homes reported their comparisons before the hint reached them, so the refill ended without the chunk.
+#[test]
+fn a_refill_includes_what_a_hint_brings_to_another_home() {
+    let (mut cluster, [a, b, c, stand_in]) = copied::<4>(None);
+    let cluster = &mut cluster;
+    cluster.isolate(b);
+    cluster.isolate(c);
+    write(cluster, a);
+    stop_deliveries(cluster);
+    for (one, other) in [(a, b), (a, c), (b, c), (stand_in, b), (stand_in, c)] {
+        cluster.join(one, other);
+    }
+    cluster.pass_ms(MINUTE_MS);
+    assert!(counts_until_delivery(cluster, a));
+    erase(cluster, b);
+    erase(cluster, c);
+    assert!(survives(cluster, 0));
+}
+
 #[test]
 fn a_refill_waits_for_a_stray() {
     holds_only_without(
