@@ -67,7 +67,7 @@ impl CoordinatorStep<'_> {
 
     /// Answers a member, at once unless its message is a read that must wait for a round.
     pub(crate) fn serve_after_rounds(&mut self, from: NodeId, envelope: Envelope) {
-        let rounds = match &envelope.message {
+        let mut rounds = match &envelope.message {
             // Without a majority, the round would never end.
             _ if envelope.header.request == SALVAGE_READ => Vec::new(),
             Message::Read {
@@ -80,10 +80,18 @@ impl CoordinatorStep<'_> {
             }
             _ => Vec::new(),
         };
+        // This is decided on arrival, because the member counts the answer in the layout of its question.
+        rounds.retain(|round| !self.is_former_home(round));
         if rounds.is_empty() {
             return serve(self.replica_mut(), from, envelope);
         }
         self.delay(rounds, QUESTION_MS, WaitingRead::Member(from, envelope));
+    }
+
+    /// A former home keeps its proposal until the handover, but gets no commit. No read counts its copy.
+    fn is_former_home(&self, round: &AwaitedRound) -> bool {
+        let copies = self.buckets().known_n(round.place.bucket);
+        copies.is_some_and(|n| !self.layout().is_home(self.me(), round.place.partition, n))
     }
 
     fn delay(&mut self, rounds: Vec<AwaitedRound>, wait_ms: u64, read: WaitingRead) {
@@ -154,6 +162,10 @@ impl Operation<CoordinatorLayer> for StrictReadOp {
             return suspended;
         }
         self.rounds.retain(|round| !step.acceptor().is_finished(round));
+        if matches!(self.read, Some(WaitingRead::Own(..))) && self.rounds.iter().all(|round| step.is_former_home(round))
+        {
+            self.rounds.clear();
+        }
         let fault = self.rounds.first().and_then(|round| self.fault(step, round));
         if fault.is_none() && !self.rounds.is_empty() && !self.is_left_to_others(step) {
             let waited_us = step.now().mono_us - self.begun_us;
