@@ -48,6 +48,9 @@ pub enum Exemption {
     StrayAwaitsSweep,
     /// `DeadSeenDown`: the observer is late by less than the time in which it was isolated and had to judge nobody (rule F3).
     ObserverWasIsolated,
+    /// `DeadSeenDown`: a delayed datagram of the dead member has just reached a member that has restarted since the death.
+    /// That one no longer knows the sender's last incarnation, so it cannot tell this from a return.
+    DeadHeardAfterRestart,
     /// `FailedDiskReplaced`: the last that a member has heard of the failed one is the goodbye of an earlier run (rule K2).
     EarlierGoodbyeHeard,
     /// `GarbageRemoved`: a wrong clock has dated a tombstone in the future, so it is not old enough (rule G3).

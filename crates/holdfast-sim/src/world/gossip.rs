@@ -208,14 +208,24 @@ impl World {
             .map(|(observer, of)| self.pair(observer, of))
     }
 
+    fn excuse_for_unnoticed_death(&self, pair: &MemberPair) -> Option<Exemption> {
+        let ((observer, dead), died_us) = (pair.names, pair.dead_since_us?);
+        if self.members[observer].isolations.explain_delay(self.now_us, pair) {
+            return Some(Exemption::ObserverWasIsolated);
+        }
+        let mut members = self.members.iter().zip(&self.contacts);
+        let is_misled = members.any(|(member, contacts)| {
+            member.down_since_us >= died_us && self.now_us < contacts[dead].heard_us + membership::DEAD_WITHIN_US
+        });
+        is_misled.then_some(Exemption::DeadHeardAfterRestart)
+    }
+
     pub(super) fn inspect(&mut self, monitor: &mut Monitor) {
         for pair in self.pairs() {
             let found = membership::check_held_down(self.now_us, &pair);
             monitor.report(self.now_us, Promise::HealthySeenUp, found);
             let found = membership::check_dead(self.now_us, &pair);
-            let isolations = &self.members[pair.names.0].isolations;
-            let is_excused = found.is_some() && isolations.explain_delay(self.now_us, &pair);
-            let excuse = is_excused.then_some(Exemption::ObserverWasIsolated);
+            let excuse = found.as_ref().and_then(|_| self.excuse_for_unnoticed_death(&pair));
             monitor.report_unless(self.now_us, Promise::DeadSeenDown, found, excuse);
         }
         self.swap_failed_disk(monitor);
