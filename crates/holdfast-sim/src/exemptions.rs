@@ -49,7 +49,7 @@ pub enum Exemption {
     /// `DeadSeenDown`: the observer is late by less than the time in which it was isolated and had to judge nobody (rule F3).
     ObserverWasIsolated,
     /// `DeadSeenDown`: a delayed datagram of the dead member has just reached a member that has restarted since the death.
-    /// That one no longer knows the sender's last incarnation, so it cannot tell this from a return.
+    /// That one no longer knows the sender's last generation, so it cannot tell this from a return.
     DeadHeardAfterRestart,
     /// `FailedDiskReplaced`: the last that a member has heard of the failed one is the goodbye of an earlier run (rule K2).
     EarlierGoodbyeHeard,

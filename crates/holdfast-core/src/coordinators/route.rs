@@ -141,7 +141,9 @@ impl CoordinatorStep<'_> {
             }
             Request::List(list) => {
                 let mut op = ListOp::new(self, origin, request.deadline_ms, list);
-                if !counts_own {
+                if counts_own {
+                    op.without_former_homes(self);
+                } else {
                     op.without_own_copies(self.me());
                 }
                 self.spawned.push(op);

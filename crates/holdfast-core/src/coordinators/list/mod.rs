@@ -155,6 +155,18 @@ impl ListOp {
             .extend(self.partitions.iter().map(|partition| (*partition, me)));
     }
 
+    /// A strict listing has not waited for the proposals of partitions that this node has left. It must not count its
+    /// copies there if a new layout makes it a home again (rule C5).
+    pub(crate) fn without_former_homes(&mut self, step: &CoordinatorStep<'_>) {
+        let (settings, me) = (self.list.settings, step.me());
+        if settings.strict {
+            let rounds = step.acceptor().unfinished_rounds(settings.id, &self.list.prefix);
+            let partitions = rounds.iter().map(|round| round.place.partition);
+            let left = partitions.filter(|partition| !step.layout().is_home(me, *partition, settings.copies()));
+            self.abstaining.extend(left.map(|partition| (partition, me)));
+        }
+    }
+
     /// Fills the page from the rows that are known, and begins a fetch for shards that have run out
     /// of rows.
     fn advance(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {

@@ -129,6 +129,7 @@ impl PieceWork {
     /// In another layout other pieces belong here, and strays may have other homes.
     pub(super) fn forget_layout(&mut self) {
         self.unmade.clear();
+        self.strays.unawaited = 0;
         self.strays.hurry();
     }
 }
