@@ -42,8 +42,9 @@ def refusal(site: Site, **request: object) -> str:
 def test_two_dead_disks_read_in_three_lines_and_one_command_heals(new_machine: Callable[[], Machine], work: Path, disks: int) -> None:
     machine = new_machine()
     dead = start_with_an_object(machine, work, disks)[1:3]
-    machine.holdfast("cluster", "tune", "--autopilot", "off", "--yes")
+    machine.wait_for(machine.status, lambda status: status["diagnosis"] is None)
     assert "no step to propose" in machine.holdfast("recover").stdout
+    machine.holdfast("cluster", "tune", "--autopilot", "off", "--yes")
     for path in dead:
         worker = machine.workers()[path]
         path.rename(f"{path}-lost")
