@@ -301,5 +301,6 @@ pub struct ChangeApplied {
 #[non_exhaustive]
 pub struct HostRenaming {
     pub old: String,
+    #[cfg_attr(feature = "openapi", schema(pattern = "^[!-~]{1,253}$"))]
     pub new: String,
 }
