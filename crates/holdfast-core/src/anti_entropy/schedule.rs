@@ -99,7 +99,7 @@ impl AntiEntropyStep<'_> {
         }
     }
 
-    /// A refill waits for the report of a comparison, and the member's next turn may be hours away (rule E8).
+    /// Compares with refilling members again after hinted handoff, because the periodic comparison may be hours away (rule E8).
     fn repeat_unreported_comparisons(&mut self) {
         if self.anti_entropy.unreported.is_empty() || awaits_deliveries(self.replica()) {
             return;

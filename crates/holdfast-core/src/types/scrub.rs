@@ -41,7 +41,7 @@ pub enum RegisterDamage {
     Repairing,
     /// The register is damaged on too many other homes as well.
     Lost,
-    /// Too few homes have it, apart from those that are being removed. Their removal cannot finish (rule L5).
+    /// Too few of the remaining homes have an intact register, which blocks the removal of the others (rule L5).
     NeedsRemovedHomes,
 }
 

@@ -25,7 +25,7 @@ use crate::records::side_records::{KeyLines, SideIndex};
 /// How many keys read their side records at once.
 const KEYS_AT_ONCE: usize = 32;
 
-/// Why a page may lack acknowledged writes.
+/// The reason why a page of an export may omit acknowledged writes.
 #[derive(PartialEq, Eq, Debug)]
 pub enum PageGap {
     /// Members that may hold such writes have not answered. The text names them.

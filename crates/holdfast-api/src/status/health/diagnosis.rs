@@ -103,7 +103,7 @@ impl ClusterHealth<'_> {
         others.retain(|one| needs_action(one.kind));
         let NextStep { action, plan, is_ready } = outage.next_step();
         let mut problem = outage.problem();
-        // An earlier loss lowers the margin until it is rebuilt. During a take-over, the problem names that loss already.
+        // An unfinished rebuild lowers the failure budget. During a take-over, `problem` already names the lost disks.
         if has(Changing) && self.layout.taken_over_from().is_empty() {
             problem.push_str(" An earlier rebuild or layout change is unfinished.");
         }

@@ -38,7 +38,7 @@ pub(crate) fn check_take_over<'a>(
     preview: &mut ChangePreview,
 ) -> ApiResult<()> {
     let mut missing = unswapped(half, idle);
-    // A majority has already agreed to remove these, and a successor may be running at the same path.
+    // Members whose removal is already committed need no check. Their replacements may be running at the same paths.
     missing.retain(|node| layout.role(*node) != Some(MemberRole::Gone));
     if !missing.is_empty() {
         return Err(Problem::new(

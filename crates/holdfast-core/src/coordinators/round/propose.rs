@@ -43,7 +43,7 @@ pub(super) struct ProposeOp {
     id: OpId,
     place: Place,
     n: u8,
-    /// The writes of the present round. `None`: one that has failed, or has left for a whole read.
+    /// The writes of the present round. An entry is `None` if its write has failed, or is suspended for a whole read.
     batch: Vec<Option<RoundWrite>>,
     /// What the homes are asked. `None`: the proposer pauses.
     ask: Option<RoundRequest>,

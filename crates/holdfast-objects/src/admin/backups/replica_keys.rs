@@ -53,7 +53,7 @@ fn refusal(id: &str, why: &str) -> RequestError {
     RequestError::conflict("not_copied", format!("the key {id} {why}"), "leave this key out")
 }
 
-/// Ends the statement id in a copy's boundary, so that a later copy notices a policy that was changed here.
+/// This hash is stored in a copied key's boundary, so that the next run detects a policy edited at the replica.
 fn policy_hash(policy: Option<&str>) -> String {
     blake3::hash(policy.unwrap_or_default().as_bytes()).to_string()
 }

@@ -130,7 +130,7 @@ fn a_null_version_is_locked_without_a_home_that_holds_an_unacknowledged_put() {
     must_put(cluster, 3, a, retention(null, DAY_MS));
     reconnect(cluster, c);
     cluster.pass_ms(MINUTE_MS);
-    // Only the fence refuses these. `c` lacks it, and `a` has it.
+    // The lock fence must refuse a late put whether its coordinator has the fence (`a`) or not (`c`).
     for (id, at) in [(4, c), (5, a)] {
         assert_eq!(
             refusal(cluster, id, at, null_version("late")),

@@ -32,7 +32,7 @@ pub struct SharedPast {
     pub keeps_missing: bool,
     /// Another bucket has filled the replica, so a version that we lack is not one that we have removed.
     pub is_new_origin: bool,
-    /// The operator says that we have lost nothing, so no version from before the promotion is copied back.
+    /// Set by `--keep-removed`: the origin gets back no version that was written before the promotion.
     pub keeps_removed: bool,
 }
 
