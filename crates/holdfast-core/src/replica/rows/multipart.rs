@@ -49,11 +49,9 @@ pub(crate) fn merge_values(space: Space, ours: Option<&Bytes>, theirs: &Bytes) -
         }
         Space::Parts => {
             let (a, b) = (decode_part(ours).ok()?, decode_part(theirs).ok()?);
-            Some(if b.stamp > a.stamp {
-                theirs.clone()
-            } else {
-                ours.clone()
-            })
+            // One coordinator gives concurrent attempts the same stamp if neither has seen the other. Their
+            // bytes then decide, so that all homes keep the same attempt.
+            Some((a.stamp, ours).max((b.stamp, theirs)).1.clone())
         }
         _ => None,
     }
@@ -355,11 +353,11 @@ mod tests {
     }
 
     fn part() -> impl Strategy<Value = Bytes> {
-        (0..3u64, 0..3u64).prop_map(|(tick, actor)| {
-            // A stamp names one attempt, so its content follows from it.
+        (0..3u64, 0..3u64, 0..3u128).prop_map(|(tick, actor, id)| {
+            // Concurrent attempts can share a stamp. Homes once kept whichever they had received first.
             let part = UploadPart {
                 number: 1,
-                part: PartId(u128::from(tick * 3 + actor)),
+                part: PartId(id),
                 size: tick,
                 chunk_bytes: 4,
                 etag: String::new(),
