@@ -24,6 +24,7 @@ pub mod checkers;
 pub mod monitor;
 
 // Layer: the simulated machines, disks and network.
+pub mod hard_disk;
 pub mod world;
 
 // Layer: what drives and inspects a world.

@@ -16,9 +16,9 @@ use holdfast_core::types::time::Now;
 use holdfast_core::wire::effect::{ClientToken, Effect};
 use holdfast_core::wire::request::{Answer, ClientRequest, Request};
 use holdfast_store::MemoryStore;
-use holdfast_store::memory::StoreEvent;
 
 use super::counts::TrafficCounts;
+use crate::hard_disk::input_of;
 use crate::rng::{Rng, Stream};
 use crate::truth::EPOCH_MS;
 use crate::world::queue::EventQueue;
@@ -209,15 +209,5 @@ fn config(node: NodeId, layout: &Arc<Layout>) -> NodeConfig {
         addresses: Arc::default(),
         gossip_seed: node.0,
         planted: None,
-    }
-}
-
-fn input_of(event: StoreEvent) -> Input {
-    match event {
-        StoreEvent::Synced(seq) => Input::Synced(seq),
-        StoreEvent::ChunkWritten(token, result) => Input::ChunkWritten(token, result),
-        StoreEvent::ChunkRead(token, result) => Input::ChunkRead(token, result),
-        StoreEvent::PieceRead(token, result) => Input::PieceRead(token, result),
-        StoreEvent::ChunksRemoved(token, result) => Input::ChunksRemoved(token, result),
     }
 }

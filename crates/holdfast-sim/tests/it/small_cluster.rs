@@ -20,6 +20,7 @@ use holdfast_core::wire::format::message::encode;
 use holdfast_core::wire::message::{Envelope, Message};
 use holdfast_core::wire::piece_message::PieceRequest;
 use holdfast_core::wire::request::{Answer, ClientRequest, Put, PutValue, Request};
+use holdfast_sim::hard_disk::{HardDisk, input_of};
 use holdfast_store::MemoryStore;
 use holdfast_store::memory::{ChunkFault, StoreEvent};
 
@@ -99,7 +100,7 @@ type Delays = Box<dyn Fn(usize, usize, &Message) -> bool>;
 /// Says whether an operation on chunks waits, by the event that would report its failure.
 pub(crate) type ChunkOpKind = fn(&StoreEvent) -> bool;
 
-/// Nodes 1 to n at indexes 0 to n − 1. Messages between them arrive at once and in order. Time
+/// Nodes 1 to n at indexes 0 to n − 1. Messages between them arrive in order, and by default at once. Time
 /// passes only when a test says so.
 pub(crate) struct SmallCluster {
     pub(crate) nodes: Vec<(Node, MemoryStore)>,
@@ -152,6 +153,12 @@ pub(crate) struct SmallCluster {
     pub(crate) loses_comparisons: bool,
     /// Bytes of all messages that were delivered. `None`: they are not counted.
     pub(crate) sent_bytes: Option<usize>,
+    /// The nodes whose disks take time. All other disks answer at once.
+    pub(crate) hard_disks: BTreeMap<usize, HardDisk>,
+    /// How long a message or datagram takes from one node to another.
+    pub(crate) latency_us: fn(usize, usize) -> u64,
+    /// What is on its way, by the time of its arrival, with the receiver.
+    in_transit: BTreeMap<u64, Vec<(usize, Input)>>,
     /// The layout in which each spare joined.
     joined_in: BTreeMap<u64, Arc<Layout>>,
     layout_answer: Option<Result<LayoutStamp, LayoutRefusal>>,
@@ -207,6 +214,9 @@ impl SmallCluster {
             asked_for_pieces: Vec::new(),
             loses_comparisons: false,
             sent_bytes: None,
+            hard_disks: BTreeMap::new(),
+            latency_us: |_, _| 0,
+            in_transit: BTreeMap::new(),
             joined_in: BTreeMap::new(),
             layout_answer: None,
             fault,
@@ -420,6 +430,10 @@ impl SmallCluster {
         if self.stalled == Some(at) {
             return Vec::new();
         }
+        if let Some(disk) = self.hard_disks.get_mut(&at) {
+            disk.accept(self.now.mono_us, store);
+            return Vec::new();
+        }
         if self.failing_chunks.contains(&at) {
             let tokens = Vec::from_iter(store.chunk_ops_pending()).into_iter();
             let mut events = Vec::from_iter(tokens.filter_map(|token| store.complete_chunk_op(token, ChunkFault::Io)));
@@ -512,6 +526,9 @@ impl SmallCluster {
 
     fn config(&mut self, id: u64, is_disk_lost: bool) -> NodeConfig {
         self.starts += 1;
+        if let Some(disk) = self.hard_disks.get_mut(&(id as usize - 1)) {
+            *disk = HardDisk::new(disk.costs);
+        }
         let mut config = NodeConfig {
             cluster: CLUSTER,
             node: NodeId(id),
@@ -562,9 +579,9 @@ impl SmallCluster {
             for event in self.take_events(at) {
                 match (&mut self.hanging, &event) {
                     (Some((node, waiting)), StoreEvent::ChunkRead(..) | StoreEvent::PieceRead(..)) if *node == at => {
-                        waiting.push(reported(event))
+                        waiting.push(input_of(event))
                     }
-                    _ => inputs.push_back((at, reported(event))),
+                    _ => inputs.push_back((at, input_of(event))),
                 }
             }
             for effect in effects {
@@ -591,8 +608,9 @@ impl SmallCluster {
                     }
                     Effect::Load(token, _) => {
                         let loaded = Input::Loaded(token, Ok(()));
-                        match &mut self.hanging {
-                            Some((node, waiting)) if *node == at => waiting.push(loaded),
+                        match (&mut self.hanging, self.hard_disks.get_mut(&at)) {
+                            (Some((node, waiting)), _) if *node == at => waiting.push(loaded),
+                            (_, Some(disk)) if disk.costs.has_cold_rows => disk.accept_load(now.mono_us, token),
                             _ => inputs.push_back((at, loaded)),
                         }
                         continue;
@@ -619,7 +637,14 @@ impl SmallCluster {
                 };
                 let to = to.0 as usize - 1;
                 if to < self.nodes.len() && !self.cut.contains(&(at, to)) {
-                    inputs.push_front((to, carried));
+                    match (self.latency_us)(at, to) {
+                        0 => inputs.push_front((to, carried)),
+                        latency_us => self
+                            .in_transit
+                            .entry(now.mono_us + latency_us)
+                            .or_default()
+                            .push((to, carried)),
+                    }
                 }
             }
         }
@@ -655,10 +680,37 @@ impl SmallCluster {
         }
     }
 
-    /// Fires the next timer if it is due by then.
+    /// Completes the next job of a hard disk, or delivers the next messages in transit, if that is due by then.
+    fn step_hardware_until(&mut self, until_us: u64) -> bool {
+        let disks = self.hard_disks.iter().filter(|(at, _)| self.stalled != Some(**at));
+        let disks = disks.filter_map(|(at, disk)| Some((disk.due_us()?, Some(*at))));
+        let arrival = self.in_transit.keys().next().map(|due_us| (*due_us, None));
+        let Some((due_us, disk)) = disks.chain(arrival).min().filter(|(due_us, _)| *due_us <= until_us) else {
+            return false;
+        };
+        let now_us = self.now.mono_us.max(due_us);
+        self.now.wall_ms += now_us / 1_000 - self.now.mono_us / 1_000;
+        self.now.mono_us = now_us;
+        let inputs = match disk {
+            Some(at) => {
+                let disk = self.hard_disks.get_mut(&at).expect("a hard disk");
+                let inputs = disk.complete(now_us, &mut self.nodes[at].1);
+                inputs.into_iter().map(|input| (at, input)).collect()
+            }
+            None => self.in_transit.remove(&due_us).unwrap_or_default(),
+        };
+        inputs.into_iter().for_each(|(at, input)| self.feed(at, input));
+        true
+    }
+
+    /// Fires the next timer, or the next event of the hardware, if it is due by then.
     fn step_until(&mut self, until_us: u64, wake_us: impl Fn(&Node) -> Option<u64>) -> bool {
         let due = (0..self.nodes.len()).filter_map(|at| Some((wake_us(&self.nodes[at].0)?, at)));
-        let Some((due_us, at)) = due.min().filter(|(due_us, _)| *due_us <= until_us) else {
+        let due = due.min().filter(|(due_us, _)| *due_us <= until_us);
+        if self.step_hardware_until(due.map_or(until_us, |(due_us, _)| due_us)) {
+            return true;
+        }
+        let Some((due_us, at)) = due else {
             return false;
         };
         let passed_us = due_us.saturating_sub(self.now.mono_us);
@@ -751,14 +803,4 @@ pub(crate) const fn node_at(at: usize) -> NodeId {
 fn start(config: NodeConfig, store: &mut MemoryStore) -> Node {
     store.set_block_bytes(config.block_bytes);
     Node::start(config, store).expect("starts").0
-}
-
-fn reported(event: StoreEvent) -> Input {
-    match event {
-        StoreEvent::Synced(seq) => Input::Synced(seq),
-        StoreEvent::ChunkWritten(token, result) => Input::ChunkWritten(token, result),
-        StoreEvent::ChunkRead(token, result) => Input::ChunkRead(token, result),
-        StoreEvent::PieceRead(token, result) => Input::PieceRead(token, result),
-        StoreEvent::ChunksRemoved(token, result) => Input::ChunksRemoved(token, result),
-    }
 }

@@ -44,7 +44,32 @@ pub enum ChunkFault {
     Io,
 }
 
+/// What a chunk operation asks of a disk, with the number of bytes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ChunkAccess {
+    Read(u64),
+    Write(u64),
+    Remove,
+}
+
 impl MemoryStore {
+    /// The waiting chunk operations with a higher token, oldest first.
+    pub fn chunk_accesses_after(&self, last: ChunkToken) -> impl Iterator<Item = (ChunkToken, ChunkAccess)> {
+        let later = self.operations.iter().filter(move |(token, _)| *token > last);
+        later.map(|(token, operation)| (*token, self.access_of(operation)))
+    }
+
+    fn access_of(&self, operation: &Operation) -> ChunkAccess {
+        match operation {
+            Operation::Write(_, body) => ChunkAccess::Write(body.bytes().len() as u64),
+            Operation::ReadChunk(range) | Operation::ReadPiece(range) => {
+                let stored = self.piece(range.id).map_or(0, |stored| stored.body.bytes.len() as u32);
+                ChunkAccess::Read(stored.saturating_sub(range.from).min(range.length).into())
+            }
+            Operation::RemoveChunks(_) | Operation::RemovePieces(_) => ChunkAccess::Remove,
+        }
+    }
+
     /// Tokens of the waiting chunk operations, oldest first.
     pub fn chunk_ops_pending(&self) -> impl Iterator<Item = ChunkToken> {
         self.operations.iter().map(|(token, _)| *token)

@@ -37,7 +37,7 @@ use holdfast_core::types::storage::{
 use crate::completions::ChunkSlice;
 use crate::piece::NewBody;
 use chunks::Operation;
-pub use chunks::{ChunkFault, MemoryPiece};
+pub use chunks::{ChunkAccess, ChunkFault, MemoryPiece};
 
 /// What the engine would report from one of its threads.
 #[derive(Clone, PartialEq, Eq, Debug)]
