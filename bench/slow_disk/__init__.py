@@ -1,7 +1,11 @@
-"""A slow disk for benchmarks and tests: a FUSE view of a directory in which each uncached read takes a set time.
+"""Slow disks for benchmarks and tests, as FUSE views of a directory.
 
-Any number of reads may be under way at once, as on a network volume, and the page cache works as usual. Writes and metadata
-are not delayed. **Weak**: syncs do nothing, so it cannot show durability.
+On a `SlowDisk` each uncached read takes a set time. Any number of reads may be under way at once, as on a network volume, and the
+page cache works as usual. Writes and metadata are not delayed. A `HardDisk` serves reads, writes and syncs with one arm (`arm.py`),
+and never caches the segments that hold bodies.
+
+**Weak**: syncs store nothing, so neither can show durability. Files cannot have holes. FUSE makes a write wait for a running sync
+of its file, which a local file system does not.
 """
 
 import json
@@ -14,6 +18,8 @@ from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
+
+from slow_disk.arm import Costs, Usage
 
 # The default of Linux for a disk.
 READ_AHEAD_BYTES = 128 * 1024
@@ -29,28 +35,11 @@ def why_unavailable() -> str | None:
     return None
 
 
-class SlowDisk:
+class MountedDisk:
     """Controls a mounted disk. Its server is another process, which keeps serving while this one waits for a file."""
 
     def __init__(self, server: subprocess.Popen[str], source: Path, path: Path) -> None:
         self.server, self.source, self.path = server, source, path
-
-    def set_delay(self, seconds: float) -> None:
-        """Also applies to the reads that are waiting."""
-        self.ask(f"delay {seconds}")
-
-    @contextmanager
-    def hanging(self) -> Iterator[None]:
-        """No read is answered before the block ends. From then on the disk has no delay."""
-        self.set_delay(math.inf)
-        try:
-            yield
-        finally:
-            self.set_delay(0)
-
-    def take_reads(self) -> dict[str, int]:
-        """The number of reads of each file that have begun since the last call."""
-        return dict(self.ask("reads"))
 
     def cpu_s(self) -> float:
         """The CPU time that the server has used."""
@@ -72,17 +61,61 @@ class SlowDisk:
         return json.loads(answer)
 
 
+class SlowDisk(MountedDisk):
+    def set_delay(self, seconds: float) -> None:
+        """Also applies to the reads that are waiting."""
+        self.ask(f"delay {seconds}")
+
+    @contextmanager
+    def hanging(self) -> Iterator[None]:
+        """No read is answered before the block ends. From then on the disk has no delay."""
+        self.set_delay(math.inf)
+        try:
+            yield
+        finally:
+            self.set_delay(0)
+
+    def take_reads(self) -> dict[str, int]:
+        """The number of reads of each file that have begun since the last call."""
+        return dict(self.ask("reads"))
+
+
+class HardDisk(MountedDisk):
+    def set_costs(self, costs: Costs) -> None:
+        """Applies to the requests that arrive from now on."""
+        self.ask(f"costs {costs.seek_s} {costs.sync_s} {costs.bytes_per_s}")
+
+    def take_usage(self) -> dict[str, Usage]:
+        """For each file, what the requests cost that have arrived since the last call."""
+        return {file: Usage(**used) for file, used in self.ask("usage").items()}
+
+    def is_idle(self) -> bool:
+        return not self.ask("queue")
+
+
 @contextmanager
 def mounted(source: Path, path: Path, read_ahead_bytes: int = READ_AHEAD_BYTES) -> Iterator[SlowDisk]:
     """Shows `source` at `path`, at first without a delay. Nothing else may change `source` meanwhile."""
+    with served(source, path, f"--read-ahead-bytes={read_ahead_bytes}") as server:
+        yield SlowDisk(server, source, path)
+
+
+@contextmanager
+def mounted_hard_disk(source: Path, path: Path) -> Iterator[HardDisk]:
+    """Like `mounted`. The disk counts from the start, but takes no time until it is given costs."""
+    with served(source, path, "--hard") as server:
+        yield HardDisk(server, source, path)
+
+
+@contextmanager
+def served(source: Path, path: Path, flag: str) -> Iterator[subprocess.Popen[str]]:
     for directory in (source, path):
         directory.mkdir(parents=True, exist_ok=True)
-    command = [sys.executable, "-B", "-m", __name__, str(source.resolve()), str(path.resolve()), f"--read-ahead-bytes={read_ahead_bytes}"]
+    command = [sys.executable, "-B", "-m", __name__, str(source.resolve()), str(path.resolve()), flag]
     # In a session of its own the server survives Ctrl-C, so the programs on the disk can be stopped in order.
     with subprocess.Popen(
         command, cwd=Path(__file__).parents[1], stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, start_new_session=True
     ) as server:
-        disk = SlowDisk(server, source, path)
         # The answer shows that the disk is mounted.
-        disk.set_delay(0)
-        yield disk
+        MountedDisk(server, source, path).cpu_s()
+        yield server

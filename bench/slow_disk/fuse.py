@@ -19,16 +19,18 @@ WRITE_BYTES_MAX = 1 << 20
 # Reads that fill the page cache count against this limit, which is 12 by default.
 BACKGROUND_REQUESTS_MAX = 1024
 ASYNC_READ, BIG_WRITES, ASYNC_DIO, PARALLEL_DIROPS, MAX_PAGES = (1 << bit for bit in (0, 5, 15, 18, 22))
+FOPEN_DIRECT_IO, FOPEN_KEEP_CACHE = 1 << 0, 1 << 1
 # All changes pass through the kernel, so it may cache names and attributes for as long as it likes.
 VALID_S = 86_400
 
-IN_HEADER = struct.Struct("=IIQQ16x")
+IN_HEADER = struct.Struct("=IIQQ8xI4x")
 OUT_HEADER = struct.Struct("=IiQ")
 INIT_IN = struct.Struct("=8xII")
 INIT_OUT = struct.Struct("=4IHHIIH34x")
 ATTR = struct.Struct("=6Q10I")
 ATTR_OUT = struct.Struct("=Q8x")
 ENTRY_OUT = struct.Struct("=Q8xQQ8x")
+OPEN_OUT = struct.Struct("=8xI4x")
 DIRENT = struct.Struct("=QQII")
 
 
@@ -42,13 +44,16 @@ class Opcode(IntEnum):
     UNLINK = 10
     RMDIR = 11
     RENAME = 12
+    OPEN = 14
     READ = 15
     WRITE = 16
     STATFS = 17
+    FSYNC = 20
     INIT = 26
     OPENDIR = 27
     READDIR = 28
     RELEASEDIR = 29
+    FSYNCDIR = 30
     BATCH_FORGET = 42
     FALLOCATE = 43
 
@@ -57,6 +62,7 @@ class Request(NamedTuple):
     opcode: int
     unique: int
     inode: int
+    thread: int
     body: bytes
 
 
@@ -74,8 +80,8 @@ class Channel:
             os.readv(self.device, [self.buffer])
         except BlockingIOError:
             return None
-        length, opcode, unique, inode = IN_HEADER.unpack_from(self.buffer)
-        return Request(opcode, unique, inode, bytes(self.buffer[IN_HEADER.size : length]))
+        length, opcode, unique, inode, thread = IN_HEADER.unpack_from(self.buffer)
+        return Request(opcode, unique, inode, thread, bytes(self.buffer[IN_HEADER.size : length]))
 
     def answer(self, request: Request, handle: Callable[[Request], bytes | None]) -> None:
         """Sends what `handle` returns or raises. It returns None for the requests that have no reply."""

@@ -42,7 +42,7 @@ class Passthrough:
         self.listings: dict[int, list[bytes]] = {}
         self.numbers = itertools.count(ROOT_INODE + 1)
         self.handlers: dict[int, Callable[[int, bytes], bytes | None]] = {
-            opcode: getattr(self, f"on_{opcode.name.lower()}") for opcode in Opcode if opcode != Opcode.INIT
+            opcode: handler for opcode in Opcode if (handler := getattr(self, f"on_{opcode.name.lower()}", None))
         }
 
     def handle(self, request: Request) -> bytes | None:
@@ -135,7 +135,7 @@ class Passthrough:
     def on_write(self, inode: int, body: bytes) -> bytes:
         _, offset, _ = TRANSFER_IN.unpack_from(body)
         with open(self.path(inode), "r+b", buffering=0) as file:
-            return struct.pack("=I4x", os.pwrite(file.fileno(), body[TRANSFER_IN.size :], offset))
+            return struct.pack("=I4x", os.pwrite(file.fileno(), memoryview(body)[TRANSFER_IN.size :], offset))
 
     def on_fallocate(self, inode: int, body: bytes) -> bytes:
         """Python cannot pass a mode, so holes are refused as on a file system that has none."""
