@@ -17,6 +17,7 @@ use crate::bodies::placement::chunk_partition;
 use crate::bodies::repair::{ChunkRepair, RepairOutcome};
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
+use crate::types::disk_class::DiskClass;
 use crate::types::erasure::{Piece, PieceId};
 use crate::types::ids::{ChunkId, NodeId};
 use crate::types::invariant::invariant;
@@ -198,6 +199,10 @@ impl ChunkRepairOp {
 impl Operation<AntiEntropyLayer> for ChunkRepairOp {
     fn id(&self) -> OpId {
         self.0.id()
+    }
+
+    fn disk_class(&self) -> DiskClass {
+        DiskClass::Background
     }
 
     fn start(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {

@@ -21,6 +21,7 @@ use crate::replica::chunks::pieces::Making;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
 use crate::types::coding::{CodingResult, CodingTask};
+use crate::types::disk_class::DiskClass;
 use crate::types::erasure::{Checksums, ChecksumsDigest, Piece, PieceBody, PieceChecksums, PieceId, Stripe};
 use crate::types::ids::NodeId;
 use crate::types::invariant::invariant;
@@ -316,6 +317,10 @@ impl MakePieceOp {
 impl Operation<ReplicaLayer> for MakePieceOp {
     fn id(&self) -> OpId {
         self.id
+    }
+
+    fn disk_class(&self) -> DiskClass {
+        DiskClass::Background
     }
 
     fn start(&mut self, step: &mut ReplicaStep<'_>) -> Progress {

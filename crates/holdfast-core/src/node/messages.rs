@@ -18,6 +18,7 @@ use crate::replica::disk::sync_queue::SyncWaiter;
 use crate::replica::parts::Parts;
 use crate::replica::serve::loads::load_for_request;
 use crate::replica::step::{LoadWaiter, Step};
+use crate::types::disk_class::DiskClass;
 use crate::types::erasure::PieceRange;
 use crate::types::fingerprint::KeyRange;
 use crate::types::garbage::{GcReply, GcRequest};
@@ -43,6 +44,11 @@ impl Turn<'_> {
     /// Handles a message when it arrives, and once more when its rows are in memory: it may have expired
     /// by then, and the layout may have changed.
     pub(super) fn take_message(&mut self, from: NodeId, envelope: Envelope) {
+        let class = DiskClass::of_request(envelope.header.request);
+        self.in_class(class, |turn| turn.handle_message(from, envelope));
+    }
+
+    fn handle_message(&mut self, from: NodeId, envelope: Envelope) {
         if self.is_expired(&envelope) {
             return;
         }

@@ -36,6 +36,7 @@ use crate::replica::old_records::OldRecordsOp;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
 use crate::types::coding::CodingResult;
+use crate::types::disk_class::DiskClass;
 use crate::types::ids::{NodeId, Position};
 use crate::types::storage::{ChunkToken, ChunkWriteError, PieceSlice, ReadError, Storage, WriteSeq};
 use crate::types::time::Now;
@@ -180,6 +181,13 @@ impl Node {
 }
 
 impl Turn<'_> {
+    /// Gives this class to the loads, chunk operations and messages that `act` begins.
+    fn in_class(&mut self, class: DiskClass, act: impl FnOnce(&mut Self)) {
+        let outer = core::mem::replace(&mut self.step.io_mut().class, class);
+        act(self);
+        self.step.io_mut().class = outer;
+    }
+
     fn handle(&mut self, input: Input) {
         match input {
             Input::Client(token, request) => self.begin_unless_overloaded(Origin::Client(token), request),

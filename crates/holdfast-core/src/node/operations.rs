@@ -219,7 +219,12 @@ impl Turn<'_> {
     }
 
     /// Lets an operation handle this event and then those that wait, as far as their rows are in memory.
-    fn run(&mut self, mut running: Running, first: OperationEvent) {
+    fn run(&mut self, running: Running, first: OperationEvent) {
+        let class = dispatch!(&running.op, op => op.disk_class());
+        self.in_class(class, |turn| turn.handle_events(running, first));
+    }
+
+    fn handle_events(&mut self, mut running: Running, first: OperationEvent) {
         let mut next = Some(first);
         while let Some(event) = next {
             let (id, load) = (running.op.id(), running.op.load(&mut self.step, &event));

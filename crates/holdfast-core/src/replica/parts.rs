@@ -20,6 +20,7 @@ use crate::replica::hints::Hints;
 use crate::replica::layouts::Layouts;
 use crate::replica::rows::Rows;
 use crate::replica::step::{FollowUps, Io, Step};
+use crate::types::disk_class::DiskClass;
 use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::types::storage::{Batch, ReadError, Space, Storage};
@@ -172,6 +173,7 @@ impl<'a> ReplicaStep<'a> {
             now,
             clock,
             content_ms: now.wall_ms,
+            class: DiskClass::Client,
             config,
             membership,
             storage,

@@ -10,6 +10,7 @@ use crate::layout::{Half, Layout};
 use crate::membership::Membership;
 use crate::replica::ReplicaLayer;
 use crate::types::coding::{CodingJob, CodingTask};
+use crate::types::disk_class::DiskClass;
 use crate::types::erasure::Stripe;
 use crate::types::event::ClusterEvent;
 use crate::types::ids::{NodeId, RequestId};
@@ -45,6 +46,8 @@ pub(crate) struct Io<'a> {
     pub(crate) clock: Now,
     /// When the records in this input were read, in Unix milliseconds: now, unless a member sent them (rule G2).
     pub(crate) content_ms: u64,
+    /// The class of the operation or message that is being handled.
+    pub(crate) class: DiskClass,
     pub(crate) config: &'a NodeConfig,
     pub(crate) membership: &'a mut Membership,
     /// Only the replica touches the disk. Higher layers ask its parts.
@@ -75,7 +78,7 @@ impl Io<'_> {
                 era: layout.era(),
                 epoch: layout.epoch(),
                 settings_version: about.settings_version,
-                request: about.request,
+                request: self.class.mark(about.request),
                 content_ms: about.content_ms.unwrap_or(self.now.wall_ms),
                 deadline_ms: about.deadline_ms,
             },
@@ -98,7 +101,7 @@ impl Io<'_> {
 
     /// Asks the runtime to load rows for a waiter.
     pub(crate) fn begin_load(&mut self, waiter: LoadWaiter, load: Load) {
-        self.loads.last.0 += 1;
+        self.loads.last.0 = self.class.token_after(self.loads.last.0);
         let (token, load) = (self.loads.last, Arc::new(load));
         self.effects.push(Effect::Load(token, load.clone()));
         self.loads.waiters.insert(token, (waiter, load, self.now.mono_us));
@@ -354,9 +357,9 @@ impl Loads {
     pub(crate) fn oldest_us(&self) -> Option<u64> {
         let is_for_request = |waiter: &LoadWaiter| matches!(waiter, LoadWaiter::Operation(_) | LoadWaiter::Request(..));
         self.waiters
-            .values()
-            .find(|(waiter, ..)| is_for_request(waiter))
-            .map(|(.., begun_us)| *begun_us)
+            .iter()
+            .find(|(token, (waiter, ..))| token.class() == DiskClass::Client && is_for_request(waiter))
+            .map(|(_, (.., begun_us))| *begun_us)
     }
 
     /// When work that is due at this time can ask for its rows. `None`: it waits for a load.

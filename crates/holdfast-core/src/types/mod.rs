@@ -5,7 +5,7 @@
 //! Objects: `ids`, `place`, `context`, `record`, `content`, `sealed`, `condition`, `bucket`. Versions:
 //! `version`, `lock`, `amendment`. Replication:
 //! `quorum`, `paxos`, `fingerprint`, `garbage`. Erasure coding: `erasure`, `coding`. Members: `member`, `announcement`, `old_copy`. Reports to operators:
-//! `event`, `invariant`, `repair`, `scrub`. The environment: `storage`, `time`, `random`. `codec` has the primitives of
+//! `event`, `invariant`, `repair`, `scrub`. The environment: `storage`, `disk_class`, `time`, `random`. `codec` has the primitives of
 //! all formats, `shared_map` the registry's maps, and `planted` the faults that the simulator must catch.
 
 pub mod amendment;
@@ -16,6 +16,7 @@ pub mod coding;
 pub mod condition;
 pub mod content;
 pub mod context;
+pub mod disk_class;
 pub mod erasure;
 pub mod event;
 pub mod fingerprint;

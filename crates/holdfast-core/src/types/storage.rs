@@ -12,6 +12,7 @@
 use alloc::vec::Vec;
 use bytes::Bytes;
 
+use crate::types::disk_class::DiskClass;
 use crate::types::erasure::{ChecksumsDigest, Piece, PieceBody, PieceChecksums, PieceId, PieceRange};
 use crate::types::ids::{ChunkId, ObjectKey, Partition};
 
@@ -101,6 +102,13 @@ pub struct WriteSeq(pub u64);
 /// Names a chunk operation that runs in the background. The core chooses it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct ChunkToken(pub u64);
+
+impl ChunkToken {
+    #[must_use]
+    pub const fn class(self) -> DiskClass {
+        DiskClass::of_token(self.0)
+    }
+}
 
 /// Why a row or chunk could not be read. *Absent* is not among these: absence is an answer (rule
 /// Q3).

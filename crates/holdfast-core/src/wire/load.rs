@@ -13,6 +13,7 @@ use bytes::Bytes;
 use core::any::Any;
 use core::fmt;
 
+use crate::types::disk_class::DiskClass;
 use crate::types::fingerprint::{Digest, KeyRange};
 use crate::types::ids::{ChunkId, Partition, RequestId};
 use crate::types::place::Place;
@@ -22,6 +23,13 @@ use crate::wire::request::WantedBodies;
 /// Names a load. The core chooses it, and a later load has a higher one.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct LoadToken(pub u64);
+
+impl LoadToken {
+    #[must_use]
+    pub const fn class(self) -> DiskClass {
+        DiskClass::of_token(self.0)
+    }
+}
 
 /// The rows that one step will read.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -7,6 +7,7 @@
 use bytes::Bytes;
 
 use crate::types::coding::CodingResult;
+use crate::types::disk_class::DiskClass;
 use crate::types::ids::{NodeId, Tick};
 use crate::types::storage::{ChunkWriteError, ReadError};
 use crate::wire::load::Load;
@@ -163,6 +164,15 @@ pub(crate) trait Operation<L: Layer>: Send {
     /// Whether it is background work: its pauses grow while clients keep the node busy.
     fn is_background(&self) -> bool {
         false
+    }
+
+    /// The class of all that it asks of this disk and, by its messages, of other disks.
+    fn disk_class(&self) -> DiskClass {
+        if self.is_background() {
+            DiskClass::Background
+        } else {
+            DiskClass::Client
+        }
     }
 
     /// Handles an event. `None`: it goes on waiting as before.

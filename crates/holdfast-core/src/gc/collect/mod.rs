@@ -40,6 +40,7 @@ use crate::replica::parts::Parts;
 use crate::replica::scan_skipping_corruption::{END, next_partition};
 use crate::replica::serve::garbage::{forget_garbage, load_for_forgetting};
 use crate::replica::step::Step;
+use crate::types::disk_class::DiskClass;
 use crate::types::event::ClusterEvent;
 use crate::types::garbage::{ChunkRange, GcBlocker, GcReply, GcRequest, HintsHeld};
 use crate::types::ids::{NodeId, Partition};
@@ -456,6 +457,10 @@ impl CollectOp {
 impl Operation<GcLayer> for CollectOp {
     fn id(&self) -> OpId {
         self.requests.id()
+    }
+
+    fn disk_class(&self) -> DiskClass {
+        DiskClass::Background
     }
 
     fn start(&mut self, step: &mut GcStep<'_>) -> Progress {

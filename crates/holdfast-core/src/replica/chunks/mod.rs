@@ -17,6 +17,7 @@ use crate::replica::buckets::Buckets;
 use crate::replica::chunks::keys::{chunk_key, last_chunk_before};
 use crate::replica::chunks::pieces::PieceWork;
 use crate::replica::step::Step;
+use crate::types::disk_class::DiskClass;
 use crate::types::erasure::{Piece, PieceBody, PieceId, PieceRange};
 use crate::types::fingerprint::Fingerprint;
 use crate::types::ids::{BucketId, ChunkId, NodeId, Partition};
@@ -79,8 +80,8 @@ impl ChunkWork {
         &self.pieces
     }
 
-    fn token(&mut self, waiter: ChunkWaiter) -> ChunkToken {
-        self.last_token += 1;
+    fn token(&mut self, waiter: ChunkWaiter, class: DiskClass) -> ChunkToken {
+        self.last_token = class.token_after(self.last_token);
         let token = ChunkToken(self.last_token);
         self.waiting.insert(token, waiter);
         token
@@ -122,7 +123,7 @@ impl Chunks<'_> {
         pieces: Vec<(Partition, ChunkId, Option<Piece>)>,
         is_write: bool,
     ) -> ChunkToken {
-        let (token, stamp) = (self.state.token(waiter), self.layout().stamp());
+        let (token, stamp) = (self.state.token(waiter, self.buckets.io().class), self.layout().stamp());
         let change = Change {
             pieces,
             is_write,
@@ -168,7 +169,7 @@ impl Chunks<'_> {
     }
 
     fn begin_read(&mut self, waiter: ChunkWaiter, range: PieceRange) -> ChunkToken {
-        let (token, begun_us) = (self.state.token(waiter), self.now().mono_us);
+        let (token, begun_us) = (self.state.token(waiter, self.buckets.io().class), self.now().mono_us);
         self.state.reads.insert(token, (range, begun_us));
         token
     }
@@ -201,9 +202,13 @@ impl Chunks<'_> {
         self.state.reads.remove(&token).map(|(range, _)| range)
     }
 
-    /// How long the oldest read of a chunk has waited for this disk, in microseconds.
+    /// How long the oldest read for a client has waited for this disk, in microseconds.
     pub(crate) fn longest_read_wait_us(&self) -> u64 {
-        let oldest = self.state.reads.first_key_value();
+        let oldest = self
+            .state
+            .reads
+            .iter()
+            .find(|(token, _)| token.class() == DiskClass::Client);
         oldest.map_or(0, |(_, (_, begun_us))| self.now().mono_us.saturating_sub(*begun_us))
     }
 
