@@ -17,9 +17,16 @@ def test_a_renamed_host_restarts_and_takes_a_new_disk(new_machine, work):
         assert error in machine.holdfast("cluster", "rename-host", old, new, check=False).stderr
 
     rack.lose((0,))
+    lists = machine.wait_for(lambda: machine.get("/v1/layout")["lists"], bool)
     machine.holdfast("cluster", "rename-host", "host:a", "nas")
-    layout = machine.wait_for(lambda: machine.get("/v1/layout/status"), lambda seen: {one["host"] for one in seen["members"]} == {"nas"})
-    assert layout["progress"]["phase"] == "idle"
+    phases = set()
+
+    def is_renamed(layout):
+        phases.add(layout["progress"]["phase"])
+        return {one["host"] for one in layout["members"]} == {"nas"} and layout["progress"]["phase"] == "idle"
+
+    machine.wait_for(lambda: machine.get("/v1/layout/status"), is_renamed)
+    assert phases <= {"finishing", "idle"} and machine.get("/v1/layout")["lists"] == lists, "a rename moves no data"
     rack.bring_new_hardware()
     rack.follow_the_status()
     assert "another machine" not in machine.logged()

@@ -32,7 +32,7 @@ pub struct UploadRow {
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct PartRow {
-    /// Tells which of two attempts at a part is the newer: the one with the higher stamp.
+    /// Tells which of two attempts at a part is the newer: the one with the higher stamp. Concurrent ones may tie.
     pub stamp: (Tick, ActorId),
     pub part: UploadPart,
 }
