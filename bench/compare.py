@@ -19,7 +19,7 @@ from contextlib import contextmanager
 from pathlib import Path
 
 SMALL, LARGE = "cpu_ms_per_operation", "cpu_s_per_gib"
-FIGURES = {"put-4k": SMALL, "get-4k": SMALL, "put-64m": LARGE, "get-64m": LARGE}
+FIGURES = {"put-4k": SMALL, "get-4k": SMALL, "put-1m": LARGE, "get-1m": LARGE, "put-64m": LARGE, "get-64m": LARGE}
 
 
 @contextmanager

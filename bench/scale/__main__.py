@@ -17,6 +17,7 @@ from scale.erasure import erasure
 from scale.figures import TABLE_HEAD, Figure, Skipped, publish
 from scale.garbage import garbage
 from scale.imports import imports
+from scale.like_for_like import like_for_like
 from scale.many_objects import many_objects
 from scale.replication import replication
 from scale.servers import Options
@@ -28,6 +29,7 @@ BENCHMARKS: dict[str, Callable[[Options], Iterator[Figure]]] = {
     "core-lock": core_lock,
     "large-gets": cpu.large_gets,
     "large-puts": cpu.large_puts,
+    "like-for-like": like_for_like,
     "small-objects": cpu.small_objects,
     "audit": audit,
     "many-buckets": registry.many_buckets,

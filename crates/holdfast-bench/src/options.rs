@@ -38,6 +38,9 @@ pub struct BenchOptions {
     /// Bytes of a small object, also in the steps that are named after 4 KiB
     #[arg(long, default_value_t = 4_096)]
     pub small_bytes: usize,
+    /// Sign requests without the hash of their bodies, as clients do over TLS
+    #[arg(long)]
+    pub unsigned_payload: bool,
     /// End each step after this many operations
     #[arg(long)]
     pub operations: Option<u64>,

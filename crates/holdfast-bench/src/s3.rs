@@ -44,6 +44,7 @@ pub struct BenchClient {
     bucket: String,
     /// Requests go to the bucket with this suffix. 0: to `bucket` itself.
     pub bucket_number: u64,
+    pub signs_payload: bool,
     signer: Signer,
     connection: Option<Connection>,
     head: String,
@@ -69,6 +70,7 @@ impl BenchClient {
             address,
             bucket: bucket.to_owned(),
             bucket_number: 0,
+            signs_payload: true,
             signer,
             connection: None,
             head: String::new(),
@@ -247,7 +249,11 @@ impl BenchClient {
         if !key.is_empty() {
             let _ = write!(path, "/{}", encoded(key, true));
         }
-        let payload_sha256 = body.map_or(EMPTY_SHA256, |body| body.sha256.as_str());
+        let payload_sha256 = match body {
+            None => EMPTY_SHA256,
+            Some(body) if self.signs_payload => &body.sha256,
+            Some(_) => "UNSIGNED-PAYLOAD",
+        };
         let unsigned = UnsignedRequest {
             method,
             host: &self.address,

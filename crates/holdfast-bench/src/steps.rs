@@ -211,6 +211,7 @@ async fn one_step(options: &BenchOptions, step: &Step, objects: &Rc<TestObjects>
         .await
         .map_err(RunFailure::Setup)?;
     for client in &mut clients {
+        client.signs_payload = !options.unsigned_payload;
         client.connect().await.map_err(RunFailure::Setup)?;
     }
     let limit = limit_of(options, step, objects);
