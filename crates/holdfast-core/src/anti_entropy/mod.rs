@@ -14,6 +14,7 @@ pub(crate) mod damaged_uploads;
 pub(crate) mod hinted_handoff;
 
 pub(crate) mod read_repair;
+mod refill_deliveries;
 pub(crate) mod repair_all;
 pub(crate) mod repair_progress;
 pub(crate) mod schedule;
@@ -34,6 +35,7 @@ use crate::types::repair::RepairReport;
 use crate::types::scrub::{DiskHealth, RegisterDamage, ScrubReport};
 use crate::wire::operation::{Layer, Operation};
 use chunk_repair::ChunkRepairs;
+use refill_deliveries::RefillDeliveries;
 use repair_progress::RepairProgress;
 use schedule::ComparisonTurns;
 
@@ -73,6 +75,7 @@ pub(crate) struct AntiEntropy {
     repairing_uploads: BTreeSet<Vec<u8>>,
     /// Members whose last comparison was not reported to them, because hints or strays were undelivered (rule E8).
     unreported: BTreeSet<NodeId>,
+    deliveries: RefillDeliveries,
     chunk_repairs: ChunkRepairs,
     /// Homes to which a handoff is running.
     handing_off: BTreeSet<NodeId>,
@@ -95,6 +98,10 @@ pub(crate) struct AntiEntropy {
 impl AntiEntropy {
     pub(crate) fn has_caught_up_with(&self, member: NodeId) -> bool {
         self.catch_up.is_done(member)
+    }
+
+    pub(crate) const fn refill_blocker(&self) -> Option<NodeId> {
+        self.deliveries.last_blocker
     }
 
     pub(crate) const fn next_scrub_us(&self) -> Option<u64> {

@@ -13,7 +13,6 @@ use crate::anti_entropy::compare::CompareOp;
 use crate::anti_entropy::damaged_registry::REPAIR_EVERY_MS;
 use crate::bodies::compare::is_refilling;
 use crate::bodies::placement::stripe_peers;
-use crate::bodies::serve::awaits_deliveries;
 use crate::replica::disk::trust::FILL_EVERY_MS;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
@@ -52,6 +51,7 @@ impl AntiEntropyStep<'_> {
     /// Brings this node and a member up to date with each other after one of them was away:
     /// compares both, and delivers the hints for that member.
     pub(crate) fn catch_up_with(&mut self, node: NodeId) {
+        self.anti_entropy.deliveries.member_returned(self.below.replica(), node);
         if self.disk().trust().is_confirmed() {
             self.repair_registry();
             self.repair_hints();
@@ -81,7 +81,9 @@ impl AntiEntropyStep<'_> {
             return;
         }
         self.disk_mut().plan_filling();
-        self.repeat_unreported_comparisons();
+        if self.anti_entropy.deliveries.sample_if_due(self.below.replica()) {
+            self.repeat_unreported_comparisons();
+        }
         let every_us = self.compare_every_us();
         let due_us = *self
             .anti_entropy
@@ -101,11 +103,10 @@ impl AntiEntropyStep<'_> {
 
     /// Compares with refilling members again after hinted handoff, because the periodic comparison may be hours away (rule E8).
     fn repeat_unreported_comparisons(&mut self) {
-        if self.anti_entropy.unreported.is_empty() || awaits_deliveries(self.replica()) {
-            return;
-        }
         for node in core::mem::take(&mut self.anti_entropy.unreported) {
-            if self.is_up(node) && is_refilling(self.replica(), node) {
+            if self.anti_entropy.deliveries.are_awaited(self.replica(), node) {
+                self.anti_entropy.unreported.insert(node);
+            } else if self.is_up(node) && is_refilling(self.replica(), node) {
                 self.anti_entropy.compared_without_chunks.remove(&node);
                 CompareOp::spawn(self, node);
             }

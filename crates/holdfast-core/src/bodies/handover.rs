@@ -2,19 +2,23 @@
 //! them there (rule L5). `layout_change/handover` offers copies as it offers rows, and leaves
 //! coded chunks to `piece_handover`.
 
+use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 
 use crate::bodies::piece_handover::{CHUNKS_MAX, is_plain_copy};
 use crate::bodies::placement::Placement;
 use crate::layout::{Layout, LayoutStamp};
-use crate::replica::chunks::keys::{chunk_key, last_chunk_before};
+use crate::replica::chunks::keys::chunk_key;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
-use crate::types::ids::{BucketId, NodeId, Partition};
-use crate::types::place::after_key;
+use crate::types::ids::{BucketId, ChunkId, NodeId, Partition};
 use crate::types::planted::Planted;
+use crate::types::random::SeededRandom;
 use crate::types::storage::StoredChunk;
 use crate::wire::load::Load;
+
+/// A page is shared by at least so many partitions, if that many are left. Each one costs its homes a seek in their index.
+const PARTITIONS_PER_PAGE: usize = 4;
 
 /// A chunk on this disk, and the members that must hold it.
 pub(crate) struct HeldChunk<'a> {
@@ -24,7 +28,7 @@ pub(crate) struct HeldChunk<'a> {
     pub(crate) homes: Option<&'a [NodeId]>,
 }
 
-/// Some chunks of this disk, in the order of their keys.
+/// Some chunks of this disk.
 #[derive(Default)]
 pub(crate) struct ChunkPage<'a> {
     pub(crate) chunks: Vec<HeldChunk<'a>>,
@@ -32,73 +36,101 @@ pub(crate) struct ChunkPage<'a> {
     pub(crate) coded: Vec<StoredChunk>,
     /// Partitions that may have chunks which this page does not show.
     pub(crate) incomplete_partitions: u64,
-    /// Where the next page begins. `None`: this is the last one.
-    pub(crate) next: Option<Vec<u8>>,
 }
 
-/// The partitions that a walk visits from a key on.
-fn walked_partitions<'a>(
-    layout: &'a Layout,
-    is_step_only: bool,
-    from: &[u8],
-) -> impl Iterator<Item = Partition> + use<'a> {
-    let first = from.first_chunk().map_or(0, |bytes| u16::from_be_bytes(*bytes));
-    let partitions = layout.partitions().skip(first.into());
-    partitions.filter(move |partition| !is_step_only || layout.is_converting_in(*partition))
+/// The position of a walk through the chunks of this disk.
+///
+/// All chunks of a partition go to the same new home. So the partitions take turns, and each member has its own order.
+/// Otherwise all members would wait for one receiver and a few sources, while the other disks were idle.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(crate) struct ChunkWalk {
+    /// The unfinished partitions, the next one first, each with the last chunk that was read.
+    cursors: VecDeque<(Partition, Option<ChunkId>)>,
+    page_length: usize,
+    takes_turns: bool,
 }
 
-fn page_length(layout: &Layout, count_max: usize) -> usize {
-    if layout.has_codes() {
-        count_max.min(CHUNKS_MAX)
-    } else {
-        count_max
-    }
-}
-
-impl<'a> ChunkPage<'a> {
-    /// What [`Self::read`] reads.
-    pub(crate) fn load(step: &ReplicaStep<'_>, from: &[u8], count_max: usize) -> Load {
-        let is_step_only = step.layouts().hands_over_step_only();
-        let args = (step.config().layout.clone(), is_step_only, from.to_vec(), count_max);
-        Load::scan(args, |(layout, is_step_only, from, count_max), loader| {
-            let mut room = page_length(layout, *count_max);
-            for partition in walked_partitions(layout, *is_step_only, from) {
-                room -= loader.chunks(partition, last_chunk_before(partition, from), room).len();
-                if room == 0 {
-                    break;
-                }
-            }
-        })
+impl ChunkWalk {
+    /// A walk whose pages have up to `count_max` chunks.
+    pub(crate) fn new(step: &ReplicaStep<'_>, count_max: usize) -> Self {
+        let (layout, takes_turns) = (step.layout(), !step.is_planted(Planted::PartitionsWalkedInOrder));
+        let mut cursors = Vec::from_iter(layout.partitions().map(|partition| (partition, None)));
+        if takes_turns {
+            let mut random = SeededRandom::new(step.me().0);
+            (1..cursors.len()).for_each(|at| cursors.swap(at, random.below(at as u32 + 1) as usize));
+        }
+        Self {
+            cursors: cursors.into(),
+            page_length: if layout.has_codes() {
+                count_max.min(CHUNKS_MAX)
+            } else {
+                count_max
+            },
+            takes_turns,
+        }
     }
 
-    /// Reads up to `count_max` chunks from a key on. A page spans partitions, because each page waits
-    /// for a sync of its homes.
-    pub(crate) fn read(step: &ReplicaStep<'a>, from: &[u8], count_max: usize) -> Self {
-        let (layout, mut page) = (step.layout(), Self::default());
-        let mut room = page_length(layout, count_max);
-        for partition in walked_partitions(layout, step.layouts().hands_over_step_only(), from) {
-            let chunks = step.chunks().list(partition, last_chunk_before(partition, from), room);
-            if chunks.is_err() || may_still_arrive(step, partition) {
-                page.incomplete_partitions += 1;
+    pub(crate) fn is_finished(&self) -> bool {
+        self.cursors.is_empty()
+    }
+
+    /// Advances by one page. `list` returns up to so many chunks of a partition, after the given one.
+    fn advance(
+        &mut self,
+        layout: &Layout,
+        is_step_only: bool,
+        mut list: impl FnMut(Partition, Option<ChunkId>, usize) -> Vec<StoredChunk>,
+    ) -> Vec<StoredChunk> {
+        let (mut page, share) = (Vec::new(), self.page_length.div_ceil(PARTITIONS_PER_PAGE));
+        while page.len() < self.page_length
+            && let Some((partition, after)) = self.cursors.pop_front()
+        {
+            if is_step_only && !layout.is_converting_in(partition) {
+                continue;
             }
-            for chunk in chunks.into_iter().flatten() {
-                room -= 1;
-                let key = chunk_key(partition, chunk.header.id);
-                page.next = (room == 0).then(|| after_key(&key));
-                page.add(step, key, chunk);
+            let count = share.min(self.page_length - page.len());
+            let chunks = list(partition, after, count);
+            if let Some(last) = chunks.get(count - 1) {
+                let at = if self.takes_turns { self.cursors.len() } else { 0 };
+                self.cursors.insert(at, (partition, Some(last.header.id)));
             }
-            if room == 0 {
-                break;
-            }
+            page.extend(chunks);
         }
         page
     }
 
-    fn add(&mut self, step: &ReplicaStep<'a>, key: Vec<u8>, chunk: StoredChunk) {
+    /// What [`Self::read_page`] reads.
+    pub(crate) fn load(&self, step: &ReplicaStep<'_>) -> Load {
+        let args = (
+            step.config().layout.clone(),
+            step.layouts().hands_over_step_only(),
+            self.clone(),
+        );
+        Load::scan(args, |(layout, is_step_only, walk), loader| {
+            walk.clone().advance(layout, *is_step_only, |partition, after, count| {
+                loader.chunks(partition, after, count)
+            });
+        })
+    }
+
+    pub(crate) fn read_page<'a>(&mut self, step: &ReplicaStep<'a>) -> ChunkPage<'a> {
+        let (mut page, is_step_only) = (ChunkPage::default(), step.layouts().hands_over_step_only());
+        let chunks = self.advance(step.layout(), is_step_only, |partition, after, count| {
+            let chunks = step.chunks().list(partition, after, count);
+            page.incomplete_partitions += u64::from(chunks.is_err() || may_still_arrive(step, partition));
+            chunks.unwrap_or_default()
+        });
+        chunks.into_iter().for_each(|chunk| page.add(step, chunk));
+        page
+    }
+}
+
+impl<'a> ChunkPage<'a> {
+    fn add(&mut self, step: &ReplicaStep<'a>, chunk: StoredChunk) {
         let placement = Placement::of_header(step.buckets(), &chunk.header);
         if placement.is_none_or(|placement| is_plain_copy(placement, &chunk)) {
             self.chunks.push(HeldChunk {
-                key,
+                key: chunk_key(chunk.header.partition, chunk.header.id),
                 bytes: chunk.header.length.into(),
                 homes: placement.map(Placement::settled_homes),
             });

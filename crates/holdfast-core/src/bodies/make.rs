@@ -5,19 +5,19 @@
 //! fragment holds, and cuts or encodes that. A new piece keeps the header and the checksums of its sources.
 //!
 //! **Invariants.** A home confirms only the piece that its own layout wants on it, and only while it has the
-//! asker's stamp. Few pieces are made at once, because each holds up to a chunk in memory (promise P8).
+//! asker's stamp. A request waits in the replica's `MakeQueue` until there is memory for it (promise P8).
 
 use alloc::boxed::Box;
-use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use crate::bodies::gather::{Gather, GatherFault, Gathered, Source, Wanted, note_mismatch};
 use crate::bodies::placement::{Placement, are_pieces_moving};
 use crate::bodies::strays::note_if_stray;
 use crate::bodies::write::write_refusal;
+use crate::layout::MemberRole;
 use crate::replica::ReplicaLayer;
 use crate::replica::chunks::ChunkWaiter;
-use crate::replica::chunks::pieces::Making;
+use crate::replica::chunks::make_queue::{MakeLane, MakeRequest};
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
 use crate::types::coding::{CodingResult, CodingTask};
@@ -30,9 +30,6 @@ use crate::types::storage::{ChunkHeader, ChunkWriteError, StoredPiece};
 use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::operation::{Operation, OperationEvent, Progress};
 use crate::wire::piece_message::{MakeOutcome, PieceReply, WantedPiece};
-
-/// Pieces that are made at once under the throttle, and as many for repairs, which must not wait behind those.
-const MAKING_MAX: usize = 4;
 
 /// No client waits, so a slow source gets longer before k others are read instead. In milliseconds.
 const HEDGE_MS: u64 = 2_000;
@@ -89,13 +86,15 @@ pub(super) enum MakeCause<'a> {
 /// Answers a request to make a piece: at once, or when it is made.
 pub(super) fn serve_make(step: &mut ReplicaStep<'_>, asker: (NodeId, OpId), wanted: WantedPiece, cause: MakeCause<'_>) {
     let (id, is_named) = (wanted.id, matches!(cause, MakeCause::Named(_)));
-    let is_throttled = is_named && are_pieces_moving(step.layout(), id.partition);
-    let making = step.chunks().pieces().making.values();
-    let has_room = making.filter(|making| making.is_throttled == is_throttled).count() < MAKING_MAX;
+    let lane = if is_named && are_pieces_moving(step.layout(), id.partition) {
+        MakeLane::Moves
+    } else {
+        MakeLane::Repairs
+    };
+    let has_room = step.chunks().pieces().making.has_room(lane);
     let outcome = if is_named && !is_own(step, &wanted) {
         MakeOutcome::Refused(Refusal::NotHome)
-    } else if let Some(making) = step.chunks_mut().pieces_mut().making.get_mut(&id) {
-        making.waiters.insert(asker);
+    } else if step.chunks_mut().pieces_mut().making.join(id, asker) {
         MakeOutcome::Pending
     } else if let Some(digest) = safe_digest(step, id) {
         made(step, digest)
@@ -105,50 +104,97 @@ pub(super) fn serve_make(step: &mut ReplicaStep<'_>, asker: (NodeId, OpId), want
     } else if !has_room || step.chunks().is_being_written(id) || step.chunks().is_being_removed(id) {
         MakeOutcome::Refused(Refusal::Overloaded)
     } else {
-        let waiters = BTreeSet::from([asker]);
-        let making = Making { waiters, is_throttled };
-        step.chunks_mut().pieces_mut().making.insert(id, making);
-        invariant!(
-            step,
-            step.chunks().pieces().making.len() <= 2 * MAKING_MAX,
-            "promise P8: few pieces are made at once"
-        );
-        return MakePieceOp::spawn(step, wanted, (asker.0, cause), is_throttled);
+        let request = MakeRequest {
+            wanted,
+            piece_bytes: id.piece.length(wanted.chunk_length, step.config().block_bytes).into(),
+            held: held_pieces(step, id, asker.0, cause),
+            stamp: step.layout().stamp(),
+            is_urgent: !is_named,
+        };
+        step.chunks_mut().pieces_mut().making.push(lane, asker, request);
+        return begin_waiting(step, lane);
     };
     step.reply_about_piece(asker.0, asker.1, PieceReply::Made(id.chunk, outcome));
 }
 
-/// The pieces of this disk and of the asker. Where nothing moves, the other homes probably have their fragments, so
-/// that a refill needs no survey of all members for each piece.
-fn known_sources(step: &ReplicaStep<'_>, wanted: &WantedPiece, asker: NodeId, cause: MakeCause<'_>) -> Vec<Source> {
-    let PieceId { partition, chunk, .. } = wanted.id;
-    let own = step.chunks().stored(partition, chunk).ok().flatten();
-    let own = own.iter().flat_map(|own| &own.pieces).map(|stored| (step.me(), stored));
+/// Begins as many waiting requests as a lane allows. Those of an earlier layout are refused.
+fn begin_waiting(step: &mut ReplicaStep<'_>, lane: MakeLane) {
+    while let Some(request) = step.chunks_mut().pieces_mut().making.begin_next(lane) {
+        if request.stamp == step.layout().stamp() {
+            MakePieceOp::spawn(step, lane, &request);
+        } else {
+            answer_askers(step, lane, request.wanted.id, MakeOutcome::Refused(Refusal::Overloaded));
+        }
+    }
+}
+
+fn answer_askers(step: &mut ReplicaStep<'_>, lane: MakeLane, id: PieceId, outcome: MakeOutcome) {
+    for (node, op) in step.chunks_mut().pieces_mut().making.finish(lane, id) {
+        step.reply_about_piece(node, op, PieceReply::Made(id.chunk, outcome));
+    }
+}
+
+/// The pieces of a chunk on this disk and on the asker's.
+fn held_pieces(step: &ReplicaStep<'_>, id: PieceId, asker: NodeId, cause: MakeCause<'_>) -> Vec<(NodeId, StoredPiece)> {
+    let own = step.chunks().stored(id.partition, id.chunk).ok().flatten();
+    let own = own
+        .iter()
+        .flat_map(|own| &own.pieces)
+        .map(|stored| (step.me(), *stored));
     let theirs = match cause {
         MakeCause::Named(held) if asker != step.me() => held,
         _ => &[],
     };
-    let source = |(node, stored): (NodeId, &StoredPiece)| Source {
+    own.chain(theirs.iter().map(|stored| (asker, *stored))).collect()
+}
+
+/// Whether a missing fragment probably exists nowhere, so that it must be rebuilt. Otherwise a survey is worth its
+/// cost: it finds the former home or a copy, which takes one read instead of k.
+fn is_probably_lost(step: &ReplicaStep<'_>, id: PieceId) -> bool {
+    let layout = step.layout();
+    !are_pieces_moving(layout, id.partition)
+        || layout.lacks_copies_of_removed()
+            && !layout.is_converting_in(id.partition)
+            && layout.with_role(MemberRole::Leaving).is_empty()
+            && !step.is_planted(Planted::SlowRebuild)
+}
+
+/// The pieces that are known to exist. A rebuild also assumes that the other homes have their fragments, and surveys
+/// all members only if they do not.
+fn known_sources(step: &ReplicaStep<'_>, MakeRequest { wanted, held, .. }: &MakeRequest) -> Vec<Source> {
+    let source = |&(node, stored): &(NodeId, StoredPiece)| Source {
         node,
         piece: stored.piece,
         digest: Some(stored.digest),
     };
-    let held = own.chain(theirs.iter().map(|stored| (asker, stored)));
-    let mut sources: Vec<Source> = held.map(source).collect();
-    let placement = Placement::in_bucket(step.buckets(), partition, wanted.bucket, wanted.chunk_length);
+    let mut sources: Vec<Source> = held.iter().map(source).collect();
+    let placement = Placement::in_bucket(step.buckets(), wanted.id.partition, wanted.bucket, wanted.chunk_length);
     if let Some(placement) = placement.filter(|placement| placement.code().is_some())
-        && !are_pieces_moving(step.layout(), partition)
+        && is_probably_lost(step, wanted.id)
         && sources
             .iter()
             .all(|source| placement.piece_of(source.node) == Some(source.piece))
     {
+        let is_unknown = |home: &NodeId| *home != step.me() && held.iter().all(|(holder, _)| holder != home);
         let others = placement.pieces().filter_map(|(piece, home)| {
-            let (node, digest) = (home.filter(|home| ![step.me(), asker].contains(home))?, None);
+            let (node, digest) = (home.filter(is_unknown)?, None);
             Some(Source { node, piece, digest })
         });
         sources.extend(others);
     }
     sources
+}
+
+/// The bytes that a piece counts against the throttle (rule K5). An operator's throttle protects a link, so it counts
+/// all that arrives. The default of a disk counts what a change of members restores, or a rebuild would take k times
+/// as long.
+fn throttled_bytes(step: &ReplicaStep<'_>, request: &MakeRequest, sources: &[Source]) -> u64 {
+    let (layout, incoming) = (step.layout(), u64::from(incoming_bytes(step, &request.wanted, sources)));
+    if layout.settings().is_throttle_per_member && layout.is_moving_chunks() && !step.is_planted(Planted::SlowRebuild) {
+        incoming.min(request.piece_bytes)
+    } else {
+        incoming
+    }
 }
 
 /// About how many bytes cross the network for a piece, given these sources.
@@ -177,26 +223,24 @@ enum Stage {
 struct MakePieceOp {
     id: OpId,
     wanted: WantedPiece,
-    gather: Gather,
+    lane: MakeLane,
+    /// `None` once the sources are read, which frees their bytes.
+    gather: Option<Gather>,
     stage: Stage,
 }
 
 impl MakePieceOp {
-    fn spawn(
-        step: &mut ReplicaStep<'_>,
-        wanted: WantedPiece,
-        (asker, cause): (NodeId, MakeCause<'_>),
-        is_throttled: bool,
-    ) {
+    fn spawn(step: &mut ReplicaStep<'_>, lane: MakeLane, request: &MakeRequest) {
+        let wanted = request.wanted;
         let PieceId {
             partition,
             chunk,
             piece,
         } = wanted.id;
-        let sources = known_sources(step, &wanted, asker, cause);
-        let bytes = incoming_bytes(step, &wanted, &sources);
-        let wait_us = if is_throttled {
-            step.layouts_mut().book_turn(bytes.into())
+        let sources = known_sources(step, request);
+        let wait_us = if lane == MakeLane::Moves {
+            let bytes = throttled_bytes(step, request, &sources);
+            step.layouts_mut().book_turn(bytes)
         } else {
             0
         };
@@ -224,7 +268,8 @@ impl MakePieceOp {
         let op = Self {
             id,
             wanted,
-            gather,
+            lane,
+            gather: Some(gather),
             stage,
         };
         step.io_mut().spawned.push(Box::new(op));
@@ -232,21 +277,21 @@ impl MakePieceOp {
 
     fn advance(&mut self, step: &mut ReplicaStep<'_>, event: OperationEvent) -> Progress {
         let now_us = step.now().mono_us;
-        match self.stage {
-            Stage::Waiting(turn_us) if now_us < turn_us => Progress::Until(turn_us),
-            Stage::Waiting(_) => {
+        match (&self.stage, &mut self.gather) {
+            (&Stage::Waiting(turn_us), _) if now_us < turn_us => Progress::Until(turn_us),
+            (Stage::Waiting(_), _) => {
                 self.stage = Stage::Gathering(step.now().after_ms(GATHER_MS));
                 self.advance(step, OperationEvent::Start)
             }
-            Stage::Gathering(deadline_us) => match self.gather.handle(step, event) {
+            (&Stage::Gathering(deadline_us), Some(gather)) => match gather.handle(step, event) {
                 Some(Ok(gathered)) => self.take(step, gathered),
                 Some(Err(GatherFault::Short)) => self.finish(step, MakeOutcome::Short),
                 Some(Err(GatherFault::Unreadable)) => self.fail(step, Refusal::Damaged),
                 Some(Err(GatherFault::Away(_) | GatherFault::Busy)) => self.fail(step, Refusal::Absent),
                 None if now_us >= deadline_us => self.fail(step, Refusal::Absent),
-                None => Progress::Until(self.gather.wake_us(now_us).min(deadline_us)),
+                None => Progress::Until(gather.wake_us(now_us).min(deadline_us)),
             },
-            Stage::Encoding(..) | Stage::Writing(_) => Self::await_runtime(step),
+            _ => Self::await_runtime(step),
         }
     }
 
@@ -256,6 +301,7 @@ impl MakePieceOp {
     }
 
     fn take(&mut self, step: &mut ReplicaStep<'_>, gathered: Gathered) -> Progress {
+        self.gather = None;
         let (piece, bytes) = (self.wanted.id.piece, gathered.bytes);
         let Some((header, PieceChecksums { of_chunk, of_parity })) = gathered.record else {
             return self.fail(step, Refusal::Malformed);
@@ -297,6 +343,11 @@ impl MakePieceOp {
         self.stage = Stage::Writing(body.checksums.of_chunk.digest());
         note_if_stray(step, &header, body.piece);
         step.chunks_mut().write_piece(ChunkWaiter::Own(self.id), header, body);
+        step.chunks_mut()
+            .pieces_mut()
+            .making
+            .end_reading(self.lane, self.wanted.id);
+        begin_waiting(step, self.lane);
         Self::await_runtime(step)
     }
 
@@ -306,10 +357,8 @@ impl MakePieceOp {
     }
 
     fn finish(&self, step: &mut ReplicaStep<'_>, outcome: MakeOutcome) -> Progress {
-        let making = step.chunks_mut().pieces_mut().making.remove(&self.wanted.id);
-        for (node, op) in making.into_iter().flat_map(|making| making.waiters) {
-            step.reply_about_piece(node, op, PieceReply::Made(self.wanted.id.chunk, outcome));
-        }
+        answer_askers(step, self.lane, self.wanted.id, outcome);
+        begin_waiting(step, self.lane);
         Progress::Done
     }
 }
@@ -365,7 +414,7 @@ impl Operation<ReplicaLayer> for MakePieceOp {
                 (stats.pieces_made, stats.bytes_made) = (stats.pieces_made + 1, stats.bytes_made + u64::from(bytes));
                 invariant!(
                     step,
-                    step.chunks().pieces().making.contains_key(&self.wanted.id),
+                    step.chunks().pieces().making.contains(self.wanted.id),
                     "rule E5: one operation makes a piece, and answers all who wait for it"
                 );
                 self.finish(step, made(step, digest))

@@ -89,17 +89,19 @@ pub(crate) fn update_piece_facts(step: &mut ReplicaStep<'_>) {
         return;
     }
     let (refilled_by, mut batch) = (&step.chunks().pieces().refilled_by, Batch::default());
+    let awaited = refilled_by.as_ref().and_then(|members| awaited_member(step, members));
     match (refilled_by, step.disk().trust().is_filling()) {
         (None, true) => {
             batch.put(Space::Meta, REFILLING_KEY.to_vec(), Bytes::new());
             step.chunks_mut().pieces_mut().refilled_by = Some(BTreeSet::new());
         }
-        (Some(members), false) if are_enough(step, members) => {
+        (Some(_), false) if awaited.is_none() => {
             batch.remove(Space::Meta, REFILLING_KEY.to_vec());
             step.chunks_mut().pieces_mut().refilled_by = None;
         }
         _ => {}
     }
+    step.chunks_mut().pieces_mut().refill_awaits = awaited;
     step.disk_mut().write_changes(batch);
     let mut facts = step.chunks().pieces().facts();
     // Without codes, a member may run a release that rejects gossip with this flag.
@@ -108,29 +110,21 @@ pub(crate) fn update_piece_facts(step: &mut ReplicaStep<'_>) {
     step.io_mut().membership.gossip.set_piece_facts(facts);
 }
 
-/// Whether this node has strays to deliver, or any member holds hints. Comparisons cover neither, and a lost disk may
-/// have had their other copy. Another member's hint counts because it may reach this node after a comparison (rule E8).
-pub(crate) fn awaits_deliveries(step: &ReplicaStep<'_>) -> bool {
-    let strays = &step.chunks().pieces().strays;
-    let may_deliver = |node| step.layout().role(node).is_some_and(|role| role != MemberRole::Gone);
-    let has_hints =
-        step.hints().index().all().next().is_some() || step.membership().gossip.all_hint_holders().any(may_deliver);
-    (has_hints || strays.count > strays.unawaited) && !step.is_planted(Planted::RefillSkipsUndelivered)
-}
-
-/// Whether the comparisons with these members complete the refill. A member that is down may hold the last copy of a
-/// chunk, so the refill lasts until it returns or is removed. Codes make no exception, because small chunks are copied.
-fn are_enough(step: &ReplicaStep<'_>, members: &BTreeSet<NodeId>) -> bool {
+/// A member whose comparison the refill still needs, preferably one that is down. Such a member may hold the last copy
+/// of a chunk, so the refill lasts until it returns or is removed. Codes make no exception, because small chunks are copied.
+fn awaited_member(step: &ReplicaStep<'_>, members: &BTreeSet<NodeId>) -> Option<NodeId> {
     let layout = step.layout();
     let mut draining = layout.with_role(MemberRole::Leaving);
     draining
         .retain(|node| !layout.is_spare_or_drained_spare(*node) && !step.is_planted(Planted::RefillSkipsUndelivered));
-    let mut holders = layout.serving().map(|member| member.id).chain(draining);
+    let holders = layout.serving().map(|member| member.id).chain(draining);
     // An earlier release reports its comparisons only in a cluster with codes.
     let never_reports = |node| {
         let facts = step.membership().gossip.facts_of(node);
         !step.layout().has_codes() && facts.is_some_and(|facts| facts.format_level < EVIDENCE_LEVEL)
     };
     let is_done = |node: &NodeId| *node == step.me() || members.contains(node) || never_reports(*node);
-    holders.all(|node| is_done(&node) || (step.is_planted(Planted::RefillSkipsAbsentMembers) && !step.is_up(node)))
+    let is_skipped = |node| step.is_planted(Planted::RefillSkipsAbsentMembers) && !step.is_up(node);
+    let awaited = holders.filter(|node| !is_done(node) && !is_skipped(*node));
+    awaited.min_by_key(|node| step.is_up(*node))
 }

@@ -50,7 +50,7 @@ use operations::Operations;
 
 pub use crate::coordinators::round::RoundStats;
 pub use crate::layout_change::{AutopilotObstacle, MoveStats};
-pub use crate::replica::disk::refill::RefillStatus;
+pub use crate::replica::disk::refill::{RefillStatus, RefillWaits};
 pub use crate::replica::hints::index::Owed;
 pub use crate::replica::layouts::{HandoverStage, stored_layout};
 pub use crate::replica::old_records::OldRecords;

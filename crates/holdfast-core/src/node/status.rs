@@ -9,7 +9,7 @@ use crate::layout::Half;
 use crate::node::RoundStats;
 use crate::registry::Registry;
 use crate::registry_history::{RegistryDigest, RegistryHistory};
-use crate::replica::disk::refill::RefillStatus;
+use crate::replica::disk::refill::{RefillStatus, RefillWaits};
 use crate::replica::hints::index::Owed;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::types::erasure::PieceStats;
@@ -213,6 +213,14 @@ impl Node {
     #[must_use]
     pub const fn refill_status(&self) -> RefillStatus {
         self.replica.disk().refill_status()
+    }
+
+    #[must_use]
+    pub const fn refill_waits(&self) -> RefillWaits {
+        RefillWaits {
+            awaited: self.replica.chunks().pieces().refill_awaits,
+            blocker: self.anti_entropy.refill_blocker(),
+        }
     }
 
     /// The half of a single machine that serves reads, if the other half is down (rule T5).

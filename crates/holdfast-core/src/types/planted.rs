@@ -55,6 +55,14 @@ pub enum Planted {
     RefillSkipsAbsentMembers,
     /// E8: a refill ends although hints, strays or the chunks of a draining member have not reached their homes.
     RefillSkipsUndelivered,
+    /// E8: a refill also waits for the hints of writes that came long after the loss.
+    RefillAwaitsLaterHints,
+    /// E8: a refill takes a member that is down for one without hints, because its last gossip said so.
+    RefillTrustsOldGossip,
+    /// E5, K5: a rebuild makes two pieces at once, surveys for each, and is throttled by the bytes that it reads.
+    SlowRebuild,
+    /// L5: all members hand over one partition after the other, in the same order.
+    PartitionsWalkedInOrder,
     /// G4: a removal assumes that refilling members hold their copies.
     RemovalTrustsRefillingMembers,
     /// T4: neither the autopilot nor a swapped disk acts in a joint layout.
@@ -477,6 +485,7 @@ impl Planted {
                 Self::AnyQuorumAnswers | Self::ExpiryByPlainRead,
                 Self::OutdatedHomeBelieved | Self::ReturnedHomesSuffice | Self::MissedWriteNotHinted
             ) | (Self::ExpiryByPlainRead, Self::ExpiryIgnoresRetag)
+                | (Self::SlowRebuild, Self::PartitionsWalkedInOrder)
                 | (Self::ExpiredMarkerSkipped, Self::UnsentVersionExpires)
         )
     }

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdfast_core::node::{Input, OldRecords, RefillStatus};
+use holdfast_core::node::{Input, OldRecords, RefillStatus, RefillWaits};
 use holdfast_core::types::old_copy::OldRecordsCursor;
 use holdfast_core::types::storage::{ChunkToken, ChunkWriteError, PieceSlice, ReadError, WriteSeq};
 use holdfast_store::{Completions, Engine, Options, StoreFailure, old_copies};
@@ -22,6 +22,11 @@ impl RunningNode {
     #[must_use]
     pub fn refill_status(&self) -> RefillStatus {
         self.inner.lock_core().node.refill_status()
+    }
+
+    #[must_use]
+    pub fn refill_waits(&self) -> RefillWaits {
+        self.inner.lock_core().node.refill_waits()
     }
 
     /// Ends this member's refill as soon as it is stuck. A member that is not refilling ignores that.

@@ -27,13 +27,11 @@ impl ClusterHealth<'_> {
             findings.extend(self.judge_stripes(code));
             findings.extend(self.empty_slots(code));
         }
-        // While a member copies its records back, `refill.rs` reports it.
-        for name in self.names_up(|member| piece_facts(member).is_refilling && !self.is_refilling(member)) {
-            findings.push(FindingKind::Refilling.says(format!(
-                "{name} rebuilds its large objects from the other {}.",
-                self.members_noun()
-            )));
-        }
+        // While a member copies its records back, it has another finding.
+        let rebuilding = self
+            .members_up()
+            .filter(|member| piece_facts(member).is_refilling && !self.is_refilling(member));
+        findings.extend(rebuilding.map(|member| self.chunk_refill_finding(member)));
         findings.extend(self.unmade_pieces());
         findings.extend(self.strays());
         findings.extend(self.failed_checks());

@@ -1,4 +1,4 @@
-//! Estimates the progress of a member that copies its data back after it lost its disk.
+//! Estimates the progress of a member that copies its data back after it lost its disk, and names what it waits for.
 //!
 //! Partitions hold about the same amount of data. So the stores of the other members tell how large
 //! this one will be.
@@ -29,6 +29,52 @@ impl ClusterHealth<'_> {
                 member.name,
                 self.members_noun()
             ))
+        })
+    }
+
+    /// The finding for a member that has its records back, but not all its chunks (rule E8).
+    pub(super) fn chunk_refill_finding(&self, member: &MemberStatus) -> HealthFinding {
+        let (name, noun) = (&member.name, self.members_noun());
+        let mut finding =
+            FindingKind::Refilling.says(format!("{name} rebuilds its large objects from the other {noun}."));
+        if let Some((text, needed)) = self.refill_wait(member) {
+            let (name, text) = (&needed.name, format!("{} {text}", finding.text));
+            if !needed.up {
+                finding.text = format!("{text}, and {name} is down.");
+                finding.advice = format!("bring {name} back; if it is lost, run `holdfast recover`");
+            } else if self.is_full(needed) {
+                finding.text = format!("{text}, and {name} is full.");
+                finding.advice = format!("free space on {name}");
+            } else {
+                finding.text = format!("{text}.");
+            }
+        }
+        finding
+    }
+
+    /// What a refill waits for, and the member that must be up and have room for it.
+    fn refill_wait<'m>(&'m self, member: &'m MemberStatus) -> Option<(String, &'m MemberStatus)> {
+        let with_id = |id: u64| self.view.members.iter().find(|member| member.id.0 == id);
+        let awaited = with_id(self.reports.get(&member.id)?.refill_awaits?)?;
+        let report = self.reports.get(&awaited.id).filter(|_| awaited.up);
+        let Some(holder) = report.and_then(|report| with_id(report.refill_blocker?)) else {
+            let text = format!("That needs a complete comparison with {}", awaited.name);
+            return Some((text, if awaited.up { member } else { awaited }));
+        };
+        let text = format!(
+            "That cannot end before {} has delivered the writes that it holds for",
+            holder.name
+        );
+        let hints = self
+            .reports
+            .get(&holder.id)
+            .filter(|_| holder.up)
+            .into_iter()
+            .flat_map(|report| &report.hints);
+        let homes = hints.filter_map(|(home, _)| with_id(*home));
+        Some(match homes.min_by_key(|home| home.up && !self.is_full(home)) {
+            Some(home) => (format!("{text} {}", home.name), home),
+            None => (format!("{text} others"), if holder.up { member } else { holder }),
         })
     }
 

@@ -67,11 +67,10 @@ pub(crate) fn stamp_text(stamp: LayoutStamp) -> String {
 pub(crate) fn settings_text(settings: LayoutSettings) -> String {
     let throttle = match settings.move_bytes_per_s {
         0 => "Data move without a limit.".to_owned(),
-        rate => format!(
-            "Each {} sends and receives at most {}/s.",
-            throttled_unit(settings),
-            bytes_text(rate)
-        ),
+        rate if settings.is_throttle_per_member => {
+            format!("Each disk moves or rebuilds at most {}/s.", bytes_text(rate))
+        }
+        rate => format!("Each host sends and receives at most {}/s.", bytes_text(rate)),
     };
     match settings.replace_after_ms {
         0 => format!("{throttle} The autopilot is off."),

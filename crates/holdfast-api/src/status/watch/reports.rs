@@ -257,6 +257,7 @@ impl WatchState {
             .running()
             .map(|running| running.refill_status())
             .unwrap_or_default();
+        let waits = node.running().map(|running| running.refill_waits()).unwrap_or_default();
         MemberReport {
             run: own.and_then(|own| own.facts.as_ref()).map_or(0, |facts| facts.run),
             version: VERSION.to_owned(),
@@ -264,6 +265,8 @@ impl WatchState {
             drive: self.disks.own_drive.clone(),
             is_rolled_back: refill.is_rolled_back,
             is_refill_stuck: refill.is_stuck,
+            refill_awaits: waits.awaited.map(|id| id.0),
+            refill_blocker: waits.blocker.map(|id| id.0),
             idle_list: hash_of(&self.own_idle_disks()),
             moves: Some(moves),
             pieces,

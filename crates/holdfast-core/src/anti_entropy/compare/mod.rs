@@ -25,7 +25,6 @@ use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
 use crate::bodies::compare::{CHUNKS_PER_STEP, is_refilling, may_share_chunks};
 use crate::bodies::piece_handover::PieceHandover;
 use crate::bodies::push::PushChunk;
-use crate::bodies::serve::awaits_deliveries;
 use crate::replica::disk::trust::MissingRow;
 use crate::replica::layouts::HandoverStage;
 use crate::replica::parts::Parts;
@@ -138,7 +137,7 @@ impl CompareOp {
             missing: Some(BTreeSet::new()),
             is_partial: false,
             is_peer_full: false,
-            precedes_deliveries: awaits_deliveries(step.replica()),
+            precedes_deliveries: step.anti_entropy.deliveries.are_awaited(step.replica(), peer),
         };
         step.spawned.push(Box::new(op));
     }
@@ -384,7 +383,7 @@ impl CompareOp {
         if self.partition > 0 && is_complete {
             step.anti_entropy.compared_without_chunks.insert(self.peer, 0);
             let can_read = step.layout().has_codes() || step.membership().is_known_to_have(self.peer, EVIDENCE_LEVEL);
-            if self.precedes_deliveries || awaits_deliveries(step.replica()) {
+            if self.precedes_deliveries || step.anti_entropy.deliveries.are_awaited(step.replica(), self.peer) {
                 step.anti_entropy.unreported.insert(self.peer);
             } else if can_read {
                 step.ask_about_piece(self.peer, self.id, PieceRequest::Compared);

@@ -2,7 +2,7 @@
 //! strays (rules E5 to E8). The handover, the worklist of strays and comparisons use it, a page at a time.
 //!
 //! 1. Each home is asked which pieces it can confirm.
-//! 2. It is asked to make the others, a few at a time.
+//! 2. It is asked to make the others, up to 32 at a time.
 //! 3. If a chunk turns out to be short, the homes of its key are asked whether they name it.
 //! 4. The strays that all homes have confirmed are dropped. `offer.rs` decides that.
 //!
@@ -19,6 +19,7 @@ use crate::bodies::placement::Placement;
 use crate::layout::LayoutStamp;
 use crate::replica::chunks::ChunkWaiter;
 use crate::replica::chunks::keys::chunk_key;
+use crate::replica::chunks::make_queue::BEGUN_MAX;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::{About, Step};
 use crate::types::erasure::{ChecksumsDigest, Piece};
@@ -27,6 +28,7 @@ use crate::types::garbage::{GcReply, GcRequest};
 use crate::types::ids::{ChunkId, NodeId, ObjectKey, PartId, Partition};
 use crate::types::invariant::DeletionCheck;
 use crate::types::place::Place;
+use crate::types::planted::Planted;
 use crate::types::storage::StoredChunk;
 use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::operation::{OperationEvent, RESEND_MS};
@@ -38,8 +40,11 @@ pub(crate) const CHUNKS_MAX: usize = 128;
 /// A question is asked this often before its member is left to the next page.
 const QUESTIONS_MAX: u32 = 4;
 
-/// Pieces that a home is asked to make at once, so that it fetches one while it syncs another.
-const MAKING_PER_HOME: usize = 2;
+/// Pieces that a busy home is asked to make at once, so that it fetches one while it syncs another.
+const WINDOW_MIN: usize = 2;
+
+/// The first window of a page. Many members may ask the same home, so the window only grows as pieces are made.
+const WINDOW_FIRST: usize = 8;
 
 /// A home that is making a piece is asked again after this long, in milliseconds.
 const MAKE_WAIT_MS: u64 = 3_000;
@@ -93,11 +98,23 @@ enum Stage {
 }
 
 /// How a home has lately answered requests to make pieces.
-#[derive(Default)]
 struct Pace {
+    /// Pieces that the home is asked to make at once.
+    window: usize,
     silences: u32,
     refusals: u32,
     not_before_us: u64,
+}
+
+impl Default for Pace {
+    fn default() -> Self {
+        Self {
+            window: WINDOW_FIRST,
+            silences: 0,
+            refusals: 0,
+            not_before_us: 0,
+        }
+    }
 }
 
 pub(crate) struct PieceHandover {
@@ -270,7 +287,10 @@ impl PieceHandover {
         };
         let mut open = self.offers.iter_mut().filter(|offer| offer.shortage.is_none());
         let mut making = 0;
-        while making < MAKING_PER_HOME
+        if step.is_planted(Planted::SlowRebuild) {
+            pace.window = WINDOW_MIN;
+        }
+        while making < pace.window
             && let Some(offer) = open.next()
         {
             let Some(home) = offer.homes.iter_mut().find(|home| home.node == node) else {
@@ -286,7 +306,10 @@ impl PieceHandover {
                 wake_us = wake_us.min(due_us);
                 continue;
             }
-            pace.silences += u32::from(home.state != HomeState::Lacks);
+            if home.state != HomeState::Lacks {
+                // The home has a long queue or is silent. Only the first piece counts, so a round counts once.
+                (pace.window, pace.silences) = (WINDOW_MIN, pace.silences + u32::from(making == 1));
+            }
             (home.state, wake_us) = (
                 HomeState::Making(now_us),
                 wake_us.min(step.now().after_ms(MAKE_WAIT_MS)),
@@ -312,7 +335,10 @@ impl PieceHandover {
             MakeOutcome::Pending => return,
             MakeOutcome::Confirmed(digest) => HomeState::Confirmed(digest),
             MakeOutcome::Unconfirmed => HomeState::Holds,
+            // The refusals of one window count as one. Release 0.3.0 has no queue, and refuses all but four pieces.
+            MakeOutcome::Refused(Refusal::Overloaded) if step.now().mono_us < pace.not_before_us => HomeState::Lacks,
             MakeOutcome::Refused(Refusal::Overloaded) => {
+                pace.window = WINDOW_MIN;
                 pace.not_before_us = step.now().after_ms(BUSY_PAUSE_MS << pace.refusals.min(6));
                 pace.refusals += 1;
                 HomeState::Lacks
@@ -331,7 +357,7 @@ impl PieceHandover {
             MakeOutcome::Refused(_) => HomeState::Unknown,
         };
         if matches!(home.state, HomeState::Confirmed(_) | HomeState::Holds) {
-            pace.refusals = 0;
+            (pace.refusals, pace.window) = (0, BEGUN_MAX.min(pace.window + 1));
             self.outcome.made += 1;
             self.outcome.made_bytes +=
                 u64::from(home.piece.length(offer.chunk.header.length, step.config().block_bytes));

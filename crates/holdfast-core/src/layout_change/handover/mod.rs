@@ -16,7 +16,7 @@ use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-use crate::bodies::handover::has_other_sender;
+use crate::bodies::handover::{ChunkWalk, has_other_sender};
 use crate::bodies::piece_handover::PieceHandover;
 use crate::bodies::push::PushChunk;
 use crate::layout_change::handover::page::place_of;
@@ -26,7 +26,7 @@ use crate::replica::chunks::keys::parse_chunk_key;
 use crate::replica::layouts::HandoverStage;
 use crate::replica::parts::Parts;
 use crate::replica::rows::held::Held;
-use crate::replica::rows::moved::load_for_moved_row;
+use crate::replica::rows::moved::{PAGE_ROWS_MAX, load_for_moved_row};
 use crate::replica::serve::layout::ask_about_layout;
 use crate::replica::step::Step;
 use crate::types::erasure::PieceId;
@@ -124,6 +124,8 @@ struct Walk {
     /// The position in [`WALK`], and the next key there. `None`: that space is finished.
     at: usize,
     from: Option<Vec<u8>>,
+    /// Chunks have a position in each partition instead of that key.
+    chunks: ChunkWalk,
     /// Rows and chunks that this walk could not finish, so that another walk must follow.
     left: u64,
     unsent_bytes: u64,
@@ -186,6 +188,7 @@ impl HandoverOp {
         self.walk = Walk {
             at,
             from: Some(Vec::new()),
+            chunks: ChunkWalk::new(step.replica(), PAGE_ROWS_MAX),
             strays_written: step.layouts().strays_written(),
             begun_us,
             ..Walk::default()

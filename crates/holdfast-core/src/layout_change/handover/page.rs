@@ -3,7 +3,6 @@
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
-use crate::bodies::handover::ChunkPage;
 use crate::bodies::hints::redirect_chunk_hint;
 use crate::bodies::piece_handover::{PieceHandover, Scope};
 use crate::layout_change::LayoutStep;
@@ -14,7 +13,7 @@ use crate::replica::fingerprints::COMPARED_SPACES;
 use crate::replica::layouts::HandoverStage;
 use crate::replica::parts::Parts;
 use crate::replica::rows::held::Held;
-use crate::replica::rows::moved::{PAGE_ROWS_MAX, UNREADABLE, load_for_moved_row, load_page};
+use crate::replica::rows::moved::{UNREADABLE, load_for_moved_row, load_page};
 use crate::replica::step::Step;
 use crate::types::fingerprint::Digest;
 use crate::types::ids::{BucketId, NodeId, Partition};
@@ -40,7 +39,7 @@ impl HandoverOp {
         };
         match self.what() {
             ComparisonSubject::Rows(space) => self.read_rows(step, space, &from),
-            ComparisonSubject::Chunks => self.read_chunks(step, &from),
+            ComparisonSubject::Chunks => self.read_chunks(step),
         }
         if !self.offers.is_empty() {
             let homes: BTreeSet<NodeId> = self
@@ -59,7 +58,7 @@ impl HandoverOp {
     /// What [`Self::next_page`] reads. Hints are redirected at once, and rows wait for their homes' answers.
     pub(super) fn load_for_page(&self, step: &LayoutStep<'_>, from: &[u8]) -> Load {
         let ComparisonSubject::Rows(space) = self.what() else {
-            return ChunkPage::load(step.replica(), from, PAGE_ROWS_MAX);
+            return self.walk.chunks.load(step.replica());
         };
         let is_hint = WALK[self.walk.at].0 == HandoverStage::Hints;
         let args = (step.buckets().homes(), step.me(), is_hint, space, from.to_vec());
@@ -122,10 +121,10 @@ impl HandoverOp {
         }
     }
 
-    fn read_chunks(&mut self, step: &mut LayoutStep<'_>, from: &[u8]) {
-        let page = ChunkPage::read(step.replica(), from, PAGE_ROWS_MAX);
+    fn read_chunks(&mut self, step: &mut LayoutStep<'_>) {
+        let page = self.walk.chunks.read_page(step.replica());
         self.walk.left += page.incomplete_partitions;
-        self.walk.from = page.next;
+        self.walk.from = (!self.walk.chunks.is_finished()).then(Vec::new);
         for chunk in page.chunks {
             self.offer(step, chunk.homes, (chunk.key, Digest::default()), chunk.bytes);
         }

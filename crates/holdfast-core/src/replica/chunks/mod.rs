@@ -4,6 +4,7 @@
 //! chunks in comparisons and hints, `sums.rs` has their fingerprints, and `pieces.rs` what only coded chunks need.
 
 pub(crate) mod keys;
+pub(crate) mod make_queue;
 pub(crate) mod pieces;
 pub(crate) mod sums;
 

@@ -1,18 +1,18 @@
 //! What this node remembers of coded pieces between two inputs: damage, work in flight, and the worklist of
 //! strays. `bodies` decides what follows from it.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use crate::layout::Layout;
 use crate::replica::chunks::Chunks;
+use crate::replica::chunks::make_queue::MakeQueue;
 use crate::replica::scan_skipping_corruption::{END, ScannedRow, scan_skipping_corruption};
 use crate::replica::step::Step;
 use crate::types::erasure::{Piece, PieceId, PieceStats};
 use crate::types::ids::{ChunkId, NodeId};
 use crate::types::member::facts::PieceFacts;
 use crate::types::storage::{ReadError, Space, Storage, Visit};
-use crate::wire::message::OpId;
 
 /// A row of [`Space::Meta`] that exists from the loss of a disk until it has all its pieces again.
 pub(crate) const REFILLING_KEY: &[u8] = b"refilling-pieces";
@@ -20,13 +20,6 @@ pub(crate) const REFILLING_KEY: &[u8] = b"refilling-pieces";
 /// Damaged pieces that are remembered, and as many that could not be made. The next read or comparison finds
 /// the others again.
 const REMEMBERED_MAX: usize = 16_384;
-
-/// A piece that this node is making.
-pub(crate) struct Making {
-    /// The operations of members that have asked for it.
-    pub(crate) waiters: BTreeSet<(NodeId, OpId)>,
-    pub(crate) is_throttled: bool,
-}
 
 /// The state of [`Space::Strays`].
 #[derive(Default)]
@@ -47,10 +40,12 @@ pub(crate) struct Worklist {
 #[derive(Default)]
 pub(crate) struct PieceWork {
     pub(crate) stats: PieceStats,
-    pub(crate) making: BTreeMap<PieceId, Making>,
+    pub(crate) making: MakeQueue,
     pub(crate) strays: Worklist,
     /// After a lost disk: the members that have compared their chunks with this node (rule E8).
     pub(crate) refilled_by: Option<BTreeSet<NodeId>>,
+    /// A member whose comparison the refill still needs, preferably one that is down.
+    pub(crate) refill_awaits: Option<NodeId>,
     damaged: BTreeSet<(ChunkId, Piece)>,
     unmade: BTreeSet<(ChunkId, Piece)>,
 }

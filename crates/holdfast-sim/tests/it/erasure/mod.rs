@@ -10,6 +10,8 @@ mod healing;
 mod members;
 mod one_chunk;
 mod reads;
+mod rebuild_speed;
+mod refill_waits;
 mod repairs;
 mod rollbacks;
 mod surveys;

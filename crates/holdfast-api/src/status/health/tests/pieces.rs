@@ -68,6 +68,33 @@ fn a_member_that_rebuilds_its_fragments_counts_as_missing() {
 }
 
 #[test]
+fn a_refill_names_what_it_waits_for() {
+    let waiting = |blocker| {
+        let mut story = coded(4, 2);
+        story.member(2).facts.insert(facts()).pieces.is_refilling = true;
+        story.report(2).refill_awaits = Some(3);
+        story.report(3).refill_blocker = blocker;
+        story.report(4).hints = vec![(6, 9), (5, 1)];
+        story
+    };
+    let mut beside_full = waiting(Some(4));
+    beside_full.report(5).is_full = true;
+    for (story, words) in [
+        (waiting(None), "needs a complete comparison with node-3."),
+        (waiting(Some(4)).down(3, 60), "with node-3, and node-3 is down."),
+        (
+            waiting(Some(4)),
+            "before node-4 has delivered the writes that it holds for node-6.",
+        ),
+        (waiting(Some(4)).down(4, 60), "holds for others, and node-4 is down."),
+        (beside_full, "holds for node-5, and node-5 is full."),
+    ] {
+        let texts = Vec::from_iter(story.judge().findings.iter().map(|finding| finding.text.clone()));
+        assert!(texts.iter().any(|text| text.contains(words)), "{texts:?}");
+    }
+}
+
+#[test]
 fn a_removal_below_the_width_leaves_slots_empty() {
     let mut story = coded(4, 2).down(6, 60);
     story.edit = Some(LayoutEdit::Remove(NodeId(6)));

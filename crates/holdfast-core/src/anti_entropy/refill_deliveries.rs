@@ -1,0 +1,130 @@
+//! Decides which undelivered hints and strays keep a comparison from counting towards a member's refill (rule E8).
+//!
+//! Comparisons cover neither, and the lost disk may have had their other copy. Another member's hint counts because it
+//! may reach this node after a comparison. But a write that came after the loss has lost nothing. So once a member
+//! was seen without hints well after the loss, its later hints hold up nothing.
+//!
+//! **Weak**: gossip does not date hints. A member that is never without hints holds up the refill, and all hints count
+//! again after a new layout, or when this node and the refilling member reconnect.
+
+use alloc::collections::{BTreeMap, BTreeSet};
+
+use crate::bodies::compare::is_refilling;
+use crate::layout::MemberRole;
+use crate::replica::parts::{Parts, ReplicaStep};
+use crate::replica::step::Step;
+use crate::types::ids::NodeId;
+use crate::types::planted::Planted;
+
+/// Gossip about hints is not believed for this long after a refill was noticed or any member has returned, in
+/// milliseconds. Meanwhile the writes that the lost disk has confirmed end, and the news of their hints spreads.
+const GOSSIP_DELAY_MS: u64 = 60_000;
+
+/// The time between two samples of gossip, in milliseconds. A sample visits all members.
+const SAMPLE_EVERY_MS: u64 = 500;
+
+/// What was delivered since one member has lost its disk.
+#[derive(Default)]
+struct Delivered {
+    /// The run of the refilling member. Another run may follow another loss.
+    run: Option<u64>,
+    /// The members that were seen without hints.
+    hints_of: BTreeSet<NodeId>,
+    /// This node was without awaited strays after all of those hints, which can turn into strays.
+    own_strays: bool,
+}
+
+#[derive(Default)]
+pub(crate) struct RefillDeliveries {
+    by_refilling: BTreeMap<NodeId, Delivered>,
+    /// Both in monotonic microseconds.
+    believed_from_us: u64,
+    next_sample_us: u64,
+    /// A member whose hints or strays held up some refill at the last sample.
+    pub(crate) last_blocker: Option<NodeId>,
+}
+
+fn run_of(step: &ReplicaStep<'_>, node: NodeId) -> Option<u64> {
+    step.membership().gossip.facts_of(node).map(|facts| facts.run)
+}
+
+fn hint_holders(step: &ReplicaStep<'_>) -> BTreeSet<NodeId> {
+    let may_deliver = |node: &NodeId| step.layout().role(*node).is_some_and(|role| role != MemberRole::Gone);
+    let own = step.hints().index().all().next().map(|_| step.me());
+    step.membership()
+        .gossip
+        .all_hint_holders()
+        .filter(may_deliver)
+        .chain(own)
+        .collect()
+}
+
+impl Delivered {
+    /// Prefers a member that is down, because that one needs an operator.
+    fn blocker(&self, step: &ReplicaStep<'_>) -> Option<NodeId> {
+        let (holders, strays) = (hint_holders(step), &step.chunks().pieces().strays);
+        let with_hints = holders.difference(&self.hints_of).min_by_key(|node| step.is_up(**node));
+        let with_strays = (strays.count > strays.unawaited && !self.own_strays).then(|| step.me());
+        with_hints.copied().or(with_strays)
+    }
+
+    fn sample(&mut self, step: &ReplicaStep<'_>) {
+        let is_heard = |node| {
+            (step.is_up(node) || step.is_planted(Planted::RefillTrustsOldGossip)) && run_of(step, node).is_some()
+        };
+        let (holders, members) = (
+            hint_holders(step),
+            step.layout().members().iter().map(|member| member.id),
+        );
+        self.hints_of
+            .extend(members.filter(|node| is_heard(*node) && !holders.contains(node)));
+        self.own_strays = self.blocker(step).is_none();
+    }
+}
+
+impl RefillDeliveries {
+    /// A member has returned, perhaps with an empty disk or with hints that gossip has not reported yet.
+    pub(super) fn member_returned(&mut self, step: &ReplicaStep<'_>, node: NodeId) {
+        self.by_refilling.remove(&node);
+        self.believed_from_us = step.now().after_ms(GOSSIP_DELAY_MS);
+    }
+
+    /// Whether a comparison with `peer` that runs now cannot count towards its refill.
+    pub(super) fn are_awaited(&self, step: &ReplicaStep<'_>, peer: NodeId) -> bool {
+        let delivered = self
+            .by_refilling
+            .get(&peer)
+            .filter(|delivered| delivered.run == run_of(step, peer));
+        delivered.unwrap_or(&Delivered::default()).blocker(step).is_some()
+            && !step.is_planted(Planted::RefillSkipsUndelivered)
+    }
+
+    /// Notes who is without hints, if a sample is due. Returns whether it was.
+    pub(super) fn sample_if_due(&mut self, step: &ReplicaStep<'_>) -> bool {
+        let now = step.now();
+        if now.mono_us < self.next_sample_us {
+            return false;
+        }
+        self.next_sample_us = now.after_ms(SAMPLE_EVERY_MS);
+        let is_watched = |node: &NodeId| *node != step.me() && is_refilling(step, *node) && step.is_up(*node);
+        self.by_refilling
+            .retain(|node, delivered| is_watched(node) && delivered.run == run_of(step, *node));
+        for node in step
+            .layout()
+            .members()
+            .iter()
+            .map(|member| member.id)
+            .filter(is_watched)
+        {
+            let delivered = self.by_refilling.entry(node).or_default();
+            if delivered.run.is_none() {
+                (delivered.run, self.believed_from_us) = (run_of(step, node), now.after_ms(GOSSIP_DELAY_MS));
+            }
+            if now.mono_us >= self.believed_from_us && !step.is_planted(Planted::RefillAwaitsLaterHints) {
+                delivered.sample(step);
+            }
+        }
+        self.last_blocker = self.by_refilling.values().find_map(|delivered| delivered.blocker(step));
+        true
+    }
+}
