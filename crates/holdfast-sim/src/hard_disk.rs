@@ -1,4 +1,4 @@
-//! A hard disk for scripted stories: one arm, which serves one queue in order.
+//! A hard disk for scripted stories: one arm, which serves one queue with two classes, each in order.
 //!
 //! The model only says when a [`MemoryStore`] completes what its node has asked for. As in the real store, all
 //! waiting writes of pieces share one sync, and so do all waiting batches of rows.
@@ -8,6 +8,7 @@
 use std::collections::VecDeque;
 
 use holdfast_core::node::Input;
+use holdfast_core::types::disk_class::{CLIENT_WEIGHT, DiskClass};
 use holdfast_core::types::storage::{ChunkToken, Storage, WriteSeq};
 use holdfast_core::wire::load::LoadToken;
 use holdfast_store::MemoryStore;
@@ -51,12 +52,21 @@ enum Job {
 }
 
 impl Job {
-    const fn shares_sync_with(self, other: Self) -> bool {
+    fn class(self) -> DiskClass {
+        match self {
+            Self::Chunk(token, _) => token.class(),
+            Self::Load(token) => token.class(),
+            Self::Sync(_) => DiskClass::Client,
+        }
+    }
+
+    fn shares_sync_with(self, other: Self) -> bool {
         use ChunkAccess::Write;
-        matches!(
-            (self, other),
-            (Self::Sync(_), Self::Sync(_)) | (Self::Chunk(_, Write(_)), Self::Chunk(_, Write(_)))
-        )
+        self.class() == other.class()
+            && matches!(
+                (self, other),
+                (Self::Sync(_), Self::Sync(_)) | (Self::Chunk(_, Write(_)), Self::Chunk(_, Write(_)))
+            )
     }
 }
 
@@ -71,6 +81,8 @@ pub struct HardDisk {
     /// The last chunk operation and the last batch that were queued.
     last_token: ChunkToken,
     last_batch: WriteSeq,
+    /// The time that waiting clients get before the next background job.
+    owed_to_clients_us: u64,
 }
 
 impl HardDisk {
@@ -83,6 +95,7 @@ impl HardDisk {
             running: None,
             last_token: ChunkToken(0),
             last_batch: WriteSeq(0),
+            owed_to_clients_us: 0,
         }
     }
 
@@ -126,7 +139,9 @@ impl HardDisk {
         if self.running.is_some() {
             return;
         }
-        let Some(first) = self.queue.pop_front() else { return };
+        let is_due = |job: &Job| (job.class() == DiskClass::Client) == (self.owed_to_clients_us > 0);
+        let at = self.queue.iter().position(is_due).unwrap_or(0);
+        let Some(first) = self.queue.remove(at) else { return };
         let mut jobs = vec![first];
         jobs.extend(self.queue.iter().filter(|job| first.shares_sync_with(**job)));
         self.queue.retain(|job| !first.shares_sync_with(*job));
@@ -141,6 +156,10 @@ impl HardDisk {
         let syncs = u64::from(!matches!(first, Job::Load(_) | Job::Chunk(_, ChunkAccess::Read(_))));
         let transfer_us = (read_bytes + written_bytes) * 1_000_000 / self.costs.bytes_per_s;
         let busy_us = self.costs.seek_us + transfer_us + syncs * self.costs.sync_us;
+        self.owed_to_clients_us = match first.class() {
+            DiskClass::Client => self.owed_to_clients_us.saturating_sub(busy_us),
+            DiskClass::Background => busy_us * u64::from(CLIENT_WEIGHT),
+        };
         self.counts.seeks += 1;
         self.counts.syncs += syncs;
         self.counts.read_bytes += read_bytes;

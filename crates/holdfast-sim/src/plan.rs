@@ -26,6 +26,9 @@ pub use shapes::Shape;
 /// Message life in runs that collect garbage, in milliseconds.
 const SHORT_LIFE_MS: u64 = 6_000;
 
+/// Slower disks do not queue, because the checkers expect a disk without a fault to answer well within a second.
+const QUEUED_SYNC_US_MAX: u64 = 3_000;
+
 const JOINERS_MAX: u64 = 3;
 
 /// Machines that replace two dead disks.
@@ -131,6 +134,8 @@ pub struct SeedPlan {
     pub round_loss: u64,
     /// So many of a thousand loads of rows must wait for the disk. The others find their rows cached.
     pub cold_loads: u64,
+    /// Whether each disk has one arm, for which its syncs, loads and chunk operations queue.
+    pub has_disk_queues: bool,
     /// Whether `DisksLostInTurn` takes two disks at once, provided that all stored objects must survive that.
     pub has_two_dead_disks: bool,
     /// Machines that may replace those which `BudgetSpent` destroys.
@@ -274,6 +279,7 @@ impl SeedPlan {
             holds: Rng::new(seed, Stream::Holding).per_mille(500),
             has_gateway: factors.has(Feature::Gateway),
             cold_loads: *Rng::new(seed, Stream::Loads).pick(&[0, 0, 100, 1_000]),
+            has_disk_queues: Rng::numbered(seed, Stream::Loads, 1).per_mille(250),
             round_loss: *Rng::new(seed, Stream::Rounds).pick(&[0, 0, 50, 250]),
             message_life_ms: if factors.has(Feature::Collection) {
                 SHORT_LIFE_MS
@@ -285,6 +291,7 @@ impl SeedPlan {
             changes: None,
             erasure: None,
         };
+        plan.has_disk_queues &= plan.sync_us <= QUEUED_SYNC_US_MAX;
         if plan.is_calm() {
             (plan.fault_count, plan.round_loss, plan.clock_offset_ms) = (0, 0, 60);
         }

@@ -9,7 +9,8 @@
 //! | give a home its piece | `push.rs`, `hints.rs` | `make.rs`, `piece_handover`, `strays.rs` |
 //! | answer members | `write.rs` | `serve.rs` |
 //!
-//! For both, `repair.rs` replaces a damaged piece, `compare.rs` lists chunks for anti-entropy, `handover.rs`
+//! For both, `hedge.rs` says when a read asks another member,
+//! `repair.rs` replaces a damaged piece, `compare.rs` lists chunks for anti-entropy, `handover.rs`
 //! follows a change of the layout, and `remove.rs` deletes garbage.
 //!
 //! The replica below only stores what it is given. The layers above run the scans and timers of
@@ -18,6 +19,7 @@
 pub(crate) mod compare;
 mod gather;
 pub(crate) mod handover;
+mod hedge;
 pub(crate) mod hints;
 mod make;
 pub(crate) mod piece_handover;

@@ -6,22 +6,24 @@
 use alloc::vec::Vec;
 use bytes::Bytes;
 
-use crate::bodies::gather::HEDGE_MS;
-use crate::bodies::placement::{chunk_partition, sources};
+use crate::bodies::hedge::{HEDGE_MS, is_avoided, measure, try_hedge};
+use crate::bodies::placement::{Placement, chunk_partition, sources};
 use crate::bodies::stripe_read::ReadStripeOp;
 use crate::layout::LayoutStamp;
 use crate::origin::Origin;
 use crate::replica::chunks::ChunkWaiter;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::{About, Step};
+use crate::types::erasure::Piece;
 use crate::types::ids::{NodeId, Partition};
+use crate::types::response_times::JUDGE_AGAIN_MS;
 use crate::types::storage::ReadError;
 use crate::wire::fault::{read_fault, timed_out_read};
 use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::operation::{Layer, Operation, Progress};
 use crate::wire::request::{Answer, ReadChunk, ReadFault};
 
-/// Reads a range of a chunk. It tries the local disk first unless that is slow, and then the members of the
+/// Reads a range of a chunk. It tries the homes, the nearest first, and then the other members of the
 /// preference list that are up, one after the other. The chunk is lost only if all members say so (rule D11).
 pub(crate) struct ReadChunkOp {
     id: OpId,
@@ -32,7 +34,8 @@ pub(crate) struct ReadChunkOp {
     candidates: Vec<NodeId>,
     /// The chunk may move to a node that has just answered, so all are asked a second time.
     may_have_moved: bool,
-    asked: Vec<NodeId>,
+    /// The nodes that owe an answer, and when each was asked.
+    asked: Vec<(NodeId, u64)>,
     /// Nodes that are down or were lost. Each of them may have the chunk.
     away: Vec<NodeId>,
     refusal: Option<Refusal>,
@@ -40,7 +43,6 @@ pub(crate) struct ReadChunkOp {
     may_have_copy: bool,
     /// How often another node was asked because the earlier ones were slow.
     hedges: u32,
-    begun_us: u64,
     deadline_us: u64,
 }
 
@@ -52,14 +54,13 @@ impl ReadChunkOp {
             origin,
             partition,
             read: read.clone(),
-            candidates: Self::candidates(step, partition),
+            candidates: Self::candidates(step, partition, read),
             may_have_moved: step.layout().stamp() != LayoutStamp::FOUNDING,
             asked: Vec::new(),
             away: Vec::new(),
             refusal: None,
             may_have_copy: false,
             hedges: 0,
-            begun_us: step.now().mono_us,
             deadline_us: step.now().after_ms(u64::from(deadline_ms)),
         }
     }
@@ -72,14 +73,14 @@ impl ReadChunkOp {
         )
     }
 
-    fn candidates(step: &ReplicaStep<'_>, partition: Partition) -> Vec<NodeId> {
+    fn candidates(step: &ReplicaStep<'_>, partition: Partition, read: &ReadChunk) -> Vec<NodeId> {
+        let homes = Vec::from_iter(Placement::of_partition(step.layout(), partition, read.settings.copies()).homes());
         let mut candidates: Vec<NodeId> = sources(step.layout(), partition).collect();
-        // The local disk loses its priority while a chunk read hangs there. Otherwise every range of a body
-        // would wait `HEDGE_MS` for that disk before it is requested from another node.
-        let is_disk_slow = step.chunks().longest_read_wait_us() >= HEDGE_MS * 1_000;
-        let is_slow = |node: NodeId| step.is_unresponsive(node) || node == step.me() && is_disk_slow;
-        // The sort is stable, so the other nodes keep the order of the preference list.
-        candidates.sort_by_key(|node| (is_slow(*node), *node != step.me()));
+        // The sort is stable, so possible stand-ins keep the order of the preference list.
+        candidates.sort_by_cached_key(|node| {
+            let distance = homes.contains(node).then(|| step.distance_to(*node));
+            (is_avoided(step, *node), distance.is_none(), distance)
+        });
         candidates.reverse();
         candidates
     }
@@ -90,7 +91,7 @@ impl ReadChunkOp {
                 self.away.push(node);
                 continue;
             }
-            self.asked.push(node);
+            self.asked.push((node, step.now().mono_us));
             if node == step.me() {
                 let waiter = ChunkWaiter::Own(self.id);
                 step.chunks_mut()
@@ -116,7 +117,7 @@ impl ReadChunkOp {
             return Progress::Done;
         }
         if core::mem::take(&mut self.may_have_moved) {
-            (self.candidates, self.away) = (Self::candidates(step, self.partition), Vec::new());
+            (self.candidates, self.away) = (Self::candidates(step, self.partition, &self.read), Vec::new());
             return self.ask_next(step);
         }
         // A node without the chunk says nothing about the nodes that could not be asked.
@@ -134,8 +135,18 @@ impl ReadChunkOp {
         Progress::Done
     }
 
+    /// Stops waiting for a node, and returns when it was asked.
+    fn take_asked(&mut self, node: NodeId) -> Option<u64> {
+        let at = self.asked.iter().position(|(asked, _)| *asked == node)?;
+        Some(self.asked.remove(at).1)
+    }
+
     fn note(&mut self, step: &mut ReplicaStep<'_>, from: NodeId, result: Result<Bytes, Refusal>) -> Progress {
-        self.asked.retain(|node| *node != from);
+        if let Some(asked_us) = self.take_asked(from)
+            && result.is_ok()
+        {
+            measure(step, from, asked_us);
+        }
         match result {
             Ok(bytes) => {
                 self.origin.answer(step, Answer::ChunkRead(bytes));
@@ -190,7 +201,11 @@ where
             self.origin.answer(step, Answer::ReadFailed(timed_out_read(1, 0)));
             return Progress::Done;
         }
-        step.note_unanswered(&self.asked, self.begun_us);
+        if let Some(&(node, asked_us)) = self.asked.last()
+            && !try_hedge(step, node, Piece::Copy, asked_us)
+        {
+            return Progress::Until(step.now().after_ms(JUDGE_AGAIN_MS).min(self.deadline_us));
+        }
         self.hedges += 1;
         self.ask_next(step)
     }
@@ -203,8 +218,7 @@ where
 
     fn peer_down(&mut self, step: &mut L::Step<'_>, node: NodeId) -> Progress {
         let step = step.replica_mut();
-        if self.asked.contains(&node) {
-            self.asked.retain(|asked| *asked != node);
+        if self.take_asked(node).is_some() {
             self.away.push(node);
             return self.ask_next(step);
         }

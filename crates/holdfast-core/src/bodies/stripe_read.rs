@@ -2,7 +2,8 @@
 
 use alloc::boxed::Box;
 
-use crate::bodies::gather::{Gather, GatherFault, HEDGE_MS, Source, Wanted};
+use crate::bodies::gather::{Gather, GatherFault, Source, Wanted};
+use crate::bodies::hedge::HEDGE_MS;
 use crate::bodies::placement::{Placement, chunk_partition};
 use crate::origin::Origin;
 use crate::replica::ReplicaLayer;

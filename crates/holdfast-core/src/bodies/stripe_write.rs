@@ -25,8 +25,9 @@ use crate::types::ids::NodeId;
 use crate::types::invariant::invariant;
 use crate::types::planted::Planted;
 use crate::types::quorum::Vote;
+use crate::types::response_times::DiskWork;
 use crate::types::storage::ChunkHeader;
-use crate::wire::message::{Message, OpId};
+use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::operation::{Operation, Progress};
 use crate::wire::piece_message::PieceRequest;
 use crate::wire::request::{Answer, WriteChunk};
@@ -49,6 +50,8 @@ pub(crate) struct WriteStripeOp {
     fragments: Vec<PieceBody>,
     /// When the homes that have not answered are sent their fragments again.
     resend_us: u64,
+    /// Congested disks are waited for until then.
+    patient_until_us: u64,
     deadline_us: u64,
     answered: bool,
 }
@@ -62,6 +65,8 @@ struct Holder {
     node: NodeId,
     vote: Vote,
     asked_us: u64,
+    /// Its queue was full, so it is sent the fragment again.
+    was_overloaded: bool,
 }
 
 impl Holder {
@@ -106,6 +111,7 @@ impl WriteStripeOp {
                 node,
                 vote,
                 asked_us: 0,
+                was_overloaded: false,
             })
         });
         let op = Self {
@@ -120,6 +126,7 @@ impl WriteStripeOp {
             fragments: Vec::new(),
             // The copies get at least half of the time.
             resend_us: step.now().after_ms(RESEND_MS.min(u64::from(deadline_ms) / 2)),
+            patient_until_us: step.now().after_ms(u64::from(deadline_ms) / 2),
             deadline_us: step.now().after_ms(deadline_ms.into()),
             answered: false,
         };
@@ -206,7 +213,7 @@ impl WriteStripeOp {
                 && is_meant(holder.node)
                 && let Some(fragment) = self.fragments.get(holder.index)
             {
-                if !self.answered {
+                if !core::mem::take(&mut holder.was_overloaded) && !self.answered {
                     holder.asked_us = step.now().mono_us;
                 }
                 let ask = PieceRequest::Write(self.header.clone(), fragment.clone());
@@ -303,17 +310,49 @@ impl Operation<ReplicaLayer> for WriteStripeOp {
     }
 
     fn reply(&mut self, step: &mut ReplicaStep<'_>, from: NodeId, message: Message) -> Progress {
-        match message {
-            Message::WriteChunkReply { result: Ok(()), .. } => self.note(step, from, Vote::Yes),
+        let holder = self
+            .holders
+            .iter_mut()
+            .find(|holder| holder.node == from && holder.vote == Vote::Asked);
+        match (message, holder) {
+            (Message::WriteChunkReply { result: Ok(()), .. }, holder) => {
+                if let Some(holder) = holder {
+                    step.measure(DiskWork::ChunkWrite, from, holder.asked_us);
+                }
+                self.note(step, from, Vote::Yes)
+            }
+            // Copies would put more than twice the bytes into queues that are all full.
+            (
+                Message::WriteChunkReply {
+                    result: Err(Refusal::Overloaded),
+                    ..
+                },
+                Some(holder),
+            ) if step.are_queued(DiskWork::ChunkWrite, &[from], holder.asked_us) => {
+                holder.was_overloaded = true;
+                self.judge(step)
+            }
             _ => self.note(step, from, Vote::No),
         }
     }
 
     fn timer(&mut self, step: &mut ReplicaStep<'_>) -> Progress {
+        let mut queued = Vec::new();
         if !self.fragments.is_empty() {
             for holder in self.holders.iter().filter(|holder| holder.vote == Vote::Asked) {
-                step.note_unanswered(&[holder.node], holder.asked_us);
+                if step.now().mono_us < self.patient_until_us
+                    && step.are_queued(DiskWork::ChunkWrite, &[holder.node], holder.asked_us)
+                {
+                    queued.push(holder.node);
+                } else {
+                    step.note_unanswered(&[holder.node], holder.asked_us);
+                }
             }
+        }
+        let overloaded = self.nodes(|holder| holder.was_overloaded);
+        self.send(step, |node| overloaded.contains(&node));
+        if !self.answered && self.has_quorum(step, |holder| holder.vote == Vote::Yes || queued.contains(&holder.node)) {
+            self.resend_us = self.resend_us.max(step.now().after_ms(CHECK_MS));
         }
         if step.now().mono_us < self.resend_us.min(self.deadline_us) {
             return self.judge(step);
@@ -325,7 +364,7 @@ impl Operation<ReplicaLayer> for WriteStripeOp {
             return Progress::Done;
         }
         self.resend_us = step.now().after_ms(RESEND_MS);
-        self.send(step, |_| true);
+        self.send(step, |node| !queued.contains(&node) && !overloaded.contains(&node));
         self.judge(step)
     }
 

@@ -28,6 +28,7 @@ use crate::types::erasure::{Code, Piece};
 use crate::types::ids::NodeId;
 use crate::types::invariant::invariant;
 use crate::types::quorum::{QuorumState, Tally, Vote};
+use crate::types::response_times::DiskWork;
 use crate::types::storage::{ChunkHeader, ChunkWriteError, Space, WriteSeq};
 use crate::wire::fault::{refused_write, timed_out_write, unchanged};
 use crate::wire::load::Load;
@@ -295,6 +296,9 @@ impl WriteChunkOp {
 
     /// A node whose disk is full or fails the write is treated like one that is down: a stand-in takes the chunk.
     fn take_answer(&mut self, step: &mut ReplicaStep<'_>, from: NodeId, result: Result<(), Refusal>) {
+        if result.is_ok() && self.tally.with(Vote::Asked).any(|home| home == from) {
+            step.measure(DiskWork::ChunkWrite, from, self.begun_us);
+        }
         self.note(step, from, result);
         if matches!(result, Err(Refusal::DiskFull | Refusal::Io)) || result.is_err() && self.sends_on_demand(step) {
             self.replace_failed(step);
@@ -378,10 +382,17 @@ where
             }
             return Progress::Done;
         }
-        let asked = self.tally.asked();
+        let (mut asked, mut expected) = (self.tally.asked(), self.tally.clone());
+        // Stand-ins get at least half of the time.
+        if step.now().mono_us < self.begun_us.midpoint(self.deadline_us) {
+            asked.retain(|node| !step.are_queued(DiskWork::ChunkWrite, &[*node], self.begun_us));
+        }
+        asked.iter().for_each(|late| expected.set(*late, Vote::Down));
         step.note_unanswered(&asked, self.begun_us);
         self.replace_unresponsive(step);
-        self.replace_overdue(step);
+        if expected.possible() < expected.needed() || expected.asked().is_empty() {
+            self.replace_overdue(step);
+        }
         if step.now().mono_us < self.resend_us {
             return self.next_wake(step);
         }

@@ -15,6 +15,7 @@ use crate::types::ids::NodeId;
 use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::types::quorum::{QuorumState, Tally, Vote, majority};
+use crate::types::response_times::DiskWork;
 use crate::wire::message::{Message, OpId, RecordCopy, Refusal, repair_write};
 use crate::wire::operation::{Operation, Progress, RESEND_MS};
 
@@ -48,14 +49,28 @@ impl MissedHomes {
     }
 
     /// Returns the homes that need a hint now, each only once. Slow homes and stand-ins are waited for until they are
-    /// overdue, or the write `is_ending`.
-    pub(super) fn take_new(&mut self, step: &CoordinatorStep<'_>, tally: &Tally, is_ending: bool) -> Vec<NodeId> {
+    /// overdue, or the write `is_ending`. While all disks are congested, a hint would be stored no sooner than the write.
+    pub(super) fn take_new(
+        &mut self,
+        step: &mut CoordinatorStep<'_>,
+        tally: &Tally,
+        asked_us: u64,
+        is_ending: bool,
+    ) -> Vec<NodeId> {
         if tally.verdict() == QuorumState::Met {
             self.overdue_us.get_or_insert(step.now().after_ms(HOME_PATIENCE_MS));
         }
         let is_overdue = is_ending || self.overdue_us.is_some_and(|at_us| at_us <= step.now().mono_us);
         let is_missed = |home: &NodeId| match tally.get(*home) {
             Some(Vote::Yes) => false,
+            Some(Vote::Asked)
+                if is_overdue
+                    && !is_ending
+                    && !step.is_unresponsive(*home)
+                    && step.are_queued(DiskWork::RecordWrite, &[*home], asked_us) =>
+            {
+                false
+            }
             _ if is_overdue => tally.stand_ins(Vote::Yes).all(|(covered, _)| covered != *home),
             _ if tally.has_stand_in(*home) => false,
             vote => vote != Some(Vote::Asked) || step.is_unresponsive(*home),
@@ -96,7 +111,7 @@ pub(super) struct LeaveHintsOp {
     /// When silent stand-ins are replaced next, and how often they have been.
     replace_us: u64,
     replacements: u32,
-    until_us: u64,
+    begun_us: u64,
 }
 
 impl LeaveHintsOp {
@@ -122,7 +137,7 @@ impl LeaveHintsOp {
             replacements: 0,
             stand_ins: StandIns::default(),
             content_ms,
-            until_us: step.now().after_ms(RETRY_FOR_MS),
+            begun_us: step.now().mono_us,
         };
         step.spawned.push(Box::new(op));
     }
@@ -147,7 +162,7 @@ impl LeaveHintsOp {
     }
 
     fn next_wake(&self, step: &CoordinatorStep<'_>) -> Progress {
-        if self.tally.is_settled() || step.now().mono_us >= self.until_us {
+        if self.tally.is_settled() || step.now().mono_us >= self.begun_us + RETRY_FOR_MS * 1_000 {
             return Progress::Done;
         }
         Progress::Until(step.now().after_ms(RESEND_MS).min(self.replace_us))
@@ -188,7 +203,9 @@ impl Operation<CoordinatorLayer> for LeaveHintsOp {
     }
 
     fn timer(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
-        if step.now().mono_us >= self.replace_us {
+        if step.are_queued(DiskWork::RecordWrite, &self.tally.asked(), self.begun_us) {
+            self.replace_us = self.replace_us.max(step.now().after_ms(RESEND_MS));
+        } else if step.now().mono_us >= self.replace_us {
             self.stand_ins
                 .replace_silent(step, self.place.partition, &mut self.tally);
             self.replacements += 1;

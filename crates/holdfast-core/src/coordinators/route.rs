@@ -253,7 +253,11 @@ impl CoordinatorStep<'_> {
                 return None;
             }
         }
-        let homes: Vec<NodeId> = self.layout().homes(place.partition, settings.copies()).collect();
+        let mut homes: Vec<NodeId> = self.layout().homes(place.partition, settings.copies()).collect();
+        // A completion may need a round, and rounds compete unless they run on the first home (rule C1).
+        if matches!(request.what, Request::Put(_)) {
+            homes.sort_by_key(|home| self.distance_to(*home));
+        }
         if may_stand_in(&request) && !homes.iter().any(|home| self.is_up(*home)) {
             return Some(request);
         }

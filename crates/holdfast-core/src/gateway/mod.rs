@@ -32,6 +32,7 @@ use crate::gateway::request::{
 use crate::gateway::route_cache::RouteCache;
 use crate::types::ids::{ClusterId, NodeId, Partition, Position, Tick};
 use crate::types::planted::Planted;
+use crate::types::response_times::{JUDGE_AGAIN_MS, ResponseTimes};
 use crate::types::time::Now;
 use crate::wire::effect::ClientToken;
 use crate::wire::message::{Envelope, Message, MessageHeader, OpId};
@@ -84,6 +85,7 @@ pub struct Gateway {
     planted: Option<Planted>,
     known_nodes: KnownNodes,
     routes: RouteCache,
+    response_times: ResponseTimes,
     pending: BTreeMap<OpId, PendingRequest>,
     timers: BTreeSet<(u64, OpId)>,
     last_op: u64,
@@ -105,6 +107,7 @@ impl Gateway {
             planted,
             known_nodes: KnownNodes::default(),
             routes: RouteCache::default(),
+            response_times: ResponseTimes::default(),
             pending: BTreeMap::new(),
             timers: BTreeSet::new(),
             last_op: run << 32,
@@ -382,6 +385,14 @@ impl GatewayTurn<'_> {
         let Some(mut pending) = self.take_request(op) else {
             return;
         };
+        if let Some((work, begun_us)) = pending.disk_work()
+            && !matches!(answer, Answer::ReadFailed(_) | Answer::WriteFailed(_))
+        {
+            self.gateway
+                .response_times
+                .of_mut(work)
+                .measure(from, begun_us, self.now.mono_us);
+        }
         let RequestStage::Forwarding(attempt) = &mut pending.stage else {
             return self.route(op, pending);
         };
@@ -421,6 +432,18 @@ impl GatewayTurn<'_> {
         if self.now.mono_us >= pending.deadline_us {
             let may_have_begun = matches!(&pending.stage, RequestStage::Forwarding(attempt) if attempt.asked() > 0);
             return self.fail(&pending, may_have_begun, Vec::new(), true);
+        }
+        // Another node would only add to the queues of congested disks (rule Q2).
+        if let (RequestStage::Forwarding(attempt), Some((work, _))) = (&pending.stage, pending.disk_work())
+            && let Some(node) = attempt.current()
+            && self
+                .gateway
+                .response_times
+                .of_mut(work)
+                .is_queued(node, attempt.asked_us(), self.now.mono_us)
+        {
+            let until_us = self.now.after_ms(JUDGE_AGAIN_MS).min(pending.deadline_us);
+            return self.store_until(op, pending, until_us);
         }
         match &mut pending.stage {
             RequestStage::Routing { lookup, asked } => {

@@ -10,6 +10,7 @@ use crate::chord::Lookup;
 use crate::coordinators::forward::attempt::ForwardAttempt;
 use crate::types::ids::{NodeId, Position, Tick};
 use crate::types::place::{shard_of, shard_position};
+use crate::types::response_times::DiskWork;
 use crate::wire::effect::ClientToken;
 use crate::wire::message::OpId;
 use crate::wire::request::{
@@ -48,6 +49,24 @@ pub(crate) struct PendingRequest {
 }
 
 impl PendingRequest {
+    /// What it asks of the disks, and when it began. `None`: it keeps its fixed timeout.
+    pub(super) fn disk_work(&self) -> Option<(DiskWork, u64)> {
+        let RequestSubject::Request(request) = &self.subject else {
+            return None;
+        };
+        let work = match request.what {
+            Request::ReadChunk(_) => DiskWork::ChunkRead,
+            Request::WriteChunk(_) => DiskWork::ChunkWrite,
+            Request::Get(_) => DiskWork::RecordRead,
+            Request::List(_) => DiskWork::Listing,
+            _ => return None,
+        };
+        Some((
+            work,
+            self.deadline_us.saturating_sub(u64::from(request.deadline_ms) * 1_000),
+        ))
+    }
+
     /// Whether a node has the request now.
     pub(super) fn is_at(&self, node: NodeId) -> bool {
         matches!(&self.stage, RequestStage::Forwarding(attempt) if attempt.current() == Some(node))

@@ -18,6 +18,7 @@ use crate::config::NodeConfig;
 use crate::gossip::Gossip;
 use crate::layout::Layout;
 use crate::types::ids::NodeId;
+use crate::types::response_times::ResponseTimes;
 use crate::types::storage::Storage;
 use crate::types::time::Now;
 use crate::wire::LAYOUTS_LEVEL;
@@ -38,6 +39,7 @@ pub(crate) struct Membership {
     connected: BTreeSet<NodeId>,
     stored_levels: BTreeMap<NodeId, u64>,
     unresponsive: UnresponsivePeers,
+    pub(crate) response_times: ResponseTimes,
     pub(crate) witness: Witness,
     pub(crate) half_watch: HalfWatch,
 }
@@ -52,6 +54,7 @@ impl Membership {
             connected: BTreeSet::new(),
             stored_levels: levels::stored_levels(storage),
             unresponsive: UnresponsivePeers::default(),
+            response_times: ResponseTimes::default(),
             witness: Witness::default(),
             half_watch: HalfWatch::default(),
         }

@@ -24,12 +24,16 @@ use crate::types::fingerprint::KeyRange;
 use crate::types::garbage::{GcReply, GcRequest};
 use crate::types::ids::{NodeId, Tick};
 use crate::types::planted::Planted;
+use crate::types::response_times::DiskWork;
 use crate::types::storage::{Batch, ChunkToken, ChunkWriteError, PieceSlice, ReadError, WriteSeq};
 use crate::wire::load::{Load, LoadToken};
 use crate::wire::message::{Envelope, Message, OpId, Refusal};
 use crate::wire::operation::OperationEvent;
 use crate::wire::piece_message::{PieceReply, PieceRequest};
 use crate::wire::request::ClientRequest;
+
+/// The answer to a read does not say which of these it was.
+const READS: &[DiskWork] = &[DiskWork::ChunkRead, DiskWork::BackgroundRead];
 
 impl Turn<'_> {
     pub(super) fn peer_message(&mut self, from: NodeId, envelope: Envelope) {
@@ -38,7 +42,25 @@ impl Turn<'_> {
         }
         let now = self.step.now();
         self.step.io_mut().membership.received_from(now, from);
+        match &envelope.message {
+            Message::ReadChunkReply { result: Ok(_), .. } => self.note_progress(from, READS),
+            Message::PieceReply { reply, .. } if matches!(**reply, PieceReply::Read { result: Ok(_), .. }) => {
+                self.note_progress(from, READS)
+            }
+            Message::WriteChunkReply { result: Ok(()), .. } => self.note_progress(from, &[DiskWork::ChunkWrite]),
+            Message::ReadReply { result: Ok(_), .. } => self.note_progress(from, &[DiskWork::RecordRead]),
+            Message::ListReply { result: Ok(_), .. } => self.note_progress(from, &[DiskWork::Listing]),
+            _ => {}
+        }
         self.take_message(from, envelope);
+    }
+
+    /// An answer shows that a disk works, even if its operation has done without it and has ended (rule Q2).
+    fn note_progress(&mut self, node: NodeId, kinds: &[DiskWork]) {
+        let now_us = self.step.now().mono_us;
+        for work in kinds {
+            self.step.response_times(*work).note_progress(node, now_us);
+        }
     }
 
     /// Handles a message when it arrives, and once more when its rows are in memory: it may have expired
@@ -253,6 +275,9 @@ impl Turn<'_> {
         if error == Some(&ReadError::Corrupt) {
             ChunkRepairOp::spawn(self.step.anti_entropy_mut(), range.id);
         }
+        if error.is_none() {
+            self.note_progress(self.step.me(), READS);
+        }
         Some(range)
     }
 
@@ -269,23 +294,25 @@ impl Turn<'_> {
                     Err(error) => Err(error.into()),
                 };
                 let piece = id.piece;
-                self.step.reply_about_piece(
-                    node,
-                    op,
-                    PieceReply::Read {
-                        piece,
-                        from,
-                        length,
-                        result,
-                    },
-                );
+                let reply = PieceReply::Read {
+                    piece,
+                    from,
+                    length,
+                    result,
+                };
+                for (node, op) in self.step.chunks_mut().take_joined(id.chunk, token) {
+                    self.step.reply_about_piece(node, op, reply.clone());
+                }
+                self.step.reply_about_piece(node, op, reply);
             }
             _ => {}
         }
     }
 
     pub(super) fn chunk_read(&mut self, token: ChunkToken, result: Result<Option<Bytes>, ReadError>) {
-        self.end_read(token, result.as_ref().err());
+        let Some(range) = self.end_read(token, result.as_ref().err()) else {
+            return;
+        };
         match self.step.chunks_mut().take_waiter(token) {
             Some(ChunkWaiter::Own(op)) => {
                 self.wake(op, OperationEvent::OwnChunkRead(result));
@@ -295,6 +322,10 @@ impl Turn<'_> {
                     Ok(body) => body.ok_or(Refusal::Absent),
                     Err(error) => Err(error.into()),
                 };
+                for (node, op) in self.step.chunks_mut().take_joined(range.id.chunk, token) {
+                    let result = result.clone();
+                    self.step.reply(node, Message::ReadChunkReply { op, result });
+                }
                 self.step.reply(node, Message::ReadChunkReply { op, result });
             }
             None => {}

@@ -17,6 +17,7 @@ use crate::types::ids::{NodeId, RequestId};
 use crate::types::invariant::{DeletionCheck, RefusedDeletions};
 use crate::types::place::Place;
 use crate::types::planted::Planted;
+use crate::types::response_times::{DiskWork, WorkTimes};
 use crate::types::storage::Storage;
 use crate::types::time::Now;
 use crate::wire::ROUNDS_LEVEL;
@@ -238,6 +239,39 @@ pub(crate) trait Step<'a> {
         self.io_mut().membership.note_unanswered(nodes, asked_us);
     }
 
+    fn response_times<'s>(&'s mut self, work: DiskWork) -> &'s mut WorkTimes
+    where
+        'a: 's,
+    {
+        self.io_mut().membership.response_times.of_mut(work)
+    }
+
+    /// Notes that a member has carried out a request that was sent at `asked_us`.
+    fn measure(&mut self, work: DiskWork, node: NodeId, asked_us: u64) {
+        let now_us = self.now().mono_us;
+        self.response_times(work).measure(node, asked_us, now_us);
+    }
+
+    /// Whether these members are late only because all disks are congested, so that no other should be asked (rule Q2).
+    fn are_queued(&mut self, work: DiskWork, nodes: &[NodeId], asked_us: u64) -> bool {
+        let now_us = self.now().mono_us;
+        !nodes.is_empty()
+            && !self.is_planted(Planted::FixedTimeouts)
+            && nodes
+                .iter()
+                .all(|node| self.response_times(work).is_queued(*node, asked_us, now_us))
+    }
+
+    fn distance_to(&self, node: NodeId) -> Distance {
+        match self.layout().member(self.me()).zip(self.layout().member(node)) {
+            _ if node == self.me() => Distance::ThisNode,
+            _ if self.is_planted(Planted::DistanceIgnored) => Distance::OtherZone,
+            Some((me, other)) if me.zone == other.zone && me.host == other.host => Distance::SameHost,
+            Some((me, other)) if me.zone == other.zone => Distance::SameZone,
+            _ => Distance::OtherZone,
+        }
+    }
+
     /// Whether gossip says that a member runs a release without rounds (rule L8).
     fn lacks_rounds(&self, node: NodeId) -> bool {
         let facts = self.membership().gossip.facts_of(node);
@@ -328,6 +362,15 @@ pub(crate) trait Step<'a> {
     fn tell(&mut self, event: ClusterEvent) {
         self.emit(Effect::Event(event));
     }
+}
+
+/// Of members that serve a request equally well, the nearest is asked first (rule Q7).
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Distance {
+    ThisNode,
+    SameHost,
+    SameZone,
+    OtherZone,
 }
 
 /// The state of the node's checks of its own rules.

@@ -303,6 +303,10 @@ pub struct PieceStats {
     pub fallback_writes: u64,
     /// Ranges for which it had to rebuild blocks.
     pub degraded_reads: u64,
+    /// Reads of copies and fragments that were so late that it asked other members (rule Q2).
+    pub hedged_reads: u64,
+    /// Members' reads that it has joined to an equal one in the queue of its disk.
+    pub joined_reads: u64,
     /// Pieces that it has made as their home (rule E5), and their bytes.
     pub pieces_made: u64,
     pub bytes_made: u64,

@@ -35,6 +35,7 @@ pub(crate) mod random;
 pub mod record;
 
 pub mod repair;
+pub(crate) mod response_times;
 pub mod scrub;
 pub mod sealed;
 pub(crate) mod shared_map;

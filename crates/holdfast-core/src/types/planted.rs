@@ -25,6 +25,12 @@ pub enum Planted {
     MissedWriteNotHinted,
     /// Q2: a write waits for a stand-in whose disk hangs, although another member could take its place.
     HungStandInKept,
+    /// Q2: every request that passes a fixed timeout is replaced or carried out again, however busy all disks are.
+    FixedTimeouts,
+    /// Q2: a read joins one that began before its chunk was written.
+    ReadJoinedAcrossWrite,
+    /// Q7: reads and forwarded puts go to the first home, however far away it is.
+    DistanceIgnored,
     /// K6: a write avoids a slow stand-in, although the quorum then lacks a host.
     SlowHostAvoided,
     /// B1: a deleted bucket has the default number of copies once its name is used again.

@@ -3,6 +3,7 @@
 
 mod address_changes;
 mod body_reads;
+mod body_windows;
 mod cluster;
 mod codes;
 mod cost;

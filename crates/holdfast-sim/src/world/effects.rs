@@ -173,7 +173,10 @@ impl World {
         let of = &mut self.members[member];
         let incarnation = of.incarnation;
         for token in of.disk.take_chunk_operations() {
-            let latency_us = self.plan.sync_us / 2 + self.rng.below(self.plan.sync_us * of.slowness);
+            let mut latency_us = self.plan.sync_us / 2 + self.rng.below(self.plan.sync_us * of.slowness);
+            if self.plan.has_disk_queues {
+                latency_us = of.queue_for_arm(self.now_us, latency_us);
+            }
             let latency_us = latency_us.min(DISK_US_MAX);
             self.queue.push(
                 self.now_us + latency_us,
@@ -188,6 +191,9 @@ impl World {
         if !of.syncing && seq > of.disk.store.last_synced() {
             of.syncing = true;
             let mut latency_us = (self.plan.sync_us + self.rng.below(self.plan.sync_us)) * of.slowness;
+            if self.plan.has_disk_queues {
+                latency_us = of.queue_for_arm(self.now_us, latency_us);
+            }
             if of.doomed_us.is_some() || of.refuses_writes {
                 // The last sync before a power cut or a failure is slow, so that several batches depend on it.
                 latency_us *= 1 + self.rng.below(100);

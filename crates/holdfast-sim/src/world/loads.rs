@@ -60,7 +60,11 @@ impl World {
             if slowness > 1 && self.load_rng.per_mille(REFUSED_PER_MILLE) {
                 pending.result = Err(ReadError::Overloaded);
             }
-            let latency_us = self.load_rng.below(self.plan.sync_us * slowness).min(DISK_US_MAX);
+            let mut latency_us = self.load_rng.below(self.plan.sync_us * slowness);
+            if self.plan.has_disk_queues {
+                latency_us = self.members[member].queue_for_arm(self.now_us, latency_us);
+            }
+            let latency_us = latency_us.min(DISK_US_MAX);
             self.queue
                 .push(self.now_us + latency_us, Event::LoadDone(Box::new(pending)));
         }

@@ -78,6 +78,8 @@ pub struct SimulatedMachine {
     pub syncing: bool,
     /// Factor by which syncs and chunk operations take longer.
     pub slowness: u64,
+    /// When the queue of its disk is empty, and the slowness for which that holds.
+    arm_free: (u64, u64),
     /// Chunk operations that fail, per mille.
     pub chunk_errors: u64,
     /// Coding jobs that compute a wrong block, per mille.
@@ -134,6 +136,7 @@ impl SimulatedMachine {
             restart_after_us: 0,
             syncing: false,
             slowness: 1,
+            arm_free: (0, 1),
             chunk_errors: 0,
             coding_errors: 0,
             piece_stats: PieceStats::default(),
@@ -175,6 +178,18 @@ impl SimulatedMachine {
         }
     }
 
+    /// Queues an operation for the disk's arm, and returns how long it takes with the wait. A backlog ends with its fault.
+    pub(super) fn queue_for_arm(&mut self, now_us: u64, work_us: u64) -> u64 {
+        let (free_us, slowness) = self.arm_free;
+        let wait_us = if slowness == self.slowness {
+            free_us.saturating_sub(now_us)
+        } else {
+            0
+        };
+        self.arm_free = (now_us + wait_us + work_us, self.slowness);
+        wait_us + work_us
+    }
+
     /// Whether its disk takes every write, at the usual speed.
     #[must_use]
     pub fn has_sound_disk(&self) -> bool {
@@ -199,6 +214,7 @@ impl SimulatedMachine {
         self.doomed_us = None;
         self.is_disk_hung = false;
         self.syncing = false;
+        self.arm_free.0 = 0;
         self.paused_until_us = 0;
         self.piece_stats = PieceStats::default();
         self.connected_to.fill(None);

@@ -3,6 +3,7 @@
 
 mod anti_entropy;
 mod autopilot;
+mod busy_disks;
 mod chord;
 mod coverage;
 mod determinism;
@@ -30,3 +31,4 @@ mod traffic;
 mod versions;
 mod writes;
 mod wrong_clocks;
+mod zones;

@@ -157,6 +157,8 @@ pub(crate) struct SmallCluster {
     pub(crate) hard_disks: BTreeMap<usize, HardDisk>,
     /// How long a message or datagram takes from one node to another.
     pub(crate) latency_us: fn(usize, usize) -> u64,
+    /// The deadline of the requests of clients.
+    pub(crate) deadline_ms: u32,
     /// What is on its way, by the time of its arrival, with the receiver.
     in_transit: BTreeMap<u64, Vec<(usize, Input)>>,
     /// The layout in which each spare joined.
@@ -217,6 +219,7 @@ impl SmallCluster {
             hard_disks: BTreeMap::new(),
             latency_us: |_, _| 0,
             in_transit: BTreeMap::new(),
+            deadline_ms: 10_000,
             joined_in: BTreeMap::new(),
             layout_answer: None,
             fault,
@@ -758,7 +761,7 @@ impl SmallCluster {
     pub(crate) fn begin(&mut self, id: u128, at: usize, what: Request) {
         let request = ClientRequest {
             request: RequestId(id),
-            deadline_ms: 10_000,
+            deadline_ms: self.deadline_ms,
             what,
         };
         self.feed(at, Input::Client(ClientToken(1), request));

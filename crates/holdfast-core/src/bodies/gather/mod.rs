@@ -19,6 +19,7 @@ use core::ops::Range;
 
 use crate::bodies::gather::plan::{Fetch, Plan, Planner};
 use crate::bodies::gather::survey::Survey;
+use crate::bodies::hedge::{is_avoided, measure, try_hedge};
 use crate::bodies::placement::are_pieces_moving;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
@@ -28,6 +29,7 @@ use crate::types::event::ClusterEvent;
 use crate::types::ids::{BucketId, ChunkId, NodeId, Partition};
 use crate::types::invariant::invariant;
 use crate::types::planted::Planted;
+use crate::types::response_times::JUDGE_AGAIN_MS;
 use crate::types::storage::{ChunkHeader, PieceSlice, StoredPiece};
 use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::operation::OperationEvent;
@@ -36,12 +38,7 @@ use crate::wire::piece_message::{HeldPieces, PieceReply, PieceRequest};
 pub(super) use plan::Source;
 pub(super) use survey::GatherFault;
 
-/// Another node is asked for a client's range after this long (rule Q2), in milliseconds, and each further one after
-/// twice as long as the one before. If all disks are busy, asking every node at once would only add to the
-/// load.
-pub(super) const HEDGE_MS: u64 = 400;
-
-/// A read is sent again after so many times that long.
+/// A read is sent again after this multiple of its timeout, in case it was lost. If not, its holder joins the two.
 const RESEND_AFTER_HEDGES: u64 = 6;
 
 /// A plan with several reads waits this long for a survey to find a better one, in microseconds.
@@ -59,7 +56,7 @@ pub(super) struct Wanted {
     /// A parity fragment that would do instead of the range.
     pub(super) or_parity: Option<Piece>,
     pub(super) with_checksums: bool,
-    /// How long a read may take before others are tried, in milliseconds.
+    /// How long a read may take at least before others are tried, in milliseconds.
     pub(super) hedge_ms: u64,
 }
 
@@ -75,7 +72,10 @@ pub(super) struct Gathered {
 /// A read that was sent.
 struct SentRead {
     fetch: Fetch,
+    /// When it was sent first, and last.
+    asked_us: u64,
     sent_us: u64,
+    judge_again_us: u64,
     answer: Option<PieceSlice>,
 }
 
@@ -103,9 +103,8 @@ type Outcome = Option<Result<Gathered, GatherFault>>;
 impl Gather {
     /// Nothing is sent before [`OperationEvent::Start`].
     pub(super) fn new(step: &ReplicaStep<'_>, op: OpId, wanted: Wanted, mut sources: Vec<Source>) -> Self {
-        sources.sort_by_key(|source| source.node != step.me());
-        let is_disk_slow = step.chunks().longest_read_wait_us() >= wanted.hedge_ms * 1_000;
-        let is_slow = |node: &NodeId| step.is_unresponsive(*node) || *node == step.me() && is_disk_slow;
+        sources.sort_by_key(|source| step.distance_to(source.node));
+        let is_slow = |node: &NodeId| is_avoided(step, *node);
         Self {
             op,
             wanted,
@@ -147,11 +146,20 @@ impl Gather {
         }
     }
 
-    /// When a read counts as slow, or is sent again if it does already.
+    fn timeout_us(&self) -> u64 {
+        (self.wanted.hedge_ms * 1_000) << self.hedges.min(3)
+    }
+
+    fn resend_us(&self, read: &SentRead) -> u64 {
+        read.sent_us + self.timeout_us() * RESEND_AFTER_HEDGES
+    }
+
+    /// When a read may count as slow, or is sent again if it does already.
     fn due_us(&self, read: &SentRead) -> u64 {
-        let hedge_us = (self.wanted.hedge_ms * 1_000) << self.hedges.min(3);
-        let is_slow = self.slow.contains(&read.fetch.node);
-        read.sent_us + hedge_us * if is_slow { RESEND_AFTER_HEDGES } else { 1 }
+        if self.slow.contains(&read.fetch.node) {
+            return self.resend_us(read);
+        }
+        (read.asked_us + self.timeout_us()).max(read.judge_again_us)
     }
 
     /// When [`OperationEvent::Timer`] is due, in monotonic microseconds.
@@ -199,18 +207,22 @@ impl Gather {
     }
 
     fn note_overdue_reads(&mut self, step: &mut ReplicaStep<'_>) {
-        let is_overdue = |read: &&SentRead| read.answer.is_none() && self.due_us(read) <= step.now().mono_us;
-        let overdue = self.reads.iter().filter(is_overdue);
-        let overdue: Vec<_> = overdue.map(|read| (read.fetch.clone(), read.sent_us)).collect();
-        self.hedges += u32::from(!overdue.is_empty());
-        for (fetch, sent_us) in overdue {
-            step.note_unanswered(&[fetch.node], sent_us);
-            if self.slow.contains(&fetch.node) {
-                self.reads.retain(|read| read.fetch != fetch);
-            } else {
-                self.slow.push(fetch.node);
+        let (now_us, slow_count) = (step.now().mono_us, self.slow.len());
+        for at in 0..self.reads.len() {
+            let read = &self.reads[at];
+            if read.answer.is_some() || now_us < self.due_us(read) {
+                continue;
             }
+            let Fetch { node, piece, .. } = read.fetch;
+            if !self.slow.contains(&node) && try_hedge(step, node, piece, read.asked_us) {
+                self.slow.push(node);
+            } else if self.resend_us(read) <= now_us {
+                self.ask(step, &read.fetch);
+                self.reads[at].sent_us = now_us;
+            }
+            self.reads[at].judge_again_us = step.now().after_ms(JUDGE_AGAIN_MS);
         }
+        self.hedges += u32::from(self.slow.len() > slow_count);
     }
 
     fn take_reply(&mut self, step: &mut ReplicaStep<'_>, node: NodeId, reply: PieceReply) {
@@ -244,6 +256,7 @@ impl Gather {
             Ok(slice)
                 if Some(slice.chunk_length) == self.wanted.chunk_length && slice.bytes.len() == fetch.range.len() =>
             {
+                measure(step, node, self.reads[at].asked_us);
                 let digest = slice.digest;
                 self.slow.retain(|slow| *slow != node);
                 self.reads[at].answer = Some(slice);
@@ -303,8 +316,10 @@ impl Gather {
             // The member has replaced this piece, so the blocks that were read from the old one must not be used.
             Some(at) if differs(&self.sources[at]) => self.exclude(node, piece),
             Some(at) => self.sources[at] = source,
-            None if node == step.me() => self.sources.insert(0, source),
-            None => self.sources.push(source),
+            None => {
+                self.sources.push(source);
+                self.sources.sort_by_key(|source| step.distance_to(source.node));
+            }
         }
     }
 
@@ -398,7 +413,7 @@ impl Gather {
         }
     }
 
-    fn send(&mut self, step: &mut ReplicaStep<'_>, fetch: &Fetch) {
+    fn ask(&self, step: &mut ReplicaStep<'_>, fetch: &Fetch) {
         let range = PieceRange {
             id: self.piece_id(fetch.piece),
             from: fetch.range.start,
@@ -407,9 +422,15 @@ impl Gather {
             with_checksums: self.wanted.with_checksums || fetch.piece.is_parity() && !self.is_probe(),
         };
         step.ask_about_piece(fetch.node, self.op, PieceRequest::Read(range));
+    }
+
+    fn send(&mut self, step: &mut ReplicaStep<'_>, fetch: &Fetch) {
+        self.ask(step, fetch);
         self.reads.push(SentRead {
             fetch: fetch.clone(),
+            asked_us: step.now().mono_us,
             sent_us: step.now().mono_us,
+            judge_again_us: 0,
             answer: None,
         });
     }

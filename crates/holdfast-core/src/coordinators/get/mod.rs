@@ -40,6 +40,7 @@ use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::types::quorum::{QuorumState, Tally, Vote};
 use crate::types::record::Record;
+use crate::types::response_times::DiskWork;
 use crate::types::storage::ReadError;
 use crate::wire::load::{KeyRows, Load};
 use crate::wire::message::{Message, OpId, ReadResult, RecordCopy, Refusal};
@@ -269,10 +270,10 @@ impl GetOp {
     }
 
     /// Asks as many further homes as are needed for R answers, and `beyond` more. Unresponsive
-    /// homes come last.
+    /// homes come last, and near ones first.
     fn ask_needed(&mut self, step: &mut CoordinatorStep<'_>, beyond: usize) {
         let mut spares: Vec<NodeId> = self.tally.with(Vote::Spare).collect();
-        spares.sort_by_key(|home| step.is_unresponsive(*home));
+        spares.sort_by_key(|home| (step.is_unresponsive(*home), step.distance_to(*home)));
         for home in spares {
             if !self.tally.wants(home, beyond) {
                 continue;
@@ -479,6 +480,7 @@ impl GetOp {
                 return self.holders.note_reply(from, false);
             }
         }
+        step.measure(DiskWork::RecordRead, from, self.asked_us);
         self.holders.note_reply(from, true);
         self.tally.set(from, Vote::Yes);
         let took_us = step.now().mono_us.saturating_sub(self.begun_us);
@@ -503,6 +505,9 @@ impl Operation<CoordinatorLayer> for GetOp {
     }
 
     fn own_loaded(&mut self, step: &mut CoordinatorStep<'_>, result: Result<(), ReadError>) -> Progress {
+        if result.is_ok() {
+            step.measure(DiskWork::RecordRead, step.me(), self.begun_us);
+        }
         match (self.loading.take(), result) {
             (_, Err(error)) => self.note_own(step.me(), Err(error)),
             (Some(OwnRead::Copy), Ok(())) => self.read_own_copy(step),
@@ -529,9 +534,10 @@ impl Operation<CoordinatorLayer> for GetOp {
             return self.next_wake(step);
         }
         if !self.asks_others {
-            // This node's disk is slow, so one more home is asked in its place.
+            // This node's disk is slow, so one more home is asked in its place, unless all disks are.
             self.hedges += 1;
-            self.ask_needed(step, usize::from(self.loading == Some(OwnRead::Copy)));
+            let is_queued = step.are_queued(DiskWork::RecordRead, &[step.me()], self.begun_us);
+            self.ask_needed(step, usize::from(self.loading == Some(OwnRead::Copy) && !is_queued));
             return self.ask_others(step);
         }
         if self.tally.verdict_homes_first() == QuorumState::Met {
@@ -545,6 +551,9 @@ impl Operation<CoordinatorLayer> for GetOp {
         // more.
         self.hedges += 1;
         let mut asked = self.tally.asked();
+        if step.are_queued(DiskWork::RecordRead, &asked, self.asked_us) {
+            return self.next_wake(step);
+        }
         let beyond = asked.len();
         asked.retain(|node| *node != step.me() || self.asks_itself);
         let others: Vec<NodeId> = asked.iter().copied().filter(|node| *node != step.me()).collect();

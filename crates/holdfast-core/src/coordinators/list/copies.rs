@@ -23,7 +23,7 @@ impl ListOp {
     ) -> Result<(Vec<NodeId>, usize), ReadFault> {
         let (settings, partition, layout) = (self.list.settings, self.partitions[shard], step.layout());
         let mut tally = read_tally(step, partition, &settings);
-        let rank = |node: &NodeId| (self.is_slow(step, *node), *node != step.me());
+        let rank = |node: &NodeId| (self.is_slow(step, *node), step.distance_to(*node));
         let mut homes: Vec<NodeId> = tally.homes().collect();
         homes.sort_by_key(rank);
         for home in homes.iter().copied() {

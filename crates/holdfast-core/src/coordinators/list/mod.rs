@@ -29,6 +29,7 @@ use crate::types::fingerprint::Digest;
 use crate::types::ids::{NodeId, Partition};
 use crate::types::place::{Place, partition_of, shard_position};
 use crate::types::planted::Planted;
+use crate::types::response_times::DiskWork;
 use crate::types::storage::ReadError;
 use crate::wire::fault::{read_fault, timed_out_read};
 use crate::wire::message::{Message, OpId, Refusal, ShardCursor, ShardRows, ShardWalk, WalkEnd, WalkKind};
@@ -464,6 +465,7 @@ impl Operation<CoordinatorLayer> for ListOp {
         };
         match result {
             Ok(answers) if answers.len() == fetches.len() => {
+                step.measure(DiskWork::Listing, from, self.asked_us);
                 for (at, rows) in fetches.into_iter().zip(answers) {
                     self.add(step, at, from, rows);
                 }
@@ -488,7 +490,7 @@ impl Operation<CoordinatorLayer> for ListOp {
         match result {
             Err(_) if self.avoid.contains(&me) => return self.fail(step, ReadFault::Overloaded),
             Err(_) => return self.avoid_and_retry(step, me, &fetches),
-            Ok(()) => {}
+            Ok(()) => step.measure(DiskWork::Listing, me, self.asked_us),
         }
         for at in fetches {
             if let Err(refusal) = self.walk_own(step, &walk, at) {
@@ -501,6 +503,10 @@ impl Operation<CoordinatorLayer> for ListOp {
     fn timer(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         if step.now().mono_us >= self.deadline_us {
             return self.fail(step, timed_out_read(self.needed(step) as u8, 0));
+        }
+        let asked = Vec::from_iter(self.asked.keys().copied());
+        if step.are_queued(DiskWork::Listing, &asked, self.asked_us) {
+            return self.next_wake(step);
         }
         match self.asked.pop_first() {
             Some((slow, fetches)) => {

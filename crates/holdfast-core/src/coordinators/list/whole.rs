@@ -88,7 +88,7 @@ impl ListOp {
             }
         }
         require_home(step, settings, partition, &copies)?;
-        copies.sort_by_key(|node| (step.is_unresponsive(*node), *node != step.me()));
+        copies.sort_by_key(|node| (step.is_unresponsive(*node), step.distance_to(*node)));
         holders.retain(|node| (self.whole.iter()).any(|whole| whole.survey.holds_hints(*node, partition)));
         if !holders.is_empty() && !step.is_planted(Planted::HomesAskedBeforeStandIns) {
             holders.push(copies[0]);

@@ -15,7 +15,8 @@ use crate::stand_ins::{StandIns, unresponsive_and_needed};
 use crate::types::bucket::BucketSettings;
 use crate::types::ids::NodeId;
 use crate::types::planted::Planted;
-use crate::types::quorum::{Tally, Vote};
+use crate::types::quorum::{QuorumState, Tally, Vote};
+use crate::types::response_times::DiskWork;
 use crate::types::storage::Batch;
 use crate::wire::message::{Message, MultipartRow, Refusal, ReplicaWrite, WritePurpose};
 use crate::wire::operation::RESEND_MS;
@@ -100,8 +101,23 @@ impl PutOp {
         self.send_to_stand_ins(step, seated);
     }
 
+    /// A slow home is not down, but the client does not wait for it unless a stand-in would be as slow (rule Q2).
+    pub(super) fn replace_late(&mut self, step: &mut CoordinatorStep<'_>) {
+        let mut late = self.pass.tally.asked();
+        let is_any_asked = !late.is_empty();
+        late.retain(|node| !step.are_queued(DiskWork::RecordWrite, &[*node], self.pass.asked_us));
+        step.note_unanswered(&late, self.pass.asked_us);
+        if !self.is_answered() && self.pass.tally.verdict() == QuorumState::Pending {
+            if !late.is_empty() || !is_any_asked {
+                self.ask_stand_ins(step, Vote::Asked);
+                self.replace_overdue(step);
+            }
+            self.ask_abstaining(step);
+        }
+    }
+
     /// Asks other members in place of stand-ins that look alive, but whose disks may hang (rule Q2).
-    pub(super) fn replace_overdue(&mut self, step: &mut CoordinatorStep<'_>) {
+    fn replace_overdue(&mut self, step: &mut CoordinatorStep<'_>) {
         let Pass { stand_ins, tally, .. } = &mut self.pass;
         let seated = stand_ins.replace_overdue(step, self.place.partition, tally, RESEND_MS);
         self.send_to_stand_ins(step, seated);
@@ -120,7 +136,7 @@ impl PutOp {
     /// Leaves hints for the homes that have missed this write, once it is acknowledged (rule H4).
     pub(super) fn leave_hints(&mut self, step: &mut CoordinatorStep<'_>, is_ending: bool) {
         if let Some(missed) = &mut self.missed {
-            let missed = missed.take_new(step, &self.pass.tally, is_ending);
+            let missed = missed.take_new(step, &self.pass.tally, self.pass.asked_us, is_ending);
             LeaveHintsOp::spawn(
                 step,
                 &self.place,

@@ -38,6 +38,7 @@ use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::types::quorum::{QuorumState, Tally, Vote};
 use crate::types::record::{Record, Sibling};
+use crate::types::response_times::DiskWork;
 use crate::types::storage::{Batch, WriteSeq};
 use crate::wire::fault::{refused_write, timed_out_write, unchanged, unknown, write_fault};
 use crate::wire::load::{KeyRows, Load};
@@ -501,6 +502,9 @@ impl Operation<CoordinatorLayer> for PutOp {
             self.request.origin.allow(up_to);
         }
         if let Message::WriteReply { result, .. } = message {
+            if result.is_ok() && self.pass.tally.with(Vote::Asked).any(|home| home == from) {
+                step.measure(DiskWork::RecordWrite, from, self.pass.asked_us);
+            }
             let may_help = is_sloppy(&self.request.settings, &self.request.multipart);
             if matches!(result, Err(Refusal::Damaged | Refusal::Abstains)) && !may_help {
                 // The home repairs its copy or its disk. It is asked again before long.
@@ -529,6 +533,7 @@ impl Operation<CoordinatorLayer> for PutOp {
     fn own_synced(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
         self.pass.own_waits = self.pass.own_waits.saturating_sub(1);
         if self.pass.own_waits == 0 {
+            step.measure(DiskWork::RecordWrite, step.me(), self.pass.asked_us);
             self.pass.tally.set(step.me(), Vote::Yes);
         }
         self.judge(step)
@@ -553,13 +558,7 @@ impl Operation<CoordinatorLayer> for PutOp {
         if !self.is_answered() && self.wants_second_pass(step) && self.pass.tally.verdict() == QuorumState::Met {
             return self.begin_second_pass(step);
         }
-        step.note_unanswered(&self.pass.tally.asked(), self.pass.asked_us);
-        if !self.is_answered() && self.pass.tally.verdict() == QuorumState::Pending {
-            // A slow home is not down, but the client does not wait for it (rule Q2).
-            self.ask_stand_ins(step, Vote::Asked);
-            self.replace_overdue(step);
-            self.ask_abstaining(step);
-        }
+        self.replace_late(step);
         self.leave_hints(step, false);
         self.ask_all(step);
         self.say_still_at_it(step);

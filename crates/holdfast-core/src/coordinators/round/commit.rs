@@ -18,6 +18,7 @@ use crate::types::ids::NodeId;
 use crate::types::invariant::invariant;
 use crate::types::planted::Planted;
 use crate::types::quorum::{Tally, Vote, majority};
+use crate::types::response_times::DiskWork;
 use crate::wire::fault::{unchanged, unknown, write_fault};
 use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::operation::{Operation, Progress};
@@ -90,7 +91,7 @@ impl CommitOp {
         if let (Some(missed), RoundRequest::Commit(round, proposal), Some(content_ms)) =
             (&mut self.missed, &self.commit, self.about.content_ms)
         {
-            let missed = missed.take_new(step, &self.tally, step.now().mono_us >= self.until_us);
+            let missed = missed.take_new(step, &self.tally, self.begun_us, step.now().mono_us >= self.until_us);
             for copy in proposal.copies() {
                 LeaveHintsOp::spawn(step, &round.place, copy, round.n, &missed, content_ms);
             }
@@ -189,6 +190,9 @@ impl Operation<CoordinatorLayer> for CommitOp {
         if let Message::RoundReply { result, .. } = message
             && !matches!(result, Err(Refusal::Overloaded | Refusal::Damaged | Refusal::Io))
         {
+            if result.is_ok() {
+                step.measure(DiskWork::RecordWrite, from, self.begun_us);
+            }
             self.tally.set(from, if result.is_ok() { Vote::Yes } else { Vote::No });
             self.refusal = self.refusal.or(result
                 .err()
@@ -198,7 +202,7 @@ impl Operation<CoordinatorLayer> for CommitOp {
     }
 
     fn timer(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
-        if self.missed.is_some() {
+        if self.missed.is_some() && !step.are_queued(DiskWork::RecordWrite, &self.tally.asked(), self.begun_us) {
             step.note_unanswered(&self.tally.asked(), self.begun_us);
         }
         self.send(step);

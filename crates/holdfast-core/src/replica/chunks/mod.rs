@@ -6,6 +6,7 @@
 pub(crate) mod keys;
 pub(crate) mod make_queue;
 pub(crate) mod pieces;
+mod shared_reads;
 pub(crate) mod sums;
 
 use alloc::boxed::Box;
@@ -17,11 +18,13 @@ use crate::layout::{Layout, LayoutStamp};
 use crate::replica::buckets::Buckets;
 use crate::replica::chunks::keys::{chunk_key, last_chunk_before};
 use crate::replica::chunks::pieces::PieceWork;
+use crate::replica::chunks::shared_reads::{MemberRead, SharedReads};
 use crate::replica::step::Step;
 use crate::types::disk_class::DiskClass;
 use crate::types::erasure::{Piece, PieceBody, PieceId, PieceRange};
 use crate::types::fingerprint::Fingerprint;
 use crate::types::ids::{BucketId, ChunkId, NodeId, Partition};
+use crate::types::planted::Planted;
 use crate::types::storage::{ChunkHeader, ChunkToken, ReadError, Storage, StoredChunk, WriteSeq};
 use crate::wire::message::OpId;
 
@@ -60,6 +63,7 @@ pub(crate) struct ChunkWork {
     waiting: BTreeMap<ChunkToken, ChunkWaiter>,
     /// Pending reads, with the start time in monotonic microseconds. Tokens increase, so the oldest is first.
     reads: BTreeMap<ChunkToken, (PieceRange, u64)>,
+    shared_reads: SharedReads,
     changes: BTreeMap<ChunkToken, Change>,
     /// The writes whose sender believes this node to be a home.
     as_home: BTreeMap<ChunkToken, (Partition, BucketId)>,
@@ -175,6 +179,25 @@ impl Chunks<'_> {
         token
     }
 
+    /// `None`: the read has joined another, so the disk is not asked.
+    fn begin_or_join_read(&mut self, waiter: ChunkWaiter, read: MemberRead) -> Option<ChunkToken> {
+        let ChunkWaiter::Member(node, op, _) = waiter else {
+            return Some(self.begin_read(waiter, read.range()));
+        };
+        if !self.is_planted(Planted::FixedTimeouts) && self.state.shared_reads.join(read, (node, op)) {
+            self.state.pieces.stats.joined_reads += 1;
+            return None;
+        }
+        let token = self.begin_read(waiter, read.range());
+        self.state.shared_reads.begin(token, read, (node, op));
+        Some(token)
+    }
+
+    /// Returns the operations of members that have joined a read, once the disk has answered.
+    pub(crate) fn take_joined(&mut self, chunk: ChunkId, token: ChunkToken) -> Vec<(NodeId, OpId)> {
+        self.state.shared_reads.end(chunk, token)
+    }
+
     /// Reads a range of a copy on this disk. A copy that turns out to be damaged is repaired.
     pub(crate) fn read(&mut self, waiter: ChunkWaiter, partition: Partition, id: ChunkId, from: u32, length: u32) {
         let range = PieceRange {
@@ -183,13 +206,17 @@ impl Chunks<'_> {
             length,
             with_checksums: false,
         };
-        let token = self.begin_read(waiter, range);
+        let Some(token) = self.begin_or_join_read(waiter, MemberRead::Chunk(range, self.io().class)) else {
+            return;
+        };
         self.io_mut().storage.read_chunk(token, partition, id, from, length);
     }
 
     /// Like [`Self::read`], for any piece.
     pub(crate) fn read_piece(&mut self, waiter: ChunkWaiter, range: PieceRange) {
-        let token = self.begin_read(waiter, range);
+        let Some(token) = self.begin_or_join_read(waiter, MemberRead::Piece(range, self.io().class)) else {
+            return;
+        };
         self.io_mut().storage.read_piece(token, range);
     }
 
@@ -219,6 +246,9 @@ impl Chunks<'_> {
         let change = self.state.changes.remove(&token);
         for (partition, chunk, piece) in change.into_iter().flat_map(|change| change.pieces) {
             self.state.sums.remove(&partition);
+            if !self.is_planted(Planted::ReadJoinedAcrossWrite) {
+                self.state.shared_reads.note_change(chunk);
+            }
             if has_succeeded {
                 self.state.pieces.forget(chunk, piece);
             }

@@ -12,6 +12,7 @@
 //! Uploads and downloads have separate pools, so that slow readers do not stop writes. Small
 //! bodies, which are stored in rows, need no reservation: the number of requests bounds them.
 
+use crate::cluster::bodies::window::DiskPace;
 use crate::cluster::fair_pool::FairPool;
 
 /// The smallest pool for each direction. With less, no large body could pass.
@@ -20,7 +21,7 @@ const BYTES_MIN: u64 = 16 << 20;
 const SHARE_FACTOR: usize = 3;
 /// The most that all downloads together read ahead beyond their next range. It stays below a member's queue
 /// of large messages (64 MiB), which drops what does not fit.
-const FAR_AHEAD_BYTES_MAX: usize = 32 << 20;
+const FAR_AHEAD_BYTES_MAX: usize = 48 << 20;
 
 /// Memory for bodies in transit.
 pub(in crate::cluster) struct BodyMemory {
@@ -30,6 +31,9 @@ pub(in crate::cluster) struct BodyMemory {
     pub(in crate::cluster) outgoing: FairPool,
     /// Limits how much of `outgoing` is used to read more than one range ahead.
     pub(in crate::cluster) far_ahead: FairPool,
+    /// These decide how much of the pools one body tries to reserve.
+    pub(super) read_pace: DiskPace,
+    pub(super) write_pace: DiskPace,
 }
 
 impl BodyMemory {
@@ -39,6 +43,8 @@ impl BodyMemory {
         Self {
             incoming: FairPool::new(half, SHARE_FACTOR),
             outgoing: FairPool::new(half, SHARE_FACTOR),
+            read_pace: DiskPace::default(),
+            write_pace: DiskPace::default(),
             far_ahead: FairPool::new((half / 4).min(FAR_AHEAD_BYTES_MAX), SHARE_FACTOR),
         }
     }

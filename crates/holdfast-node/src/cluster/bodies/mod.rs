@@ -3,4 +3,5 @@
 pub(super) mod memory;
 pub(super) mod ranges;
 pub(super) mod reader;
+mod window;
 pub(super) mod writer;

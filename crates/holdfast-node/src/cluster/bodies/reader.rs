@@ -2,9 +2,10 @@
 //!
 //! Ranges on this node's disk, in a copy or a data fragment, are read without the core. Every other range is a
 //! request to the core, which picks a node that has it, or rebuilds it. So is a range that this disk fails to give
-//! in time: the core then finds the same damage, takes other pieces, and repairs this one.
+//! in time: the core then finds the same damage, takes other pieces, and repairs this one. While disks lag,
+//! all that is not cached goes to the core, which can compare this disk with the others (rule Q2).
 //!
-//! **Invariants:** every byte has passed its checksum. At most [`AHEAD_COUNT_MAX`] ranges are read ahead,
+//! **Invariants:** every byte has passed its checksum. Ranges are read ahead within the stream's window,
 //! each in memory that was reserved for it.
 //!
 //! **Weak**: a few clients that stop reading can hold all of their tenant's memory for far read-ahead. Its
@@ -23,22 +24,26 @@ use holdfast_store::{CachedRead, RANGE_BYTES};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
+use tokio::time::Instant;
 
 use crate::cluster::ClusterClient;
 use crate::cluster::bodies::ranges::{ChunkRange, StripeState, chunk_ranges};
+use crate::cluster::bodies::window::{DiskPace, KEEPS_UP, StreamWindow};
 use crate::cluster::fair_pool::{PoolShare, Tenant};
 use crate::cluster::requests::NO_REQUEST_ID;
 
 /// How long to try to read a range of a chunk, in milliseconds.
 const RANGE_DEADLINE_MS: u32 = 20_000;
-/// Ranges that are read from a disk or another node while the client takes an earlier one. Four cover a
+/// Bytes that are read at first from a disk or another node while the client takes earlier ones. They cover a
 /// chunk, so the next chunk's node or disk is at work before this one's is done.
-const AHEAD_COUNT_MAX: usize = 4;
+const AHEAD_BYTES: usize = CHUNK_BYTES as usize;
 /// Bytes taken from the page cache at a time. They stay in the processor's cache from the read over
 /// the checksum to the socket.
 const CACHED_BYTES: u32 = 256 * 1024;
-/// How long this disk may take for a range. The core waits as long before it asks another node.
+/// How long this disk may give no range at all. The core waits as long before it asks another node.
 const DISK_WAIT: Duration = Duration::from_millis(400);
+/// How long it may take for one range while it gives others.
+const QUEUE_WAIT: Duration = Duration::from_secs(2);
 
 /// The chunks on a node's own disk.
 pub trait LocalChunks: Sync {
@@ -99,6 +104,7 @@ pub struct BodyReader {
     ready: Option<Result<Bytes, ReadFault>>,
     /// The ranges before those in `wanted`.
     ahead: VecDeque<Ahead>,
+    window: StreamWindow,
     /// This disk was slow, so the rest of the body does not wait for it.
     avoids_disk: bool,
     /// Memory for the range that is read. Reserved with the first one.
@@ -157,6 +163,7 @@ impl BodyReader {
             wanted,
             ready: None,
             ahead: VecDeque::new(),
+            window: StreamWindow::new(AHEAD_BYTES),
             avoids_disk: false,
             memory: None,
             rebuild_memory: None,
@@ -202,7 +209,8 @@ impl BodyReader {
                 self.begin(read)
             }
         };
-        while self.may_read_ahead()
+        while !self.wanted.is_empty()
+            && self.may_read_ahead()
             && let Some(ahead) = self.read_ahead()
         {
             self.advance(ahead.read.length);
@@ -279,7 +287,14 @@ impl BodyReader {
 
     fn may_read_ahead(&self) -> bool {
         let bytes: u32 = self.ahead.iter().map(|ahead| ahead.read.length).sum();
-        self.ahead.len() < AHEAD_COUNT_MAX && bytes < CHUNK_BYTES
+        let window_bytes = self.window.bytes(self.pace());
+        // Each range costs a seek, however short it is. Only a window that has grown is filled with short ones.
+        let count_max = window_bytes / RANGE_BYTES as usize * if window_bytes > AHEAD_BYTES { 2 } else { 1 };
+        self.ahead.len() < count_max && (bytes as usize) < window_bytes
+    }
+
+    fn pace(&self) -> &DiskPace {
+        &self.client.inner.bodies.read_pace
     }
 
     fn local_chunks(&self) -> Option<&dyn LocalChunks> {
@@ -305,8 +320,8 @@ impl BodyReader {
                 }
                 (first, Reading::Cached(bytes))
             }
-            CachedRead::Miss => (read.clone(), Reading::Disk(local.read(&read))),
-            CachedRead::Unavailable => (read.clone(), Reading::Core(self.ask_core(read))),
+            CachedRead::Miss if !self.pace().has_lagged() => (read.clone(), Reading::Disk(local.read(&read))),
+            CachedRead::Miss | CachedRead::Unavailable => (read.clone(), Reading::Core(self.ask_core(read))),
         }
     }
 
@@ -319,7 +334,7 @@ impl BodyReader {
         let probe = ReadChunk { length: 0, ..read };
         let disk = match local.map(|local| (local, local.read_cached(&probe))) {
             Some((_, CachedRead::Hit(_))) => return Some(Ahead::cached(read)),
-            Some((local, CachedRead::Miss)) => Some(local),
+            Some((local, CachedRead::Miss)) => (!self.pace().has_lagged()).then_some(local),
             Some((_, CachedRead::Unavailable)) | None => None,
         };
         let (memory, bytes) = (&self.client.inner.bodies, cut.memory_bytes as usize);
@@ -352,18 +367,18 @@ impl BodyReader {
                 return Ok(bytes);
             }
             Reading::Disk(bytes) => {
-                let wait = if self.avoids_disk { Duration::ZERO } else { DISK_WAIT };
-                match tokio::time::timeout(wait, bytes).await {
-                    Ok(Ok(bytes)) => return Ok(bytes),
-                    // The chunk is damaged or absent, which says nothing about the next one.
-                    Ok(Err(_)) => {}
-                    Err(_) => self.avoids_disk = true,
+                if let Some(bytes) = self.await_disk(bytes).await {
+                    return Ok(bytes);
                 }
                 self.ask_core(read.clone())
             }
             Reading::Core(request) => request,
         };
-        match request.await {
+        let begun = Instant::now();
+        let answer = request.await;
+        self.window
+            .note_wait(&self.client.inner.bodies.read_pace, begun.elapsed());
+        match answer {
             Ok(Some(Answer::ChunkRead(bytes))) => Ok(bytes),
             Ok(Some(Answer::ReadFailed(fault))) => Err(fault),
             Ok(_) => Err(ReadFault::Overloaded),
@@ -371,9 +386,27 @@ impl BodyReader {
         }
     }
 
+    /// `None`: the core must read the range. A disk that works is waited for, because the core would read it again.
+    async fn await_disk(&mut self, mut bytes: oneshot::Receiver<Bytes>) -> Option<Bytes> {
+        let begun = Instant::now();
+        while !self.avoids_disk {
+            if let Ok(result) = tokio::time::timeout(KEEPS_UP, &mut bytes).await {
+                // A chunk that is damaged or absent says nothing about the next one.
+                return result.ok().inspect(|_| self.pace().note_own_read());
+            }
+            self.pace().note_lag();
+            let is_working = self.pace().has_own_read_within(DISK_WAIT);
+            self.avoids_disk = begun.elapsed() >= if is_working { QUEUE_WAIT } else { DISK_WAIT };
+        }
+        bytes.try_recv().ok()
+    }
+
     /// The request is spawned, so that it continues while the client takes earlier bytes.
     fn ask_core(&self, read: ReadChunk) -> JoinHandle<Option<Answer>> {
         let (client, request) = (self.client.clone(), Request::ReadChunk(read));
-        tokio::spawn(async move { client.handle(NO_REQUEST_ID, RANGE_DEADLINE_MS, request).await })
+        tokio::spawn(async move {
+            let answer = client.handle(NO_REQUEST_ID, RANGE_DEADLINE_MS, request);
+            client.inner.bodies.read_pace.measure(answer).await
+        })
     }
 }

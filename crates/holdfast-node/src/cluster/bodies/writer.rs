@@ -20,12 +20,12 @@ use tokio::time::Instant;
 
 use crate::clock::unix_ms;
 use crate::cluster::ClusterClient;
+use crate::cluster::bodies::window::StreamWindow;
 use crate::cluster::fair_pool::{PoolShare, Tenant};
 use crate::cluster::requests::NO_REQUEST_ID;
 use crate::random::unique_id;
 
-/// Chunks of one body in flight. Two keep the client and the disks busy at the same time; more
-/// would only hold more memory.
+/// Chunks of one body in flight, until its window changes. Two keep the client and near disks busy at the same time.
 const CHUNKS_IN_FLIGHT: usize = 2;
 /// How long a chunk may take to be synced on a quorum, in milliseconds.
 const CHUNK_DEADLINE_MS: u32 = 60_000;
@@ -65,6 +65,7 @@ pub struct ChunkedWriter {
     size: u64,
     next_index: u32,
     uploads: VecDeque<ChunkUpload>,
+    window: StreamWindow,
     /// Memory for the chunk that fills up. Kept until the last chunk that was sent from it has
     /// arrived.
     memory: Option<Arc<PoolShare>>,
@@ -114,6 +115,7 @@ impl ChunkedWriter {
             size: 0,
             next_index: 0,
             uploads: VecDeque::new(),
+            window: StreamWindow::new(CHUNKS_IN_FLIGHT * CHUNK_BYTES as usize),
             memory: None,
             tenant: Tenant::default(),
         }
@@ -255,11 +257,14 @@ impl ChunkedWriter {
     }
 
     async fn send_chunk(&mut self, body: Bytes) -> Result<(), WriteError> {
-        while self.uploads.len() >= CHUNKS_IN_FLIGHT {
-            if let Some(oldest) = self.uploads.pop_front() {
-                oldest.await?;
-            }
+        let pace = &self.client.inner.bodies.write_pace;
+        let (count_max, begun) = (self.window.bytes(pace) / CHUNK_BYTES as usize, Instant::now());
+        while self.uploads.len() >= count_max
+            && let Some(oldest) = self.uploads.pop_front()
+        {
+            oldest.await?;
         }
+        self.window.note_wait(pace, begun.elapsed());
         let write = WriteChunk {
             settings: self.settings,
             owner: self.owner.clone(),
@@ -275,22 +280,27 @@ impl ChunkedWriter {
         self.begin(None).await?;
         let own = self.memory.clone();
         // With memory for two chunks, the next one fills up while this one is sent.
-        let more = self
-            .client
-            .inner
-            .bodies
-            .incoming
-            .try_reserve(self.tenant, self.with_parity(write.body.len() as u32));
+        let (incoming, bytes) = (
+            &self.client.inner.bodies.incoming,
+            self.with_parity(write.body.len() as u32),
+        );
+        let mut more = incoming.try_reserve(self.tenant, bytes);
+        // A window that has outgrown the memory waits for one chunk, and not for all.
+        while more.is_none()
+            && self.uploads.len() >= CHUNKS_IN_FLIGHT
+            && let Some(oldest) = self.uploads.pop_front()
+        {
+            oldest.await?;
+            more = incoming.try_reserve(self.tenant, bytes);
+        }
         let is_alone = more.is_none();
         let client = self.client.clone();
         // Spawned, so that it continues while the client's next bytes are awaited.
         let task = tokio::spawn(async move {
             // The chunk is sent even if the client goes away, so its memory stays reserved.
             let _memory = (own, more);
-            match client
-                .handle(NO_REQUEST_ID, CHUNK_DEADLINE_MS, Request::WriteChunk(write))
-                .await
-            {
+            let answer = client.handle(NO_REQUEST_ID, CHUNK_DEADLINE_MS, Request::WriteChunk(write));
+            match client.inner.bodies.write_pace.measure(answer).await {
                 Some(Answer::ChunkWritten) => Ok(()),
                 Some(Answer::WriteFailed(error)) => Err(error),
                 _ => Err(unchanged(WriteFault::Overloaded)),

@@ -56,6 +56,16 @@ fn write_stats(page: &mut MetricsPage, stats: PieceStats) {
         stats.degraded_reads,
     );
     page.single(
+        "holdfast_hedged_reads_total",
+        "Reads of copies and fragments that were so late that this node asked other members.",
+        stats.hedged_reads,
+    );
+    page.single(
+        "holdfast_joined_reads_total",
+        "Reads that this node has joined to an equal one in the queue of its disk.",
+        stats.joined_reads,
+    );
+    page.single(
         "holdfast_pieces_made_total",
         "Fragments and copies that this node has made as their home.",
         stats.pieces_made,

@@ -1,0 +1,122 @@
+//! How many bytes of one body are in flight between this process and the disks.
+//!
+//! A fixed window limits a stream to that window for each round trip, which is too little between zones. So the window
+//! doubles whenever its stream had to wait although the disks keep up. While their queues are long it shrinks, because
+//! further requests would only wait there.
+//!
+//! **Weak**: a slow network looks like a long queue, so no window grows beyond round trips of [`KEEPS_UP`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+/// The windows that have grown share this many bytes. It is half of a member's queue of large messages.
+const GROWN_BYTES_MAX: usize = 32 << 20;
+/// A shorter wait comes from scheduling or from a fast disk, and a larger window would only cost memory.
+const STALL: Duration = Duration::from_millis(10);
+/// The disks keep up while the average request takes less than this.
+pub(super) const KEEPS_UP: Duration = Duration::from_millis(200);
+/// From this average on windows are halved, and from twice as much they are quartered.
+const LONG_QUEUE: Duration = Duration::from_millis(400);
+/// What was measured holds for this long.
+const REMEMBERED: Duration = Duration::from_secs(5);
+
+/// How fast the disks have lately served the downloads of this process, or its uploads.
+#[derive(Default)]
+pub(in crate::cluster) struct DiskPace {
+    times: Mutex<PaceTimes>,
+    /// Each window that has grown holds a clone.
+    grown: Arc<()>,
+}
+
+#[derive(Default)]
+struct PaceTimes {
+    average: Duration,
+    measured: Option<Instant>,
+    /// When the disks last failed to keep up.
+    lagged: Option<Instant>,
+    /// When the own disk last gave a range without the core.
+    own_read: Option<Instant>,
+}
+
+fn is_within(moment: Option<Instant>, time: Duration) -> bool {
+    moment.is_some_and(|moment| moment.elapsed() < time)
+}
+
+impl PaceTimes {
+    fn average(&self) -> Duration {
+        if is_within(self.measured, REMEMBERED) {
+            self.average
+        } else {
+            Duration::ZERO
+        }
+    }
+}
+
+impl DiskPace {
+    /// Awaits a request to the core, and notes how long it took.
+    pub(super) async fn measure<T>(&self, request: impl Future<Output = T>) -> T {
+        let begun = Instant::now();
+        let answer = request.await;
+        let (mut times, now) = (self.times.lock(), Instant::now());
+        (times.average, times.measured) = ((times.average() * 7 + (now - begun)) / 8, Some(now));
+        if times.average >= KEEPS_UP {
+            times.lagged = Some(now);
+        }
+        answer
+    }
+
+    pub(super) fn note_lag(&self) {
+        self.times.lock().lagged = Some(Instant::now());
+    }
+
+    pub(super) fn has_lagged(&self) -> bool {
+        is_within(self.times.lock().lagged, REMEMBERED)
+    }
+
+    pub(super) fn note_own_read(&self) {
+        self.times.lock().own_read = Some(Instant::now());
+    }
+
+    pub(super) fn has_own_read_within(&self, time: Duration) -> bool {
+        is_within(self.times.lock().own_read, time)
+    }
+}
+
+pub(super) struct StreamWindow {
+    initial_bytes: usize,
+    wanted_bytes: usize,
+    grown: Option<Arc<()>>,
+}
+
+impl StreamWindow {
+    pub(super) const fn new(initial_bytes: usize) -> Self {
+        Self {
+            initial_bytes,
+            wanted_bytes: initial_bytes,
+            grown: None,
+        }
+    }
+
+    /// Notes how long the stream has waited for its oldest request.
+    pub(super) fn note_wait(&mut self, pace: &DiskPace, waited: Duration) {
+        if waited >= KEEPS_UP {
+            self.wanted_bytes = self.initial_bytes;
+        } else if waited >= STALL {
+            self.wanted_bytes = (2 * self.wanted_bytes).min(GROWN_BYTES_MAX);
+            self.grown.get_or_insert_with(|| pace.grown.clone());
+        }
+    }
+
+    /// The stream must still reserve memory for what it has in flight.
+    pub(super) fn bytes(&self, pace: &DiskPace) -> usize {
+        let average = pace.times.lock().average();
+        if average >= KEEPS_UP {
+            return self.initial_bytes >> (average.as_millis() / LONG_QUEUE.as_millis()).min(2);
+        }
+        let share_bytes = GROWN_BYTES_MAX / (Arc::strong_count(&pace.grown) - 1).max(1);
+        self.wanted_bytes.min(share_bytes).max(self.initial_bytes)
+    }
+}
