@@ -177,6 +177,7 @@ pub fn input_of(event: StoreEvent) -> Input {
         StoreEvent::ChunkWritten(token, result) => Input::ChunkWritten(token, result),
         StoreEvent::ChunkRead(token, result) => Input::ChunkRead(token, result),
         StoreEvent::PieceRead(token, result) => Input::PieceRead(token, result),
+        StoreEvent::ChunksScrubbed(token, found) => Input::ChunksScrubbed(token, found),
         StoreEvent::ChunksRemoved(token, result) => Input::ChunksRemoved(token, result),
     }
 }

@@ -396,6 +396,7 @@ pub const fn input_kind(input: &Input) -> &'static str {
         Input::ChunkRead(..) => "chunk read",
         Input::PieceRead(..) => "piece read",
         Input::Coded(..) => "coded",
+        Input::ChunksScrubbed(..) => "chunks scrubbed",
         Input::ChunksRemoved(..) => "chunks removed",
         Input::Timer => "timer",
     }

@@ -12,6 +12,7 @@ use std::sync::{Arc, Condvar, Mutex};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use holdfast_core::types::disk_class::DiskClass;
 use holdfast_core::types::ids::{BucketId, ChunkId, ObjectKey, PartId, Partition};
 use holdfast_core::types::storage::{
     Batch, ChunkHeader, ChunkToken, ChunkWriteError, PieceSlice, ReadError, Space, Storage, Visit, WriteSeq,
@@ -33,9 +34,9 @@ impl Waiters {
         }
     }
 
-    fn wait_token(&self, token: u64) {
+    fn wait_token(&self, number: u64) {
         let mut state = self.state.lock().expect("unpoisoned");
-        while state.1.remove(&token).is_none() {
+        while state.1.remove(&client_token(number).0).is_none() {
             state = self.news.wait(state).expect("unpoisoned");
         }
     }
@@ -44,6 +45,10 @@ impl Waiters {
         self.state.lock().expect("unpoisoned").1.insert(token.0, ());
         self.news.notify_all();
     }
+}
+
+const fn client_token(number: u64) -> ChunkToken {
+    ChunkToken(DiskClass::Client.token_after(2 * number))
 }
 
 impl Completions for Waiters {
@@ -276,7 +281,7 @@ fn chunks(engine: &Engine, waiters: &Waiters, directory: &Path) {
                 length: u32::try_from(bytes).expect("small"),
                 commit_deadline_ms: 0,
             };
-            engine.write_chunk(ChunkToken(number), header, body.clone());
+            engine.write_chunk(client_token(number), header, body.clone());
             if number >= 8 {
                 waiters.wait_token(number - 8);
             }
@@ -290,7 +295,7 @@ fn chunks(engine: &Engine, waiters: &Waiters, directory: &Path) {
         );
         let before = Usage::now();
         for number in 0..count {
-            engine.read_chunk(ChunkToken(number), Partition(1), id(number), 0, u32::MAX);
+            engine.read_chunk(client_token(number), Partition(1), id(number), 0, u32::MAX);
             waiters.wait_token(number);
         }
         report(&format!("read chunks of {} KiB", bytes >> 10), count, before, directory);

@@ -5,7 +5,7 @@ use std::fmt;
 use bytes::Bytes;
 use holdfast_core::types::erasure::{Piece, PieceRange};
 use holdfast_core::types::ids::{ChunkId, Partition};
-use holdfast_core::types::storage::{ChunkToken, ChunkWriteError, PieceSlice, ReadError, WriteSeq};
+use holdfast_core::types::storage::{ChunkToken, ChunkWriteError, PieceSlice, ReadError, ScrubFindings, WriteSeq};
 
 use crate::piece::piece_id;
 
@@ -47,7 +47,7 @@ pub trait Completions: Send + Sync {
     /// the chunk's end.
     fn chunk_read(&self, token: ChunkToken, result: Result<Option<Bytes>, ReadError>);
 
-    /// Offers a chunk read before the engine queues it. `true`: the receiver carries it out itself, which
+    /// Offers a client's read before the engine queues it. `true`: the receiver carries it out itself, which
     /// lets it take a cached range without waiting for a thread of the engine.
     ///
     /// Unlike the others, this method is called from within `Storage::read_chunk`, so it must neither
@@ -67,6 +67,9 @@ pub trait Completions: Send + Sync {
     /// A removal of chunks or pieces ended. `Ok`: none of them can be read, and none returns after a crash
     /// once a later batch is durable. `Err`: some may be left.
     fn chunks_removed(&self, token: ChunkToken, result: Result<(), ChunkWriteError>);
+
+    /// A step of a scrub ended. Only a receiver that asks for scrubs needs this.
+    fn chunks_scrubbed(&self, _token: ChunkToken, _found: Box<ScrubFindings>) {}
 
     /// A sync or a journal write failed, or the watchdog has given up on the disk, which can happen during
     /// `Engine::open`. The node must stop. Called once, and nothing is

@@ -11,9 +11,12 @@ use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
+use std::sync::Arc;
 
+use holdfast_core::types::disk_class::DiskClass;
 use rustix::fs::Advice;
 
+use crate::disk_queue::{DiskQueue, Lane};
 use crate::watchdog::Watchdog;
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -89,7 +92,7 @@ pub trait Observer: Send + Sync {
 /// An observer for [`crate::Options`].
 #[cfg(feature = "planted")]
 #[derive(Clone)]
-pub struct SharedObserver(pub std::sync::Arc<dyn Observer>);
+pub struct SharedObserver(pub Arc<dyn Observer>);
 
 #[cfg(feature = "planted")]
 impl std::fmt::Debug for SharedObserver {
@@ -103,6 +106,9 @@ impl std::fmt::Debug for SharedObserver {
 pub struct Disk {
     pub(crate) unsafe_no_sync: bool,
     pub(crate) watchdog: Watchdog,
+    /// The queues of the disks that hold the segments and the rows, which are usually the same.
+    pub(crate) queue: Arc<DiskQueue>,
+    pub(crate) row_queue: Arc<DiskQueue>,
     #[cfg(feature = "planted")]
     pub(crate) skip_sync: Option<WhichSync>,
     #[cfg(feature = "planted")]
@@ -141,6 +147,7 @@ impl Disk {
     /// Makes a file's bytes durable, and its metadata as far as they are needed to read them
     /// (fdatasync).
     pub(crate) fn sync_data(&self, which: WhichSync, path: &Path, file: &File) -> io::Result<()> {
+        let _turn = (which == WhichSync::Journal).then(|| self.row_queue.enter(DiskClass::Client, Lane::Write));
         self.sync(which, path, || file.sync_data())
     }
 

@@ -17,18 +17,20 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use bytes::Bytes;
+use holdfast_core::types::disk_class::DiskClass;
 use holdfast_core::types::erasure::{PieceBody, PieceId, PieceRange};
 use holdfast_core::types::ids::{ChunkId, Partition};
 use holdfast_core::types::storage::{
-    Batch, ChunkHeader, ChunkToken, PieceSlice, ReadError, Space, Storage, StoredChunk, Visit, WriteSeq,
+    Batch, ChunkHeader, ChunkToken, PieceSlice, ReadError, ScrubRequest, Space, Storage, StoredChunk, Visit, WriteSeq,
 };
 use holdfast_core::wire::load::Load;
 
 use crate::chunks::{CachedRead, ChunkAppender, ChunkReader, RemovalTarget, RemoveJob, SegmentFiles, WriteJob};
-use crate::chunks::{finish_drops, list_chunks, recover};
+use crate::chunks::{Scrubber, finish_drops, list_chunks, recover};
 use crate::completions::{ChunkSlice, Completions, StoreFailure};
 use crate::data_dir::{DataDir, StoreFormat};
 use crate::disk::Disk;
+use crate::disk_queue::Lane;
 use crate::gauge::DiskGauge;
 use crate::journal::Journal;
 use crate::loaded::LoadedRows;
@@ -60,6 +62,9 @@ struct Shared {
     syncer: Arc<Syncer>,
     appender: Arc<ChunkAppender>,
     reader: Arc<ChunkReader>,
+    scrubber: Arc<Scrubber>,
+    scrubs: ReadPool,
+    disk: Disk,
     completions: Arc<dyn Completions>,
     loss: Arc<LossMarker>,
     distrusts_page_cache: bool,
@@ -83,6 +88,8 @@ pub struct Statistics {
     pub blocking_reads: u64,
     /// How long the oldest read of a chunk has waited for the disk.
     pub longest_chunk_wait: Duration,
+    /// For how long background work has been held back, because clients waited for the disk.
+    pub background_yielded: Duration,
     pub cache_used_bytes: u64,
     pub cache_size_bytes: u64,
     /// About how much of the disk deleted rows and small bodies still take. It lags by seconds.
@@ -140,15 +147,24 @@ impl Engine {
             Arc::clone(&space),
             Arc::clone(&syncer),
             Arc::clone(&completions),
-            disk,
+            disk.clone(),
         ));
-        let reader = Arc::new(ChunkReader::new(options, files, Arc::clone(&rows)));
+        let scrubber = Arc::new(Scrubber::new(Arc::clone(&files), Arc::clone(&rows)));
+        let reader = Arc::new(ChunkReader::new(
+            options,
+            files,
+            Arc::clone(&rows),
+            Arc::clone(&disk.queue),
+        ));
         let shared = Arc::new(Shared {
             rows,
             space,
             syncer,
             appender,
             reader,
+            scrubber,
+            scrubs: ReadPool::new("store-scrub", options),
+            disk,
             completions,
             loss,
             distrusts_page_cache: options.distrusts_page_cache,
@@ -193,7 +209,7 @@ impl Engine {
         range: ChunkSlice,
         on_read: impl FnOnce(Result<Option<Bytes>, ReadError>) + Send + 'static,
     ) {
-        self.shared.reader.push(range.into(), |result| {
+        self.shared.reader.push(DiskClass::Client, range.into(), |result| {
             on_read(result.map(|found| found.map(|slice| slice.bytes)))
         });
     }
@@ -204,9 +220,9 @@ impl Engine {
         range: PieceRange,
         on_read: impl FnOnce(Result<Option<Box<PieceSlice>>, ReadError>) + Send + 'static,
     ) {
-        self.shared
-            .reader
-            .push(range, |result| on_read(result.map(|found| found.map(Box::new))));
+        self.shared.reader.push(DiskClass::Client, range, |result| {
+            on_read(result.map(|found| found.map(Box::new)))
+        });
     }
 
     /// Loads rows on this thread, if all of them are cached. It never waits for the disk.
@@ -224,15 +240,18 @@ impl Engine {
     /// called with an error.
     pub fn load_in_background(
         &self,
+        class: DiskClass,
         load: Arc<Load>,
         on_loaded: impl FnOnce(Result<LoadedRows, ReadError>) + Send + 'static,
     ) {
         self.shared.loads_from_disk.fetch_add(1, Ordering::Relaxed);
         // A load that waits must not keep the engine open.
         let (threads, shared) = (Arc::downgrade(&self.threads), Arc::downgrade(&self.shared));
-        self.shared.loaders.submit(move |admitted| {
+        let queue = Arc::clone(&self.shared.disk.row_queue);
+        self.shared.loaders.submit(class, move |admitted| {
+            let turn = admitted.map(|()| queue.enter(class, Lane::Load));
             if let Some((threads, shared)) = threads.upgrade().zip(shared.upgrade()) {
-                on_loaded(admitted.map(|()| Self { threads, shared }.load(&load)));
+                on_loaded(turn.map(|_turn| Self { threads, shared }.load(&load)));
             }
         });
     }
@@ -273,13 +292,15 @@ impl Engine {
     /// Counters since the store was opened.
     #[must_use]
     pub fn statistics(&self) -> Statistics {
+        let (readers, queue) = (&self.shared.reader.pool, &self.shared.disk.queue);
         Statistics {
             journal_syncs: self.shared.syncer.sync_count(),
             batches: self.last_write().0,
             write_stalls: self.shared.rows.stall_count(),
             loads_from_disk: self.shared.loads_from_disk.load(Ordering::Relaxed),
             blocking_reads: self.shared.blocking_reads.load(Ordering::Relaxed),
-            longest_chunk_wait: self.shared.reader.pool.longest_wait(),
+            longest_chunk_wait: readers.longest_wait().max(queue.longest_background_read()),
+            background_yielded: queue.yielded(),
             cache_used_bytes: self.shared.rows.cache_bytes().0,
             cache_size_bytes: self.shared.rows.cache_bytes().1,
             dead_bytes: self.shared.syncer.reclaimer.dead_bytes(),
@@ -436,21 +457,35 @@ impl Storage for Engine {
             from,
             length,
         };
-        if !completions.take_chunk_read(token, range) {
-            self.read_in_background(range, move |result| completions.chunk_read(token, result));
+        if token.class() == DiskClass::Background || !completions.take_chunk_read(token, range) {
+            self.shared.reader.push(token.class(), range.into(), move |result| {
+                completions.chunk_read(token, result.map(|found| found.map(|slice| slice.bytes)));
+            });
         }
     }
 
     fn read_piece(&mut self, token: ChunkToken, range: PieceRange) {
         let completions = Arc::clone(&self.shared.completions);
-        if !completions.take_piece_read(token, range) {
-            self.read_piece_in_background(range, move |result| completions.piece_read(token, result));
+        if token.class() == DiskClass::Background || !completions.take_piece_read(token, range) {
+            self.shared.reader.push(token.class(), range, move |result| {
+                completions.piece_read(token, result.map(|found| found.map(Box::new)));
+            });
         }
     }
 
     fn remove_chunks(&mut self, token: ChunkToken, chunks: Vec<(Partition, ChunkId)>) {
         let targets = chunks.into_iter().map(RemovalTarget::Chunk).collect();
         self.shared.appender.push_removal(RemoveJob { token, targets });
+    }
+
+    fn scrub_chunks(&mut self, token: ChunkToken, request: ScrubRequest) {
+        let (scrubber, queue) = (Arc::clone(&self.shared.scrubber), Arc::clone(&self.shared.disk.queue));
+        let completions = Arc::clone(&self.shared.completions);
+        // The core asks for one step at a time, so the pool refuses none.
+        self.shared.scrubs.submit(DiskClass::Background, move |_| {
+            let found = queue.run(DiskClass::Background, Lane::Scrub, || scrubber.step(request));
+            completions.chunks_scrubbed(token, Box::new(found));
+        });
     }
 
     fn remove_pieces(&mut self, token: ChunkToken, pieces: Vec<PieceId>) {
@@ -535,6 +570,9 @@ impl Threads {
 
 impl Drop for Threads {
     fn drop(&mut self) {
+        self.shared.disk.queue.stop();
+        self.shared.disk.row_queue.stop();
+        self.shared.scrubs.stop();
         self.shared.loaders.stop();
         self.shared.appender.stop();
         self.shared.reader.pool.stop();

@@ -15,6 +15,7 @@
 pub mod buffers;
 mod completions;
 mod disk;
+mod disk_queue;
 mod nowait;
 mod open_error;
 mod options;

@@ -5,6 +5,7 @@ use std::time::Duration;
 use holdfast_core::types::storage::Space;
 
 use crate::disk::Disk;
+use crate::disk_queue::DiskQueue;
 use crate::watchdog::Watchdog;
 
 /// A test of a row's space, key and value.
@@ -29,7 +30,7 @@ pub struct Options {
     /// Size at which the largest keyspaces (rows and bodies) flush their newest writes from memory
     /// to disk.
     pub memtable_bytes_max: u64,
-    /// Bytes of chunk writes that may wait for the disk. Further ones fail with `Overloaded`. The
+    /// Bytes of chunk writes that may wait for the disk, in each class. Further ones fail with `Overloaded`. The
     /// bodies are in memory already, so this only matters when writes pile up.
     pub chunk_queue_bytes_max: usize,
     /// Reads that may wait for a thread of a read pool. Further ones fail with `Overloaded`.
@@ -91,7 +92,10 @@ impl Default for Options {
 impl Options {
     /// Access to files, with the syncs that these options ask for.
     pub(crate) fn disk(&self) -> Disk {
+        let queue = DiskQueue::new();
         Disk {
+            row_queue: queue.clone(),
+            queue,
             unsafe_no_sync: self.unsafe_no_sync,
             watchdog: Watchdog::default(),
             #[cfg(feature = "planted")]

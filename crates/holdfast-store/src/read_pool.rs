@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
+use holdfast_core::types::disk_class::DiskClass;
 use holdfast_core::types::storage::ReadError;
 use parking_lot::{Condvar, Mutex};
 use tracing::{error, warn};
@@ -22,9 +23,14 @@ use crate::options::Options;
 /// A thread without a job ends after this long. Starting another one takes some ten microseconds.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// The most threads for background work. That many reads get a fifth of a disk for which 64 clients wait.
+const BACKGROUND_THREADS_MAX: usize = 16;
+
 /// Runs jobs that wait for the disk. Its owner must call [`ReadPool::stop`].
 pub(crate) struct ReadPool {
     readers: Arc<Workers>,
+    /// Background work waits for its turn on these threads, so it takes neither threads nor room from clients.
+    background: Arc<Workers>,
     /// Reports refusals, because all readers wait for the disk when a job is refused.
     refusals: Arc<Workers>,
     queue_count_max: usize,
@@ -36,6 +42,11 @@ impl ReadPool {
     pub(crate) fn new(name: &'static str, options: &Options) -> Self {
         Self {
             readers: Workers::new(name, options.read_threads.max(1), options.on_idle),
+            background: Workers::new(
+                name,
+                options.read_threads.clamp(1, BACKGROUND_THREADS_MAX),
+                options.on_idle,
+            ),
             refusals: Workers::new(name, 1, options.on_idle),
             queue_count_max: options.read_queue_count_max,
             refused: AtomicU64::new(0),
@@ -44,9 +55,13 @@ impl ReadPool {
 
     /// Runs `job` on another thread. If the queue is full, the job is called with
     /// [`ReadError::Overloaded`], and must then report that without waiting for the disk.
-    pub(crate) fn submit(&self, job: impl FnOnce(Result<(), ReadError>) + Send + 'static) {
-        if self.readers.state.lock().jobs.len() < self.queue_count_max {
-            return self.readers.push(Box::new(move || job(Ok(()))));
+    pub(crate) fn submit(&self, class: DiskClass, job: impl FnOnce(Result<(), ReadError>) + Send + 'static) {
+        let workers = match class {
+            DiskClass::Client => &self.readers,
+            DiskClass::Background => &self.background,
+        };
+        if workers.state.lock().jobs.len() < self.queue_count_max {
+            return workers.push(Box::new(move || job(Ok(()))));
         }
         // Logged each time that the number has doubled, so that clients cannot fill the log.
         let refused = self.refused.fetch_add(1, Ordering::Relaxed) + 1;
@@ -61,7 +76,7 @@ impl ReadPool {
         self.refusals.push(Box::new(move || job(Err(ReadError::Overloaded))));
     }
 
-    /// How long the oldest running job has taken so far. Zero if none runs.
+    /// How long the oldest running job of a client has taken so far. Zero if none runs.
     pub(crate) fn longest_wait(&self) -> Duration {
         let state = self.readers.state.lock();
         state
@@ -73,12 +88,14 @@ impl ReadPool {
     /// The engine has become idle: threads without a job return their memory and end.
     pub(crate) fn enter_idle(&self) {
         self.readers.dismiss();
+        self.background.dismiss();
         self.refusals.dismiss();
     }
 
     /// Drops the jobs that have not begun, as a crash would, and waits for the others.
     pub(crate) fn stop(&self) {
         self.readers.stop();
+        self.background.stop();
         self.refusals.stop();
     }
 }
@@ -227,7 +244,7 @@ mod tests {
         let (report, reports) = mpsc::channel();
         for number in 0..8 {
             let (disk, report) = (Arc::clone(&disk), report.clone());
-            pool.submit(move |admitted| {
+            pool.submit(DiskClass::Client, move |admitted| {
                 report.send((number, admitted)).expect("sent");
                 disk.wait();
             });
@@ -235,7 +252,9 @@ mod tests {
         }
         for number in 8..11 {
             let report = report.clone();
-            pool.submit(move |admitted| report.send((number, admitted)).expect("sent"));
+            pool.submit(DiskClass::Client, move |admitted| {
+                report.send((number, admitted)).expect("sent")
+            });
         }
         assert_eq!(reports.recv(), Ok((10, Err(ReadError::Overloaded))));
         assert_eq!(pool.readers.state.lock().thread_count, 8);
@@ -253,7 +272,7 @@ mod tests {
         let (pool, together) = (pool(4, 16), Arc::new(Barrier::new(5)));
         for _ in 0..4 {
             let together = Arc::clone(&together);
-            pool.submit(move |_| _ = together.wait());
+            pool.submit(DiskClass::Client, move |_| _ = together.wait());
         }
         together.wait();
         let wait_until = |holds: fn(&State) -> bool| {
@@ -264,7 +283,9 @@ mod tests {
         let next_thread = || {
             wait_until(|state| state.idle.len() == state.thread_count);
             let (report, reports) = mpsc::channel();
-            pool.submit(move |_| report.send(thread::current().id()).expect("sent"));
+            pool.submit(DiskClass::Client, move |_| {
+                report.send(thread::current().id()).expect("sent")
+            });
             reports.recv().expect("ran")
         };
         let first = next_thread();

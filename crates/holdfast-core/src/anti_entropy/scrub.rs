@@ -7,8 +7,11 @@
 //! by `chunk_repair.rs`. A fingerprint in memory that does not match the rows on disk is replaced
 //! and counted, because it is a bug in this program.
 //!
-//! A scrub is background work: it reads some rows or one chunk, and then pauses. In a repair on
-//! demand the pauses are shorter, but after a chunk at least as long as the disk took to read it.
+//! The disk checks the chunks itself, in the order in which it holds them, and names suspects. The scrub reads each
+//! suspect as any other piece, and only that read counts as evidence of damage.
+//!
+//! A scrub is background work: it reads some rows or some MiB of chunks, and then pauses. In a repair on
+//! demand the pauses are shorter.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
@@ -25,12 +28,13 @@ use crate::replica::parts::Parts;
 use crate::replica::rows::multipart::load_for_closed_uploads;
 use crate::replica::rows::versions::rebuild::load_for_scrub;
 use crate::replica::step::Step;
+use crate::types::disk_class::DiskClass;
 use crate::types::erasure::{Piece, PieceRange};
 use crate::types::fingerprint::KeyRange;
-use crate::types::ids::{ChunkId, NodeId, Partition, Tick};
+use crate::types::ids::{NodeId, Tick};
 use crate::types::place::Place;
 use crate::types::repair::RepairStage;
-use crate::types::storage::{Batch, ChunkHeader, ReadError, Space};
+use crate::types::storage::{Batch, ChunkHeader, ReadError, ScrubFindings, ScrubPosition, ScrubRequest, Space};
 use crate::wire::load::{KeyRows, Load};
 use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, OperationEvent, Progress};
@@ -57,11 +61,8 @@ const ON_DEMAND_PAUSE_PER_MIB_MS: u64 = 5;
 /// Pause while too many repairs are running, in milliseconds.
 const REPAIR_WAIT_MS: u64 = 20;
 
-/// Headers read at a time.
-const HEADERS_AT_ONCE: usize = 256;
-
-/// A chunk that is not read within this time is skipped, in milliseconds.
-const READ_WAIT_MS: u64 = 5_000;
+/// A suspect that is not read within this time is skipped, in milliseconds. It may wait behind a rebuild's reads.
+const READ_WAIT_MS: u64 = 30_000;
 
 /// How far a scrub has come. Keyspaces are numbered as in [`COMPARED_SPACES`].
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -70,17 +71,29 @@ enum Stage {
     Fingerprints(usize),
     /// Reading the rows of a keyspace, after the segment that begins with this key.
     Rows(usize, Option<Vec<u8>>),
-    /// Reading the chunks of a partition, after this chunk.
-    Chunks(Partition, Option<ChunkId>),
+    /// Reading the suspects. Then the disk takes this step or, without one, the scrub is over.
+    Chunks(Option<ScrubRequest>),
+    /// The disk takes a step. It always answers.
+    AwaitingDisk,
+}
+
+impl Stage {
+    fn chunks(step: &AntiEntropyStep<'_>, from: Option<ScrubPosition>, is_first: bool) -> Self {
+        Self::Chunks(from.map(|from| ScrubRequest {
+            from,
+            is_first,
+            partition_count: step.layout().partition_count(),
+        }))
+    }
 }
 
 pub(crate) struct ScrubOp {
     id: OpId,
     stage: Stage,
-    /// The next pieces, the first one last.
-    pieces: Vec<(ChunkHeader, Piece)>,
-    /// The chunk that is being read, and since when, in monotonic microseconds.
-    reading: Option<(ChunkHeader, u64)>,
+    /// The suspects that are yet to be read, the first one last.
+    suspects: Vec<(ChunkHeader, Piece)>,
+    /// The chunk that is being read.
+    reading: Option<ChunkHeader>,
     /// It belongs to a repair on demand.
     is_on_demand: bool,
     /// A damaged chunk whose repair must begin before reading continues.
@@ -110,19 +123,19 @@ impl ScrubOp {
         }
         let is_known = step.fingerprints().are_known();
         let is_on_demand = is_known && step.anti_entropy.repair.take_wanted_scrub();
-        let begun = ScrubMemory::read(step.disk()).filter(|memory| !is_on_demand && memory.next > Partition(0));
+        let begun = ScrubMemory::read(step.disk()).filter(|memory| !is_on_demand && memory.is_under_way());
         if is_known {
             step.anti_entropy.scrub.begin();
         }
         let stage = match begun {
             _ if !is_known => Stage::Fingerprints(0),
-            Some(begun) => Stage::Chunks(begun.next, None),
+            Some(begun) => Stage::chunks(step, Some(begun.next), true),
             None => Stage::Rows(0, None),
         };
         let op = Self {
             id: step.new_op(),
             stage,
-            pieces: Vec::new(),
+            suspects: Vec::new(),
             reading: None,
             is_on_demand,
             to_repair: None,
@@ -132,17 +145,18 @@ impl ScrubOp {
 
     fn work(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
         // A repair on demand wants everything to be read from now on.
-        if !matches!(self.stage, Stage::Fingerprints(_)) && step.anti_entropy.repair.take_wanted_scrub() {
+        if matches!(self.stage, Stage::Rows(..) | Stage::Chunks(_)) && step.anti_entropy.repair.take_wanted_scrub() {
             step.anti_entropy.scrub.begin();
             self.is_on_demand = true;
             self.stage = Stage::Rows(0, None);
-            self.pieces.clear();
+            self.suspects.clear();
             return Progress::Until(step.now().mono_us);
         }
         match self.stage.clone() {
             Stage::Fingerprints(at) => self.read_fingerprints(step, at),
             Stage::Rows(at, after) => self.check_rows(step, at, after),
-            Stage::Chunks(partition, after) => self.check_chunks(step, partition, after),
+            Stage::Chunks(next) => self.check_chunks(step, next),
+            Stage::AwaitingDisk => Progress::Until(step.now().after_ms(READ_WAIT_MS)),
         }
     }
 
@@ -161,7 +175,7 @@ impl ScrubOp {
             return Progress::Until(step.now().after_ms(REPAIR_WAIT_MS));
         }
         let Some(space) = COMPARED_SPACES.get(at).copied() else {
-            self.stage = Stage::Chunks(Partition(0), None);
+            self.stage = Stage::chunks(step, Some(ScrubPosition::default()), true);
             if self.is_on_demand {
                 step.anti_entropy.repair.report.records.finish();
                 step.anti_entropy.repair.report.stage = RepairStage::Chunks;
@@ -225,60 +239,40 @@ impl ScrubOp {
         }
     }
 
-    fn check_chunks(
-        &mut self,
-        step: &mut AntiEntropyStep<'_>,
-        partition: Partition,
-        after: Option<ChunkId>,
-    ) -> Progress {
+    fn check_chunks(&mut self, step: &mut AntiEntropyStep<'_>, next: Option<ScrubRequest>) -> Progress {
         if let Some(header) = self.to_repair.take()
             && !ChunkRepairOp::spawn_on_demand(step, &header)
         {
             self.to_repair = Some(header);
             return Progress::Until(step.now().after_ms(REPAIR_WAIT_MS));
         }
-        if let Some((header, piece)) = self.pieces.pop() {
-            self.stage = Stage::Chunks(partition, Some(header.id));
+        if let Some((header, piece)) = self.suspects.pop() {
             return self.read_piece(step, header, piece);
         }
-        if usize::from(partition.0) >= step.layout().partition_count() {
-            return self.finish(step);
+        let Some(request) = next else { return self.finish(step) };
+        // The position is stored only after its suspects were read. A repair on demand is not continued after a restart.
+        if !self.is_on_demand
+            && let Some(memory) = ScrubMemory::read(step.disk()).filter(|memory| memory.next != request.from)
+        {
+            let next = request.from.clone();
+            remember(step, &ScrubMemory { next, ..memory });
         }
-        // Headers that cannot be read are skipped. Other homes find these chunks missing in a
-        // comparison, and send them.
-        let headers = step.chunks().list(partition, after, HEADERS_AT_ONCE);
-        if headers.is_err() && self.is_on_demand {
-            step.anti_entropy.repair.report.damaged += 1;
-            step.anti_entropy.repair.count_unrepaired(None);
-        }
-        let headers = headers.unwrap_or_default();
-        if headers.is_empty() {
-            let next = Partition(partition.0 + 1);
-            self.stage = Stage::Chunks(next, None);
-            // A scrub for a repair on demand is not continued after a restart.
-            if after.is_some()
-                && !self.is_on_demand
-                && let Some(memory) = ScrubMemory::read(step.disk())
-            {
-                remember(step, ScrubMemory { next, ..memory });
-            }
-        }
-        for chunk in headers.iter().rev() {
-            let pieces = chunk.pieces.iter().map(|stored| (chunk.header.clone(), stored.piece));
-            self.pieces.extend(pieces);
-        }
-        Progress::Until(step.now().after_ms(1))
+        (self.id, self.stage) = (step.new_op(), Stage::AwaitingDisk);
+        step.chunks_mut().scrub(self.id, request);
+        Progress::Until(step.now().after_ms(READ_WAIT_MS))
+    }
+
+    fn pause_after(&self, step: &AntiEntropyStep<'_>, read_bytes: u64) -> Progress {
+        let per_mib_ms = if self.is_on_demand {
+            ON_DEMAND_PAUSE_PER_MIB_MS
+        } else {
+            PAUSE_PER_MIB_MS
+        };
+        Progress::Until(step.now().after_ms(((read_bytes * per_mib_ms) >> 20).max(1)))
     }
 
     fn read_piece(&mut self, step: &mut AntiEntropyStep<'_>, header: ChunkHeader, piece: Piece) -> Progress {
-        let length = u64::from(piece.length(header.length, step.config().block_bytes));
         self.id = step.new_op();
-        step.anti_entropy.scrub.chunks += 1;
-        step.anti_entropy.scrub.bytes += length;
-        if self.is_on_demand {
-            step.anti_entropy.repair.report.chunks.advance(1);
-            step.anti_entropy.repair.report.bytes.advance(length);
-        }
         let waiter = ChunkWaiter::Own(self.id);
         if piece == Piece::Copy {
             step.chunks_mut()
@@ -293,24 +287,24 @@ impl ScrubOp {
             };
             step.chunks_mut().read_piece(waiter, range);
         }
-        self.reading = Some((header, step.now().mono_us));
+        self.reading = Some(header);
         Progress::Until(step.now().after_ms(READ_WAIT_MS))
     }
 
     fn finish(&self, step: &mut AntiEntropyStep<'_>) -> Progress {
         let now = ScrubMemory {
             ended_ms: step.now().wall_ms,
-            next: Partition(0),
+            next: ScrubPosition::default(),
         };
         let is_first = matches!(self.stage, Stage::Fingerprints(_));
         // A scrub that ended in the future was noted while the clock was wrong.
         let before = ScrubMemory::read(step.disk()).filter(|before| is_first && before.ended_ms <= now.ended_ms);
         if before.is_none() {
-            remember(step, now);
+            remember(step, &now);
         }
         let wait_ms = before
             .unwrap_or(now)
-            .wait_ms(now.ended_ms, step.config().scrub_every_ms);
+            .wait_ms(step.now().wall_ms, step.config().scrub_every_ms);
         step.anti_entropy.next_scrub_us = Some(step.now().after_ms(wait_ms));
         step.anti_entropy.scrub.end(step.now().wall_ms);
         if self.is_on_demand {
@@ -320,7 +314,7 @@ impl ScrubOp {
     }
 }
 
-fn remember(step: &mut AntiEntropyStep<'_>, memory: ScrubMemory) {
+fn remember(step: &mut AntiEntropyStep<'_>, memory: &ScrubMemory) {
     let mut batch = Batch::default();
     memory.write(&mut batch);
     step.disk_mut().write(batch, Tick(0));
@@ -382,6 +376,14 @@ impl Operation<AntiEntropyLayer> for ScrubOp {
         true
     }
 
+    /// The first reading after a start does not yield to clients, because all comparisons wait for it.
+    fn disk_class(&self) -> DiskClass {
+        match self.stage {
+            Stage::Fingerprints(_) => DiskClass::Client,
+            _ => DiskClass::Background,
+        }
+    }
+
     fn load(&self, step: &AntiEntropyStep<'_>, event: &OperationEvent) -> Load {
         let space = |at: &usize| COMPARED_SPACES.get(*at).copied();
         let load = match &self.stage {
@@ -395,11 +397,7 @@ impl Operation<AntiEntropyLayer> for ScrubOp {
                     _ => load_whole(space, &segment),
                 })
             }),
-            &Stage::Chunks(partition, after) => self.pieces.is_empty().then(|| {
-                Load::scan((partition, after), |&(partition, after), loader| {
-                    drop(loader.chunks(partition, after, HEADERS_AT_ONCE))
-                })
-            }),
+            Stage::Chunks(_) | Stage::AwaitingDisk => None,
         };
         load.unwrap_or_default()
     }
@@ -425,9 +423,9 @@ impl Operation<AntiEntropyLayer> for ScrubOp {
                 0
             }
         };
-        let pause_ms = (length as u64 * PAUSE_PER_MIB_MS) >> 20;
-        let Some((header, began_us)) = reading.filter(|_| self.is_on_demand) else {
-            return Progress::Until(step.now().after_ms(pause_ms.max(1)));
+        let pause = self.pause_after(step, length as u64);
+        let Some(header) = reading.filter(|_| self.is_on_demand) else {
+            return pause;
         };
         match result {
             Ok(_) => {}
@@ -438,13 +436,28 @@ impl Operation<AntiEntropyLayer> for ScrubOp {
                 step.anti_entropy.repair.count_unrepaired(Some(&header.owner))
             }
         }
-        let pause_us = (length as u64 * ON_DEMAND_PAUSE_PER_MIB_MS * 1_000) >> 20;
-        let took_us = step.now().mono_us.saturating_sub(began_us);
-        Progress::Until(step.now().after_us(pause_us.max(took_us).max(1_000)))
+        pause
+    }
+
+    fn own_chunks_scrubbed(&mut self, step: &mut AntiEntropyStep<'_>, found: ScrubFindings) -> Progress {
+        step.anti_entropy.scrub.chunks += found.pieces;
+        step.anti_entropy.scrub.bytes += found.piece_bytes;
+        if self.is_on_demand {
+            let repair = &mut step.anti_entropy.repair;
+            repair.report.chunks.advance(found.pieces);
+            repair.report.bytes.advance(found.piece_bytes);
+            // Other homes find the chunks of an unreadable range missing in a comparison, and send them.
+            repair.report.damaged += found.unreadable_ranges;
+            (0..found.unreadable_ranges).for_each(|_| repair.count_unrepaired(None));
+        }
+        self.suspects = found.suspects;
+        self.suspects.reverse();
+        self.stage = Stage::chunks(step, found.next, false);
+        self.pause_after(step, found.read_bytes)
     }
 
     fn timer(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
-        if let Some((header, _)) = self.reading.take()
+        if let Some(header) = self.reading.take()
             && self.is_on_demand
         {
             step.anti_entropy.repair.count_unrepaired(Some(&header.owner));

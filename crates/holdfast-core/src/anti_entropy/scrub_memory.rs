@@ -3,23 +3,26 @@
 
 use crate::replica::disk::Disk;
 use crate::types::codec::{DecodeError, Decoder, Encoder};
-use crate::types::ids::Partition;
-use crate::types::storage::{Batch, Space};
+use crate::types::storage::{Batch, ScrubPosition, Space};
 
 /// Key of the row in [`Space::Meta`].
 const KEY: &[u8] = b"scrubbed";
 
-/// First byte of the row.
-const VERSION: u8 = 1;
+/// First byte of the row between scrubs, as in earlier releases. Those also stored the partition that their scrub
+/// had reached, which is ignored.
+const BETWEEN_SCRUBS: u8 = 1;
+
+/// First byte of the row while a scrub is under way.
+const UNDER_WAY: u8 = 2;
 
 /// What the disk remembers of scrubs.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub(crate) struct ScrubMemory {
     /// When the last scrub ended, in Unix milliseconds. Before the first one ends: when this disk
     /// was first used.
     pub(crate) ended_ms: u64,
-    /// The partition whose chunks come next in the scrub that is under way. 0: none is.
-    pub(crate) next: Partition,
+    /// Where the scrub that is under way continues. The default position: none is.
+    pub(crate) next: ScrubPosition,
 }
 
 impl ScrubMemory {
@@ -29,33 +32,49 @@ impl ScrubMemory {
         Self::decode(&row).ok()
     }
 
+    pub(crate) fn is_under_way(&self) -> bool {
+        self.next != ScrubPosition::default()
+    }
+
     /// Puts it into a batch.
-    pub(crate) fn write(self, batch: &mut Batch) {
+    pub(crate) fn write(&self, batch: &mut Batch) {
         let mut row = Encoder::with_capacity(11);
-        row.u8(VERSION);
+        let is_under_way = self.is_under_way();
+        row.u8(if is_under_way { UNDER_WAY } else { BETWEEN_SCRUBS });
         row.u64(self.ended_ms);
-        row.u16(self.next.0);
+        if is_under_way {
+            row.u32(self.next.segment);
+            self.next.doubtful.iter().for_each(|segment| row.u32(*segment));
+        } else {
+            row.u16(0);
+        }
         batch.put(Space::Meta, KEY.to_vec(), row.into_vec());
     }
 
     fn decode(row: &[u8]) -> Result<Self, DecodeError> {
         let mut reader = Decoder::over_slice(row);
         let version = reader.u8()?;
-        if version != VERSION {
-            let what = "memory of scrubs";
-            return Err(DecodeError::UnknownVersion { what, version });
+        let (ended_ms, mut next) = (reader.u64()?, ScrubPosition::default());
+        match version {
+            BETWEEN_SCRUBS => _ = reader.u16()?,
+            UNDER_WAY => {
+                next.segment = reader.u32()?;
+                while reader.remaining() > 0 {
+                    next.doubtful.push(reader.u32()?);
+                }
+            }
+            _ => {
+                let what = "memory of scrubs";
+                return Err(DecodeError::UnknownVersion { what, version });
+            }
         }
-        let memory = Self {
-            ended_ms: reader.u64()?,
-            next: Partition(reader.u16()?),
-        };
         reader.finish()?;
-        Ok(memory)
+        Ok(Self { ended_ms, next })
     }
 
     /// How long until the next scrub, in milliseconds. Never at once, because a node that has just
     /// started has enough to do.
-    pub(crate) const fn wait_ms(self, wall_ms: u64, every_ms: u64) -> u64 {
+    pub(crate) const fn wait_ms(&self, wall_ms: u64, every_ms: u64) -> u64 {
         let left_ms = every_ms.saturating_sub(wall_ms.saturating_sub(self.ended_ms));
         let least_ms = every_ms / 720;
         if left_ms > least_ms { left_ms } else { least_ms }
@@ -70,12 +89,17 @@ mod tests {
     fn it_round_trips_and_tells_when_the_next_scrub_is_due() {
         let memory = ScrubMemory {
             ended_ms: 1_000_000,
-            next: Partition(7),
+            next: ScrubPosition {
+                segment: 7,
+                doubtful: [2, 5].into(),
+            },
         };
         let mut batch = Batch::default();
         memory.write(&mut batch);
         let row = batch.changes[0].2.clone().expect("a value");
-        assert_eq!(ScrubMemory::decode(&row), Ok(memory));
+        assert_eq!(ScrubMemory::decode(&row), Ok(memory.clone()));
+        let earlier = ScrubMemory::decode(&[1, 0, 0, 0, 0, 0, 0, 0, 0, 7, 0]);
+        assert!(earlier.is_ok_and(|earlier| !earlier.is_under_way()));
         assert_eq!(memory.wait_ms(1_000_000, 3_000), 3_000);
         assert_eq!(memory.wait_ms(1_001_000, 3_000), 2_000);
         assert_eq!(memory.wait_ms(9_000_000, 3_000), 4, "overdue");

@@ -69,5 +69,8 @@ pub(crate) fn serve_removal(step: &mut ReplicaStep<'_>, from: NodeId, op: OpId, 
         let result = Err(Refusal::Malformed);
         return step.reply(from, Message::GcReply { op, result });
     }
-    remove_chunks(step, ChunkWaiter::Member(from, op, WriteSeq(0)), ranges);
+    // The request is repeated while the removal waits for its turn on a busy disk.
+    if !step.chunks().is_serving(from, op) {
+        remove_chunks(step, ChunkWaiter::Member(from, op, WriteSeq(0)), ranges);
+    }
 }

@@ -10,6 +10,7 @@ use crate::gc::GcStep;
 use crate::registry::N_DEFAULT;
 use crate::replica::parts::Parts;
 use crate::replica::step::{About, Step};
+use crate::types::disk_class::CLIENT_WEIGHT;
 use crate::types::garbage::{GcBlocker, GcRequest};
 use crate::types::ids::NodeId;
 use crate::types::place::Place;
@@ -136,7 +137,10 @@ impl GcRequests {
             self.send_to(step, me);
         } else if self.resend_us <= step.now().mono_us {
             self.resends += 1;
-            if self.resends > self.resends_max {
+            // A removal takes seconds of a hard disk's time, of which it may get only the share of background work.
+            let is_removing = self.awaited.values().all(|ask| matches!(ask, GcRequest::Remove(_)));
+            let slowdown = if is_removing { CLIENT_WEIGHT + 1 } else { 1 };
+            if self.resends > self.resends_max * slowdown {
                 let silent = self.awaited.keys().find(|node| **node != me);
                 return Err(silent.map_or((me, GcBlocker::Failed), |node| (*node, GcBlocker::Away)));
             }

@@ -22,7 +22,9 @@ use crate::types::fingerprint::FingerprintKey;
 use crate::types::ids::{ActorId, ChunkId, ClusterId, NodeId, Partition};
 use crate::types::member::facts::Trust;
 use crate::types::member::state::MemberState;
-use crate::types::storage::{Batch, ChunkHeader, ChunkToken, ReadError, Space, Storage, StoredChunk, Visit, WriteSeq};
+use crate::types::storage::{
+    Batch, ChunkHeader, ChunkToken, ReadError, ScrubRequest, Space, Storage, StoredChunk, Visit, WriteSeq,
+};
 use crate::types::time::Now;
 use crate::wire::effect::Effect;
 
@@ -61,6 +63,7 @@ impl Storage for GossipDisk {
     fn remove_chunks(&mut self, _: ChunkToken, _: Vec<(Partition, ChunkId)>) {}
     fn write_piece(&mut self, _: ChunkToken, _: ChunkHeader, _: PieceBody) {}
     fn read_piece(&mut self, _: ChunkToken, _: PieceRange) {}
+    fn scrub_chunks(&mut self, _: ChunkToken, _: ScrubRequest) {}
     fn remove_pieces(&mut self, _: ChunkToken, _: Vec<PieceId>) {}
 
     fn chunks(&self, _: Partition, _: Option<ChunkId>, _: usize) -> Result<Vec<StoredChunk>, ReadError> {

@@ -25,7 +25,7 @@ use crate::types::garbage::{GcReply, GcRequest};
 use crate::types::ids::{NodeId, Tick};
 use crate::types::planted::Planted;
 use crate::types::response_times::DiskWork;
-use crate::types::storage::{Batch, ChunkToken, ChunkWriteError, PieceSlice, ReadError, WriteSeq};
+use crate::types::storage::{Batch, ChunkToken, ChunkWriteError, PieceSlice, ReadError, ScrubFindings, WriteSeq};
 use crate::wire::load::{Load, LoadToken};
 use crate::wire::message::{Envelope, Message, OpId, Refusal};
 use crate::wire::operation::OperationEvent;
@@ -329,6 +329,12 @@ impl Turn<'_> {
                 self.step.reply(node, Message::ReadChunkReply { op, result });
             }
             None => {}
+        }
+    }
+
+    pub(super) fn chunks_scrubbed(&mut self, token: ChunkToken, found: Box<ScrubFindings>) {
+        if let Some(ChunkWaiter::Own(op)) = self.step.chunks_mut().take_waiter(token) {
+            self.wake(op, OperationEvent::OwnChunksScrubbed(found));
         }
     }
 

@@ -38,7 +38,7 @@ use crate::replica::step::Step;
 use crate::types::coding::CodingResult;
 use crate::types::disk_class::DiskClass;
 use crate::types::ids::{NodeId, Position};
-use crate::types::storage::{ChunkToken, ChunkWriteError, PieceSlice, ReadError, Storage, WriteSeq};
+use crate::types::storage::{ChunkToken, ChunkWriteError, PieceSlice, ReadError, ScrubFindings, Storage, WriteSeq};
 use crate::types::time::Now;
 use crate::wire::effect::{ClientToken, Effect};
 use crate::wire::format::chord::CHORD_DATAGRAM;
@@ -103,6 +103,8 @@ pub enum Input {
     Coded(OpId, CodingResult),
     /// Chunks were removed, or not all of them.
     ChunksRemoved(ChunkToken, Result<(), ChunkWriteError>),
+    /// The disk has taken a step of a scrub.
+    ChunksScrubbed(ChunkToken, Box<ScrubFindings>),
     /// [`Node::next_timer_us`] has been reached.
     Timer,
 }
@@ -214,6 +216,7 @@ impl Turn<'_> {
             Input::PieceRead(token, result) => self.piece_read(token, result),
             Input::Coded(op, result) => self.wake(op, OperationEvent::Coded(result)),
             Input::ChunksRemoved(token, result) => self.chunks_removed(token, result),
+            Input::ChunksScrubbed(token, found) => self.chunks_scrubbed(token, found),
             Input::Timer => self.timer(),
         }
     }

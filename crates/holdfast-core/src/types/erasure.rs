@@ -290,7 +290,7 @@ pub struct PieceRange {
     pub from: u32,
     /// Cut short at the end of the piece.
     pub length: u32,
-    /// The header and the checksums are wanted, too. For a fragment that takes a second read of the disk.
+    /// The header and the checksums are wanted, too.
     pub with_checksums: bool,
 }
 

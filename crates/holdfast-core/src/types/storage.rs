@@ -205,6 +205,40 @@ pub struct PieceSlice {
     pub record: Option<(ChunkHeader, PieceChecksums)>,
 }
 
+/// How far a scrub of pieces has come. The core stores it, and only the disk interprets it.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct ScrubPosition {
+    /// All segments before this one have been read.
+    pub segment: u32,
+    /// Those of them whose pieces are yet to be named as suspects, ascending.
+    pub doubtful: Vec<u32>,
+}
+
+/// Asks for the next step of a scrub.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ScrubRequest {
+    pub from: ScrubPosition,
+    /// The disk drops what it remembers of earlier steps.
+    pub is_first: bool,
+    pub partition_count: usize,
+}
+
+/// The result of one step of a scrub.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct ScrubFindings {
+    /// Pieces that may be damaged or missing. A read of each decides.
+    pub suspects: Vec<(ChunkHeader, Piece)>,
+    /// The pieces that were checked, and their bytes.
+    pub pieces: u64,
+    pub piece_bytes: u64,
+    /// All bytes that the disk has read.
+    pub read_bytes: u64,
+    /// Ranges of the index that cannot be read, so that their pieces are unknown.
+    pub unreadable_ranges: u64,
+    /// `None`: the scrub is over.
+    pub next: Option<ScrubPosition>,
+}
+
 /// One node's disk, as the core sees it.
 pub trait Storage {
     /// The row at `key`, including writes that are not synced yet.
@@ -272,6 +306,10 @@ pub trait Storage {
 
     /// Like [`Self::remove_chunks`], but the other pieces of these chunks stay.
     fn remove_pieces(&mut self, token: ChunkToken, pieces: Vec<PieceId>);
+
+    /// Checks the next pieces in the order in which they lie on the disk. `Input::ChunksScrubbed` with this token
+    /// follows, and must arrive before the next call.
+    fn scrub_chunks(&mut self, token: ChunkToken, request: ScrubRequest);
 
     /// Up to `count_max` chunks of a partition with ids above `after`, in the order of their ids, each with
     /// all its pieces.

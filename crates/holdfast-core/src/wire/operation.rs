@@ -4,12 +4,13 @@
 //! finished sync) and says when it wants to be woken next. It may use its own part of the core and the
 //! parts below, so it is written against that part's context: see [`Layer`].
 
+use alloc::boxed::Box;
 use bytes::Bytes;
 
 use crate::types::coding::CodingResult;
 use crate::types::disk_class::DiskClass;
 use crate::types::ids::{NodeId, Tick};
-use crate::types::storage::{ChunkWriteError, ReadError};
+use crate::types::storage::{ChunkWriteError, ReadError, ScrubFindings};
 use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId};
 
@@ -68,6 +69,8 @@ pub(crate) enum OperationEvent {
     OwnChunksRemoved(Result<(), ChunkWriteError>),
     /// Its chunk was read from this node's disk, or could not be.
     OwnChunkRead(Result<Option<Bytes>, ReadError>),
+    /// The disk has taken a step of its scrub.
+    OwnChunksScrubbed(Box<ScrubFindings>),
     /// Its coding job is done.
     Coded(CodingResult),
 }
@@ -139,6 +142,12 @@ pub(crate) trait Operation<L: Layer>: Send {
         self.timer(step)
     }
 
+    /// See [`OperationEvent::OwnChunksScrubbed`].
+    fn own_chunks_scrubbed(&mut self, step: &mut L::Step<'_>, found: ScrubFindings) -> Progress {
+        let _ = found;
+        self.timer(step)
+    }
+
     /// See [`OperationEvent::Coded`].
     fn coded(&mut self, step: &mut L::Step<'_>, result: CodingResult) -> Progress {
         let _ = result;
@@ -189,6 +198,7 @@ pub(crate) trait Operation<L: Layer>: Send {
             OperationEvent::OwnChunkWritten(result) => self.own_chunk_written(step, result),
             OperationEvent::OwnChunksRemoved(result) => self.own_chunks_removed(step, result),
             OperationEvent::OwnChunkRead(result) => self.own_chunk_read(step, result),
+            OperationEvent::OwnChunksScrubbed(found) => self.own_chunks_scrubbed(step, *found),
             OperationEvent::Coded(result) => self.coded(step, result),
         })
     }

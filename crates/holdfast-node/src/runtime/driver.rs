@@ -10,7 +10,9 @@ use futures_util::future::BoxFuture;
 use holdfast_core::node::Input;
 use holdfast_core::types::erasure::PieceRange;
 use holdfast_core::types::ids::NodeId;
-use holdfast_core::types::storage::{ChunkToken, ChunkWriteError, PieceSlice, ReadError, Storage, WriteSeq};
+use holdfast_core::types::storage::{
+    ChunkToken, ChunkWriteError, PieceSlice, ReadError, ScrubFindings, Storage, WriteSeq,
+};
 use holdfast_core::types::time::Now;
 use holdfast_core::wire::effect::{ClientToken, Effect};
 use holdfast_core::wire::format::message::{decode, encode};
@@ -140,7 +142,7 @@ impl Inner {
                 continue;
             }
             let inner = self.itself.clone();
-            self.engine.load_in_background(load, move |rows| {
+            self.engine.load_in_background(token.class(), load, move |rows| {
                 if let Some(inner) = inner.upgrade() {
                     let result = rows.as_ref().map(drop).map_err(|error| *error);
                     inner.feed_loaded(Input::Loaded(token, result), rows.unwrap_or_default());
@@ -501,6 +503,10 @@ impl Completions for StoreEvents {
 
     fn chunks_removed(&self, token: ChunkToken, result: Result<(), ChunkWriteError>) {
         self.feed(Input::ChunksRemoved(token, result));
+    }
+
+    fn chunks_scrubbed(&self, token: ChunkToken, found: Box<ScrubFindings>) {
+        self.feed(Input::ChunksScrubbed(token, found));
     }
 
     fn failed(&self, failure: StoreFailure) {

@@ -220,6 +220,7 @@ impl Core {
             inputs.extend(self.store.take_events().into_iter().map(|event| match event {
                 StoreEvent::Synced(seq) => Input::Synced(seq),
                 StoreEvent::ChunkWritten(token, result) => Input::ChunkWritten(token, result),
+                StoreEvent::ChunksScrubbed(token, found) => Input::ChunksScrubbed(token, found),
                 StoreEvent::ChunksRemoved(token, result) => Input::ChunksRemoved(token, result),
                 StoreEvent::PieceRead(token, result) => Input::PieceRead(token, result),
                 StoreEvent::ChunkRead(token, result) => Input::ChunkRead(token, result),

@@ -111,6 +111,9 @@ impl World {
             }
             Some(StoreEvent::ChunkRead(token, result)) => self.feed(monitor, member, Input::ChunkRead(token, result)),
             Some(StoreEvent::PieceRead(token, result)) => self.feed(monitor, member, Input::PieceRead(token, result)),
+            Some(StoreEvent::ChunksScrubbed(token, found)) => {
+                self.feed(monitor, member, Input::ChunksScrubbed(token, found));
+            }
             Some(StoreEvent::ChunksRemoved(token, result)) => {
                 self.check_dropped(monitor, member, token, result.is_ok());
                 monitor.coverage.note(Situation::ChunksForgotten);

@@ -8,7 +8,7 @@ use holdfast_core::types::erasure::{Piece, PieceBody, PieceChecksums, PieceId, P
 use holdfast_core::types::ids::{ChunkId, NodeId, PartId, Partition};
 use holdfast_core::types::place::{Place, after_prefix, shard_prefix};
 use holdfast_core::types::storage::{
-    Batch, ChunkHeader, ChunkToken, ReadError, Space, Storage, StoredChunk, Visit, WriteSeq,
+    Batch, ChunkHeader, ChunkToken, ReadError, ScrubRequest, Space, Storage, StoredChunk, Visit, WriteSeq,
 };
 use holdfast_core::wire::format::hint::{decode_owed, row_in_hint};
 use holdfast_core::wire::format::rows::decode_manifest;
@@ -249,6 +249,11 @@ impl Storage for RecordingDisk {
         self.begin_removal(token, &chunks);
         self.removals.push(chunks.clone());
         self.store.remove_chunks(token, chunks);
+    }
+
+    fn scrub_chunks(&mut self, token: ChunkToken, request: ScrubRequest) {
+        self.chunk_operations.push(token);
+        self.store.scrub_chunks(token, request);
     }
 
     fn remove_pieces(&mut self, token: ChunkToken, pieces: Vec<PieceId>) {

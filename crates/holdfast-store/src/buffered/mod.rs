@@ -25,7 +25,7 @@ use bytes::Bytes;
 use holdfast_core::types::erasure::{PieceBody, PieceId, PieceRange};
 use holdfast_core::types::ids::{ChunkId, Partition};
 use holdfast_core::types::storage::{
-    Batch, ChunkHeader, ChunkToken, ReadError, Space, Storage, StoredChunk, Visit, WriteSeq,
+    Batch, ChunkHeader, ChunkToken, ReadError, ScrubRequest, Space, Storage, StoredChunk, Visit, WriteSeq,
 };
 use holdfast_core::wire::load::LoadToken;
 
@@ -237,6 +237,10 @@ impl Storage for BufferedStore {
 
     fn remove_chunks(&mut self, token: ChunkToken, chunks: Vec<(Partition, ChunkId)>) {
         self.engine.remove_chunks(token, chunks);
+    }
+
+    fn scrub_chunks(&mut self, token: ChunkToken, request: ScrubRequest) {
+        self.engine.scrub_chunks(token, request);
     }
 
     fn remove_pieces(&mut self, token: ChunkToken, pieces: Vec<PieceId>) {

@@ -4,7 +4,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use holdfast_core::types::storage::{ChunkWriteError, PieceSlice};
+use holdfast_core::types::storage::{ChunkWriteError, PieceSlice, ScrubRequest};
 use holdfast_core::wire::load::RowLoader;
 use proptest::prelude::*;
 use rustix::fs::{Advice, fadvise};
@@ -215,6 +215,7 @@ impl Storage for Failing {
     fn read_chunk(&mut self, _: ChunkToken, _: Partition, _: ChunkId, _: u32, _: u32) {}
     fn write_piece(&mut self, _: ChunkToken, _: ChunkHeader, _: PieceBody) {}
     fn read_piece(&mut self, _: ChunkToken, _: PieceRange) {}
+    fn scrub_chunks(&mut self, _: ChunkToken, _: ScrubRequest) {}
     fn remove_pieces(&mut self, _: ChunkToken, _: Vec<PieceId>) {}
     fn remove_chunks(&mut self, _: ChunkToken, _: Vec<(Partition, ChunkId)>) {}
 }

@@ -5,30 +5,29 @@
 //! next group gathers, so groups grow if the disk gets slower.
 //!
 //! The thread never waits for a read. Removals, and the check of a chunk that may exist already, run on
-//! pools, and return as jobs ([`order`](super::order)).
+//! pools, and return as jobs ([`order`](super::order)). Background writes wait for their turn in the same way.
 
 use std::collections::{HashSet, VecDeque};
-use std::fs::{File, OpenOptions};
-use std::hash::{BuildHasher, Hasher, RandomState};
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use holdfast_core::types::erasure::{Piece, PieceBody};
+use holdfast_core::types::disk_class::DiskClass;
+use holdfast_core::types::erasure::Piece;
 use holdfast_core::types::storage::{ChunkToken, ChunkWriteError, ReadError};
 use parking_lot::{Condvar, Mutex};
 use tracing::{debug, warn};
 
-use super::direct::{AlignedBuffer, DIRECT_BYTES_MIN, DirectFile};
+use super::open_segment::Tail;
 use super::order::{ChunkOrder, ChunkPlace};
-use super::record::{SEGMENT_HEADER_BYTES, SegmentIdentity, encode_header, encode_segment_header, piece_body_offset};
+use super::record::{SEGMENT_HEADER_BYTES, piece_body_offset};
 use super::remove::{Removal, RemovalTarget, RemoveJob};
 use super::write::{WriteJob, WriteStep};
-use super::{ALIGNMENT, ChunkLocation, SegmentFiles, SegmentNumber, index, read};
+use super::{ChunkLocation, SegmentFiles, SegmentNumber, index, read};
 use crate::completions::{Completions, StoreFailure};
 use crate::data_dir::StoreFormat;
 use crate::disk::{Disk, WhichSync};
+use crate::disk_queue::{DiskTurn, Lane};
 use crate::piece::VerifiedPiece;
 use crate::read_pool::{ReadPool, unless_panicked};
 use crate::rows::{Change, KeyspaceId, RowStore};
@@ -38,6 +37,8 @@ use crate::sync::Syncer;
 /// Bytes of bodies written before a sync. With more, the first chunk of a group would wait for the
 /// last one, and the disk would not be faster.
 const GROUP_BYTES_MAX: usize = 32 << 20;
+/// Bytes of background writes in one turn. A hard disk needs twice the time of their sync for them.
+const TURN_BYTES_MAX: usize = 8 << 20;
 /// Removals that run at once. Each keeps the segments of its chunks open.
 const REMOVAL_THREADS: usize = 4;
 
@@ -47,6 +48,8 @@ enum Job {
     Write(WriteJob),
     /// A write, after its piece was looked for on the disk.
     Checked(ChunkToken, VerifiedPiece, WriteStep),
+    /// Background writes whose turn has come.
+    Granted(Vec<(ChunkToken, VerifiedPiece)>, DiskTurn),
     Remove(RemoveJob),
     /// A removal whose records are gone, or that failed.
     Removed(RemoveJob, Removal),
@@ -63,41 +66,14 @@ struct Queue {
     /// Refused at once. The thread reports them, because the engine must not call back from within
     /// a `Storage` method.
     refused: Vec<Refusal>,
-    /// Bytes of bodies that wait or are being written. All of them are in memory.
-    bytes: usize,
+    /// Background writes that wait for their turn.
+    deferred: VecDeque<(ChunkToken, VerifiedPiece)>,
+    /// Bytes of bodies that wait, for each class. All of them are in memory.
+    bytes: [usize; 2],
     sleeping: bool,
     stopping: bool,
     /// Whether the thread has worked since the engine was last idle.
     worked: bool,
-}
-
-/// The segment that grows.
-#[derive(Debug)]
-pub(super) struct OpenSegment {
-    pub identity: SegmentIdentity,
-    pub file: Arc<File>,
-    /// The same file for large records, if the file system supports direct writes.
-    pub direct: Option<DirectFile>,
-    /// Offset of the next record.
-    pub end: u64,
-}
-
-impl OpenSegment {
-    fn write(&mut self, buffer: &mut AlignedBuffer, location: &ChunkLocation, body: &PieceBody) -> io::Result<()> {
-        let header = encode_header(self.identity.salt, location, &body.checksums);
-        let body: &[u8] = &body.bytes;
-        if location.end() - location.offset >= DIRECT_BYTES_MIN
-            && let Some(direct) = &self.direct
-        {
-            match buffer.write_all_at(direct, [&header, body], location.offset) {
-                // The file system does not support direct writes after all.
-                Err(error) if error.kind() == io::ErrorKind::InvalidInput => self.direct = None,
-                written => return written,
-            }
-        }
-        self.file.write_all_at(&header, location.offset)?;
-        self.file.write_all_at(body, location.body_offset())
-    }
 }
 
 /// Shared between the writers of chunks and the thread that appends them.
@@ -112,27 +88,11 @@ pub(crate) struct ChunkAppender {
     on_idle: fn(),
     checks: ReadPool,
     removals: ReadPool,
+    /// One thread, which waits for the turn of the deferred writes.
+    deferrals: ReadPool,
     pub(super) syncer: Arc<Syncer>,
     pub(super) completions: Arc<dyn Completions>,
     pub(super) disk: Disk,
-}
-
-/// Where appending continues after a start.
-#[derive(Debug)]
-pub(crate) struct Tail {
-    open: Option<OpenSegment>,
-    next: SegmentNumber,
-    buffer: AlignedBuffer,
-}
-
-impl Tail {
-    pub(super) fn new(open: Option<OpenSegment>, next: SegmentNumber) -> Self {
-        Self {
-            open,
-            next,
-            buffer: AlignedBuffer::new(),
-        }
-    }
 }
 
 /// Chunks that are written and not synced yet.
@@ -142,6 +102,8 @@ struct Group {
     tokens: Vec<ChunkToken>,
     /// The index does not have these chunks yet, so the next job for one of them ends the group.
     places: HashSet<ChunkPlace>,
+    /// The use of the disk by each class, which lasts until the sync has ended.
+    turns: [Option<DiskTurn>; 2],
     bytes: usize,
 }
 
@@ -155,6 +117,10 @@ impl ChunkAppender {
         completions: Arc<dyn Completions>,
         disk: Disk,
     ) -> Self {
+        let with_threads = |read_threads| crate::Options {
+            read_threads,
+            ..options.clone()
+        };
         Self {
             queue: Mutex::default(),
             wake: Condvar::new(),
@@ -162,13 +128,8 @@ impl ChunkAppender {
             segment_bytes_max: options.segment_bytes_max,
             on_idle: options.on_idle,
             checks: ReadPool::new("store-check", options),
-            removals: ReadPool::new(
-                "store-remove",
-                &crate::Options {
-                    read_threads: REMOVAL_THREADS,
-                    ..options.clone()
-                },
-            ),
+            removals: ReadPool::new("store-remove", &with_threads(REMOVAL_THREADS)),
+            deferrals: ReadPool::new("store-defer", &with_threads(1)),
             files,
             rows,
             space,
@@ -182,10 +143,11 @@ impl ChunkAppender {
     /// completions get the error.
     pub(crate) fn push(&self, job: WriteJob) {
         let mut queue = self.queue.lock();
-        if queue.bytes.saturating_add(job.body.bytes().len()) > self.queue_bytes_max {
+        let class = job.token.class() as usize;
+        if queue.bytes[class].saturating_add(job.body.bytes().len()) > self.queue_bytes_max {
             queue.refused.push((job.token, ChunkWriteError::Overloaded));
         } else {
-            queue.bytes += job.body.bytes().len();
+            queue.bytes[class] += job.body.bytes().len();
             queue.worked = true;
             queue.jobs.push_back(Job::Write(job));
         }
@@ -252,6 +214,8 @@ impl ChunkAppender {
                 break;
             }
         }
+        self.disk.queue.stop();
+        self.deferrals.stop();
         self.checks.stop();
         self.removals.stop();
     }
@@ -266,7 +230,7 @@ impl ChunkAppender {
         let chunks = match &job {
             Job::Write(job) => vec![(job.header.partition, job.header.id)],
             Job::Remove(job) => job.chunks(),
-            Job::Checked(..) | Job::Removed(..) | Job::Idle => Vec::new(),
+            Job::Checked(..) | Job::Granted(..) | Job::Removed(..) | Job::Idle => Vec::new(),
         };
         let Some(job) = order.admit(job, &chunks) else {
             return Ok(());
@@ -279,13 +243,22 @@ impl ChunkAppender {
             Job::Write(job) => return self.begin_write(tail, group, order, job),
             Job::Checked(token, piece, step) => {
                 let released = order.end(&[(piece.header.partition, piece.header.id)]);
-                self.end_write(tail, group, token, piece, step)?;
+                self.end_write(tail, group, order, token, piece, step)?;
+                released
+            }
+            Job::Granted(writes, turn) => {
+                let mut released = Vec::new();
+                for (token, piece) in writes {
+                    released.extend(order.end(&[(piece.header.partition, piece.header.id)]));
+                    self.append(tail, group, token, piece)?;
+                }
+                group.turns[DiskClass::Background as usize] = Some(turn);
                 released
             }
             Job::Remove(job) => {
                 order.begin(&chunks);
                 let appender = Arc::clone(self);
-                self.removals.submit(move |admitted| {
+                self.removals.submit(DiskClass::Background, move |admitted| {
                     let removal =
                         match admitted.and_then(|()| unless_panicked(|| appender.remove_records(&job.targets))) {
                             Ok(removal) => removal,
@@ -307,6 +280,7 @@ impl ChunkAppender {
                 self.finish(tail, group)?;
                 tail.buffer.give_back();
                 self.checks.enter_idle();
+                self.deferrals.enter_idle();
                 self.removals.enter_idle();
                 (self.on_idle)();
                 return Ok(());
@@ -329,18 +303,24 @@ impl ChunkAppender {
         let piece = match job.verify() {
             Ok(piece) => piece,
             Err(error) => {
-                self.queue.lock().bytes -= bytes;
+                self.release(token, bytes);
                 self.completions.chunk_written(token, Err(error));
                 return Ok(());
             }
         };
         if read::locate_cached(&self.rows, piece.id()) == Some(Ok(None)) {
-            return self.end_write(tail, group, token, piece, WriteStep::Append);
+            return self.end_write(tail, group, order, token, piece, WriteStep::Append);
         }
         order.begin(&[(piece.header.partition, piece.header.id)]);
         let appender = Arc::clone(self);
-        self.checks.submit(move |admitted| {
-            let step = admitted.and_then(|()| unless_panicked(|| appender.check_stored(&piece)));
+        self.checks.submit(token.class(), move |admitted| {
+            let check = || {
+                appender
+                    .disk
+                    .row_queue
+                    .run(token.class(), Lane::Load, || appender.check_stored(&piece))
+            };
+            let step = admitted.and_then(|()| unless_panicked(check));
             let step = step.unwrap_or(WriteStep::Report(Err(ChunkWriteError::Overloaded)));
             appender.push_job(Job::Checked(token, piece, step));
         });
@@ -348,9 +328,10 @@ impl ChunkAppender {
     }
 
     fn end_write(
-        &self,
+        self: &Arc<Self>,
         tail: &mut Tail,
         group: &mut Group,
+        order: &mut ChunkOrder<Job>,
         token: ChunkToken,
         piece: VerifiedPiece,
         step: WriteStep,
@@ -365,14 +346,51 @@ impl ChunkAppender {
             WriteStep::Report(result) => Some(result),
         };
         match result {
-            Some(result) => self.completions.chunk_written(token, result),
-            None => self.append(tail, group, token, piece)?,
+            Some(result) => {
+                self.release(token, bytes);
+                self.completions.chunk_written(token, result);
+            }
+            None if token.class() == DiskClass::Background => self.defer(order, token, piece),
+            None => {
+                let enter = || self.disk.queue.enter(DiskClass::Client, Lane::Write);
+                group.turns[DiskClass::Client as usize].get_or_insert_with(enter);
+                self.append(tail, group, token, piece)?;
+            }
         }
-        self.queue.lock().bytes -= bytes;
         if group.bytes >= GROUP_BYTES_MAX {
             self.finish(tail, group)?;
         }
         Ok(())
+    }
+
+    /// Sets a background write aside until its turn, which it shares with those that gather meanwhile.
+    fn defer(self: &Arc<Self>, order: &mut ChunkOrder<Job>, token: ChunkToken, piece: VerifiedPiece) {
+        order.begin(&[(piece.header.partition, piece.header.id)]);
+        self.queue.lock().deferred.push_back((token, piece));
+        let appender = Arc::clone(self);
+        // The bytes of the queue bound these jobs, so even one that the pool refuses is carried out.
+        self.deferrals
+            .submit(DiskClass::Background, move |_| appender.grant_deferred());
+    }
+
+    fn grant_deferred(&self) {
+        if self.queue.lock().deferred.is_empty() {
+            return;
+        }
+        let turn = self.disk.queue.enter(DiskClass::Background, Lane::Write);
+        let (mut writes, mut bytes) = (Vec::new(), 0);
+        while bytes < TURN_BYTES_MAX
+            && let Some((token, piece)) = self.queue.lock().deferred.pop_front()
+        {
+            bytes += piece.body.bytes.len();
+            writes.push((token, piece));
+        }
+        self.push_job(Job::Granted(writes, turn));
+    }
+
+    /// Frees the room of a body in the queue.
+    fn release(&self, token: ChunkToken, bytes: usize) {
+        self.queue.lock().bytes[token.class() as usize] -= bytes;
     }
 
     /// Waits for work. `None`: the queue is empty, no job will return from a pool, and the engine stops.
@@ -397,6 +415,7 @@ impl ChunkAppender {
         token: ChunkToken,
         piece: VerifiedPiece,
     ) -> Result<(), StoreFailure> {
+        self.release(token, piece.body.bytes.len());
         if self.space.is_full() {
             self.completions.chunk_written(token, Err(ChunkWriteError::DiskFull));
             return Ok(());
@@ -444,7 +463,7 @@ impl ChunkAppender {
         }
         let _call = self.disk.watchdog.begin("writing a chunk");
         if tail.open.is_none() {
-            self.create(tail).map_err(refused)?;
+            tail.create(&self.disk, &self.files).map_err(refused)?;
         }
         let Some(open) = &mut tail.open else {
             return Err(AppendError::Refused(ChunkWriteError::Io));
@@ -487,6 +506,7 @@ impl ChunkAppender {
                 .sync_data(WhichSync::SegmentData, &path, &open.file)
                 .map_err(|error| StoreFailure::once("syncing a segment", &error))?;
         }
+        drop(group.turns);
         self.rows.wait_for_merge()?;
         self.rows.commit(group.written.iter().map(entry))?;
         self.rows.rotate_full();
@@ -506,30 +526,6 @@ impl ChunkAppender {
         if let Some(open) = tail.open.take() {
             self.rows.commit([seal(open.identity.number)])?;
         }
-        Ok(())
-    }
-
-    fn create(&self, tail: &mut Tail) -> io::Result<()> {
-        let identity = SegmentIdentity {
-            number: tail.next,
-            salt: random_salt(),
-        };
-        let path = self.files.path(identity.number);
-        let file = self.disk.create_new(&path)?;
-        // From here on the number is in use, even if an error follows. The next start removes a
-        // file without records.
-        tail.next = SegmentNumber(identity.number.0 + 1);
-        file.write_all_at(&encode_segment_header(identity), 0)?;
-        self.disk
-            .sync_dir(WhichSync::SegmentDirectory, self.files.directory())?;
-        let file = Arc::new(file);
-        self.files.keep(identity.number, &file);
-        tail.open = Some(OpenSegment {
-            identity,
-            file,
-            direct: DirectFile::open(&path),
-            end: SEGMENT_HEADER_BYTES,
-        });
         Ok(())
     }
 }
@@ -560,29 +556,4 @@ pub(super) fn entry(location: &ChunkLocation) -> Change {
 
 pub(super) fn seal(number: SegmentNumber) -> Change {
     (KeyspaceId::Chunks, index::seal_key(number), Some(Bytes::new()))
-}
-
-/// Opens an unsealed segment after recovery.
-pub(super) fn reopen(files: &SegmentFiles, identity: SegmentIdentity, end: u64) -> io::Result<OpenSegment> {
-    let path = files.path(identity.number);
-    let file = OpenOptions::new().read(true).write(true).open(&path)?;
-    // `end` is aligned. The file may be shorter, if only padding is missing.
-    if file.metadata()?.len() > end {
-        file.set_len(end)?;
-    }
-    let file = Arc::new(file);
-    files.keep(identity.number, &file);
-    debug_assert!(end.is_multiple_of(ALIGNMENT), "records begin aligned");
-    Ok(OpenSegment {
-        identity,
-        file,
-        direct: DirectFile::open(&path),
-        end,
-    })
-}
-
-/// A random number that uploaders cannot guess. The standard library seeds its hash maps from the
-/// operating system, which is random enough for that.
-fn random_salt() -> u64 {
-    RandomState::new().build_hasher().finish()
 }

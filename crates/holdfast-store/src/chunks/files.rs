@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use super::SegmentNumber;
 use super::record::SEGMENT_HEADER_BYTES;
 use super::remove::ChunksBeingRemoved;
+use super::segment_sums::SegmentSums;
 use crate::watchdog::Watchdog;
 
 /// Segments that stay open. With the default size these are 64 GiB of chunks, and far fewer than
@@ -30,6 +31,7 @@ pub(crate) struct SegmentFiles {
     open: Mutex<OpenSegments>,
     /// Chunks whose records are already removed, although the index may still have them.
     pub(super) being_removed: ChunksBeingRemoved,
+    pub(super) sums: SegmentSums,
     pub(super) watchdog: Watchdog,
 }
 
@@ -39,6 +41,7 @@ impl SegmentFiles {
             directory,
             open: Mutex::default(),
             being_removed: ChunksBeingRemoved::default(),
+            sums: SegmentSums::default(),
             watchdog,
         }
     }

@@ -52,7 +52,7 @@ fn end_of_chunk(partition: Partition, id: ChunkId) -> Vec<u8> {
 }
 
 /// The range `from <= key < to` of a partition's entries with chunk ids above `after`.
-fn entry_range(partition: Partition, after: Option<ChunkId>) -> (Vec<u8>, Vec<u8>) {
+pub(super) fn entry_range(partition: Partition, after: Option<ChunkId>) -> (Vec<u8>, Vec<u8>) {
     let from = match after {
         None => chunk_key(partition, ID_MIN),
         Some(id) => end_of_chunk(partition, id),

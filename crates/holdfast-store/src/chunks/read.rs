@@ -11,12 +11,14 @@
 //! **Weak**: a file system without `RWF_NOWAIT`, such as FUSE or tmpfs, cannot tell what is cached. All
 //! its reads go to the pool, where a cached one waits if every thread waits for the disk.
 
+use std::fs::File;
 use std::io::{self, IoSliceMut};
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use holdfast_core::types::disk_class::DiskClass;
 use holdfast_core::types::erasure::{BLOCK_BYTES, Piece, PieceChecksums, PieceId, PieceRange};
 use holdfast_core::types::storage::{PieceSlice, ReadError};
 use rustix::io::{ReadWriteFlags, preadv2};
@@ -25,6 +27,7 @@ use tracing::error;
 use super::admission::{CacheAdmission, RANGE_BYTES};
 use super::{ALIGNMENT, ChunkLocation, SegmentFiles, direct, index, record};
 use crate::buffers::BodyBuffer;
+use crate::disk_queue::{DiskQueue, Lane};
 use crate::nowait::if_cached;
 use crate::piece::{block_checksum, checksums_of_copy};
 use crate::read_pool::ReadPool;
@@ -44,15 +47,22 @@ pub enum CachedRead<T = Bytes> {
 /// Shared between the readers of chunks and the threads that read them.
 pub(crate) struct ChunkReader {
     pub(crate) pool: ReadPool,
+    queue: Arc<DiskQueue>,
     admission: CacheAdmission,
     files: Arc<SegmentFiles>,
     rows: Arc<RowStore>,
 }
 
 impl ChunkReader {
-    pub(crate) fn new(options: &crate::Options, files: Arc<SegmentFiles>, rows: Arc<RowStore>) -> Self {
+    pub(crate) fn new(
+        options: &crate::Options,
+        files: Arc<SegmentFiles>,
+        rows: Arc<RowStore>,
+        queue: Arc<DiskQueue>,
+    ) -> Self {
         Self {
             pool: ReadPool::new("store-read", options),
+            queue,
             admission: CacheAdmission::default(),
             files,
             rows,
@@ -62,12 +72,14 @@ impl ChunkReader {
     /// Begins a read, without waiting for the disk. `on_read` runs on a thread of the pool.
     pub(crate) fn push(
         self: &Arc<Self>,
+        class: DiskClass,
         range: PieceRange,
         on_read: impl FnOnce(Result<Option<PieceSlice>, ReadError>) + Send + 'static,
     ) {
         let reader = Arc::clone(self);
+        let read = move |()| reader.queue.run(class, Lane::Read, || reader.read(range));
         self.pool
-            .submit(move |admitted| on_read(admitted.and_then(|()| reader.read(range))));
+            .submit(class, move |admitted| on_read(admitted.and_then(read)));
     }
 
     /// Reads a range if the page cache has all of it. For an empty range, tests the byte at `from`.
@@ -117,7 +129,7 @@ impl ChunkReader {
         if length == 0 || self.admission.is_admitted(location, from) {
             return None;
         }
-        // Scrubs, repairs and handovers read whole pieces, which makes none of them popular. A whole fragment
+        // Repairs and handovers read whole pieces, which makes none of them popular. A whole fragment
         // may be as short as a download's range, but a download needs no checksums.
         if length <= RANGE_BYTES && !range.with_checksums {
             self.admission.count_direct_read(location, from);
@@ -151,7 +163,37 @@ impl ChunkReader {
         }
     }
 
+    /// Reads a range of a fragment together with the header of its record, which saves a seek. `None`: the range
+    /// lies far from the header, or the read failed. Separate reads then also report the error.
+    fn read_with_header(&self, location: &ChunkLocation, range: PieceRange) -> Option<PieceSlice> {
+        if !range.with_checksums || location.piece == Piece::Copy || range.length == 0 || range.from > RANGE_BYTES {
+            return None;
+        }
+        let blocks = Blocks::around(location, range.from, range.length);
+        let front_bytes = (blocks.place - location.offset) as usize;
+        let bytes = front_bytes + blocks.bytes;
+        let _call = self.files.watchdog.begin("reading a chunk");
+        let (path, file) = (
+            self.files.path(location.segment),
+            self.files.get(location.segment).ok()?,
+        );
+        let is_direct = !self.admission.is_admitted(location, range.from);
+        let direct = is_direct.then(|| direct::read_pages(&path, &file, location.offset, bytes));
+        let read = direct
+            .flatten()
+            .or_else(|| read_buffered(&file, location.offset, bytes).ok());
+        let read = read?.into_bytes();
+        let checksums = record::checksums_in(&read[..location.header_bytes as usize], location)?;
+        Some(PieceSlice {
+            record: Some((location.header.clone(), checksums)),
+            ..slice_of(location, blocks.verify(&read.slice(front_bytes..))?)
+        })
+    }
+
     fn read_at(&self, location: &ChunkLocation, range: PieceRange) -> Result<PieceSlice, ReadError> {
+        if let Some(slice) = self.read_with_header(location, range) {
+            return Ok(slice);
+        }
         let bytes = match self.read_direct(location, range) {
             Some(bytes) => bytes,
             None => read_range(&self.files, location, range.from, range.length)?,
@@ -232,19 +274,21 @@ pub(super) fn read_range(
         return Ok(Bytes::new());
     }
     let blocks = Blocks::around(location, from, length);
-    let (place, mut buffer) = (blocks.place, BodyBuffer::new(blocks.bytes, 0));
-    let read = || {
-        files
-            .get(location.segment)?
-            .read_exact_at(buffer.spare(blocks.bytes), place)
-    };
+    let place = blocks.place;
+    let read = || read_buffered(&*files.get(location.segment)?, place, blocks.bytes);
     let result = files.watchdog.watch("reading a chunk", read);
-    result.map_err(|error| read_failed(files, location, place, &error))?;
-    buffer.advance(blocks.bytes);
+    let buffer = result.map_err(|error| read_failed(files, location, place, &error))?;
     blocks.verify(&buffer.into_bytes()).ok_or_else(|| {
         error!(segment = location.segment.0, place, id = ?location.header.id, "a chunk's checksum does not match");
         ReadError::Corrupt
     })
+}
+
+fn read_buffered(file: &File, place: u64, bytes: usize) -> io::Result<BodyBuffer> {
+    let mut buffer = BodyBuffer::new(bytes, 0);
+    file.read_exact_at(buffer.spare(bytes), place)?;
+    buffer.advance(bytes);
+    Ok(buffer)
 }
 
 /// The whole blocks that cover a range, because only whole blocks can be checked.

@@ -126,7 +126,7 @@ pub(super) fn encode_header(salt: u64, location: &ChunkLocation, checksums: &Pie
 
 /// The header length in a record that begins with `bytes`, if these look like a record. The
 /// checksum is not verified yet.
-fn claimed_header_bytes(bytes: &[u8]) -> Option<usize> {
+pub(super) fn claimed_header_bytes(bytes: &[u8]) -> Option<usize> {
     let mut fields = Fields(bytes);
     (fields.take::<4>()? == *RECORD_MAGIC).then_some(())?;
     fields.take::<24>()?;
@@ -229,10 +229,23 @@ pub(super) fn read_record_of(
 /// segment header does not make all its fragments look damaged.
 pub(super) fn read_checksums(file: &File, entry: &ChunkLocation) -> io::Result<Option<PieceChecksums>> {
     let bytes = read_up_to(file, entry.offset, HEADER_BYTES_MAX.min(entry.header_bytes as usize))?;
-    let salt = bytes.get(SALT_OFFSET..).and_then(|rest| Fields(rest).u64());
-    let number = entry.segment;
-    let record = salt.and_then(|salt| decode_header(SegmentIdentity { number, salt }, entry.offset, &bytes));
-    Ok(record.and_then(|(record, checksums)| (record == *entry).then_some(checksums)))
+    Ok(checksums_in(&bytes, entry))
+}
+
+/// Like [`read_checksums`], for a header that was read already.
+pub(super) fn checksums_in(header: &[u8], entry: &ChunkLocation) -> Option<PieceChecksums> {
+    let (record, checksums) = decode_unsalted(entry.segment, entry.offset, header)?;
+    (record == *entry).then_some(checksums)
+}
+
+/// Decodes a header with any salt. A body may contain such a header, so the index must vouch for the result.
+pub(super) fn decode_unsalted(
+    number: SegmentNumber,
+    offset: u64,
+    header: &[u8],
+) -> Option<(ChunkLocation, PieceChecksums)> {
+    let salt = Fields(header.get(SALT_OFFSET..)?).u64()?;
+    decode_header(SegmentIdentity { number, salt }, offset, header)
 }
 
 /// Reads `length` bytes, or fewer at the end of the file.

@@ -17,7 +17,8 @@ use std::io;
 use holdfast_core::types::storage::ReadError;
 use tracing::info;
 
-use super::append::{Tail, entry, reopen, seal};
+use super::append::{entry, seal};
+use super::open_segment::{Tail, reopen};
 use super::record::{SEGMENT_HEADER_BYTES, SegmentIdentity, read_record, read_record_of, segment_identity};
 use super::{ALIGNMENT, ChunkLocation, SegmentFiles, SegmentNumber, index, read};
 use crate::disk::{Disk, WhichSync};

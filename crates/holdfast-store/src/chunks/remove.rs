@@ -26,6 +26,7 @@ use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use holdfast_core::types::disk_class::DiskClass;
 use holdfast_core::types::erasure::{Piece, PieceId};
 use holdfast_core::types::storage::{ChunkToken, ChunkWriteError, ReadError};
 use parking_lot::Mutex;
@@ -39,6 +40,7 @@ use super::{ALIGNMENT, ChunkLocation, SegmentFiles, SegmentNumber, index, read};
 use crate::completions::StoreFailure;
 use crate::data_dir::StoreFormat;
 use crate::disk::{Disk, WhichSync};
+use crate::disk_queue::Lane;
 use crate::piece::piece_id;
 use crate::rows::{Change, KeyspaceId};
 
@@ -115,7 +117,8 @@ impl ChunkAppender {
     }
 
     fn try_remove_records(&self, targets: &[RemovalTarget]) -> io::Result<Removal> {
-        let found = self.find(targets)?;
+        let find = || self.find(targets);
+        let found = self.disk.row_queue.run(DiskClass::Background, Lane::Removal, find)?;
         if matches!(targets.first(), Some(RemovalTarget::Piece(_))) {
             return Ok(self.drop_pieces(found).unwrap_or_else(Removal::Failed));
         }
@@ -202,7 +205,10 @@ pub(super) fn make_holes<'a>(
     locations: impl Iterator<Item = &'a ChunkLocation>,
 ) -> io::Result<BTreeMap<SegmentNumber, File>> {
     let mut touched: BTreeMap<SegmentNumber, File> = BTreeMap::new();
+    let mut turn = disk.queue.enter(DiskClass::Background, Lane::Removal);
     for location in locations {
+        turn.yield_if_long();
+        files.sums.subtract(location);
         let _call = disk.watchdog.begin("removing a chunk");
         let file = match touched.remove(&location.segment) {
             Some(file) => file,
@@ -243,7 +249,9 @@ pub(super) fn sync_holes(
     files: &SegmentFiles,
     segments: &BTreeMap<SegmentNumber, File>,
 ) -> Result<(), StoreFailure> {
+    let mut turn = disk.queue.enter(DiskClass::Background, Lane::Removal);
     for (number, file) in segments {
+        turn.yield_if_long();
         let synced = disk.sync_data(WhichSync::DeadRecords, &files.path(*number), file);
         synced.map_err(|error| StoreFailure::once("syncing removed chunks", &error))?;
     }

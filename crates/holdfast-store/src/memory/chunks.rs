@@ -5,7 +5,8 @@ use bytes::Bytes;
 use holdfast_core::types::erasure::{Checksums, Piece, PieceBody, PieceId, PieceRange};
 use holdfast_core::types::ids::{ChunkId, PartId, Partition};
 use holdfast_core::types::storage::{
-    ChunkHeader, ChunkToken, ChunkWriteError, PieceSlice, ReadError, StoredChunk, StoredPiece,
+    ChunkHeader, ChunkToken, ChunkWriteError, PieceSlice, ReadError, ScrubFindings, ScrubPosition, StoredChunk,
+    StoredPiece,
 };
 
 use super::{MemoryStore, StoreEvent};
@@ -34,6 +35,8 @@ pub(super) enum Operation {
     ReadPiece(PieceRange),
     RemoveChunks(Vec<(Partition, ChunkId)>),
     RemovePieces(Vec<PieceId>),
+    /// From this segment on.
+    Scrub(u32),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -67,6 +70,7 @@ impl MemoryStore {
                 ChunkAccess::Read(stored.saturating_sub(range.from).min(range.length).into())
             }
             Operation::RemoveChunks(_) | Operation::RemovePieces(_) => ChunkAccess::Remove,
+            Operation::Scrub(segment) => ChunkAccess::Read(self.scrub(*segment, ChunkFault::None).read_bytes),
         }
     }
 
@@ -91,6 +95,9 @@ impl MemoryStore {
         let (_, operation) = self.operations.remove(place)?;
         Some(match (fault, operation) {
             (ChunkFault::None, operation) => self.complete(token, operation),
+            (ChunkFault::Io, Operation::Scrub(segment)) => {
+                StoreEvent::ChunksScrubbed(token, self.scrub(segment, fault))
+            }
             (ChunkFault::Io, Operation::Write(..)) => StoreEvent::ChunkWritten(token, Err(ChunkWriteError::Io)),
             (ChunkFault::Io, Operation::ReadChunk(_)) => StoreEvent::ChunkRead(token, Err(ReadError::Io)),
             (ChunkFault::Io, Operation::ReadPiece(_)) => StoreEvent::PieceRead(token, Err(ReadError::Io)),
@@ -202,6 +209,34 @@ impl MemoryStore {
         }))
     }
 
+    /// Each partition stands for a segment. A step reads the next one that has pieces.
+    fn scrub(&self, from_segment: u32, fault: ChunkFault) -> Box<ScrubFindings> {
+        let mut found = Box::<ScrubFindings>::default();
+        let Ok(from) = u16::try_from(from_segment) else {
+            return found;
+        };
+        let first = ChunkId {
+            part: PartId(0),
+            index: 0,
+        };
+        for (id, stored) in self.pieces.range(PieceId::of_copy(Partition(from), first)..) {
+            let next = ScrubPosition {
+                segment: u32::from(id.partition.0) + 1,
+                doubtful: Vec::new(),
+            };
+            if *found.next.get_or_insert_with(|| next.clone()) != next {
+                break;
+            }
+            found.pieces += 1;
+            found.piece_bytes += stored.body.bytes.len() as u64;
+            if stored.is_damaged || fault == ChunkFault::Io {
+                found.suspects.push((stored.header.clone(), id.piece));
+            }
+        }
+        found.read_bytes = found.piece_bytes;
+        found
+    }
+
     pub(super) fn store(&mut self, header: ChunkHeader, body: NewBody) -> Result<(), ChunkWriteError> {
         let block_bytes = self.block_bytes();
         let new = body.verify(header, block_bytes)?;
@@ -243,6 +278,7 @@ impl MemoryStore {
             Operation::ReadPiece(range) => {
                 StoreEvent::PieceRead(token, self.read(range).map(|found| found.map(Box::new)))
             }
+            Operation::Scrub(segment) => StoreEvent::ChunksScrubbed(token, self.scrub(segment, ChunkFault::None)),
             Operation::RemoveChunks(chunks) => {
                 for (partition, chunk) in chunks {
                     self.remove_chunk(partition, chunk);

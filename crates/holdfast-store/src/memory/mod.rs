@@ -30,8 +30,8 @@ use holdfast_core::types::erasure::{BLOCK_BYTES, PieceBody, PieceId, PieceRange}
 use holdfast_core::types::ids::{ChunkId, Partition};
 use holdfast_core::types::old_copy::{KeptData, ROLLED_BACK_KEY};
 use holdfast_core::types::storage::{
-    Batch, ChunkHeader, ChunkToken, ChunkWriteError, PieceSlice, ReadError, Space, Storage, StoredChunk, Visit,
-    WriteSeq,
+    Batch, ChunkHeader, ChunkToken, ChunkWriteError, PieceSlice, ReadError, ScrubFindings, ScrubRequest, Space,
+    Storage, StoredChunk, Visit, WriteSeq,
 };
 
 use crate::completions::ChunkSlice;
@@ -48,6 +48,7 @@ pub enum StoreEvent {
     ChunkWritten(ChunkToken, Result<(), ChunkWriteError>),
     /// `Ok`: none of the chunks is left.
     ChunksRemoved(ChunkToken, Result<(), ChunkWriteError>),
+    ChunksScrubbed(ChunkToken, Box<ScrubFindings>),
     /// `None`: there is no such chunk. Empty: the range is beyond the chunk's end.
     ChunkRead(ChunkToken, Result<Option<Bytes>, ReadError>),
     /// `None`: there is no such piece.
@@ -202,6 +203,11 @@ impl Storage for MemoryStore {
 
     fn remove_chunks(&mut self, token: ChunkToken, chunks: Vec<(Partition, ChunkId)>) {
         self.operations.push_back((token, Operation::RemoveChunks(chunks)));
+    }
+
+    fn scrub_chunks(&mut self, token: ChunkToken, request: ScrubRequest) {
+        self.operations
+            .push_back((token, Operation::Scrub(request.from.segment)));
     }
 
     fn remove_pieces(&mut self, token: ChunkToken, pieces: Vec<PieceId>) {

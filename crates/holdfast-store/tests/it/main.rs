@@ -10,6 +10,7 @@
 //! - `no_sync`: what `unsafe_no_sync` omits
 //! - `idle`: memory that threads return when the engine becomes idle
 //! - `remove`: removed chunks free their space and do not return
+//! - `scrub`: what a scrub reads, and which pieces it suspects
 //! - `old_copy`: rows go aside and pieces stay, also after a crash
 //! - `open`: data directories that cannot be used, and the errors for them
 
@@ -25,6 +26,7 @@ mod open;
 mod power_cut;
 mod refusing_disk;
 mod remove;
+mod scrub;
 mod subject;
 mod suite;
 mod workload;

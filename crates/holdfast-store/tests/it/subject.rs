@@ -10,7 +10,8 @@ use bytes::Bytes;
 use holdfast_core::types::erasure::{BLOCK_BYTES, Checksums, Piece, PieceBody, PieceChecksums, PieceId, PieceRange};
 use holdfast_core::types::ids::{BucketId, ChunkId, ObjectKey, PartId, Partition};
 use holdfast_core::types::storage::{
-    Batch, ChunkHeader, ChunkToken, ChunkWriteError, PieceSlice, ReadError, Space, Storage, Visit, WriteSeq,
+    Batch, ChunkHeader, ChunkToken, ChunkWriteError, PieceSlice, ReadError, ScrubFindings, Space, Storage, Visit,
+    WriteSeq,
 };
 use holdfast_store::memory::StoreEvent;
 use holdfast_store::{Completions, Engine, MemoryStore, OpenError, Options, StoreFailure};
@@ -113,6 +114,10 @@ impl Completions for Recorder {
 
     fn chunks_removed(&self, token: ChunkToken, result: Result<(), ChunkWriteError>) {
         self.record(StoreEvent::ChunksRemoved(token, result));
+    }
+
+    fn chunks_scrubbed(&self, token: ChunkToken, found: Box<ScrubFindings>) {
+        self.record(StoreEvent::ChunksScrubbed(token, found));
     }
 
     fn failed(&self, failure: StoreFailure) {
@@ -226,6 +231,7 @@ pub trait Subject {
     }
 }
 
+/// The tokens alternate between the classes, which must not change any result.
 pub fn next_token() -> ChunkToken {
     static NEXT: AtomicU32 = AtomicU32::new(1);
     ChunkToken(NEXT.fetch_add(1, Ordering::Relaxed).into())

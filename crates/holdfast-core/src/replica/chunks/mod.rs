@@ -25,7 +25,7 @@ use crate::types::erasure::{Piece, PieceBody, PieceId, PieceRange};
 use crate::types::fingerprint::Fingerprint;
 use crate::types::ids::{BucketId, ChunkId, NodeId, Partition};
 use crate::types::planted::Planted;
-use crate::types::storage::{ChunkHeader, ChunkToken, ReadError, Storage, StoredChunk, WriteSeq};
+use crate::types::storage::{ChunkHeader, ChunkToken, ReadError, ScrubRequest, Storage, StoredChunk, WriteSeq};
 use crate::wire::message::OpId;
 
 /// Who waits for a chunk.
@@ -218,6 +218,18 @@ impl Chunks<'_> {
             return;
         };
         self.io_mut().storage.read_piece(token, range);
+    }
+
+    /// Has the disk take the next step of a scrub.
+    pub(crate) fn scrub(&mut self, op: OpId, request: ScrubRequest) {
+        let token = self.state.token(ChunkWaiter::Own(op), DiskClass::Background);
+        self.io_mut().storage.scrub_chunks(token, request);
+    }
+
+    /// Whether the disk is still working on a request of this operation of a member.
+    pub(crate) fn is_serving(&self, member: NodeId, op: OpId) -> bool {
+        let mut waiters = self.state.waiting.values();
+        waiters.any(|waiter| matches!(*waiter, ChunkWaiter::Member(by, of, _) if (by, of) == (member, op)))
     }
 
     /// Returns who waited, once the disk has answered.

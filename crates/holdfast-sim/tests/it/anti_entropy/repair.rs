@@ -324,6 +324,26 @@ fn a_scrub_that_is_under_way_begins_anew() {
     assert_eq!(readable(&cluster, 0, Space::Bodies), Some(40));
 }
 
+#[test]
+fn a_scrub_continues_after_a_restart_and_repairs_what_lay_ahead() {
+    let mut cluster = three_with_keys(1);
+    (100..140).for_each(|number| write_chunk(&mut cluster, number));
+    let last = cluster.nodes[0].1.pieces().last().expect("it has some").id();
+    assert!(cluster.nodes[0].1.corrupt_piece(last));
+    let scrub = |cluster: &SmallCluster| cluster.nodes[0].0.disk_health().scrub;
+    while scrub(&cluster).chunks < 20 {
+        cluster.pass_to_next_timer();
+    }
+    cluster.restart(0);
+    cluster.pass_ms(SOON_MS);
+    let report = scrub(&cluster);
+    assert!(
+        report.chunks < 40 && report.damaged == 1 && !report.is_running,
+        "{report:?}"
+    );
+    assert!(cluster.nodes[0].1.has_piece(last));
+}
+
 /// All three nodes at once, as the command line requests it. Each has something that another one
 /// lacks.
 #[test]

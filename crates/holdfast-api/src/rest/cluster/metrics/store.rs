@@ -42,6 +42,11 @@ pub(super) fn write(page: &mut MetricsPage, node: &RunningNode) {
         store.longest_chunk_wait.as_secs_f64(),
     );
     page.single(
+        "holdfast_store_background_yielded_seconds_total",
+        "Time for which background work was held back, because clients waited for the disk.",
+        store.background_yielded.as_secs_f64(),
+    );
+    page.single(
         "holdfast_store_blocking_reads_total",
         "Reads for which the whole node waited for the disk.",
         store.blocking_reads,

@@ -1,0 +1,114 @@
+//! The segment to which records are appended: how it is created, reopened and written.
+
+use std::fs::{File, OpenOptions};
+use std::hash::{BuildHasher, Hasher, RandomState};
+use std::io;
+use std::os::unix::fs::FileExt;
+use std::sync::Arc;
+
+use holdfast_core::types::erasure::PieceBody;
+
+use super::direct::{AlignedBuffer, DIRECT_BYTES_MIN, DirectFile};
+use super::record::{SEGMENT_HEADER_BYTES, SegmentIdentity, encode_header, encode_segment_header};
+use super::{ALIGNMENT, ChunkLocation, SegmentFiles, SegmentNumber};
+use crate::disk::{Disk, WhichSync};
+
+/// The segment that grows.
+#[derive(Debug)]
+pub(super) struct OpenSegment {
+    pub identity: SegmentIdentity,
+    pub file: Arc<File>,
+    /// The same file for large records, if the file system supports direct writes.
+    pub direct: Option<DirectFile>,
+    /// Offset of the next record.
+    pub end: u64,
+}
+
+impl OpenSegment {
+    pub(super) fn write(
+        &mut self,
+        buffer: &mut AlignedBuffer,
+        location: &ChunkLocation,
+        body: &PieceBody,
+    ) -> io::Result<()> {
+        let header = encode_header(self.identity.salt, location, &body.checksums);
+        let body: &[u8] = &body.bytes;
+        if location.end() - location.offset >= DIRECT_BYTES_MIN
+            && let Some(direct) = &self.direct
+        {
+            match buffer.write_all_at(direct, [&header, body], location.offset) {
+                // The file system does not support direct writes after all.
+                Err(error) if error.kind() == io::ErrorKind::InvalidInput => self.direct = None,
+                written => return written,
+            }
+        }
+        self.file.write_all_at(&header, location.offset)?;
+        self.file.write_all_at(body, location.body_offset())
+    }
+}
+
+/// Where appending continues after a start.
+#[derive(Debug)]
+pub(crate) struct Tail {
+    pub(super) open: Option<OpenSegment>,
+    next: SegmentNumber,
+    pub(super) buffer: AlignedBuffer,
+}
+
+impl Tail {
+    pub(super) fn new(open: Option<OpenSegment>, next: SegmentNumber) -> Self {
+        Self {
+            open,
+            next,
+            buffer: AlignedBuffer::new(),
+        }
+    }
+
+    pub(super) fn create(&mut self, disk: &Disk, files: &SegmentFiles) -> io::Result<()> {
+        let identity = SegmentIdentity {
+            number: self.next,
+            salt: random_salt(),
+        };
+        let path = files.path(identity.number);
+        let file = disk.create_new(&path)?;
+        // From here on the number is in use, even if an error follows. The next start removes a
+        // file without records.
+        self.next = SegmentNumber(identity.number.0 + 1);
+        file.write_all_at(&encode_segment_header(identity), 0)?;
+        disk.sync_dir(WhichSync::SegmentDirectory, files.directory())?;
+        let file = Arc::new(file);
+        files.keep(identity.number, &file);
+        self.open = Some(OpenSegment {
+            identity,
+            file,
+            direct: DirectFile::open(&path),
+            end: SEGMENT_HEADER_BYTES,
+        });
+        Ok(())
+    }
+}
+
+/// Opens an unsealed segment after recovery.
+pub(super) fn reopen(files: &SegmentFiles, identity: SegmentIdentity, end: u64) -> io::Result<OpenSegment> {
+    let path = files.path(identity.number);
+    let file = OpenOptions::new().read(true).write(true).open(&path)?;
+    // `end` is aligned. The file may be shorter, if only padding is missing.
+    if file.metadata()?.len() > end {
+        file.set_len(end)?;
+    }
+    let file = Arc::new(file);
+    files.keep(identity.number, &file);
+    debug_assert!(end.is_multiple_of(ALIGNMENT), "records begin aligned");
+    Ok(OpenSegment {
+        identity,
+        file,
+        direct: DirectFile::open(&path),
+        end,
+    })
+}
+
+/// A random number that uploaders cannot guess. The standard library seeds its hash maps from the
+/// operating system, which is random enough for that.
+fn random_salt() -> u64 {
+    RandomState::new().build_hasher().finish()
+}

@@ -1,0 +1,71 @@
+//! The sum of the index entries of each segment, while a scrub is under way. The scrub compares it with the sum of
+//! the segment's records, and so finds missing records without a lookup for each.
+//!
+//! A scrub takes days, so removals subtract their entries. A sum that is wrong only makes its segment doubtful.
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher, RandomState};
+
+use holdfast_core::types::erasure::PieceId;
+use parking_lot::Mutex;
+
+use super::{ChunkLocation, SegmentNumber, index};
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct SegmentSum {
+    pub sum: u64,
+    /// The end of the last record. Later ones were written after the scrub began.
+    pub end: u64,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct SegmentSums {
+    /// Random, so that no upload can forge a record that makes up for a missing one.
+    hasher: RandomState,
+    state: Mutex<State>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    sums: BTreeMap<SegmentNumber, SegmentSum>,
+    /// Entries are added in the order of their ids.
+    last_added: Option<PieceId>,
+}
+
+impl SegmentSums {
+    pub(super) fn hash(&self, location: &ChunkLocation) -> u64 {
+        self.hasher
+            .hash_one((index::entry_key(location.id()), index::encode_entry(location)))
+    }
+
+    pub(super) fn clear(&self) {
+        *self.state.lock() = State::default();
+    }
+
+    pub(super) fn add(&self, entry: &ChunkLocation) {
+        let (hash, mut state) = (self.hash(entry), self.state.lock());
+        state.last_added = Some(entry.id());
+        let segment = state.sums.entry(entry.segment).or_default();
+        (segment.sum, segment.end) = (segment.sum.wrapping_add(hash), segment.end.max(entry.end()));
+    }
+
+    /// Subtracts an entry that is about to be removed, if it was added.
+    pub(super) fn subtract(&self, entry: &ChunkLocation) {
+        let mut state = self.state.lock();
+        if Some(entry.id()) <= state.last_added
+            && let Some(segment) = state.sums.get_mut(&entry.segment)
+            && entry.offset < segment.end
+        {
+            segment.sum = segment.sum.wrapping_sub(self.hash(entry));
+        }
+    }
+
+    pub(super) fn of(&self, number: SegmentNumber) -> SegmentSum {
+        self.state.lock().sums.get(&number).copied().unwrap_or_default()
+    }
+
+    /// The first segment from this one on that had entries.
+    pub(super) fn first_from(&self, from: SegmentNumber) -> Option<SegmentNumber> {
+        self.state.lock().sums.range(from..).next().map(|(number, _)| *number)
+    }
+}

@@ -1,0 +1,186 @@
+//! Decides when background work may use the disk. The time is an argument, so tests need no clock.
+//!
+//! Background work earns a fifth of the time that passes, as in a token bucket. It pays an estimate when an access
+//! begins, and the difference to the measured cost when it ends. If no client waits by then, the access is free.
+//!
+//! The cost is not the duration, most of which an access may spend behind others in the kernel. It is the larger of
+//! two measures. The busy time that no earlier completion has claimed is exact for one call on a disk with one arm.
+//! An equal part of the time that it shared with other accesses fits a job of many calls.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use holdfast_core::types::disk_class::CLIENT_WEIGHT;
+
+/// A client waits once its access has taken this long: half a rotation at 7,200 rpm. A faster disk limits nothing.
+const WAITING_FROM: Duration = Duration::from_millis(4);
+/// A client still counts as waiting for this long, because its next request needs a round trip to arrive.
+const ANTICIPATION: Duration = Duration::from_millis(10);
+/// While no client waits, accesses begin until they add up to this. A client that arrives waits behind them.
+const BACKLOG_MAX: Duration = Duration::from_millis(25);
+/// Limits the burst after a time without background work, in microseconds.
+const CREDIT_US_MAX: i64 = 25_000;
+/// Limits the pause after a long job to 2.5 s, which the members that wait for an answer tolerate. In microseconds.
+const DEBT_US_MAX: i64 = 500_000;
+/// The latest cost makes up one part in this many of the estimate.
+const SMOOTHING: u32 = 4;
+
+/// A kind of background work. The lanes take turns, so that one load does not wait behind fifty reads of a rebuild.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Lane {
+    Read,
+    Write,
+    Load,
+    Removal,
+    Scrub,
+}
+
+impl Lane {
+    pub(super) const COUNT: usize = 5;
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+pub(super) struct AccessId(u64);
+
+#[derive(Debug)]
+struct Access {
+    id: AccessId,
+    /// `None`: the access is a client's.
+    lane: Option<Lane>,
+    begun: Duration,
+    /// The value of [`DiskShare::equal_part`] at that time.
+    equal_part: Duration,
+    prepaid: Duration,
+}
+
+#[derive(Debug, Default)]
+struct LaneState {
+    is_waiting: bool,
+    running_count: usize,
+    estimate: Duration,
+    last_begun: AccessId,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct DiskShare {
+    now: Duration,
+    /// Oldest first.
+    running: VecDeque<Access>,
+    last_id: AccessId,
+    lanes: [LaneState; Lane::COUNT],
+    /// The disk time that background work has earned and not spent, in microseconds.
+    balance_us: i64,
+    /// The sum of the estimates of all running background accesses.
+    prepaid: Duration,
+    /// Grows by the time that passes, divided by the number of running accesses.
+    equal_part: Duration,
+    /// Busy time that no completed access has claimed.
+    unclaimed: Duration,
+    anticipated_until: Duration,
+    pub(super) yielded: Duration,
+    pub(super) is_stopped: bool,
+}
+
+impl DiskShare {
+    /// Begins an access of a lane or, without one, of a client. `None`: the caller must ask again until it succeeds.
+    pub(super) fn try_begin(&mut self, now: Duration, lane: Option<Lane>) -> Option<AccessId> {
+        self.advance(now);
+        let (id, mut prepaid) = (AccessId(self.last_id.0 + 1), Duration::ZERO);
+        if let Some(index) = lane.map(|lane| lane as usize) {
+            self.lanes[index].is_waiting = true;
+            if self.next_lane() != Some(index) && !self.is_stopped {
+                return None;
+            }
+            let state = &mut self.lanes[index];
+            (state.is_waiting, state.last_begun, prepaid) = (false, id, state.estimate);
+            state.running_count += 1;
+            self.prepaid += prepaid;
+            self.balance_us -= micros(prepaid);
+        }
+        self.last_id = id;
+        self.running.push_back(Access {
+            id,
+            lane,
+            begun: now,
+            equal_part: self.equal_part,
+            prepaid,
+        });
+        Some(id)
+    }
+
+    /// Ends an access, unless it has ended already.
+    pub(super) fn end(&mut self, now: Duration, id: AccessId) {
+        self.advance(now);
+        let index = self.running.binary_search_by_key(&id, |access| access.id);
+        let Some(access) = index.ok().and_then(|index| self.running.remove(index)) else {
+            return;
+        };
+        let took = now.saturating_sub(access.begun);
+        // A read from the cache must not claim the time of the access that occupies the arm.
+        let claimed = self.unclaimed.min(took);
+        self.unclaimed -= claimed;
+        let Some(lane) = access.lane else {
+            if took >= WAITING_FROM {
+                self.anticipated_until = now + ANTICIPATION;
+            }
+            return;
+        };
+        let cost = claimed.max(self.equal_part - access.equal_part);
+        let cost = cost.min(Duration::from_micros(DEBT_US_MAX.unsigned_abs()));
+        let state = &mut self.lanes[lane as usize];
+        state.running_count -= 1;
+        state.estimate = (state.estimate * (SMOOTHING - 1) + cost) / SMOOTHING;
+        self.prepaid -= access.prepaid;
+        let due_us = if self.do_clients_wait() { micros(cost) } else { 0 };
+        self.earn(micros(access.prepaid) - due_us);
+    }
+
+    /// When the oldest running access of a lane began.
+    pub(super) fn oldest_in(&self, lane: Lane) -> Option<Duration> {
+        Some(self.running.iter().find(|access| access.lane == Some(lane))?.begun)
+    }
+
+    fn advance(&mut self, now: Duration) {
+        let passed = now.saturating_sub(self.now);
+        if self.balance_us < 0 && self.lanes.iter().any(|lane| lane.is_waiting) && self.do_clients_wait() {
+            self.yielded += passed;
+        }
+        self.now = now;
+        self.earn(micros(passed / (CLIENT_WEIGHT + 1)));
+        match passed.checked_div(self.running.len() as u32) {
+            Some(part) => (self.equal_part, self.unclaimed) = (self.equal_part + part, self.unclaimed + passed),
+            None => self.unclaimed = Duration::ZERO,
+        }
+    }
+
+    fn earn(&mut self, earned_us: i64) {
+        self.balance_us = (self.balance_us + earned_us).clamp(-DEBT_US_MAX, CREDIT_US_MAX);
+    }
+
+    fn do_clients_wait(&self) -> bool {
+        let oldest = self.running.iter().find(|access| access.lane.is_none());
+        self.now < self.anticipated_until || oldest.is_some_and(|access| access.begun + WAITING_FROM <= self.now)
+    }
+
+    /// The index of the lane that may begin now: of those that wait, the one whose last turn was longest ago.
+    fn next_lane(&self) -> Option<usize> {
+        let do_clients_wait = self.do_clients_wait();
+        let may_begin = |index: &usize| match self.lanes[*index].running_count {
+            _ if do_clients_wait && self.balance_us < 0 => false,
+            0 => true,
+            // Writes gather meanwhile, and share the next sync.
+            _ if *index == Lane::Write as usize => false,
+            // A second access keeps the disk busy, and lets the lane pass one that hangs.
+            1 => true,
+            _ => do_clients_wait || self.prepaid < BACKLOG_MAX,
+        };
+        let waiting = (0..Lane::COUNT).filter(|index| self.lanes[*index].is_waiting);
+        waiting
+            .filter(may_begin)
+            .min_by_key(|index| self.lanes[*index].last_begun)
+    }
+}
+
+const fn micros(time: Duration) -> i64 {
+    time.as_micros() as i64
+}
