@@ -159,7 +159,12 @@ impl Socket {
     ) -> std::io::Result<(TcpStream, SocketAddr)> {
         match self {
             Self::Own(socket) => socket.accept().await,
-            Self::Shared(socket, backend) => socket.accept(open_count, || Unfit::of(backend).max(reluctance())).await,
+            Self::Shared(socket, backend) => {
+                let memory = || backend.client.is_short_of_body_memory().then_some(Unfit::ShortOfMemory);
+                socket
+                    .accept(open_count, || Unfit::of(backend).max(reluctance()).or_else(memory))
+                    .await
+            }
         }
     }
 

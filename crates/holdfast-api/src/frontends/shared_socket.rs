@@ -8,7 +8,8 @@
 //!
 //! **Invariant**: a worker never shuts the socket down, which would end it for all. It only closes its duplicate.
 //!
-//! **Weak**: the pause delays a new connection by up to 7 ms. Connections are balanced, their requests are not.
+//! **Weak**: the pause delays a new connection by up to 7 ms, or 25 ms while all workers are short of memory.
+//! Connections are balanced, their requests are not.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -33,6 +34,8 @@ const BACKLOG_POLL_INTERVAL: Duration = Duration::from_millis(5);
 /// Why a worker leaves new connections to the others. The gravest reason is the greatest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(super) enum Unfit {
+    /// A large body would wait for memory. Other requests would not, so it keeps its connections.
+    ShortOfMemory,
     /// Its shutdown is announced, but it still serves every request.
     Draining,
     /// Its readiness check fails, for example because its disk is full.
@@ -57,6 +60,7 @@ impl Unfit {
     /// longer, so that the least unfit worker gets them.
     const fn patience(self) -> Duration {
         Duration::from_millis(match self {
+            Self::ShortOfMemory => 25,
             Self::Draining => 50,
             Self::NotReady => 200,
             Self::AtConnectionLimit => 400,
@@ -125,13 +129,15 @@ impl SharedSocket {
                 readiness.clear_ready();
                 continue;
             }
-            if let Some(unfit) = unfit() {
+            // A burst keeps the backlog filled although others have memory, so that reason only lengthens the pauses.
+            let unfit = unfit();
+            if let Some(unfit) = unfit.filter(|unfit| *unfit > Unfit::ShortOfMemory) {
                 if self.filled_since.get_or_insert_with(Instant::now).elapsed() < unfit.patience() {
                     sleep(BACKLOG_POLL_INTERVAL).await;
                     continue;
                 }
             } else if self.batch_left == 0 {
-                let pause = pause_before_accept(open_count);
+                let pause = unfit.map_or_else(|| pause_before_accept(open_count), Unfit::patience);
                 if !pause.is_zero() {
                     tokio::time::sleep_until(*self.pause_ends.get_or_insert_with(|| Instant::now() + pause)).await;
                 }
@@ -185,6 +191,7 @@ mod tests {
             ((8, None), (1, None)),
             ((0, Some(Unfit::Draining)), (1_000, None)),
             ((0, Some(Unfit::AtConnectionLimit)), (1_000, None)),
+            ((0, Some(Unfit::ShortOfMemory)), (1_000, None)),
             ((0, stalled), (0, full)),
         ] {
             let ([mut first, mut second], _client) = two_workers();

@@ -105,6 +105,13 @@ impl FairPool {
         self.0.lock().is_wanted_from(tenant)
     }
 
+    /// Whether a tenant waits, or one that holds something would have to wait for this amount.
+    #[must_use]
+    pub fn is_short_of(&self, amount: usize) -> bool {
+        let state = self.0.lock();
+        !state.waiting.is_empty() || state.held.keys().any(|tenant| !state.fits(*tenant, amount))
+    }
+
     fn enqueue(&self, tenant: Tenant, amount: usize, granted: oneshot::Sender<()>) -> PoolShare {
         let mut state = self.0.lock();
         state.last_ticket += 1;
@@ -222,6 +229,14 @@ mod tests {
             drop(held);
             assert!(pool.try_reserve(RED, usize::MAX).is_some(), "all was returned");
         }
+    }
+
+    #[test]
+    fn a_pool_is_short_once_a_tenant_has_its_share() {
+        let pool = FairPool::new(64, 3);
+        assert!(!pool.is_short_of(100));
+        let _held = pool.try_reserve(RED, 40);
+        assert!(!pool.is_short_of(8) && pool.is_short_of(9));
     }
 
     #[tokio::test(start_paused = true)]

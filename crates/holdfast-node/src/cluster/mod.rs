@@ -240,6 +240,12 @@ impl ClusterClient {
         self.inner.handler.handle(request, deadline_ms, what).await
     }
 
+    /// Whether one more large upload or download might have to wait for memory.
+    #[must_use]
+    pub fn is_short_of_body_memory(&self) -> bool {
+        self.inner.bodies.is_short()
+    }
+
     /// The size of the cluster.
     pub async fn cluster_size(&self) -> Result<ClusterSize, ReadFault> {
         self.inner.handler.cluster_size().await

@@ -23,6 +23,9 @@ const SHARE_FACTOR: usize = 3;
 /// of large messages (64 MiB), which drops what does not fit.
 const FAR_AHEAD_BYTES_MAX: usize = 48 << 20;
 
+/// The most that one body reserves before it begins: a chunk, as much parity, and the buffers of its connection.
+const LARGE_BODY_BYTES: usize = 10 << 20;
+
 /// Memory for bodies in transit.
 pub(in crate::cluster) struct BodyMemory {
     /// For uploads.
@@ -37,6 +40,10 @@ pub(in crate::cluster) struct BodyMemory {
 }
 
 impl BodyMemory {
+    pub(in crate::cluster) fn is_short(&self) -> bool {
+        self.incoming.is_short_of(LARGE_BODY_BYTES) || self.outgoing.is_short_of(LARGE_BODY_BYTES)
+    }
+
     /// Memory for bodies of this many bytes together.
     pub(in crate::cluster) fn new(bytes_max: u64) -> Self {
         let half = usize::try_from((bytes_max / 2).max(BYTES_MIN)).unwrap_or(usize::MAX);
