@@ -3,6 +3,7 @@
 //! ```text
 //! LOCK        locked with flock by the process that uses the directory; empty
 //! FORMAT      the format of the store; created last, so the rest is complete if it exists
+//! METADATA    says that the rows lie on another device (module `rows_link`)
 //! PROBE       one page that tests the disk (module `probe`); only with a watchdog
 //! rows/       fjall: all keyspaces and the journal
 //! segments/   chunks
@@ -21,7 +22,7 @@
 //! also syncs those above it, which an earlier process may have created.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io::{self, Read, Write};
+use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -30,6 +31,7 @@ use parking_lot::Mutex;
 
 use crate::disk::{Disk, WhichSync};
 use crate::open_error::OpenError;
+use crate::rows_link::LINK_FILE;
 
 /// The number in the file `FORMAT`. A store keeps the oldest format that its contents allow, so that an operator
 /// can go back to an earlier release.
@@ -48,18 +50,26 @@ impl StoreFormat {
 }
 
 pub(crate) const NEXT_ROWS: &str = "rows.next";
+/// Added to the number in `FORMAT` while the rows lie on a metadata device, so that earlier releases refuse the store.
+const SPLIT_FORMAT_OFFSET: u32 = 100;
 const FORMAT_PREFIX: &str = "holdfast-store ";
 
 /// Whether a directory contains a store, complete or damaged.
 #[must_use]
 pub fn store_exists(root: &Path) -> bool {
-    root.join("FORMAT").exists() || root.join("rows").exists()
+    ["FORMAT", "rows", LINK_FILE]
+        .iter()
+        .any(|name| root.join(name).exists())
 }
 
 /// A data directory that this process has locked.
 #[derive(Debug)]
 pub(crate) struct DataDir {
     root: PathBuf,
+    /// The directory that contains `rows`.
+    pub rows_home: PathBuf,
+    /// Whether `FORMAT` says, or will say, that the rows lie on a metadata device.
+    is_split: bool,
     /// Whether `FORMAT` was missing. Only then may the stores inside be empty or incomplete.
     pub is_new: bool,
     /// The format at the time of the open.
@@ -72,11 +82,13 @@ impl DataDir {
     /// Locks the directory, and creates it if it is missing.
     pub(crate) fn open(disk: &Disk, root: &Path) -> Result<Self, OpenError> {
         make_root(disk, root)
-            .and_then(|()| fs::canonicalize(root))
-            .and_then(|whole| sync_above(disk, root, &whole))
+            .and_then(|()| root.join("FORMAT").try_exists())
+            .and_then(|is_complete| if is_complete { Ok(()) } else { disk.sync_ancestors(root) })
             .map_err(|error| OpenError::from_io(root, error))?;
         let lock = lock(root)?;
-        let format = read_format(root)?;
+        let number = read_format(root)?;
+        let is_split = number > Some(SPLIT_FORMAT_OFFSET);
+        let format = number.map(|number| number - format_offset(is_split));
         if let Some(found) = format
             && found > StoreFormat::NEWEST as u32
         {
@@ -86,21 +98,31 @@ impl DataDir {
                 supported: StoreFormat::NEWEST as u32,
             });
         }
-        let data_dir = Self {
+        Ok(Self {
+            rows_home: root.to_path_buf(),
+            is_split,
             root: root.to_path_buf(),
             is_new: format.is_none(),
             format: format.unwrap_or(StoreFormat::First as u32),
             lock: Arc::new(lock),
-        };
-        for directory in [data_dir.rows(), data_dir.segments()] {
+        })
+    }
+
+    /// Requires `rows` and `segments`, or creates them in a new store.
+    pub(crate) fn check_subdirectories(&self, disk: &Disk) -> Result<(), OpenError> {
+        for directory in [self.rows(), self.segments()] {
             match fs::metadata(&directory) {
                 Ok(found) if found.is_dir() => {}
                 Ok(_) => return Err(OpenError::NotADirectory { path: directory }),
-                Err(_) if directory == data_dir.rows() && root.join(NEXT_ROWS).exists() => {}
+                Err(_) if directory == self.rows() && self.rows_home.join(NEXT_ROWS).exists() => {}
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {
-                    if !data_dir.is_new {
+                    if !self.is_new {
                         let name = directory.file_name().unwrap_or_default().display();
-                        return Err(OpenError::damaged(root, format!("its subdirectory {name} is missing")));
+                        let parent = directory.parent().unwrap_or(&self.root);
+                        return Err(OpenError::damaged(
+                            parent,
+                            format!("its subdirectory {name} is missing"),
+                        ));
                     }
                     disk.create_dir(&directory)
                         .map_err(|error| OpenError::from_io(&directory, error))?;
@@ -108,11 +130,20 @@ impl DataDir {
                 Err(error) => return Err(OpenError::from_io(&directory, error)),
             }
         }
-        if data_dir.is_new {
-            let rows = data_dir.rows();
+        if self.is_new {
+            let rows = self.rows();
             remove_empty_journal(&rows).map_err(|error| OpenError::from_io(&rows, error))?;
         }
-        Ok(data_dir)
+        Ok(())
+    }
+
+    /// Records durably in `FORMAT` whether the rows lie on a metadata device.
+    pub(crate) fn set_split(&mut self, disk: &Disk, is_split: bool) -> io::Result<()> {
+        if std::mem::replace(&mut self.is_split, is_split) == is_split || self.is_new {
+            return Ok(());
+        }
+        write_format(disk, &self.root, self.format_file(disk).get(), is_split)?;
+        disk.sync_dir(WhichSync::Root, &self.root)
     }
 
     /// Keeps the directory locked for as long as the result lives.
@@ -124,13 +155,17 @@ impl DataDir {
     /// were opened and found empty.
     pub(crate) fn finish(&mut self, disk: &Disk) -> Result<(), OpenError> {
         let written = if self.is_new {
-            write_format(disk, &self.root, StoreFormat::First)
+            write_format(disk, &self.root, StoreFormat::First, self.is_split)
         } else {
             Ok(())
         };
         written
             .and_then(|()| disk.sync_dir(WhichSync::Root, &self.root))
             .map_err(|error| OpenError::from_io(&self.root, error))?;
+        if self.is_split {
+            let synced = disk.sync_dir(WhichSync::Root, &self.rows_home);
+            synced.map_err(|error| OpenError::from_io(&self.rows_home, error))?;
+        }
         self.is_new = false;
         Ok(())
     }
@@ -139,6 +174,7 @@ impl DataDir {
         FormatFile {
             disk: disk.clone(),
             root: self.root.clone(),
+            is_split: self.is_split,
             number: AtomicU32::new(self.format),
             raising: Mutex::new(()),
         }
@@ -149,7 +185,7 @@ impl DataDir {
     }
 
     pub(crate) fn rows(&self) -> PathBuf {
-        self.root.join("rows")
+        self.rows_home.join("rows")
     }
 
     pub(crate) fn segments(&self) -> PathBuf {
@@ -161,6 +197,7 @@ impl DataDir {
 pub(crate) struct FormatFile {
     disk: Disk,
     root: PathBuf,
+    is_split: bool,
     /// The format that is durable.
     number: AtomicU32,
     /// Writers of rows and of fragments may raise the format at the same time.
@@ -185,7 +222,7 @@ impl FormatFile {
         if self.get() >= format {
             return Ok(());
         }
-        write_format(&self.disk, &self.root, format)?;
+        write_format(&self.disk, &self.root, format, self.is_split)?;
         self.disk.sync_dir(WhichSync::Root, &self.root)?;
         self.number.store(format as u32, Ordering::Release);
         tracing::info!(
@@ -197,16 +234,13 @@ impl FormatFile {
 }
 
 /// The caller must sync the directory.
-pub(crate) fn write_format(disk: &Disk, root: &Path, format: StoreFormat) -> io::Result<()> {
-    let aside = root.join("FORMAT.new");
-    match fs::remove_file(&aside) {
-        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-        _ => {}
-    }
-    let mut file = disk.create_new(&aside)?;
-    writeln!(file, "{FORMAT_PREFIX}{}", format as u32)?;
-    disk.sync_data(WhichSync::FormatData, &aside, &file)?;
-    disk.rename(&aside, &root.join("FORMAT"))
+pub(crate) fn write_format(disk: &Disk, root: &Path, format: StoreFormat, is_split: bool) -> io::Result<()> {
+    let number = format as u32 + format_offset(is_split);
+    disk.replace(&root.join("FORMAT"), &format!("{FORMAT_PREFIX}{number}\n"))
+}
+
+const fn format_offset(is_split: bool) -> u32 {
+    if is_split { SPLIT_FORMAT_OFFSET } else { 0 }
 }
 
 /// Removes an empty journal from a database that was never completed.
@@ -215,7 +249,7 @@ pub(crate) fn write_format(disk: &Disk, root: &Path, format: StoreFormat) -> io:
 /// directory with the former but not the latter. A process that was killed in between could never
 /// start again. An empty journal without a mark and without tables can have no other cause; fjall
 /// judges everything else.
-fn remove_empty_journal(rows: &Path) -> io::Result<()> {
+pub(crate) fn remove_empty_journal(rows: &Path) -> io::Result<()> {
     let journal = rows.join("0.jnl");
     if rows.join("version").try_exists()? || !journal.try_exists()? {
         return Ok(());
@@ -261,24 +295,6 @@ fn make_root(disk: &Disk, root: &Path) -> io::Result<()> {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),
         other => other,
     }
-}
-
-/// Syncs all directories above a new data directory, so that the names on the way to it are
-/// durable.
-fn sync_above(disk: &Disk, root: &Path, whole: &Path) -> io::Result<()> {
-    if root.join("FORMAT").try_exists()? {
-        return Ok(());
-    }
-    for directory in whole.ancestors().skip(1) {
-        match disk.sync_dir(WhichSync::Parent, directory) {
-            // This process cannot have created it.
-            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => break,
-            // The file system cannot sync a directory (proc, some mounts).
-            Err(error) if error.kind() == io::ErrorKind::InvalidInput => {}
-            other => other?,
-        }
-    }
-    Ok(())
 }
 
 fn lock(root: &Path) -> Result<File, OpenError> {

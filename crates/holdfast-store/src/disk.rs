@@ -8,10 +8,11 @@
 //! tables and manifests itself, and the test relies on that.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
-use std::io;
+use std::io::{self, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use holdfast_core::types::disk_class::DiskClass;
 use rustix::fs::Advice;
@@ -34,7 +35,7 @@ pub enum WhichSync {
     DeadRecords,
     /// The directory of the segments, before the first chunk in a new segment is reported.
     SegmentDirectory,
-    /// The format file, before it is renamed.
+    /// The format file, before it is renamed. Also the files that tie rows to a metadata device, or move there.
     FormatData,
     /// The data directory with the format file and the subdirectories, before it is used.
     Root,
@@ -109,6 +110,8 @@ pub struct Disk {
     /// The queues of the disks that hold the segments and the rows, which are usually the same.
     pub(crate) queue: Arc<DiskQueue>,
     pub(crate) row_queue: Arc<DiskQueue>,
+    /// Set by each sync of new or removed records, for the module `metadata::generation`.
+    pub(crate) have_segments_changed: Arc<AtomicBool>,
     #[cfg(feature = "planted")]
     pub(crate) skip_sync: Option<WhichSync>,
     #[cfg(feature = "planted")]
@@ -144,6 +147,37 @@ impl Disk {
         Ok(())
     }
 
+    /// Replaces a small file atomically. The caller must sync the directory.
+    pub(crate) fn replace(&self, path: &Path, text: &str) -> io::Result<()> {
+        let aside = path.with_extension("new");
+        self.remove_if_present(&aside)?;
+        let mut file = self.create_new(&aside)?;
+        file.write_all(text.as_bytes())?;
+        self.sync_data(WhichSync::FormatData, &aside, &file)?;
+        self.rename(&aside, path)
+    }
+
+    pub(crate) fn remove_if_present(&self, path: &Path) -> io::Result<()> {
+        match self.watchdog.watch("removing a file", || fs::remove_file(path)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            other => other,
+        }
+    }
+
+    /// Makes the names on the way to a new directory durable.
+    pub(crate) fn sync_ancestors(&self, path: &Path) -> io::Result<()> {
+        for directory in fs::canonicalize(path)?.ancestors().skip(1) {
+            match self.sync_dir(WhichSync::Parent, directory) {
+                // This process cannot have created it.
+                Err(error) if error.kind() == io::ErrorKind::PermissionDenied => break,
+                // The file system cannot sync a directory (proc, some mounts).
+                Err(error) if error.kind() == io::ErrorKind::InvalidInput => {}
+                other => other?,
+            }
+        }
+        Ok(())
+    }
+
     /// Makes a file's bytes durable, and its metadata as far as they are needed to read them
     /// (fdatasync).
     pub(crate) fn sync_data(&self, which: WhichSync, path: &Path, file: &File) -> io::Result<()> {
@@ -169,6 +203,9 @@ impl Disk {
 
     #[cfg_attr(not(feature = "planted"), expect(unused_variables, reason = "only tests watch"))]
     fn sync(&self, which: WhichSync, path: &Path, sync: impl FnOnce() -> io::Result<()>) -> io::Result<()> {
+        if matches!(which, WhichSync::SegmentData | WhichSync::DeadRecords) {
+            self.have_segments_changed.store(true, Ordering::Relaxed);
+        }
         if self.unsafe_no_sync && which.is_of_writes() {
             return Ok(());
         }

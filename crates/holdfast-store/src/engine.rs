@@ -28,24 +28,25 @@ use holdfast_core::wire::load::Load;
 use crate::chunks::{CachedRead, ChunkAppender, ChunkReader, RemovalTarget, RemoveJob, SegmentFiles, WriteJob};
 use crate::chunks::{Scrubber, finish_drops, list_chunks, recover};
 use crate::completions::{ChunkSlice, Completions, StoreFailure};
-use crate::data_dir::{DataDir, StoreFormat};
+use crate::data_dir::StoreFormat;
 use crate::disk::Disk;
 use crate::disk_queue::Lane;
 use crate::gauge::DiskGauge;
 use crate::journal::Journal;
 use crate::loaded::LoadedRows;
 use crate::loss::LossMarker;
+use crate::metadata::{Generation, place_rows};
 use crate::nowait::if_cached;
 use crate::old_copy::set_rows_aside;
 use crate::open_error::OpenError;
+use crate::opening::{free_space, guard_metadata, open_watched, require_empty};
 use crate::options::Options;
 use crate::piece::NewBody;
-use crate::probe;
 use crate::read_pool::{ReadPool, unless_panicked};
 use crate::rows::{KeyspaceId, RowStore};
 use crate::space::{DiskBytes, FreeSpace, open_ballast};
 use crate::sync::Syncer;
-use crate::watchdog::{Watchdog, WatchdogOwner};
+use crate::watchdog::WatchdogOwner;
 use crate::write_queue::QueuedChange;
 
 /// The durable state of a node. Clones share it.
@@ -67,6 +68,8 @@ struct Shared {
     disk: Disk,
     completions: Arc<dyn Completions>,
     loss: Arc<LossMarker>,
+    /// Only with a metadata device.
+    generation: Option<Arc<Generation>>,
     distrusts_page_cache: bool,
     /// The threads that load rows.
     loaders: ReadPool,
@@ -107,6 +110,8 @@ impl Engine {
         let ballast = options.ballast.then(|| open_ballast(directory));
         let loss = LossMarker::open(&disk, directory).map_err(|error| OpenError::from_io(directory, error))?;
         let loss = Arc::new(loss);
+        let generation = place_rows(&disk, &mut data_dir, options, &loss)?;
+        let metadata_ballast = guard_metadata(&disk, &data_dir, options)?;
         set_rows_aside(&disk, &data_dir, options, &loss)?;
         let rows = RowStore::open(&disk, &data_dir.rows(), data_dir.is_new, options, &loss)?;
         let rows = Arc::new(rows.holding(data_dir.share_lock()));
@@ -124,12 +129,7 @@ impl Engine {
             journal.sync().map_err(of_rows)?;
         }
 
-        let merging = Arc::clone(&rows);
-        let space = FreeSpace::new(
-            data_dir.segments(),
-            options.reserve_bytes,
-            Box::new(move |reserve| reserve.max(merging.merge_bytes_max()) + merging.unflushed_bytes()),
-        );
+        let space = free_space(&data_dir, options, Arc::clone(&rows), metadata_ballast);
         let space = Arc::new(space.with_ballast(ballast));
         let syncer = Arc::new(Syncer::new(
             options,
@@ -167,6 +167,7 @@ impl Engine {
             disk,
             completions,
             loss,
+            generation,
             distrusts_page_cache: options.distrusts_page_cache,
             loaders: ReadPool::new("store-load", options),
             loads_from_disk: AtomicU64::new(0),
@@ -351,6 +352,14 @@ impl Engine {
         }
     }
 
+    /// Call this after the last sync of a run: the next open then notices an earlier copy of the data disk or of the
+    /// metadata device (rule K7). It waits for both.
+    pub fn mark_end(&self) {
+        if let Some(generation) = &self.shared.generation {
+            generation.raise_or_warn();
+        }
+    }
+
     /// Releases the memory that only makes answers faster. Call this when the node is idle, and
     /// then have the allocator return the memory to the system. Blocks while it frees every cached block.
     pub fn enter_idle(&self) {
@@ -503,45 +512,6 @@ impl Storage for Engine {
     }
 }
 
-/// Locks the data directory, with the watchdog running. Recovery may rightly take longer than one operation may, so
-/// it is not watched as a whole: the probe runs beside it.
-fn open_watched(
-    directory: &Path,
-    options: &Options,
-    completions: Arc<dyn Completions>,
-) -> Result<(Disk, DataDir, WatchdogOwner), OpenError> {
-    let open_error = |error| OpenError::from_io(directory, error);
-    let owner = Watchdog::start(options.operation_time_max, move |failure| completions.failed(failure));
-    let owner = owner.map_err(open_error)?;
-    let disk = Disk {
-        watchdog: owner.0.clone(),
-        ..options.disk()
-    };
-    let data_dir = owner.0.watch("opening the store", || DataDir::open(&disk, directory))?;
-    if let Some(time_max) = options.operation_time_max {
-        probe::start(directory, &owner.0, time_max).map_err(open_error)?;
-    }
-    Ok((disk, data_dir, owner))
-}
-
-/// Refuses a directory that has data but no `FORMAT` file. Without data, its creation was
-/// interrupted.
-fn require_empty(data_dir: &DataDir, rows: &RowStore, files: &SegmentFiles) -> Result<(), OpenError> {
-    let empty = rows
-        .is_empty()
-        .map_err(|error| OpenError::from_fjall(&data_dir.rows(), error))?
-        && files
-            .is_empty()
-            .map_err(|error| OpenError::from_io(&data_dir.segments(), error))?;
-    if empty {
-        return Ok(());
-    }
-    Err(OpenError::damaged(
-        data_dir.root(),
-        "it contains data, but its file FORMAT is missing",
-    ))
-}
-
 /// The engine's threads. Dropping this ends them.
 struct Threads {
     shared: Arc<Shared>,
@@ -556,7 +526,10 @@ impl Threads {
         self.spawn("store-sync", move || syncer.run(journal, &rows))?;
         let shared = Arc::clone(&self.shared);
         self.spawn("store-reclaim", move || {
-            shared.syncer.reclaimer.run(&shared.rows, &shared.space, on_idle);
+            shared
+                .syncer
+                .reclaimer
+                .run(&shared.rows, shared.space.of_rows(), on_idle);
         })?;
         let appender = Arc::clone(&self.shared.appender);
         self.spawn("store-append", move || appender.run(tail))

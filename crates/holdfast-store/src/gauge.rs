@@ -7,7 +7,7 @@ use crate::rows::RowStore;
 use crate::space::{DiskBytes, FreeSpace};
 
 /// The unit of `st_blocks`.
-const BLOCK_BYTES: u64 = 512;
+pub(crate) const BLOCK_BYTES: u64 = 512;
 
 /// Measures the disk of an engine, and cannot change what it stores.
 pub struct DiskGauge {
@@ -20,6 +20,14 @@ impl DiskGauge {
     #[must_use]
     pub fn disk_bytes(&self) -> Option<DiskBytes> {
         self.space.disk_bytes()
+    }
+
+    /// The space of the metadata device, and whether it refuses new data. `None`: the store has none.
+    #[must_use]
+    pub fn metadata_device(&self) -> Option<(DiskBytes, bool)> {
+        let device = self.space.metadata.as_ref()?;
+        let unknown = DiskBytes { used: 0, total: 0 };
+        Some((device.disk_bytes().unwrap_or(unknown), device.is_full()))
     }
 
     /// Stores on one file system of a machine have the same device.

@@ -31,6 +31,7 @@ mod ballast;
 mod data_dir;
 mod journal;
 mod loss;
+mod rows_link;
 mod space;
 
 // Layer: rows, and their group commit.
@@ -42,9 +43,11 @@ mod rows;
 mod sync;
 mod write_queue;
 
-// Layer: chunks.
+// Layer: chunks, and the steps of an open.
 mod chunks;
+mod metadata;
 mod old_copy;
+mod opening;
 
 // Layer: the stores.
 mod buffered;
@@ -61,8 +64,9 @@ pub use gauge::DiskGauge;
 pub use loaded::LoadedRows;
 pub use memory::MemoryStore;
 pub use old_copy::{condemn_rows, old_copies};
-pub use open_error::OpenError;
-pub use options::Options;
+pub use open_error::{MetadataFault, OpenError};
+pub use options::{MetadataOptions, MetadataPlace, MetadataRepair, Options};
+pub use rows_link::rows_home;
 pub use space::DiskBytes;
 
 #[cfg(feature = "planted")]

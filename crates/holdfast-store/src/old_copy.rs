@@ -26,24 +26,25 @@ use crate::loss::LossMarker;
 use crate::open_error::OpenError;
 use crate::options::Options;
 use crate::rows::{KeyspaceId, RowStore};
+use crate::rows_link::rows_home;
 
-const OLD_COPY_PREFIX: &str = "old-copy-";
+pub(crate) const OLD_COPY_PREFIX: &str = "old-copy-";
 /// An entry of the index has at most some kilobytes, so a batch stays below a memtable.
-const ROWS_PER_BATCH: usize = 1_024;
+pub(crate) const ROWS_PER_BATCH: usize = 1_024;
 /// Sorts above every key of the keyspaces that are copied.
-const END: &[u8] = &[u8::MAX; 32];
+pub(crate) const END: &[u8] = &[u8::MAX; 32];
 
 /// Has the next open of this store put its rows aside.
 pub fn condemn_rows(root: &Path) -> io::Result<()> {
-    let disk = Options::default().disk();
-    ensure_dir(&disk, &root.join(NEXT_ROWS))?;
-    disk.sync_dir(WhichSync::Root, root)
+    let (disk, home) = (Options::default().disk(), rows_home(root)?);
+    ensure_dir(&disk, &home.join(NEXT_ROWS))?;
+    disk.sync_dir(WhichSync::Root, &home)
 }
 
 /// The rows that a store has put aside, each with its number, the latest first. Each can be opened as a store.
 pub fn old_copies(root: &Path) -> io::Result<Vec<(u32, PathBuf)>> {
     let mut copies = Vec::new();
-    for entry in fs::read_dir(root)? {
+    for entry in fs::read_dir(rows_home(root)?)? {
         let path = entry?.path();
         let name = path.file_name().and_then(|name| name.to_str());
         if let Some(number) = name.and_then(|name| name.strip_prefix(OLD_COPY_PREFIX)?.parse().ok())
@@ -63,7 +64,7 @@ pub(crate) fn set_rows_aside(
     options: &Options,
     loss: &LossMarker,
 ) -> Result<(), OpenError> {
-    let (rows, next) = (data_dir.rows(), data_dir.root().join(NEXT_ROWS));
+    let (rows, next) = (data_dir.rows(), data_dir.rows_home.join(NEXT_ROWS));
     let failed = |error| OpenError::from_io(&next, error);
     if !next.try_exists().map_err(failed)? {
         return Ok(());
@@ -78,7 +79,7 @@ pub(crate) fn set_rows_aside(
         drop((old, new));
         move_rows(disk, data_dir).map_err(failed)?;
     }
-    // The caller syncs the directory before it uses the store.
+    // The caller syncs the home of the rows before it uses them.
     disk.rename(&next, &rows).map_err(failed)
 }
 
@@ -125,19 +126,19 @@ fn copy_range(old: &RowStore, new: &RowStore, id: KeyspaceId, from: &[u8], to: &
 
 /// Step 3. The target is durable before the rows move, or a power cut could leave them without a name.
 fn move_rows(disk: &Disk, data_dir: &DataDir) -> io::Result<()> {
-    let root = data_dir.root();
+    let root = data_dir.rows_home.as_path();
     let latest = old_copies(root)?.first().map_or(0, |(number, _)| *number);
     let aside = root.join(format!("{OLD_COPY_PREFIX}{}", latest.saturating_add(1)));
     ensure_dir(disk, &aside)?;
     ensure_dir(disk, &aside.join("segments"))?;
-    write_format(disk, &aside, data_dir.format_file(disk).get())?;
+    write_format(disk, &aside, data_dir.format_file(disk).get(), false)?;
     let sync = || ([&aside, root].into_iter()).try_for_each(|directory| disk.sync_dir(WhichSync::Root, directory));
     sync()?;
     disk.rename(&data_dir.rows(), &aside.join("rows"))?;
     sync()
 }
 
-fn ensure_dir(disk: &Disk, path: &Path) -> io::Result<()> {
+pub(crate) fn ensure_dir(disk: &Disk, path: &Path) -> io::Result<()> {
     if path.try_exists()? {
         Ok(())
     } else {

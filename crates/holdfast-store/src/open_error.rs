@@ -31,6 +31,9 @@ pub enum OpenError {
         /// The directory of the whole store, which the advice names.
         store: PathBuf,
     },
+    /// The rows cannot be used from a metadata device, or moved.
+    #[error("the metadata in {} {fault}", .path.display())]
+    Metadata { path: PathBuf, fault: MetadataFault },
     /// There is no room for the few files that an open needs.
     #[error("the disk of {} is full", .path.display())]
     DiskFull { path: PathBuf },
@@ -41,6 +44,48 @@ pub enum OpenError {
         #[source]
         error: io::Error,
     },
+}
+
+/// What is wrong with rows on a metadata device (rule K7).
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+pub enum MetadataFault {
+    #[error("belong to this disk, but --metadata is not set")]
+    NotConfigured,
+    #[error("are missing")]
+    Missing,
+    #[error("belong to another disk, or their file OWNER is damaged")]
+    Foreign,
+    #[error("are older than their data disk")]
+    Older,
+    #[error("are newer than their data disk")]
+    Newer,
+    #[error("would leave too little free space, and were not moved there")]
+    NoRoom,
+}
+
+impl MetadataFault {
+    pub(crate) fn at(self, path: &Path) -> OpenError {
+        OpenError::Metadata {
+            path: path.to_owned(),
+            fault: self,
+        }
+    }
+
+    const fn advice(self) -> &'static str {
+        match self {
+            Self::NotConfigured => "set --metadata to the parent of that directory, or to `off` to move them back",
+            Self::Missing => {
+                "mount the metadata device; only if it is lost, mount an empty one and start once with --disk-lost=fill"
+            }
+            Self::Foreign => "give that directory the name in its file OWNER, or move it away",
+            Self::Older => "mount the current metadata device; only if it is lost, start once with --disk-lost=fill",
+            Self::Newer => {
+                "mount the current data disk; only if it is lost, start once with --disk-lost=fill, or with \
+                 --disk-lost=give-up if more disks are old than the cluster can lose"
+            }
+            Self::NoRoom => "make room there, or choose another --metadata; `off` keeps them on the data disks",
+        }
+    }
 }
 
 impl OpenError {
@@ -109,6 +154,7 @@ impl OpenError {
                 store.with_file_name("identity").display(),
                 store.display()
             ),
+            Self::Metadata { fault, .. } => fault.advice().to_owned(),
             Self::DiskFull { .. } => "free some space on it".to_owned(),
             Self::Io { .. } => "check the disk and its mount (`dmesg`), then restart the node".to_owned(),
         }

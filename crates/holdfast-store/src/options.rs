@@ -1,5 +1,7 @@
 //! Options of the engine.
 
+use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_core::types::storage::Space;
@@ -10,6 +12,35 @@ use crate::watchdog::Watchdog;
 
 /// A test of a row's space, key and value.
 pub(crate) type RowTest = fn(Space, &[u8], &[u8]) -> bool;
+
+/// Where the rows belong (rule K7).
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum MetadataPlace {
+    /// Beside the segments.
+    WithData,
+    /// Below this directory, which must exist. Its path is absolute, and one line of UTF-8.
+    Device(PathBuf),
+}
+
+/// The operator's consent to open a store whose metadata are missing, or of another age than its segments.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum MetadataRepair {
+    /// A store with old segments counts as an old copy (rule T7).
+    Refill,
+    /// It keeps its rows.
+    KeepRows,
+}
+
+#[derive(Clone, Default, Debug)]
+pub struct MetadataOptions {
+    /// An open moves the rows there. With `None` it refuses rows on a metadata device.
+    pub place: Option<MetadataPlace>,
+    /// Begins the name of a new directory on the device.
+    pub member: String,
+    /// How many other stores use the device.
+    pub neighbour_count: u64,
+    pub repair: Option<MetadataRepair>,
+}
 
 /// The defaults suit a node with some GiB of memory.
 #[derive(Clone, Debug)]
@@ -55,6 +86,7 @@ pub struct Options {
     /// Takes every unclean end for a power cut (rule K3), because a disk that was mounted again has lost its
     /// unsynced writes although the kernel is the same.
     pub distrusts_page_cache: bool,
+    pub metadata: MetadataOptions,
     /// Omits one sync, to show that the power-cut test notices it.
     #[cfg(feature = "planted")]
     pub skip_sync: Option<crate::disk::WhichSync>,
@@ -81,6 +113,7 @@ impl Default for Options {
             unsafe_no_sync: false,
             operation_time_max: None,
             distrusts_page_cache: false,
+            metadata: MetadataOptions::default(),
             #[cfg(feature = "planted")]
             skip_sync: None,
             #[cfg(feature = "planted")]
@@ -94,10 +127,14 @@ impl Options {
     pub(crate) fn disk(&self) -> Disk {
         let queue = DiskQueue::new();
         Disk {
-            row_queue: queue.clone(),
+            row_queue: match self.metadata.place {
+                Some(MetadataPlace::Device(_)) => DiskQueue::new(),
+                _ => queue.clone(),
+            },
             queue,
             unsafe_no_sync: self.unsafe_no_sync,
             watchdog: Watchdog::default(),
+            have_segments_changed: Arc::default(),
             #[cfg(feature = "planted")]
             skip_sync: self.skip_sync,
             #[cfg(feature = "planted")]

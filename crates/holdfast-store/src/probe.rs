@@ -24,12 +24,11 @@ const PROBES_PER_TIME_MAX: u32 = 6;
 const PAGE_BYTES: usize = 4096;
 
 /// Starts the thread. Nobody waits for its end, because it may hang.
-pub(crate) fn start(directory: &Path, watchdog: &Watchdog, time_max: Duration) -> io::Result<()> {
+pub(crate) fn start(directory: &Path, doing: &'static str, watchdog: &Watchdog, time_max: Duration) -> io::Result<()> {
     let (directory, watchdog) = (directory.to_owned(), watchdog.clone());
     let device = watchdog.watch("opening the store", || fs::metadata(&directory))?.dev();
     let run = move || {
         while watchdog.sleep(time_max / PROBES_PER_TIME_MAX) {
-            let doing = "testing a write and a read";
             match watchdog.watch(doing, || probe(&directory, device)) {
                 Ok(true) => {}
                 Ok(false) => watchdog.fail(StoreFailure::once(doing, &"another file system is now at its path")),
@@ -69,7 +68,7 @@ mod tests {
         assert!(probe(&directory, device).expect("a sound disk"));
         assert!(!probe(&directory, device + 1).expect("a sound disk"));
         let (owner, reports) = watchdog(Duration::from_secs(3600));
-        start(&directory, &owner.0, Duration::from_millis(6)).expect("started");
+        start(&directory, "testing", &owner.0, Duration::from_millis(6)).expect("started");
         let moved = directory.with_extension("moved");
         fs::rename(&directory, &moved).expect("renamed");
         let failure = reports.recv().expect("reported");

@@ -173,7 +173,8 @@ impl Reclaimer {
         let free_bytes = || {
             // This removes the ballast if the disk is completely full.
             space.ask();
-            space.disk_bytes().map_or(u64::MAX, DiskBytes::free)
+            // All stores on a metadata device may merge at once.
+            space.disk_bytes().map_or(u64::MAX, DiskBytes::free) / space.store_count
         };
         let disk = space.disk_bytes().unwrap_or(DiskBytes {
             used: 0,
@@ -183,7 +184,7 @@ impl Reclaimer {
             rows,
             free_bytes: &free_bytes,
             // Even a full disk then has room to rewrite the resulting file.
-            batch_bytes: disk.reserve() / 2,
+            batch_bytes: disk.reserve() / 2 / space.store_count,
             dead_share_min: urgency.dead_share_min(),
             is_stopping: Arc::clone(&self.is_stopping),
         };

@@ -6,6 +6,8 @@
 //!
 //! `statvfs` is called at most once a second, earlier if much was written, and never while nothing
 //! is written.
+//!
+//! A store with a metadata device is full when either device is. Deletions need room only on that of the rows.
 
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -65,7 +67,7 @@ type Headroom = Box<dyn Fn(u64) -> u64 + Send + Sync>;
 
 /// The free space of a disk. Threads share it without waiting.
 pub(crate) struct FreeSpace {
-    /// The directory of the segments.
+    /// The directory of the segments, or of the rows on a metadata device.
     pub(crate) path: PathBuf,
     /// The device of its file system. It is read once, because `stat` may wait for a disk that hangs.
     pub(crate) device: Option<u64>,
@@ -84,6 +86,9 @@ pub(crate) struct FreeSpace {
     written: AtomicU64,
     /// After this many bytes, `statvfs` is called early.
     written_max: u64,
+    /// How many stores write to this disk at once.
+    pub(crate) store_count: u64,
+    pub(crate) metadata: Option<Box<Self>>,
 }
 
 impl FreeSpace {
@@ -104,6 +109,8 @@ impl FreeSpace {
             refuses_deletions: AtomicBool::new(false),
             was_full: AtomicBool::new(false),
             ballast: None,
+            store_count: 1,
+            metadata: None,
             written: AtomicU64::new(0),
         }
     }
@@ -112,14 +119,21 @@ impl FreeSpace {
         Self { ballast, ..self }
     }
 
+    /// The disk that holds the rows.
+    pub(crate) fn of_rows(&self) -> &Self {
+        self.metadata.as_deref().unwrap_or(self)
+    }
+
     pub(crate) fn refuses_deletions(&self) -> bool {
-        self.is_exhausted() && self.refuses_deletions.load(Ordering::Relaxed)
+        self.is_exhausted() && self.of_rows().refuses_deletions.load(Ordering::Relaxed)
     }
 
     /// Whether lack of space may be why the store failed. fjall reports a failed merge only at the
     /// next write and without its cause, and by then there may be room again.
     pub(crate) fn may_explain_failure(&self) -> bool {
-        self.was_full.load(Ordering::Relaxed) || self.disk_bytes().is_some_and(DiskBytes::has_only_reserve)
+        self.was_full.load(Ordering::Relaxed)
+            || self.disk_bytes().is_some_and(DiskBytes::has_only_reserve)
+            || self.metadata.as_deref().is_some_and(Self::may_explain_failure)
     }
 
     /// Whether the disk has only its reserve left.
@@ -127,7 +141,7 @@ impl FreeSpace {
         let now_ms = u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX - 1) + 1;
         let asked_ms = self.asked_ms.load(Ordering::Relaxed);
         let stale = asked_ms == 0 || now_ms.saturating_sub(asked_ms) >= BELIEVED_MS;
-        let much = self.written.load(Ordering::Relaxed) > self.written_max;
+        let much = self.written.load(Ordering::Relaxed) > self.written_max / self.store_count;
         if (stale || much)
             && self
                 .asked_ms
@@ -137,12 +151,15 @@ impl FreeSpace {
             self.written.store(0, Ordering::Relaxed);
             self.ask();
         }
-        self.full.load(Ordering::Relaxed)
+        self.metadata.as_deref().is_some_and(Self::is_full) || self.full.load(Ordering::Relaxed)
     }
 
     /// Whether the disk has less than half of its reserve left.
     pub(crate) fn is_exhausted(&self) -> bool {
-        self.is_full() && self.exhausted.load(Ordering::Relaxed)
+        self.is_full()
+            && [self, self.of_rows()]
+                .iter()
+                .any(|disk| disk.exhausted.load(Ordering::Relaxed))
     }
 
     /// Calls `statvfs`. `None`: it failed.
@@ -215,6 +232,17 @@ mod tests {
         assert_eq!(default_reserve_bytes(1 << 30), (1 << 30) / 10);
         assert_eq!(default_reserve_bytes(10 << 30), 512 << 20);
         assert_eq!(default_reserve_bytes(1000 << 30), 10 << 30);
+    }
+
+    #[test]
+    fn either_device_makes_a_store_full() {
+        let space = |reserve_bytes| FreeSpace::new(std::env::temp_dir(), Some(reserve_bytes), Box::new(|_| 0));
+        for (of_segments, of_rows) in [(0, 0), (u64::MAX, 0), (0, u64::MAX)] {
+            let mut both = space(of_segments);
+            both.metadata = Some(Box::new(space(of_rows)));
+            assert_eq!([both.is_full(), both.is_exhausted()], [of_segments != of_rows; 2]);
+            assert_eq!(both.of_rows().is_full(), of_rows > 0);
+        }
     }
 
     #[test]

@@ -138,7 +138,7 @@ impl Syncer {
                     .iter()
                     .map(|(_, key, value)| key.len() + value.as_ref().map_or(0, |it| it.len()));
                 // A row is written twice: to the journal, and by its flush.
-                self.space.wrote(2 * sizes.sum::<usize>() as u64);
+                self.space.of_rows().wrote(2 * sizes.sum::<usize>() as u64);
                 rows.commit(changes.drain(..))
             };
             let committed = catch_unwind(AssertUnwindSafe(commit))
@@ -247,7 +247,7 @@ impl Syncer {
                     }
                 }
                 // These only release memory, and would stop the store if the disk had no room.
-                Task::Flush | Task::Release if self.space.is_exhausted() => {}
+                Task::Flush | Task::Release if self.space.of_rows().is_exhausted() => {}
                 Task::Flush => match rows.flush_idle() {
                     Ok(true) => self.state.lock().idle = Idle::Release,
                     Ok(false) => {}

@@ -23,6 +23,8 @@ use super::{Core, RunningNode};
 /// How long the last sync may take. Supervisors kill a process 40 s after its ports have closed
 /// (`deploy/`), of which requests in progress may have had 20.
 const LAST_SYNC_MAX: Duration = Duration::from_secs(15);
+/// How long marking the end on a metadata device may take. It must fit into the same 40 s.
+const END_MARK_MAX: Duration = Duration::from_secs(4);
 /// How often to retry the lock of the core. An input takes microseconds, unless the disk blocks.
 const LOCK_RETRY: Duration = Duration::from_millis(5);
 
@@ -72,7 +74,11 @@ impl RunningNode {
         last_effects
             .into_iter()
             .for_each(|effect| self.inner.apply_effect(effect));
-        last_sync(&self.inner.store_events, seq).await
+        last_sync(&self.inner.store_events, seq).await?;
+        let engine = self.inner.engine.clone();
+        // The end is clean without the mark, so a data disk that hangs must not hold it up.
+        let _ = tokio::time::timeout(END_MARK_MAX, tokio::task::spawn_blocking(move || engine.mark_end())).await;
+        Ok(())
     }
 }
 

@@ -163,6 +163,9 @@ fn sealed(rows: &RowStore) -> Result<Vec<SegmentNumber>, ReadError> {
 }
 
 fn commit(files: &SegmentFiles, rows: &RowStore, changes: Vec<Change>) -> Result<(), OpenError> {
-    rows.commit(changes)
+    // A rebuilt index can be larger than memory.
+    rows.rotate_full();
+    rows.wait_for_room()
+        .and_then(|()| rows.commit(changes))
         .map_err(|failure| OpenError::from_io(files.directory(), io::Error::other(failure)))
 }

@@ -12,6 +12,7 @@
 //! - `remove`: removed chunks free their space and do not return
 //! - `scrub`: what a scrub reads, and which pieces it suspects
 //! - `old_copy`: rows go aside and pieces stay, also after a crash
+//! - `metadata`: rows on another device, their moves, and devices that do not match
 //! - `open`: data directories that cannot be used, and the errors for them
 
 mod cached_reads;
@@ -19,6 +20,7 @@ mod damage;
 mod fragments;
 mod idle;
 mod kill;
+mod metadata;
 mod model;
 mod no_sync;
 mod old_copy;

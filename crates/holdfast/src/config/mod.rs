@@ -9,6 +9,7 @@ mod data_list;
 mod environment;
 mod file;
 pub mod host_names;
+mod metadata;
 mod minio;
 pub mod probe;
 mod resolve;
@@ -30,6 +31,7 @@ use holdfast_node::founding::Seeds;
 use holdfast_node::runtime::JoinSecretFile;
 use holdfast_node::runtime::{GcSettings, RepairIntervals};
 use holdfast_s3::website::WebsiteHosts;
+use holdfast_store::MetadataPlace;
 use serde::{Deserialize, Serialize};
 
 pub use bootstrap::{BootstrapMode, Credential, is_loopback};
@@ -64,6 +66,8 @@ pub struct ServerConfig {
     pub data: PathBuf,
     /// All directories of `--data`: at least one.
     pub directories: Vec<PathBuf>,
+    /// Where the rows of all directories belong (rule K7).
+    pub metadata: Option<MetadataPlace>,
     /// `None` unless a launcher has started this node.
     pub worker: Option<DiskSlot>,
     /// Overrules the part of rule K1 that gives each directory a disk of its own.

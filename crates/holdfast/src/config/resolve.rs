@@ -15,7 +15,7 @@ use holdfast_s3::model::names::check_bucket_name;
 use crate::config::bootstrap::{bootstrap_mode, check_reachable};
 use crate::config::data_list::data_directories;
 use crate::config::host_names::{base_domains, cors_origins, website_hosts};
-use crate::config::{LogFormat, NodeSettings, ServerConfig, slips, worker};
+use crate::config::{LogFormat, NodeSettings, ServerConfig, metadata, slips, worker};
 use crate::failure::Failure;
 
 pub(super) const S3_PORT: u16 = 9000;
@@ -70,6 +70,7 @@ pub fn resolve_in(directories: Vec<PathBuf>, mut settings: NodeSettings) -> Resu
     let hostname = hostname();
     let config = ServerConfig {
         data: directories[0].clone(),
+        metadata: metadata::place(settings.metadata.as_deref(), &directories)?,
         directories,
         worker: None,
         allow_shared_disk: settings.allow_shared_disk == Some(true),

@@ -332,6 +332,12 @@ pub struct NodeSettings {
     )]
     pub first_secret_key: Option<String>,
 
+    /// Directory on a fast device for the metadata and small objects of all disks, or `off`
+    ///
+    /// A start moves them there, and `off` moves them back. Losing that device is losing the whole
+    /// machine, so a single machine needs a mirror.
+    #[arg(long, env = "HOLDFAST_METADATA", value_name = "DIR", help_heading = "Disk")]
+    pub metadata: Option<PathBuf>,
     /// Use an empty one of several directories although it lies on the root file system, or on that
     /// of another
     ///
@@ -403,7 +409,7 @@ pub struct NodeSettings {
     )]
     pub connections_max: Option<u64>,
     /// Memory for large bodies on their way in and out, for example 1GiB [default: a quarter of the
-    /// machine's, 64MiB to 2GiB]
+    /// machine's, at least 64MiB, at most 2GiB for each process]
     #[arg(long, env = "HOLDFAST_BODY_MEMORY", value_name = "SIZE", help_heading = "Limits")]
     pub body_memory: Option<ByteSize>,
     /// Memory for the cache of metadata and small objects, for example 256MiB [default: 1/128 of the
@@ -509,6 +515,7 @@ impl NodeSettings {
             first_access_key: self.first_access_key.or(other.first_access_key),
             first_secret_key: self.first_secret_key.or(other.first_secret_key),
             unsafe_no_sync: self.unsafe_no_sync.or(other.unsafe_no_sync),
+            metadata: self.metadata.or(other.metadata),
             allow_shared_disk: self.allow_shared_disk.or(other.allow_shared_disk),
             unsafe_disk_timeout_s: self.unsafe_disk_timeout_s.or(other.unsafe_disk_timeout_s),
             disk_lost: self.disk_lost.or(other.disk_lost),

@@ -35,6 +35,7 @@ pub fn run(config: &ServerConfig, json: bool) -> Result<(), Failure> {
     let would_start = check_start(&directories, &verdicts).is_ok();
 
     let mut found = Preflight::of_settings(config);
+    found.try_metadata(config);
     let mut closed_ports = Vec::from_iter(try_tcp("S3", "--s3-bind", config.s3_bind));
     closed_ports.extend(try_tcp("REST", "--rest-bind", config.rest_bind));
     for (index, (directory, verdict)) in directories.iter().zip(&verdicts).enumerate() {

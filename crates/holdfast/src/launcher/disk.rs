@@ -20,6 +20,7 @@ use crate::launcher::process::{ProcessEvent, WorkerProcess};
 use crate::launcher::roster::Roster;
 use crate::launcher::sockets::DiskPorts;
 use crate::server::file_system::mounts;
+use crate::server::metadata;
 
 /// With so many killed processes stuck at one path, only SIGHUP starts another.
 const STUCK_MAX: usize = 8;
@@ -56,6 +57,7 @@ pub struct ManagedDisk {
     /// Why its last node ended. Later inspections may replace `fault`, but not this.
     pub last_error: String,
     idle_since_ms: u64,
+    has_metadata_device: bool,
     node_bind: SocketAddr,
     rest_bind: SocketAddr,
     /// `None` while one of them cannot be opened.
@@ -72,6 +74,7 @@ impl ManagedDisk {
         let absolute = std::path::absolute(&config.data).unwrap_or_else(|_| config.data.clone());
         let rest_bind = config.worker.as_ref().expect("the configuration of a worker").rest_bind;
         Self {
+            has_metadata_device: metadata::directory(&config).is_some(),
             node_bind: config.node_bind,
             rest_bind,
             ports: DiskPorts::open(config.node_bind, rest_bind).ok(),
@@ -214,7 +217,13 @@ impl ManagedDisk {
     }
 
     /// Logs the fault, unless the last attempt ended the same way.
-    pub fn set_fault(&mut self, fault: DiskFault) {
+    pub fn set_fault(&mut self, mut fault: DiskFault) {
+        const SHARED_CAUSE: &str =
+            "if all disks report this, check the metadata device and swap none of them. Otherwise ";
+        let may_be_shared = matches!(fault.cause, IdleCause::Failed | IdleCause::Hung | IdleCause::Full);
+        if self.has_metadata_device && may_be_shared && !fault.failure.advice.starts_with(SHARED_CAUSE) {
+            fault.failure.advice.insert_str(0, SHARED_CAUSE);
+        }
         let (disk, cause, Failure { what, advice, .. }) = (&self.label, fault.cause.name(), &fault.failure);
         match &self.fault {
             Some(before) if *before == fault => {}

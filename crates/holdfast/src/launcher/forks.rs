@@ -45,7 +45,8 @@ impl DiskLineage {
 
 /// Every write passes the journal, whose files lie directly in `rows`.
 fn last_write(data: &Path) -> Option<SystemTime> {
-    let files = std::fs::read_dir(data.join("store/rows")).ok()?;
+    let home = holdfast_store::rows_home(&data.join("store")).ok()?;
+    let files = std::fs::read_dir(home.join("rows")).ok()?;
     files
         .filter_map(|file| file.ok()?.metadata().ok()?.modified().ok())
         .max()

@@ -127,6 +127,7 @@ fn ending_of(outcome: Result<NodeOutcome, Failure>, data_dir: &DataDir) -> Endin
         Ok(NodeOutcome::Restart) => Ending::Restart,
         Ok(NodeOutcome::Left { was_drained: true }) => Ending::Drained,
         Ok(NodeOutcome::Left { was_drained: false }) => Ending::Idle(DiskFault::removed()),
+        Ok(NodeOutcome::Refused(failure)) => Ending::Idle(DiskFault::new(IdleCause::Refused, failure)),
         Ok(NodeOutcome::DiskFull(cause)) => {
             let failure = Failure::new(cause, "free some space on the disk");
             Ending::Idle(DiskFault::new(IdleCause::Full, failure))

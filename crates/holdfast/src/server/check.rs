@@ -10,7 +10,7 @@ use crate::config::{BootstrapMode, ServerConfig};
 use crate::failure::{Exit, Failure};
 use crate::runtime::client_runtime;
 use crate::server::preflight::Preflight;
-use crate::server::{client_limits, master_key};
+use crate::server::{client_limits, master_key, metadata};
 
 pub fn run(config: &ServerConfig, json: bool) -> Result<(), Failure> {
     print(&text(config))?;
@@ -46,9 +46,11 @@ pub fn text(config: &ServerConfig) -> String {
     let chosen_at_start = || "chosen at the start, by what the machine allows".to_owned();
     let bytes = |bytes: u64| format!("{bytes} bytes");
     let chosen_here = |bytes: u64| format!("{}: {} here", chosen_at_start(), show_bytes(bytes));
-    let (body_bytes, cache_bytes) = client_limits::default_memory_bytes();
+    let (body_bytes, cache_bytes) = client_limits::default_memory_bytes(config);
     let directories = config.directories.iter();
     let mut lines: Vec<(&str, String)> = directories.map(|path| ("data", path.display().to_string())).collect();
+    let device = metadata::directory(config).map_or("off".to_owned(), |path| path.display().to_string());
+    lines.extend(config.metadata.is_some().then_some(("metadata", device)));
     lines.extend([
         ("name", config.name.clone()),
         ("zone", config.zone.clone()),

@@ -39,7 +39,7 @@ const FILES_PER_MEMBER: u64 = 24;
 const MEMBERS_ASSUMED: u64 = 32;
 /// Bodies may take one part in so many of the memory, and connections as much again.
 const SHARE: u64 = 4;
-/// Memory for bodies, unless it is set.
+/// Memory for bodies, unless it is set. The upper bound holds for each worker.
 const BODY_BYTES: std::ops::RangeInclusive<u64> = 64 << 20..=2 << 30;
 /// The block cache takes one part in so many of the memory. That is little, because the page cache
 /// is behind it.
@@ -97,10 +97,13 @@ impl ProcessLimits {
     }
 }
 
-/// The memory for bodies and for the cache that this process would choose without a setting.
-pub fn default_memory_bytes() -> (u64, u64) {
+/// The memory for bodies and for the cache that this machine would get without a setting.
+pub fn default_memory_bytes(config: &ServerConfig) -> (u64, u64) {
     let machine = ProcessLimits::of_this_process(0);
-    (body_bytes(machine), cache_bytes(machine))
+    (
+        body_bytes(machine, config.directories.len() as u64),
+        cache_bytes(machine),
+    )
 }
 
 /// A warning if `--cache-memory` is below 1 MiB, or above half of the available memory.
@@ -178,7 +181,7 @@ fn share_of(machine: ProcessLimits, config: &ServerConfig) -> ClientLimits {
     };
     ClientLimits {
         connections_max: connections(machine, connections_max, FILES_PER_MEMBER * members),
-        body_bytes_max: config.body_memory_bytes.unwrap_or_else(|| body_bytes(machine)) / count,
+        body_bytes_max: config.body_memory_bytes.unwrap_or_else(|| body_bytes(machine, count)) / count,
         store: StoreLimits {
             cache_bytes: config.cache_memory_bytes.unwrap_or_else(|| cache_bytes(machine)) / count,
             table_files_max: table_files(machine) as usize,
@@ -198,8 +201,8 @@ fn connections(machine: ProcessLimits, wanted: u64, files_of_members: u64) -> us
     usize::try_from(wanted.min(by_files).max(1)).unwrap_or(usize::MAX)
 }
 
-fn body_bytes(machine: ProcessLimits) -> u64 {
-    (machine.memory_bytes / SHARE).clamp(*BODY_BYTES.start(), *BODY_BYTES.end())
+fn body_bytes(machine: ProcessLimits, process_count: u64) -> u64 {
+    (machine.memory_bytes / SHARE).clamp(*BODY_BYTES.start(), BODY_BYTES.end() * process_count)
 }
 
 fn cache_bytes(machine: ProcessLimits) -> u64 {
@@ -293,6 +296,7 @@ mod tests {
         };
         assert_eq!(share("", 8 * GIB), (512, 256, 8));
         assert_eq!(share("", GIB / 2), (64, 16, 1));
+        assert_eq!([24, 512].map(|gib| share("", gib * GIB).1), [768, 2_048]);
         let chosen = "connections_max = 80\nbody_memory = '1GiB'\ncache_memory = '2GiB'";
         assert_eq!(share(chosen, 8 * GIB), (10, 128, 256));
         assert_eq!([1, 2, 32].map(|cores| worker_threads(cores, 12)), [2, 2, 6]);
@@ -314,9 +318,9 @@ mod tests {
 
     #[test]
     fn bodies_take_a_quarter_of_the_memory_within_reason() {
-        assert_eq!(body_bytes(machine(0, 4 * GIB)), GIB);
-        assert_eq!(body_bytes(machine(0, GIB / 8)), 64 << 20);
-        assert_eq!(body_bytes(machine(0, 512 * GIB)), 2 * GIB);
+        assert_eq!(body_bytes(machine(0, 4 * GIB), 1), GIB);
+        assert_eq!(body_bytes(machine(0, GIB / 8), 1), 64 << 20);
+        assert_eq!(body_bytes(machine(0, 512 * GIB), 1), 2 * GIB);
     }
 
     #[test]

@@ -19,6 +19,7 @@ pub mod logging;
 pub mod machine;
 pub mod master_key;
 pub mod membership;
+pub mod metadata;
 pub mod ports;
 pub mod preflight;
 mod reexec;
@@ -40,7 +41,7 @@ use holdfast_node::founding::{RegisteredWith, Seeds};
 use holdfast_node::identity::NodeIdentity;
 use holdfast_node::runtime::{LostDiskPolicy, RunningNode, RuntimeConfig, StartError, StopReason};
 use holdfast_objects::server::NodeServer;
-use holdfast_store::{Options, StoreFailure};
+use holdfast_store::{OpenError, Options, StoreFailure};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tracing::{error, info, warn};
@@ -79,6 +80,7 @@ pub fn run(config: ServerConfig) -> Result<(), Failure> {
         };
         match run_node(setup, listener, &mut signals).await? {
             NodeOutcome::Stopped => Ok(()),
+            NodeOutcome::Refused(failure) => Err(failure),
             NodeOutcome::Restart => Err(reexec::restart()),
             NodeOutcome::DiskFull(cause) => restart_for_room(&cause, &mut signals).await,
             NodeOutcome::Left { was_drained } => {
@@ -107,6 +109,8 @@ pub enum NodeOutcome {
     Restart,
     /// The same, once the disk has room. The text is the error.
     DiskFull(String),
+    /// Its metadata device cannot be used, which is no fault of its disk (rule K7).
+    Refused(Failure),
     /// It is no longer a member.
     Left {
         was_drained: bool,
@@ -142,6 +146,9 @@ pub async fn run_node(
     } = setup;
     info!(version = env!("CARGO_PKG_VERSION"), data = %data_dir.path().display(), name = config.name, "Holdfast starts");
     limits.store.log();
+    if let Err(failure) = metadata::check(config, data_dir.path()) {
+        return Ok(NodeOutcome::Refused(failure));
+    }
     let identity = match NodeIdentity::load(data_dir.path())? {
         Some(identity) => {
             bootstrap::warn_of_settled_differences(&identity, config);
@@ -166,6 +173,7 @@ pub async fn run_node(
     let node = match started {
         Err(error) if error.is_disk_full() => return Ok(NodeOutcome::DiskFull(error.to_string())),
         Err(StartError::Removed) => return Ok(NodeOutcome::Left { was_drained: false }),
+        Err(error @ StartError::Store(OpenError::Metadata { .. })) => return Ok(NodeOutcome::Refused(error.into())),
         started => started?,
     };
     if let Some(worker) = worker {
@@ -235,6 +243,7 @@ fn runtime_config(
         worker,
     } = setup;
     let on_progress = worker.map(|worker| Arc::clone(&worker.on_progress));
+    let metadata = metadata::options(config, &identity);
     RuntimeConfig {
         data: data_dir.path().to_owned(),
         addresses: bootstrap::moved_addresses(&identity, config),
@@ -247,6 +256,7 @@ fn runtime_config(
             table_files_max: limits.store.table_files_max,
             operation_time_max: worker.map(|_| config.disk_timeout),
             distrusts_page_cache: worker.is_some(),
+            metadata,
             ..Options::default()
         },
         gc: config.forgetting,

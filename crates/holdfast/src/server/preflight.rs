@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use crate::config::{BootstrapMode, Credential, NODE_PORT, ServerConfig};
 use crate::failure::Failure;
-use crate::server::{admission, bootstrap, client_limits, data_dir, logging, machine, ports};
+use crate::server::{admission, bootstrap, client_limits, data_dir, logging, machine, metadata, ports};
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(3);
 
@@ -32,6 +32,7 @@ impl Preflight {
     pub async fn run(config: &ServerConfig) -> Self {
         let mut found = Self::of_settings(config);
         found.note(data_dir::check(&config.data));
+        found.try_metadata(config);
         let is_new = found.try_identity(config);
         match ports::open(config).await {
             Err(failure) if data_dir::is_in_use(&config.data) => {
@@ -62,6 +63,16 @@ impl Preflight {
             .transpose();
         found.note(certificate.map_err(|error| Failure::usage(error.to_string(), error.advice())));
         found
+    }
+
+    pub fn try_metadata(&mut self, config: &ServerConfig) {
+        self.note(
+            config
+                .directories
+                .iter()
+                .try_for_each(|data| metadata::check(config, data)),
+        );
+        self.warnings.extend(metadata::warnings(config));
     }
 
     /// Tries what a member reads at its start. Returns whether the directory holds no member yet.

@@ -34,6 +34,8 @@ impl ClusterHealth<'_> {
         }
         findings.extend(self.certificates());
         let others = [
+            self.full_metadata(),
+            self.low_metadata(),
             self.full_disks(),
             self.low_disks(),
             self.no_sync(),
@@ -187,7 +189,8 @@ impl ClusterHealth<'_> {
     }
 
     fn full_disks(&self) -> Option<HealthFinding> {
-        let full = Vec::from_iter(self.members_up().filter(|member| self.is_full(member)));
+        let is_full = |member: &&MemberStatus| self.is_full(member) && !self.is_only_metadata_full(member);
+        let full = Vec::from_iter(self.members_up().filter(is_full));
         let (of, places) = (
             if self.has_disks() { "" } else { "of " },
             self.places(full.iter().copied()),

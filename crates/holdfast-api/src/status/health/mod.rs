@@ -24,6 +24,7 @@ mod imports;
 mod losses;
 mod master_key;
 mod members;
+mod metadata;
 mod moves;
 mod outage;
 mod pieces;
@@ -114,6 +115,7 @@ pub(crate) struct MemberHealth {
     pub(crate) is_stalled: bool,
     pub(crate) version: Option<String>,
     pub(crate) disk: Option<DiskBytes>,
+    pub(crate) metadata: Option<DiskBytes>,
     pub(crate) file_system: Option<u32>,
     pub(crate) is_full: bool,
     pub(crate) dead_bytes: u64,
@@ -227,6 +229,7 @@ impl ClusterHealth<'_> {
             is_stalled: stalled.iter().any(|(other, _)| other.id == member.id),
             version: self.reports.get(&member.id).map(|report| report.version.clone()),
             disk: self.disk(member),
+            metadata: self.metadata_space(member),
             file_system: self.reports.get(&member.id).and_then(|report| report.file_system),
             is_full: self.is_full(member),
             dead_bytes: self.dead_bytes(member),

@@ -17,8 +17,14 @@ impl ClusterHealth<'_> {
     }
 
     pub(super) fn protection(&self) -> &Protection {
-        self.protection
-            .get_or_init(|| protection(self.layout, self.buckets, &self.code_facts(), &self.losses()))
+        self.protection.get_or_init(|| {
+            self.with_metadata_devices(protection(
+                self.layout,
+                self.buckets,
+                &self.code_facts(),
+                &self.losses(),
+            ))
+        })
     }
 
     /// Whether the members that are down may hold the last intact copy of something that is damaged elsewhere.

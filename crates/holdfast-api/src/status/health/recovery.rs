@@ -311,7 +311,9 @@ impl Outage<'_> {
             return sentence(&self.health.remedy(idle, &idle.disk.path, false));
         }
         let is_retired = idle.iter().any(|idle| idle.disk.cause == IdleCause::Retired);
+        let has_device = self.dead.iter().any(|dead| self.health.has_metadata_device(dead));
         match (self.is_of_single_disks(), self.dead.len()) {
+            (false, _) if has_device => "Check the machine and its metadata device, and start Holdfast if you can.",
             (false, _) if idle.is_empty() => "Start Holdfast there if you can.",
             (false, _) => "Check the disk, and start Holdfast there if you can.",
             _ if is_retired => "Try fsck, and restart the server.",

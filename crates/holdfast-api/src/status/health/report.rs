@@ -48,6 +48,9 @@ pub(crate) struct MemberReport {
     pub(crate) idle_list: Option<u64>,
     /// Used and total bytes of its file system.
     pub(crate) disk_bytes: Option<(u64, u64)>,
+    /// Used and total bytes of its metadata device, and whether that is full (rule K7).
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) metadata: Option<(u64, u64, bool)>,
     /// Equal for members that share a file system. Release 0.2.0 does not send it.
     pub(crate) file_system: Option<u32>,
     /// Whether it refuses new data.

@@ -263,6 +263,7 @@ mod tests {
         let report = MemberReport {
             path: Some("\"".repeat(200)),
             idle_list: Some(u64::MAX),
+            metadata: Some((1 << 42, 1 << 43, false)),
             hints: vec![(u64::MAX, 1_000_000); 8],
             not_caught_up: vec![u64::MAX; 8],
             moves: Some(Default::default()),

@@ -275,6 +275,8 @@ impl WatchState {
                 .disk()
                 .and_then(|disk| disk.disk_bytes())
                 .map(|disk| (disk.used, disk.total)),
+            metadata: (node.disk().and_then(|disk| disk.metadata_device()))
+                .map(|(device, is_full)| (device.used, device.total, is_full)),
             file_system: node.disk().and_then(|disk| disk.device()).and_then(file_system_id),
             is_full: node.disk().is_some_and(|disk| disk.is_full()),
             dead_bytes: (node.running().map(|running| running.store_statistics().dead_bytes))

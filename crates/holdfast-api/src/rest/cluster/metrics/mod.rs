@@ -258,6 +258,14 @@ fn write_members(page: &mut MetricsPage, view: &ClusterView, health: &HealthSumm
     each("holdfast_disk_free_ratio", "Free part of the disk.", &|member| {
         disk(member).map(|disk| disk.free() as f64 / disk.total as f64)
     });
+    each(
+        "holdfast_metadata_free_ratio",
+        "Free part of the metadata device.",
+        &|member| {
+            let device = health.members.get(&member.id)?.metadata?;
+            Some(device.free() as f64 / device.total as f64)
+        },
+    );
     each("holdfast_refill_done_ratio", "Progress of a refill.", &|member| {
         Some(health.members.get(&member.id)?.refill?.percent as f64 / 100.0)
     });

@@ -161,6 +161,23 @@ fn full_and_stalled_disks_are_named_by_host_and_path() {
 }
 
 #[test]
+fn a_metadata_device_counts_as_its_host_and_is_named_when_it_fills_up() {
+    for (disks, ending) in [(12, " Cannot lose a metadata device."), (36, " or 1 host.")] {
+        let mut story = Story::of_disks(disks);
+        story.report(1).metadata = Some((80, 100, false));
+        let shown = story.judge().protection.unwrap();
+        assert!(shown.sentence.ends_with(ending), "{shown:?}");
+        assert!(shown.notes.concat().contains("On host a, losing the metadata device"));
+        assert_eq!(shown.notes.concat().contains("mirror"), disks == 12);
+        story.advises(FindingKind::DiskLow, "--metadata");
+        story.report(1).metadata = Some((99, 100, true));
+        story.report(1).is_full = true;
+        story.mentions(Warning, Degraded, "The metadata device is full on host a");
+        assert!(!story.judge().sentence.contains("a:/mnt/d1 is full"));
+    }
+}
+
+#[test]
 fn a_spare_comes_with_its_command() {
     let mut story = Story::of_disks(6);
     story.spares = 1;

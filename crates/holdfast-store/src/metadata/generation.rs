@@ -1,0 +1,136 @@
+//! A counter on both devices of a store, which shows whether one of them was rolled back alone.
+//!
+//! It rises at each start and clean stop, and soon after the segments have changed. The rows get the next odd number,
+//! then the segments the even one after it, and then the rows that one. So no crash leaves a difference above one.
+//! Each write overwrites part of one sector, and needs no free space.
+//!
+//! **Weak**: a snapshot from the last seconds before a crash passes. The scrub then finds the entries without a piece.
+
+use std::fs::{File, TryLockError};
+use std::io::{self, Read};
+use std::os::unix::fs::FileExt;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::thread;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tracing::warn;
+
+use crate::disk::{Disk, WhichSync};
+use crate::open_error::{MetadataFault, OpenError};
+use crate::rows_link::{LINK_FILE, generation_line, split_generation};
+
+pub(super) const OWNER_FILE: &str = "OWNER";
+/// Each rise costs the hard disk a sync. Rule S1 does not notice a younger copy either.
+const RISE_EVERY: Duration = Duration::from_secs(10);
+
+/// The directory of one store on a metadata device, which this process has locked.
+pub(super) struct MetadataDir {
+    pub path: PathBuf,
+    /// As it was at the open.
+    pub generation: u64,
+    owner: File,
+}
+
+impl MetadataDir {
+    /// `None`: it is missing or was never completed.
+    pub(super) fn open(path: &Path) -> Result<Option<Self>, OpenError> {
+        let (failed, path) = (|error| OpenError::from_io(path, error), path.to_owned());
+        let mut owner = match File::options().read(true).write(true).open(path.join(OWNER_FILE)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
+            opened => opened.map_err(failed)?,
+        };
+        match owner.try_lock() {
+            Ok(()) => {}
+            Err(TryLockError::WouldBlock) => return Err(OpenError::Locked { path }),
+            Err(TryLockError::Error(error)) => return Err(failed(error)),
+        }
+        let mut bytes = Vec::new();
+        owner.read_to_end(&mut bytes).map_err(failed)?;
+        match split_generation(&String::from_utf8_lossy(&bytes)) {
+            Some((generation, name)) if path.file_name() == Some(name.as_ref()) => Ok(Some(Self {
+                path,
+                generation,
+                owner,
+            })),
+            _ => Err(MetadataFault::Foreign.at(&path)),
+        }
+    }
+
+    /// Marks a directory as complete. Its rows must be durable.
+    pub(super) fn complete(disk: &Disk, path: &Path, generation: u64) -> io::Result<()> {
+        let name = path.file_name().unwrap_or_default().display();
+        disk.sync_dir(WhichSync::Root, path)?;
+        disk.replace(
+            &path.join(OWNER_FILE),
+            &format!("{}{name}\n", generation_line(generation)),
+        )?;
+        // The operator may have created the directory of `--metadata` a moment ago.
+        disk.sync_dir(WhichSync::Root, path)?;
+        disk.sync_ancestors(path)
+    }
+}
+
+/// The counter of an open store. It writes through open files, which stay on their devices after a lazy unmount.
+pub(crate) struct Generation {
+    disk: Disk,
+    of_rows: (PathBuf, File),
+    of_segments: (PathBuf, File),
+    number: Mutex<u64>,
+}
+
+impl Generation {
+    /// Raises the counter, and starts a thread that ends some seconds after the result is dropped.
+    pub(super) fn start(disk: &Disk, root: &Path, rows: MetadataDir, number: u64) -> io::Result<Arc<Self>> {
+        let link = File::options().write(true).open(root.join(LINK_FILE))?;
+        let generation = Arc::new(Self {
+            disk: disk.clone(),
+            of_rows: (rows.path.join(OWNER_FILE), rows.owner),
+            of_segments: (root.join(LINK_FILE), link),
+            number: Mutex::new(number),
+        });
+        // A killed process may have left this number in the page cache only.
+        generation.write(&generation.of_segments, number)?;
+        generation.raise()?;
+        let weak = Arc::downgrade(&generation);
+        thread::Builder::new()
+            .name("store-generation".into())
+            .spawn(move || Self::follow_segments(&weak))?;
+        Ok(generation)
+    }
+
+    fn follow_segments(weak: &Weak<Self>) {
+        loop {
+            thread::sleep(RISE_EVERY);
+            let Some(generation) = weak.upgrade() else { return };
+            if generation.disk.have_segments_changed.swap(false, Ordering::Relaxed) {
+                generation.raise_or_warn();
+            }
+        }
+    }
+
+    /// A failure loses no data, and the store meets a broken disk by itself.
+    pub(crate) fn raise_or_warn(&self) {
+        if let Err(error) = self.raise() {
+            self.disk.have_segments_changed.store(true, Ordering::Relaxed);
+            warn!(%error, "the data disk and the metadata device could not be marked as being of the same age");
+        }
+    }
+
+    fn raise(&self) -> io::Result<()> {
+        let mut number = self.number.lock();
+        self.write(&self.of_rows, *number + 1)?;
+        self.write(&self.of_segments, *number + 2)?;
+        self.write(&self.of_rows, *number + 2)?;
+        *number += 2;
+        Ok(())
+    }
+
+    fn write(&self, (path, file): &(PathBuf, File), number: u64) -> io::Result<()> {
+        let _call = self.disk.watchdog.begin("writing the generation of the store");
+        file.write_all_at(generation_line(number).as_bytes(), 0)?;
+        self.disk.sync_data(WhichSync::FormatData, path, file)
+    }
+}

@@ -1,0 +1,253 @@
+//! Finds the rows of a store before it opens, checks that they match its segments, and moves them to or from a
+//! metadata device (rule K7).
+//!
+//! These are the steps of a move, with what a crash leaves:
+//!
+//! 1. The link names the target as garbage. On a metadata device, each move has a target with a new name.
+//! 2. The rows are copied and synced. *Crash: the next start removes the target.*
+//! 3. One rename makes the target the home, and the source garbage. *Crash: the next start does step 4.*
+//! 4. The source is removed.
+//!
+//! **Invariants**: rows are removed only while the link names them as garbage. An index of another age than the
+//! segments is never used, because the node would confirm pieces that it lacks (rule E6).
+
+mod files;
+mod generation;
+
+use std::hash::{BuildHasher, RandomState};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use holdfast_core::types::place::after_key;
+use holdfast_core::types::storage::Visit;
+use tracing::{info, warn};
+
+use crate::data_dir::{DataDir, NEXT_ROWS, remove_empty_journal};
+use crate::disk::{Disk, WhichSync};
+use crate::journal::Journal;
+use crate::loss::LossMarker;
+use crate::old_copy::{END, ROWS_PER_BATCH, ensure_dir, set_rows_aside};
+use crate::open_error::{MetadataFault, OpenError};
+use crate::options::{MetadataPlace, MetadataRepair, Options};
+use crate::rows::{KeyspaceId, RowStore};
+use crate::rows_link::{LINK_FILE, RowsLink};
+pub(crate) use generation::Generation;
+use generation::MetadataDir;
+
+/// Brings the rows to where the options want them, and points `data_dir` there. `None`: they lie beside the segments.
+pub(crate) fn place_rows(
+    disk: &Disk,
+    data_dir: &mut DataDir,
+    options: &Options,
+    loss: &LossMarker,
+) -> Result<Option<Arc<Generation>>, OpenError> {
+    let root = data_dir.root().to_owned();
+    let link = RowsLink::read(&root).map_err(|error| match error.kind() {
+        io::ErrorKind::InvalidData => OpenError::damaged(&root.join(LINK_FILE), "it names no directory"),
+        _ => OpenError::from_io(&root, error),
+    })?;
+    let mut placer = RowsPlacer {
+        disk,
+        data_dir,
+        options,
+        loss,
+        root: &root,
+        link,
+        locked: None,
+    };
+    if placer.link.home != root {
+        placer.attach()?;
+    }
+    disk.watchdog
+        .watch("opening the store", || placer.data_dir.check_subdirectories(disk))?;
+    placer.discard()?;
+    if let Some(target) = placer.target() {
+        placer.move_to(&target)?;
+    }
+    let failed = |error| OpenError::from_io(&root, error);
+    placer
+        .data_dir
+        .set_split(disk, placer.locked.is_some())
+        .map_err(failed)?;
+    let start = |rows| Generation::start(disk, &root, rows, placer.link.generation);
+    placer.locked.map(start).transpose().map_err(failed)
+}
+
+struct RowsPlacer<'a> {
+    disk: &'a Disk,
+    data_dir: &'a mut DataDir,
+    options: &'a Options,
+    loss: &'a LossMarker,
+    root: &'a Path,
+    link: RowsLink,
+    /// The home of the rows, if that is on a metadata device.
+    locked: Option<MetadataDir>,
+}
+
+impl RowsPlacer<'_> {
+    /// Finds and checks rows that the link places on a metadata device.
+    fn attach(&mut self) -> Result<(), OpenError> {
+        let linked = self.link.home.clone();
+        let wanted = match &self.options.metadata.place {
+            None => return Err(MetadataFault::NotConfigured.at(&linked)),
+            Some(MetadataPlace::WithData) => self.root.to_owned(),
+            Some(MetadataPlace::Device(directory)) => directory.join(linked.file_name().unwrap_or_default()),
+        };
+        // The device may be mounted elsewhere by now.
+        self.locked = match self.lock(&wanted)? {
+            None => self.lock(&linked)?,
+            found => found,
+        };
+        let home = self.locked.as_ref().map_or(wanted, |found| found.path.clone());
+        self.data_dir.rows_home.clone_from(&home);
+        let (of_rows, of_segments) = (self.locked.as_ref().map(|found| found.generation), self.link.generation);
+        let fault = match of_rows {
+            None => MetadataFault::Missing,
+            Some(of_rows) if of_rows + 1 < of_segments => MetadataFault::Older,
+            Some(of_rows) if of_rows > of_segments + 1 => MetadataFault::Newer,
+            Some(_) if home == linked => return Ok(()),
+            Some(_) => return self.save_link(&home, self.link.discard.clone()),
+        };
+        let error = fault.at(if of_rows.is_some() { &home } else { &linked });
+        if self.options.metadata.repair.is_none() {
+            return Err(error);
+        }
+        warn!(%error, "the index of large objects is rebuilt, which reads the whole disk before this member starts");
+        self.repair(fault, &home)?;
+        // Only now may the generations agree, or a crash would leave the wrong index in use.
+        self.link.generation = of_segments.max(of_rows.unwrap_or(0).next_multiple_of(2));
+        self.complete(&home)?;
+        self.save_link(&home, self.link.discard.clone())
+    }
+
+    fn lock(&self, home: &Path) -> Result<Option<MetadataDir>, OpenError> {
+        self.disk
+            .watchdog
+            .watch("opening the metadata", || MetadataDir::open(home))
+    }
+
+    /// Leaves durable rows without an index, so that recovery scans all segments.
+    fn repair(&mut self, fault: MetadataFault, home: &Path) -> Result<(), OpenError> {
+        let (disk, rows) = (self.disk, self.data_dir.rows());
+        let failed = |error| OpenError::from_io(home, error);
+        let is_missing = fault == MetadataFault::Missing;
+        if is_missing {
+            self.discard()?;
+            let _call = disk.watchdog.begin("opening the metadata");
+            ensure_dir(disk, home)
+                .and_then(|()| ensure_dir(disk, &rows))
+                .map_err(failed)?;
+            remove_empty_journal(&rows).map_err(failed)?;
+        }
+        // The other members notice old rows (rule S1), but not missing pieces, which must count as a loss too (rule T1).
+        if fault == MetadataFault::Newer && self.options.metadata.repair == Some(MetadataRepair::Refill) {
+            ensure_dir(disk, &home.join(NEXT_ROWS)).map_err(failed)?;
+        }
+        set_rows_aside(disk, self.data_dir, self.options, self.loss)?;
+        let store = RowStore::open(disk, &rows, is_missing, self.options, self.loss)?;
+        clear_index(&store, &rows)?;
+        // The rows may lack writes although their last run has ended on this kernel (rule D2).
+        self.loss.set();
+        Journal::open(disk, &rows)
+            .and_then(|mut journal| journal.sync())
+            .map_err(failed)?;
+        disk.sync_dir(WhichSync::Root, home).map_err(failed)
+    }
+
+    /// `None`: the rows are where they belong.
+    fn target(&self) -> Option<PathBuf> {
+        let (metadata, is_split) = (&self.options.metadata, self.locked.is_some());
+        match metadata.place.as_ref()? {
+            MetadataPlace::WithData => is_split.then(|| self.root.to_owned()),
+            MetadataPlace::Device(directory) if is_split && self.link.home.parent() == Some(directory) => None,
+            MetadataPlace::Device(directory) => {
+                let unique = RandomState::new().hash_one(0);
+                Some(directory.join(format!("{}-{unique:016x}", metadata.member)))
+            }
+        }
+    }
+
+    fn move_to(&mut self, target: &Path) -> Result<(), OpenError> {
+        let (disk, source) = (self.disk, self.link.home.clone());
+        if !self.data_dir.is_new {
+            info!(from = %source.display(), to = %target.display(), "the metadata are moved before this member starts");
+        }
+        self.save_link(&source, Some(target.to_owned()))?;
+        let created = disk.watchdog.watch("moving the metadata", || ensure_dir(disk, target));
+        if let Err(error) = created.and_then(|()| files::copy_rows(disk, &source, target)) {
+            self.discard()?;
+            return Err(match OpenError::from_io(target, error) {
+                OpenError::DiskFull { .. } => MetadataFault::NoRoom.at(target.parent().unwrap_or(target)),
+                other => other,
+            });
+        }
+        let _source_lock = self.locked.take();
+        self.complete(target)?;
+        // An earlier release must refuse the store before its own rows are outdated.
+        let marked = self.data_dir.set_split(disk, true);
+        marked.map_err(|error| OpenError::from_io(self.root, error))?;
+        self.save_link(target, Some(source))?;
+        target.clone_into(&mut self.data_dir.rows_home);
+        self.discard()
+    }
+
+    /// Gives a home on a metadata device the generation of the link, and locks it.
+    fn complete(&mut self, home: &Path) -> Result<(), OpenError> {
+        if home != self.root {
+            let complete = || MetadataDir::complete(self.disk, home, self.link.generation);
+            let completed = self.disk.watchdog.watch("opening the metadata", complete);
+            completed.map_err(|error| OpenError::from_io(home, error))?;
+            self.locked = Some(self.lock(home)?.ok_or_else(|| MetadataFault::Missing.at(home))?);
+        }
+        Ok(())
+    }
+
+    fn discard(&mut self) -> Result<(), OpenError> {
+        let Some(garbage) = &self.link.discard else {
+            return Ok(());
+        };
+        // A killed process may not have synced the link that calls these rows garbage.
+        let synced = self.disk.sync_dir(WhichSync::Root, self.root);
+        synced.map_err(|error| OpenError::from_io(self.root, error))?;
+        match files::remove_rows(self.disk, self.root, garbage) {
+            Ok(()) => {}
+            Err(error) if garbage == self.root => return Err(OpenError::from_io(garbage, error)),
+            // The rows may have left that device because it is failing.
+            Err(error) => {
+                warn!(%error, path = %garbage.display(), "this directory is no longer used, and could not be removed")
+            }
+        }
+        self.save_link(&self.link.home.clone(), None)
+    }
+
+    fn save_link(&mut self, home: &Path, discard: Option<PathBuf>) -> Result<(), OpenError> {
+        (self.link.home, self.link.discard) = (home.to_owned(), discard);
+        let written = self.link.write(self.disk, self.root);
+        written.map_err(|error| OpenError::from_io(self.root, error))
+    }
+}
+
+/// The seals sort first, so even an index that is only partly cleared is rebuilt.
+fn clear_index(rows: &RowStore, path: &Path) -> Result<(), OpenError> {
+    let mut from = Vec::new();
+    loop {
+        let mut batch = Vec::new();
+        let scanned = rows.scan(KeyspaceId::Chunks, &from, END, &mut |key, _| {
+            batch.push((KeyspaceId::Chunks, key.to_vec(), None));
+            if batch.len() < ROWS_PER_BATCH {
+                Visit::Next
+            } else {
+                Visit::Stop
+            }
+        });
+        scanned.map_err(|error| OpenError::damaged(path, format!("the index of pieces cannot be read ({error:?})")))?;
+        let Some((_, last, _)) = batch.last() else {
+            return Ok(());
+        };
+        from = after_key(last);
+        let removed = rows.commit(batch).and_then(|()| rows.wait_for_room());
+        removed.map_err(|failure| OpenError::from_io(path, io::Error::other(failure)))?;
+        rows.rotate_full();
+    }
+}

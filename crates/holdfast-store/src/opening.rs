@@ -1,0 +1,92 @@
+//! The steps with which an engine takes its directories into use.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use crate::ballast::Ballast;
+use crate::chunks::SegmentFiles;
+use crate::completions::Completions;
+use crate::data_dir::DataDir;
+use crate::disk::Disk;
+use crate::open_error::OpenError;
+use crate::options::Options;
+use crate::probe;
+use crate::rows::RowStore;
+use crate::space::{FreeSpace, open_ballast};
+use crate::watchdog::{Watchdog, WatchdogOwner};
+
+/// Locks the data directory, with the watchdog running. Recovery may rightly take longer than one operation may, so
+/// it is not watched as a whole: the probe runs beside it.
+pub(crate) fn open_watched(
+    directory: &Path,
+    options: &Options,
+    completions: Arc<dyn Completions>,
+) -> Result<(Disk, DataDir, WatchdogOwner), OpenError> {
+    let open_error = |error| OpenError::from_io(directory, error);
+    let owner = Watchdog::start(options.operation_time_max, move |failure| completions.failed(failure));
+    let owner = owner.map_err(open_error)?;
+    let disk = Disk {
+        watchdog: owner.0.clone(),
+        ..options.disk()
+    };
+    let data_dir = owner.0.watch("opening the store", || DataDir::open(&disk, directory))?;
+    if let Some(time_max) = options.operation_time_max {
+        probe::start(directory, "testing a write and a read", &owner.0, time_max).map_err(open_error)?;
+    }
+    Ok((disk, data_dir, owner))
+}
+
+/// Refuses a directory that has data but no `FORMAT` file. Without data, its creation was
+/// interrupted.
+pub(crate) fn require_empty(data_dir: &DataDir, rows: &RowStore, files: &SegmentFiles) -> Result<(), OpenError> {
+    let empty = rows
+        .is_empty()
+        .map_err(|error| OpenError::from_fjall(&data_dir.rows(), error))?
+        && files
+            .is_empty()
+            .map_err(|error| OpenError::from_io(&data_dir.segments(), error))?;
+    if empty {
+        return Ok(());
+    }
+    Err(OpenError::damaged(
+        data_dir.root(),
+        "it contains data, but its file FORMAT is missing",
+    ))
+}
+
+/// Gives a metadata device a probe and a ballast of its own.
+pub(crate) fn guard_metadata(disk: &Disk, data_dir: &DataDir, options: &Options) -> Result<Option<Ballast>, OpenError> {
+    let home = &data_dir.rows_home;
+    if home == data_dir.root() {
+        return Ok(None);
+    }
+    if let Some(time_max) = options.operation_time_max {
+        let started = probe::start(home, "testing the metadata device", &disk.watchdog, time_max);
+        started.map_err(|error| OpenError::from_io(home, error))?;
+    }
+    Ok(options.ballast.then(|| open_ballast(home)))
+}
+
+pub(crate) fn free_space(
+    data_dir: &DataDir,
+    options: &Options,
+    rows: Arc<RowStore>,
+    metadata_ballast: Option<Ballast>,
+) -> FreeSpace {
+    let of_rows = |path, store_count: u64| {
+        // The neighbours on a metadata device are assumed to need as much room as this store.
+        let headroom = move |reserve: u64| {
+            reserve.max(store_count * rows.merge_bytes_max()) + store_count * rows.unflushed_bytes()
+        };
+        let mut space = FreeSpace::new(path, options.reserve_bytes, Box::new(headroom));
+        space.store_count = store_count;
+        space
+    };
+    if data_dir.rows_home == data_dir.root() {
+        return of_rows(data_dir.segments(), 1);
+    }
+    let device = of_rows(data_dir.rows_home.clone(), options.metadata.neighbour_count + 1);
+    let mut space = FreeSpace::new(data_dir.segments(), options.reserve_bytes, Box::new(|reserve| reserve));
+    space.metadata = Some(Box::new(device.with_ballast(metadata_ballast)));
+    space
+}

@@ -1,0 +1,241 @@
+//! Rows on a metadata device: moves survive a crash at any step, and devices that do not match are refused (rule K7).
+
+use std::collections::BTreeSet;
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
+
+use holdfast_core::types::storage::{Space, Storage};
+use holdfast_store::MetadataRepair::{KeepRows, Refill};
+use holdfast_store::{MetadataFault, MetadataPlace, Observer, OpenError, Options, SharedObserver};
+use holdfast_store::{condemn_rows, old_copies, rows_home};
+
+use crate::subject::{BLOCK, OnDisk, Recorder, Subject, TempDir, chunk, open_engine};
+
+/// A data disk `data`, and the metadata devices `a` and `b`.
+struct Devices(TempDir);
+
+impl Devices {
+    /// A closed store with one row and chunk 0.
+    fn new(place: &str) -> Self {
+        let devices = Self(TempDir::new("metadata"));
+        for name in ["a", "b"] {
+            fs::create_dir(devices.path(name)).expect("created");
+        }
+        let (mut store, (header, body)) = (devices.open(place), chunk(0, 2 * BLOCK));
+        assert_eq!(store.write_chunk(&header, &body), Ok(()));
+        store.put(Space::Rows, "key", "record");
+        drop(store);
+        devices
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.0.path().join(name)
+    }
+
+    fn options(&self, place: &str) -> Options {
+        let mut options = Options {
+            segment_bytes_max: BLOCK as u64,
+            ..Options::default()
+        };
+        options.metadata.place = match place {
+            "" => None,
+            "off" => Some(MetadataPlace::WithData),
+            name => Some(MetadataPlace::Device(self.path(name))),
+        };
+        options
+    }
+
+    fn open(&self, place: &str) -> OnDisk {
+        OnDisk::at(&self.path("data"), self.options(place))
+    }
+
+    #[track_caller]
+    fn refusal(&self, place: &str) -> MetadataFault {
+        match open_engine(&self.path("data"), self.options(place), Arc::new(Recorder::default())) {
+            Err(OpenError::Metadata { fault, .. }) => fault,
+            other => panic!("{other:?}"),
+        }
+    }
+
+    /// The store is whole, and its rows lie nowhere else.
+    #[track_caller]
+    fn assert_opens_at(&self, place: &str) {
+        assert_eq!(contents(&mut self.open(place)), (true, vec![0]));
+        for name in ["a", "b"] {
+            assert_eq!(
+                fs::read_dir(self.path(name)).expect("listed").count(),
+                usize::from(name == place)
+            );
+        }
+        let is_split = place != "off";
+        assert_eq!(
+            ["data/METADATA", "data/rows"].map(|name| self.path(name).exists()),
+            [is_split, !is_split]
+        );
+        assert_eq!(is_refused_by_earlier_releases(&self.path("data")), is_split);
+    }
+}
+
+fn is_refused_by_earlier_releases(store: &Path) -> bool {
+    fs::read_to_string(store.join("FORMAT")).expect("read") != "holdfast-store 1\n"
+}
+
+/// Whether the row is there, and the chunks in the index, all of which must be readable.
+fn contents(store: &mut OnDisk) -> (bool, Vec<u32>) {
+    let has_row = store.get(Space::Rows, "key").is_some();
+    let is_indexed = |number: &u32| {
+        let (header, body) = chunk(*number, 2 * BLOCK);
+        let listed = store.engine().chunks(header.partition, None, 10).expect("listed");
+        let is_indexed = listed.iter().any(|stored| stored.header == header);
+        assert!(store.read_chunk(&header, 0, u32::MAX) == Ok(is_indexed.then_some(body)));
+        is_indexed
+    };
+    (has_row, (0..2).filter(is_indexed).collect())
+}
+
+/// Replaces a directory by a copy of another. It starts no `cp`, which would inherit the locks of other tests.
+fn restore(from: &Path, to: &Path) {
+    let _ = fs::remove_dir_all(to);
+    copy(from, to).expect("copied");
+}
+
+fn copy(from: &Path, to: &Path) -> io::Result<()> {
+    if from.is_dir() {
+        fs::create_dir(to)?;
+        return fs::read_dir(from)?
+            .flatten()
+            .try_for_each(|entry| copy(&entry.path(), &to.join(entry.file_name())));
+    }
+    let (source, mut target) = (File::open(from)?, File::create(to)?);
+    target.set_len(source.metadata()?.len())?;
+    // Only a journal is longer, and the rest of it is a hole.
+    io::copy(&mut source.take(1 << 20), &mut target).map(drop)
+}
+
+/// Copies all devices at the steps of a move, and checks that no link is written while a new name or file is volatile.
+#[derive(Default)]
+struct MoveObserver {
+    devices: PathBuf,
+    images: Mutex<Vec<TempDir>>,
+    unsynced: Mutex<BTreeSet<PathBuf>>,
+}
+
+impl MoveObserver {
+    fn take_image(&self) {
+        let image = TempDir::new("move-image");
+        restore(&self.devices, image.path());
+        self.images.lock().expect("sound").push(image);
+    }
+}
+
+impl Observer for MoveObserver {
+    fn created(&self, path: &Path) {
+        let mut unsynced = self.unsynced.lock().expect("sound");
+        assert!(!path.ends_with("METADATA.new") || unsynced.is_empty(), "{unsynced:?}");
+        unsynced.extend(path.ancestors().take(2).map(Path::to_owned));
+        if path.ends_with("0.jnl") {
+            self.take_image();
+        }
+    }
+
+    fn renamed(&self, _: &Path, _: &Path) {
+        self.take_image();
+    }
+
+    fn sync_begins(&self, path: &Path) {
+        if path.ends_with("OWNER") || path.ends_with("METADATA") {
+            self.take_image();
+        }
+    }
+
+    fn sync_ended(&self, path: &Path) {
+        self.unsynced.lock().expect("sound").remove(path);
+    }
+}
+
+#[test]
+fn a_move_can_be_finished_or_undone_after_a_crash_at_any_step() {
+    for (from, to) in [("off", "a"), ("a", "b"), ("a", "off")] {
+        let devices = Devices::new(from);
+        let (data, mut options) = (devices.path("data"), devices.options(to));
+        let observer = Arc::new(MoveObserver {
+            devices: devices.0.path().to_owned(),
+            ..MoveObserver::default()
+        });
+        options.observer = Some(SharedObserver(observer.clone()));
+        drop(OnDisk::at(&data, options));
+        let images = observer.images.lock().expect("sound");
+        assert!(images.len() >= 4);
+        for (image, place) in images.iter().flat_map(|image| [(image, from), (image, to)]) {
+            restore(image.path(), devices.0.path());
+            assert!(rows_home(&data).expect("read") == data || is_refused_by_earlier_releases(&data));
+            devices.assert_opens_at(place);
+        }
+    }
+}
+
+#[test]
+fn missing_and_foreign_metadata_are_refused_and_a_new_mount_point_is_not() {
+    let (devices, other) = (Devices::new("a"), Devices::new("a"));
+    let [home, foreign] = [&devices, &other].map(|one| rows_home(&one.path("data")).expect("read"));
+    assert_eq!(devices.refusal(""), MetadataFault::NotConfigured);
+    fs::rename(devices.path("a"), devices.path("b")).expect("renamed");
+    fs::create_dir(devices.path("a")).expect("created");
+    assert_eq!(
+        ["a", "off"].map(|place| devices.refusal(place)),
+        [MetadataFault::Missing; 2]
+    );
+    fs::rename(&foreign, &home).expect("renamed");
+    assert_eq!(devices.refusal("a"), MetadataFault::Foreign);
+    fs::remove_dir_all(&home).expect("removed");
+    devices.assert_opens_at("b");
+    devices.assert_opens_at("off");
+}
+
+#[test]
+fn a_device_that_went_back_alone_is_refused_and_its_repair_leaves_a_true_index() {
+    for (device, fault, repair, expected) in [
+        ("a", MetadataFault::Older, Refill, (true, vec![1])),
+        ("data", MetadataFault::Newer, Refill, (false, vec![0])),
+        ("data", MetadataFault::Newer, KeepRows, (true, vec![0])),
+    ] {
+        let devices = Devices::new("a");
+        let (mut store, (header, body)) = (devices.open("a"), chunk(1, 2 * BLOCK));
+        restore(&devices.path(device), &devices.path("snapshot"));
+        assert_eq!(store.write_chunk(&header, &body), Ok(()));
+        assert_eq!(store.remove_chunks(&[chunk(0, 2 * BLOCK).0]), Ok(()));
+        store.engine().mark_end();
+        store.close();
+        restore(&devices.path("snapshot"), &devices.path(device));
+        assert_eq!(["a", "b", "off"].map(|place| devices.refusal(place)), [fault; 3]);
+        store.options.metadata.repair = Some(repair);
+        store.open();
+        store.close();
+        assert_eq!(contents(&mut devices.open("a")), expected);
+    }
+}
+
+#[test]
+fn pieces_outlive_a_lost_device() {
+    for place in ["a", "b", "off"] {
+        let devices = Devices::new("a");
+        fs::remove_dir_all(rows_home(&devices.path("data")).expect("read")).expect("removed");
+        let mut options = devices.options(place);
+        options.metadata.repair = Some(Refill);
+        drop(OnDisk::at(&devices.path("data"), options));
+        assert_eq!(contents(&mut devices.open(place)), (false, vec![0]));
+    }
+}
+
+#[test]
+fn rows_go_aside_on_the_device_and_move_along() {
+    let devices = Devices::new("a");
+    condemn_rows(&devices.path("data")).expect("marked");
+    for place in ["b", "off"] {
+        assert_eq!(contents(&mut devices.open(place)), (false, vec![0]));
+        let (_, aside) = old_copies(&devices.path("data")).expect("listed").remove(0);
+        assert!(OnDisk::at(&aside, Options::default()).get(Space::Rows, "key").is_some());
+    }
+}
