@@ -75,6 +75,7 @@ pub(crate) fn key_listing(bucket: &Bucket, prefix: &str, after: &str) -> List {
         after: after.to_owned(),
         count_max: PAGE_ENTRIES_MAX,
         what: Listed::Objects,
+        scope: Default::default(),
     }
 }
 
@@ -233,6 +234,20 @@ pub async fn page_of_versions(
     versions_listed_by(bucket, query, |list| client.list(list), current).await
 }
 
+/// Like [`page_of_versions`], for one index shard. All versions of a key lie in the same shard.
+pub(crate) async fn page_of_shard(
+    client: &ClusterClient,
+    bucket: &Bucket,
+    shard: u16,
+    query: VersionQuery<'_>,
+) -> Result<VersionPage, ReadFault> {
+    let send = |mut list: List| {
+        list.scope.shard = Some(shard);
+        client.list(list)
+    };
+    versions_listed_by(bucket, query, send, |key| client.get(head_of_current(bucket, key))).await
+}
+
 /// Like [`page_of_versions`], but the page has every write that was acknowledged before the call, or something newer
 /// (rule M11). Otherwise it also returns the members whose silence may hide one. It fails if no home of a shard answers.
 pub async fn whole_page_of_versions(
@@ -316,6 +331,7 @@ where
         } else {
             Listed::Objects
         },
+        scope: Default::default(),
     };
     let page = send(list).await?;
     let next = page.next.map(|next| VersionPosition {

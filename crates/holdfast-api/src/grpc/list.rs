@@ -109,6 +109,7 @@ impl ListPager {
             after: self.request.after.clone(),
             what: Listed::Objects,
             count_max,
+            scope: Default::default(),
         };
         let page = self.backend.list(&self.bucket, page).await?;
         let has_versions = self.bucket.settings.versioning.has_versions();

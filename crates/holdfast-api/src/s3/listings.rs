@@ -75,6 +75,7 @@ impl Call {
             delimiter: query.page.delimiter.clone(),
             after: query.page.after.clone(),
             count_max: query.page.count_max,
+            scope: Default::default(),
         };
         let found = self.app.backend.list(bucket, list).await?;
         let mut page = ListingPage {
@@ -116,7 +117,7 @@ impl Call {
             after: backend.version_position(bucket, &asked.after, marker).await?,
             count_max: asked.count_max,
         };
-        let found = backend.list_versions(bucket, wanted).await?;
+        let found = backend.list_versions_in_time(bucket, wanted).await?;
         let entries = found.versions().map(|listed| ObjectSummary {
             version: Some(VersionSummary {
                 name: listed.version_name(),

@@ -13,12 +13,13 @@ use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::cmp::Reverse;
 
-use crate::replica::rows::shard_range::{after_text, group_of};
+use crate::replica::rows::shard_range::after_text;
 use crate::types::ids::VersionId;
 use crate::types::record::Record;
 use crate::types::version::VersionRank;
 use crate::wire::format::encoded::EncodedRecord;
 use crate::wire::message::WalkEnd;
+use crate::wire::paging::group_of;
 use crate::wire::request::{ListOutcome, PageEntry};
 
 /// Rows of a shard, by key.
@@ -140,6 +141,8 @@ pub(crate) struct ShardFeed {
     /// Nothing follows the rows in `ready`.
     pub(crate) exhausted: bool,
     ready: VecDeque<(String, EncodedRecord)>,
+    /// The last key that a fetch has covered with all its versions.
+    reached: Option<String>,
 }
 
 impl ShardFeed {
@@ -149,6 +152,7 @@ impl ShardFeed {
             below: None,
             exhausted: false,
             ready: VecDeque::new(),
+            reached: None,
         }
     }
 
@@ -157,12 +161,17 @@ impl ShardFeed {
         self.ready.is_empty() && !self.exhausted
     }
 
+    /// A key up to which the shard has no live rows but those in `ready`.
+    fn known_up_to(&self) -> Option<&String> {
+        self.ready.back().map(|(key, _)| key).or(self.reached.as_ref())
+    }
+
     /// Adds the rows of a fetch.
     pub(crate) fn feed(&mut self, walk: MergedWalk) {
         self.ready.extend(walk.live);
         match walk.end {
             WalkEnd::Exhausted => self.exhausted = true,
-            WalkEnd::Cut(last) => (self.from, self.below) = (key_after(&last), None),
+            WalkEnd::Cut(last) => (self.from, self.below, self.reached) = (key_after(&last), None, Some(last)),
             WalkEnd::Within(key, rank) => (self.from, self.below) = (key, Some(rank)),
         }
     }
@@ -184,7 +193,7 @@ impl ShardFeed {
 /// is dry afterwards.
 fn take_known(shards: &mut [ShardFeed]) -> Rows {
     let ends = shards.iter().filter(|shard| !shard.exhausted);
-    let end = ends.filter_map(|shard| shard.ready.back()).map(|(key, _)| key).min();
+    let end = ends.filter_map(ShardFeed::known_up_to).min();
     let end = end.cloned();
     let mut rows = Rows::new();
     for shard in shards {
@@ -263,6 +272,28 @@ impl PageMaker {
             }
             self.add(rows, shards);
         }
+    }
+
+    /// Ends a page that [`Self::fill`] could not complete. Without entries, it ends at the key that all dry shards have
+    /// reached, provided that a listing can resume there.
+    pub(crate) fn cut_short(
+        &mut self,
+        shards: &mut [ShardFeed],
+        can_resume_at: impl Fn(&str) -> bool,
+    ) -> Option<ListOutcome> {
+        let dry = shards.iter().filter(|shard| shard.is_dry());
+        let reached = dry.map(ShardFeed::known_up_to).min().flatten().cloned();
+        if reached.is_some() {
+            self.add(take_known(shards), shards);
+        }
+        if !self.entries.is_empty() {
+            return Some(self.finish(true));
+        }
+        let next = Some(reached.filter(|key| can_resume_at(key))?);
+        Some(ListOutcome {
+            next,
+            ..self.finish(false)
+        })
     }
 
     /// Adds rows in key order, one entry for each group, while there is room.
@@ -446,6 +477,27 @@ mod tests {
             PageEntry::Object { key, .. } | PageEntry::CommonPrefix(key) => key.as_str(),
         });
         assert_eq!(shown.collect::<Vec<_>>(), ["a", "b", "c", "d"]);
+    }
+
+    #[test]
+    fn a_short_page_ends_where_the_slowest_shard_stands() {
+        for (live_key, entries, next) in [("b", 1, "b"), ("e", 0, "c")] {
+            let mut shards = [(None, "c"), (None, "x"), (Some((live_key, 1, true)), "y")].map(|(live, cut)| {
+                let mut shard = ShardFeed::new(String::new());
+                shard.feed(MergedWalk {
+                    live: rows(live.as_slice()),
+                    end: WalkEnd::Cut(cut.into()),
+                    differing: Vec::new(),
+                });
+                shard
+            });
+            let mut maker = PageMaker::new(String::new(), String::new(), 10);
+            assert_eq!(maker.fill(&mut shards), None);
+            let page = maker
+                .cut_short(&mut shards, |_| true)
+                .expect("all shards have advanced");
+            assert_eq!((page.entries.len(), page.next.as_deref()), (entries, Some(next)));
+        }
     }
 
     #[test]

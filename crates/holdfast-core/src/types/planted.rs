@@ -330,6 +330,8 @@ pub enum Planted {
     RemovalCollectedBesideProposal,
     /// V11: the deletion of a bucket looks only for current versions.
     MarkersLookEmpty,
+    /// Q4: the deletion of a bucket takes a short page without entries for the end of the listing.
+    ShortPageLooksEmpty,
     /// V3: a get returns the newest version that any node reports, without checking for its removal on other nodes.
     NewestNameBelieved,
     /// M1: a copy takes its tick from the clock.
@@ -392,6 +394,8 @@ pub enum Planted {
     ExpiredMarkerSkipped,
     /// J3: a version expires before it is sent.
     UnsentVersionExpires,
+    /// As in release 0.3.0, one member expires a whole bucket without checkpoints, and every worker measures quotas.
+    WorkNotShared,
     /// Q3, Q6 and H4 together, as in release 0.3.0: any R nodes answer a read, and rounds leave no hint.
     AnyQuorumAnswers,
     /// J1, as in release 0.3.0: a job judges by such a read, and its expiry has no condition.

@@ -4,7 +4,7 @@
 //! `request` and `registry_change` are what clients ask, and `request_error` and `fault` say why that fails. `message` is
 //! what nodes say, with `round_message`, `layout_message`, `piece_message` and `route_reply` for Paxos, layouts,
 //! erasure coding and gateways. `effect` goes to the runtime, `load` names rows to read from the disk, and `operation` is the state
-//! machine that awaits replies.
+//! machine that awaits replies. `paging` continues a listing.
 
 pub mod effect;
 pub(crate) mod fault;
@@ -13,6 +13,7 @@ pub mod layout_message;
 pub mod load;
 pub mod message;
 pub(crate) mod operation;
+pub(crate) mod paging;
 pub mod piece_message;
 pub mod registry_change;
 pub mod request;

@@ -19,8 +19,8 @@ use crate::wire::format::past_copies::inherited_extensions;
 use crate::wire::format::record::bytes_digest;
 use crate::wire::format::rows::{EntryRow, decode_entry_row, encode_entry_with};
 use crate::wire::request::{
-    Answer, Get, GetOutcome, List, Listed, Put, PutValue, ReadFault, Request, Upload, UploadStep, WantedBodies,
-    WriteError, WriteFault,
+    Answer, Get, GetOutcome, List, ListScope, Listed, Put, PutValue, ReadFault, Request, Upload, UploadStep,
+    WantedBodies, WriteError, WriteFault,
 };
 
 /// How often a change begins again because another one came first.
@@ -142,7 +142,8 @@ enum Stage {
     ReadRow,
     /// Uploads come first, because an upload may become an object in between.
     ListUploads,
-    ListObjects,
+    /// The keys up to this one are deleted.
+    ListObjects(String),
     Close,
     Delete,
 
@@ -212,16 +213,20 @@ impl BucketDeletion {
                     count_max: 1,
                 },
             }),
-            Stage::ListObjects => Request::List(List {
+            Stage::ListObjects(ref after) => Request::List(List {
                 settings,
                 prefix: String::new(),
                 delimiter: String::new(),
-                after: String::new(),
+                after: after.clone(),
                 count_max: 1,
                 what: if settings.versioning.has_versions() && !Planted::MarkersLookEmpty.is(self.planted) {
                     Listed::Versions { below: None }
                 } else {
                     Listed::Objects
+                },
+                scope: ListScope {
+                    allows_short_page: true,
+                    ..ListScope::default()
                 },
             }),
             Stage::Close => Request::Put(put(BucketState::Deleting)),
@@ -244,9 +249,13 @@ impl BucketDeletion {
     pub fn answered(&mut self, answer: Answer) -> Option<Deleted> {
         self.stage = match (&self.stage, answer) {
             (Stage::ReadRow, Answer::Got(got)) => return self.row_read(&got),
-            (Stage::ListUploads, Answer::Uploads(uploads, false)) if uploads.is_empty() => Stage::ListObjects,
-            (Stage::ListObjects, Answer::Page(page)) if page.entries.is_empty() => {
-                if self.is_closed {
+            (Stage::ListUploads, Answer::Uploads(uploads, false)) if uploads.is_empty() => {
+                Stage::ListObjects(String::new())
+            }
+            (Stage::ListObjects(_), Answer::Page(page)) if page.entries.is_empty() => {
+                if let Some(next) = page.next.filter(|_| !Planted::ShortPageLooksEmpty.is(self.planted)) {
+                    Stage::ListObjects(next)
+                } else if self.is_closed {
                     Stage::Delete
                 } else {
                     Stage::Close

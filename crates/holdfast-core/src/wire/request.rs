@@ -228,6 +228,18 @@ pub struct List {
     /// Keys and common prefixes together.
     pub count_max: u32,
     pub what: Listed,
+    pub scope: ListScope,
+}
+
+/// Limits the work of one listing. The default is a full page of the whole bucket; all else needs format level 7.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct ListScope {
+    /// Only the keys of this index shard.
+    pub shard: Option<u16>,
+    /// A slow page may end early, even without entries. Only [`ListOutcome::next`] then tells whether more follows.
+    pub allows_short_page: bool,
+    /// [`List::after`] lies in a group that is not listed yet, so the rest of that group is not skipped.
+    pub resumes_group: bool,
 }
 
 /// What a listing has an entry for.
@@ -427,7 +439,8 @@ pub struct GetOutcome {
 pub struct ListOutcome {
     /// Keys and common prefixes in order.
     pub entries: Vec<PageEntry>,
-    /// Where the next page begins (`after`), if there is one.
+    /// Where the next page begins ([`List::continue_after`]), if there is one: the last entry, or in a page without
+    /// entries the deleted key up to which all shards were walked.
     pub next: Option<String>,
     /// Stand-ins answered for a shard. What only its homes know may be missing (rule Q4).
     pub by_stand_ins: bool,

@@ -15,8 +15,8 @@ use holdfast_core::wire::message::{
     Refusal, ReplicaWrite, ShardCursor, ShardRows, ShardWalk, WalkEnd, WalkKind, WritePurpose, WriteReceipt,
 };
 use holdfast_core::wire::request::{
-    Answer, ClientRequest, Get, GetOutcome, List, ListOutcome, PageEntry, Put, PutOutcome, PutValue, ReadChunk,
-    ReadFault, Request, StateChange, Upload, UploadStep, WantedBodies, WriteChunk, WriteError, WriteFault,
+    Answer, ClientRequest, Get, GetOutcome, List, ListOutcome, ListScope, PageEntry, Put, PutOutcome, PutValue,
+    ReadChunk, ReadFault, Request, StateChange, Upload, UploadStep, WantedBodies, WriteChunk, WriteError, WriteFault,
 };
 use holdfast_core::wire::route_reply::{KeyRoute, RouteReply};
 use proptest::collection::vec;
@@ -459,16 +459,29 @@ fn client_request() -> BoxedStrategy<ClientRequest> {
         bodies,
         version: Default::default(),
     });
-    let list = (settings(), text(), text(), text(), any::<u32>()).prop_map(
-        |(settings, prefix, delimiter, after, count_max)| List {
-            settings,
-            prefix,
-            delimiter,
-            after,
-            count_max,
-            what: Default::default(),
-        },
-    );
+    let list = (
+        settings(),
+        text(),
+        text(),
+        text(),
+        any::<u32>(),
+        any::<(Option<u16>, bool, bool)>(),
+    )
+        .prop_map(
+            |(settings, prefix, delimiter, after, count_max, (shard, allows_short_page, resumes_group))| List {
+                settings,
+                prefix,
+                delimiter,
+                after,
+                count_max,
+                what: Default::default(),
+                scope: ListScope {
+                    shard,
+                    allows_short_page,
+                    resumes_group,
+                },
+            },
+        );
     let write = (settings(), object_key(), chunk_id(), number(), bytes()).prop_map(
         |(settings, owner, id, commit_deadline_ms, body)| WriteChunk {
             settings,

@@ -94,6 +94,7 @@ pub fn whole_reads() -> Vec<(&'static str, Message)> {
         after: "a/b".into(),
         count_max: 3,
         what: Listed::Versions { below: None },
+        scope: Default::default(),
     };
     let got = GetOutcome {
         record: Record::new(),

@@ -785,6 +785,7 @@ fn requests() -> Vec<(&'static str, Request)> {
                 after: "a/b".to_string(),
                 count_max: 1000,
                 what: Default::default(),
+                scope: Default::default(),
             }),
         ),
         (

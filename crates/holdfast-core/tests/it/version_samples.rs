@@ -277,6 +277,7 @@ fn requests() -> Vec<(&'static str, Message)> {
         after: "ab".into(),
         count_max: 5,
         what: Listed::Versions { below: Some(rank()) },
+        scope: Default::default(),
     };
     vec![
         ("versions-removal", put(removal)),

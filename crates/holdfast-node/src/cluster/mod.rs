@@ -4,13 +4,14 @@
 //! A [`ClusterClient`] turns each operation into requests for a [`RequestHandler`]. That is either this
 //! node's own core or a gateway, which forwards requests to nodes.
 //!
-//! `requests` sends them. [`bodies`] streams large bodies, within the memory that `fair_pool` shares
+//! `requests` and `listing` send them. [`bodies`] streams large bodies, within the memory that `fair_pool` shares
 //! among tenants. `registry` reads and changes buckets, access keys and settings. `context_tokens`,
 //! [`remotes`], [`secrets`] and `withheld_secrets` handle what the cluster signs and keeps secret.
 
 pub mod bodies;
 mod context_tokens;
 mod fair_pool;
+mod listing;
 mod registry;
 pub mod remotes;
 mod requests;

@@ -4,8 +4,8 @@ use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::ids::{ObjectKey, RequestId, UploadId};
 use holdfast_core::wire::format::limit::SEARCH_BYTES_MAX;
 use holdfast_core::wire::request::{
-    Answer, Get, GetOutcome, List, ListOutcome, ObjectCount, Put, PutOutcome, ReadFault, ReadGap, Request,
-    SALVAGE_READ, StateChange, Upload, UploadInfo, UploadPart, UploadStep, WriteError, WriteFault,
+    Answer, Get, GetOutcome, ObjectCount, Put, PutOutcome, ReadFault, ReadGap, Request, SALVAGE_READ, StateChange,
+    Upload, UploadInfo, UploadPart, UploadStep, WriteError, WriteFault,
 };
 
 use super::ClusterClient;
@@ -18,13 +18,6 @@ const READ_DEADLINE_MS: u32 = 20_000;
 pub(super) const WRITE_DEADLINE_MS: u32 = 30_000;
 /// For reads and chunks. The core needs an id only to recognize a retried put (rule D7).
 pub(super) const NO_REQUEST_ID: RequestId = RequestId(0);
-
-fn with_short_searches(mut list: List) -> List {
-    [&mut list.prefix, &mut list.delimiter, &mut list.after]
-        .into_iter()
-        .for_each(truncate_search);
-    list
-}
 
 impl ClusterClient {
     /// Carries out a request that writes. `pick` takes the expected answer.
@@ -52,7 +45,7 @@ impl ClusterClient {
         self.read_as(NO_REQUEST_ID, what, pick).await
     }
 
-    async fn read_as<T>(
+    pub(super) async fn read_as<T>(
         &self,
         id: RequestId,
         what: Request,
@@ -76,18 +69,6 @@ impl ClusterClient {
         self.read(Request::Get(get), pick).await
     }
 
-    /// Lists a page of keys.
-    pub async fn list(&self, list: List) -> Result<ListOutcome, ReadFault> {
-        let pick = |answer| {
-            if let Answer::Page(page) = answer {
-                Some(page)
-            } else {
-                None
-            }
-        };
-        self.read(Request::List(with_short_searches(list)), pick).await
-    }
-
     /// Like [`Self::get`], but asks every member that may hold a write (rule M11).
     pub async fn whole_get(&self, get: Get) -> Result<(GetOutcome, ReadGap), ReadFault> {
         let pick = |answer| match answer {
@@ -97,15 +78,6 @@ impl ClusterClient {
         self.read(Request::WholeGet(get), pick).await
     }
 
-    /// Like [`Self::list`], but asks every member that may hold a write (rule M11).
-    pub async fn whole_list(&self, list: List) -> Result<(ListOutcome, ReadGap), ReadFault> {
-        let pick = |answer| match answer {
-            Answer::WholePage(page, gap) => Some((page, gap)),
-            _ => None,
-        };
-        self.read(Request::WholeList(with_short_searches(list)), pick).await
-    }
-
     /// Whatever the running members have of a record, however outdated. Only backups may use that (rule M11).
     pub async fn salvage_get(&self, get: Get) -> Result<GetOutcome, ReadFault> {
         let pick = |answer| match answer {
@@ -113,16 +85,6 @@ impl ClusterClient {
             _ => None,
         };
         self.read_as(SALVAGE_READ, Request::WholeGet(get), pick).await
-    }
-
-    /// Like [`Self::salvage_get`], for a page.
-    pub async fn salvage_list(&self, list: List) -> Result<ListOutcome, ReadFault> {
-        let pick = |answer| match answer {
-            Answer::WholePage(page, _) => Some(page),
-            _ => None,
-        };
-        self.read_as(SALVAGE_READ, Request::WholeList(with_short_searches(list)), pick)
-            .await
     }
 
     /// Counts the objects and bytes of a bucket.
@@ -198,7 +160,7 @@ fn put_outcome(answer: Answer) -> Option<PutOutcome> {
 
 /// Shortens a search text to what a message between nodes may hold. That is longer than any key, so
 /// the result is the same.
-fn truncate_search(text: &mut String) {
+pub(super) fn truncate_search(text: &mut String) {
     text.truncate(text.floor_char_boundary(SEARCH_BYTES_MAX));
 }
 

@@ -17,7 +17,7 @@ use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::format::message::{decode, encode};
 use holdfast_core::wire::message::{Envelope, Message};
 use holdfast_core::wire::request::{Answer, ClientRequest, ReadFault, Request};
-use holdfast_core::wire::{ERASURE_LEVEL, FORMAT_LEVEL};
+use holdfast_core::wire::{ERASURE_LEVEL, EVIDENCE_LEVEL, FORMAT_LEVEL};
 use holdfast_store::buffers;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
@@ -178,6 +178,12 @@ impl ClusterLink {
                 {
                     // That node could not decode the length, and has no fragments for which it would need it.
                     read.chunk_length = None;
+                }
+                if let Message::Forward { request, .. } = &mut envelope.message
+                    && let Request::List(list) | Request::WholeList(list) = &mut request.what
+                    && connections.is_below(to, EVIDENCE_LEVEL)
+                {
+                    list.drop_scope();
                 }
                 let (head, payload) = encode(&envelope);
                 if let outcome @ (SendOutcome::TooLong | SendOutcome::Unknown) = connections.send(to, head, payload) {

@@ -46,7 +46,11 @@ struct BothSides {
 /// One page for a client.
 pub(crate) async fn list_for_client(backend: &Backend, bucket: &Bucket, mut list: List) -> BackendResult<ListOutcome> {
     if !bucket.settings.is_importing() {
-        return Ok(backend.client.list(list).await?);
+        return Ok(if list.scope.allows_short_page {
+            backend.client.list_in_time(list).await?
+        } else {
+            backend.client.list(list).await?
+        });
     }
     // The box keeps this rarely used future from enlarging the future of every listing.
     Box::pin(async {

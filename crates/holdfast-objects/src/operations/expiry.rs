@@ -11,6 +11,7 @@
 use holdfast_core::evidence::{Confirmed, Destruction, EVIDENCE_AGE_MAX};
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::ids::Tick;
+use holdfast_core::types::place::shard_of;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::record::Sibling;
 use holdfast_core::types::version::VersionRank;
@@ -29,7 +30,7 @@ use crate::access::audited::AuditedKey;
 use crate::attributes::Attributes;
 use crate::backend::Backend;
 use crate::error::BackendResult;
-use crate::listing::{ListedVersion, VersionPosition, VersionQuery, confirmed_page_of_versions, page_of_versions};
+use crate::listing::{ListedVersion, VersionPosition, VersionQuery, confirmed_page_of_versions, page_of_shard};
 use crate::records::side_records::has_tag_lines;
 use crate::version_names::{own_name, sibling_name};
 
@@ -239,7 +240,8 @@ impl ObjectRef<'_> {
         }
         let mut on_all_homes = self.bucket.clone();
         on_all_homes.settings = self.bucket.settings.on_all_homes();
-        let page = page_of_versions(&self.backend.client, &on_all_homes, self.newest_versions(2)).await?;
+        let shard = shard_of(self.key, self.bucket.settings.shards);
+        let page = page_of_shard(&self.backend.client, &on_all_homes, shard, self.newest_versions(2)).await?;
         let ranks = page.versions().filter(|one| one.key == self.key).map(|one| one.rank);
         Ok(ranks.eq([marker]))
     }

@@ -25,23 +25,42 @@ pub struct UploadPage {
 }
 
 impl Backend {
-    /// One page of at most 1,000 keys and common prefixes.
+    /// One page of at most 1,000 keys and common prefixes. It may be short or empty although `next` names another.
     pub async fn list(&self, bucket: &Bucket, mut list: List) -> BackendResult<ListOutcome> {
         if list.count_max == 0 {
             return Ok(ListOutcome::default());
         }
         list.count_max = list.count_max.min(PAGE_ENTRIES_MAX);
+        list.scope.allows_short_page = true;
         list_for_client(self, bucket, list).await
     }
 
     /// One page of versions for a client.
     pub async fn list_versions(&self, bucket: &Bucket, query: VersionQuery<'_>) -> BackendResult<VersionPage> {
+        self.versions_page(bucket, query, false).await
+    }
+
+    /// Like [`Self::list_versions`], but a slow page may be short or empty although `next` names another.
+    pub async fn list_versions_in_time(&self, bucket: &Bucket, query: VersionQuery<'_>) -> BackendResult<VersionPage> {
+        self.versions_page(bucket, query, true).await
+    }
+
+    async fn versions_page(
+        &self,
+        bucket: &Bucket,
+        query: VersionQuery<'_>,
+        allows_short_page: bool,
+    ) -> BackendResult<VersionPage> {
+        let send = |mut list: List| {
+            list.scope.allows_short_page = allows_short_page;
+            list_for_client(self, bucket, list)
+        };
         let current = |key: String| async move {
             RecordRef::new(self, bucket, &key)
                 .read_for_client(None, WantedBodies::None)
                 .await
         };
-        versions_listed_by(bucket, query, |list| list_for_client(self, bucket, list), current).await
+        versions_listed_by(bucket, query, send, current).await
     }
 
     /// Finds the position that a client's key marker and version id marker name. A plain id is looked up. If that

@@ -361,6 +361,7 @@ fn list(prefix: &str, delimiter: &str, after: &str) -> List {
         after: after.to_owned(),
         count_max: 3,
         what: Listed::Objects,
+        scope: Default::default(),
     }
 }
 

@@ -229,6 +229,7 @@ impl KeyRaces {
             after: String::new(),
             count_max: 10,
             what: Listed::Objects,
+            scope: Default::default(),
         };
         (Request::List(list), Purpose::Key(KeyTask::List))
     }

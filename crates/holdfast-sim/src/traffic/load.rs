@@ -123,6 +123,7 @@ impl SteadyLoad {
                 after: String::new(),
                 count_max: KEYS_PER_PAGE,
                 what: Listed::Objects,
+                scope: Default::default(),
             }));
         }
         requests

@@ -57,6 +57,7 @@ fn listing(rng: &mut Rng, bucket: &KnownBucket, what: Listed, (prefix, delimiter
             rng.spread(4, 300)
         } as u32,
         what,
+        scope: Default::default(),
     };
     Call::new(bucket.number, Request::List(list), Task::List(Listing::default()))
 }

@@ -33,6 +33,7 @@ impl Listing {
             after,
             count_max: rng.spread(1, 60) as u32,
             what: Listed::Objects,
+            scope: Default::default(),
         };
         Self {
             target,

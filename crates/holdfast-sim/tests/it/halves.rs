@@ -150,6 +150,7 @@ fn assert_serves_reads(cluster: &mut SmallCluster, at: usize, text: &str) {
         after: String::new(),
         count_max: 10,
         what: Listed::Objects,
+        scope: Default::default(),
     };
     let page = cluster.ask(at, Request::List(list.clone()));
     assert!(matches!(page, Answer::Page(page) if page.entries.len() == 1));

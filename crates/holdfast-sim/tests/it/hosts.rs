@@ -76,6 +76,7 @@ fn reads(r: u8) -> [Request; 2] {
             after: String::new(),
             count_max: 10,
             what: Listed::default(),
+            scope: Default::default(),
         }),
     ]
 }

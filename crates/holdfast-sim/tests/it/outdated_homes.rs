@@ -77,6 +77,7 @@ fn list(settings: BucketSettings) -> Request {
         after: String::new(),
         count_max: 10,
         what: Listed::Objects,
+        scope: Default::default(),
     })
 }
 

@@ -30,6 +30,7 @@ fn whole_list(settings: BucketSettings) -> Request {
         after: String::new(),
         count_max: 10,
         what: Listed::Objects,
+        scope: Default::default(),
     })
 }
 

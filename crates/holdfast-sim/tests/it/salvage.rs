@@ -21,6 +21,7 @@ fn finds(cluster: &mut SmallCluster, id: u128, at: usize) -> [Option<bool>; 2] {
         after: String::new(),
         count_max: 10,
         what: Listed::Objects,
+        scope: Default::default(),
     };
     [Request::WholeGet(get), Request::WholeList(list)].map(|read| match cluster.ask_as(id, at, read) {
         Answer::WholeGot(got, gap) if !gap.silent.is_empty() => Some(got.bodies.len() == 1),

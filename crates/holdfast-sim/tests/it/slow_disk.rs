@@ -68,6 +68,7 @@ fn a_get_and_a_listing_ask_other_homes_when_the_own_disk_hangs() {
         after: String::new(),
         count_max: 10,
         what: Listed::Objects,
+        scope: Default::default(),
     };
     let (answer, took_ms) = timed(&mut cluster, 3, hanging, Request::List(list));
     assert!(

@@ -44,7 +44,10 @@ export const entriesOf = (page, folder) => [
 export async function readPage(bucket, query, signal) {
   for (let tried = 1; ; tried += 1) {
     try {
-      return await get(restPath(bucket, "objects"), query, signal);
+      const page = await get(restPath(bucket, "objects"), query, signal);
+      // Among many deleted keys a page can be empty although more follows.
+      if (page.next && !page.objects.length && !page.prefixes.length) return readPage(bucket, { ...query, after: page.next }, signal);
+      return page;
     } catch (problem) {
       if (/** @type {Problem} */ (problem).status !== 503 || tried === TRIES) throw problem;
       await new Promise((resolve) => setTimeout(resolve, 500 * tried));

@@ -130,6 +130,7 @@ pub(crate) async fn page_of(
         delimiter: options.delimiter,
         after: options.after,
         what: Listed::Objects,
+        scope: Default::default(),
     };
     let page = backend.list(bucket, page).await?;
     let has_versions = bucket.settings.versioning.has_versions();

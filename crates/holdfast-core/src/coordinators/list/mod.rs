@@ -2,7 +2,7 @@
 //!
 //! One copy of each shard is walked, this node's own if it has one. The other homes are told how
 //! far that walk came and the digest of what it found, and send rows only if theirs differ. Fetches
-//! follow each other until the page is full. Each of the two stages of a fetch has an operation id
+//! follow each other until the page is full or its time is over. Each of the two stages of a fetch has an operation id
 //! of its own, so a late reply to an earlier stage finds no operation. In a bucket with versions,
 //! further stages ask about the keys on which the copies differ (`versions.rs`).
 
@@ -17,12 +17,11 @@ use alloc::vec::Vec;
 use crate::anti_entropy::read_repair::ReadRepairOp;
 use crate::coordinators::list::versions::{VersionWalks, agreed_walk};
 use crate::coordinators::list::whole::WholeListing;
-use crate::coordinators::page::{CopyWalk, MergedWalk, PageMaker, ShardFeed, first_key, merge_walks};
+use crate::coordinators::page::{CopyWalk, MergedWalk, PageMaker, ShardFeed, first_key, key_after, merge_walks};
 use crate::coordinators::roll_call::about_read;
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
 use crate::origin::Origin;
 use crate::replica::parts::Parts;
-use crate::replica::rows::shard_range::group_of;
 use crate::replica::rows::shard_walk::{Walked, rows_digest};
 use crate::replica::step::Step;
 use crate::types::fingerprint::Digest;
@@ -34,11 +33,16 @@ use crate::types::storage::ReadError;
 use crate::wire::fault::{read_fault, timed_out_read};
 use crate::wire::message::{Message, OpId, Refusal, ShardCursor, ShardRows, ShardWalk, WalkEnd, WalkKind};
 use crate::wire::operation::{Operation, Progress, RESEND_MS};
+use crate::wire::paging::group_of;
 use crate::wire::request::{Answer, List, ListOutcome, Listed, ReadFault};
 
 /// Rows read per shard and fetch. This limit keeps replies small and steps short, even if most rows
 /// are deletions.
 const ROWS_PER_SHARD_MAX: u32 = 4_000;
+
+/// A short page ends after this fraction of its deadline. That is 2.5 s of the usual 20, and so before a gateway would
+/// ask a second node.
+const SHORT_PAGES_PER_DEADLINE: u32 = 8;
 
 /// The time to answer is doubled at most this often.
 const SLOW_MAX: u32 = 4;
@@ -109,6 +113,8 @@ pub(crate) struct ListOp {
     slow: u32,
     /// When the current questions were sent.
     asked_us: u64,
+    /// From this time on, the page ends with the next fetch if it may be short.
+    short_page_us: u64,
     deadline_us: u64,
 }
 
@@ -125,9 +131,13 @@ impl ListOp {
         {
             (first, below) = (Some(list.after.clone()), Some(rank));
         }
-        let feeds = (0..settings.shards).map(|_| {
+        if list.scope.resumes_group {
+            first = Some(key_after(&list.after));
+        }
+        let feeds = (0..settings.shards).map(|shard| {
+            let is_left_out = list.scope.shard.is_some_and(|only| only != shard);
             let mut feed = ShardFeed::new(first.clone().unwrap_or_default());
-            (feed.exhausted, feed.below) = (first.is_none(), below);
+            (feed.exhausted, feed.below) = (first.is_none() || is_left_out, below);
             feed
         });
         Box::new(Self {
@@ -146,6 +156,7 @@ impl ListOp {
             repairs: 0,
             slow: 0,
             asked_us: step.now().mono_us,
+            short_page_us: step.now().after_ms(u64::from(deadline_ms / SHORT_PAGES_PER_DEADLINE)),
             deadline_us: step.now().after_ms(u64::from(deadline_ms)),
         })
     }
@@ -171,13 +182,25 @@ impl ListOp {
     /// Fills the page from the rows that are known, and begins a fetch for shards that have run out
     /// of rows.
     fn advance(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
-        if let Some(page) = self.page.fill(&mut self.feeds) {
+        if let Some(page) = self.page.fill(&mut self.feeds).or_else(|| self.short_page(step)) {
             let answer = self.answer_with(page);
             self.origin.answer(step, answer);
             return Progress::Done;
         }
         let dry: Vec<usize> = (0..self.feeds.len()).filter(|at| self.feeds[*at].is_dry()).collect();
         self.begin_fetch(step, dry)
+    }
+
+    /// Ends the page early, because a long run of deleted keys would otherwise fail every retry at its deadline.
+    fn short_page(&mut self, step: &CoordinatorStep<'_>) -> Option<ListOutcome> {
+        let list = &self.list;
+        if !list.scope.allows_short_page || step.now().mono_us < self.short_page_us {
+            return None;
+        }
+        self.page.cut_short(&mut self.feeds, |key| {
+            let is_in_group = group_of(key, &list.prefix, &list.delimiter).is_some();
+            key != list.after && (!is_in_group || list.marker_before_group(key).is_some())
+        })
     }
 
     /// First stage: the first copy of each of these shards is walked.
@@ -320,8 +343,8 @@ impl ListOp {
 
     fn walk(&self) -> ShardWalk {
         let mut shards = u32::from(self.list.settings.shards).max(1);
-        if self.kind() == WalkKind::Versions {
-            // The versions of one key may fill the page, so the page is divided only among the shards being fetched.
+        if self.kind() == WalkKind::Versions || self.list.scope.shard.is_some() {
+            // A single shard may fill the page, so the page is divided only among the shards being fetched.
             shards = self.fetch.len().max(1) as u32;
         }
         let wanted = self.page.missing() as u32;

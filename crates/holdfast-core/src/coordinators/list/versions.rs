@@ -10,11 +10,11 @@ use core::cmp::Reverse;
 
 use crate::coordinators::current::{CurrentSearch, VersionAnswers};
 use crate::coordinators::page::{CopyWalk, MergedWalk, ShardFeed};
-use crate::replica::rows::shard_range::group_of;
 use crate::types::ids::VersionId;
 use crate::types::version::{VersionQuestion, VersionRank};
 use crate::wire::format::encoded::EncodedRecord;
 use crate::wire::message::{ShardWalk, VersionsHeld, WalkEnd, WalkKind};
+use crate::wire::paging::group_of;
 
 /// What the walks show of one key.
 #[derive(Default)]

@@ -66,6 +66,7 @@ impl ListOp {
     pub(super) fn restart_for_proof(&self, step: &mut CoordinatorStep<'_>) {
         let mut next = Self::new(step, self.origin, 0, self.list.clone());
         (next.deadline_us, next.page.by_stand_ins) = (self.deadline_us, true);
+        next.short_page_us = self.short_page_us;
         next.begin_whole(step, OnGap::RequireProof);
     }
 

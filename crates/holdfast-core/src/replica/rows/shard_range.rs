@@ -1,4 +1,4 @@
-//! Which rows of an index shard a listing covers, and how a delimiter groups its keys (rule Q4).
+//! Which rows of an index shard a listing covers (rule Q4).
 
 use alloc::string::{String, ToString};
 use alloc::vec;
@@ -9,16 +9,6 @@ use crate::wire::message::{ShardCursor, ShardWalk, WalkEnd};
 
 /// Limits the bytes of one shard's rows in an answer, so that the answers of many shards fit into one message.
 pub(super) const WALK_BYTES_MAX: usize = 256 * 1024;
-
-/// The group of a key: up to and including the first delimiter after the prefix.
-pub(crate) fn group_of<'a>(key: &'a str, prefix: &str, delimiter: &str) -> Option<&'a str> {
-    if delimiter.is_empty() {
-        return None;
-    }
-    let rest = key.strip_prefix(prefix)?;
-    let at = rest.find(delimiter)?;
-    Some(&key[..prefix.len() + at + delimiter.len()])
-}
 
 /// The lowest string above all that begin with `prefix`, if there is one. UTF-8 sorts by code
 /// points, so the last character is raised, or dropped if it is the highest.
@@ -63,15 +53,6 @@ mod tests {
     use proptest::prelude::{prop_assert, proptest};
 
     use super::*;
-
-    #[test]
-    fn groups_end_with_the_first_delimiter_after_the_prefix() {
-        assert_eq!(group_of("a/b/c", "", "/"), Some("a/"));
-        assert_eq!(group_of("a/b/c", "a/", "/"), Some("a/b/"));
-        assert_eq!(group_of("a/b", "a/", "/"), None);
-        assert_eq!(group_of("a//b", "a/", "/"), Some("a//"));
-        assert_eq!(group_of("a/b", "", ""), None);
-    }
 
     proptest! {
         #[test]

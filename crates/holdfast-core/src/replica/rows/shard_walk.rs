@@ -8,7 +8,7 @@ use core::ops::Range as ByteRange;
 
 use crate::replica::rows::Rows;
 use crate::replica::rows::held::Held;
-use crate::replica::rows::shard_range::{WALK_BYTES_MAX, WalkRange, after_text, group_of};
+use crate::replica::rows::shard_range::{WALK_BYTES_MAX, WalkRange, after_text};
 use crate::replica::rows::versions;
 use crate::replica::rows::versions::show::VersionsRead;
 use crate::replica::step::Step;
@@ -19,6 +19,7 @@ use crate::types::storage::Visit;
 use crate::wire::format::encoded::{EncodedRecord, RecordSummary};
 use crate::wire::load::{Load, RowLoader};
 use crate::wire::message::{Refusal, ShardCursor, ShardRows, ShardWalk, WalkEnd, WalkKind};
+use crate::wire::paging::group_of;
 use crate::wire::request::WantedBodies;
 
 /// The rows that a walk found, and their digest.

@@ -106,6 +106,7 @@ impl ClusterClient {
                     after,
                     count_max: 1_000,
                     what: Listed::Objects,
+                    scope: Default::default(),
                 })
                 .await?;
             for entry in page.entries {

@@ -55,6 +55,7 @@ fn ask_for_all(cluster: &mut SmallCluster, at: usize) -> Answer {
         after: String::new(),
         count_max: 100,
         what: Listed::Objects,
+        scope: Default::default(),
     };
     cluster.ask(at, Request::List(list))
 }

@@ -46,6 +46,7 @@ impl Listing {
                 after,
                 count_max: self.page_size,
                 what,
+                scope: Default::default(),
             };
             let page = match cluster.ask(at, Request::List(list)) {
                 Answer::Page(page) => page,
@@ -66,7 +67,7 @@ impl Listing {
     }
 }
 
-fn line_of(entry: &PageEntry) -> String {
+pub(super) fn line_of(entry: &PageEntry) -> String {
     match entry {
         PageEntry::CommonPrefix(prefix) => prefix.clone(),
         PageEntry::Object { key, record } => match record.shown().expect("a version").content {
@@ -76,7 +77,7 @@ fn line_of(entry: &PageEntry) -> String {
     }
 }
 
-fn at_key(name: &str, put: Put) -> Put {
+pub(super) fn at_key(name: &str, put: Put) -> Put {
     Put { key: key(name), ..put }
 }
 

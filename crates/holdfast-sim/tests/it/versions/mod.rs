@@ -8,3 +8,4 @@ mod locks;
 mod order;
 mod requests;
 mod rounds;
+mod short_pages;

@@ -76,6 +76,7 @@ impl ZipContents {
                 after,
                 count_max: PAGE_ENTRIES_MAX,
                 what: Listed::Objects,
+                scope: Default::default(),
             };
             let add_page = async {
                 let page = backend.list(&bucket, list).await?;

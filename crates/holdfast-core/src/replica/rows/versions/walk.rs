@@ -9,7 +9,7 @@ use core::cmp::Reverse;
 
 use crate::replica::rows::Rows;
 use crate::replica::rows::held::{Held, RowSource};
-use crate::replica::rows::shard_range::{WALK_BYTES_MAX, WalkRange, after_text, group_of};
+use crate::replica::rows::shard_range::{WALK_BYTES_MAX, WalkRange, after_text};
 use crate::replica::rows::versions::{NEWEST, ORDER, decode_newest, order_key};
 use crate::replica::step::Step;
 use crate::types::ids::VersionId;
@@ -20,6 +20,7 @@ use crate::wire::format::encoded::{EncodedRecord, RecordSummary};
 use crate::wire::format::versions::{decode_ranked, record_in_newest};
 use crate::wire::load::RowLoader;
 use crate::wire::message::{ShardCursor, ShardWalk, WalkEnd, WalkKind, WalkPosition};
+use crate::wire::paging::group_of;
 
 /// The size of the first batch of rows after a seek. One row is usually enough to show that a group is live.
 const ROWS_AFTER_SEEK: usize = 2;

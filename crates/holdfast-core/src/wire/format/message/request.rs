@@ -5,16 +5,21 @@ use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::types::content::StoredBody;
 use crate::types::ids::{ChunkId, ObjectKey};
 use crate::wire::format::content::{read_headers, write_headers};
-use crate::wire::format::field::{Field, read_added, write_added};
+use crate::wire::format::field::{Field, read_added, read_or_default, write_added, write_unless_default};
 use crate::wire::format::limit::{BODY_ROW_BYTES_MAX, ETAG_BYTES_MAX, SEARCH_BYTES_MAX};
 use crate::wire::format::message::Payload;
 use crate::wire::format::message::chunk::read_chunk_length;
-use crate::wire::request::{ClientRequest, Get, List, Listed, Put, PutValue, ReadChunk, Request, WriteChunk};
+use crate::wire::request::{
+    ClientRequest, Get, List, ListScope, Listed, Put, PutValue, ReadChunk, Request, WriteChunk,
+};
 
 /// Writes a request. The body of a chunk travels as the payload.
 pub fn write_client_request(to: &mut Encoder, request: &ClientRequest) {
     request.request.write(to);
     to.u32(request.deadline_ms);
+    if let Request::List(list) | Request::WholeList(list) = &request.what {
+        write_unless_default(to, &list.scope);
+    }
     match &request.what {
         Request::Put(put) => {
             to.u8(if put.condition.is_some() { 7 } else { 0 });
@@ -69,41 +74,52 @@ pub fn write_client_request(to: &mut Encoder, request: &ClientRequest) {
 }
 
 pub fn read_client_request(from: &mut Decoder<'_>, payload: &mut Payload) -> Result<ClientRequest, DecodeError> {
+    let (request, deadline_ms, scope) = (Field::read(from)?, from.u32()?, read_or_default(from)?);
+    let mut what = match from.u8()? {
+        0 => Request::Put(Field::read(from)?),
+        1 => Request::Get(Field::read(from)?),
+        2 => Request::List(Field::read(from)?),
+        3 => Request::WriteChunk(read_chunk(from, payload)?),
+        4 => Request::ReadChunk(Field::read(from)?),
+        5 => Request::Upload(Field::read(from)?),
+        6 => Request::Count(Field::read(from)?),
+        7 => {
+            let condition = Some(Field::read(from)?);
+            Request::Put(Put {
+                condition,
+                ..Field::read(from)?
+            })
+        }
+        8 => Request::List(List {
+            what: Listed::Versions {
+                below: Field::read(from)?,
+            },
+            ..Field::read(from)?
+        }),
+        9 => Request::WholeGet(Field::read(from)?),
+        10 => Request::WholeList(List {
+            what: Option::read(from)?.map_or(Listed::Objects, |below| Listed::Versions { below }),
+            ..Field::read(from)?
+        }),
+        11 => Request::ReadChunk(ReadChunk {
+            chunk_length: Some(read_chunk_length(from)?),
+            ..Field::read(from)?
+        }),
+        tag => return Err(DecodeError::BadTag { what: "request", tag }),
+    };
+    match &mut what {
+        Request::List(list) | Request::WholeList(list) => list.scope = scope,
+        _ if scope == ListScope::default() => {}
+        _ => {
+            return Err(DecodeError::NotCanonical {
+                what: "scope of a listing",
+            });
+        }
+    }
     Ok(ClientRequest {
-        request: Field::read(from)?,
-        deadline_ms: from.u32()?,
-        what: match from.u8()? {
-            0 => Request::Put(Field::read(from)?),
-            1 => Request::Get(Field::read(from)?),
-            2 => Request::List(Field::read(from)?),
-            3 => Request::WriteChunk(read_chunk(from, payload)?),
-            4 => Request::ReadChunk(Field::read(from)?),
-            5 => Request::Upload(Field::read(from)?),
-            6 => Request::Count(Field::read(from)?),
-            7 => {
-                let condition = Some(Field::read(from)?);
-                Request::Put(Put {
-                    condition,
-                    ..Field::read(from)?
-                })
-            }
-            8 => Request::List(List {
-                what: Listed::Versions {
-                    below: Field::read(from)?,
-                },
-                ..Field::read(from)?
-            }),
-            9 => Request::WholeGet(Field::read(from)?),
-            10 => Request::WholeList(List {
-                what: Option::read(from)?.map_or(Listed::Objects, |below| Listed::Versions { below }),
-                ..Field::read(from)?
-            }),
-            11 => Request::ReadChunk(ReadChunk {
-                chunk_length: Some(read_chunk_length(from)?),
-                ..Field::read(from)?
-            }),
-            tag => return Err(DecodeError::BadTag { what: "request", tag }),
-        },
+        request,
+        deadline_ms,
+        what,
     })
 }
 
@@ -315,6 +331,29 @@ impl Field for List {
             count_max: from.u32()?,
             // The tag of the request tells whether versions are listed.
             what: Listed::Objects,
+            scope: ListScope::default(),
+        })
+    }
+}
+
+impl Field for ListScope {
+    const BYTES_MIN: usize = 3;
+
+    fn write(&self, to: &mut Encoder) {
+        to.flag(self.allows_short_page);
+        to.flag(self.resumes_group);
+        to.flag(self.shard.is_some());
+        self.shard.iter().for_each(|shard| to.varint(u64::from(*shard)));
+    }
+
+    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        Ok(Self {
+            allows_short_page: from.flag("short page")?,
+            resumes_group: from.flag("resumed group")?,
+            shard: from
+                .flag("one shard")?
+                .then(|| from.varint_u16("index shard"))
+                .transpose()?,
         })
     }
 }

@@ -1,0 +1,132 @@
+//! Lists a page by as many requests as it needs. The core ends each request early among deleted keys (rule Q4).
+//!
+//! **Invariant**: only [`ClusterClient::list_in_time`] returns a short page. For all other callers, a page that is not
+//! full is the last one.
+
+use std::time::Duration;
+
+use aws_lc_rs::aead::{AES_256_GCM_SIV, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
+use holdfast_core::types::ids::RequestId;
+use holdfast_core::wire::request::{Answer, List, ListOutcome, ReadFault, ReadGap, Request, SALVAGE_READ};
+use holdfast_s3::encoding::binary::{base64, from_base64};
+use tokio::time::Instant;
+
+use super::ClusterClient;
+use super::requests::{NO_REQUEST_ID, truncate_search};
+
+/// After this time, a client gets the entries that have been found.
+const SHORT_PAGE_AFTER: Duration = Duration::from_secs(5);
+/// A page without entries waits longer, because some programs take it for the end.
+const EMPTY_PAGE_AFTER: Duration = Duration::from_secs(10);
+
+impl ClusterClient {
+    /// Lists a full page of keys, however long that takes.
+    pub async fn list(&self, mut list: List) -> Result<ListOutcome, ReadFault> {
+        Ok(self.join_pages(NO_REQUEST_ID, Request::List, &mut list, None).await?.0)
+    }
+
+    /// Like [`Self::list`], but asks every member that may hold a write (rule M11).
+    pub async fn whole_list(&self, mut list: List) -> Result<(ListOutcome, ReadGap), ReadFault> {
+        self.join_pages(NO_REQUEST_ID, Request::WholeList, &mut list, None)
+            .await
+    }
+
+    /// Like [`Self::salvage_get`], for a page.
+    pub async fn salvage_list(&self, mut list: List) -> Result<ListOutcome, ReadFault> {
+        Ok(self
+            .join_pages(SALVAGE_READ, Request::WholeList, &mut list, None)
+            .await?
+            .0)
+    }
+
+    /// Like [`Self::list`], but a slow page is short or even empty. Its `next` is the `after` of the following call.
+    ///
+    /// A position inside a group is sealed, because a policy may allow listing a folder but not its subfolders. The
+    /// client could otherwise read names from it, or search for them with forged positions. A server that cannot open
+    /// the seal sees an ordinary marker before the group, so it skips nothing.
+    pub async fn list_in_time(&self, mut list: List) -> Result<ListOutcome, ReadFault> {
+        if let Some(key) = self.open_position(&list) {
+            (list.after, list.scope.resumes_group) = (key, true);
+        }
+        let (mut page, _) = self
+            .join_pages(NO_REQUEST_ID, Request::List, &mut list, Some(Instant::now()))
+            .await?;
+        if page.entries.is_empty() && page.next.is_some() && list.scope.resumes_group {
+            page.next = Some(self.seal_position(&list).ok_or(ReadFault::Damaged)?);
+        }
+        Ok(page)
+    }
+
+    /// Advances `list` until the page is full, or until a client that has waited since that time needs an answer.
+    async fn join_pages(
+        &self,
+        id: RequestId,
+        request: fn(List) -> Request,
+        list: &mut List,
+        waits_since: Option<Instant>,
+    ) -> Result<(ListOutcome, ReadGap), ReadFault> {
+        [&mut list.prefix, &mut list.delimiter, &mut list.after]
+            .into_iter()
+            .for_each(truncate_search);
+        list.scope.allows_short_page = true;
+        let (mut joined, mut gaps) = (ListOutcome::default(), ReadGap::default());
+        loop {
+            let request = request(list.clone());
+            let is_plain = matches!(request, Request::List(_));
+            let pick = |answer| match answer {
+                Answer::Page(page) if is_plain => Some((page, ReadGap::default())),
+                Answer::WholePage(page, gap) => Some((page, gap)),
+                _ => None,
+            };
+            let (page, mut gap) = self.read_as(id, request, pick).await?;
+            gap.silent.retain(|node| !gaps.silent.contains(node));
+            gaps.silent.extend(gap.silent);
+            gaps.has_known_holders |= gap.has_known_holders;
+            list.count_max = list.count_max.saturating_sub(page.entries.len() as u32);
+            let has_more = list.continue_after(&page);
+            append_page(&mut joined, page);
+            let wait_max = if joined.entries.is_empty() {
+                EMPTY_PAGE_AFTER
+            } else {
+                SHORT_PAGE_AFTER
+            };
+            if !has_more || list.count_max == 0 || waits_since.is_some_and(|since| since.elapsed() >= wait_max) {
+                return Ok((joined, gaps));
+            }
+        }
+    }
+
+    /// With GCM-SIV, a fixed nonce reveals only that two positions are equal (RFC 8452).
+    fn position_cipher(&self, list: &List) -> Option<(LessSafeKey, Nonce, Aad<[u8; 8]>)> {
+        let key = blake3::derive_key("holdfast listing position v1", &self.inner.context_key);
+        let key = LessSafeKey::new(UnboundKey::new(&AES_256_GCM_SIV, &key).ok()?);
+        Some((
+            key,
+            Nonce::assume_unique_for_key([0; NONCE_LEN]),
+            Aad::from(list.settings.id.0.to_be_bytes()),
+        ))
+    }
+
+    fn seal_position(&self, list: &List) -> Option<String> {
+        let ((key, nonce, bucket), mut bytes) = (self.position_cipher(list)?, list.after.clone().into_bytes());
+        key.seal_in_place_append_tag(nonce, bucket, &mut bytes).ok()?;
+        Some(list.marker_before_group(&list.after)? + &base64(&bytes))
+    }
+
+    fn open_position(&self, list: &List) -> Option<String> {
+        let mut bytes = from_base64(list.after.rsplit_once(char::MAX)?.1)?;
+        let (key, nonce, bucket) = self.position_cipher(list)?;
+        String::from_utf8(key.open_in_place(nonce, bucket, &mut bytes).ok()?.to_vec()).ok()
+    }
+}
+
+/// A page with entries ends at the last of them, because clients of `ListObjects` continue there.
+fn append_page(joined: &mut ListOutcome, page: ListOutcome) {
+    joined.by_stand_ins |= page.by_stand_ins;
+    if joined.entries.is_empty() {
+        (joined.entries, joined.next) = (page.entries, page.next);
+    } else if !page.entries.is_empty() || page.next.is_none() {
+        joined.entries.extend(page.entries);
+        joined.next = page.next;
+    }
+}
