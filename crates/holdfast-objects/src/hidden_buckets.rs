@@ -8,7 +8,7 @@ pub const QUEUE_BUCKET: &str = "_events";
 pub const IMPORT_BUCKET: &str = "_imports";
 /// Holds the keys that wait to be replicated, and the progress of each replication.
 pub const REPLICATION_BUCKET: &str = "_replication";
-/// Holds the history of the load and of the stored bytes.
+/// Holds the history of the load and of the stored bytes, and the checkpoints of expiry.
 pub const USAGE_BUCKET: &str = "_usage";
 /// Holds the audit log, and the queue of its batches that wait for their target.
 pub const AUDIT_BUCKET: &str = "_audit";

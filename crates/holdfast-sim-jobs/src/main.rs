@@ -16,6 +16,7 @@ mod wan;
 
 // Layer: the workloads, each with its oracle.
 mod expiry;
+mod hard_disk_figure;
 mod import;
 mod moves;
 mod reads;
@@ -31,7 +32,7 @@ use rustix::process::{Resource, Rlimit, setrlimit};
 use tracing_subscriber::filter::LevelFilter;
 
 use simulation::{Simulation, SimulationOptions};
-use workloads::{JobWorkload, WORKLOADS};
+use workloads::{FIGURES, JobWorkload, WORKLOADS};
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -58,7 +59,7 @@ fn main() -> ExitCode {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {
-            let names: Vec<&str> = WORKLOADS.iter().map(|workload| workload.name).collect();
+            let names: Vec<&str> = WORKLOADS.iter().chain(FIGURES).map(|workload| workload.name).collect();
             eprintln!("{error}\n{USAGE}\nworkloads: {}", names.join(", "));
             ExitCode::from(2)
         }
@@ -84,13 +85,17 @@ fn run(mut arguments: impl Iterator<Item = String>) -> Result<bool, String> {
             "--trace-cores" => (options.traces, options.traces_cores) = (true, true),
             "--workload" => {
                 let name = value()?;
-                workloads.retain(|workload| workload.name == name);
+                workloads = WORKLOADS
+                    .iter()
+                    .chain(FIGURES)
+                    .filter(|workload| workload.name == name)
+                    .collect();
             }
             _ => return Err(format!("unknown option {flag}")),
         }
     }
     if let Some(name) = plant {
-        let mut faults = WORKLOADS.iter().flat_map(|workload| workload.planted);
+        let mut faults = WORKLOADS.iter().chain(FIGURES).flat_map(|workload| workload.planted);
         let found = faults.find(|(fault, _)| format!("{fault:?}") == name);
         options.planted = Some(found.ok_or(format!("no workload lists the fault {name}"))?.0);
     }

@@ -4,7 +4,7 @@ use futures_util::future::BoxFuture;
 use holdfast_core::types::planted::Planted;
 
 use crate::simulation::Simulation;
-use crate::{expiry, import, moves, reads, replication};
+use crate::{expiry, hard_disk_figure, import, moves, reads, replication};
 
 pub struct JobWorkload {
     pub name: &'static str,
@@ -27,3 +27,6 @@ macro_rules! workloads {
 }
 
 pub const WORKLOADS: &[JobWorkload] = workloads![expiry, reads, moves, import, replication];
+
+/// These measure, and need only one seed. They run only by name.
+pub const FIGURES: &[JobWorkload] = workloads![hard_disk_figure];

@@ -130,3 +130,104 @@ fn append_page(joined: &mut ListOutcome, page: ListOutcome) {
         joined.next = page.next;
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use holdfast_core::registry::{Registry, system_settings};
+    use holdfast_core::types::ids::NodeId;
+    use holdfast_core::wire::request::{ListScope, Listed, PageEntry};
+
+    use super::*;
+    use crate::cluster::{ClusterClientConfig, ClusterSize, RequestHandler, RootKey};
+
+    /// Has the folders `a/` and `b/`. The latter begins with deleted keys, of which each request passes one.
+    struct SlowBucket;
+
+    #[async_trait::async_trait]
+    impl RequestHandler for SlowBucket {
+        async fn handle(&self, _: RequestId, _: u32, what: Request) -> Option<Answer> {
+            let (Request::List(list) | Request::WholeList(list)) = what else {
+                return None;
+            };
+            tokio::time::sleep(Duration::from_secs(3)).await;
+            let passed = list
+                .after
+                .strip_prefix("b/hidden-")
+                .map_or(0, |number| number.parse().unwrap());
+            let (folder, next) = match passed {
+                0 if list.after.is_empty() => (Some("a/"), Some("a/".to_owned())),
+                1.. if !list.scope.resumes_group => (None, None),
+                9 => (Some("b/"), None),
+                _ => (None, Some(format!("b/hidden-{}", passed + 1))),
+            };
+            let entries = Vec::from_iter(folder.map(|name| PageEntry::CommonPrefix(name.into())));
+            let gap = ReadGap {
+                silent: Vec::from_iter((passed == 4).then_some(NodeId(7))),
+                has_known_holders: false,
+            };
+            Some(Answer::WholePage(
+                ListOutcome {
+                    entries,
+                    next,
+                    by_stand_ins: false,
+                },
+                gap,
+            ))
+        }
+
+        fn registry(&self) -> Arc<Registry> {
+            Arc::default()
+        }
+
+        async fn cluster_size(&self) -> Result<ClusterSize, ReadFault> {
+            Err(ReadFault::Overloaded)
+        }
+    }
+
+    fn client() -> ClusterClient {
+        let config = ClusterClientConfig {
+            root: RootKey {
+                id: "ROOT".into(),
+                secret: "secret".into(),
+            },
+            context_key: [0; 32],
+            body_bytes_max: 0,
+            commit_within_ms: 0,
+        };
+        ClusterClient::new(Arc::new(SlowBucket), config)
+    }
+
+    fn folders_after(after: &str) -> List {
+        List {
+            settings: system_settings(1),
+            prefix: String::new(),
+            delimiter: "/".into(),
+            after: after.into(),
+            count_max: 10,
+            what: Listed::Objects,
+            scope: ListScope::default(),
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn jobs_get_a_full_page_with_the_gaps_of_all_its_parts() {
+        let (page, gap) = client().whole_list(folders_after("")).await.unwrap();
+        assert_eq!((page.entries.len(), page.next, gap.silent), (2, None, vec![NodeId(7)]));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn clients_resume_inside_a_folder_only_by_a_sealed_position() {
+        let (mut next, mut sizes) = (Some(String::new()), Vec::new());
+        while let Some(after) = next.filter(|_| sizes.len() < 10) {
+            assert!(after.as_str() < "b/" && !after.contains("hidden"), "{after}");
+            let page = client().list_in_time(folders_after(&after)).await.unwrap();
+            sizes.push(page.entries.len());
+            next = page.next;
+        }
+        assert_eq!(sizes, [1, 0, 0, 1]);
+        let forged = format!("b.{}{}", char::MAX, base64(b"b/hidden-9 and room for a tag"));
+        assert_eq!(client().open_position(&folders_after(&forged)), None);
+    }
+}

@@ -3,7 +3,7 @@
 //!
 //! They are sealed like gossip, so only members can send them. A datagram may be lost, duplicated
 //! or late. It is never queued or acknowledged, and never reaches the core. That suits live figures
-//! for the console, and nothing else. A version that does not know these datagrams counts them as
+//! for the console and for measurements of quotas. A version that does not know these datagrams counts them as
 //! junk.
 
 use bytes::{BufMut, Bytes, BytesMut};

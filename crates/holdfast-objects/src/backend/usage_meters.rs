@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::hash::Hash;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -13,8 +14,12 @@ use tokio::sync::watch;
 
 use crate::listing::VersionPosition;
 
+/// A meter that is in use is measured again after this time.
+pub(crate) const MEASURED_EVERY: Duration = Duration::from_secs(1);
+/// A worker that measures for its neighbours does so earlier, so that its figures arrive before theirs are due.
+pub(crate) const SHARED_EVERY: Duration = Duration::from_millis(800);
 /// After a measurement, the next one waits this multiple of its duration. That bounds their load.
-const REST_FACTOR: u32 = 5;
+pub(crate) const REST_FACTOR: u32 = 5;
 
 /// With this many entries, a [`PerKey`] drops those that no request holds.
 const ENTRIES_MAX: usize = 10_000;
@@ -125,9 +130,17 @@ pub(crate) struct AdmittedWrite {
 pub(crate) struct UsageMeter {
     pub(crate) state: tokio::sync::Mutex<MeterState>,
     pub(crate) in_flight: watch::Sender<Vec<Arc<AdmittedWrite>>>,
+    pub(crate) neighbour: Mutex<NeighbourUsage>,
     pub(crate) markers: Mutex<MarkerMeter>,
     /// The count of markers that is under way. The deletion that holds the lock continues it.
     pub(crate) marker_scan: tokio::sync::Mutex<Option<MarkerScan>>,
+}
+
+/// What another worker of this host has measured.
+#[derive(Default)]
+pub(crate) struct NeighbourUsage {
+    pub(crate) used: StoredUsage,
+    pub(crate) valid_ms: Range<u64>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -159,6 +172,10 @@ pub(crate) struct MeterState {
     pub(crate) measured: Option<(Instant, Duration)>,
     /// The figures include writes that may have replaced objects, or failed.
     pub(crate) is_estimate: bool,
+    /// The sum of those writes.
+    pub(crate) admitted: StoredUsage,
+    /// The last measurement was sent to other workers.
+    pub(crate) is_shared: bool,
 }
 
 impl MeterState {
@@ -166,6 +183,7 @@ impl MeterState {
         let (objects, uploads) = self.buckets.entry(write.bucket).or_default();
         *objects = objects.plus(write.added.objects);
         uploads.add(&write.key, write.added.uploads);
+        self.admitted = self.admitted.plus(write.added);
         self.is_estimate = true;
     }
 

@@ -1,9 +1,9 @@
 //! Work that nodes do without a client: expiring objects, delivering events, tracking lost objects, importing
 //! and replicating buckets, and moving tags and ACLs to their objects.
 //!
-//! `attribute_move.rs`, `audit.rs`, `import.rs`, `lifecycle.rs`, `replication.rs`,
+//! `attribute_move.rs`, `audit.rs`, `import.rs`, `lifecycle/`, `replication.rs`,
 //! `delivery.rs` (with `event_lanes.rs` and `event_conditions.rs`) and
-//! `lost_objects.rs` implement `Job`, and `runner.rs` runs them. Each unit of work, such as a bucket or a webhook, is assigned to one of the
+//! `lost_objects.rs` implement `Job`, and `runner.rs` runs them. Each unit of work, such as an index shard or a webhook, is assigned to one of the
 //! nodes that are up. While nodes disagree on who is up, two may do the same work. That repeats a deletion or an
 //! event, and loses nothing.
 
@@ -17,6 +17,7 @@ mod lifecycle;
 mod lost_objects;
 mod replication;
 mod runner;
+mod shard_shares;
 mod timekeeper;
 mod version_walk;
 
@@ -27,6 +28,7 @@ use tokio::task::JoinSet;
 use tracing::debug;
 
 use crate::backend::Backend;
+use crate::quotas::neighbours::receive_measurements;
 use attribute_move::{AttributeMove, watch_gateways};
 use audit::{AuditDelivery, AuditExpiry};
 use delivery::EventDelivery;
@@ -55,7 +57,13 @@ impl Jobs {
             jobs.spawn(backend, AuditAfterRemoval::new(backend, node.layouts()));
         }
         if let Some(message_life_ms) = node.message_life_ms() {
-            jobs.spawn(backend, Lifecycle::new(backend));
+            // Every node has a pass for each bucket, which takes only that node's shards.
+            let lifecycle = Runner::new(
+                Lifecycle::new(backend),
+                Arc::new(|_: &str| true),
+                Arc::clone(&jobs.running),
+            );
+            jobs.runners.spawn(lifecycle.run());
             let attribute_move = AttributeMove {
                 backend: Arc::clone(backend),
                 message_life_ms,
@@ -64,6 +72,8 @@ impl Jobs {
             jobs.runners.spawn(timekeeper::keep_time(Arc::clone(backend)));
             jobs.runners.spawn(watch_gateways(Arc::clone(backend)));
         }
+        jobs.runners
+            .spawn(receive_measurements(Arc::clone(backend), node.datagrams()));
         jobs.spawn(backend, EventDelivery::new(backend));
         jobs.spawn(backend, AuditDelivery(Arc::clone(backend)));
         jobs.spawn(backend, AuditExpiry(Arc::clone(backend)));

@@ -3,7 +3,7 @@
 //! **Invariants.** A unit has one pass at a time on a node. A job without units sets no timer. The paced
 //! passes of one job take turns, so a large unit delays no other, and the load does not grow with their number.
 //!
-//! **Weak**: checkpoints are in memory, so a pass begins again after a restart.
+//! **Weak**: the runner keeps checkpoints in memory. A pass begins again after a restart, unless its job stores them.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::ops::ControlFlow;

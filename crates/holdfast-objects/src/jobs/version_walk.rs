@@ -40,6 +40,18 @@ struct LongKey {
 }
 
 impl VersionWalk {
+    pub(super) const fn after(after_key: String) -> Self {
+        Self {
+            after_key,
+            long_key: None,
+        }
+    }
+
+    /// All keys up to this one have been returned by [`Self::take`].
+    pub(super) fn after_key(&self) -> &str {
+        &self.after_key
+    }
+
     /// Where the next page must begin.
     pub(super) fn position(&self) -> VersionPosition {
         let inside = self.long_key.as_ref();

@@ -17,7 +17,7 @@ impl WriteQuotas<'_> {
         let (backend, bucket) = (self.0.backend, self.0.bucket);
         for limit in self.quotas().await? {
             let meter = backend.usage_meters.meters.of(limit.scope.clone());
-            let meter = LockedMeter::lock(backend, bucket, &limit.scope, &meter).await;
+            let meter = LockedMeter::lock(backend, bucket, &limit.scope, &meter, |_| false).await;
             let fits = |used: Usage, tenths| is_within(used.plus(Usage { bytes, objects: 1 }), limit.quota, tenths);
             let is_only_for_logs = matches!(limit.scope, QuotaScope::Bucket(id) if id != logged);
             if !fits(meter.used().total(), 9) || !(is_only_for_logs || fits(meter.used_by_bucket(), 1)) {

@@ -1,6 +1,6 @@
 //! Admits or refuses each write by the quota of its bucket and by that of the bucket's user. [`usage`] measures
 //! what is stored, and [`users`] has the limits of users. `markers.rs` bounds delete markers, and `log_room.rs` what
-//! strangers add to access logs.
+//! strangers add to access logs. `neighbours.rs` shares measurements within a host.
 //!
 //! **Invariant**: the writes through one server do not exceed a quota, however many run at once. The
 //! exception is an overwrite in parts, which needs room for the old object and the parts together.
@@ -10,6 +10,7 @@
 
 mod log_room;
 mod markers;
+pub(crate) mod neighbours;
 pub mod usage;
 pub mod users;
 
@@ -212,7 +213,8 @@ impl WriteQuotas<'_> {
             meters.push((backend.usage_meters.meters.of(limit.scope.clone()), limit));
         }
         for (meter, limit) in &meters {
-            let mut meter = LockedMeter::lock(backend, self.0.bucket, &limit.scope, meter).await;
+            let fits = |used| demand.judge(limit, used, 0, ReplacedData::default()).is_ok();
+            let mut meter = LockedMeter::lock(backend, self.0.bucket, &limit.scope, meter, fits).await;
             self.fit(&mut meter, limit, demand).await?;
             locked.push(meter);
         }

@@ -14,20 +14,23 @@ use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::ids::BucketId;
 use holdfast_core::wire::request::{ReadFault, UploadInfo};
+use holdfast_node::clock::unix_ms;
 use holdfast_s3::configuration::quota::Usage;
 use tokio::time::{sleep, timeout};
 
+use super::neighbours::share_measurement;
 use super::users::buckets_of;
 use crate::backend::Backend;
 use crate::backend::usage_meters::{
-    AdmittedWrite, MeterState, OpenUploads, QuotaScope, StoredUsage, UploadsByKey, UsageMeter, WriteInFlight,
+    AdmittedWrite, MEASURED_EVERY, MeterState, OpenUploads, QuotaScope, SHARED_EVERY, StoredUsage, UploadsByKey,
+    UsageMeter, WriteInFlight,
 };
 use crate::error::{BackendResult, OperationError};
 use crate::listing::open_uploads;
 use crate::records::RecordRef;
 
-/// A meter that is in use is measured again after this time.
-const MEASURED_EVERY: Duration = Duration::from_secs(1);
+/// How long a server goes by its neighbours' measurements. Its own last figures decide if measurements begin to fail.
+const OWN_FIGURES_AGE_MAX: Duration = Duration::from_secs(60);
 /// The timeout of each request of a measurement. Writes wait for it, so it is short.
 const STEP_WITHIN: Duration = Duration::from_secs(1);
 /// The timeout of a whole measurement, which may have thousands of requests.
@@ -94,15 +97,18 @@ async fn measure_buckets(backend: &Backend, buckets: &[Arc<Bucket>]) -> Vec<Buck
 
 /// What these buckets store together. `None` if one of them cannot be measured.
 pub(crate) async fn usage_of(backend: &Backend, buckets: &[Arc<Bucket>]) -> Option<StoredUsage> {
-    let (measured, mut sum) = (measure_buckets(backend, buckets).await, StoredUsage::default());
-    let is_whole = measured.len() == buckets.len();
+    sum_of(&measure_buckets(backend, buckets).await, buckets.len())
+}
+
+fn sum_of(measured: &[BucketMeasurement], bucket_count: usize) -> Option<StoredUsage> {
+    let mut sum = StoredUsage::default();
     for (_, objects, uploads) in measured {
         sum = sum.plus(StoredUsage {
-            objects: objects?,
-            uploads: uploads?.sum,
+            objects: (*objects)?,
+            uploads: uploads.as_ref()?.sum,
         });
     }
-    is_whole.then_some(sum)
+    (measured.len() == bucket_count).then_some(sum)
 }
 
 /// `None` if they cannot be counted in time. Any client that may list can ask, so the requests for one
@@ -127,12 +133,14 @@ pub(crate) struct LockedMeter<'a> {
 }
 
 impl<'a> LockedMeter<'a> {
-    /// Locks the meter for a write to this bucket, and measures if that is due.
+    /// Locks the meter for a write to this bucket, and measures if that is due. A neighbour's measurement will do
+    /// instead if the write `fits` by it.
     pub(crate) async fn lock(
         backend: &'a Backend,
         bucket: &'a Bucket,
         scope: &'a QuotaScope,
         meter: &'a Arc<UsageMeter>,
+        fits: impl Fn(StoredUsage) -> bool + Send,
     ) -> Self {
         let arrived = Instant::now();
         let mut locked = Self {
@@ -143,10 +151,23 @@ impl<'a> LockedMeter<'a> {
             state: meter.state.lock().await,
             arrived,
         };
-        if locked.state.due_in(MEASURED_EVERY).is_zero() || !locked.state.buckets.contains_key(&bucket.settings.id) {
+        let every = if locked.state.is_shared {
+            SHARED_EVERY
+        } else {
+            MEASURED_EVERY
+        };
+        let is_due = locked.state.due_in(every).is_zero() && !locked.used_by_neighbour().is_some_and(fits);
+        if is_due || !locked.state.buckets.contains_key(&bucket.settings.id) {
             locked.measure().await;
         }
         locked
+    }
+
+    /// A neighbour's recent measurement plus this server's writes, some of which it thus counts twice.
+    fn used_by_neighbour(&self) -> Option<StoredUsage> {
+        let neighbour = self.meter.neighbour.lock();
+        let is_usable = neighbour.valid_ms.contains(&unix_ms()) && !self.state.due_in(OWN_FIGURES_AGE_MAX).is_zero();
+        is_usable.then(|| neighbour.used.plus(self.state.admitted))
     }
 
     pub(crate) fn used(&self) -> StoredUsage {
@@ -225,7 +246,10 @@ impl<'a> LockedMeter<'a> {
         let mut buckets = vec![Arc::new(self.bucket.clone())];
         buckets.extend(listed.into_iter().flatten().filter(|other| other.settings.id != id));
         let measured = measure_buckets(self.backend, &buckets).await;
+        let sum = sum_of(&measured, buckets.len()).filter(|_| is_listed);
         let state = &mut *self.state;
+        state.is_shared = sum.is_some_and(|sum| share_measurement(self.backend, self.scope, sum, begun.elapsed()));
+        state.admitted = StoredUsage::default();
         if is_listed {
             let ids: HashSet<BucketId> = buckets.iter().map(|bucket| bucket.settings.id).collect();
             state.buckets.retain(|id, _| ids.contains(id));

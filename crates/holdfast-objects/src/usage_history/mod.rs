@@ -11,7 +11,7 @@
 mod day_record;
 mod stored_bytes;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -39,6 +39,8 @@ pub use day_record::LastDay;
 pub use stored_bytes::{StoredBytes, StoredGrowth};
 
 const LOAD_PREFIX: &str = "load/";
+/// The checkpoints of expiry share the bucket, as `expiry/BUCKET/SHARD`. Every release since 0.3.0 hides it from clients.
+pub(crate) const CHECKPOINT_PREFIX: &str = "expiry/";
 const STORED_KEY: &str = "stored";
 /// Unless somebody asks for the history, its bucket is created only this many steps after the first request. So a
 /// cluster that is started for a test stores nothing but what the test writes.
@@ -63,6 +65,22 @@ pub struct UsageHistory {
     /// This run's records of today and yesterday, each with whether it has changed since it was written. The lock is
     /// held during a write, so that an older record never replaces a newer one.
     days: Mutex<BTreeMap<u64, (DayRecord, bool)>>,
+}
+
+pub(crate) fn awaits_upgrade(backend: &Backend) -> bool {
+    let node = backend.server.node().and_then(|node| node.running());
+    backend.client.registry().bucket(USAGE_BUCKET).is_none()
+        && (!backend.server.members_without_versions().is_empty()
+            || node.is_some_and(|node| node.has_gateway_without_versions()))
+}
+
+pub(crate) async fn create_bucket(backend: &Backend) -> BackendResult<Arc<Bucket>> {
+    // Without stand-ins there are no hints, which the status would report as writes that wait for a node.
+    let new = CreateBucket {
+        sloppy: Some(false),
+        ..CreateBucket::default()
+    };
+    Ok(backend.client.create_bucket(USAGE_BUCKET, new).await?.bucket)
 }
 
 impl UsageHistory {
@@ -160,7 +178,7 @@ impl UsageHistory {
     ) -> BackendResult<Option<Arc<Bucket>>> {
         let bucket = match self.bucket().await? {
             Some(bucket) => bucket,
-            None if may_create && !self.awaits_upgrade() => self.create_bucket().await?,
+            None if may_create && !self.awaits_upgrade() => create_bucket(&self.backend).await?,
             None => return Ok(None),
         };
         for (day, (record, has_changed)) in days.iter_mut().filter(|(_, (_, has_changed))| *has_changed) {
@@ -181,26 +199,15 @@ impl UsageHistory {
 
     /// Whether the bucket must not be created yet, because an older release would list it among those of clients.
     pub fn awaits_upgrade(&self) -> bool {
-        let node = self.backend.server.node().and_then(|node| node.running());
-        self.backend.client.registry().bucket(USAGE_BUCKET).is_none()
-            && (!self.backend.server.members_without_versions().is_empty()
-                || node.is_some_and(|node| node.has_gateway_without_versions()))
-    }
-
-    async fn create_bucket(&self) -> BackendResult<Arc<Bucket>> {
-        // Without stand-ins there are no hints, which the status would report as writes that wait for a node.
-        let new = CreateBucket {
-            sloppy: Some(false),
-            ..CreateBucket::default()
-        };
-        Ok(self.backend.client.create_bucket(USAGE_BUCKET, new).await?.bucket)
+        awaits_upgrade(&self.backend)
     }
 
     fn prefix_of(&self, day: u64) -> String {
         format!("{LOAD_PREFIX}{:015}/", day * self.day_ms())
     }
 
-    /// Samples the stored bytes and deletes old records, unless another server has done so within the last hour.
+    /// Samples the stored bytes and deletes old records and the checkpoints of deleted buckets, unless another server
+    /// has done so within the last hour.
     async fn sample_and_expire(&self, bucket: &Bucket) -> BackendResult<()> {
         let (client, now_ms) = (&self.backend.client, unix_ms());
         let mut stored: StoredBytes = read_entry(&self.backend, bucket, STORED_KEY).await?.unwrap_or_default();
@@ -224,6 +231,12 @@ impl UsageHistory {
         if sizes.uncounted == 0 {
             stored.add(now_ms, sizes.total().bytes, self.day_ms());
             write_entry(&self.backend, bucket, STORED_KEY, &stored).await?;
+        }
+        let ids = BTreeSet::from_iter(buckets.iter().map(|bucket| bucket.settings.id.to_string()));
+        for key in self.keys(bucket, CHECKPOINT_PREFIX).await? {
+            if key.split('/').nth(1).is_some_and(|id| !ids.contains(id)) {
+                write_queue(client, USAGE_BUCKET, &key, PutValue::Deletion).await?;
+            }
         }
         Ok(())
     }

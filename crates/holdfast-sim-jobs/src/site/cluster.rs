@@ -4,10 +4,12 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use holdfast_core::node::Node;
+use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::time::Now;
 use holdfast_core::wire::effect::ClientToken;
-use holdfast_core::wire::request::{Answer, ClientRequest};
+use holdfast_core::wire::request::{Answer, ClientRequest, Request};
 use holdfast_objects::backend::Backend;
 use holdfast_sim::checkers::Promise;
 use holdfast_sim::factors::{FactorSet, Feature};
@@ -17,7 +19,7 @@ use holdfast_sim::rng::Rng;
 use holdfast_sim::trace::{Trace, TraceDetail};
 use holdfast_sim::world::{ClientEvent, Process, World, WorldStep};
 use tokio::runtime::Handle;
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 
 use super::stalls::WriteStalls;
 use crate::simulation::Simulation;
@@ -40,6 +42,10 @@ pub(super) struct Cluster {
     pub(super) factors: FactorSet,
     pub(super) write_stalls: WriteStalls,
     pub(super) stalls_deletions: bool,
+    /// Where each backend receives datagrams. They bypass the simulated network.
+    pub(super) inboxes: BTreeMap<NodeId, mpsc::UnboundedSender<(NodeId, Bytes)>>,
+    /// The backends' requests with their times, once a workload has asked for them.
+    pub(super) requests: Option<Vec<(u64, Request)>>,
     waiting: BTreeMap<ClientToken, oneshot::Sender<Answer>>,
 }
 
@@ -66,6 +72,8 @@ impl Cluster {
             factors: plan.factors,
             stalls_deletions: false,
             write_stalls: WriteStalls::default(),
+            inboxes: BTreeMap::new(),
+            requests: None,
             waiting: BTreeMap::new(),
         };
         // A site that starts late is fast-forwarded from time 0, so that the clocks of all sites agree.
@@ -94,6 +102,9 @@ impl Cluster {
     }
 
     pub(super) fn submit(&mut self, node: usize, request: ClientRequest) -> oneshot::Receiver<Answer> {
+        if let Some(requests) = &mut self.requests {
+            requests.push((system::now_us(), request.what.clone()));
+        }
         let timeout_us = u64::from(request.deadline_ms) * 1_000 + ANSWER_GRACE_US;
         let token = self.world_now().0.submit(node, request, None, timeout_us);
         let (sender, answer) = oneshot::channel();

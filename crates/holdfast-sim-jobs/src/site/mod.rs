@@ -18,6 +18,7 @@ use std::sync::Arc;
 use futures_util::future::BoxFuture;
 use holdfast_core::node::EndCause;
 use holdfast_core::types::ids::NodeId;
+use holdfast_core::wire::request::Request;
 use holdfast_objects::backend::Backend;
 use holdfast_sim::coverage::Situation;
 use holdfast_sim::exemptions::Exemption;
@@ -28,7 +29,7 @@ use parking_lot::Mutex;
 use crate::simulation::Simulation;
 use cluster::Cluster;
 use driver::SiteDriver;
-pub use plan::{DAY_MS, REAL_DAY_MS, SiteOptions};
+pub use plan::{DAY_MS, FixedHardware, REAL_DAY_MS, SiteOptions};
 pub use stalls::WriteStalls;
 
 /// The timeout for a healed site to converge. Periodic anti-entropy reaches every member within it.
@@ -212,6 +213,11 @@ impl Site {
             set(0);
             self.sim.sleep_ms(rng.below(3_000)).await;
         }
+    }
+
+    /// The requests that backends have made since the last call, each with its time in microseconds.
+    pub fn take_requests(&self) -> Vec<(u64, Request)> {
+        self.cluster.lock().requests.replace(Vec::new()).unwrap_or_default()
     }
 
     pub fn stall_writes(&self, stalls: WriteStalls) {

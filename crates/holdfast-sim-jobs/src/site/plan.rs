@@ -36,6 +36,13 @@ const OMISSION_FAULTS: [FaultKind; 10] = [
     FaultKind::FalseNews,
 ];
 
+/// A cluster for measurements. Each of its nodes is a host.
+#[derive(Clone, Copy)]
+pub struct FixedHardware {
+    pub disks_per_host: usize,
+    pub mean_sync_ms: u64,
+}
+
 #[derive(Clone)]
 pub struct SiteOptions {
     pub name: &'static str,
@@ -47,6 +54,8 @@ pub struct SiteOptions {
     /// Tombstones are always collected within the run. Otherwise the seed decides.
     pub collects_garbage: bool,
     pub day_ms: u64,
+    /// `None`: the seed draws the hardware and the features.
+    pub hardware: Option<FixedHardware>,
 }
 
 impl SiteOptions {
@@ -58,6 +67,7 @@ impl SiteOptions {
             only_cuts_links: false,
             collects_garbage: false,
             day_ms: DAY_MS,
+            hardware: None,
         }
     }
 
@@ -67,7 +77,7 @@ impl SiteOptions {
         let nodes = rng.between(low, high).max(rng.between(low, high)) as usize;
         let has_omissions = rng.per_mille(600);
         let may_draw = |factor: &Factor| match factor {
-            _ if self.only_cuts_links => false,
+            _ if self.only_cuts_links || self.hardware.is_some() => false,
             Factor::Feature(feature) => matches!(
                 feature,
                 Feature::Erasure | Feature::Collection | Feature::Members | Feature::DeadMember
@@ -94,6 +104,14 @@ impl SiteOptions {
         plan.clients = 0;
         plan.partition_bits = rng.between(2, 4) as u8;
         plan.fault_count = if self.only_cuts_links { 20 } else { rng.between(2, 16) };
+        if let Some(hardware) = self.hardware {
+            plan.members = nodes * hardware.disks_per_host;
+            plan.hosts = (0..plan.members).map(|member| (member % nodes) as u64).collect();
+            // A sync takes between once and twice this time.
+            plan.sync_us = hardware.mean_sync_ms * 2_000 / 3;
+            (plan.partition_bits, plan.latency_us, plan.clock_offset_ms) = (6, 200, 0);
+            (plan.cold_loads, plan.round_loss) = (0, 0);
+        }
         if let Some(erasure) = &mut plan.erasure {
             // Chunks here exceed 32 KiB, and encoding them in the simulator's tiny default blocks would be slow.
             erasure.block_bytes = 4_096;

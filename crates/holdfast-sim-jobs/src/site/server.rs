@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
-use futures_util::stream::BoxStream;
+use futures_util::stream::{self, BoxStream};
 use holdfast_core::chord::ChordTable;
 use holdfast_core::chord::lookup::LookupResult;
 use holdfast_core::layout::{Layout, LayoutChange, LayoutRefusal, LayoutStamp};
@@ -27,7 +27,7 @@ use holdfast_objects::server::{ClusterView, EventStream, MemberStatus, NodeContr
 use holdfast_remote::RemoteTransport;
 use holdfast_store::DiskGauge;
 use parking_lot::Mutex;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 
 use super::cluster::Cluster;
 use super::stalls::stall_of_deletion;
@@ -247,12 +247,20 @@ impl NodeControl for SimulatedServer {
         not_simulated()
     }
 
-    fn send_datagram(&self, _: Option<NodeId>, _: &[u8]) {
-        not_simulated()
+    fn send_datagram(&self, to: Option<NodeId>, message: &[u8]) {
+        let (Some(to), cluster) = (to, self.core.cluster.lock()) else {
+            not_simulated()
+        };
+        if let Some(inbox) = cluster.inboxes.get(&to) {
+            let _ = inbox.send((cluster.world.ids[self.core.node], Bytes::copy_from_slice(message)));
+        }
     }
 
     fn datagrams(&self) -> BoxStream<'static, (NodeId, Bytes)> {
-        not_simulated()
+        let (inbox, mut received) = mpsc::unbounded_channel();
+        let cluster = &mut *self.core.cluster.lock();
+        cluster.inboxes.insert(cluster.world.ids[self.core.node], inbox);
+        Box::pin(stream::poll_fn(move |context| received.poll_recv(context)))
     }
 
     fn peers(&self) -> Vec<PeerStatus> {

@@ -1,5 +1,6 @@
 //! Applies the lifecycle rules of each bucket: after every midnight UTC, and when they have changed.
 //!
+//! Each member passes through its own index shards (`shard_shares.rs`), from their checkpoints (`checkpoints.rs`).
 //! A step of a pass lists a page, expires one version each of a batch of keys, or aborts an upload.
 //! `version_walk.rs` puts the versions of a key in order.
 //!
@@ -7,7 +8,9 @@
 //! second, by a trusted time (rule J2), and once the bucket's target has them (rule J3). The listing only proposes
 //! versions; each is judged again by a confirmed read (rule J1).
 
-use std::collections::VecDeque;
+mod checkpoints;
+
+use std::collections::{BTreeSet, HashSet, VecDeque};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -24,18 +27,20 @@ use tracing::{info, warn};
 
 use super::await_registry;
 use super::runner::Job;
+use super::shard_shares::own_shards;
 use super::version_walk::VersionWalk;
 use crate::access::audited::AuditedKey;
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
-use crate::listing::{ListedVersion, UploadPosition, VersionQuery, page_of_uploads, page_of_versions};
+use crate::listing::{ListedVersion, UploadPosition, VersionQuery, page_of_shard, page_of_uploads};
 use crate::operations::Successor;
 use crate::replication::unsent::UnsentVersions;
+use checkpoints::{ExpiryCheckpoints, ShardCheckpoint, retry_ms};
 
 /// How often we check which passes are due. Gossip notices a wrong clock sooner (rule S4).
 const POLL_MS: u64 = 30_000;
-/// A pass with failures, or with versions that wait, is retried this many times a day, so hourly.
-const RETRIES_PER_DAY: u64 = 24;
+/// How often a pass stores its checkpoints. A restart repeats this much work, and the page that was under way.
+const SAVE_EVERY_MS: u64 = 20_000;
 /// This many deletions run concurrently, so that they share disk syncs.
 const AT_ONCE: usize = 16;
 /// How often a pass reads its rules from a majority. A node that is cut off stops deleting within this time.
@@ -44,20 +49,27 @@ const CONFIRMED_FOR: Duration = Duration::from_secs(1);
 const EXAMINED: &str = "holdfast_lifecycle_examined_total";
 const EXPIRED: &str = "holdfast_lifecycle_expired_total";
 const FAILURES: &str = "holdfast_lifecycle_failures_total";
+const UNSAVED: &str = "holdfast_lifecycle_checkpoint_failures_total";
 
-pub(super) struct Lifecycle(Arc<Backend>);
+pub(super) struct Lifecycle {
+    backend: Arc<Backend>,
+    checkpoints: ExpiryCheckpoints,
+}
 
-/// A bucket and the document of its rules.
+/// A bucket, the document of its rules, and this node's share of it.
 #[derive(Clone)]
 pub(super) struct BucketRules {
     bucket: Arc<Bucket>,
     document: Arc<str>,
+    shards: Vec<u16>,
 }
 
 /// Other changes of the bucket's row are no reason for a new pass.
 impl PartialEq for BucketRules {
     fn eq(&self, other: &Self) -> bool {
-        self.bucket.settings.id == other.bucket.settings.id && self.document == other.document
+        self.bucket.settings.id == other.bucket.settings.id
+            && self.document == other.document
+            && self.shards == other.shards
     }
 }
 
@@ -68,22 +80,30 @@ struct DueKey {
     versions: VecDeque<(VersionRank, Option<Successor>)>,
 }
 
-/// One pass through one bucket.
+/// One pass through this node's shards of one bucket.
 pub(super) struct Pass {
     plan: BucketRules,
     /// What has expired by this time is removed.
     at_ms: u64,
     begun: Instant,
     confirmed: Option<Instant>,
-    /// The prefixes of the rules that are listed to their end.
-    prefixes_done: usize,
+    shards_left: VecDeque<u16>,
+    /// The shard that `checkpoint`, `walk` and the due keys belong to.
+    shard: Option<u16>,
+    checkpoint: ShardCheckpoint,
     walk: VersionWalk,
     /// `None` when all uploads are listed.
     after_upload: Option<UploadPosition>,
     /// What the last page has shown to be due.
     due_keys: VecDeque<DueKey>,
     due_uploads: VecDeque<UploadInfo>,
-    /// Whether the pass has reached the end of the bucket without a change of the rules.
+    /// The shards whose checkpoints have changed since they were stored.
+    unsaved: BTreeSet<u16>,
+    /// When the pass last stored or continued a checkpoint. `None`: its end need not be stored.
+    saved: Option<Instant>,
+    /// When the first of the visited shards is due again.
+    next_ms: u64,
+    /// Whether no shard was left before its end.
     is_whole: bool,
     /// `None`: the bucket is not replicated.
     unsent: Option<UnsentVersions>,
@@ -105,7 +125,21 @@ impl Lifecycle {
         );
         describe_counter!(FAILURES, "Steps of lifecycle passes that failed and will be repeated.");
         counter!(FAILURES).absolute(0);
-        Self(Arc::clone(backend))
+        describe_counter!(UNSAVED, "Failed attempts to store the progress of a lifecycle pass.");
+        counter!(UNSAVED).absolute(0);
+        Self {
+            backend: Arc::clone(backend),
+            checkpoints: ExpiryCheckpoints::default(),
+        }
+    }
+
+    async fn save(&self, pass: &mut Pass) {
+        let saved = self
+            .checkpoints
+            .save(&self.backend, pass.plan.bucket.settings.id, &mut pass.unsaved)
+            .await;
+        counter!(UNSAVED).increment(saved.is_err().into());
+        pass.saved = Some(Instant::now());
     }
 }
 
@@ -117,22 +151,35 @@ impl Job for Lifecycle {
     type Checkpoint = Pass;
 
     fn units(&self) -> Vec<(String, BucketRules)> {
-        let registry = self.0.client.registry();
-        with_rules(&registry)
-            .map(|plan| (plan.bucket.name.clone(), plan))
-            .collect()
+        let (registry, mut units, mut ids) = (self.backend.client.registry(), Vec::new(), HashSet::new());
+        for (bucket, document) in with_rules(&registry) {
+            ids.insert(bucket.settings.id);
+            let shards = own_shards(&self.backend, &bucket);
+            if !shards.is_empty() {
+                units.push((
+                    bucket.name.clone(),
+                    BucketRules {
+                        bucket,
+                        document,
+                        shards,
+                    },
+                ));
+            }
+        }
+        self.checkpoints.retain(|id| ids.contains(&id));
+        units
     }
 
     async fn await_units(&self) {
-        await_registry(&self.0, |registry| with_rules(registry).next().is_some()).await;
+        await_registry(&self.backend, |registry| with_rules(registry).next().is_some()).await;
     }
 
     fn poll_interval(&self) -> Duration {
-        Duration::from_millis(POLL_MS.min(self.0.lifecycle_day_ms / 10))
+        Duration::from_millis(POLL_MS.min(self.backend.lifecycle_day_ms / 10))
     }
 
     fn clock_ms(&self) -> Option<u64> {
-        self.0.trusted_clock_ms()
+        self.backend.trusted_clock_ms()
     }
 
     fn begin(&self, _: &str, plan: &BucketRules, at_ms: u64) -> Pass {
@@ -141,12 +188,17 @@ impl Job for Lifecycle {
             at_ms,
             begun: Instant::now(),
             confirmed: None,
-            prefixes_done: 0,
+            shards_left: plan.shards.clone().into(),
+            shard: None,
+            checkpoint: ShardCheckpoint::default(),
             walk: VersionWalk::default(),
-            after_upload: Some(UploadPosition::default()),
+            after_upload: None,
             due_keys: VecDeque::new(),
             due_uploads: VecDeque::new(),
-            is_whole: false,
+            unsaved: BTreeSet::new(),
+            saved: None,
+            next_ms: u64::MAX,
+            is_whole: true,
             unsent: None,
             waiting: 0,
             expired: 0,
@@ -155,13 +207,21 @@ impl Job for Lifecycle {
     }
 
     async fn step(&self, pass: &mut Pass) -> ControlFlow<()> {
-        pass.advance(&self.0).await.unwrap_or_else(|error| {
-            pass.note(Err(error));
+        let save_every = Duration::from_millis(SAVE_EVERY_MS.min(self.backend.lifecycle_day_ms));
+        if pass.saved.unwrap_or(pass.begun).elapsed() >= save_every {
+            self.save(pass).await;
+        }
+        pass.advance(self).await.unwrap_or_else(|error| {
+            pass.fail(error);
             ControlFlow::Break(())
         })
     }
 
-    async fn finish(&self, pass: Pass) -> u64 {
+    async fn finish(&self, mut pass: Pass) -> u64 {
+        pass.is_whole &= pass.shard.is_none() && pass.shards_left.is_empty();
+        if pass.saved.is_some() {
+            self.save(&mut pass).await;
+        }
         let Pass {
             expired,
             waiting,
@@ -179,9 +239,11 @@ impl Job for Lifecycle {
                 expired, waiting, seconds, is_whole, "lifecycle rules were applied"
             ),
         }
-        let day_ms = self.0.lifecycle_day_ms;
-        let is_done = is_whole && waiting == 0 && pass.failure.is_none();
-        (pass.at_ms + 1).next_multiple_of(if is_done { day_ms } else { day_ms / RETRIES_PER_DAY })
+        if is_whole {
+            pass.next_ms
+        } else {
+            pass.next_ms.min(retry_ms(pass.at_ms, self.backend.lifecycle_day_ms))
+        }
     }
 }
 
@@ -190,31 +252,80 @@ pub(super) fn setting_of(bucket: &Bucket) -> String {
 }
 
 /// Rules rest while a bucket has a source, until an operator has seen what they will expire (rule M9).
-fn with_rules(registry: &Registry) -> impl Iterator<Item = BucketRules> {
+fn with_rules(registry: &Registry) -> impl Iterator<Item = (Arc<Bucket>, Arc<str>)> {
     registry
         .buckets()
         .filter(|bucket| !bucket.settings.has_source())
-        .filter_map(|bucket| {
-            let document = registry.setting(&setting_of(bucket))?.clone();
-            Some(BucketRules {
-                bucket: bucket.clone(),
-                document,
-            })
-        })
+        .filter_map(|bucket| Some((bucket.clone(), registry.setting(&setting_of(bucket))?.clone())))
 }
 
 impl Pass {
-    /// Breaks at the end of the bucket, and when the rules have changed.
-    async fn advance(&mut self, backend: &Backend) -> BackendResult<ControlFlow<()>> {
+    /// Breaks after the last shard, and when the rules have changed.
+    async fn advance(&mut self, job: &Lifecycle) -> BackendResult<ControlFlow<()>> {
+        let (backend, day_ms) = (&*job.backend, job.backend.lifecycle_day_ms);
+        let Some(shard) = self.shard else {
+            return Ok(self.open_next_shard(job).await);
+        };
+        if !own_shards(backend, &self.plan.bucket).contains(&shard) {
+            // Its member has returned, and a late checkpoint from here would overwrite that member's.
+            self.unsaved.remove(&shard);
+            (self.shard, self.is_whole) = (None, false);
+            return Ok(ControlFlow::Continue(()));
+        }
         let rules = backend.parsed::<LifecycleRules>(self.plan.document.clone())?;
         if !self.confirm_rules(backend).await? || !self.follow_replication(backend).await? {
             return Ok(ControlFlow::Break(()));
         }
+        if let Err(error) = self.advance_shard(backend, &rules, shard).await {
+            self.fail(error);
+            (self.shard, self.is_whole) = (None, false);
+            // A page that keeps failing must not stop the expiry of the keys before it for longer than a day.
+            self.checkpoint.has_ended = self.at_ms >= self.checkpoint.began_ms + day_ms;
+        }
+        // The walk is ahead of the keys that are still due, and a checkpoint must not skip them.
+        if self.due_keys.is_empty() {
+            self.walk.after_key().clone_into(&mut self.checkpoint.after);
+            job.checkpoints
+                .note(self.plan.bucket.settings.id, shard, self.checkpoint.clone());
+            self.unsaved.insert(shard);
+        }
+        self.close_shard_if_ended(day_ms);
+        Ok(ControlFlow::Continue(()))
+    }
+
+    async fn open_next_shard(&mut self, job: &Lifecycle) -> ControlFlow<()> {
+        let Some(shard) = self.shards_left.pop_front() else {
+            return ControlFlow::Break(());
+        };
+        let BucketRules { bucket, document, .. } = &self.plan;
+        let new = ShardCheckpoint::new(bucket, document, self.at_ms);
+        self.checkpoint = job
+            .checkpoints
+            .resume(&job.backend, bucket.settings.id, shard, new.clone())
+            .await;
+        if self.checkpoint != new && !self.checkpoint.has_ended {
+            self.saved.get_or_insert(self.begun);
+        }
+        (self.shard, self.walk) = (Some(shard), VersionWalk::after(self.checkpoint.after.clone()));
+        // Uploads can only be listed for a whole bucket, so they go with its first shard.
+        self.after_upload = (shard == 0).then(UploadPosition::default);
+        (self.due_keys, self.due_uploads) = Default::default();
+        self.close_shard_if_ended(job.backend.lifecycle_day_ms);
+        ControlFlow::Continue(())
+    }
+
+    fn close_shard_if_ended(&mut self, day_ms: u64) {
+        if self.checkpoint.has_ended {
+            (self.shard, self.next_ms) = (None, self.next_ms.min(self.checkpoint.next_walk_ms(day_ms)));
+        }
+    }
+
+    async fn advance_shard(&mut self, backend: &Backend, rules: &LifecycleRules, shard: u16) -> BackendResult<()> {
         let has_versions = self.plan.bucket.settings.versioning.has_versions();
         if !self.due_keys.is_empty() {
-            self.expire_batch(backend, &rules).await;
-        } else if let Some(prefix) = rules.prefixes(has_versions).get(self.prefixes_done) {
-            self.list_keys(backend, &rules, prefix).await?;
+            self.expire_batch(backend, rules).await;
+        } else if let Some(prefix) = rules.prefixes(has_versions).get(self.checkpoint.prefixes_done) {
+            self.list_keys(backend, rules, shard, prefix).await?;
         } else if let Some(upload) = self.due_uploads.pop_front() {
             // One outdated home may show an upload as open that a client has completed.
             let mut on_majority = Bucket::clone(&self.plan.bucket);
@@ -231,16 +342,21 @@ impl Pass {
             }
             self.note(aborted.map(|()| true));
         } else if let Some(after) = self.after_upload.take().filter(|_| rules.aborts_uploads()) {
-            self.list_uploads(backend, &rules, after).await?;
+            self.list_uploads(backend, rules, after).await?;
         } else {
-            self.is_whole = true;
-            return Ok(ControlFlow::Break(()));
+            self.checkpoint.has_ended = true;
         }
-        Ok(ControlFlow::Continue(()))
+        Ok(())
     }
 
     /// Finds the versions of the next page that may have expired.
-    async fn list_keys(&mut self, backend: &Backend, rules: &LifecycleRules, prefix: &str) -> BackendResult<()> {
+    async fn list_keys(
+        &mut self,
+        backend: &Backend,
+        rules: &LifecycleRules,
+        shard: u16,
+        prefix: &str,
+    ) -> BackendResult<()> {
         let bucket = &self.plan.bucket;
         let query = VersionQuery {
             prefix,
@@ -248,7 +364,7 @@ impl Pass {
             after: self.walk.position(),
             count_max: PAGE_ENTRIES_MAX,
         };
-        let page = page_of_versions(&backend.client, bucket, query).await?;
+        let page = page_of_shard(&backend.client, bucket, shard, query).await?;
         let listed: Vec<ListedVersion<'_>> = page.versions().collect();
         let entries: Vec<_> = listed.iter().map(|one| (one.key, one.rank, one.modified_ms)).collect();
         let (visits, is_over) = self
@@ -269,6 +385,7 @@ impl Pass {
                     if self.unsent.as_ref().is_some_and(is_unsent) {
                         // Newer versions wait too, because removing this version's successor would reset its age.
                         self.waiting += 1;
+                        self.checkpoint.needs_retry = true;
                         break;
                     }
                     versions.push_back((version.rank, successor));
@@ -280,7 +397,8 @@ impl Pass {
             }
         }
         if is_over {
-            (self.prefixes_done, self.walk) = (self.prefixes_done + 1, VersionWalk::default());
+            self.checkpoint.prefixes_done += 1;
+            self.walk = VersionWalk::default();
         }
         Ok(())
     }
@@ -331,7 +449,7 @@ impl Pass {
 
     /// Returns whether the rules still hold.
     async fn confirm_rules(&mut self, backend: &Backend) -> BackendResult<bool> {
-        let (client, BucketRules { bucket, document }) = (&backend.client, &self.plan);
+        let (client, BucketRules { bucket, document, .. }) = (&backend.client, &self.plan);
         // Every step checks the leased rows, because a change may be answered at once.
         let current = if self.confirmed.is_some_and(|at| at.elapsed() < CONFIRMED_FOR) {
             client.setting(&setting_of(bucket)).await?
@@ -362,69 +480,20 @@ impl Pass {
     }
 
     fn note(&mut self, is_removed: BackendResult<bool>) {
-        counter!(FAILURES).increment(is_removed.is_err().into());
         let removed = u64::from(is_removed == Ok(true));
         counter!(EXPIRED).increment(removed);
         self.expired += removed;
-        self.failure = is_removed.err().or(self.failure.take());
+        if let Err(error) = is_removed {
+            self.checkpoint.needs_retry = true;
+            self.fail(error);
+        }
+    }
+
+    fn fail(&mut self, error: OperationError) {
+        counter!(FAILURES).increment(1);
+        self.failure = Some(error);
     }
 }
 
 #[cfg(test)]
-mod tests {
-    use bytes::Bytes;
-    use futures_util::stream;
-    use holdfast_node::clock::unix_ms;
-    use holdfast_node::cluster::CreateBucket;
-    use holdfast_s3::configuration::lifecycle::DAY_MS;
-    use holdfast_s3::model::digests::DeclaredDigests;
-
-    use super::*;
-    use crate::backend::BackendConfig;
-    use crate::ingest::IncomingBody;
-    use crate::jobs::runner::Runner;
-    use crate::server::MemoryNode;
-
-    /// Passes once ran one after another, so a large bucket delayed the expiry of all that came after it.
-    #[tokio::test(start_paused = true)]
-    async fn a_small_bucket_does_not_wait_for_a_large_one() {
-        let backend = Arc::new(Backend::new(
-            MemoryNode::start("key", "secret"),
-            &BackendConfig::default(),
-        ));
-        let rules = r#"{"Rules": [{"Status": "Enabled", "Prefix": "", "Expiration": {"Days": 1}}]}"#;
-        let (rules, mut buckets) = (LIFECYCLE.document_of(rules).unwrap(), Vec::new());
-        for (name, objects) in [("a-large", 8 * AT_ONCE), ("b-small", 1)] {
-            let created = backend.client.create_bucket(name, CreateBucket::default()).await;
-            let bucket = created.unwrap().bucket;
-            for key in (0..objects).map(|number| number.to_string()) {
-                let body = IncomingBody::new(
-                    stream::empty::<BackendResult<Bytes>>(),
-                    None,
-                    DeclaredDigests::default(),
-                );
-                let object = backend.object(&bucket, &key);
-                let options = object.write_options("", "", None);
-                object.put(body, Vec::new(), options).await.unwrap();
-            }
-            backend
-                .set_configuration(&bucket, LIFECYCLE, Some(&rules))
-                .await
-                .unwrap();
-            buckets.push(bucket.settings);
-        }
-        let (mut runner, later_ms) = (
-            Runner::new(Lifecycle::new(&backend), Arc::new(|_: &str| true), Arc::default()),
-            unix_ms() + 3 * DAY_MS,
-        );
-        for _poll in 0..2 {
-            runner.start_due(later_ms);
-        }
-        assert_eq!(runner.passes.len(), 2, "a bucket has one pass at a time");
-        let left = async |at: usize| backend.client.count(buckets[at]).await.unwrap().objects;
-        runner.passes.join_next().await;
-        assert_eq!((left(0).await > 0, left(1).await), (true, 0));
-        runner.passes.join_next().await;
-        assert_eq!(left(0).await, 0);
-    }
-}
+mod tests;
