@@ -21,7 +21,8 @@ use holdfast_core::types::disk_class::DiskClass;
 use holdfast_core::types::erasure::{PieceBody, PieceId, PieceRange};
 use holdfast_core::types::ids::{ChunkId, Partition};
 use holdfast_core::types::storage::{
-    Batch, ChunkHeader, ChunkToken, PieceSlice, ReadError, ScrubRequest, Space, Storage, StoredChunk, Visit, WriteSeq,
+    Batch, ChunkHeader, ChunkToken, IndexEntry, PieceSlice, ReadError, ScrubRequest, Space, Storage, StoredChunk,
+    Visit, WriteSeq,
 };
 use holdfast_core::wire::load::Load;
 
@@ -500,6 +501,10 @@ impl Storage for Engine {
     fn remove_pieces(&mut self, token: ChunkToken, pieces: Vec<PieceId>) {
         let targets = pieces.into_iter().map(RemovalTarget::Piece).collect();
         self.shared.appender.push_removal(RemoveJob { token, targets });
+    }
+
+    fn take_changed_entries(&mut self, token: ChunkToken) -> Option<Vec<IndexEntry>> {
+        self.shared.appender.changes.take(token)
     }
 
     fn chunks(

@@ -126,6 +126,7 @@ impl ScrubOp {
         let begun = ScrubMemory::read(step.disk()).filter(|memory| !is_on_demand && memory.is_under_way());
         if is_known {
             step.anti_entropy.scrub.begin();
+            step.chunks_mut().doubt_sums();
         }
         let stage = match begun {
             _ if !is_known => Stage::Fingerprints(0),
@@ -147,6 +148,7 @@ impl ScrubOp {
         // A repair on demand wants everything to be read from now on.
         if matches!(self.stage, Stage::Rows(..) | Stage::Chunks(_)) && step.anti_entropy.repair.take_wanted_scrub() {
             step.anti_entropy.scrub.begin();
+            step.chunks_mut().doubt_sums();
             self.is_on_demand = true;
             self.stage = Stage::Rows(0, None);
             self.suspects.clear();

@@ -1,170 +1,165 @@
 //! The chunks of a range that this node and a peer should both hold, as fingerprints or as a list (rule A1).
 //!
-//! **Weak**: a step reads whole partitions, so it can exceed [`CHUNKS_PER_STEP`] by one partition. If chunks were
-//! removed after its load, it may read headers that were not loaded, and wait for the disk under the lock.
+//! **Invariant**: a step reads at most [`CHUNKS_PER_STEP`] index entries. It either computes the sums of segments,
+//! or it reads the two segments at the ends of its range and one list.
+//!
+//! **Weak**: if chunks were removed after its load, a step may read entries that were not loaded, and wait for the
+//! disk under the lock.
 
 use alloc::vec::Vec;
 
 use crate::bodies::placement::{Placement, stripe_peers};
-use crate::replica::chunks::PieceClass;
-use crate::replica::chunks::keys::{chunk_key, last_chunk_before};
-use crate::replica::chunks::sums::HEADERS_AT_ONCE;
+use crate::replica::chunks::keys::chunk_key;
+use crate::replica::chunks::span::{ChunkSpan, PAGE_CHUNKS};
+use crate::replica::chunks::sums::{CHUNKS_PER_STEP, ClassSums, Overlap, PieceClass, SEGMENT_CHUNKS_MAX};
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
 use crate::types::erasure::Piece;
 use crate::types::fingerprint::{Digest, Fingerprint, KeyRange, together};
 use crate::types::ids::{NodeId, Partition};
-use crate::types::place::{after_key, after_prefix};
 use crate::types::planted::Planted;
 use crate::wire::load::Load;
 use crate::wire::message::{RangeRows, Refusal};
 
-/// Limits the chunk headers that one request or reply of a comparison covers, because they are hashed under
-/// the core's lock.
-pub(crate) const CHUNKS_PER_STEP: usize = 4_096;
+/// Entries that are read for one list. The rest of a step is left for the two ends of its range.
+const LISTED_CHUNKS_MAX: usize = 1_536;
+const _: () = assert!(LISTED_CHUNKS_MAX + 2 * (SEGMENT_CHUNKS_MAX + PAGE_CHUNKS) <= CHUNKS_PER_STEP);
 
-/// The partitions of a range that this node may share with `peer`, each with its part of the range and
-/// whether that is all of it.
-fn partitions_in(step: &ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> Vec<(Partition, KeyRange, bool)> {
-    let partitions = step.layout().partition_count() as u64;
-    let number = |key: &[u8], default: u64| match key {
-        [] => default,
-        [high, low, ..] => u64::from(u16::from_be_bytes([*high, *low])),
-        [high] => u64::from(*high) << 8,
-    };
-    let (first, last) = (number(&range.from, 0), number(&range.to, partitions));
-    let part_of = |partition: Partition| {
-        let start = partition.0.to_be_bytes().to_vec();
-        let whole = KeyRange::new(start.clone(), after_prefix(start));
-        let part = whole.cut_to(range);
-        let is_whole = part == whole;
-        (part.to.is_empty() || part.from < part.to).then_some((partition, part, is_whole))
-    };
-    (first..partitions.min(last + 1))
-        .map(|number| Partition(number as u16))
-        .filter(may_share_chunks(step, peer))
-        .filter_map(part_of)
-        .collect()
+/// Segments that one step reads, because even an empty one costs a lookup.
+const SEGMENTS_PER_STEP: usize = 256;
+
+/// The segments of a range, in the partitions that this node may share with `peer`.
+fn overlaps<'s>(step: &'s ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> impl Iterator<Item = Overlap<'s>> {
+    let may_share = may_share_chunks(step, peer);
+    let spans = step
+        .layout()
+        .partitions()
+        .filter_map(move |partition| ChunkSpan::within(partition, range));
+    spans
+        .filter(move |span| may_share(&span.partition))
+        .flat_map(move |span| step.chunks().segments_in(span))
+}
+
+fn shared_sum(step: &ReplicaStep<'_>, peer: NodeId, partition: Partition, sums: &ClassSums) -> Fingerprint {
+    let shared = sums
+        .0
+        .iter()
+        .filter(|(class, _)| is_shared(step, peer, partition, *class));
+    together(shared.map(|(_, sum)| *sum))
+}
+
+/// The shared chunks in a part of a segment, if no entry must be read for their sum.
+fn known_sum(step: &ReplicaStep<'_>, peer: NodeId, of: Overlap<'_>) -> Option<Fingerprint> {
+    let sum = shared_sum(step, peer, of.part.partition, of.segment.sums()?);
+    (of.part == of.whole || sum.count == 0).then_some(sum)
+}
+
+/// Whether a part of this segment may be read for its sum.
+fn is_short(of: Overlap<'_>) -> bool {
+    of.segment.sums().is_some() && !of.segment.is_too_long()
+}
+
+/// The next segments that must be read before a range has a fingerprint. If the range is to be split, they include all
+/// that have grown too long.
+pub(crate) fn segments_to_read(
+    step: &ReplicaStep<'_>,
+    peer: NodeId,
+    range: &KeyRange,
+    is_for_split: bool,
+) -> Vec<ChunkSpan> {
+    let must_cut = |of: &Overlap<'_>| of.segment.is_too_long() && (is_for_split || of.part != of.whole);
+    let wanted = overlaps(step, peer, range).filter(|of| of.segment.awaits_read() || must_cut(of));
+    wanted.map(|of| of.whole).take(SEGMENTS_PER_STEP).collect()
+}
+
+/// The sum of [`shared_chunk_pieces`], if no entry must be read for it.
+pub(crate) fn known_shared_chunks(step: &ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> Option<Fingerprint> {
+    overlaps(step, peer, range).try_fold(Fingerprint::default(), |mut sum, of| {
+        sum.add(known_sum(step, peer, of)?);
+        Some(sum)
+    })
 }
 
 /// What [`shared_chunk_pieces`] reads.
 pub(crate) fn load_for_chunk_pieces(step: &ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> Load {
-    let mut parts = partitions_in(step, peer, range);
-    parts.retain(|(partition, _, is_whole)| !is_whole || step.chunks().known_sums(*partition).is_none());
-    load_parts(parts, usize::MAX)
+    let ends = overlaps(step, peer, range).filter(|of| of.part != of.whole && is_short(*of));
+    let ends = ends.filter(|of| known_sum(step, peer, *of).is_none());
+    Load::spans(ends.map(|of| of.part).collect(), CHUNKS_PER_STEP - LISTED_CHUNKS_MAX)
 }
 
-/// The sum of [`shared_chunk_pieces`], if no header must be read for it.
-pub(crate) fn known_shared_chunks(step: &ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> Option<Fingerprint> {
-    let mut sum = Fingerprint::default();
-    for (partition, _, is_whole) in partitions_in(step, peer, range) {
-        let sums = step.chunks().known_sums(partition).filter(|_| is_whole)?;
-        let shared = sums
-            .iter()
-            .filter(|(class, _)| is_shared(step, peer, partition, *class));
-        shared.for_each(|(_, of_class)| sum.add(*of_class));
-    }
-    Some(sum)
-}
-
-/// Loads the chunk headers of a range, and starts no further partition once it has `count_max` of them.
-pub(crate) fn load_for_shared_chunks(step: &ReplicaStep<'_>, peer: NodeId, range: &KeyRange, count_max: usize) -> Load {
-    load_parts(partitions_in(step, peer, range), count_max)
-}
-
-fn load_parts(parts: Vec<(Partition, KeyRange, bool)>, count_max: usize) -> Load {
-    let ranges = parts.into_iter().map(|(partition, part, _)| (partition, part));
-    Load::chunks(ranges.collect(), count_max)
-}
-
-/// The key at which to split a range so that its first part has about [`CHUNKS_PER_STEP`] chunks. `None`: the
-/// range needs no split.
-pub(crate) fn chunk_split_key(step: &mut ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> Option<Vec<u8>> {
-    let (mut parts, mut count) = (partitions_in(step, peer, range), 0);
-    // A split after the last partition would leave an empty second part.
-    parts.pop();
-    parts.into_iter().find_map(|(partition, part, is_whole)| {
-        let sum = if is_whole {
-            let by_class = step.chunks_mut().sums(partition);
-            by_class.map(|by_class| together(by_class.iter().map(|(_, sum)| *sum)))
-        } else {
-            let by_class = step.chunks().read_sums(partition, Some(&part), &|_| true);
-            by_class.map(|by_class| together(by_class.into_values()))
-        };
-        // Split after a partition with a read error: its count is unknown, so later ones may not be loaded.
-        count += sum.map_or(CHUNKS_PER_STEP as u64, |sum| sum.count);
-        (count >= CHUNKS_PER_STEP as u64).then_some(part.to)
-    })
-}
-
-/// Fingerprints of the chunks in a range that this node and `peer` should both hold: one for each
-/// partition, with its end.
+/// Fingerprints of the chunks in a range that this node and `peer` should both hold: one for each segment, with its
+/// end. Those of [`segments_to_read`] are unknown, and so are damaged ones.
 pub(crate) fn shared_chunk_pieces(
     step: &mut ReplicaStep<'_>,
     peer: NodeId,
     range: &KeyRange,
-) -> Result<Vec<(Vec<u8>, Fingerprint)>, Refusal> {
-    let mut pieces = Vec::new();
-    for (partition, part, is_whole) in partitions_in(step, peer, range) {
-        let read = if is_whole {
-            chunks_of_partition(step, peer, partition)
-        } else {
-            step.chunks()
-                .read_sums(partition, Some(&part), &|class| is_shared(step, peer, partition, class))
-                .map(|by_class| together(by_class.into_values()))
-        };
-        let fingerprint = read.unwrap_or(Fingerprint::UNKNOWN);
-        if fingerprint.count > 0 {
-            pieces.push((part.to, fingerprint));
+) -> Vec<(Vec<u8>, Fingerprint)> {
+    let (mut pieces, mut unknown, mut budget) = (Vec::new(), Vec::new(), CHUNKS_PER_STEP - LISTED_CHUNKS_MAX);
+    for of in overlaps(step, peer, range) {
+        let sum = known_sum(step, peer, of).or_else(|| {
+            let walked = is_short(of).then(|| step.chunks().walk(of.part, &mut budget))?;
+            let sums = (walked.rest == Ok(None)).then(|| step.chunks().sums_of(&walked.chunks))?;
+            Some(shared_sum(step, peer, of.part.partition, &sums))
+        });
+        unknown.extend(sum.is_none().then_some(of.whole));
+        if sum.is_none_or(|sum| sum.count > 0) {
+            pieces.push((of.part.end_key(), sum.unwrap_or(Fingerprint::UNKNOWN)));
         }
     }
-    Ok(pieces)
+    for span in unknown {
+        step.chunks_mut().retry_unreadable(span);
+    }
+    pieces
 }
 
-fn chunks_of_partition(step: &mut ReplicaStep<'_>, peer: NodeId, partition: Partition) -> Result<Fingerprint, Refusal> {
-    let by_class = step.chunks_mut().sums(partition)?.to_vec();
-    let shared = by_class
-        .into_iter()
-        .filter(|(class, _)| is_shared(step, peer, partition, *class));
-    Ok(together(shared.map(|(_, sum)| sum)))
+/// Whether a range has more shared chunks than one segment can, so that it is split without a list.
+pub(crate) fn has_many_shared_chunks(step: &ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> bool {
+    let known = overlaps(step, peer, range).filter_map(|of| known_sum(step, peer, of));
+    together(known).count > SEGMENT_CHUNKS_MAX as u64
 }
 
-/// The keys of up to `rows_max` chunks in `[from, to)` that this node and `peer` should both hold.
+/// The first parts of a range that may have shared chunks, and the one that follows them.
+fn spans_to_list(step: &ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> (Vec<ChunkSpan>, Option<ChunkSpan>) {
+    let wanted = overlaps(step, peer, range).filter(|of| known_sum(step, peer, *of).is_none_or(|sum| sum.count > 0));
+    let mut spans = wanted.map(|of| of.part);
+    (spans.by_ref().take(SEGMENTS_PER_STEP).collect(), spans.next())
+}
+
+/// What [`shared_chunks`] reads.
+pub(crate) fn load_for_shared_chunks(step: &ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> Load {
+    Load::spans(spans_to_list(step, peer, range).0, LISTED_CHUNKS_MAX)
+}
+
+/// The keys of the first chunks in a range that this node and `peer` should both hold. The list may end early
+/// with fewer than `rows_max`.
 pub(crate) fn shared_chunks(
     step: &ReplicaStep<'_>,
     peer: NodeId,
-    from: &[u8],
-    to: &[u8],
+    range: &KeyRange,
     rows_max: usize,
 ) -> Result<RangeRows, Refusal> {
-    let mut rows: Vec<(Vec<u8>, Digest)> = Vec::new();
-    for (partition, ..) in partitions_in(step, peer, &KeyRange::new(from.to_vec(), to.to_vec())) {
-        let mut after = last_chunk_before(partition, from);
-        loop {
-            let headers = step.chunks().list(partition, after, HEADERS_AT_ONCE)?;
-            let complete = headers.len() < HEADERS_AT_ONCE;
-            for chunk in headers {
-                after = Some(chunk.header.id);
-                let key = chunk_key(partition, chunk.header.id);
-                if !to.is_empty() && key.as_slice() >= to {
-                    return Ok(RangeRows { rows, to: to.to_vec() });
-                }
-                let mut classes = step.chunks().classes(&chunk).filter(|_| key.as_slice() >= from);
-                let Some((_, digest)) = classes.find(|(class, _)| is_shared(step, peer, partition, *class)) else {
-                    continue;
-                };
-                if rows.len() >= rows_max {
-                    let end = rows.last().map(|(key, _)| after_key(key)).unwrap_or_default();
-                    return Ok(RangeRows { rows, to: end });
-                }
-                rows.push((key, digest));
+    let (spans, mut rest) = spans_to_list(step, peer, range);
+    let (mut rows, mut budget) = (Vec::<(Vec<u8>, Digest)>::new(), LISTED_CHUNKS_MAX);
+    for span in spans {
+        let walked = step.chunks().walk(span, &mut budget);
+        for chunk in &walked.chunks {
+            let mut classes = chunk.entries().map(|entry| step.chunks().classify(&entry));
+            let Some((_, digest)) = classes.find(|(class, _)| is_shared(step, peer, span.partition, *class)) else {
+                continue;
+            };
+            let key = chunk_key(span.partition, chunk.header.id);
+            if rows.len() >= rows_max {
+                return Ok(RangeRows { rows, to: key });
             }
-            if complete {
-                break;
-            }
+            rows.push((key, digest));
+        }
+        if let Some(unread) = walked.rest? {
+            rest = Some(unread);
+            break;
         }
     }
-    Ok(RangeRows { rows, to: to.to_vec() })
+    let to = rest.map_or_else(|| range.to.clone(), ChunkSpan::start_key);
+    Ok(RangeRows { rows, to })
 }
 
 /// Returns a test of whether this node and `peer` may have chunks of a partition in common. The headers of
@@ -189,7 +184,7 @@ pub(crate) fn is_refilling(step: &ReplicaStep<'_>, node: NodeId) -> bool {
 
 /// Two homes count a chunk if each holds its own piece. Strays are never compared (rule E5).
 fn is_shared(step: &ReplicaStep<'_>, peer: NodeId, partition: Partition, class: PieceClass) -> bool {
-    let copies = Placement::of_partition(step.layout(), partition, step.buckets().copies_of(class.bucket));
+    let copies = Placement::of_partition(step.layout(), partition, class.copies);
     let placement = if class.piece == Piece::Copy && step.is_planted(Planted::StrayCopiesRepaired) {
         copies
     } else {

@@ -125,7 +125,7 @@ impl StraysOp {
         for key in keys {
             let name = parse_chunk_key(&key);
             // A worklist row is written before its piece, so it stays while a write is pending. If the chunk index
-            // is damaged, the row is removed, and the daily sweep adds it again.
+            // is damaged, the row is removed, and a later sweep adds it again.
             let is_changing = name.is_some_and(|(_, id)| step.chunks().is_changing(id));
             match name.map_or(Ok(None), |(partition, id)| step.chunks().stored(partition, id)) {
                 _ if is_changing => self.keep_unoffered(),

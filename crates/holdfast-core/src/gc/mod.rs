@@ -7,21 +7,25 @@
 
 pub(crate) mod collect;
 mod pass;
+mod recheck;
 mod requests;
 pub(crate) mod sweep;
+mod unswept;
 
 use alloc::boxed::Box;
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::config::NodeConfig;
 use crate::gc::pass::Pass;
+use crate::gc::unswept::Unswept;
 use crate::replica::garbage::index::GarbageIndex;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
 use crate::types::bucket::BucketSettings;
 use crate::types::event::ClusterEvent;
 use crate::types::garbage::{GarbageStats, GcBlocker};
-use crate::types::ids::{NodeId, UploadId};
+use crate::types::ids::{NodeId, Partition, UploadId};
 use crate::types::place::Place;
 use crate::wire::operation::{Layer, Operation};
 
@@ -61,6 +65,10 @@ pub(crate) struct GarbageCollection {
     next_sweep_us: Option<u64>,
     /// The first sweep since the start has been planned.
     has_planned_sweep: bool,
+    /// A sweep has begun since the start.
+    has_swept: bool,
+    /// A partition without an entry has not been written to or swept since the start.
+    unswept: BTreeMap<Partition, Unswept>,
     /// The member that keeps garbage from being collected, and the reason.
     blocked_by: Option<(NodeId, GcBlocker)>,
     /// When an operator last asked to free space, in monotonic microseconds. A time of the wall

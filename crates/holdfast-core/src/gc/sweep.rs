@@ -1,21 +1,28 @@
 //! The daily sweep: finds chunks that no sibling names (rule D10). They belong to uploads that were
 //! never completed, to writes that failed, or to siblings that only stand-ins ever held.
 //!
-//! Each node walks the headers of its chunks, and asks the homes about every chunk whose commit
-//! deadline has passed. A sweep deletes nothing: it notes such chunks as garbage, and a collection
-//! deletes them after the gate. Chunks that cannot be asked about now are met again the next day.
+//! Each node asks about its unswept chunks (`unswept.rs`) once their commit deadline has passed, and about some others
+//! (`recheck.rs`). It asks one home of the key first: a chunk in an object is then swept, because that home notes it when
+//! the object goes. About the rest it asks all homes, and again the next day. A sweep deletes nothing: it notes the
+//! chunks that no home names as garbage, and a collection deletes them after the gate.
+//!
 //! The sweep also aborts uploads that were not completed in time, so that their parts become
 //! garbage. And it adds strays to their worklist that are missing there (rule E6).
+//!
+//! **Weak**: a partition with many new chunks has its whole index read, in order. So have all partitions after a start.
 
 use alloc::boxed::Box;
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 
 use crate::bodies::placement::are_pieces_moving;
 use crate::bodies::strays::note_if_stray;
+use crate::gc::recheck::Recheck;
 use crate::gc::requests::{GcRequests, homes_to_ask};
+use crate::gc::unswept::Unswept;
 use crate::gc::{GcLayer, GcStep};
+use crate::replica::chunks::span::ChunkSpan;
 use crate::replica::garbage::{PartSeen, abandoned_key};
 use crate::replica::parts::Parts;
 use crate::replica::scan_skipping_corruption::END;
@@ -23,15 +30,20 @@ use crate::replica::step::Step;
 use crate::types::bucket::{Bucket, BucketSettings};
 use crate::types::garbage::{GcReply, GcRequest};
 use crate::types::ids::{BucketId, ChunkId, NodeId, ObjectKey, PartId, Partition};
+use crate::types::member::facts::Trust;
 use crate::types::place::Place;
 use crate::types::planted::Planted;
 use crate::types::storage::{Space, StoredChunk};
+use crate::wire::EVIDENCE_LEVEL;
 use crate::wire::load::Load;
 use crate::wire::message::{Message, OpId};
 use crate::wire::operation::{Operation, Progress};
 
 /// Headers read in one step.
 const HEADERS_AT_ONCE: usize = 128;
+
+/// Partitions or single chunks read in one step. Each may cost a seek.
+const SPANS_AT_ONCE: usize = 32;
 
 /// Homes are asked once this many parts have been found.
 const ASK_FROM_PARTS: usize = 128;
@@ -57,9 +69,47 @@ fn abort_expired(step: &mut GcStep<'_>, from: &[u8]) -> Option<Vec<u8>> {
     next
 }
 
+/// Returns a test of whether a commit deadline has passed. Without a stored time the clock must do, which the gate
+/// compares with those of all members.
+fn has_passed(step: &GcStep<'_>) -> impl Fn(&GcStep<'_>, u64) -> bool + use<> {
+    let trusted = step.buckets().trusted_time();
+    move |step, deadline_ms| step.is_outlived(deadline_ms) && trusted.is_none_or(|time| time.allows_expiry(deadline_ms))
+}
+
+/// The home that is asked first. All holders of a chunk choose the same one, which then has the rows cached.
+fn first_home(step: &GcStep<'_>, place: &Place) -> Option<NodeId> {
+    let can_answer = |home: &NodeId| {
+        let facts = step.membership().gossip.facts_of(*home);
+        step.is_up(*home)
+            && step.membership().is_known_to_have(*home, EVIDENCE_LEVEL)
+            && facts.is_none_or(|facts| facts.trust == Trust::Sound)
+    };
+    homes_to_ask(step, place)
+        .into_iter()
+        .find(can_answer)
+        .filter(|_| !step.is_planted(Planted::SweepRepeatsItself))
+}
+
+/// What the sweep does with the present batch of parts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Finding,
+    AskingOneHome,
+    AskingAllHomes,
+    /// All homes have answered, and none names the parts that are left.
+    Noting,
+}
+
 pub(crate) struct SweepOp {
-    partition: u16,
-    after: Option<ChunkId>,
+    /// What is left to read of the chunk index, in the order of the partitions.
+    spans: VecDeque<ChunkSpan>,
+    /// The unswept chunks in these spans. The sweep gives back those that it does not find in an object.
+    taken: BTreeMap<Partition, Unswept>,
+    recheck: Recheck,
+    /// The partitions that had chunks to ask about, until their marks are advanced.
+    asked_in: BTreeSet<Partition>,
+    /// The chunks of the batch, with their commit deadlines.
+    chunks: Vec<(Partition, ChunkId, u64)>,
     /// Where the walk over uploads continues, which follows that over chunks. `None` when it is
     /// done.
     uploads_from: Option<Vec<u8>>,
@@ -67,8 +117,7 @@ pub(crate) struct SweepOp {
     parts: BTreeMap<(Place, PartId), PartSeen>,
     /// Requests to the homes about these parts.
     requests: GcRequests,
-    /// All homes have answered, and none names the parts that are left.
-    are_parts_unreferenced: bool,
+    stage: Stage,
     wake_us: u64,
     /// Ids of deleted buckets whose names are in use again. Computed when the first unknown bucket
     /// is met.
@@ -81,22 +130,52 @@ impl SweepOp {
         if !step.gc.begin_sweep(step.now().mono_us, first_us) {
             return;
         }
-        let op = Self {
-            partition: 0,
-            after: None,
+        let mut op = Self {
+            spans: VecDeque::new(),
+            taken: BTreeMap::new(),
+            recheck: Recheck::begin(step),
+            asked_in: BTreeSet::new(),
+            chunks: Vec::new(),
             uploads_from: Some(Vec::new()),
             parts: BTreeMap::new(),
             requests: GcRequests::new(step, RESENDS_MAX),
-            are_parts_unreferenced: false,
+            stage: Stage::Finding,
             wake_us: 0,
             past_buckets: None,
         };
+        op.plan(step);
         step.spawned.push(Box::new(op));
+    }
+
+    /// Chooses what to read. The first sweep of a run reads everything, because a power cut may have left strays that
+    /// are on no worklist.
+    fn plan(&mut self, step: &mut GcStep<'_>) {
+        let (is_first, has_passed) = (!core::mem::replace(&mut step.gc.has_swept, true), has_passed(step));
+        for partition in step.layout().partitions() {
+            let mut taken = core::mem::replace(step.unswept(partition), Unswept::NONE);
+            if step.is_planted(Planted::SweepRepeatsItself) {
+                taken.from_ms = 0;
+            }
+            if is_first || has_passed(step, taken.from_ms) || self.recheck.turn_in(partition).is_some() {
+                self.spans.push_back(ChunkSpan::whole(partition));
+            } else {
+                let due = taken
+                    .listed
+                    .partition_point(|(deadline_ms, _)| has_passed(step, *deadline_ms));
+                *step.unswept(partition) = Unswept {
+                    from_ms: taken.from_ms,
+                    listed: taken.listed.split_off(due),
+                };
+                self.spans
+                    .extend(taken.listed.iter().map(|(_, id)| ChunkSpan::of_chunk(partition, *id)));
+            }
+            self.taken.insert(partition, taken);
+        }
     }
 
     /// Reads more headers, or asks homes once enough parts have been found.
     fn walk(&mut self, step: &mut GcStep<'_>) -> Progress {
-        let is_over = usize::from(self.partition) >= step.layout().partition_count();
+        let is_over = self.spans.is_empty();
         if self.parts.len() >= ASK_FROM_PARTS || is_over && !self.parts.is_empty() {
             return self.begin_asking(step);
         }
@@ -109,64 +188,57 @@ impl SweepOp {
             return Progress::Until(step.now().after_ms(STEP_MS));
         }
         if is_over {
+            self.settle_batch(step);
+            self.recheck.finish(step);
             let next_us = step.now().after_ms(step.config().sweep_ms());
             step.gc.next_sweep_us = Some(next_us);
             return Progress::Done;
         }
-        if let Some(suspended) = step.await_rows(self.load_for_headers(step)) {
+        let spans = self.spans.iter().take(SPANS_AT_ONCE).copied().collect();
+        if let Some(suspended) = step.await_rows(Load::spans(spans, HEADERS_AT_ONCE)) {
             return suspended;
         }
         self.read_headers(step);
         Progress::Until(step.now().after_ms(STEP_MS))
     }
 
-    /// What [`Self::read_headers`] reads.
-    fn load_for_headers(&self, step: &GcStep<'_>) -> Load {
-        let (partitions, after) = (usize::from(self.partition)..step.layout().partition_count(), self.after);
-        Load::scan((partitions, after), |&(ref partitions, after), loader| {
-            let (mut left, mut after) = (HEADERS_AT_ONCE, after);
-            for partition in partitions.clone().take(HEADERS_AT_ONCE) {
-                left -= loader.chunks(Partition(partition as u16), after.take(), left).len();
+    fn read_headers(&mut self, step: &mut GcStep<'_>) {
+        let mut budget = HEADERS_AT_ONCE;
+        for _ in 0..SPANS_AT_ONCE {
+            let Some(span) = self.spans.pop_front() else { return };
+            let walked = step.chunks().walk(span, &mut budget);
+            self.add_to_batch(step, walked.chunks);
+            match walked.rest {
+                Ok(None) => {}
+                Ok(Some(rest)) => return self.spans.push_front(rest),
+                // Readers and scrubs deal with an index that cannot be read. The next sweep tries again.
+                Err(_) => step.unswept(span.partition).merge(&self.taken[&span.partition]),
             }
-        })
+        }
     }
 
-    /// Reads some headers. Empty partitions cost next to nothing, so one step covers several.
-    fn read_headers(&mut self, step: &mut GcStep<'_>) {
-        // Without a stored time the clock must do, which the gate compares with those of all members.
-        let trusted = step.buckets().trusted_time();
-        let mut left = HEADERS_AT_ONCE;
-        for _ in 0..HEADERS_AT_ONCE {
-            if left == 0 || usize::from(self.partition) >= step.layout().partition_count() {
-                return;
+    fn add_to_batch(&mut self, step: &mut GcStep<'_>, chunks: Vec<StoredChunk>) {
+        let has_passed = has_passed(step);
+        for StoredChunk { header, pieces } in chunks {
+            let (partition, id, deadline_ms) = (header.partition, header.id, header.commit_deadline_ms);
+            // While pieces move, the handover takes care of them.
+            let is_moving = are_pieces_moving(step.layout(), partition);
+            for stored in pieces.iter().filter(|_| !is_moving) {
+                note_if_stray(step.replica_mut(), &header, stored.piece);
             }
-            // Readers and scrubs deal with an index that cannot be read. The sweep goes on with the
-            // next partition.
-            let headers = step
-                .chunks()
-                .list(Partition(self.partition), self.after, left)
-                .unwrap_or_default();
-            if headers.len() < left {
-                self.partition += 1;
-                self.after = None;
+            if !self.taken[&partition].contains(deadline_ms, id) && !self.recheck.covers(step, &header) {
+                continue;
+            }
+            if has_passed(step, deadline_ms)
+                && let Some(place) = self.place_of(step, &header.owner)
+            {
+                let seen = self.parts.entry((place, id.part)).or_default();
+                seen.chunks = seen.chunks.max(id.index.saturating_add(1));
+                seen.bytes += u64::from(header.length);
+                self.chunks.push((partition, id, deadline_ms));
+                self.asked_in.insert(partition);
             } else {
-                self.after = headers.last().map(|chunk| chunk.header.id);
-            }
-            left -= headers.len();
-            for StoredChunk { header, pieces } in headers {
-                // While pieces move, the handover takes care of them.
-                let is_moving = are_pieces_moving(step.layout(), header.partition);
-                for stored in pieces.iter().filter(|_| !is_moving) {
-                    note_if_stray(step.replica_mut(), &header, stored.piece);
-                }
-                if step.is_outlived(header.commit_deadline_ms)
-                    && trusted.is_none_or(|time| time.allows_expiry(header.commit_deadline_ms))
-                    && let Some(place) = self.place_of(step, &header.owner)
-                {
-                    let seen = self.parts.entry((place, header.id.part)).or_default();
-                    seen.chunks = seen.chunks.max(header.id.index.saturating_add(1));
-                    seen.bytes += u64::from(header.length);
-                }
+                step.sweep_later(partition, id, deadline_ms);
             }
         }
     }
@@ -188,6 +260,34 @@ impl SweepOp {
     }
 
     fn begin_asking(&mut self, step: &mut GcStep<'_>) -> Progress {
+        self.stage = Stage::AskingOneHome;
+        let names = self
+            .parts
+            .keys()
+            .filter_map(|name| Some((first_home(step, &name.0)?, name.clone())));
+        self.requests.queue_names(names, GcRequest::Committed);
+        self.advance(step)
+    }
+
+    /// Gives back the chunks that were not found in an object, and advances the marks of the finished partitions.
+    fn settle_batch(&mut self, step: &mut GcStep<'_>) {
+        let open: BTreeSet<PartId> = self.parts.keys().map(|(_, part)| *part).collect();
+        for (partition, id, deadline_ms) in self.chunks.drain(..).filter(|(_, id, _)| open.contains(&id.part)) {
+            step.sweep_later(partition, id, deadline_ms);
+        }
+        let unfinished = self.spans.front().map(|span| span.partition);
+        for partition in core::mem::take(&mut self.asked_in) {
+            if Some(partition) == unfinished {
+                self.asked_in.insert(partition);
+            } else {
+                step.advance_mark(partition);
+            }
+        }
+    }
+
+    fn ask_all_homes(&mut self, step: &mut GcStep<'_>) -> Progress {
+        self.settle_batch(step);
+        self.stage = Stage::AskingAllHomes;
         let names = self.parts.keys().flat_map(|name| {
             let homes = homes_to_ask(step, &name.0);
             homes.into_iter().map(|home| (home, name.clone()))
@@ -200,8 +300,9 @@ impl SweepOp {
     fn advance(&mut self, step: &mut GcStep<'_>) -> Progress {
         match self.requests.advance(step) {
             Ok(Some(progress)) => progress,
+            Ok(None) if self.stage == Stage::AskingOneHome => self.ask_all_homes(step),
             Ok(None) => {
-                self.are_parts_unreferenced = true;
+                self.stage = Stage::Noting;
                 Progress::Until(step.now().mono_us)
             }
             Err(_) => self.skip_batch(step),
@@ -210,6 +311,8 @@ impl SweepOp {
 
     /// A home cannot answer, so these parts wait for the next sweep.
     fn skip_batch(&mut self, step: &mut GcStep<'_>) -> Progress {
+        self.settle_batch(step);
+        self.stage = Stage::Finding;
         self.parts.clear();
         self.requests.cancel(step);
         Progress::Until(step.now().mono_us)
@@ -225,7 +328,7 @@ impl SweepOp {
         if let Some(suspended) = step.await_rows(notes.collect()) {
             return suspended;
         }
-        self.are_parts_unreferenced = false;
+        self.stage = Stage::Finding;
         let parts = core::mem::take(&mut self.parts);
         if !step.is_planted(Planted::AbandonedKept) {
             step.garbage_mut().note_abandoned(parts);
@@ -276,7 +379,7 @@ impl Operation<GcLayer> for SweepOp {
     fn timer(&mut self, step: &mut GcStep<'_>) -> Progress {
         let progress = if self.requests.is_waiting() {
             self.requests.timer(step).unwrap_or_else(|_| self.skip_batch(step))
-        } else if self.are_parts_unreferenced {
+        } else if self.stage == Stage::Noting {
             self.note_unreferenced(step)
         } else {
             self.walk(step)

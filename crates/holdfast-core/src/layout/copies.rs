@@ -27,6 +27,9 @@ pub const DEFAULT_BUCKET: BucketId = BucketId(u64::MAX);
 /// Stands for any bucket that follows the default. A bare `Copies::from(3)` means three homes.
 pub const DEFAULT_COPIES: Copies = Copies::of(DEFAULT_BUCKET, N_DEFAULT);
 
+/// Stands for any bucket that the layout does not name, whatever its N.
+const UNNAMED_BUCKET: BucketId = BucketId(u64::MAX - 1);
+
 pub(super) const DEFAULT_ROW: BucketSettings = BucketSettings {
     id: DEFAULT_BUCKET,
     version: 1,
@@ -70,6 +73,19 @@ impl Layout {
             Some(Some(stored)) => stored,
             Some(None) if n == N_DEFAULT && bucket != Some(SYSTEM_BUCKET) => self.default_n(),
             _ => [n; 2],
+        }
+    }
+
+    /// A value with the same homes and codes, which is equal for all buckets with this N that the layout does not name.
+    pub(crate) fn common_copies(&self, copies: Copies) -> Copies {
+        let has_code = self.codes.as_ref().is_some_and(|codes| {
+            codes.targets.contains_key(&copies.bucket) || codes.recodings.contains_key(&copies.bucket)
+        });
+        let is_named = |id| has_code || id == SYSTEM_BUCKET || self.stored_n(id).is_some();
+        if copies.bucket.is_none_or(is_named) {
+            copies
+        } else {
+            Copies::of(UNNAMED_BUCKET, copies.n)
         }
     }
 

@@ -154,18 +154,15 @@ impl Turn<'_> {
             Message::Compare {
                 op,
                 what,
-                from: first,
-                to,
+                from: ref first,
+                ref to,
                 fingerprint,
             } => {
-                let result = serve_compare(
-                    self.step.replica_mut(),
-                    from,
-                    what,
-                    &KeyRange::new(first, to),
-                    fingerprint,
-                );
-                self.step.reply(from, Message::CompareReply { op, result });
+                let range = KeyRange::new(first.clone(), to.clone());
+                match serve_compare(self.step.replica_mut(), from, what, &range, fingerprint) {
+                    Some(result) => self.step.reply(from, Message::CompareReply { op, result }),
+                    None => self.take_message(from, envelope),
+                }
             }
             _ => self.step.coordinators_mut().serve_after_rounds(from, envelope),
         }
@@ -252,6 +249,12 @@ impl Turn<'_> {
     }
 
     pub(super) fn chunk_written(&mut self, token: ChunkToken, result: Result<(), ChunkWriteError>) {
+        if let Some((partition, id, deadline_ms)) = self.step.chunks().written_by(token).filter(|_| result.is_ok()) {
+            self.step
+                .anti_entropy_mut()
+                .gc_mut()
+                .sweep_later(partition, id, deadline_ms);
+        }
         if let Some((partition, bucket)) = self.step.chunks_mut().finish_change(token, result.is_ok()) {
             hand_over_if_stray(self.step.replica_mut(), partition, bucket);
         }

@@ -233,7 +233,9 @@ impl Node {
     #[must_use]
     pub fn disk_health(&self) -> DiskHealth {
         let registers = self.replica.acceptor().worst_damage(self.config.layout.stamp());
-        self.anti_entropy.disk_health(self.replica.fingerprints(), registers)
+        let mut health = self.anti_entropy.disk_health(self.replica.fingerprints(), registers);
+        health.fingerprints_wrong += self.replica.chunks().sums.wrong;
+        health
     }
 
     /// Progress of the repair that an operator asked for, or the result of the last one.
@@ -252,6 +254,17 @@ impl Node {
         let mut effects = Vec::new();
         let replica = ReplicaStep::new(clock, &self.config, membership, replica, storage, &mut effects);
         Ok(replica.fingerprints().count_wrong()? + replica.chunks().count_wrong()?)
+    }
+
+    /// Like [`Self::count_wrong_fingerprints`], for chunks only.
+    ///
+    /// # Errors
+    /// When the chunk index cannot be read.
+    pub fn count_wrong_chunk_sums(&mut self, clock: Now, storage: &mut dyn Storage) -> Result<u64, ReadError> {
+        let (membership, replica) = (&mut self.membership, &mut self.replica);
+        ReplicaStep::new(clock, &self.config, membership, replica, storage, &mut Vec::new())
+            .chunks()
+            .count_wrong()
     }
 
     /// What this node has done in rounds since its start.

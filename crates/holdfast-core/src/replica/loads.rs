@@ -8,7 +8,6 @@ use alloc::vec::Vec;
 use bytes::Bytes;
 
 use crate::replica::chunks::keys::{chunk_key, last_chunk_before};
-use crate::replica::chunks::sums::load_headers;
 use crate::replica::garbage::tombstones::{CLOSED_UPLOAD, MANY_LIVES, TOMBSTONE};
 use crate::replica::garbage::{LEFT_BY_UPLOAD, dropped_sibling_key, garbage_key};
 use crate::replica::rows::copies::wanted_siblings;
@@ -47,14 +46,6 @@ impl Load {
                         last_chunk_before(*partition, &chunk_key(*partition, *id)),
                         1,
                     );
-                }
-                PlannedRead::Chunks(ranges, count_max) => {
-                    let mut count = 0;
-                    for (partition, range) in ranges {
-                        if count < *count_max {
-                            count += load_headers(loader, *partition, range);
-                        }
-                    }
                 }
                 PlannedRead::Scan(plan) => plan.0.run(loader),
             }

@@ -67,6 +67,9 @@ pub struct Tombstone {
 pub enum GcRequest {
     /// Which of these parts does a sibling or an open upload on your disk name?
     Named(Vec<(Place, PartId)>),
+    /// Which of them does a sibling name, so that you will note them when you drop it? [`GcReply::Named`] answers.
+    /// It needs format level 7.
+    Committed(Vec<(Place, PartId)>),
     /// Do you hold hints of these partitions?
     Hints(Vec<Partition>),
     /// The same question from a read, which also wants your testimony (rule Q6). A get names its record.

@@ -39,6 +39,20 @@ pub enum Planted {
     PastTombstonesKept,
     /// J2: the sweep judges the deadlines of uploads and chunks by its own clock alone.
     SweptByOwnClock,
+    /// D10: every sweep asks all homes about every chunk.
+    SweepRepeatsItself,
+    /// D10: a piece that is written after its deadline does not lower the stored mark.
+    LatePieceUnswept,
+    /// D10: a part that only an open upload names is not swept again.
+    UploadedPartSweptOnce,
+    /// D10: a chunk that a sweep has found in an object is never asked about again.
+    SweptNeverRechecked,
+    /// A2: a change of one chunk drops the sums of its whole partition.
+    ChunkSumsDropped,
+    /// A2: a removed chunk stays in its sum.
+    RemovedChunkCounted,
+    /// A2: a write is added to a sum that was read while the write was under way.
+    ChunkCountedTwice,
     /// T5: half of a machine acknowledges writes with fewer than W copies.
     HalfWrites,
     /// T5: half of a machine answers for a key whose proposal the other half may have committed.

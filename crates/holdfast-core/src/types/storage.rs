@@ -14,7 +14,7 @@ use bytes::Bytes;
 
 use crate::types::disk_class::DiskClass;
 use crate::types::erasure::{ChecksumsDigest, Piece, PieceBody, PieceChecksums, PieceId, PieceRange};
-use crate::types::ids::{ChunkId, ObjectKey, Partition};
+use crate::types::ids::{BucketId, ChunkId, ObjectKey, Partition};
 
 /// An ordered keyspace. Its number is part of the disk format (docs/internals/format.md).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
@@ -158,6 +158,16 @@ pub struct ChunkHeader {
 
 impl ChunkHeader {
     #[must_use]
+    pub const fn entry(&self, piece: Piece, digest: ChecksumsDigest) -> IndexEntry {
+        IndexEntry {
+            id: self.piece_id(piece),
+            bucket: self.owner.bucket,
+            chunk_length: self.length,
+            digest,
+        }
+    }
+
+    #[must_use]
     pub const fn piece_id(&self, piece: Piece) -> PieceId {
         PieceId {
             partition: self.partition,
@@ -181,7 +191,22 @@ pub struct StoredPiece {
     pub digest: ChecksumsDigest,
 }
 
+/// What a fingerprint covers of a piece's entry in the chunk index.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct IndexEntry {
+    pub id: PieceId,
+    pub bucket: BucketId,
+    pub chunk_length: u32,
+    pub digest: ChecksumsDigest,
+}
+
 impl StoredChunk {
+    pub fn entries(&self) -> impl Iterator<Item = IndexEntry> {
+        self.pieces
+            .iter()
+            .map(|stored| self.header.entry(stored.piece, stored.digest))
+    }
+
     /// The digest of a piece's checksums, if the disk holds that piece.
     #[must_use]
     pub fn digest_of(&self, piece: Piece) -> Option<ChecksumsDigest> {
@@ -306,6 +331,12 @@ pub trait Storage {
 
     /// Like [`Self::remove_chunks`], but the other pieces of these chunks stay.
     fn remove_pieces(&mut self, token: ChunkToken, pieces: Vec<PieceId>);
+
+    /// The index entries that a write has added, or a removal has removed. The store keeps them
+    /// until this call, which follows its report. `None`: it cannot tell, as after a failure, damage or a replacement.
+    fn take_changed_entries(&mut self, _token: ChunkToken) -> Option<Vec<IndexEntry>> {
+        None
+    }
 
     /// Checks the next pieces in the order in which they lie on the disk. `Input::ChunksScrubbed` with this token
     /// follows, and must arrive before the next call.

@@ -14,7 +14,7 @@ use core::any::Any;
 use core::fmt;
 
 use crate::types::disk_class::DiskClass;
-use crate::types::fingerprint::{Digest, KeyRange};
+use crate::types::fingerprint::Digest;
 use crate::types::ids::{ChunkId, Partition, RequestId};
 use crate::types::place::Place;
 use crate::types::storage::{Space, StoredChunk, Visit};
@@ -52,8 +52,6 @@ pub(crate) enum PlannedRead {
     },
     /// The header of a chunk.
     Chunk(Partition, ChunkId),
-    /// The headers of the chunks in these ranges, each of one partition, until there are this many.
-    Chunks(Vec<(Partition, KeyRange)>, usize),
     /// A scan whose end depends on what it finds.
     Scan(ScanPlan),
 }
@@ -183,15 +181,6 @@ impl Load {
 
     pub(crate) fn chunk(partition: Partition, id: ChunkId) -> Self {
         PlannedRead::Chunk(partition, id).into()
-    }
-
-    /// The headers of the chunks in these ranges. No further range is begun once there are `count_max`.
-    pub(crate) fn chunks(ranges: Vec<(Partition, KeyRange)>, count_max: usize) -> Self {
-        if ranges.is_empty() {
-            Self::NONE
-        } else {
-            PlannedRead::Chunks(ranges, count_max).into()
-        }
     }
 
     /// The rows that a function visits. The arguments identify the scan, so the function must capture nothing.

@@ -267,6 +267,7 @@ fn gc_message() -> BoxedStrategy<Message> {
     let range = (part(), any::<u32>(), any::<u32>()).prop_map(|(part, from, to)| ChunkRange { part, from, to });
     let ask = prop_oneof![
         vec((place(), part()), 0..4).prop_map(GcRequest::Named),
+        vec((place(), part()), 0..4).prop_map(GcRequest::Committed),
         vec(partition(), 0..4).prop_map(GcRequest::Hints),
         vec(range, 0..4).prop_map(GcRequest::Remove),
         vec(tombstone(), 0..4).prop_map(GcRequest::Tombstones),

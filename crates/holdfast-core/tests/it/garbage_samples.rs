@@ -42,6 +42,7 @@ pub fn messages() -> Vec<(&'static str, Message)> {
     };
     let part = PartId(0x0f0e_0d0c_0b0a_0908_0706_0504_0302_0100);
     vec![
+        ("collect-committed", ask(GcRequest::Committed(vec![(place(), part)]))),
         ("collect-named", ask(GcRequest::Named(vec![(place(), part)]))),
         (
             "collect-hints",

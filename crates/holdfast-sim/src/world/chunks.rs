@@ -9,8 +9,8 @@ use holdfast_core::wire::piece_message::PieceRequest;
 use holdfast_store::MemoryStore;
 use holdfast_store::memory::{ChunkFault, StoreEvent};
 
-use super::World;
 use super::lifecycle::LIVES_KEPT_FEW;
+use super::{Process, World};
 use crate::checkers::{Promise, forgotten};
 use crate::coverage::Situation;
 use crate::exemptions::Exemption;
@@ -93,6 +93,16 @@ impl World {
             .or_else(|| forgotten::check_no_old_lives(&disks, LIVES_KEPT_FEW))
     }
 
+    /// A wrong sum would hide a missing piece, and a restart would erase the evidence before the end of the run (rule A2).
+    fn check_chunk_sums(&mut self, monitor: &mut Monitor, member: usize) {
+        let of = &mut self.members[member];
+        let now = of.clock.read(self.now_us);
+        let Process::Up(node) = &mut of.process else { return };
+        let wrong = node.count_wrong_chunk_sums(now, &mut of.disk.store);
+        let found = (wrong != Ok(0)).then(|| format!("n{member} keeps {wrong:?} wrong sums of chunks"));
+        monitor.report(self.now_us, Promise::Converged, found);
+    }
+
     pub(super) fn chunk_done(&mut self, monitor: &mut Monitor, member: usize, incarnation: u32, token: ChunkToken) {
         let of = &mut self.members[member];
         if of.incarnation != incarnation {
@@ -108,6 +118,7 @@ impl World {
         match of.disk.store.complete_chunk_op(token, fault) {
             Some(StoreEvent::ChunkWritten(token, result)) => {
                 self.feed(monitor, member, Input::ChunkWritten(token, result));
+                self.check_chunk_sums(monitor, member);
             }
             Some(StoreEvent::ChunkRead(token, result)) => self.feed(monitor, member, Input::ChunkRead(token, result)),
             Some(StoreEvent::PieceRead(token, result)) => self.feed(monitor, member, Input::PieceRead(token, result)),
@@ -118,6 +129,7 @@ impl World {
                 self.check_dropped(monitor, member, token, result.is_ok());
                 monitor.coverage.note(Situation::ChunksForgotten);
                 self.feed(monitor, member, Input::ChunksRemoved(token, result));
+                self.check_chunk_sums(monitor, member);
             }
             Some(StoreEvent::Synced(_)) | None => {}
         }

@@ -8,7 +8,7 @@ use holdfast_core::types::erasure::{Piece, PieceBody, PieceChecksums, PieceId, P
 use holdfast_core::types::ids::{ChunkId, NodeId, PartId, Partition};
 use holdfast_core::types::place::{Place, after_prefix, shard_prefix};
 use holdfast_core::types::storage::{
-    Batch, ChunkHeader, ChunkToken, ReadError, ScrubRequest, Space, Storage, StoredChunk, Visit, WriteSeq,
+    Batch, ChunkHeader, ChunkToken, IndexEntry, ReadError, ScrubRequest, Space, Storage, StoredChunk, Visit, WriteSeq,
 };
 use holdfast_core::wire::format::hint::{decode_owed, row_in_hint};
 use holdfast_core::wire::format::rows::decode_manifest;
@@ -260,6 +260,10 @@ impl Storage for RecordingDisk {
         let chunks: Vec<_> = pieces.iter().map(|id| (id.partition, id.chunk)).collect();
         self.begin_removal(token, &chunks);
         self.store.remove_pieces(token, pieces);
+    }
+
+    fn take_changed_entries(&mut self, token: ChunkToken) -> Option<Vec<IndexEntry>> {
+        self.store.take_changed_entries(token)
     }
 
     fn chunks(

@@ -24,6 +24,8 @@ use holdfast_sim::hard_disk::{HardDisk, input_of};
 use holdfast_store::MemoryStore;
 use holdfast_store::memory::{ChunkFault, StoreEvent};
 
+use crate::work::Work;
+
 pub(crate) const CLUSTER: ClusterId = ClusterId(9);
 pub(crate) const PARTITION_BITS: u8 = 4;
 
@@ -120,6 +122,7 @@ pub(crate) struct SmallCluster {
     pub(crate) chunk_questions: usize,
     /// Bytes of comparisons that were delivered, in both directions.
     pub(crate) compared_bytes: usize,
+    pub(crate) work: Work,
     /// Nodes that found their data to be an old copy.
     pub(crate) put_aside: BTreeSet<usize>,
     /// The rows that each node has put aside, the latest first.
@@ -201,6 +204,7 @@ impl SmallCluster {
             held: BTreeMap::new(),
             chunk_questions: 0,
             compared_bytes: 0,
+            work: Work::default(),
             put_aside: BTreeSet::new(),
             old_copies: BTreeMap::new(),
             again: BTreeSet::new(),
@@ -578,7 +582,9 @@ impl SmallCluster {
             let now = self.now_at(at);
             let (node, store) = &mut self.nodes[at];
             let mut effects = Vec::new();
+            let reads = store.reads();
             node.handle(now, input, store, &mut effects);
+            self.work.add_step(reads, store.reads());
             for event in self.take_events(at) {
                 match (&mut self.hanging, &event) {
                     (Some((node, waiting)), StoreEvent::ChunkRead(..) | StoreEvent::PieceRead(..)) if *node == at => {
@@ -669,6 +675,7 @@ impl SmallCluster {
 
     /// Counts a message that is neither lost nor held back.
     fn count(&mut self, from: usize, to: usize, envelope: &Envelope) {
+        self.work.add_message(&envelope.message);
         match &envelope.message {
             Message::Compare { .. } | Message::CompareReply { .. } => self.compared_bytes += encode(envelope).0.len(),
             Message::ReadChunk { .. } => self.chunk_questions += 1,
@@ -744,6 +751,13 @@ impl SmallCluster {
     pub(crate) fn pass_ms(&mut self, time_ms: u64) {
         let until_us = self.now.after_ms(time_ms);
         while self.step_until(until_us, Node::next_timer_us) {}
+    }
+
+    /// Lets time pass, and returns what the nodes did meanwhile.
+    pub(crate) fn work_in_ms(&mut self, time_ms: u64) -> Work {
+        self.work = Work::default();
+        self.pass_ms(time_ms);
+        self.work
     }
 
     /// Makes a client's request and returns the answer.

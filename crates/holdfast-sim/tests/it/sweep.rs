@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use holdfast_core::registry::{RegistryEntry, StoredSetting, system_settings};
 use holdfast_core::trusted_time::{TIME_SETTING, TrustedTime};
-use holdfast_core::types::ids::UploadId;
+use holdfast_core::types::ids::{PartId, UploadId};
 use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::registry_change::RegistryRow;
 use holdfast_core::wire::request::{Answer, Request, Upload, UploadPart, UploadState, UploadStep, WriteChunk};
@@ -44,6 +44,22 @@ fn uploading(fault: Option<Planted>) -> (SmallCluster, ()) {
     };
     assert_eq!(cluster.ask(0, Request::WriteChunk(write)), Answer::ChunkWritten);
     (cluster, ())
+}
+
+fn put_part(cluster: &mut SmallCluster, part: PartId) {
+    let part = UploadPart {
+        number: 1,
+        part,
+        size: 1,
+        chunk_bytes: 1,
+        etag: String::new(),
+        checksums: Vec::new(),
+        modified_ms: 0,
+    };
+    assert_eq!(
+        ask(cluster, UploadStep::PutPart { id: UPLOAD, part }),
+        Answer::PartStored
+    );
 }
 
 fn store_time(cluster: &mut SmallCluster, time: TrustedTime) {
@@ -91,19 +107,7 @@ fn a_part_outlives_its_own_deadline_until_all_homes_agree_that_its_upload_has_ex
     let (mut cluster, ()) = uploading(None);
     cluster.loses_comparisons = true;
     cluster.isolate(2);
-    let part = UploadPart {
-        number: 1,
-        part: chunk().part,
-        size: 1,
-        chunk_bytes: 1,
-        etag: String::new(),
-        checksums: Vec::new(),
-        modified_ms: 0,
-    };
-    assert_eq!(
-        ask(&mut cluster, UploadStep::PutPart { id: UPLOAD, part }),
-        Answer::PartStored
-    );
+    put_part(&mut cluster, chunk().part);
     cluster.restart(2);
     store_time(&mut cluster, TrustedTime::at(BEGINNING_MS + 6 * DAY_MS));
     assert_eq!(sweep_on(&mut cluster, 6), (true, true));
@@ -112,4 +116,16 @@ fn a_part_outlives_its_own_deadline_until_all_homes_agree_that_its_upload_has_ex
     assert_eq!(sweep_on(&mut cluster, 8), (true, true));
     cluster.restart(2);
     assert_eq!(sweep_on(&mut cluster, 8), (false, false));
+}
+
+/// No home notes a part that is replaced, so an upload's name for it is not final.
+#[test]
+fn a_part_that_is_replaced_after_a_sweep_is_swept_again() {
+    holds_only_without(Planted::UploadedPartSweptOnce, uploading, |cluster, ()| {
+        put_part(cluster, chunk().part);
+        store_time(cluster, TrustedTime::at(BEGINNING_MS + 2 * DAY_MS));
+        assert_eq!(sweep_on(cluster, 2), (true, true));
+        put_part(cluster, PartId(u128::MAX));
+        sweep_on(cluster, 2) == (true, false)
+    });
 }

@@ -25,7 +25,7 @@ use bytes::Bytes;
 use holdfast_core::types::erasure::{PieceBody, PieceId, PieceRange};
 use holdfast_core::types::ids::{ChunkId, Partition};
 use holdfast_core::types::storage::{
-    Batch, ChunkHeader, ChunkToken, ReadError, ScrubRequest, Space, Storage, StoredChunk, Visit, WriteSeq,
+    Batch, ChunkHeader, ChunkToken, IndexEntry, ReadError, ScrubRequest, Space, Storage, StoredChunk, Visit, WriteSeq,
 };
 use holdfast_core::wire::load::LoadToken;
 
@@ -245,6 +245,10 @@ impl Storage for BufferedStore {
 
     fn remove_pieces(&mut self, token: ChunkToken, pieces: Vec<PieceId>) {
         self.engine.remove_pieces(token, pieces);
+    }
+
+    fn take_changed_entries(&mut self, token: ChunkToken) -> Option<Vec<IndexEntry>> {
+        self.engine.take_changed_entries(token)
     }
 
     fn chunks(

@@ -18,6 +18,7 @@ use holdfast_core::types::storage::{ChunkToken, ChunkWriteError, ReadError};
 use parking_lot::{Condvar, Mutex};
 use tracing::{debug, warn};
 
+use super::changes::IndexChanges;
 use super::open_segment::Tail;
 use super::order::{ChunkOrder, ChunkPlace};
 use super::record::{SEGMENT_HEADER_BYTES, piece_body_offset};
@@ -93,6 +94,7 @@ pub(crate) struct ChunkAppender {
     pub(super) syncer: Arc<Syncer>,
     pub(super) completions: Arc<dyn Completions>,
     pub(super) disk: Disk,
+    pub(crate) changes: IndexChanges,
 }
 
 /// Chunks that are written and not synced yet.
@@ -124,6 +126,7 @@ impl ChunkAppender {
         Self {
             queue: Mutex::default(),
             wake: Condvar::new(),
+            changes: IndexChanges::default(),
             queue_bytes_max: options.chunk_queue_bytes_max,
             segment_bytes_max: options.segment_bytes_max,
             on_idle: options.on_idle,
@@ -200,6 +203,7 @@ impl ChunkAppender {
                 );
             }
             for (token, error) in refused {
+                self.changes.record(token, &[]);
                 self.completions.chunk_written(token, Err(error));
             }
             // A chunk must not reach the disk before the batches that were written before it, such as its hint.
@@ -259,12 +263,13 @@ impl ChunkAppender {
                 order.begin(&chunks);
                 let appender = Arc::clone(self);
                 self.removals.submit(DiskClass::Background, move |admitted| {
-                    let removal =
-                        match admitted.and_then(|()| unless_panicked(|| appender.remove_records(&job.targets))) {
-                            Ok(removal) => removal,
-                            Err(ReadError::Overloaded) => Removal::Refused(ChunkWriteError::Overloaded),
-                            Err(ReadError::Corrupt | ReadError::Io) => Removal::Refused(ChunkWriteError::Io),
-                        };
+                    let removal = match admitted
+                        .and_then(|()| unless_panicked(|| appender.remove_records(job.token, &job.targets)))
+                    {
+                        Ok(removal) => removal,
+                        Err(ReadError::Overloaded) => Removal::Refused(ChunkWriteError::Overloaded),
+                        Err(ReadError::Corrupt | ReadError::Io) => Removal::Refused(ChunkWriteError::Io),
+                    };
                     appender.push_job(Job::Removed(job, removal));
                 });
                 return Ok(());
@@ -318,7 +323,7 @@ impl ChunkAppender {
                 appender
                     .disk
                     .row_queue
-                    .run(token.class(), Lane::Load, || appender.check_stored(&piece))
+                    .run(token.class(), Lane::Load, || appender.check_stored(token, &piece))
             };
             let step = admitted.and_then(|()| unless_panicked(check));
             let step = step.unwrap_or(WriteStep::Report(Err(ChunkWriteError::Overloaded)));
@@ -511,7 +516,8 @@ impl ChunkAppender {
         self.rows.commit(group.written.iter().map(entry))?;
         self.rows.rotate_full();
         self.syncer.wrote_unsynced();
-        for token in group.tokens {
+        for (token, location) in group.tokens.into_iter().zip(group.written) {
+            self.changes.record(token, &[location]);
             // After a failure elsewhere, nothing may be reported as durable.
             if self.syncer.has_failed() {
                 return Ok(());

@@ -24,6 +24,7 @@
 
 mod admission;
 mod append;
+mod changes;
 mod direct;
 mod drop;
 mod files;

@@ -108,17 +108,28 @@ impl ChunksBeingRemoved {
 
 impl ChunkAppender {
     /// Steps 1 and 2, on a thread that may wait for reads. A missing chunk is no error.
-    pub(super) fn remove_records(&self, targets: &[RemovalTarget]) -> Removal {
+    pub(super) fn remove_records(&self, token: ChunkToken, targets: &[RemovalTarget]) -> Removal {
         self.files.being_removed.targets.lock().extend(targets);
-        self.try_remove_records(targets).unwrap_or_else(|error| {
+        let find = || self.find(targets);
+        let found = self.disk.row_queue.run(DiskClass::Background, Lane::Removal, find);
+        let removal = found.and_then(|found| {
+            let locations: Option<Vec<_>> = found.iter().map(|piece| piece.location.clone()).collect();
+            let removal = self.remove_found(targets, found)?;
+            if let (Removal::Done(_), Some(mut locations)) = (&removal, locations) {
+                // A chunk may be named twice.
+                locations.sort_by_key(ChunkLocation::id);
+                locations.dedup();
+                self.changes.record(token, &locations);
+            }
+            Ok(removal)
+        });
+        removal.unwrap_or_else(|error| {
             warn!(%error, "chunks of deleted objects could not be removed");
             Removal::Refused(ChunkWriteError::Io)
         })
     }
 
-    fn try_remove_records(&self, targets: &[RemovalTarget]) -> io::Result<Removal> {
-        let find = || self.find(targets);
-        let found = self.disk.row_queue.run(DiskClass::Background, Lane::Removal, find)?;
+    fn remove_found(&self, targets: &[RemovalTarget], found: Vec<FoundPiece>) -> io::Result<Removal> {
         if matches!(targets.first(), Some(RemovalTarget::Piece(_))) {
             return Ok(self.drop_pieces(found).unwrap_or_else(Removal::Failed));
         }

@@ -53,20 +53,34 @@ pub(super) enum WriteStep {
 impl ChunkAppender {
     /// Reads and checks the stored piece, on a thread that may wait for the disk. A piece is rarely written
     /// again, but that is how a damaged one is repaired.
-    pub(super) fn check_stored(&self, new: &VerifiedPiece) -> WriteStep {
+    pub(super) fn check_stored(&self, token: ChunkToken, new: &VerifiedPiece) -> WriteStep {
         let id = new.id();
-        let stored = read::locate(&self.rows, id).ok().flatten();
-        let Some(stored) = stored.filter(|stored| read::is_intact(&self.files, stored)) else {
+        let stored = read::locate(&self.rows, id);
+        if stored == Ok(None) {
+            return WriteStep::Append;
+        }
+        let Some(stored) = stored
+            .ok()
+            .flatten()
+            .filter(|stored| read::is_intact(&self.files, stored))
+        else {
+            self.changes.mark_unknown(token);
             return WriteStep::Append;
         };
         match new.compare(stored.digest, &stored.blocks) {
-            Comparison::Same => WriteStep::Report(Ok(())),
+            Comparison::Same => {
+                self.changes.record(token, &[]);
+                WriteStep::Report(Ok(()))
+            }
             Comparison::OtherList => {
                 warn!(?id, "a piece is refused, because the stored one has other checksums");
                 WriteStep::Report(Err(ChunkWriteError::Mismatch))
             }
             Comparison::OtherParity if self.space.is_full() => WriteStep::Report(Err(ChunkWriteError::DiskFull)),
-            Comparison::OtherParity => WriteStep::Replace(self.remove_records(&[RemovalTarget::Piece(id)])),
+            Comparison::OtherParity => {
+                self.changes.mark_unknown(token);
+                WriteStep::Replace(self.remove_records(token, &[RemovalTarget::Piece(id)]))
+            }
         }
     }
 }

@@ -5,8 +5,8 @@ use bytes::Bytes;
 use holdfast_core::types::erasure::{Checksums, Piece, PieceBody, PieceId, PieceRange};
 use holdfast_core::types::ids::{ChunkId, PartId, Partition};
 use holdfast_core::types::storage::{
-    ChunkHeader, ChunkToken, ChunkWriteError, PieceSlice, ReadError, ScrubFindings, ScrubPosition, StoredChunk,
-    StoredPiece,
+    ChunkHeader, ChunkToken, ChunkWriteError, IndexEntry, PieceSlice, ReadError, ScrubFindings, ScrubPosition,
+    StoredChunk, StoredPiece,
 };
 
 use super::{MemoryStore, StoreEvent};
@@ -22,6 +22,11 @@ pub struct MemoryPiece {
 }
 
 impl MemoryPiece {
+    fn entry(&self) -> IndexEntry {
+        self.header
+            .entry(self.body.piece, self.body.checksums.of_chunk.digest())
+    }
+
     #[must_use]
     pub const fn id(&self) -> PieceId {
         piece_id(self.header.partition, self.header.id, self.body.piece)
@@ -237,7 +242,12 @@ impl MemoryStore {
         found
     }
 
-    pub(super) fn store(&mut self, header: ChunkHeader, body: NewBody) -> Result<(), ChunkWriteError> {
+    /// Returns the added index entries. `None`: a piece was replaced.
+    pub(super) fn store(
+        &mut self,
+        header: ChunkHeader,
+        body: NewBody,
+    ) -> Result<Option<Vec<IndexEntry>>, ChunkWriteError> {
         let block_bytes = self.block_bytes();
         let new = body.verify(header, block_bytes)?;
         if self.full {
@@ -247,7 +257,7 @@ impl MemoryStore {
         if let Some(MemoryPiece { header, body, .. }) = self.piece(id).filter(|stored| !stored.is_damaged) {
             let blocks = body.checksums.of_piece(id.piece, header.length, block_bytes);
             match new.compare(body.checksums.of_chunk.digest(), blocks.unwrap_or_default()) {
-                Comparison::Same => return Ok(()),
+                Comparison::Same => return Ok(Some(Vec::new())),
                 Comparison::OtherList => return Err(ChunkWriteError::Mismatch),
                 Comparison::OtherParity => {}
             }
@@ -257,21 +267,33 @@ impl MemoryStore {
             body: new.body,
             is_damaged: false,
         };
-        self.pieces.insert(id, stored);
-        Ok(())
+        let added = vec![stored.entry()];
+        Ok(self.pieces.insert(id, stored).is_none().then_some(added))
     }
 
-    fn remove_chunk(&mut self, partition: Partition, chunk: ChunkId) {
+    fn remove_chunk(&mut self, partition: Partition, chunk: ChunkId) -> Vec<MemoryPiece> {
+        let mut removed = Vec::new();
         while let Some((&id, _)) = self.pieces.range(piece_id(partition, chunk, Piece::Copy)..).next()
             && (id.partition, id.chunk) == (partition, chunk)
         {
-            self.pieces.remove(&id);
+            removed.extend(self.pieces.remove(&id));
         }
+        removed
+    }
+
+    fn report_removed(&mut self, token: ChunkToken, removed: &[MemoryPiece]) -> StoreEvent {
+        self.changed_entries
+            .insert(token, removed.iter().map(MemoryPiece::entry).collect());
+        StoreEvent::ChunksRemoved(token, Ok(()))
     }
 
     fn complete(&mut self, token: ChunkToken, operation: Operation) -> StoreEvent {
         match operation {
-            Operation::Write(header, body) => StoreEvent::ChunkWritten(token, self.store(header, body)),
+            Operation::Write(header, body) => {
+                let stored = self.store(header, body);
+                let result = stored.map(|added| self.changed_entries.extend(added.map(|added| (token, added))));
+                StoreEvent::ChunkWritten(token, result)
+            }
             Operation::ReadChunk(range) => {
                 StoreEvent::ChunkRead(token, self.read(range).map(|found| found.map(|slice| slice.bytes)))
             }
@@ -280,16 +302,12 @@ impl MemoryStore {
             }
             Operation::Scrub(segment) => StoreEvent::ChunksScrubbed(token, self.scrub(segment, ChunkFault::None)),
             Operation::RemoveChunks(chunks) => {
-                for (partition, chunk) in chunks {
-                    self.remove_chunk(partition, chunk);
-                }
-                StoreEvent::ChunksRemoved(token, Ok(()))
+                let removed = Vec::from_iter(chunks.into_iter().flat_map(|(of, chunk)| self.remove_chunk(of, chunk)));
+                self.report_removed(token, &removed)
             }
             Operation::RemovePieces(pieces) => {
-                for id in pieces {
-                    self.pieces.remove(&id);
-                }
-                StoreEvent::ChunksRemoved(token, Ok(()))
+                let removed = Vec::from_iter(pieces.iter().filter_map(|id| self.pieces.remove(id)));
+                self.report_removed(token, &removed)
             }
         }
     }

@@ -27,6 +27,7 @@ impl MemoryStore {
             }
         }
         self.undo.clear();
+        self.changed_entries.clear();
         self.written = 0;
         self.synced = 0;
 

@@ -24,14 +24,16 @@ mod rows;
 mod tests;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use holdfast_core::types::erasure::{BLOCK_BYTES, PieceBody, PieceId, PieceRange};
 use holdfast_core::types::ids::{ChunkId, Partition};
 use holdfast_core::types::old_copy::{KeptData, ROLLED_BACK_KEY};
 use holdfast_core::types::storage::{
-    Batch, ChunkHeader, ChunkToken, ChunkWriteError, PieceSlice, ReadError, ScrubFindings, ScrubRequest, Space,
-    Storage, StoredChunk, Visit, WriteSeq,
+    Batch, ChunkHeader, ChunkToken, ChunkWriteError, IndexEntry, PieceSlice, ReadError, ScrubFindings, ScrubRequest,
+    Space, Storage, StoredChunk, Visit, WriteSeq,
 };
 
 use crate::completions::ChunkSlice;
@@ -67,6 +69,12 @@ struct Undo {
     replaced: Vec<(Space, Vec<u8>, Option<Row>)>,
 }
 
+#[derive(Debug, Default)]
+struct ReadCounts {
+    rows: AtomicU64,
+    chunks: AtomicU64,
+}
+
 /// See the module's documentation.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryStore {
@@ -79,6 +87,9 @@ pub struct MemoryStore {
     synced: u64,
     pieces: BTreeMap<PieceId, MemoryPiece>,
     operations: VecDeque<(ChunkToken, Operation)>,
+    changed_entries: BTreeMap<ChunkToken, Vec<IndexEntry>>,
+    /// Clones share the counts.
+    reads: Arc<ReadCounts>,
     /// `None`: [`BLOCK_BYTES`].
     block_bytes: Option<u32>,
     full: bool,
@@ -122,6 +133,13 @@ impl MemoryStore {
         aside
     }
 
+    /// How many rows have been read so far, and how many chunks of the index. A node has [`Space::Meta`] in memory, so
+    /// lookups there do not count.
+    #[must_use]
+    pub fn reads(&self) -> [u64; 2] {
+        [&self.reads.rows, &self.reads.chunks].map(|count| count.load(Ordering::Relaxed))
+    }
+
     /// Uses up half of the reserve, so that only deletions find room.
     pub const fn exhaust(&mut self) {
         (self.full, self.exhausted) = (true, true);
@@ -144,6 +162,9 @@ impl MemoryStore {
 
 impl Storage for MemoryStore {
     fn get(&self, space: Space, key: &[u8]) -> Result<Option<Bytes>, ReadError> {
+        self.reads
+            .rows
+            .fetch_add((space != Space::Meta).into(), Ordering::Relaxed);
         self.get_row(space, key)
     }
 
@@ -154,7 +175,10 @@ impl Storage for MemoryStore {
         to: &[u8],
         visit: &mut dyn FnMut(&[u8], &[u8]) -> Visit,
     ) -> Result<(), ReadError> {
-        self.scan_rows(space, from, to, visit)
+        self.scan_rows(space, from, to, &mut |key, value| {
+            self.reads.rows.fetch_add(1, Ordering::Relaxed);
+            visit(key, value)
+        })
     }
 
     fn damaged_row(&self, space: Space, from: &[u8], to: &[u8]) -> Option<Vec<u8>> {
@@ -214,12 +238,18 @@ impl Storage for MemoryStore {
         self.operations.push_back((token, Operation::RemovePieces(pieces)));
     }
 
+    fn take_changed_entries(&mut self, token: ChunkToken) -> Option<Vec<IndexEntry>> {
+        self.changed_entries.remove(&token)
+    }
+
     fn chunks(
         &self,
         partition: Partition,
         after: Option<ChunkId>,
         count_max: usize,
     ) -> Result<Vec<StoredChunk>, ReadError> {
-        Ok(self.list_chunks(partition, after, count_max))
+        let chunks = self.list_chunks(partition, after, count_max);
+        self.reads.chunks.fetch_add(chunks.len() as u64, Ordering::Relaxed);
+        Ok(chunks)
     }
 }

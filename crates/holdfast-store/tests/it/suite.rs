@@ -7,7 +7,7 @@ use holdfast_core::types::storage::{
     Batch, ChunkHeader, ChunkWriteError, Space, Storage, StoredChunk, StoredPiece, Visit, WriteSeq,
 };
 
-use crate::subject::{BLOCK, InMemory, OnDisk, Subject, chunk, cut, fragment, other_parity};
+use crate::subject::{BLOCK, InMemory, OnDisk, Subject, chunk, cut, fragment, next_token, other_parity};
 
 /// Declares a test for both stores.
 macro_rules! both {
@@ -43,6 +43,7 @@ both! {
     pieces_come_back_whole_and_in_ranges
     a_piece_that_contradicts_its_checksums_is_refused
     a_stored_piece_keeps_its_list_but_parity_is_replaced
+    writes_and_removals_name_the_index_entries_that_they_change
     no_page_splits_the_pieces_of_a_chunk
     removals_take_the_named_pieces_or_all
 }
@@ -459,6 +460,33 @@ fn removals_take_the_named_pieces_or_all(subject: &mut dyn Subject) {
         }
         assert_eq!(subject.read_chunk(&thinned, 0, 1), Ok(None), "fragments are no copy");
         subject.reopen();
+    }
+}
+
+fn writes_and_removals_name_the_index_entries_that_they_change(subject: &mut dyn Subject) {
+    let (header, body) = chunk(1, 2 * BLOCK);
+    let bodies = [Piece::Copy, fragment(2, 1, 0), fragment(2, 1, 2)].map(|piece| cut(&body, piece));
+    let mut write = |body| {
+        let token = next_token();
+        subject.storage().write_piece(token, header.clone(), body);
+        assert_eq!(subject.chunk_written(token), Ok(()));
+        subject.storage().take_changed_entries(token)
+    };
+    let added = bodies.clone().map(|body| write(body).expect("known")).concat();
+    assert_eq!(write(bodies[0].clone()), Some(Vec::new()));
+    assert_eq!(write(other_parity(&bodies[2])), None);
+    let listed = subject.storage().chunks(header.partition, None, 1).expect("undamaged");
+    assert_eq!(Vec::from_iter(listed[0].entries()), added);
+    let tokens = [(); 3].map(|()| next_token());
+    subject.storage().remove_pieces(tokens[0], vec![added[0].id]);
+    for token in &tokens[1..] {
+        subject
+            .storage()
+            .remove_chunks(*token, vec![(header.partition, header.id); 2]);
+    }
+    for (token, removed) in tokens.into_iter().zip([&added[..1], &added[1..], &[]]) {
+        assert_eq!(subject.chunks_removed(token), Ok(()));
+        assert_eq!(subject.storage().take_changed_entries(token).as_deref(), Some(removed));
     }
 }
 

@@ -4,9 +4,10 @@
 use alloc::vec::Vec;
 
 use crate::bodies::compare::{
-    CHUNKS_PER_STEP, chunk_split_key, known_shared_chunks, load_for_chunk_pieces, load_for_shared_chunks,
+    has_many_shared_chunks, known_shared_chunks, load_for_chunk_pieces, load_for_shared_chunks, segments_to_read,
     shared_chunk_pieces, shared_chunks,
 };
+use crate::replica::chunks::sums::CHUNKS_PER_STEP;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::Step;
 use crate::types::fingerprint::{Digest, Fingerprint, KeyRange, SEGMENT_ROWS_MAX, together};
@@ -34,7 +35,7 @@ pub(crate) fn shared_pieces(
 ) -> Result<Vec<(Vec<u8>, Fingerprint)>, Refusal> {
     match what {
         ComparisonSubject::Rows(space) => step.fingerprints_mut().shared_row_pieces(peer, space, range),
-        ComparisonSubject::Chunks => shared_chunk_pieces(step, peer, range),
+        ComparisonSubject::Chunks => Ok(shared_chunk_pieces(step, peer, range)),
     }
 }
 
@@ -46,8 +47,7 @@ pub(crate) fn load_for_pieces(step: &ReplicaStep<'_>, peer: NodeId, what: Compar
     }
 }
 
-/// What [`shared_range`] reads. `rows_max` does not apply to chunks: their ranges are already limited
-/// by [`CHUNKS_PER_STEP`].
+/// What [`shared_range`] reads. `rows_max` does not apply to chunks, whose lists have a limit of their own.
 pub(crate) fn load_for_range(
     step: &ReplicaStep<'_>,
     peer: NodeId,
@@ -57,7 +57,7 @@ pub(crate) fn load_for_range(
 ) -> Load {
     match what {
         ComparisonSubject::Rows(space) => step.fingerprints().load_for_shared_rows(peer, space, range, rows_max),
-        ComparisonSubject::Chunks => load_for_shared_chunks(step, peer, range, usize::MAX),
+        ComparisonSubject::Chunks => load_for_shared_chunks(step, peer, range),
     }
 }
 
@@ -70,12 +70,7 @@ pub(crate) fn load_for_answer(
     theirs: Fingerprint,
 ) -> Load {
     let ComparisonSubject::Rows(space) = what else {
-        let is_equal = known_shared_chunks(step, peer, range) == Some(theirs);
-        return if is_equal {
-            Load::NONE
-        } else {
-            load_for_shared_chunks(step, peer, range, CHUNKS_PER_STEP)
-        };
+        return load_for_chunk_answer(step, peer, range, theirs);
     };
     if !step.fingerprints().knows(space, range) {
         return Load::NONE;
@@ -87,6 +82,22 @@ pub(crate) fn load_for_answer(
     // A list, or the one segment that is cut into pieces.
     let rows_max = ROWS_MAX.max(SEGMENT_ROWS_MAX as usize);
     pieces.and(load_for_range(step, peer, what, range, rows_max))
+}
+
+fn load_for_chunk_answer(step: &ReplicaStep<'_>, peer: NodeId, range: &KeyRange, theirs: Fingerprint) -> Load {
+    if known_shared_chunks(step, peer, range) == Some(theirs) {
+        return Load::NONE;
+    }
+    let unread = segments_to_read(step, peer, range, true);
+    if !unread.is_empty() {
+        return Load::spans(unread, CHUNKS_PER_STEP);
+    }
+    let ends = load_for_chunk_pieces(step, peer, range);
+    if has_many_shared_chunks(step, peer, range) {
+        ends
+    } else {
+        ends.and(load_for_shared_chunks(step, peer, range))
+    }
 }
 
 /// The sum of [`shared_pieces`].
@@ -101,26 +112,52 @@ pub(crate) fn shared_fingerprint(
 }
 
 /// Answers a comparison of what this node and `peer` should both hold in a range (rule A1).
+/// `None`: this step has only read sums of chunks, and the request must be loaded and served again.
 pub(crate) fn serve_compare(
     step: &mut ReplicaStep<'_>,
     peer: NodeId,
     what: ComparisonSubject,
     range: &KeyRange,
     theirs: Fingerprint,
-) -> Result<Comparison, Refusal> {
+) -> Option<Result<Comparison, Refusal>> {
     if !step.disk().trust().is_confirmed() {
-        return Err(Refusal::NotReadYet);
+        return Some(Err(Refusal::NotReadYet));
     }
-    // The peer chose the range by its own chunk count, and this node may hold far more. In that case the reply
-    // covers only a prefix and marks the remainder as unknown, which makes the peer request it again.
-    if what == ComparisonSubject::Chunks
-        && known_shared_chunks(step, peer, range) != Some(theirs)
-        && let Some(end) = chunk_split_key(step, peer, range)
-    {
-        let first = shared_fingerprint(step, peer, what, &KeyRange::new(range.from.clone(), end.clone()))?;
-        let rest = (range.to.clone(), Fingerprint::UNKNOWN);
-        return Ok(Comparison::Pieces(alloc::vec![(end, first), rest]));
+    if what == ComparisonSubject::Chunks {
+        if step.chunks_mut().drop_outdated_sums() {
+            return None;
+        }
+        if known_shared_chunks(step, peer, range) == Some(theirs) {
+            return Some(Ok(Comparison::Equal));
+        }
+        let unread = segments_to_read(step, peer, range, true);
+        if !unread.is_empty() {
+            step.chunks_mut().read_segments(&unread);
+            return split_at_unread(step, peer, range).map(Ok);
+        }
     }
+    Some(compare_range(step, peer, what, range, theirs))
+}
+
+/// The peer would not wait until this node has read the sums of a long range. So the answer splits off what is still
+/// unread and marks it as unknown, which makes the peer ask again.
+fn split_at_unread(step: &ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> Option<Comparison> {
+    let end = segments_to_read(step, peer, range, true).first()?.start_key();
+    let read = (end > range.from).then(|| KeyRange::new(range.from.clone(), end))?;
+    let sum = known_shared_chunks(step, peer, &read).unwrap_or(Fingerprint::UNKNOWN);
+    Some(Comparison::Pieces(alloc::vec![
+        (read.to, sum),
+        (range.to.clone(), Fingerprint::UNKNOWN)
+    ]))
+}
+
+fn compare_range(
+    step: &mut ReplicaStep<'_>,
+    peer: NodeId,
+    what: ComparisonSubject,
+    range: &KeyRange,
+    theirs: Fingerprint,
+) -> Result<Comparison, Refusal> {
     let pieces = shared_pieces(step, peer, what, range)?;
     let own = together(pieces.iter().map(|(_, piece)| *piece));
     if own.is_unknown() {
@@ -137,37 +174,32 @@ pub(crate) fn serve_compare(
     // If the asker lacks a good part of the rows, all pieces would differ, so the rows are
     // listed.
     let lacks_many = own.count > theirs.count.saturating_add(own.count / 4) || theirs.is_unknown();
-    // More than `ROWS_MAX` chunks are split into pieces instead of listed, because both nodes would rehash the
-    // remaining range for every page of a list.
+    // The asker only sends chunks, so it skips the pieces in which it has none. A list would name them all.
     let may_list = what != ComparisonSubject::Chunks || own.count <= ROWS_MAX as u64;
     if own.count <= LISTED_AT_ONCE || lacks_many && may_list {
         let rows_max = if lacks_many { ROWS_MAX } else { LISTED_AT_ONCE as usize };
         return shared_range(step, peer, what, &range.from, &range.to, rows_max).map(Comparison::Rows);
     }
-    let pieces = if pieces.len() > 1 {
-        pieces
-    } else {
-        shared_rows_in_pieces(step, peer, what, range, own.count)?
-    };
-    Ok(Comparison::Pieces(in_groups(pieces, range)))
+    if pieces.len() > 1 {
+        return Ok(Comparison::Pieces(in_groups(pieces, range)));
+    }
+    let listed = shared_range(step, peer, what, &range.from, &range.to, usize::MAX)?;
+    // The pieces must cover the range, and there must be at least two.
+    if listed.to != range.to || listed.rows.len() as u64 <= LISTED_AT_ONCE {
+        return Ok(Comparison::Rows(listed));
+    }
+    Ok(Comparison::Pieces(in_groups(rows_in_pieces(step, &listed.rows), range)))
 }
 
 /// Cuts the rows of a range into about [`PIECES_MAX`] pieces.
-fn shared_rows_in_pieces(
-    step: &ReplicaStep<'_>,
-    peer: NodeId,
-    what: ComparisonSubject,
-    range: &KeyRange,
-    count: u64,
-) -> Result<Vec<(Vec<u8>, Fingerprint)>, Refusal> {
-    let rows = shared_range(step, peer, what, &range.from, &range.to, usize::MAX)?.rows;
-    let size = (count.div_ceil(PIECES_MAX as u64)).max(LISTED_AT_ONCE / 2) as usize;
+fn rows_in_pieces(step: &ReplicaStep<'_>, rows: &[(Vec<u8>, Digest)]) -> Vec<(Vec<u8>, Fingerprint)> {
+    let size = rows.len().div_ceil(PIECES_MAX).max(LISTED_AT_ONCE as usize / 2);
     let hash = step.config().fingerprint_key;
     let piece = |rows: &[(Vec<u8>, Digest)]| {
         let sum = together(rows.iter().map(|(key, digest)| hash.row(key, *digest)));
         (rows.last().map(|(key, _)| after_key(key)).unwrap_or_default(), sum)
     };
-    Ok(rows.chunks(size).map(piece).collect())
+    rows.chunks(size).map(piece).collect()
 }
 
 /// Keys and digests of up to `rows_max` rows in `[from, to)` that this node and `peer` should
@@ -182,7 +214,7 @@ pub(crate) fn shared_range(
 ) -> Result<RangeRows, Refusal> {
     match what {
         ComparisonSubject::Rows(space) => step.fingerprints().shared_rows(peer, space, from, to, rows_max),
-        ComparisonSubject::Chunks => shared_chunks(step, peer, from, to, rows_max),
+        ComparisonSubject::Chunks => shared_chunks(step, peer, &KeyRange::new(from.to_vec(), to.to_vec()), rows_max),
     }
 }
 

@@ -98,6 +98,12 @@ impl CompareOp {
             read_singly(step, what, theirs.keys())
         } else {
             let rows = shared_range(step.replica(), self.peer, what, &range.from, &range.to, usize::MAX);
+            if let Some(cut) = rows.as_ref().ok().filter(|rows| rows.to != range.to) {
+                self.pending
+                    .push((KeyRange::new(cut.to.clone(), range.to.clone()), None));
+            }
+            self.is_partial |=
+                what == ComparisonSubject::Chunks && rows.as_ref().is_err_and(|why| *why != Refusal::Damaged);
             rows.map(|range| range.rows.into_iter().collect()).unwrap_or_default()
         };
         self.note_missing(step, what, &own, &theirs);

@@ -10,6 +10,7 @@
 //! sends one chunk at a time.
 
 pub(crate) mod answer;
+mod chunk_ranges;
 mod differences;
 
 use alloc::boxed::Box;
@@ -22,7 +23,7 @@ use crate::anti_entropy::compare::answer::{
 };
 use crate::anti_entropy::compare::differences::{Task, task_for_own};
 use crate::anti_entropy::{AntiEntropyLayer, AntiEntropyStep};
-use crate::bodies::compare::{CHUNKS_PER_STEP, is_refilling, may_share_chunks};
+use crate::bodies::compare::is_refilling;
 use crate::bodies::piece_handover::PieceHandover;
 use crate::bodies::push::PushChunk;
 use crate::replica::disk::trust::MissingRow;
@@ -30,7 +31,7 @@ use crate::replica::layouts::HandoverStage;
 use crate::replica::parts::Parts;
 use crate::replica::step::{About, Step};
 use crate::types::fingerprint::{Fingerprint, KeyRange};
-use crate::types::ids::{NodeId, Partition};
+use crate::types::ids::NodeId;
 use crate::types::storage::{ReadError, Space};
 use crate::wire::EVIDENCE_LEVEL;
 use crate::wire::load::Load;
@@ -53,12 +54,9 @@ const ATTEMPTS_MAX: u32 = 20;
 const LISTED_ROWS_MAX: u64 = 4_096;
 
 /// Chunks are compared in every tenth comparison with a member, in the first one after an absence,
-/// and while it is refilling: that reads nearly all their headers. In between, a reader finds a
-/// missing chunk on another node.
+/// and while it is refilling, because every chunk in transit is a difference to search for.
+/// In between, a reader finds a missing chunk on another node.
 const CHUNKS_EVERY: u8 = 10;
-
-/// Partitions in one question about chunks.
-const PARTITIONS_PER_QUESTION: u16 = 256;
 
 /// What is compared, in this order. An object's record comes before its chunks: a reader asks the
 /// whole preference list for a chunk that it knows of, but cannot ask for a key that it has never
@@ -154,6 +152,12 @@ impl CompareOp {
         let Some((range, theirs)) = self.pending.pop() else {
             return self.next_partitions(step);
         };
+        if what == ComparisonSubject::Chunks
+            && let Some(reading) = self.read_chunk_sums(step, &range)
+        {
+            self.pending.push((range, theirs));
+            return reading;
+        }
         if let Some(suspended) = step.await_rows(load_for_pieces(step.replica(), self.peer, what, &range)) {
             self.pending.push((range, theirs));
             return suspended;
@@ -237,25 +241,7 @@ impl CompareOp {
             }
             return self.next(step);
         }
-        let first = self.partition;
-        let (mut count, last) = (0, partitions.min(first.saturating_add(PARTITIONS_PER_QUESTION)));
-        let may_share = may_share_chunks(step.replica(), self.peer);
-        let load = step
-            .chunks()
-            .load_for_sums((first..last).map(Partition).filter(&may_share), CHUNKS_PER_STEP);
-        if let Some(suspended) = step.await_rows(load) {
-            return suspended;
-        }
-        while count < CHUNKS_PER_STEP as u64 && self.partition < last {
-            if may_share(&Partition(self.partition)) {
-                count += step.chunks_mut().count(Partition(self.partition));
-            }
-            self.partition += 1;
-        }
-        let key = |partition: u16| partition.to_be_bytes().to_vec();
-        self.pending
-            .push((KeyRange::new(key(first), key(self.partition)), None));
-        self.next(step)
+        self.next_chunk_range(step)
     }
 
     fn are_chunks_due(&self, step: &AntiEntropyStep<'_>) -> bool {
@@ -283,11 +269,11 @@ impl CompareOp {
         // Under a new id, a repeated answer finds no operation and cannot settle another range.
         self.id = step.new_op();
         let (range, own) = core::mem::take(&mut self.asked);
+        // A list of chunks limits itself.
+        let is_too_long = own.count > LISTED_ROWS_MAX && self.what() != Some(ComparisonSubject::Chunks);
         match result {
             Ok(Comparison::Equal) => self.next(step),
-            Ok(Comparison::Rows(_)) if own.count > LISTED_ROWS_MAX && !own.is_unknown() && self.split(step, &range) => {
-                self.next(step)
-            }
+            Ok(Comparison::Rows(_)) if is_too_long && !own.is_unknown() && self.split(step, &range) => self.next(step),
             Ok(Comparison::Rows(rows)) => {
                 let to = rows.to.clone();
                 let is_cut = to != range.to && to > range.from;
@@ -296,6 +282,10 @@ impl CompareOp {
                     self.pending.push((KeyRange::new(to, range.to), None));
                 }
                 self.note_difference(step, &listed, own, rows);
+                if self.what() == Some(ComparisonSubject::Chunks) {
+                    // This step has read its share of the index.
+                    return Progress::Until(step.now().after_ms(PAUSE_MS));
+                }
                 self.work(step)
             }
             Ok(Comparison::Pieces(pieces)) => {
@@ -428,12 +418,11 @@ impl Operation<AntiEntropyLayer> for CompareOp {
         // A longer range is split, unless it has grown since the question.
         let rows_max = 2 * LISTED_ROWS_MAX as usize;
         let listed = KeyRange::new(range.from.clone(), to.clone());
-        load_for_range(step.replica(), self.peer, what, &listed, rows_max).and(load_for_pieces(
-            step.replica(),
-            self.peer,
-            what,
-            range,
-        ))
+        let list = load_for_range(step.replica(), self.peer, what, &listed, rows_max);
+        if what == ComparisonSubject::Chunks {
+            return list;
+        }
+        list.and(load_for_pieces(step.replica(), self.peer, what, range))
     }
 
     fn start(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {

@@ -43,9 +43,12 @@ const FINISH_AFTER_MS: u64 = 10_000;
 /// The most overdue rounds that a home begins to finish at once.
 const FINISHED_AT_ONCE: usize = 256;
 
-/// Acceptor states are small, so all are read once a day. Undetected corruption plus a lost disk would cost
+/// Acceptor states are small, so they are read once a day. Undetected corruption plus a lost disk would cost
 /// two copies.
 const SCRUB_EVERY_MS: u64 = 24 * 3_600_000;
+
+/// With more acceptor states than this, the scrub pauses for more than a day, up to the interval of the disk's scrub.
+const SCRUBBED_PER_DAY: u64 = 100_000;
 
 /// Acceptor states that the scrub reads in a second.
 const SCRUBBED_AT_ONCE: usize = 2_000;
@@ -58,6 +61,8 @@ pub(crate) struct AcceptorIndex {
     check_us: u64,
     /// When the scrub of acceptor states resumes, and at which key.
     scrub: Option<(u64, Vec<u8>)>,
+    /// The acceptor states that the present scrub has read in earlier steps.
+    scrubbed: u64,
     /// Keys whose damaged acceptor state is being replaced, with the operation that may do so.
     rejoining: BTreeMap<Place, OpId>,
     /// Keys whose acceptor state is known to be damaged, with the result of the last failed repair and its layout.
@@ -302,10 +307,8 @@ impl Acceptor<'_> {
     /// Reads the next acceptor states, and has damaged ones replaced.
     pub(crate) fn scrub_if_due(&mut self) {
         let now = self.now();
-        let next_scrub = (
-            now.after_ms(SCRUB_EVERY_MS.min(self.config().scrub_every_ms)),
-            Vec::new(),
-        );
+        let pause_ms = SCRUB_EVERY_MS.saturating_mul(1 + self.state.scrubbed / SCRUBBED_PER_DAY);
+        let next_scrub = (now.after_ms(pause_ms.min(self.config().scrub_every_ms)), Vec::new());
         let scrub = self.state.scrub.get_or_insert_with(|| next_scrub.clone());
         if now.mono_us < scrub.0 {
             return;
@@ -333,6 +336,11 @@ impl Acceptor<'_> {
                 rows <= SCRUBBED_AT_ONCE
             },
         );
+        self.state.scrubbed = if rows > SCRUBBED_AT_ONCE {
+            self.state.scrubbed + SCRUBBED_AT_ONCE as u64
+        } else {
+            0
+        };
         for place in damaged {
             if let Some(n) = self.n_of_key(&place) {
                 RejoinOp::spawn_if_needed(self, &place, n);

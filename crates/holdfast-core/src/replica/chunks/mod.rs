@@ -1,15 +1,16 @@
 //! Chunks on this node's disk: reads, writes and removals, and who waits for each.
 //!
 //! This part does what it is asked. Only `bodies` knows which chunks belong on this disk. `keys.rs` names
-//! chunks in comparisons and hints, `sums.rs` has their fingerprints, and `pieces.rs` what only coded chunks need.
+//! chunks in comparisons and hints, `span.rs` walks their index, `sums.rs` has their fingerprints, and
+//! `pieces.rs` what only coded chunks need.
 
 pub(crate) mod keys;
 pub(crate) mod make_queue;
 pub(crate) mod pieces;
 mod shared_reads;
+pub(crate) mod span;
 pub(crate) mod sums;
 
-use alloc::boxed::Box;
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use bytes::Bytes;
@@ -19,10 +20,10 @@ use crate::replica::buckets::Buckets;
 use crate::replica::chunks::keys::{chunk_key, last_chunk_before};
 use crate::replica::chunks::pieces::PieceWork;
 use crate::replica::chunks::shared_reads::{MemberRead, SharedReads};
+use crate::replica::chunks::sums::ChunkSums;
 use crate::replica::step::Step;
 use crate::types::disk_class::DiskClass;
 use crate::types::erasure::{Piece, PieceBody, PieceId, PieceRange};
-use crate::types::fingerprint::Fingerprint;
 use crate::types::ids::{BucketId, ChunkId, NodeId, Partition};
 use crate::types::planted::Planted;
 use crate::types::storage::{ChunkHeader, ChunkToken, ReadError, ScrubRequest, Storage, StoredChunk, WriteSeq};
@@ -38,25 +39,23 @@ pub(crate) enum ChunkWaiter {
     Own(OpId),
 }
 
-/// The pieces that one fingerprint covers. In any layout, either all of them belong on this disk or none does.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct PieceClass {
-    pub(crate) bucket: BucketId,
-    pub(crate) piece: Piece,
-    /// The highest k of a code in use for which the chunks are long enough, or 0.
-    pub(crate) k_max: u8,
-}
-
 /// A write or removal that the disk has not answered yet.
 struct Change {
     /// `None`: all pieces of the chunk.
     pieces: Vec<(Partition, ChunkId, Option<Piece>)>,
-    is_write: bool,
+    /// The commit deadline of the chunk that is written. `None`: this is a removal.
+    deadline_ms: Option<u64>,
     /// The layout in which it began.
     stamp: LayoutStamp,
 }
 
-/// Chunk operations that the disk has not answered yet, and cached fingerprints.
+impl Change {
+    const fn is_write(&self) -> bool {
+        self.deadline_ms.is_some()
+    }
+}
+
+/// Chunk operations that the disk has not answered yet, and the fingerprints.
 #[derive(Default)]
 pub(crate) struct ChunkWork {
     last_token: u64,
@@ -67,9 +66,7 @@ pub(crate) struct ChunkWork {
     changes: BTreeMap<ChunkToken, Change>,
     /// The writes whose sender believes this node to be a home.
     as_home: BTreeMap<ChunkToken, (Partition, BucketId)>,
-    /// Fingerprints by class, for partitions whose chunks have not changed since they were read. A
-    /// partition mostly has chunks of one class, for which a map would take half a kilobyte.
-    sums: BTreeMap<Partition, Box<[(PieceClass, Fingerprint)]>>,
+    pub(crate) sums: ChunkSums,
     pieces: PieceWork,
 }
 
@@ -117,7 +114,6 @@ impl Chunks<'_> {
     /// Drops what was valid only for the previous layout.
     pub(crate) fn forget_layout(&mut self) {
         if self.layout().has_codes() {
-            self.state.sums.clear();
             self.state.pieces.forget_layout();
         }
     }
@@ -126,12 +122,12 @@ impl Chunks<'_> {
         &mut self,
         waiter: ChunkWaiter,
         pieces: Vec<(Partition, ChunkId, Option<Piece>)>,
-        is_write: bool,
+        deadline_ms: Option<u64>,
     ) -> ChunkToken {
         let (token, stamp) = (self.state.token(waiter, self.buckets.io().class), self.layout().stamp());
         let change = Change {
             pieces,
-            is_write,
+            deadline_ms,
             stamp,
         };
         self.state.changes.insert(token, change);
@@ -141,14 +137,14 @@ impl Chunks<'_> {
     /// Writes a copy of a chunk to this disk.
     pub(crate) fn write(&mut self, waiter: ChunkWaiter, header: ChunkHeader, body: Bytes) {
         let pieces = Vec::from([(header.partition, header.id, Some(Piece::Copy))]);
-        let token = self.begin_change(waiter, pieces, true);
+        let token = self.begin_change(waiter, pieces, Some(header.commit_deadline_ms));
         self.io_mut().storage.write_chunk(token, header, body);
     }
 
     /// Writes a piece whose checksums are known.
     pub(crate) fn write_piece(&mut self, waiter: ChunkWaiter, header: ChunkHeader, body: PieceBody) {
         let pieces = Vec::from([(header.partition, header.id, Some(body.piece))]);
-        let token = self.begin_change(waiter, pieces, true);
+        let token = self.begin_change(waiter, pieces, Some(header.commit_deadline_ms));
         self.io_mut().storage.write_piece(token, header, body);
     }
 
@@ -162,14 +158,14 @@ impl Chunks<'_> {
     /// Removes all pieces of these chunks from this disk.
     pub(crate) fn remove(&mut self, waiter: ChunkWaiter, chunks: Vec<(Partition, ChunkId)>) {
         let pieces = chunks.iter().map(|(partition, id)| (*partition, *id, None));
-        let token = self.begin_change(waiter, pieces.collect(), false);
+        let token = self.begin_change(waiter, pieces.collect(), None);
         self.io_mut().storage.remove_chunks(token, chunks);
     }
 
     /// Removes these pieces, and leaves the others of their chunks.
     pub(crate) fn remove_pieces(&mut self, waiter: ChunkWaiter, ids: Vec<PieceId>) {
         let pieces = ids.iter().map(|id| (id.partition, id.chunk, Some(id.piece)));
-        let token = self.begin_change(waiter, pieces.collect(), false);
+        let token = self.begin_change(waiter, pieces.collect(), None);
         self.io_mut().storage.remove_pieces(token, ids);
     }
 
@@ -252,12 +248,25 @@ impl Chunks<'_> {
         oldest.map_or(0, |(_, (_, begun_us))| self.now().mono_us.saturating_sub(*begun_us))
     }
 
+    /// The chunk that the operation with this token writes, and its commit deadline.
+    pub(crate) fn written_by(&self, token: ChunkToken) -> Option<(Partition, ChunkId, u64)> {
+        let change = self.state.changes.get(&token)?;
+        let (partition, id, _) = change.pieces.first()?;
+        Some((*partition, *id, change.deadline_ms?))
+    }
+
     /// Ends the write or removal with this token, whether it succeeded or not. Returns the partition and
     /// bucket of a chunk that was sent to this node as a home.
     pub(crate) fn finish_change(&mut self, token: ChunkToken, has_succeeded: bool) -> Option<(Partition, BucketId)> {
-        let change = self.state.changes.remove(&token);
-        for (partition, chunk, piece) in change.into_iter().flat_map(|change| change.pieces) {
-            self.state.sums.remove(&partition);
+        let entries = self.io_mut().storage.take_changed_entries(token);
+        let change = self.state.changes.remove(&token)?;
+        for entry in entries.iter().flatten() {
+            self.update_sums(token, entry, change.is_write());
+        }
+        for (partition, chunk, piece) in change.pieces {
+            if entries.is_none() {
+                self.state.sums.forget(partition, chunk);
+            }
             if !self.is_planted(Planted::ReadJoinedAcrossWrite) {
                 self.state.shared_reads.note_change(chunk);
             }
@@ -275,7 +284,7 @@ impl Chunks<'_> {
 
     /// Whether a piece that was sent in an earlier layout is still on its way into a partition (rule E8).
     pub(crate) fn awaits_earlier_write(&self, partition: Partition) -> bool {
-        let is_earlier = |change: &&Change| change.is_write && change.stamp != self.layout().stamp();
+        let is_earlier = |change: &&Change| change.is_write() && change.stamp != self.layout().stamp();
         let mut earlier = self.state.changes.values().filter(is_earlier);
         earlier.any(|change| change.pieces.iter().any(|(of, ..)| *of == partition))
     }
@@ -294,7 +303,11 @@ impl Chunks<'_> {
     }
 
     fn has_change(&self, id: PieceId, is_write: bool) -> bool {
-        let changes = self.state.changes.values().filter(|change| change.is_write == is_write);
+        let changes = self
+            .state
+            .changes
+            .values()
+            .filter(|change| change.is_write() == is_write);
         let mut pieces = changes.flat_map(|change| &change.pieces);
         pieces.any(|(_, chunk, piece)| *chunk == id.chunk && piece.is_none_or(|piece| piece == id.piece))
     }

@@ -1,116 +1,358 @@
-//! Fingerprints of the chunks on this disk, for comparisons (rule A1).
+//! Fingerprints of the chunks on this disk, for comparisons (rules A1, A2).
 //!
-//! The store writes and removes chunks on threads of its own. So only the last reading of each
-//! partition's chunks is cached, and it is dropped when a chunk of the partition changes.
+//! Each partition's chunk index is cut into segments, which are read when a comparison first needs them. From then
+//! on the store names the entries that each write or removal has changed, and those update the sums.
+//!
+//! **Invariant**: a known sum equals the index, apart from changes that the store has not reported yet. The store
+//! changes the index before it reports, so a read in between may have counted the change already. Such a segment is
+//! read again, and so is one whose change the store cannot name.
 
 use alloc::collections::BTreeMap;
+use alloc::vec::Vec;
 
-use crate::replica::chunks::keys::{chunk_key, last_chunk_before};
-use crate::replica::chunks::{Chunks, PieceClass};
+use crate::replica::chunks::Chunks;
+use crate::replica::chunks::keys::chunk_key;
+use crate::replica::chunks::span::{ChunkSpan, LAST_ID, Walked};
 use crate::replica::step::Step;
+use crate::types::bucket::Copies;
 use crate::types::erasure::Piece;
-use crate::types::fingerprint::{Digest, Fingerprint, KeyRange};
-use crate::types::ids::Partition;
-use crate::types::storage::{ReadError, StoredChunk};
-use crate::wire::load::{Load, RowLoader};
-use crate::wire::message::Refusal;
+use crate::types::fingerprint::{Digest, Fingerprint};
+use crate::types::ids::{BucketId, ChunkId, Partition};
+use crate::types::planted::Planted;
+use crate::types::storage::{ChunkToken, IndexEntry, ReadError, StoredChunk};
 
-/// Chunk headers read from the store at a time.
-pub(crate) const HEADERS_AT_ONCE: usize = 256;
+/// The most index entries that one step of a comparison reads, because it holds the core's lock.
+pub(crate) const CHUNKS_PER_STEP: usize = 4_096;
 
-/// Loads the headers of a partition's chunks in a range, as this module reads them. Returns how many were read.
-pub(in crate::replica) fn load_headers(loader: &mut dyn RowLoader, partition: Partition, range: &KeyRange) -> usize {
-    let (mut after, mut count) = (last_chunk_before(partition, &range.from), 0);
-    loop {
-        let headers = loader.chunks(partition, after, HEADERS_AT_ONCE);
-        (after, count) = (headers.last().map(|last| last.header.id), count + headers.len());
-        let is_within = after.is_some_and(|last| range.to.is_empty() || chunk_key(partition, last) < range.to);
-        if headers.len() < HEADERS_AT_ONCE || !is_within {
-            return count;
+/// Chunks of a new segment.
+const SEGMENT_CHUNKS: usize = 512;
+
+/// A segment that has grown beyond this is cut before a part of it is summed. Its whole sum stays valid.
+pub(crate) const SEGMENT_CHUNKS_MAX: usize = 2 * SEGMENT_CHUNKS;
+
+/// The pieces that one fingerprint covers. Either all of them belong on this disk or none does.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) struct PieceClass {
+    /// Buckets with the same homes share a class. With many buckets there would otherwise be a sum for each chunk.
+    pub(crate) copies: Copies,
+    pub(crate) piece: Piece,
+    /// The highest k of a code in use for which the chunks are long enough, or 0.
+    pub(crate) k_max: u8,
+}
+
+/// A fingerprint for each class that has pieces. There are mostly one or two.
+#[derive(Default)]
+pub(crate) struct ClassSums(pub(crate) Vec<(PieceClass, Fingerprint)>);
+
+impl ClassSums {
+    fn update(&mut self, class: PieceClass, change: impl FnOnce(&mut Fingerprint)) {
+        let at = self.0.iter().position(|(of, _)| *of == class).unwrap_or_else(|| {
+            self.0.reserve_exact(1);
+            self.0.push((class, Fingerprint::default()));
+            self.0.len() - 1
+        });
+        change(&mut self.0[at].1);
+        if self.0[at].1 == Fingerprint::default() {
+            self.0.swap_remove(at);
+        }
+    }
+
+    fn take_away(&mut self, other: &Self) {
+        for (class, part) in &other.0 {
+            self.update(*class, |sum| sum.take_away(*part));
+        }
+    }
+
+    pub(crate) fn count(&self) -> u64 {
+        self.0.iter().map(|(_, sum)| sum.count).fold(0, u64::saturating_add)
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum SumState {
+    Unread,
+    /// The last read failed. The next comparison tries again.
+    Unreadable,
+    /// The sums are kept current, but only to be checked against the next read.
+    Doubted,
+    Known,
+}
+
+/// The chunks after those of the previous segment, up to `last`.
+pub(crate) struct ChunkSegment {
+    last: ChunkId,
+    state: SumState,
+    sums: ClassSums,
+    /// The last operation that had begun when the segment was read.
+    read_at: ChunkToken,
+    /// How many chunks it has at most. The sums count pieces, of which a chunk may have several.
+    chunks_max: usize,
+}
+
+impl ChunkSegment {
+    const UNREAD: Self = Self {
+        last: LAST_ID,
+        state: SumState::Unread,
+        sums: ClassSums(Vec::new()),
+        read_at: ChunkToken(0),
+        chunks_max: 0,
+    };
+
+    pub(crate) fn sums(&self) -> Option<&ClassSums> {
+        (self.state == SumState::Known).then_some(&self.sums)
+    }
+
+    pub(crate) const fn awaits_read(&self) -> bool {
+        matches!(self.state, SumState::Unread | SumState::Doubted)
+    }
+
+    pub(crate) fn is_too_long(&self) -> bool {
+        self.state == SumState::Known && self.chunks_max > SEGMENT_CHUNKS_MAX
+    }
+
+    const fn is_counted(&self) -> bool {
+        matches!(self.state, SumState::Known | SumState::Doubted)
+    }
+}
+
+static UNREAD_PARTITION: [ChunkSegment; 1] = [ChunkSegment::UNREAD];
+
+/// A segment that overlaps a span.
+#[derive(Clone, Copy)]
+pub(crate) struct Overlap<'a> {
+    pub(crate) segment: &'a ChunkSegment,
+    pub(crate) whole: ChunkSpan,
+    /// The part of the segment that lies in the span.
+    pub(crate) part: ChunkSpan,
+}
+
+#[derive(Default)]
+pub(crate) struct ChunkSums {
+    /// The segments of a partition are in order, and the last one ends at [`LAST_ID`].
+    segments: BTreeMap<Partition, Vec<ChunkSegment>>,
+    /// The class in which each bucket is counted.
+    copies: BTreeMap<BucketId, Copies>,
+    /// The k of each code that the classes distinguish.
+    ks: Vec<u8>,
+    /// Sums that did not match the index when it was read again.
+    pub(crate) wrong: u64,
+}
+
+impl ChunkSums {
+    fn segment_of(&mut self, partition: Partition, id: ChunkId) -> Option<&mut ChunkSegment> {
+        let segments = self.segments.get_mut(&partition)?;
+        let at = segments.partition_point(|segment| segment.last < id);
+        segments.get_mut(at)
+    }
+
+    /// The index entries of a chunk may have changed in an unknown way.
+    pub(super) fn forget(&mut self, partition: Partition, id: ChunkId) {
+        if let Some(segment) = self.segment_of(partition, id) {
+            segment.state = SumState::Unread;
         }
     }
 }
 
 impl Chunks<'_> {
-    /// What [`Self::sums`] reads for the first of these partitions, until they hold `count_max` chunks.
-    pub(crate) fn load_for_sums(&self, partitions: impl Iterator<Item = Partition>, count_max: usize) -> Load {
-        let unknown = partitions.filter(|of| !self.state.sums.contains_key(of));
-        Load::chunks(unknown.map(|of| (of, KeyRange::default())).collect(), count_max)
-    }
-
-    /// The fingerprints of a partition's chunks, if they need not be read.
-    pub(crate) fn known_sums(&self, partition: Partition) -> Option<&[(PieceClass, Fingerprint)]> {
-        self.state.sums.get(&partition).map(|sums| &**sums)
-    }
-
-    /// How many chunks a partition has, if their headers can be read.
-    pub(crate) fn count(&mut self, partition: Partition) -> u64 {
-        let by_class = self.sums(partition);
-        by_class.map_or(0, |by_class| by_class.iter().map(|(_, sum)| sum.count).sum())
-    }
-
-    /// The fingerprints of a partition's chunks, by class.
-    pub(crate) fn sums(&mut self, partition: Partition) -> Result<&[(PieceClass, Fingerprint)], Refusal> {
-        if !self.state.sums.contains_key(&partition) {
-            let by_class = self.read_sums(partition, None, &|_| true)?;
-            self.state.sums.insert(partition, by_class.into_iter().collect());
-        }
-        Ok(&self.state.sums[&partition])
-    }
-
-    /// Counts the cached fingerprints that do not match the disk. Only tests call this.
-    pub(crate) fn count_wrong(&self) -> Result<u64, ReadError> {
-        let mut wrong = 0;
-        for (partition, by_class) in &self.state.sums {
-            let on_disk = self.read_sums(*partition, None, &|_| true).map_err(|_| ReadError::Io)?;
-            wrong += u64::from(!on_disk.into_iter().eq(by_class.iter().copied()));
-        }
-        Ok(wrong)
-    }
-
-    /// The class of each piece, and its digest in comparisons. All fragments of a stripe have the same one, so
-    /// their homes agree although their bytes differ (rule E5). That of a copy is zero, as older members expect.
-    pub(crate) fn classes<'c>(&self, chunk: &'c StoredChunk) -> impl Iterator<Item = (PieceClass, Digest)> + use<'c> {
-        let blocks = chunk.header.length / self.config().block_bytes;
-        let ks = self.layout().codes_in_use().map(|code| code.k());
-        let k_max = ks.filter(|k| u32::from(*k) <= blocks).max().unwrap_or(0);
-        chunk.pieces.iter().map(move |stored| {
-            let (bucket, piece) = (chunk.header.owner.bucket, stored.piece);
-            let digest = if piece == Piece::Copy { 0 } else { stored.digest.0 };
-            (
-                PieceClass { bucket, piece, k_max },
-                Digest(u128::from(digest).to_be_bytes()),
-            )
+    pub(crate) fn segments_in(&self, span: ChunkSpan) -> impl Iterator<Item = Overlap<'_>> {
+        let segments = self.state.sums.segments.get(&span.partition);
+        let segments = segments.map_or(UNREAD_PARTITION.as_slice(), Vec::as_slice);
+        let first = segments.partition_point(|segment| Some(segment.last) <= span.after);
+        let last = segments.partition_point(|segment| segment.last < span.last);
+        (first..=last).map(move |at| {
+            let after = at.checked_sub(1).map(|before| segments[before].last);
+            let last = segments[at].last;
+            Overlap {
+                segment: &segments[at],
+                whole: ChunkSpan { after, last, ..span },
+                part: ChunkSpan {
+                    after: after.max(span.after),
+                    last: last.min(span.last),
+                    ..span
+                },
+            }
         })
     }
 
-    /// Reads the headers of a partition's chunks, or of those in a range of keys.
-    pub(crate) fn read_sums(
-        &self,
-        partition: Partition,
-        within: Option<&KeyRange>,
-        wanted: &dyn Fn(PieceClass) -> bool,
-    ) -> Result<BTreeMap<PieceClass, Fingerprint>, Refusal> {
-        let hash = self.config().fingerprint_key;
-        let mut sums: BTreeMap<PieceClass, Fingerprint> = BTreeMap::new();
-        let mut after = within.and_then(|range| last_chunk_before(partition, &range.from));
-        loop {
-            let headers = self.io().storage.chunks(partition, after, HEADERS_AT_ONCE)?;
-            let is_end = headers.len() < HEADERS_AT_ONCE;
-            for chunk in headers {
-                after = Some(chunk.header.id);
-                let key = chunk_key(partition, chunk.header.id);
-                if within.is_some_and(|range| !range.to.is_empty() && key >= range.to) {
-                    return Ok(sums);
-                }
-                let is_within = within.is_none_or(|range| range.contains(&key));
-                for (class, digest) in self.classes(&chunk).filter(|(class, _)| is_within && wanted(*class)) {
-                    sums.entry(class).or_default().add(hash.row(&key, digest));
-                }
-            }
-            if is_end {
-                return Ok(sums);
+    fn present_copies(&self, bucket: BucketId) -> Copies {
+        self.layout().common_copies(self.buckets.copies_of(bucket))
+    }
+
+    /// Drops all sums if the layout or the registry now sorts pieces into other classes. Returns whether it did.
+    pub(crate) fn drop_outdated_sums(&mut self) -> bool {
+        let ks = Vec::from_iter(self.layout().codes_in_use().map(|code| code.k()));
+        let mut counted = self.state.sums.copies.iter();
+        let is_outdated = ks != self.state.sums.ks || counted.any(|(id, copies)| self.present_copies(*id) != *copies);
+        if is_outdated {
+            self.state.sums = ChunkSums {
+                ks,
+                wrong: self.state.sums.wrong,
+                ..ChunkSums::default()
+            };
+        }
+        is_outdated
+    }
+
+    /// Has the next comparisons read all segments again, and count the sums that were wrong.
+    pub(crate) fn doubt_sums(&mut self) {
+        let segments = self.state.sums.segments.values_mut().flatten();
+        for segment in segments.filter(|segment| segment.is_counted()) {
+            segment.state = SumState::Doubted;
+        }
+    }
+
+    /// Lets the next comparison try again to read the segment with this end, if that has failed.
+    pub(crate) fn retry_unreadable(&mut self, span: ChunkSpan) {
+        let segment = self.state.sums.segment_of(span.partition, span.last);
+        if let Some(segment) = segment.filter(|segment| segment.state == SumState::Unreadable) {
+            segment.state = SumState::Unread;
+        }
+    }
+
+    /// The class of a piece, and its digest in comparisons. All fragments of a stripe have the same one, so
+    /// their homes agree although their bytes differ (rule E5). That of a copy is zero, as older members expect.
+    pub(crate) fn classify(&self, entry: &IndexEntry) -> (PieceClass, Digest) {
+        let (sums, piece) = (&self.state.sums, entry.id.piece);
+        let blocks = entry.chunk_length / self.config().block_bytes;
+        let k_max = sums
+            .ks
+            .iter()
+            .copied()
+            .filter(|k| u32::from(*k) <= blocks)
+            .max()
+            .unwrap_or(0);
+        let counted = sums.copies.get(&entry.bucket).copied();
+        let copies = counted.unwrap_or_else(|| self.present_copies(entry.bucket));
+        let digest = if piece == Piece::Copy { 0 } else { entry.digest.0 };
+        (
+            PieceClass { copies, piece, k_max },
+            Digest(u128::from(digest).to_be_bytes()),
+        )
+    }
+
+    fn hash(&self, entry: &IndexEntry) -> (PieceClass, Fingerprint) {
+        let (class, digest) = self.classify(entry);
+        let key = chunk_key(entry.id.partition, entry.id.chunk);
+        (class, self.config().fingerprint_key.row(&key, digest))
+    }
+
+    pub(crate) fn sums_of(&self, chunks: &[StoredChunk]) -> ClassSums {
+        let mut sums = ClassSums::default();
+        for entry in chunks.iter().flat_map(StoredChunk::entries) {
+            let (class, hash) = self.hash(&entry);
+            sums.update(class, |sum| sum.add(hash));
+        }
+        sums
+    }
+
+    fn remember_class(&mut self, bucket: BucketId) {
+        let copies = self.present_copies(bucket);
+        self.state.sums.copies.entry(bucket).or_insert(copies);
+    }
+
+    /// Counts an entry that the operation with this token has added or removed.
+    pub(super) fn update_sums(&mut self, token: ChunkToken, entry: &IndexEntry, is_added: bool) {
+        if self.is_planted(Planted::ChunkSumsDropped) {
+            self.state.sums.segments.remove(&entry.id.partition);
+        }
+        if !is_added && self.is_planted(Planted::RemovedChunkCounted) {
+            return;
+        }
+        self.remember_class(entry.bucket);
+        let ((class, hash), counts_twice) = (self.hash(entry), self.is_planted(Planted::ChunkCountedTwice));
+        let segment = self.state.sums.segment_of(entry.id.partition, entry.id.chunk);
+        let Some(segment) = segment.filter(|segment| segment.is_counted()) else {
+            return;
+        };
+        if token <= segment.read_at && !counts_twice {
+            segment.state = SumState::Unread;
+        } else if is_added {
+            segment.sums.update(class, |sum| sum.add(hash));
+            segment.chunks_max += 1;
+        } else {
+            segment.sums.update(class, |sum| sum.take_away(hash));
+            segment.chunks_max = segment.chunks_max.min(segment.sums.count() as usize);
+        }
+    }
+
+    /// Reads these whole segments and cuts them, as far as one step may.
+    pub(crate) fn read_segments(&mut self, spans: &[ChunkSpan]) {
+        let mut budget = CHUNKS_PER_STEP;
+        for span in spans {
+            if budget > 0 {
+                let walked = self.walk(*span, &mut budget);
+                self.replace_segment(*span, walked);
             }
         }
+    }
+
+    fn replace_segment(&mut self, span: ChunkSpan, Walked { mut chunks, rest }: Walked) {
+        if let Ok(Some(_)) = rest {
+            // Otherwise every step would leave a short segment behind.
+            chunks.truncate(chunks.len() / SEGMENT_CHUNKS * SEGMENT_CHUNKS);
+        }
+        for chunk in &chunks {
+            self.remember_class(chunk.header.owner.bucket);
+        }
+        let segment_of = |chunks: &[StoredChunk]| ChunkSegment {
+            last: chunks.last().map_or(span.last, |chunk| chunk.header.id),
+            state: SumState::Known,
+            sums: self.sums_of(chunks),
+            read_at: ChunkToken(self.state.last_token),
+            chunks_max: chunks.len(),
+        };
+        let is_complete = rest == Ok(None);
+        // The last segment takes the remainder, so one that has grown only a little is not cut.
+        let cuts = (chunks.len() / SEGMENT_CHUNKS).saturating_sub(1);
+        let (head, tail) = chunks.split_at(if is_complete {
+            cuts * SEGMENT_CHUNKS
+        } else {
+            chunks.len()
+        });
+        let mut new = Vec::from_iter(head.chunks(SEGMENT_CHUNKS).map(segment_of));
+        new.extend(is_complete.then(|| ChunkSegment {
+            last: span.last,
+            ..segment_of(tail)
+        }));
+
+        let is_changing = self.is_changing_in(span);
+        let sums = &mut self.state.sums;
+        let segments = sums
+            .segments
+            .entry(span.partition)
+            .or_insert_with(|| Vec::from([ChunkSegment::UNREAD]));
+        let at = segments.partition_point(|segment| segment.last < span.last);
+        let mut old = segments.remove(at);
+        let can_check = old.is_counted() && !is_changing;
+        new.iter().for_each(|segment| old.sums.take_away(&segment.sums));
+        sums.wrong += u64::from(is_complete && can_check && !old.sums.0.is_empty());
+        old.state = match rest {
+            Err(_) => SumState::Unreadable,
+            Ok(_) if can_check => SumState::Doubted,
+            Ok(_) => SumState::Unread,
+        };
+        new.extend((!is_complete).then_some(old));
+        segments.splice(at..at, new);
+    }
+
+    fn is_changing_in(&self, span: ChunkSpan) -> bool {
+        self.changing()
+            .any(|(of, id)| of == span.partition && span.after < Some(id) && id <= span.last)
+    }
+
+    /// Counts the sums that do not match the disk. Only tests call this.
+    pub(crate) fn count_wrong(&self) -> Result<u64, ReadError> {
+        let (mut wrong, mut budget) = (0, usize::MAX);
+        let partitions = self.state.sums.segments.keys();
+        for Overlap { segment, whole, .. } in partitions.flat_map(|of| self.segments_in(ChunkSpan::whole(*of))) {
+            if segment.is_counted() && !self.is_changing_in(whole) {
+                let walked = self.walk(whole, &mut budget);
+                walked.rest?;
+                let mut difference = self.sums_of(&walked.chunks);
+                difference.take_away(&segment.sums);
+                wrong += u64::from(!difference.0.is_empty());
+            }
+        }
+        Ok(wrong)
     }
 }

@@ -73,6 +73,10 @@ impl PeerHistory {
         })
     }
 
+    pub(super) fn actor_of(&self, node: NodeId) -> Option<ActorId> {
+        self.members.get(&node).map(|record| record.actor)
+    }
+
     /// A member announces itself. Returns what is known of it, and whether there is something new
     /// to be written.
     pub(crate) fn announced(&mut self, node: NodeId, said: &Announcement) -> (PriorKnowledge, bool) {

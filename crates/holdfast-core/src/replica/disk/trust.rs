@@ -23,7 +23,7 @@ use crate::replica::step::Step;
 use crate::types::announcement::{Announcement, PriorKnowledge};
 use crate::types::bucket::Copies;
 use crate::types::event::ClusterEvent;
-use crate::types::ids::{BucketId, NodeId, Partition, SYSTEM_BUCKET, Tick};
+use crate::types::ids::{ActorId, BucketId, NodeId, Partition, SYSTEM_BUCKET, Tick};
 use crate::types::member::facts::Trust;
 use crate::types::planted::Planted;
 use crate::types::quorum::majority;
@@ -258,6 +258,11 @@ impl Disk<'_> {
         if history.is_write_due(is_news, io.now) {
             self.write_peer_history();
         }
+    }
+
+    /// The actor that another member's disk had when this node last heard of it.
+    pub(crate) fn actor_of_peer(&self, node: NodeId) -> Option<ActorId> {
+        self.state.peer_history.actor_of(node)
     }
 
     fn write_peer_history(&mut self) -> WriteSeq {

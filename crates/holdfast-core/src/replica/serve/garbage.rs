@@ -52,6 +52,11 @@ pub(super) fn load_for_gc_request(step: &ReplicaStep<'_>, ask: &GcRequest) -> Lo
             };
             by_key(parts).into_iter().map(of_key).collect()
         }
+        GcRequest::Committed(parts) => {
+            let rows = KeyRows::change(KeyChange::OneValue);
+            let of_key = |(place, parts)| Load::key(&place, rows).and(Load::part_names(place, parts));
+            by_key(parts).into_iter().map(of_key).collect()
+        }
         GcRequest::Tombstones(tombstones) => tombstones.iter().map(Tombstone::load).collect(),
         GcRequest::Erase(tombstones) => tombstones.iter().map(Tombstone::load_for_erasure).collect(),
         GcRequest::Forget(keys) => load_for_forgetting(keys),
@@ -108,6 +113,10 @@ fn answer_gc_request(step: &mut ReplicaStep<'_>, ask: &GcRequest) -> Result<(GcR
     }
     Ok(match ask {
         GcRequest::Named(parts) => (GcReply::Named(named_parts(step, parts)), step.io().storage.last_write()),
+        GcRequest::Committed(parts) => (
+            GcReply::Named(committed_parts(step, parts)),
+            step.io().storage.last_write(),
+        ),
         GcRequest::Hints(partitions) => (GcReply::Hints(hints_held(step, partitions)), WriteSeq(0)),
         GcRequest::Testimony(partitions, place) => {
             let mut testimony = step.membership().witness.testimony();
@@ -150,6 +159,20 @@ fn named_parts(step: &ReplicaStep<'_>, parts: &[(Place, PartId)]) -> Vec<PartId>
         }
     }
     named
+}
+
+/// Which of these parts are named by this node's siblings and versions, as far as their rows can be read.
+fn committed_parts(step: &ReplicaStep<'_>, parts: &[(Place, PartId)]) -> Vec<PartId> {
+    if step.is_planted(Planted::UploadedPartSweptOnce) {
+        return named_parts(step, parts);
+    }
+    let mut committed = Vec::new();
+    for (place, asked) in by_key(parts) {
+        let mut names = BTreeSet::from_iter(parts_of_siblings(step, &place).unwrap_or_default());
+        names.extend(step.rows().named_by_versions(&place, &asked).unwrap_or_default());
+        committed.extend(asked.into_iter().filter(|part| names.contains(part)));
+    }
+    committed
 }
 
 fn parts_named(step: &ReplicaStep<'_>, place: &Place) -> Result<BTreeSet<PartId>, ReadError> {

@@ -10,7 +10,7 @@ use holdfast_core::types::ids::{BucketId, ChunkId, ObjectKey, PartId};
 use holdfast_core::types::place::Place;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::{ChunkHeader, ChunkToken, ReadError, Space, Storage, Visit};
-use holdfast_core::wire::message::{Comparison, Message};
+use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::{Answer, Put, Request};
 
 use crate::one_key::{etags, four_nodes_with_bucket, must_put, stored, value};
@@ -324,7 +324,7 @@ fn many_small_buckets_do_not_delay_the_first_comparison() {
 }
 
 /// Writes chunks of one byte straight to a node's disk. The node must restart to see them.
-fn store_chunks(cluster: &mut SmallCluster, at: usize, parts: impl Iterator<Item = u128>) {
+pub(super) fn store_chunks(cluster: &mut SmallCluster, at: usize, parts: impl Iterator<Item = u128>) {
     for part in parts {
         let id = ChunkId {
             part: PartId(part),
@@ -355,22 +355,7 @@ fn a_question_about_few_chunks_does_not_make_the_member_read_all_of_its_own() {
     cluster.restart(0);
     cluster.restart(1);
     // Only the second node compares, so it goes on lacking the first one's chunks.
-    cluster.loses = |from, _, message| {
-        if let Message::CompareReply { result: Ok(answer), .. } = message {
-            let count = match answer {
-                Comparison::Equal => 0,
-                Comparison::Rows(listed) => listed.rows.len() as u64,
-                Comparison::Pieces(pieces) => {
-                    // The count `u64::MAX` marks the remainder of the range, which the node has not read.
-                    let known = pieces.iter().filter(|(_, piece)| piece.count != u64::MAX);
-                    known.map(|(_, piece)| piece.count).sum()
-                }
-            };
-            // A reply may exceed `CHUNKS_PER_STEP` by one partition, which has about 1,250 chunks here.
-            assert!(count < 4_096 + 1_500, "an answer about {count} chunks");
-        }
-        from == 0 && matches!(message, Message::Compare { .. })
-    };
+    cluster.loses = |from, _, message| from == 0 && matches!(message, Message::Compare { .. });
     cluster.compared_bytes = 0;
     cluster.pass_ms(10_000);
     for part in MANY..MANY + 40 {
@@ -381,6 +366,7 @@ fn a_question_about_few_chunks_does_not_make_the_member_read_all_of_its_own() {
         let partition = chunk_partition(&cluster.layout, id);
         assert!(cluster.nodes[0].1.has_chunk(partition, id), "part {part}");
     }
+    assert!(cluster.work.entries_of_step_max <= 4_096, "{:?}", cluster.work);
     // A list of all chunks would take 800 kB.
     assert!(cluster.compared_bytes < 300_000, "{} bytes", cluster.compared_bytes);
 }

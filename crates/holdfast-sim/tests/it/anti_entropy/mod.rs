@@ -1,6 +1,7 @@
 //! How copies become equal again: hints, comparisons, and the repair of damage.
 
 mod chunk_repair;
+mod chunk_sums;
 mod compare;
 mod damaged_hints;
 mod damaged_registry;

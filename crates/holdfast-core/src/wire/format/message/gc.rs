@@ -124,6 +124,10 @@ impl Field for GcRequest {
                 to.u8(0);
                 write_list(to, parts);
             }
+            Self::Committed(parts) => {
+                to.u8(9);
+                write_list(to, parts);
+            }
             Self::Hints(partitions) => {
                 to.u8(1);
                 write_list(to, partitions);
@@ -166,6 +170,7 @@ impl Field for GcRequest {
             6 => Self::Tombstones(Field::read(from)?),
             7 => Self::Erase(Field::read(from)?),
             8 => Self::Testimony(Field::read(from)?, Field::read(from)?),
+            9 => Self::Committed(Field::read(from)?),
             tag => {
                 return Err(DecodeError::BadTag {
                     what: "question of a collector",

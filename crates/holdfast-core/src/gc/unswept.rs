@@ -1,0 +1,138 @@
+//! Remembers which chunks of this disk no sweep has found in an object yet (rule D10).
+//!
+//! **Invariant**: such a chunk is listed in memory, or its commit deadline is at or above the partition's bound. The
+//! disk has only a *mark* for each partition, which no such deadline is below. After a start the mark is the bound.
+//! A repair may write a chunk long after its deadline, and then lowers the mark.
+//!
+//! **Weak**: a crash right after such a write can lose the lower mark. That costs only space, until `recheck.rs`
+//! finds the chunk.
+
+use alloc::vec::Vec;
+
+use crate::gc::GcStep;
+use crate::replica::parts::Parts;
+use crate::replica::step::Step;
+use crate::types::ids::{ChunkId, Partition};
+use crate::types::planted::Planted;
+use crate::types::storage::{Batch, Space};
+use crate::wire::format::rows::{decode, encode};
+
+/// Chunks that a partition lists. Each costs a seek, so for many more it is cheaper to read its index in order.
+const LISTED_MAX: usize = 32;
+
+/// The unswept chunks of one partition.
+pub(super) struct Unswept {
+    /// The bound: chunks with this commit deadline or a later one are not listed.
+    pub(super) from_ms: u64,
+    /// Sorted by commit deadline.
+    pub(super) listed: Vec<(u64, ChunkId)>,
+}
+
+impl Unswept {
+    pub(super) const NONE: Self = Self {
+        from_ms: u64::MAX,
+        listed: Vec::new(),
+    };
+
+    pub(super) fn contains(&self, deadline_ms: u64, id: ChunkId) -> bool {
+        deadline_ms >= self.from_ms || self.listed.binary_search(&(deadline_ms, id)).is_ok()
+    }
+
+    /// A full list drops its latest chunk, so a few repairs of old chunks do not lower the bound.
+    pub(super) fn insert(&mut self, deadline_ms: u64, id: ChunkId) {
+        if self.contains(deadline_ms, id) {
+            return;
+        }
+        let at = self.listed.partition_point(|listed| *listed < (deadline_ms, id));
+        self.listed.insert(at, (deadline_ms, id));
+        if self.listed.len() >= LISTED_MAX
+            && let Some((latest_ms, _)) = self.listed.pop()
+        {
+            self.from_ms = self.from_ms.min(latest_ms);
+        }
+    }
+
+    pub(super) fn merge(&mut self, other: &Self) {
+        self.from_ms = self.from_ms.min(other.from_ms);
+        other
+            .listed
+            .iter()
+            .for_each(|(deadline_ms, id)| self.insert(*deadline_ms, *id));
+    }
+
+    fn earliest_ms(&self) -> u64 {
+        self.listed
+            .first()
+            .map_or(self.from_ms, |(first_ms, _)| self.from_ms.min(*first_ms))
+    }
+}
+
+fn mark_key(partition: Partition) -> Vec<u8> {
+    [b"swept".as_slice(), &partition.0.to_be_bytes()].concat()
+}
+
+impl GcStep<'_> {
+    /// A number in [`Space::Meta`]. `None`: its row is missing or damaged.
+    pub(super) fn stored_number(&self, key: &[u8]) -> Option<u64> {
+        decode("state of the sweep", &self.disk().read_meta(key).ok()??).ok()
+    }
+
+    pub(super) fn store_number(&mut self, key: &[u8], number: u64) {
+        if self.stored_number(key) != Some(number) && !self.io().storage().refuses_deletions() {
+            let mut batch = Batch::default();
+            batch.put(Space::Meta, key.to_vec(), encode(&number, 9));
+            self.disk_mut().write_changes(batch);
+        }
+    }
+
+    fn mark_ms(&self, partition: Partition) -> u64 {
+        self.stored_number(&mark_key(partition)).unwrap_or(0)
+    }
+
+    pub(super) fn unswept(&mut self, partition: Partition) -> &mut Unswept {
+        let is_known = self.gc.unswept.contains_key(&partition);
+        let from_ms = if is_known { 0 } else { self.mark_ms(partition) };
+        self.gc.unswept.entry(partition).or_insert(Unswept {
+            from_ms,
+            ..Unswept::NONE
+        })
+    }
+
+    /// A later sweep must ask about this chunk, because a piece of it was written or an answer was not final.
+    pub(crate) fn sweep_later(&mut self, partition: Partition, id: ChunkId, deadline_ms: u64) {
+        self.unswept(partition).insert(deadline_ms, id);
+        if deadline_ms < self.mark_ms(partition) && !self.is_planted(Planted::LatePieceUnswept) {
+            self.store_number(&mark_key(partition), deadline_ms);
+        }
+    }
+
+    /// Raises the mark of a partition that a sweep has finished. It stays below the deadlines of new chunks.
+    pub(super) fn advance_mark(&mut self, partition: Partition) {
+        let mark_ms = self.unswept(partition).earliest_ms().min(self.now().wall_ms);
+        self.store_number(&mark_key(partition), mark_ms);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::types::ids::PartId;
+
+    #[test]
+    fn a_full_list_forgets_no_chunk_and_an_old_one_does_not_lower_the_bound() {
+        let (mut unswept, id) = (
+            Unswept::NONE,
+            ChunkId {
+                part: PartId(1),
+                index: 0,
+            },
+        );
+        let mut deadlines = (0..200).map(|number| 1_000 + number * 77 % 200).chain([5]);
+        deadlines
+            .clone()
+            .for_each(|deadline_ms| unswept.insert(deadline_ms, id));
+        assert!(deadlines.all(|deadline_ms| unswept.contains(deadline_ms, id)));
+        assert!(unswept.listed.len() < LISTED_MAX && !unswept.contains(999, id));
+        assert_eq!(unswept.earliest_ms(), 5);
+    }
+}
