@@ -521,7 +521,7 @@ impl SmallCluster {
         self.start_alone(at, false);
     }
 
-    fn start_alone(&mut self, at: usize, is_disk_lost: bool) {
+    pub(crate) fn start_alone(&mut self, at: usize, is_disk_lost: bool) {
         self.isolate(at);
         let config = self.config(at as u64 + 1, is_disk_lost);
         let (_, store) = &mut self.nodes[at];

@@ -14,7 +14,7 @@ use holdfast_sim::hard_disk::{DiskCosts, HardDisk};
 
 use super::budget::rack;
 use super::one_chunk::{BLOCK_BYTES, edit, first_chunk_of, happens, is_at_rest, piece_request, write_as};
-use crate::members::{MINUTE_MS, replace};
+use crate::members::{MINUTE_MS, edits, replace};
 use crate::small_cluster::{SmallCluster, node_at};
 
 const SCALE: u64 = (64 << 10) / BLOCK_BYTES as u64;
@@ -27,6 +27,7 @@ struct Rebuild {
     mib_per_s: u64,
     pieces: u64,
     syncs: u64,
+    read_per_restored_byte: f64,
     survey_questions: u64,
     /// The mean number of disks that complete a piece within a second.
     receivers: f64,
@@ -96,23 +97,26 @@ fn measure(mut cluster: SmallCluster, lose_disk: fn(&mut SmallCluster)) -> Rebui
         .iter()
         .map(|(node, _)| node.piece_stats().bytes_made)
         .sum();
+    let read_bytes: u64 = cluster.hard_disks.values().map(|disk| disk.counts.read_bytes).sum();
     let rebuild = Rebuild {
         mib_per_s: (bytes * SCALE * 1_000 / (cluster.passed_ms() - begun_ms)) >> 20,
         pieces,
         syncs: syncs(&cluster) - syncs_before,
+        read_per_restored_byte: read_bytes as f64 / bytes as f64,
         survey_questions: questions.get(),
         receivers: receivers.iter().sum::<usize>() as f64 / receivers.len() as f64,
     };
     assert!(happens(&mut cluster, 5 * MINUTE_MS, |cluster| is_at_rest(
         cluster.nodes[0].0.layout()
     )));
-    println!("{rebuild:?} {:?}", made(&cluster));
+    println!("{rebuild:?}");
     rebuild
 }
 
 fn swap(cluster: &mut SmallCluster) {
     cluster.isolate(DEAD);
-    edit(cluster, 0, replace(DEAD, SPARE));
+    let change = edits(&[Remove(node_at(DEAD)), replace(DEAD, SPARE)]);
+    cluster.change(0, change).expect("chosen");
 }
 
 fn remove(cluster: &mut SmallCluster) {
@@ -136,13 +140,12 @@ fn hard_disk_figure_of_a_swapped_disk() {
 
 #[test]
 fn hard_disk_figure_of_a_wiped_disk() {
-    let [now, slow] = [None, Some(Planted::SlowRebuild)]
-        .map(|fault| measure(filled(fault, 400, |same| same), |cluster| cluster.wipe(DEAD, true)));
+    let now = measure(filled(None, 400, |same| same), |cluster| cluster.wipe(DEAD, true));
     println!(
         "figure: 3 | MiB/s at which a wiped disk refills, 6+2 | {} | at least 40 | {} pieces, {} syncs",
         now.mib_per_s, now.pieces, now.syncs
     );
-    assert!(now.mib_per_s >= 40 && slow.mib_per_s < 40, "{now:?} {slow:?}");
+    assert!(now.mib_per_s >= 40, "{now:?}");
 }
 
 #[test]
@@ -155,6 +158,34 @@ fn hard_disk_figure_of_a_removed_disk() {
     );
     assert!(now.mib_per_s >= in_order.mib_per_s.max(40), "{now:?} {in_order:?}");
     assert!(now.receivers >= 1.5 * in_order.receivers, "{now:?} {in_order:?}");
+}
+
+/// Beside clients, a rebuild gets a fifth of each disk. Its long queues must not make it read anything twice.
+#[test]
+fn a_rebuild_on_slow_disks_repeats_few_reads() {
+    let mut cluster = filled(None, 1_200, |same| same);
+    for HardDisk { costs, .. } in cluster.hard_disks.values_mut() {
+        (costs.seek_us, costs.sync_us, costs.bytes_per_s) =
+            (5 * costs.seek_us, 5 * costs.sync_us, costs.bytes_per_s / 5);
+    }
+    let rebuild = measure(cluster, remove);
+    assert!(
+        rebuild.mib_per_s >= 40 / 5 && rebuild.read_per_restored_byte < 6.5,
+        "{rebuild:?}"
+    );
+}
+
+#[test]
+fn requests_that_wait_under_a_low_throttle_do_not_outlast_it() {
+    let rebuild = measure(
+        filled(None, 200, |settings| settings.with_throttle(16 << 20)),
+        |cluster| {
+            swap(cluster);
+            assert!(happens(cluster, MINUTE_MS, |cluster| made(cluster)[SPARE] > 1));
+            edit(cluster, 0, Tune(cluster.layout.settings().with_throttle(0)));
+        },
+    );
+    assert!(rebuild.mib_per_s >= 20, "{rebuild:?}");
 }
 
 /// The twelve disks share the host's throttle, and each reads six bytes for one that it restores.

@@ -4,6 +4,7 @@ use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::piece_message::PieceRequest;
+use holdfast_store::MemoryStore;
 
 use super::one_chunk::{comparing_with, happens, piece_request, survives, write};
 use crate::members::MINUTE_MS;
@@ -64,9 +65,12 @@ fn a_hint_counts_although_its_holder_was_away_after_the_loss() {
             cluster.isolate(c);
             write(cluster, a);
             cluster.loses = |_, _, message| is_report(message) || is_delivery(message);
-            cluster.wipe(a, true);
             cluster.isolate(stand_in);
-            cluster.join(b, c);
+            cluster.nodes[a].1 = MemoryStore::new();
+            cluster.start_alone(a, true);
+            for (one, other) in [(a, b), (a, c), (b, c)] {
+                cluster.join(one, other);
+            }
             cluster.pass_ms(3 * MINUTE_MS);
             assert_eq!(cluster.nodes[a].0.refill_waits().awaited, Some(node_at(stand_in)));
             [a, b, c].into_iter().for_each(|home| cluster.join(stand_in, home));
