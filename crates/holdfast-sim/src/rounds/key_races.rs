@@ -221,7 +221,7 @@ impl KeyRaces {
         (get(settings, name), Purpose::Key(KeyTask::Get(at)))
     }
 
-    const fn list(&self) -> (Request, Purpose) {
+    fn list(&self) -> (Request, Purpose) {
         let list = List {
             settings: self.strict,
             prefix: String::new(),

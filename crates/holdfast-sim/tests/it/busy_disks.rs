@@ -141,46 +141,54 @@ fn load(cluster: &mut SmallCluster, in_flight: usize, request: fn(u64) -> Reques
 }
 
 #[test]
-fn hard_disk_figure_more_readers_cost_no_more_seeks() {
-    for (name, code) in [("fragments", CODE), ("copies", None)] {
-        // A download has five ranges in flight.
-        let run = |fault, clients: usize| load(&mut machine(code, fault, CHUNKS, COSTS), 5 * clients, read);
-        let [few, some, many, crowd] = [4, 12, 32, 96].map(|clients| run(None, clients));
-        let (ratio, old) = (many.seeks_each() / few.seeks_each(), run(OLD, 32));
-        println!(
-            "figure: 1 | seeks for a read of {name}, 32 clients against 4 | {ratio:.2} | at most 1.25 | \
+fn hard_disk_figure_more_readers_of_fragments_cost_no_more_seeks() {
+    compare_readers("fragments", CODE);
+}
+
+#[test]
+fn hard_disk_figure_more_readers_of_copies_cost_no_more_seeks() {
+    compare_readers("copies", None);
+}
+
+fn compare_readers(name: &str, code: Option<Code>) {
+    // A download has five ranges in flight.
+    let run = |fault, clients: usize| load(&mut machine(code, fault, CHUNKS, COSTS), 5 * clients, read);
+    let [few, some, many, crowd] = [4, 12, 32, 96].map(|clients| run(None, clients));
+    let (ratio, old) = (many.seeks_each() / few.seeks_each(), run(OLD, 32));
+    println!(
+        "figure: 1 | seeks for a read of {name}, 32 clients against 4 | {ratio:.2} | at most 1.25 | \
              {} seeks for {} reads, against {} for {}",
-            many.seeks, many.served, few.seeks, few.served
+        many.seeks, many.served, few.seeks, few.served
+    );
+    for more in [some, many, crowd] {
+        assert!(
+            more.failed == 0 && more.served >= few.served && more.seeks_each() <= 1.25,
+            "{more:?}"
         );
-        for more in [some, many, crowd] {
-            assert!(
-                more.failed == 0 && more.served >= few.served && more.seeks_each() <= 1.25,
-                "{more:?}"
-            );
-        }
-        assert!(old.seeks_each() > 1.25);
     }
+    assert!(old.seeks_each() > 1.25);
 }
 
 #[test]
 fn a_disk_that_hangs_or_crawls_is_bypassed_under_any_load() {
+    let mut runs = Vec::new();
     for code in [CODE, None] {
         for (in_flight, seek_us) in [(20, 3_600_000_000), (160, 3_600_000_000), (20, 400_000), (160, 400_000)] {
             let mut cluster = machine(code, None, CHUNKS, COSTS);
             cluster
                 .hard_disks
                 .insert(3, HardDisk::new(DiskCosts { seek_us, ..COSTS }));
-            let work = load(&mut cluster, in_flight, read);
-            // Clients that waited for the crawling disk would get 200 reads. With rebuilds, the others can serve 980.
-            assert!(work.failed == 0 && work.served >= 600, "{work:?}");
+            runs.push(load(&mut cluster, in_flight, read));
         }
     }
+    // Clients that waited for the crawling disk would get 200 reads. With rebuilds, the others can serve 980.
+    assert!(runs.iter().all(|work| work.failed == 0 && work.served >= 600));
 }
 
 #[test]
 fn congested_disks_write_each_piece_once() {
-    for (code, blocks, in_flight) in [(CODE, 8, 100), (None, 18, 60)] {
-        let [new, old] = [None, OLD].map(|fault| {
+    let ratios = [(CODE, 8, 100), (None, 18, 60)].map(|(code, blocks, in_flight)| {
+        [None, OLD].map(|fault| {
             let costs = DiskCosts {
                 bytes_per_s: 400,
                 ..COSTS
@@ -188,9 +196,9 @@ fn congested_disks_write_each_piece_once() {
             let work = load(&mut machine(code, fault, 0, costs), in_flight, write);
             assert!(fault.is_some() || work.failed == 0);
             work.written_bytes as f64 / (work.served * blocks * u64::from(BLOCK_BYTES)) as f64
-        });
-        assert!(new <= 1.25 && old > new, "{new} against {old}");
-    }
+        })
+    });
+    assert!(ratios.iter().all(|[new, old]| *new <= 1.25 && old > new), "{ratios:?}");
 }
 
 #[test]
