@@ -69,7 +69,7 @@ pub trait Completions: Send + Sync {
     fn chunks_removed(&self, token: ChunkToken, result: Result<(), ChunkWriteError>);
 
     /// A step of a scrub ended. Only a receiver that asks for scrubs needs this.
-    fn chunks_scrubbed(&self, _token: ChunkToken, _found: Box<ScrubFindings>) {}
+    fn chunks_scrubbed(&self, _token: ChunkToken, _found: ScrubFindings) {}
 
     /// A sync or a journal write failed, or the watchdog has given up on the disk, which can happen during
     /// `Engine::open`. The node must stop. Called once, and nothing is

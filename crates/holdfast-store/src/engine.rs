@@ -494,7 +494,7 @@ impl Storage for Engine {
         // The core asks for one step at a time, so the pool refuses none.
         self.shared.scrubs.submit(DiskClass::Background, move |_| {
             let found = queue.run(DiskClass::Background, Lane::Scrub, || scrubber.step(request));
-            completions.chunks_scrubbed(token, Box::new(found));
+            completions.chunks_scrubbed(token, found);
         });
     }
 

@@ -54,8 +54,9 @@ const UPLOADS_AT_ONCE: usize = 8;
 /// Pause between two steps, in milliseconds. For a million chunks they add up to 80 s.
 const STEP_MS: u64 = 10;
 
-/// An unanswered request is repeated this often. Then its parts wait for the next sweep.
-const RESENDS_MAX: u32 = 5;
+/// An unanswered request is repeated this often. Then its parts wait for the next sweep. The rows for one
+/// request may take a second of a hard disk, and many times as long while it serves clients first.
+const RESENDS_MAX: u32 = 40;
 
 /// Has coordinators abort uploads whose deadline has passed. Returns where to continue, if there
 /// are more to check.

@@ -505,8 +505,8 @@ impl Completions for StoreEvents {
         self.feed(Input::ChunksRemoved(token, result));
     }
 
-    fn chunks_scrubbed(&self, token: ChunkToken, found: Box<ScrubFindings>) {
-        self.feed(Input::ChunksScrubbed(token, found));
+    fn chunks_scrubbed(&self, token: ChunkToken, found: ScrubFindings) {
+        self.feed(Input::ChunksScrubbed(token, Box::new(found)));
     }
 
     fn failed(&self, failure: StoreFailure) {

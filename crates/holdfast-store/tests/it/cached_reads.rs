@@ -3,10 +3,12 @@
 use std::fs::File;
 use std::io::IoSliceMut;
 use std::os::unix::fs::FileExt;
+use std::sync::mpsc;
+use std::time::Duration;
 
 use holdfast_core::types::erasure::PieceRange;
 use holdfast_core::types::storage::{ChunkHeader, ReadError};
-use holdfast_store::{CachedRead, ChunkSlice, RANGE_BYTES};
+use holdfast_store::{CachedRead, ChunkSlice, Options, RANGE_BYTES};
 use rustix::io::{ReadWriteFlags, preadv2};
 
 use crate::subject::{OnDisk, Subject, chunk, cut, fragment, next_token, piece_id};
@@ -116,4 +118,49 @@ fn writes_and_removals_of_one_chunk_keep_their_order_and_end_before_the_engine()
     store.reopen();
     assert!(store.read_chunk(&chunks[0].0, 0, u32::MAX) == Ok(Some(chunks[0].1.clone())));
     assert_eq!(store.read_chunk(&chunks[1].0, 0, u32::MAX), Ok(None));
+}
+
+/// The read calls that this thread has made.
+fn read_calls() -> u64 {
+    let mut bytes = [0; 512];
+    let file = File::open("/proc/thread-self/io").expect("opens");
+    let length = file.read_at(&mut bytes, 0).expect("read");
+    let text = String::from_utf8_lossy(&bytes[..length]);
+    let count = text.lines().find_map(|line| line.strip_prefix("syscr: "));
+    count.expect("listed").parse().expect("a number")
+}
+
+#[test]
+fn the_header_of_a_fragment_costs_no_further_read() {
+    if File::open("/proc/thread-self/io").is_err() {
+        return eprintln!("skipped: this kernel does not count read calls");
+    }
+    let options = Options {
+        read_threads: 1,
+        idle_flush_after: Duration::from_secs(3600),
+        ..Options::default()
+    };
+    let mut store = OnDisk::with_options("one-read", options);
+    // The longer fragment is read past the page cache.
+    for (header, body) in [chunk(1, 256 << 10), chunk(2, 1 << 20)] {
+        let piece = cut(&body, fragment(2, 1, 2));
+        assert_eq!(store.write_piece(&header, &piece), Ok(()));
+        let (id, (report, reports)) = (piece_id(&header, piece.piece), mpsc::channel());
+        let [before, plain, with_header] = [false, false, true].map(|with_checksums| {
+            let (range, report) = (
+                PieceRange {
+                    id,
+                    from: 0,
+                    length: u32::MAX,
+                    with_checksums,
+                },
+                report.clone(),
+            );
+            store
+                .engine()
+                .read_piece_in_background(range, move |_| report.send(read_calls()).expect("sent"));
+            reports.recv().expect("read")
+        });
+        assert_eq!(with_header - plain, plain - before);
+    }
 }

@@ -116,8 +116,8 @@ impl Completions for Recorder {
         self.record(StoreEvent::ChunksRemoved(token, result));
     }
 
-    fn chunks_scrubbed(&self, token: ChunkToken, found: Box<ScrubFindings>) {
-        self.record(StoreEvent::ChunksScrubbed(token, found));
+    fn chunks_scrubbed(&self, token: ChunkToken, found: ScrubFindings) {
+        self.record(StoreEvent::ChunksScrubbed(token, Box::new(found)));
     }
 
     fn failed(&self, failure: StoreFailure) {
