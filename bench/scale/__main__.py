@@ -8,7 +8,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 
-from scale import cpu, many_disks, registry
+from scale import cpu, hard_disks, many_disks, registry
 from scale.audit import audit
 from scale.backups import backups
 from scale.core_lock import core_lock
@@ -21,7 +21,9 @@ from scale.like_for_like import like_for_like
 from scale.many_objects import many_objects
 from scale.replication import replication
 from scale.servers import Options
+from scale.simulated import simulated_disks
 from scale.slow_reads import slow_reads
+from scale.slow_uploads import slow_uploads
 from scale.versions import versions
 
 BENCHMARKS: dict[str, Callable[[Options], Iterator[Figure]]] = {
@@ -45,6 +47,14 @@ BENCHMARKS: dict[str, Callable[[Options], Iterator[Figure]]] = {
     "disks-and-cores": many_disks.against_cores,
     "idle-disks": many_disks.idle,
     "erasure": erasure,
+    "busy-disks": hard_disks.busy_disks,
+    "scrub": hard_disks.scrub,
+    "rebuild": hard_disks.rebuild,
+    "restart": hard_disks.restart,
+    "metadata-device": hard_disks.metadata_device,
+    "zones": hard_disks.zones,
+    "slow-uploads": slow_uploads,
+    "simulated-disks": simulated_disks,
 }
 # These take long.
 ONLY_BY_NAME = ("many-objects", "disk-use", "import", "backup", "replication", "many-disks", "disks-and-cores", "idle-disks", "erasure")

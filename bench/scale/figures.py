@@ -25,7 +25,7 @@ class Figure:
     more_is_better: bool = False
 
     def row(self, benchmark: str) -> str:
-        value = f"{self.value:,.0f}" if self.value >= 100 else f"{self.value:#.3g}"
+        value = f"{self.value:,.0f}" if self.value >= 100 or isinstance(self.value, int) else f"{self.value:#.3g}"
         bar, goal = self.verdict(self.bar, "**missed**"), self.verdict(self.goal, "missed")
         return f"| `{benchmark}` | {self.what} | {value}{self.unit} | {bar} | {goal} | {self.measured} |"
 

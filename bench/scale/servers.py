@@ -1,14 +1,16 @@
 """Starts the servers of a benchmark on free loopback ports, and runs the load generator against them."""
 
 import json
+import os
 import random
 import secrets
+import signal
 import socket
 import subprocess
 import tempfile
 import time
 import urllib.request
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -57,12 +59,18 @@ class Servers:
 
     def run(self, step: str, **flags: object) -> Step:
         """Runs a step of the load generator, which must have no errors. `small_bytes=1` stands for `--small-bytes=1`."""
-        with tempfile.NamedTemporaryFile() as report:
-            subprocess.run(self.command(step, json=report.name, **flags), check=True, capture_output=True)
-            done: Step = json.load(report)["steps"][0]
+        done = self.run_counting_errors(step, **flags)
         if done["errors"]:
             raise RuntimeError(f"{done['errors']} operations of {step} failed, the first with: {done['first_error']}")
         return done
+
+    def run_counting_errors(self, step: str, **flags: object) -> Step:
+        with tempfile.NamedTemporaryFile() as report:
+            ended = subprocess.run(self.command(step, json=report.name, **flags), capture_output=True)
+            # With many errors the generator fails, but still writes its report.
+            if not (text := report.read()):
+                ended.check_returncode()
+        return dict(json.loads(text)["steps"][0])
 
     @contextmanager
     def under_load(self, step: str, **flags: object) -> Iterator[None]:
@@ -123,26 +131,57 @@ def holdfast(options: Options, data: Path, nodes: int, **settings: object) -> It
         yield Cluster(options, access, data)
 
 
+class Machines(Servers):
+    """Launchers with a worker for each disk."""
+
+    def __init__(self, options: Options, access: list[str], launcher_pids: list[int], worker_ports: list[int]) -> None:
+        super().__init__(options, access)
+        self.launcher_pids, self.worker_ports = launcher_pids, worker_ports
+        self.has_killed = False
+
+    def get(self, path: str, worker: int = 0) -> Any:
+        url, headers = f"http://127.0.0.1:{self.worker_ports[worker]}{path}", {"Authorization": f"Bearer {self.flag('secret-key')}"}
+        with HTTP.open(urllib.request.Request(url, headers=headers), timeout=60) as answer:
+            return json.load(answer)
+
+    def kill_worker(self, directory: Path) -> None:
+        workers = [pid for launcher in self.launcher_pids for pid in children(launcher)]
+        (pid,) = (pid for pid in workers if Path(f"/proc/{pid}/cmdline").read_text().endswith(f"{directory}\0"))
+        os.kill(pid, signal.SIGKILL)
+        self.has_killed = True
+
+
+def data_directory(data: Path, machine: int, disk: int) -> Path:
+    """Each has a parent of its own, on which a benchmark can mount a disk."""
+    return data / f"m{machine}" / f"disk{disk + 1}" / f"d{disk + 1}"
+
+
 @contextmanager
-def launchers(options: Options, data: Path, disks: int, machines: int = 1) -> Iterator[Servers]:
-    """Founds a cluster of machines with many disks. The generator counts the CPU of the launchers and of all their workers."""
-    # Each disk has a node port and a REST port, after the two that all share (rule K4).
-    slots = -(-(2 + 2 * disks) // PORTS_PER_NODE)
-    ports = free_ports(machines * slots, PORTS_PER_NODE)[::slots]
-    secret = secrets.token_hex(24)
-    (data / "secret").touch(0o600)
-    (data / "secret").write_text(secret)
+def launchers(options: Options, data: Path, disks: int, machines: int = 1, flags: Sequence[str] = ()) -> Iterator[Machines]:
+    """Founds a cluster of machines with many disks, or starts the one in `data` again. In `flags`, `{machine}` stands for its number.
+
+    The generator counts the CPU of the launchers and of all their workers.
+    """
+    if not (data / "secret").exists():
+        # Each disk has a node port and a REST port, after the two that all share (rule K4).
+        slots = -(-(2 + 2 * disks) // PORTS_PER_NODE)
+        (data / "ports.json").write_text(json.dumps(free_ports(machines * slots, PORTS_PER_NODE)[::slots]))
+        (data / "secret").touch(0o600)
+        (data / "secret").write_text(secrets.token_hex(24))
+    ports, secret = json.loads((data / "ports.json").read_text()), (data / "secret").read_text()
+    worker_ports = [port + 3 + 2 * disk for port in ports for disk in range(disks)]
     environment = {"HOLDFAST_ROOT_ACCESS_KEY": "BENCHMARKROOTKEY", "HOLDFAST_ROOT_SECRET_KEY": secret, "HOLDFAST_ADMIN_TOKEN": secret}
     founding = [f"--cluster-of={machines * disks}", f"--join=127.0.0.1:{ports[0] + 2}", f"--cluster-secret-file={data / 'secret'}"]
     with ExitStack() as running, (data / "log").open("wb") as log:
         processes = []
         for number, port in enumerate(ports):
-            directories = [data / f"m{number}" / f"d{disk}" for disk in range(1, disks + 1)]
+            directories = [data_directory(data, number, disk) for disk in range(disks)]
             for directory in directories:
-                directory.mkdir(parents=True)
+                directory.mkdir(parents=True, exist_ok=True)
             command = [options.binary, "server", *(f"--data={directory}" for directory in directories), "--allow-shared-disk"]
             command += [f"--{name}-bind=127.0.0.1:{port + offset}" for offset, name in enumerate(("s3", "rest", "node"))]
             command += [f"--name=m{number}", f"--host=m{number}", "--shutdown-delay-s=0", *(founding if machines > 1 else [])]
+            command += [flag.replace("{machine}", str(number)) for flag in flags]
             processes.append(running.enter_context(subprocess.Popen(command, env=environment, stdout=log, stderr=log)))
             running.callback(processes[-1].terminate)
 
@@ -155,7 +194,7 @@ def launchers(options: Options, data: Path, disks: int, machines: int = 1) -> It
         def all_workers_serve() -> bool:
             if any(process.poll() is not None for process in processes):
                 raise RuntimeError(f"a launcher has ended: {(data / 'log').read_text()[-2000:]}")
-            return all(sees_all_members(port + 3 + 2 * disk) for port in ports for disk in range(disks))
+            return all(map(sees_all_members, worker_ports))
 
         def pids() -> list[int]:
             return sorted(pid for process in processes for pid in (process.pid, *children(process.pid)))
@@ -163,8 +202,10 @@ def launchers(options: Options, data: Path, disks: int, machines: int = 1) -> It
         until(all_workers_serve, within_s=300, every_s=0.5)
         counted = pids()
         keys = [f"--access-key={environment['HOLDFAST_ROOT_ACCESS_KEY']}", f"--secret-key={secret}"]
-        yield Servers(options, [*(f"--endpoint=http://127.0.0.1:{port}" for port in ports), f"--pids={','.join(map(str, counted))}", *keys])
-        if pids() != counted:
+        access = [*(f"--endpoint=http://127.0.0.1:{port}" for port in ports), f"--pids={','.join(map(str, counted))}", *keys]
+        servers = Machines(options, access, [process.pid for process in processes], worker_ports)
+        yield servers
+        if pids() != counted and not servers.has_killed:
             raise RuntimeError("a worker has ended during the measurement, so its CPU time is missing")
 
 

@@ -18,6 +18,8 @@ from slow_disk.passthrough import Passthrough
 ACCESS_IN = struct.Struct("=8xQI12xI")
 # The kernel splits a call after a number of pages, of which the first may be partial.
 SPLIT_BYTES_MIN = WRITE_BYTES_MAX - 4095
+# A call that ends with a whole part looks like one that goes on. After this time, its thread has begun another.
+NEXT_PART_WITHIN_S = 0.025
 # A full disk holds far more bodies than memory does, so these files bypass the page cache.
 UNCACHED_SUFFIX = ".seg"
 
@@ -81,8 +83,8 @@ class HardDiskServer(Server):
         super().__init__(channel, files)
         self.arm: Arm[Request] = Arm(FREE)
         # FUSE splits a long call, and sends each part after the answer to the one before. A real disk gets them together.
-        # For each thread whose call may go on, this has the opcode, inode and offset of the next part.
-        self.next_parts: dict[int, tuple[int, int, int]] = {}
+        # This has a deadline for the thread, opcode, inode and offset of each part that may follow.
+        self.next_parts: dict[tuple[int, int, int, int], float] = {}
 
     def accept(self, request: Request) -> None:
         match request.opcode:
@@ -105,7 +107,7 @@ class HardDiskServer(Server):
         if request.opcode == Opcode.WRITE and not flags & os.O_DIRECT:
             self.arm.dirty_bytes[file] += size
             self.channel.answer(request, self.files.handle)
-        elif self.next_parts.pop(request.thread, None) == (request.opcode, request.inode, offset):
+        elif self.next_parts.pop((request.thread, request.opcode, request.inode, offset), 0) > time.monotonic():
             self.arm.extend(time.monotonic(), request, file, offset, size)
         else:
             self.arm.access(time.monotonic(), request, file, offset, size)
@@ -117,7 +119,7 @@ class HardDiskServer(Server):
                 continue
             offset, size, _ = ACCESS_IN.unpack_from(request.body)
             if size >= SPLIT_BYTES_MIN:
-                self.next_parts[request.thread] = (request.opcode, request.inode, offset + size)
+                self.next_parts[request.thread, request.opcode, request.inode, offset + size] = time.monotonic() + NEXT_PART_WITHIN_S
             self.channel.answer(request, self.files.handle)
         return max(self.arm.queue[0][0] - time.monotonic(), 0) if self.arm.queue else None
 
