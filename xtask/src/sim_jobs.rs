@@ -17,7 +17,7 @@ pub fn smoke() -> Outcome {
     soak(SMOKE_SEEDS, 0)
 }
 
-/// Runs so many seeds of each workload, and then every planted fault.
+/// Runs so many seeds of each workload, and then every planted fault. A long run also checks the figures.
 pub fn soak(count: u64, from: u64) -> Outcome {
     if !cfg!(target_os = "linux") {
         return skipped::note("the jobs in simulation", "they need Linux");
@@ -25,6 +25,9 @@ pub fn soak(count: u64, from: u64) -> Outcome {
     let mut seeds = simulator()?;
     seeds.args(["--seeds", &count.to_string(), "--from", &from.to_string()]);
     sim::judge(&process::run_for_last_line(&mut process::in_spare_time(&seeds))?, count)?;
+    if count > SMOKE_SEEDS {
+        process::run(simulator()?.args(["--workload", "hard_disk_figure", "--seed", "0"]))?;
+    }
     process::run(&mut process::in_spare_time(simulator()?.arg("--planted")))
 }
 
