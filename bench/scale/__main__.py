@@ -18,6 +18,7 @@ from scale.figures import TABLE_HEAD, Figure, Skipped, publish
 from scale.garbage import garbage
 from scale.imports import imports
 from scale.like_for_like import like_for_like
+from scale.listings import listings
 from scale.many_objects import many_objects
 from scale.replication import replication
 from scale.servers import Options
@@ -38,6 +39,7 @@ BENCHMARKS: dict[str, Callable[[Options], Iterator[Figure]]] = {
     "bucket-changes": registry.bucket_changes,
     "garbage": garbage,
     "versions": versions,
+    "listings": listings,
     "many-objects": many_objects,
     "disk-use": disk_use,
     "import": imports,

@@ -37,7 +37,7 @@ class Figure:
 
 
 def spread(ratios: list[float]) -> str:
-    return f"; rounds from {min(ratios):.2f} to {max(ratios):.2f}" if len(ratios) > 1 else ""
+    return f"; rounds from {min(ratios):#.3g} to {max(ratios):#.3g}" if len(ratios) > 1 else ""
 
 
 def publish(rows: dict[str, list[str]], machine: str) -> None:

@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 from scale.figures import Figure, spread
-from scale.servers import Cluster, Options, cpu_ms, holdfast, scratch
+from scale.servers import Cluster, Options, Servers, cpu_ms, holdfast, scratch
 
 # The step `remove-versions` leaves this many, too.
 FEW = 10
@@ -45,11 +45,11 @@ def versions(options: Options) -> Iterator[Figure]:
         yield from long_history(cluster, sizes)
 
 
-def turn(cluster: Cluster, step: str, bucket: str, operations: int, **flags: object) -> Turn:
+def turn(cluster: Servers, step: str, bucket: str, operations: int, **flags: object) -> Turn:
     return lambda: cpu_ms(cluster.run(step, bucket=bucket, operations=operations, seconds=NO_TIME_LIMIT_S, **flags))
 
 
-def ratio(what: str, sizes: Sizes, turns: tuple[Turn, Turn], bar: float | None) -> Figure:
+def ratio(what: str, sizes: Sizes, turns: tuple[Turn, Turn], bar: float | None, goal: float | None = None) -> Figure:
     costs: tuple[list[float], list[float]] = ([], [])
     for number in range(sizes.rounds):
         # The order alternates, so that a drift of the machine's speed favours no side.
@@ -57,7 +57,7 @@ def ratio(what: str, sizes: Sizes, turns: tuple[Turn, Turn], bar: float | None) 
             costs[side].append(turns[side]())
     ratios = [own / other for own, other in zip(*costs, strict=True)]
     measured = f"{statistics.median(costs[0]):#.3g} and {statistics.median(costs[1]):#.3g} ms{spread(ratios)}"
-    return Figure(what, statistics.median(ratios), measured, bar=bar)
+    return Figure(what, statistics.median(ratios), measured, bar=bar, goal=goal)
 
 
 def against_plain(cluster: Cluster, sizes: Sizes) -> Iterator[Figure]:

@@ -7,6 +7,11 @@ use holdfast_core::types::ids::{ChunkId, Partition};
 use holdfast_core::types::storage::{ReadError, Space, Storage, StoredChunk, Visit};
 use holdfast_core::wire::load::{Load, RowLoader};
 
+/// A range with more rows is probably a shard of a listing. It gets room for [`LISTED_BYTES`] at once, because a buffer
+/// that grows by doubling copies each row once more.
+const FEW_ROWS: usize = 4;
+const LISTED_BYTES: usize = 24 << 10;
+
 /// A row, or the knowledge that there is none.
 struct LoadedRow {
     space: Space,
@@ -39,6 +44,9 @@ impl LoadedRange {
 
     fn push(&mut self, key: &[u8], value: &[u8]) {
         let key_at = self.bytes.len();
+        if self.rows.len() == FEW_ROWS {
+            self.bytes.reserve(LISTED_BYTES);
+        }
         self.bytes.extend_from_slice(key);
         self.bytes.extend_from_slice(value);
         self.rows.push([key_at, key_at + key.len(), self.bytes.len()]);

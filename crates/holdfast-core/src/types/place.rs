@@ -247,8 +247,9 @@ fn push_escaped(row: &mut Vec<u8>, key: &str) {
 }
 
 fn take_escaped(bytes: &[u8]) -> Option<(String, &[u8])> {
-    let mut key = Vec::with_capacity(bytes.len());
-    let mut at = 0;
+    // Few keys contain a zero, so the usual key is copied in one piece.
+    let mut at = bytes.iter().position(|byte| *byte == 0)?;
+    let mut key = bytes[..at].to_vec();
     loop {
         match (*bytes.get(at)?, bytes.get(at + 1)) {
             (0, Some(0)) => return Some((String::from_utf8(key).ok()?, &bytes[at + 2..])),

@@ -1,5 +1,6 @@
 //! A cache of the rows that requests read most. A hit costs one hash lookup. fjall searches its memtables,
 //! filters and indexes even when all are cached, which was a sixth of the CPU of a small get.
+//! Absent records are cached too, because each get in a bucket with versions looks for a null version.
 //!
 //! **Invariant**: once a commit has returned, the cache has no older value of a row that it changed. A
 //! reader leaves a placeholder before it reads from fjall, and may only fill that placeholder. A commit
@@ -28,15 +29,15 @@ const USUAL_ENTRY_BYTES: u64 = 4 << 10;
 #[derive(Clone)]
 struct ByBytes;
 
-impl Weighter<Vec<u8>, Bytes> for ByBytes {
-    fn weight(&self, key: &Vec<u8>, value: &Bytes) -> u64 {
-        (key.len() + value.len() + ENTRY_BYTES) as u64
+impl Weighter<Vec<u8>, Option<Bytes>> for ByBytes {
+    fn weight(&self, key: &Vec<u8>, value: &Option<Bytes>) -> u64 {
+        (key.len() + value.as_ref().map_or(0, Bytes::len) + ENTRY_BYTES) as u64
     }
 }
 
 pub(super) struct HotRows {
     /// Only replaced as a whole, which also frees its index.
-    cache: RwLock<Cache<Vec<u8>, Bytes, ByBytes>>,
+    cache: RwLock<Cache<Vec<u8>, Option<Bytes>, ByBytes>>,
     bytes_max: u64,
 }
 
@@ -49,7 +50,7 @@ pub(super) fn key_of(id: KeyspaceId, key: &[u8]) -> Option<Vec<u8>> {
     is_cached.then(|| [&[id.number()], key].concat())
 }
 
-fn new_cache(bytes_max: u64) -> Cache<Vec<u8>, Bytes, ByBytes> {
+fn new_cache(bytes_max: u64) -> Cache<Vec<u8>, Option<Bytes>, ByBytes> {
     Cache::with_weighter((bytes_max / USUAL_ENTRY_BYTES) as usize, bytes_max, ByBytes)
 }
 
@@ -78,12 +79,13 @@ impl HotRows {
         let cache = self.cache.read();
         // Another reader of this row may be waiting for the disk, so this one does not wait for it.
         match cache.get_value_or_guard(key, Some(Duration::ZERO)) {
-            GuardResult::Value(value) => Ok(Some(value)),
+            GuardResult::Value(value) => Ok(value),
             GuardResult::Timeout => read(),
             GuardResult::Guard(placeholder) => {
                 let value = read()?;
-                if let Some(value) = value.as_ref().filter(|_| !has_missed()) {
-                    let _ = placeholder.insert(own_copy(key, value));
+                let is_record = key.first() == Some(&KeyspaceId::Space(Space::Rows).number());
+                if (value.is_some() || is_record) && !has_missed() {
+                    let _ = placeholder.insert(value.as_ref().map(|value| own_copy(key, value)));
                 }
                 Ok(value)
             }
@@ -93,10 +95,10 @@ impl HotRows {
     /// Follows a change that fjall has committed. A short row that was cached stays so, with its new value.
     pub(super) fn changed(&self, key: Vec<u8>, value: Option<&Bytes>) {
         let cache = self.cache.read();
-        if cache.remove(&key).is_some()
+        if cache.remove(&key).is_some_and(|(_, old)| old.is_some())
             && let Some(value) = value.filter(|value| value.len() < SHORT_BYTES_MAX)
         {
-            cache.insert(key, Bytes::copy_from_slice(value));
+            cache.insert(key, Some(Bytes::copy_from_slice(value)));
         }
     }
 
@@ -132,6 +134,18 @@ mod tests {
             assert_eq!(rows.get_or_read(b"k", read_during_commit), found("old"));
             assert_eq!(rows.get_or_read(b"k", || Ok(new.clone())), Ok(new.clone()));
         }
+    }
+
+    #[test]
+    fn an_absent_record_is_read_once_until_it_is_written() {
+        let (rows, key) = (
+            HotRows::new(1 << 20),
+            key_of(KeyspaceId::Space(Space::Rows), b"k").unwrap(),
+        );
+        assert_eq!(rows.get_or_read(&key, || Ok(None)), Ok(None));
+        assert_eq!(rows.get_or_read(&key, || Err(ReadError::Io)), Ok(None));
+        rows.changed(key.clone(), Some(&Bytes::from("a")));
+        assert_eq!(rows.get_or_read(&key, || found("a")), found("a"));
     }
 
     #[test]

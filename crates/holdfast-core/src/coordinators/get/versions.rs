@@ -43,7 +43,16 @@ impl GetOp {
         let Some(read) = self.versions_read(held) else { return };
         match step.rows_mut().show_versions(&read) {
             Ok(shown) => {
-                let shown = shown.unwrap_or_default();
+                let mut shown = shown.unwrap_or_default();
+                // The store has checked these rows, so they are not hashed like the bodies that other nodes send.
+                for (dot, body) in shown
+                    .copies
+                    .iter_mut()
+                    .flat_map(|copy| core::mem::take(&mut copy.bodies))
+                {
+                    self.bodies.retain(|(other, _)| *other != dot);
+                    self.bodies.push((dot, body));
+                }
                 self.own_digest = (held == Held::AsHome).then(|| shown.digest());
                 self.add_versions(step.me(), shown);
                 self.tally.set(step.me(), Vote::Yes);
@@ -80,9 +89,31 @@ impl GetOp {
             return Some(self.place.version);
         };
         let held = core::mem::take(&mut asked.answers);
+        let version = match &held[..] {
+            // Equal answers, which are the usual case, leave nothing to merge or to confirm.
+            [(_, first), others @ ..] if others.iter().all(|(_, other)| other.copies == first.copies) => {
+                let top = first.copies.iter().filter_map(|copy| copy.record.rank()).max();
+                top.map_or(VersionId::NULL, |rank| rank.version)
+            }
+            _ => self.settle_differences(step, &held)?,
+        };
+        self.copies.clear();
+        for (node, shown) in held {
+            let copy = shown.copies.into_iter().find(|copy| copy.record.version() == version);
+            self.add_copy(node, copy.map(|copy| copy.record));
+        }
+        Some(version)
+    }
+
+    fn settle_differences(
+        &mut self,
+        step: &mut CoordinatorStep<'_>,
+        held: &[(NodeId, VersionsHeld)],
+    ) -> Option<VersionId> {
+        let asked = self.versions.as_mut()?;
         let is_home = |node| self.tally.homes().any(|home| home == node);
         let mut answers = VersionAnswers::default();
-        // Equal answers, which are the usual case, need no second merge.
+        // An answer that equals the first needs no second merge.
         for (at, (node, shown)) in held.iter().enumerate() {
             if at == 0 || shown.copies != held[0].1.copies || !is_home(held[0].0) {
                 answers.add(shown.clone(), is_home(*node));
@@ -102,12 +133,6 @@ impl GetOp {
                 self.settings.n,
             );
         }
-        let version = version?;
-        self.copies.clear();
-        for (node, shown) in held {
-            let copy = shown.copies.into_iter().find(|copy| copy.record.version() == version);
-            self.add_copy(node, copy.map(|copy| copy.record));
-        }
-        Some(version)
+        version
     }
 }

@@ -113,8 +113,7 @@ fn load_walk(loader: &mut dyn RowLoader, held: Held, walk: &ShardWalk, cursor: &
             return Visit::Stop;
         }
         (rows, bytes) = (rows + 1, bytes + row_key.len() + row.len());
-        let summary = || held.record_in(row).and_then(RecordSummary::in_record);
-        if is_compared || !summary().is_ok_and(|seen| seen.is_visible()) {
+        if is_compared || held.record_in(row).and_then(RecordSummary::peek_visible) != Ok(true) {
             return Visit::Next;
         }
         live += 1;

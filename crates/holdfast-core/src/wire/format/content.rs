@@ -93,6 +93,12 @@ pub struct ContentView<'a> {
 }
 
 impl<'a> ContentView<'a> {
+    /// Whether the content that follows is a value. The rest of it is neither read nor checked.
+    pub(super) fn begins_value(from: &mut Decoder<'_>) -> Result<bool, DecodeError> {
+        read_revision(from)?;
+        Ok(from.u8()? == 0)
+    }
+
     pub(super) fn read(from: &mut Decoder<'a>) -> Result<Self, DecodeError> {
         let revision = read_revision(from)?;
         let kind = match from.u8()? {

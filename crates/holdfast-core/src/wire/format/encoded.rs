@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::types::content::{SiblingKind, modified_ms};
-use crate::types::ids::{Dot, VersionId};
+use crate::types::ids::{Dot, RequestId, VersionId};
 use crate::types::record::Record;
 use crate::types::version::VersionRank;
 use crate::wire::format::content::ContentView;
@@ -45,6 +45,19 @@ impl RecordSummary {
         Ok(seen)
     }
 
+    /// Like [`Self::is_visible`], without checking the record. That is enough for a load, which decides nothing.
+    pub(crate) fn peek_visible(bytes: &[u8]) -> Result<bool, DecodeError> {
+        let from = &mut Decoder::over_slice(bytes);
+        let version = read_version_id(from)?;
+        let context_entries = from.count(Dot::BYTES_MIN)?;
+        from.raw(context_entries * Dot::BYTES_MIN)?;
+        if read_sibling_count(from, version)? != 1 {
+            return Self::in_record(bytes).map(Self::is_visible);
+        }
+        <(Dot, RequestId)>::read(from)?;
+        ContentView::begins_value(from)
+    }
+
     pub(crate) const fn is_visible(self) -> bool {
         self.is_visible
     }
@@ -71,6 +84,7 @@ impl EncodedRecord {
         let bytes = Bytes::from(encode_record(record));
         let seen = RecordSummary::in_record(&bytes);
         debug_assert!(seen.is_ok(), "what is written can be read");
+        debug_assert_eq!(RecordSummary::peek_visible(&bytes), Ok(record.visible().is_some()));
         Self {
             bytes,
             seen: seen.unwrap_or_default(),

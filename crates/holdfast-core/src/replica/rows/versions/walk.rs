@@ -264,7 +264,7 @@ pub(in crate::replica::rows) fn load_walk(
         0,
     );
     let skimmed = walker.skim(&mut loader, rows_max, &mut |_, record| {
-        live += usize::from(until.is_none() && RecordSummary::in_record(record).is_ok_and(RecordSummary::is_visible));
+        live += usize::from(until.is_none() && RecordSummary::peek_visible(record) == Ok(true));
     });
     // The skim has loaded enough if it exhausted the range or found only live rows. Otherwise we run the full walk.
     if !skimmed.is_ok_and(|rows| rows.is_some_and(|rows| rows < rows_max || live == rows)) {
