@@ -18,6 +18,7 @@ use crate::types::erasure::Piece;
 use crate::types::fingerprint::{Digest, Fingerprint, KeyRange, together};
 use crate::types::ids::{NodeId, Partition};
 use crate::types::planted::Planted;
+use crate::types::storage::ReadError;
 use crate::wire::load::Load;
 use crate::wire::message::{RangeRows, Refusal};
 
@@ -153,7 +154,10 @@ pub(crate) fn shared_chunks(
             }
             rows.push((key, digest));
         }
-        if let Some(unread) = walked.rest? {
+        // Damage hides the rest of its segment, but must not hide the segments behind it.
+        if walked.rest != Err(ReadError::Corrupt)
+            && let Some(unread) = walked.rest?
+        {
             rest = Some(unread);
             break;
         }

@@ -3,7 +3,7 @@
 //!
 //! Each node asks about its unswept chunks (`unswept.rs`) once their commit deadline has passed, and about some others
 //! (`recheck.rs`). It asks one home of the key first: a chunk in an object is then swept, because that home notes it when
-//! the object goes. About the rest it asks all homes, and again the next day. A sweep deletes nothing: it notes the
+//! the object goes. About the rest it asks all homes, daily until none names them. A sweep deletes nothing: it notes the
 //! chunks that no home names as garbage, and a collection deletes them after the gate.
 //!
 //! The sweep also aborts uploads that were not completed in time, so that their parts become
@@ -109,7 +109,7 @@ pub(crate) struct SweepOp {
     recheck: Recheck,
     /// The partitions that had chunks to ask about, until their marks are advanced.
     asked_in: BTreeSet<Partition>,
-    /// The chunks of the batch, with their commit deadlines.
+    /// The chunks of the batch that have not been found in an object, with their commit deadlines.
     chunks: Vec<(Partition, ChunkId, u64)>,
     /// Where the walk over uploads continues, which follows that over chunks. `None` when it is
     /// done.
@@ -189,7 +189,7 @@ impl SweepOp {
             return Progress::Until(step.now().after_ms(STEP_MS));
         }
         if is_over {
-            self.settle_batch(step);
+            self.settle_batch(step, &BTreeSet::new());
             self.recheck.finish(step);
             let next_us = step.now().after_ms(step.config().sweep_ms());
             step.gc.next_sweep_us = Some(next_us);
@@ -271,10 +271,14 @@ impl SweepOp {
     }
 
     /// Gives back the chunks that were not found in an object, and advances the marks of the finished partitions.
-    fn settle_batch(&mut self, step: &mut GcStep<'_>) {
-        let open: BTreeSet<PartId> = self.parts.keys().map(|(_, part)| *part).collect();
-        for (partition, id, deadline_ms) in self.chunks.drain(..).filter(|(_, id, _)| open.contains(&id.part)) {
-            step.sweep_later(partition, id, deadline_ms);
+    ///
+    /// Chunks that are noted as garbage get another look only if they can be listed. Among them are all that were deleted in
+    /// the last hour, whose old deadlines would have the next sweep ask about every younger chunk, day after day.
+    fn settle_batch(&mut self, step: &mut GcStep<'_>, noted: &BTreeSet<PartId>) {
+        for (partition, id, deadline_ms) in self.chunks.drain(..) {
+            if !noted.contains(&id.part) || step.unswept(partition).has_room() {
+                step.sweep_later(partition, id, deadline_ms);
+            }
         }
         let unfinished = self.spans.front().map(|span| span.partition);
         for partition in core::mem::take(&mut self.asked_in) {
@@ -287,7 +291,6 @@ impl SweepOp {
     }
 
     fn ask_all_homes(&mut self, step: &mut GcStep<'_>) -> Progress {
-        self.settle_batch(step);
         self.stage = Stage::AskingAllHomes;
         let names = self.parts.keys().flat_map(|name| {
             let homes = homes_to_ask(step, &name.0);
@@ -312,7 +315,7 @@ impl SweepOp {
 
     /// A home cannot answer, so these parts wait for the next sweep.
     fn skip_batch(&mut self, step: &mut GcStep<'_>) -> Progress {
-        self.settle_batch(step);
+        self.settle_batch(step, &BTreeSet::new());
         self.stage = Stage::Finding;
         self.parts.clear();
         self.requests.cancel(step);
@@ -331,9 +334,11 @@ impl SweepOp {
         }
         self.stage = Stage::Finding;
         let parts = core::mem::take(&mut self.parts);
+        let noted = parts.keys().map(|(_, part)| *part).collect();
         if !step.is_planted(Planted::AbandonedKept) {
             step.garbage_mut().note_abandoned(parts);
         }
+        self.settle_batch(step, &noted);
         Progress::Until(step.now().mono_us)
     }
 
@@ -370,6 +375,9 @@ impl Operation<GcLayer> for SweepOp {
             } => {
                 let named = BTreeSet::from_iter(named);
                 self.parts.retain(|(_, part), _| !named.contains(part));
+                if self.stage == Stage::AskingOneHome {
+                    self.chunks.retain(|(_, id, _)| !named.contains(&id.part));
+                }
                 self.advance(step)
             }
             _ => self.skip_batch(step),

@@ -52,6 +52,11 @@ impl Unswept {
         }
     }
 
+    /// Whether one more chunk leaves room for late pieces.
+    pub(super) const fn has_room(&self) -> bool {
+        self.listed.len() < LISTED_MAX / 2
+    }
+
     pub(super) fn merge(&mut self, other: &Self) {
         self.from_ms = self.from_ms.min(other.from_ms);
         other

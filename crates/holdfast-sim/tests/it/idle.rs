@@ -200,6 +200,18 @@ fn a_piece_that_is_written_after_its_deadline_is_swept_despite_a_restart() {
     });
 }
 
+/// The first sweep meets many old chunks of which nothing is left the next day.
+#[test]
+fn old_garbage_does_not_make_the_next_sweep_ask_about_younger_chunks() {
+    let layout = Layout::new((1..=3).map(member).collect(), 0);
+    let mut cluster = swept(layout, Some(Planted::SweptNeverRechecked), short_days, 0);
+    (0..100).for_each(|part| write_chunk(&mut cluster, part));
+    (100..200).for_each(|part| put_small_and_large(&mut cluster, part));
+    cluster.pass_ms(DAY_MS * 5 / 4);
+    assert_eq!((holders(&cluster, 99), holders(&cluster, 100)), (0, 3));
+    assert_eq!(cluster.work_in_ms(DAY_MS).questions, 0);
+}
+
 #[test]
 fn a_chunk_is_swept_once_all_its_homes_can_answer() {
     let (mut cluster, ()) = three_nodes(Some(Planted::SweptNeverRechecked));

@@ -88,6 +88,8 @@ pub struct MemoryStore {
     pieces: BTreeMap<PieceId, MemoryPiece>,
     operations: VecDeque<(ChunkToken, Operation)>,
     changed_entries: BTreeMap<ChunkToken, Vec<IndexEntry>>,
+    /// A chunk whose index entry cannot be read, and the error of each list that meets it.
+    pub unreadable_entry: Option<(ChunkId, ReadError)>,
     /// Clones share the counts.
     reads: Arc<ReadCounts>,
     /// `None`: [`BLOCK_BYTES`].
@@ -250,6 +252,9 @@ impl Storage for MemoryStore {
     ) -> Result<Vec<StoredChunk>, ReadError> {
         let chunks = self.list_chunks(partition, after, count_max);
         self.reads.chunks.fetch_add(chunks.len() as u64, Ordering::Relaxed);
-        Ok(chunks)
+        let failure = self
+            .unreadable_entry
+            .filter(|(id, _)| chunks.iter().any(|chunk| chunk.header.id == *id));
+        failure.map_or(Ok(chunks), |(_, error)| Err(error))
     }
 }

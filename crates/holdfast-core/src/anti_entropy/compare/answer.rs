@@ -13,6 +13,7 @@ use crate::replica::step::Step;
 use crate::types::fingerprint::{Digest, Fingerprint, KeyRange, SEGMENT_ROWS_MAX, together};
 use crate::types::ids::NodeId;
 use crate::types::place::after_key;
+use crate::wire::EVIDENCE_LEVEL;
 use crate::wire::load::Load;
 use crate::wire::message::{Comparison, ComparisonSubject, RangeRows, Refusal};
 
@@ -85,7 +86,7 @@ pub(crate) fn load_for_answer(
 }
 
 fn load_for_chunk_answer(step: &ReplicaStep<'_>, peer: NodeId, range: &KeyRange, theirs: Fingerprint) -> Load {
-    if known_shared_chunks(step, peer, range) == Some(theirs) {
+    if known_shared_chunks(step, peer, range) == Some(theirs) || split_at_unread(step, peer, range).is_some() {
         return Load::NONE;
     }
     let unread = segments_to_read(step, peer, range, true);
@@ -132,7 +133,10 @@ pub(crate) fn serve_compare(
         }
         let unread = segments_to_read(step, peer, range, true);
         if !unread.is_empty() {
-            step.chunks_mut().read_segments(&unread);
+            // Other comparisons read the same segments. If they always came first, this request would get no answer.
+            if split_at_unread(step, peer, range).is_none() {
+                step.chunks_mut().read_segments(&unread);
+            }
             return split_at_unread(step, peer, range).map(Ok);
         }
     }
@@ -142,7 +146,12 @@ pub(crate) fn serve_compare(
 /// The peer would not wait until this node has read the sums of a long range. So the answer splits off what is still
 /// unread and marks it as unknown, which makes the peer ask again.
 fn split_at_unread(step: &ReplicaStep<'_>, peer: NodeId, range: &KeyRange) -> Option<Comparison> {
-    let end = segments_to_read(step, peer, range, true).first()?.start_key();
+    let mut unread = *segments_to_read(step, peer, range, true).first()?;
+    // An earlier release would read the rest of the partition again after each split within it.
+    if !step.membership().is_known_to_have(peer, EVIDENCE_LEVEL) {
+        unread.after = None;
+    }
+    let end = unread.start_key();
     let read = (end > range.from).then(|| KeyRange::new(range.from.clone(), end))?;
     let sum = known_shared_chunks(step, peer, &read).unwrap_or(Fingerprint::UNKNOWN);
     Some(Comparison::Pieces(alloc::vec![

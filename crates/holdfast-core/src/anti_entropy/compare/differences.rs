@@ -102,8 +102,10 @@ impl CompareOp {
                 self.pending
                     .push((KeyRange::new(cut.to.clone(), range.to.clone()), None));
             }
-            self.is_partial |=
-                what == ComparisonSubject::Chunks && rows.as_ref().is_err_and(|why| *why != Refusal::Damaged);
+            if what == ComparisonSubject::Chunks && rows.is_err() {
+                // The parts of the range that the disk can read are still compared.
+                self.is_partial |= !self.split(step, range);
+            }
             rows.map(|range| range.rows.into_iter().collect()).unwrap_or_default()
         };
         self.note_missing(step, what, &own, &theirs);

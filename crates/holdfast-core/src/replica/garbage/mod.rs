@@ -65,6 +65,12 @@ pub(super) fn dropped_sibling_key(place: &Place, dot: Dot) -> Vec<u8> {
     garbage_key(place, LEFT_BY_SIBLING, &place.body_key(dot)[place.row_key().len()..])
 }
 
+/// The chunks that the note of an abandoned part names, and then its bytes.
+fn extent(body: &GarbageBody) -> Option<(u64, u64)> {
+    let part = body.manifest.parts.first()?;
+    Some((part.size.div_ceil(part.chunk_bytes.max(1).into()), part.size))
+}
+
 /// Writes, lists and removes the notes of garbage.
 pub(crate) struct Garbage<'a> {
     pub(super) layouts: Layouts<'a>,
@@ -123,8 +129,8 @@ impl Garbage<'_> {
             let key = abandoned_key(&place, id);
             let known = self.io().storage.get(Space::Dead, &key).ok().flatten();
             match known.and_then(|row| decode_garbage(row).ok()) {
-                // An earlier sweep found fewer chunks of this part.
-                Some(known) if known.bytes() < body.bytes() => self.replace_note(key, &known, &body, &mut batch),
+                // An earlier batch of a sweep found fewer chunks of this part.
+                Some(known) if extent(&known) < extent(&body) => self.replace_note(key, &known, &body, &mut batch),
                 Some(_) => {}
                 None => self.put_note(key, &body, &mut batch),
             }

@@ -5,7 +5,7 @@ use holdfast_core::layout::Layout;
 use holdfast_core::types::garbage::{ChunkRange, GcRequest};
 use holdfast_core::types::ids::{ChunkId, PartId, Partition};
 use holdfast_core::types::planted::Planted;
-use holdfast_core::types::storage::{ChunkToken, Storage};
+use holdfast_core::types::storage::{ChunkToken, ReadError, Storage};
 use holdfast_core::wire::message::{Message, OpId};
 use holdfast_core::wire::request::{Answer, Request, WriteChunk};
 use holdfast_sim::hard_disk::input_of;
@@ -166,4 +166,22 @@ fn a_scrub_replaces_and_reports_a_sum_that_hides_a_missing_chunk() {
     cluster.pass_ms(COMPARED_MS);
     assert!(cluster.nodes[1].1.has_chunk(Partition(0), id(3, 0)));
     assert_eq!(cluster.nodes[1].0.disk_health().fingerprints_wrong, 1);
+}
+
+#[test]
+fn an_entry_that_fails_after_its_sum_was_read_hides_only_its_segment() {
+    for error in [ReadError::Corrupt, ReadError::Io] {
+        let mut cluster = holding(None, 2_000, |_, _| true);
+        cluster.pass_ms(COMPARED_MS);
+        cluster.nodes[0].1.unreadable_entry = Some((id(700, 0), error));
+        let all = (0..2_000).map(|part| (Partition(0), id(part, 0))).collect();
+        cluster.nodes[1].1.remove_chunks(ChunkToken(0), all);
+        cluster.restart(1);
+        cluster.pass_ms(COMPARED_MS);
+        assert!(
+            (0..512)
+                .chain(1_024..2_000)
+                .all(|part| cluster.nodes[1].1.has_chunk(Partition(0), id(part, 0)))
+        );
+    }
 }
