@@ -30,7 +30,7 @@ struct Delivered {
     run: Option<u64>,
     /// The members that were seen without hints.
     hints_of: BTreeSet<NodeId>,
-    /// This node was without awaited strays after all of those hints, which can turn into strays.
+    /// This node was without strays after all of those hints, which can turn into strays.
     own_strays: bool,
 }
 
@@ -78,7 +78,9 @@ impl Delivered {
         );
         self.hints_of
             .extend(members.filter(|node| is_heard(*node) && !holders.contains(node)));
-        self.own_strays = self.blocker(step).is_none();
+        // That no home awaits a stray may be the finding of a pass before the loss, so only an empty worklist counts.
+        let has_no_old_strays = self.own_strays || step.chunks().pieces().strays.count == 0;
+        self.own_strays = has_no_old_strays && self.blocker(step).is_none();
     }
 }
 

@@ -51,9 +51,13 @@ pub(crate) struct ChunkWalk {
 }
 
 impl ChunkWalk {
-    /// A walk whose pages have up to `count_max` chunks.
-    pub(crate) fn new(step: &ReplicaStep<'_>, count_max: usize) -> Self {
-        let (layout, takes_turns) = (step.layout(), !step.is_planted(Planted::PartitionsWalkedInOrder));
+    /// A walk whose pages have up to `count_max` chunks. One that only counts goes in the order of the index, which
+    /// spares all members the seeks.
+    pub(crate) fn new(step: &ReplicaStep<'_>, count_max: usize, only_counts: bool) -> Self {
+        let (layout, takes_turns) = (
+            step.layout(),
+            !only_counts && !step.is_planted(Planted::PartitionsWalkedInOrder),
+        );
         let mut cursors = Vec::from_iter(layout.partitions().map(|partition| (partition, None)));
         if takes_turns {
             let mut random = SeededRandom::new(step.me().0);

@@ -37,8 +37,12 @@ use crate::wire::piece_message::{MakeOutcome, PieceReply, PieceRequest, WantedPi
 /// The chunks of one page.
 pub(crate) const CHUNKS_MAX: usize = 128;
 
-/// A question is asked this often before its member is left to the next page.
-const QUESTIONS_MAX: u32 = 4;
+/// A question is asked this often before its member is left to the next page. That takes most of a minute, because
+/// clients go first at the member's disk, and one unfinished page repeats a whole walk.
+const QUESTIONS_MAX: u32 = 16;
+
+/// The pause between two questions doubles up to this, in milliseconds.
+const QUESTION_PAUSE_MS_MAX: u64 = 3_000;
 
 /// Pieces that a busy home is asked to make at once, so that it fetches one while it syncs another.
 const WINDOW_MIN: usize = 2;
@@ -218,7 +222,8 @@ impl PieceHandover {
     /// Asks the question of this stage when that is due. Returns whether no further answer is awaited.
     fn has_asked_all(&mut self, step: &mut ReplicaStep<'_>) -> bool {
         if self.questions == 0 || self.wake_us <= step.now().mono_us {
-            (self.questions, self.wake_us) = (self.questions + 1, step.now().after_ms(RESEND_MS << self.questions));
+            let pause_ms = QUESTION_PAUSE_MS_MAX.min(RESEND_MS << self.questions);
+            (self.questions, self.wake_us) = (self.questions + 1, step.now().after_ms(pause_ms));
             for node in self.awaited.clone() {
                 if self.questions > QUESTIONS_MAX || !step.is_up(node) {
                     self.give_up(node);

@@ -188,7 +188,7 @@ impl HandoverOp {
         self.walk = Walk {
             at,
             from: Some(Vec::new()),
-            chunks: ChunkWalk::new(step.replica(), PAGE_ROWS_MAX),
+            chunks: ChunkWalk::new(step.replica(), PAGE_ROWS_MAX, self.left_before.is_none()),
             strays_written: step.layouts().strays_written(),
             begun_us,
             ..Walk::default()

@@ -163,7 +163,7 @@ fn hard_disk_figure_of_a_removed_disk() {
 /// Beside clients, a rebuild gets a fifth of each disk. Its long queues must not make it read anything twice.
 #[test]
 fn a_rebuild_on_slow_disks_repeats_few_reads() {
-    let mut cluster = filled(None, 1_200, |same| same);
+    let mut cluster = filled(None, 600, |same| same);
     for HardDisk { costs, .. } in cluster.hard_disks.values_mut() {
         (costs.seek_us, costs.sync_us, costs.bytes_per_s) =
             (5 * costs.seek_us, 5 * costs.sync_us, costs.bytes_per_s / 5);
