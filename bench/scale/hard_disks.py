@@ -246,8 +246,8 @@ def metadata_device(options: Options) -> Iterator[Figure]:
 def usage_of_metadata(shelf: Shelf, servers: Machines) -> Usage:
     s3.require(servers, "PUT", "/bucket")
     s3.require(servers, "PUT", "/bucket/large", bytes(MIB))
-    # The last fragment may follow the answer.
-    time.sleep(2)
+    # Up to 10 s after a new piece, the store notes on the data disk how far the metadata have come (rule K7).
+    time.sleep(12)
     for disk in shelf.disks:
         disk.drop_page_cache()
     shelf.set_costs(TYPICAL)
