@@ -1,6 +1,6 @@
 //! A hard disk for scripted stories: one arm, which serves one queue with two classes, each in order.
 //!
-//! The model only says when a [`MemoryStore`] completes what its node has asked for. As in the real store, all
+//! The model only says when a [`MemoryStore`] completes what its node has asked for. As in the real store,
 //! waiting writes of pieces share one sync, and so do all waiting batches of rows.
 //!
 //! **Weak**: every seek takes the same time, no body is cached, and the queue has no limit.
@@ -13,6 +13,9 @@ use holdfast_core::types::storage::{ChunkToken, Storage, WriteSeq};
 use holdfast_core::wire::load::LoadToken;
 use holdfast_store::MemoryStore;
 use holdfast_store::memory::{ChunkAccess, ChunkFault, StoreEvent};
+
+/// The real store syncs after 32 MiB, which a hard disk writes about so many times a second.
+const GROUPS_PER_S: u64 = 5;
 
 #[derive(Clone, Copy, Debug)]
 pub struct DiskCosts {
@@ -57,6 +60,13 @@ impl Job {
             Self::Chunk(token, _) => token.class(),
             Self::Load(token) => token.class(),
             Self::Sync(_) => DiskClass::Client,
+        }
+    }
+
+    const fn written_bytes(self) -> u64 {
+        match self {
+            Self::Chunk(_, ChunkAccess::Write(bytes)) => bytes,
+            _ => 0,
         }
     }
 
@@ -143,8 +153,15 @@ impl HardDisk {
         let at = self.queue.iter().position(is_due).unwrap_or(0);
         let Some(first) = self.queue.remove(at) else { return };
         let mut jobs = vec![first];
-        jobs.extend(self.queue.iter().filter(|job| first.shares_sync_with(**job)));
-        self.queue.retain(|job| !first.shares_sync_with(*job));
+        let mut group_bytes = first.written_bytes();
+        self.queue.retain(|job| {
+            let joins = first.shares_sync_with(*job) && group_bytes * GROUPS_PER_S < self.costs.bytes_per_s;
+            if joins {
+                group_bytes += job.written_bytes();
+                jobs.push(*job);
+            }
+            !joins
+        });
         let (mut read_bytes, mut written_bytes) = (0, 0);
         for job in &jobs {
             match job {

@@ -25,7 +25,7 @@ use crate::types::ids::NodeId;
 use crate::types::invariant::invariant;
 use crate::types::planted::Planted;
 use crate::types::quorum::Vote;
-use crate::types::response_times::DiskWork;
+use crate::types::response_times::{DiskWork, OUTLIER_FACTOR};
 use crate::types::storage::ChunkHeader;
 use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::operation::{Operation, Progress};
@@ -50,6 +50,8 @@ pub(crate) struct WriteStripeOp {
     fragments: Vec<PieceBody>,
     /// When the homes that have not answered are sent their fragments again.
     resend_us: u64,
+    /// The longest time that a holder has taken to confirm its fragment.
+    slowest_us: Option<u64>,
     /// Congested disks are waited for until then.
     patient_until_us: u64,
     deadline_us: u64,
@@ -126,6 +128,7 @@ impl WriteStripeOp {
             fragments: Vec::new(),
             // The copies get at least half of the time.
             resend_us: step.now().after_ms(RESEND_MS.min(u64::from(deadline_ms) / 2)),
+            slowest_us: None,
             patient_until_us: step.now().after_ms(u64::from(deadline_ms) / 2),
             deadline_us: step.now().after_ms(deadline_ms.into()),
             answered: false,
@@ -253,6 +256,14 @@ impl WriteStripeOp {
         }
     }
 
+    /// A sudden load delays all holders before any congestion is measured. Copies would wait for the same disks.
+    fn lags_behind_others(&self, step: &ReplicaStep<'_>, holder: &Holder) -> bool {
+        let outlier_us = self
+            .slowest_us
+            .map_or(u64::MAX, |took_us| holder.asked_us + OUTLIER_FACTOR * took_us);
+        step.now().mono_us >= outlier_us.min(self.resend_us) || step.is_planted(Planted::FixedTimeouts)
+    }
+
     fn left_ms(&self, step: &ReplicaStep<'_>) -> u32 {
         (self.deadline_us.saturating_sub(step.now().mono_us) / 1_000) as u32
     }
@@ -318,6 +329,7 @@ impl Operation<ReplicaLayer> for WriteStripeOp {
             (Message::WriteChunkReply { result: Ok(()), .. }, holder) => {
                 if let Some(holder) = holder {
                     step.measure(DiskWork::ChunkWrite, from, holder.asked_us);
+                    self.slowest_us = self.slowest_us.max(Some(step.now().mono_us - holder.asked_us));
                 }
                 self.note(step, from, Vote::Yes)
             }
@@ -328,7 +340,7 @@ impl Operation<ReplicaLayer> for WriteStripeOp {
                     ..
                 },
                 Some(holder),
-            ) if step.are_queued(DiskWork::ChunkWrite, &[from], holder.asked_us) => {
+            ) if step.is_queued(DiskWork::ChunkWrite, from, holder.asked_us) => {
                 holder.was_overloaded = true;
                 self.judge(step)
             }
@@ -341,10 +353,10 @@ impl Operation<ReplicaLayer> for WriteStripeOp {
         if !self.fragments.is_empty() {
             for holder in self.holders.iter().filter(|holder| holder.vote == Vote::Asked) {
                 if step.now().mono_us < self.patient_until_us
-                    && step.are_queued(DiskWork::ChunkWrite, &[holder.node], holder.asked_us)
+                    && step.is_queued(DiskWork::ChunkWrite, holder.node, holder.asked_us)
                 {
                     queued.push(holder.node);
-                } else {
+                } else if self.lags_behind_others(step, holder) {
                     step.note_unanswered(&[holder.node], holder.asked_us);
                 }
             }
@@ -358,6 +370,15 @@ impl Operation<ReplicaLayer> for WriteStripeOp {
             return self.judge(step);
         }
         if !self.answered {
+            // A holder that has only now been found unresponsive may still get a stand-in.
+            let seated_before = self.stand_ins.len();
+            if step.now().mono_us < self.patient_until_us
+                && self.seat_stand_ins(step)
+                && self.stand_ins.len() > seated_before
+            {
+                self.resend_us = step.now().after_ms(RESEND_MS).min(self.patient_until_us);
+                return self.judge(step);
+            }
             return self.fall_back(step);
         }
         if step.now().mono_us >= self.deadline_us {

@@ -385,7 +385,7 @@ where
         let (mut asked, mut expected) = (self.tally.asked(), self.tally.clone());
         // Stand-ins get at least half of the time.
         if step.now().mono_us < self.begun_us.midpoint(self.deadline_us) {
-            asked.retain(|node| !step.are_queued(DiskWork::ChunkWrite, &[*node], self.begun_us));
+            step.remove_queued(DiskWork::ChunkWrite, &mut asked, self.begun_us);
         }
         asked.iter().for_each(|late| expected.set(*late, Vote::Down));
         step.note_unanswered(&asked, self.begun_us);

@@ -67,7 +67,7 @@ impl MissedHomes {
                 if is_overdue
                     && !is_ending
                     && !step.is_unresponsive(*home)
-                    && step.are_queued(DiskWork::RecordWrite, &[*home], asked_us) =>
+                    && step.is_queued(DiskWork::RecordWrite, *home, asked_us) =>
             {
                 false
             }
@@ -203,7 +203,7 @@ impl Operation<CoordinatorLayer> for LeaveHintsOp {
     }
 
     fn timer(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
-        if step.are_queued(DiskWork::RecordWrite, &self.tally.asked(), self.begun_us) {
+        if step.remove_queued(DiskWork::RecordWrite, &mut self.tally.asked(), self.begun_us) {
             self.replace_us = self.replace_us.max(step.now().after_ms(RESEND_MS));
         } else if step.now().mono_us >= self.replace_us {
             self.stand_ins

@@ -252,14 +252,17 @@ pub(crate) trait Step<'a> {
         self.response_times(work).measure(node, asked_us, now_us);
     }
 
-    /// Whether these members are late only because all disks are congested, so that no other should be asked (rule Q2).
-    fn are_queued(&mut self, work: DiskWork, nodes: &[NodeId], asked_us: u64) -> bool {
+    /// Whether a member is late only because all disks are congested, so that no other should be asked (rule Q2).
+    fn is_queued(&mut self, work: DiskWork, node: NodeId, asked_us: u64) -> bool {
         let now_us = self.now().mono_us;
-        !nodes.is_empty()
-            && !self.is_planted(Planted::FixedTimeouts)
-            && nodes
-                .iter()
-                .all(|node| self.response_times(work).is_queued(*node, asked_us, now_us))
+        !self.is_planted(Planted::FixedTimeouts) && self.response_times(work).is_queued(node, asked_us, now_us)
+    }
+
+    /// Removes the members that are only queued. Returns whether there were some, and no others.
+    fn remove_queued(&mut self, work: DiskWork, late: &mut Vec<NodeId>, asked_us: u64) -> bool {
+        let was_empty = late.is_empty();
+        late.retain(|node| !self.is_queued(work, *node, asked_us));
+        late.is_empty() && !was_empty
     }
 
     fn distance_to(&self, node: NodeId) -> Distance {

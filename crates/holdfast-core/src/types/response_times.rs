@@ -13,11 +13,12 @@ use alloc::vec::Vec;
 
 use crate::types::ids::NodeId;
 
-/// A member's response time is forgotten when it has not been measured for this long, in microseconds.
+/// A member's response time is forgotten when it has not been measured for this long, in microseconds, and for twice
+/// that response time.
 const FORGOTTEN_AFTER_US: u64 = 5_000_000;
 
 /// A request is an outlier after this multiple of the usual time, or at the latest so much later than usual.
-const OUTLIER_FACTOR: u64 = 4;
+pub(crate) const OUTLIER_FACTOR: u64 = 4;
 const OUTLIER_EXCESS_US: u64 = 4_000_000;
 
 /// The same for a member that still answers other requests, but is too slow to be of use. Under full load, the queue of
@@ -117,8 +118,8 @@ impl WorkTimes {
         } else {
             self.congested_answers.saturating_sub(1)
         };
-        member.forgotten_us = now_us + FORGOTTEN_AFTER_US;
-        self.forgotten_us = member.forgotten_us;
+        member.forgotten_us = now_us + FORGOTTEN_AFTER_US.max(2 * member.average_us);
+        self.forgotten_us = self.forgotten_us.max(member.forgotten_us);
         self.hedge_debt = self.hedge_debt.saturating_sub(1);
     }
 

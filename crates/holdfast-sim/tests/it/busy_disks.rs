@@ -250,7 +250,7 @@ fn puts_on_congested_disks_leave_hints_only_for_a_disk_that_hangs() {
         hints.get()
     };
     let [new, old, hung] = [hints(None, false), hints(OLD, false), hints(None, true)];
-    assert!(20 * new < old && hung > new + 20);
+    assert!(20 * new < old && hung > new + 20 && hung <= hints(OLD, true));
 }
 
 /// A cluster, the first home of chunk 0, and a node that is no home of it.

@@ -208,6 +208,11 @@ impl Gather {
 
     fn note_overdue_reads(&mut self, step: &mut ReplicaStep<'_>) {
         let (now_us, slow_count) = (step.now().mono_us, self.slow.len());
+        // The read of a slow member is sent again only if the next plan still needs it.
+        let resend_after_us = self.timeout_us() * RESEND_AFTER_HEDGES;
+        self.reads.retain(|read| {
+            read.answer.is_some() || !self.slow.contains(&read.fetch.node) || now_us < read.sent_us + resend_after_us
+        });
         for at in 0..self.reads.len() {
             let read = &self.reads[at];
             if read.answer.is_some() || now_us < self.due_us(read) {

@@ -536,7 +536,7 @@ impl Operation<CoordinatorLayer> for GetOp {
         if !self.asks_others {
             // This node's disk is slow, so one more home is asked in its place, unless all disks are.
             self.hedges += 1;
-            let is_queued = step.are_queued(DiskWork::RecordRead, &[step.me()], self.begun_us);
+            let is_queued = step.is_queued(DiskWork::RecordRead, step.me(), self.begun_us);
             self.ask_needed(step, usize::from(self.loading == Some(OwnRead::Copy) && !is_queued));
             return self.ask_others(step);
         }
@@ -551,7 +551,7 @@ impl Operation<CoordinatorLayer> for GetOp {
         // more.
         self.hedges += 1;
         let mut asked = self.tally.asked();
-        if step.are_queued(DiskWork::RecordRead, &asked, self.asked_us) {
+        if step.remove_queued(DiskWork::RecordRead, &mut asked, self.asked_us) {
             return self.next_wake(step);
         }
         let beyond = asked.len();

@@ -527,11 +527,11 @@ impl Operation<CoordinatorLayer> for ListOp {
         if step.now().mono_us >= self.deadline_us {
             return self.fail(step, timed_out_read(self.needed(step) as u8, 0));
         }
-        let asked = Vec::from_iter(self.asked.keys().copied());
-        if step.are_queued(DiskWork::Listing, &asked, self.asked_us) {
+        let mut late = Vec::from_iter(self.asked.keys().copied());
+        if step.remove_queued(DiskWork::Listing, &mut late, self.asked_us) {
             return self.next_wake(step);
         }
-        match self.asked.pop_first() {
+        match late.first().and_then(|node| self.asked.remove_entry(node)) {
             Some((slow, fetches)) => {
                 if slow != step.me() {
                     step.note_unanswered(&[slow], self.asked_us);

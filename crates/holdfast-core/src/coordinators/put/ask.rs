@@ -104,11 +104,10 @@ impl PutOp {
     /// A slow home is not down, but the client does not wait for it unless a stand-in would be as slow (rule Q2).
     pub(super) fn replace_late(&mut self, step: &mut CoordinatorStep<'_>) {
         let mut late = self.pass.tally.asked();
-        let is_any_asked = !late.is_empty();
-        late.retain(|node| !step.are_queued(DiskWork::RecordWrite, &[*node], self.pass.asked_us));
+        let are_all_queued = step.remove_queued(DiskWork::RecordWrite, &mut late, self.pass.asked_us);
         step.note_unanswered(&late, self.pass.asked_us);
         if !self.is_answered() && self.pass.tally.verdict() == QuorumState::Pending {
-            if !late.is_empty() || !is_any_asked {
+            if !are_all_queued {
                 self.ask_stand_ins(step, Vote::Asked);
                 self.replace_overdue(step);
             }

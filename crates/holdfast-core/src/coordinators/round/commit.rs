@@ -202,8 +202,10 @@ impl Operation<CoordinatorLayer> for CommitOp {
     }
 
     fn timer(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
-        if self.missed.is_some() && !step.are_queued(DiskWork::RecordWrite, &self.tally.asked(), self.begun_us) {
-            step.note_unanswered(&self.tally.asked(), self.begun_us);
+        if self.missed.is_some() {
+            let mut late = self.tally.asked();
+            step.remove_queued(DiskWork::RecordWrite, &mut late, self.begun_us);
+            step.note_unanswered(&late, self.begun_us);
         }
         self.send(step);
         self.judge(step)

@@ -88,7 +88,8 @@ impl DiskPace {
 pub(super) struct StreamWindow {
     initial_bytes: usize,
     wanted_bytes: usize,
-    grown: Option<Arc<()>>,
+    /// The window's claim to a share of [`GROWN_BYTES_MAX`], and when its stream last had to wait.
+    grown: Option<(Arc<()>, Instant)>,
 }
 
 impl StreamWindow {
@@ -102,11 +103,12 @@ impl StreamWindow {
 
     /// Notes how long the stream has waited for its oldest request.
     pub(super) fn note_wait(&mut self, pace: &DiskPace, waited: Duration) {
-        if waited >= KEEPS_UP {
-            self.wanted_bytes = self.initial_bytes;
-        } else if waited >= STALL {
+        if (STALL..KEEPS_UP).contains(&waited) {
             self.wanted_bytes = (2 * self.wanted_bytes).min(GROWN_BYTES_MAX);
-            self.grown.get_or_insert_with(|| pace.grown.clone());
+            self.grown = Some((pace.grown.clone(), Instant::now()));
+        } else if waited >= KEEPS_UP || !is_within(self.grown.as_ref().map(|(_, stalled)| *stalled), REMEMBERED) {
+            // The disks or the client limit this stream, so it leaves its share to others.
+            *self = Self::new(self.initial_bytes);
         }
     }
 
