@@ -373,6 +373,24 @@ fn two_homes_that_return_wait_for_those_that_have_the_write() {
     }
 }
 
+/// A stand-in that had just restarted left out its own hint (rule S1), and gave up on the only other holder within milliseconds.
+#[test]
+fn a_slow_home_is_waited_for_by_a_stand_in_that_abstains() {
+    holds_only_without(Planted::AbsentStandInIgnored, five_nodes, |cluster, [a, b, c, d, e]| {
+        [a, b, e].into_iter().for_each(|away| cluster.isolate(away));
+        must_put(cluster, 1, c, sloppy_value("new", 2));
+        stall_catching_up(cluster);
+        start(cluster, &[a, b, e], &[c, d]);
+        cluster.restart_alone(d);
+        cluster.hold(c, d);
+        [a, b, c, e].into_iter().for_each(|other| cluster.join(d, other));
+        cluster.begin(2, d, get(settings(2)));
+        cluster.pass_ms(1_000);
+        cluster.release(c, d);
+        shown(cluster.answer()) == "new"
+    });
+}
+
 /// Stand-ins that were down did not count as silent, so the read gave up on the only other holder within milliseconds.
 #[test]
 fn a_slow_home_is_waited_for_if_the_stand_ins_are_down() {

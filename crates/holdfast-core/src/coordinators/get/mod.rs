@@ -83,6 +83,8 @@ pub(crate) struct GetOp {
     asked_for_all: bool,
     /// This node's copy must not count: see [`Self::without_own_copy`].
     skips_own: bool,
+    /// This node holds hints for the partition, but abstains or cannot read the key's.
+    lacks_own_hint: bool,
     /// What is being loaded from this node's disk.
     loading: Option<OwnRead>,
     /// Other nodes are asked. They are not while the own copy may still be loaded in time.
@@ -134,6 +136,7 @@ impl GetOp {
             hedges: 0,
             asked_for_all: false,
             skips_own: false,
+            lacks_own_hint: false,
             loading: None,
             asks_others: false,
             versions: seeks_current.then(VersionsAsked::default),

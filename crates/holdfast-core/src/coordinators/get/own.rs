@@ -44,6 +44,7 @@ impl GetOp {
     pub(super) fn read_own_hint(&mut self, step: &mut CoordinatorStep<'_>) {
         let me = step.me();
         if !step.disk().trust().is_confirmed() && !step.disk().reads_in_half() {
+            self.lacks_own_hint = true;
             return self.tally.set(me, Vote::Down);
         }
         if self.versions.is_some() {
@@ -76,6 +77,7 @@ impl GetOp {
             }
             Err(error) => {
                 self.refusal = Some(error.into());
+                self.lacks_own_hint = self.tally.get(me).is_none();
                 self.tally.set(me, Vote::No);
             }
         }

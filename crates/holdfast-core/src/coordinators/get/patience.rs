@@ -6,6 +6,7 @@ use crate::coordinators::hint_holders::absent_stand_ins;
 use crate::membership::READ_PATIENCE_US;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
+use crate::types::planted::Planted;
 use crate::types::quorum::Vote;
 
 impl GetOp {
@@ -32,6 +33,7 @@ impl GetOp {
     /// How many members that may have a newer write will not answer.
     fn unavailable_count(&self, step: &CoordinatorStep<'_>) -> usize {
         let stand_ins = absent_stand_ins(step, &self.settings, self.place.partition) + self.holders.refused_count(step);
-        self.tally.count(Vote::Down) + self.tally.count(Vote::No) + stand_ins
+        let own = usize::from(self.lacks_own_hint && !step.is_planted(Planted::AbsentStandInIgnored));
+        self.tally.count(Vote::Down) + self.tally.count(Vote::No) + stand_ins + own
     }
 }
