@@ -97,8 +97,8 @@ impl RefillDeliveries {
             .by_refilling
             .get(&peer)
             .filter(|delivered| delivered.run == run_of(step, peer));
-        delivered.unwrap_or(&Delivered::default()).blocker(step).is_some()
-            && !step.is_planted(Planted::RefillSkipsUndelivered)
+        let is_blocked = delivered.unwrap_or(&Delivered::default()).blocker(step).is_some();
+        (is_blocked || step.layouts().may_hold_unconverted()) && !step.is_planted(Planted::RefillSkipsUndelivered)
     }
 
     /// Notes who is without hints, if a sample is due. Returns whether it was.

@@ -141,6 +141,12 @@ impl Layouts<'_> {
             && !(layout.is_joint() || layout.is_moving_chunks() || self.state.have_homes_changed)
     }
 
+    /// Whether this node may hold pieces of the code before a conversion's step. No comparison covers those, and they
+    /// need not be on the worklist of strays, so a refill must wait for their handover (rule E8).
+    pub(crate) fn may_hold_unconverted(&self) -> bool {
+        self.layout().has_conversion_step() && self.state.handover != HandoverStage::Done
+    }
+
     /// How often this node has written a row or chunk of which it is no home.
     pub(crate) const fn strays_written(&self) -> u64 {
         self.state.strays_written

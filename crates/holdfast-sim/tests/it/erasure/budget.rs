@@ -6,10 +6,11 @@ use holdfast_core::types::erasure::Code;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::message::Message;
+use holdfast_core::wire::piece_message::PieceRequest;
 
 use super::one_chunk::{
-    PARTITION, body, chunk, coded, comparing_with, configure, copied, destroy, edit, erase, happens, is_at_rest,
-    is_make, on_hosts, survives, wait_for_layout, write, write_as, write_copies,
+    PARTITION, body, chunk, coded, comparing_with, configure, convert, copied, destroy, edit, erase, happens,
+    is_at_rest, is_make, on_hosts, piece_request, survives, wait_for_layout, write, write_as, write_copies,
 };
 use crate::members::{MINUTE_MS, edits, replace, wait_minutes};
 use crate::one_key::register_bucket;
@@ -299,6 +300,23 @@ fn a_refill_waits_for_a_stray() {
             write_copies(cluster, a);
             stop_deliveries(cluster);
             erase(cluster, c);
+            counts_until_delivery(cluster, a)
+        },
+    );
+}
+
+/// Seed 9901056: comparisons skipped the fragments of the old code, so the refill ended with only k of them left.
+#[test]
+fn a_refill_waits_for_a_stripe_that_is_not_converted_yet() {
+    holds_only_without(
+        Planted::RefillSkipsUndelivered,
+        comparing_with::<2, 1, 4>,
+        |cluster, [a, ..]| {
+            write(cluster, a);
+            // Reads are lost as well, or the other holders would make their new fragments, and compare those.
+            cluster.loses =
+                |_, _, message| piece_request(message).is_some_and(|ask| !matches!(ask, PieceRequest::Compared));
+            convert(cluster, a, 3, 1);
             counts_until_delivery(cluster, a)
         },
     );
