@@ -49,6 +49,10 @@ pub(crate) struct ChunkRepairs {
 }
 
 impl ChunkRepairs {
+    pub(super) fn has_room(&self) -> bool {
+        self.in_flight.len() < CHUNK_REPAIRS_MAX
+    }
+
     fn is_due(&self, now_us: u64, chunk: ChunkId) -> bool {
         self.not_before_us.get(&chunk).is_none_or(|time| *time <= now_us)
     }
@@ -56,7 +60,7 @@ impl ChunkRepairs {
     /// Begins with a chunk, unless it is being repaired, has failed lately, or too many others are
     /// being repaired. Returns whether it has begun.
     fn begin(&mut self, now_us: u64, not_before_us: u64, chunk: ChunkId) -> bool {
-        if self.in_flight.len() >= CHUNK_REPAIRS_MAX || !self.is_due(now_us, chunk) {
+        if !self.has_room() || !self.is_due(now_us, chunk) {
             return false;
         }
         if self.not_before_us.len() >= RETRY_TIMES_MAX {
@@ -71,7 +75,7 @@ impl ChunkRepairs {
 
     /// The same for a repair on demand, which does not wait until the chunk may be tried again.
     fn begin_on_demand(&mut self, not_before_us: u64, chunk: ChunkId) -> bool {
-        if self.in_flight.len() >= CHUNK_REPAIRS_MAX || !self.in_flight.insert(chunk) {
+        if !self.has_room() || !self.in_flight.insert(chunk) {
             return false;
         }
         if self.not_before_us.len() < RETRY_TIMES_MAX {

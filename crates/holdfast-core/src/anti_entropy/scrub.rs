@@ -248,6 +248,10 @@ impl ScrubOp {
             self.to_repair = Some(header);
             return Progress::Until(step.now().after_ms(REPAIR_WAIT_MS));
         }
+        // Suspects come in bursts, and damage that finds no room for its repair would wait for the next scrub.
+        if !self.suspects.is_empty() && !step.anti_entropy.chunk_repairs.has_room() {
+            return Progress::Until(step.now().after_ms(REPAIR_WAIT_MS));
+        }
         if let Some((header, piece)) = self.suspects.pop() {
             return self.read_piece(step, header, piece);
         }

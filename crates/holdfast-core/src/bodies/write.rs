@@ -24,6 +24,7 @@ use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::step::{About, Step};
 use crate::stand_ins::{StandIns, unresponsive_and_needed};
 use crate::types::bucket::BucketSettings;
+use crate::types::disk_class::DiskClass;
 use crate::types::erasure::{Code, Piece};
 use crate::types::ids::NodeId;
 use crate::types::invariant::invariant;
@@ -440,6 +441,13 @@ pub(crate) fn serve_chunk_write(
     body: Bytes,
     stands_for: &[NodeId],
 ) {
+    // A background write is sent again while it waits for its turn, and each duplicate would read the stored chunk.
+    if step.io().class == DiskClass::Background
+        && step.chunks().is_serving(from, op)
+        && step.chunks().is_changing(header.id)
+    {
+        return;
+    }
     let refusal = if let Some(refusal) = write_refusal(step) {
         refusal
     } else if stands_for.is_empty() {

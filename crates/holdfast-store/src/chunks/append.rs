@@ -319,12 +319,7 @@ impl ChunkAppender {
         order.begin(&[(piece.header.partition, piece.header.id)]);
         let appender = Arc::clone(self);
         self.checks.submit(token.class(), move |admitted| {
-            let check = || {
-                appender
-                    .disk
-                    .row_queue
-                    .run(token.class(), Lane::Load, || appender.check_stored(token, &piece))
-            };
+            let check = || appender.check_stored(token, &piece);
             let step = admitted.and_then(|()| unless_panicked(check));
             let step = step.unwrap_or(WriteStep::Report(Err(ChunkWriteError::Overloaded)));
             appender.push_job(Job::Checked(token, piece, step));

@@ -32,6 +32,9 @@ pub(crate) struct SegmentFiles {
     /// Chunks whose records are already removed, although the index may still have them.
     pub(super) being_removed: ChunksBeingRemoved,
     pub(super) sums: SegmentSums,
+    /// The records that the scrub has just named in doubtful segments. It reads the bad sectors of many days within
+    /// minutes, so these failures must not count as those of a dying disk (rule K3). Each segment has counted once.
+    pub(super) suspects: Mutex<Vec<(SegmentNumber, u64)>>,
     pub(super) watchdog: Watchdog,
 }
 
@@ -42,6 +45,7 @@ impl SegmentFiles {
             open: Mutex::default(),
             being_removed: ChunksBeingRemoved::default(),
             sums: SegmentSums::default(),
+            suspects: Mutex::default(),
             watchdog,
         }
     }

@@ -241,6 +241,7 @@ fn read_failed(files: &SegmentFiles, location: &ChunkLocation, place: u64, error
     match error.kind() {
         // The index proves that these bytes were durable, so a missing or short file is damage.
         io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof => ReadError::Corrupt,
+        _ if files.suspects.lock().contains(&(location.segment, location.offset)) => ReadError::Io,
         _ => {
             files
                 .watchdog

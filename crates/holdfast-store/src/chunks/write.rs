@@ -11,6 +11,7 @@ use tracing::warn;
 use super::append::ChunkAppender;
 use super::remove::{Removal, RemovalTarget};
 use super::{BODY_BYTES_MAX, OWNER_KEY_BYTES_MAX, read};
+use crate::disk_queue::Lane;
 use crate::piece::{Comparison, NewBody, VerifiedPiece};
 
 #[derive(Debug)]
@@ -55,15 +56,15 @@ impl ChunkAppender {
     /// again, but that is how a damaged one is repaired.
     pub(super) fn check_stored(&self, token: ChunkToken, new: &VerifiedPiece) -> WriteStep {
         let id = new.id();
-        let stored = read::locate(&self.rows, id);
+        let (disk, class) = (&self.disk, token.class());
+        let stored = disk.row_queue.run(class, Lane::Load, || read::locate(&self.rows, id));
         if stored == Ok(None) {
             return WriteStep::Append;
         }
-        let Some(stored) = stored
-            .ok()
-            .flatten()
-            .filter(|stored| read::is_intact(&self.files, stored))
-        else {
+        let Some(stored) = stored.ok().flatten().filter(|stored| {
+            disk.queue
+                .run(class, Lane::Read, || read::is_intact(&self.files, stored))
+        }) else {
             self.changes.mark_unknown(token);
             return WriteStep::Append;
         };

@@ -11,6 +11,7 @@ use holdfast_core::types::place::{Place, partition_of};
 use holdfast_core::types::repair::{RepairOfMemberState, RepairReport, RepairStage};
 use holdfast_core::types::storage::{Batch, Space, Storage, Visit};
 use holdfast_core::wire::request::{Answer, ReadChunk, Request, WriteChunk};
+use holdfast_sim::hard_disk::{DiskCosts, HardDisk};
 
 use crate::small_cluster::{
     COMPARE_EVERY_MS, PARTITION_BITS, SCRUB_EVERY_MS, SmallCluster, key, node_at, put, settings,
@@ -342,6 +343,22 @@ fn a_scrub_continues_after_a_restart_and_repairs_what_lay_ahead() {
         "{report:?}"
     );
     assert!(cluster.nodes[0].1.has_piece(last));
+}
+
+/// A lost segment makes many suspects at once. The scrub read them faster than they were repaired, and most of them
+/// found no room for their repair.
+#[test]
+fn one_scrub_repairs_a_burst_of_damage_from_slow_sources() {
+    let mut cluster = three_with_keys(1);
+    for number in 100..120 {
+        write_chunk(&mut cluster, number);
+        damage_chunk(&mut cluster, 0, number);
+    }
+    for at in [1, 2] {
+        cluster.hard_disks.insert(at, HardDisk::new(DiskCosts::TYPICAL));
+    }
+    cluster.pass_ms(SCRUB_EVERY_MS + SOON_MS);
+    assert!((100..120).all(|number| has_chunk(&cluster, 0, number)));
 }
 
 /// All three nodes at once, as the command line requests it. Each has something that another one

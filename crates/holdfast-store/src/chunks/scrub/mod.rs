@@ -12,6 +12,7 @@
 
 mod scan;
 
+use std::io;
 use std::sync::Arc;
 
 use holdfast_core::types::ids::Partition;
@@ -53,6 +54,7 @@ impl Scrubber {
     /// Takes one step, and waits for the disk meanwhile. A panic ends the scrub.
     pub(crate) fn step(&self, request: ScrubRequest) -> ScrubFindings {
         let mut stage = self.stage.lock();
+        self.files.suspects.lock().clear();
         let present = stage.take().filter(|_| !request.is_first).unwrap_or_else(|| {
             self.files.sums.clear();
             Stage::Summing(IndexPass::new(request.partition_count))
@@ -102,7 +104,12 @@ impl Scrubber {
         match scan.read_next(&self.files, &self.rows, found) {
             Ok(false) => return false,
             Ok(true) => {}
-            Err(error) => warn!(segment, %error, "the scrub cannot read a segment to its end"),
+            Err(error) => {
+                warn!(segment, %error, "the scrub cannot read a segment to its end");
+                if error.kind() != io::ErrorKind::NotFound {
+                    self.files.watchdog.count_failed_read(segment, &error);
+                }
+            }
         }
         if !scan.matches_index(&self.files) {
             info!(
@@ -118,6 +125,7 @@ impl Scrubber {
     fn name_suspects(&self, pass: &mut IndexPass, position: &mut ScrubPosition, found: &mut ScrubFindings) -> bool {
         let is_over = pass.read_page(&self.rows, found, |location, found| {
             if position.doubtful.binary_search(&location.segment.0).is_ok() {
+                self.files.suspects.lock().push((location.segment, location.offset));
                 found.suspects.push((location.header, location.piece));
             }
         });
