@@ -760,6 +760,13 @@ impl SmallCluster {
         self.work
     }
 
+    /// Like [`Self::pass_ms`], but the clock also runs on after the last timer.
+    pub(crate) fn pass_whole_ms(&mut self, time_ms: u64) {
+        let (mono_us, wall_ms) = (self.now.after_ms(time_ms), self.now.wall_ms + time_ms);
+        self.pass_ms(time_ms);
+        (self.now.mono_us, self.now.wall_ms) = (mono_us, wall_ms);
+    }
+
     /// Makes a client's request and returns the answer.
     pub(crate) fn ask(&mut self, at: usize, what: Request) -> Answer {
         self.ask_as(7, at, what)

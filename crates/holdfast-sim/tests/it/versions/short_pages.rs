@@ -44,7 +44,7 @@ fn ask_slowly(cluster: &mut SmallCluster, id: u128, what: Request) -> Answer {
     cluster.delay(questions);
     cluster.feed(roles()[0], Input::Client(ClientToken(1), request));
     loop {
-        cluster.pass_ms(FETCH_MS);
+        cluster.pass_whole_ms(FETCH_MS);
         cluster.delay(|_, _, message| matches!(message, Message::ListReply { .. }));
         cluster.deliver_delayed();
         cluster.delay(questions);
