@@ -28,7 +28,7 @@ const DAY_MS: u64 = 1_000_000;
 const OBJECTS: usize = 3_200;
 const PUTS_AT_ONCE: usize = 100;
 const EXPIRING: &str = "expiring";
-const RULE: &str = "<Rule><Status>Enabled</Status><Prefix></Prefix>\
+const RULE: &str = "<Rule><ID>all</ID><Status>Enabled</Status><Prefix></Prefix>\
     <Expiration><Date>2020-01-01T00:00:00Z</Date></Expiration></Rule>";
 const LIMITED: &str = "limited";
 const QUOTA_OBJECTS: usize = 2_000;
