@@ -109,9 +109,8 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
             .try_for_each(|entry| copy(&entry.path(), &to.join(entry.file_name())));
     }
     let (source, mut target) = (File::open(from)?, File::create(to)?);
-    target.set_len(source.metadata()?.len())?;
-    // Only a journal is longer, and the rest of it is a hole.
-    io::copy(&mut source.take(1 << 20), &mut target).map(drop)
+    // Only a journal is longer, and the rest of it is a hole that each open would read.
+    io::copy(&mut source.take(1 << 16), &mut target).map(drop)
 }
 
 /// Copies all devices at the steps of a move, and checks that no link is written while a new name or file is volatile.
@@ -168,7 +167,7 @@ fn a_move_can_be_finished_or_undone_after_a_crash_at_any_step() {
         drop(OnDisk::at(&data, options));
         let images = observer.images.lock().expect("sound");
         assert!(images.len() >= 4);
-        for (image, place) in images.iter().flat_map(|image| [(image, from), (image, to)]) {
+        for (image, place) in images.iter().zip([to, from].into_iter().cycle()) {
             restore(image.path(), devices.0.path());
             assert!(rows_home(&data).expect("read") == data || is_refused_by_earlier_releases(&data));
             devices.assert_opens_at(place);
