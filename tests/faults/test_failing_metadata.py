@@ -106,3 +106,13 @@ def test_a_device_without_room_takes_no_metadata(rig: Rig) -> None:
     assert [entry.name for entry in rig.flash.iterdir()] == ["lost+found"]
     machine.start(rig.paths)
     rig.assert_recovers()
+
+
+def test_no_disk_moves_its_metadata_to_another_data_disk(rig: Rig, work: Path) -> None:
+    machine, hidden, link = rig.machine, rig.paths[0] / ".metadata", work / "link"
+    machine.stop()
+    hidden.mkdir()
+    link.symlink_to(hidden)
+    machine.launch(rig.paths, f"--metadata={link}")
+    assert machine.launcher.wait(PROGRESS_S_MAX) == 1 and f"lies on the disk of {rig.paths[0]}" in machine.logged()
+    assert list(hidden.iterdir()) == []

@@ -192,6 +192,16 @@ pub(super) fn segment_identity(file: &File) -> io::Result<Option<SegmentIdentity
     Ok(decode_segment_header(&read_up_to(file, 0, 64)?))
 }
 
+/// The identity by the segment's first record, for a segment whose header is damaged. No body can lie there.
+pub(super) fn identity_of_first_record(file: &File, number: SegmentNumber) -> io::Result<Option<SegmentIdentity>> {
+    let bytes = read_up_to(file, SEGMENT_HEADER_BYTES + SALT_OFFSET as u64, size_of::<u64>())?;
+    let Some(salt) = Fields(&bytes).u64() else {
+        return Ok(None);
+    };
+    let identity = SegmentIdentity { number, salt };
+    Ok(read_record(file, SEGMENT_HEADER_BYTES, identity)?.map(|_| identity))
+}
+
 /// Reads the header of the record at an offset.
 pub(super) fn read_record(
     file: &File,

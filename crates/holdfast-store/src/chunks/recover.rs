@@ -15,15 +15,22 @@ use std::fs::{self, File};
 use std::io;
 
 use holdfast_core::types::storage::ReadError;
-use tracing::info;
+use tracing::{info, warn};
 
 use super::append::{entry, seal};
 use super::open_segment::{Tail, reopen};
-use super::record::{SEGMENT_HEADER_BYTES, SegmentIdentity, read_record, read_record_of, segment_identity};
+use super::record::{
+    SEGMENT_HEADER_BYTES, SegmentIdentity, identity_of_first_record, read_record, read_record_of, segment_identity,
+};
 use super::{ALIGNMENT, ChunkLocation, SegmentFiles, SegmentNumber, index, read};
 use crate::disk::{Disk, WhichSync};
 use crate::open_error::OpenError;
 use crate::rows::{Change, KeyspaceId, RowStore};
+use crate::watchdog::is_disk_fault;
+
+/// Unreadable pages that the scan of a full segment skips, so that a bad sector does not prevent the rebuild of an
+/// index. With more, the disk has probably failed, and a seal would hide sound records.
+const UNREADABLE_PAGES_MAX: u32 = 64;
 
 /// Makes index and segments agree, and returns where appending continues.
 pub(crate) fn recover(
@@ -47,7 +54,7 @@ pub(crate) fn recover(
         if sealed.binary_search(&number).is_ok() {
             continue;
         }
-        let Some((identity, end)) = recover_segment(disk, files, rows, number)? else {
+        let Some((identity, end)) = recover_segment(disk, files, rows, number, number.0 < last)? else {
             continue;
         };
         let may_grow = number.0 == last && end < segment_bytes_max;
@@ -69,6 +76,7 @@ fn recover_segment(
     files: &SegmentFiles,
     rows: &RowStore,
     number: SegmentNumber,
+    is_full: bool,
 ) -> Result<Option<(Option<SegmentIdentity>, u64)>, OpenError> {
     let path = files.path(number);
     let scanned = (|| {
@@ -82,11 +90,20 @@ fn recover_segment(
         // Complete records may be in the page cache only, after a killed process or a write that
         // the disk refused.
         disk.drop_page_cache(WhichSync::RecoveredSegment, &path, &file)?;
-        let identity = segment_identity(&file)?.filter(|identity| identity.number == number);
+        let identity = match segment_identity(&file) {
+            Ok(None) | Err(_) if is_full => identity_of_first_record(&file, number)?,
+            read => read?.filter(|identity| identity.number == number),
+        };
         match identity {
-            None => Ok(Some((None, length, Vec::new()))),
+            None => {
+                warn!(
+                    segment = number.0,
+                    "the header of a segment is damaged, so its records cannot be added to the index"
+                );
+                Ok(Some((None, length, Vec::new())))
+            }
             Some(identity) => {
-                let (end, missing) = scan(&file, length, identity, files, rows)?;
+                let (end, missing) = scan(&file, length, identity, files, rows, is_full)?;
                 Ok(Some((Some(identity), end, missing)))
             }
         }
@@ -112,12 +129,22 @@ fn scan(
     identity: SegmentIdentity,
     files: &SegmentFiles,
     rows: &RowStore,
+    is_full: bool,
 ) -> io::Result<(u64, Vec<ChunkLocation>)> {
+    let mut unreadable_pages = 0;
     let mut missing = Vec::new();
     let mut end = SEGMENT_HEADER_BYTES;
     let mut offset = SEGMENT_HEADER_BYTES;
     while offset < length {
-        let record = read_record(file, offset, identity)?.map(|(location, _)| location);
+        let record = match read_record(file, offset, identity) {
+            // The last segment is cut off after its last record, so no record may be overlooked there.
+            Err(error) if is_full && is_disk_fault(&error) && unreadable_pages < UNREADABLE_PAGES_MAX => {
+                warn!(%error, segment = identity.number.0, offset, "an unreadable page of a segment is skipped");
+                unreadable_pages += 1;
+                None
+            }
+            read => read?.map(|(location, _)| location),
+        };
         let counts = match &record {
             None => false,
             Some(location) => match read::locate(rows, location.id()) {

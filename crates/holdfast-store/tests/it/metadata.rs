@@ -109,8 +109,9 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
             .try_for_each(|entry| copy(&entry.path(), &to.join(entry.file_name())));
     }
     let (source, mut target) = (File::open(from)?, File::create(to)?);
-    // Only a journal is longer, and the rest of it is a hole that each open would read.
-    io::copy(&mut source.take(1 << 16), &mut target).map(drop)
+    // The rest of a journal is a hole that each open would read.
+    let bytes_max = if from.ends_with("0.jnl") { 1 << 16 } else { u64::MAX };
+    io::copy(&mut source.take(bytes_max), &mut target).map(drop)
 }
 
 /// Copies all devices at the steps of a move, and checks that no link is written while a new name or file is volatile.
@@ -226,6 +227,22 @@ fn pieces_outlive_a_lost_device() {
         drop(OnDisk::at(&devices.path("data"), options));
         assert_eq!(contents(&mut devices.open(place)), (false, vec![0]));
     }
+}
+
+#[test]
+fn a_damaged_segment_header_hides_no_piece_from_the_rebuild() {
+    let devices = Devices::new("a");
+    let (mut store, (header, body)) = (devices.open("a"), chunk(1, 2 * BLOCK));
+    assert_eq!(store.write_chunk(&header, &body), Ok(()));
+    store.close();
+    let segment = devices.path("data/segments/00000001.seg");
+    let mut bytes = fs::read(&segment).expect("read");
+    bytes[..64].fill(0);
+    fs::write(&segment, bytes).expect("written");
+    fs::remove_dir_all(rows_home(&store.directory).expect("read")).expect("removed");
+    store.options.metadata.repair = Some(Refill);
+    store.open();
+    assert_eq!(contents(&mut store), (false, vec![0, 1]));
 }
 
 #[test]

@@ -50,8 +50,8 @@ fn linked_home(data: &Path) -> io::Result<Option<PathBuf>> {
     rows_home(&store).map(|home| (home != store).then_some(home))
 }
 
-/// Refuses a device that is probably not mounted, or that is the disk of this data directory.
-pub fn check(config: &ServerConfig, data: &Path) -> Result<(), Failure> {
+/// Refuses a device that is probably not mounted, or that is one of the data disks.
+pub fn check(config: &ServerConfig) -> Result<(), Failure> {
     let Some(directory) = directory(config) else {
         return Ok(());
     };
@@ -68,15 +68,30 @@ pub fn check(config: &ServerConfig, data: &Path) -> Result<(), Failure> {
     if device.is_system && entries.is_empty() {
         return Err(refuse("is empty, and lies on the root file system", advice));
     }
-    // The loss of that one disk would take all others along.
-    let is_shared = || {
-        within_timeout(data, |data| FileSystem::of(&std::path::absolute(data)?))
-            .is_ok_and(|own| own.device == device.device)
-    };
-    if matches!(within_timeout(data, linked_home), Ok(None)) && is_shared() {
-        return Err(refuse(&format!("lies on the disk of {}", data.display()), advice));
+    // Only the first use is checked, because a worker must not depend on the other disks at every start.
+    if matches!(within_timeout(directory, holds_rows), Ok(true)) {
+        return Ok(());
+    }
+    for (index, disk) in probe::answers_within(&config.directories, probe::TIMEOUT, disk_of) {
+        // The loss of that one disk would take all others along.
+        if disk.is_some_and(|disk| disk.device == device.device) {
+            let data = config.directories[index].display();
+            return Err(refuse(&format!("lies on the disk of {data}"), advice));
+        }
     }
     Ok(())
+}
+
+fn holds_rows(directory: &Path) -> io::Result<bool> {
+    Ok(std::fs::read_dir(directory)?
+        .flatten()
+        .any(|entry| entry.path().join("rows").exists()))
+}
+
+/// The directory need not exist yet.
+fn disk_of(data: &Path) -> Option<FileSystem> {
+    let path = std::path::absolute(data).ok()?;
+    FileSystem::of(path.ancestors().find(|path| path.exists())?).ok()
 }
 
 /// For `--check`: the disks whose metadata are not found, and the directories on the device that no disk names.

@@ -146,7 +146,7 @@ pub async fn run_node(
     } = setup;
     info!(version = env!("CARGO_PKG_VERSION"), data = %data_dir.path().display(), name = config.name, "Holdfast starts");
     limits.store.log();
-    if let Err(failure) = metadata::check(config, data_dir.path()) {
+    if let Err(failure) = metadata::check(config) {
         return Ok(NodeOutcome::Refused(failure));
     }
     let identity = match NodeIdentity::load(data_dir.path())? {

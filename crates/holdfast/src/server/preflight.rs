@@ -66,12 +66,7 @@ impl Preflight {
     }
 
     pub fn try_metadata(&mut self, config: &ServerConfig) {
-        self.note(
-            config
-                .directories
-                .iter()
-                .try_for_each(|data| metadata::check(config, data)),
-        );
+        self.note(metadata::check(config));
         self.warnings.extend(metadata::warnings(config));
     }
 
