@@ -17,12 +17,10 @@ use holdfast_core::types::disk_class::DiskClass;
 use parking_lot::{Condvar, FairMutex, Mutex};
 
 pub(crate) use share::Lane;
-use share::{AccessId, DiskShare};
+use share::{AccessId, DiskShare, TURN_TIME_MAX};
 
 /// The share grows with time and not by an event, so the first waiter of each lane polls.
 const POLL_INTERVAL: Duration = Duration::from_millis(4);
-/// A job of many accesses queues again after this long.
-const TURN_TIME_MAX: Duration = Duration::from_millis(100);
 
 #[derive(Debug)]
 pub(crate) struct DiskQueue {

@@ -6,6 +6,8 @@
 //! The cost is not the duration, most of which an access may spend behind others in the kernel. It is the larger of
 //! two measures. The busy time that no earlier completion has claimed is exact for one call on a disk with one arm.
 //! An equal part of the time that it shared with other accesses fits a job of many calls.
+//!
+//! **Weak**: that overcharges a job whose calls are shorter than the others, so the share can fall to about a sixth.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -22,6 +24,8 @@ const BACKLOG_MAX: Duration = Duration::from_millis(25);
 const CREDIT_US_MAX: i64 = 25_000;
 /// Limits the pause after a long job to 2.5 s, which the members that wait for an answer tolerate. In microseconds.
 const DEBT_US_MAX: i64 = 500_000;
+/// A removal queues again after this long, and no turn sets its lane back by more.
+pub(super) const TURN_TIME_MAX: Duration = Duration::from_millis(100);
 /// The latest cost makes up one part in this many of the estimate.
 const SMOOTHING: u32 = 4;
 
@@ -58,7 +62,8 @@ struct LaneState {
     is_waiting: bool,
     running_count: usize,
     estimate: Duration,
-    last_begun: AccessId,
+    /// When its next turn is due in [`DiskShare::virtual_time`].
+    due: Duration,
 }
 
 #[derive(Debug, Default)]
@@ -68,6 +73,8 @@ pub(super) struct DiskShare {
     running: VecDeque<Access>,
     last_id: AccessId,
     lanes: [LaneState; Lane::COUNT],
+    /// The clock of start-time fair queueing, which gives each busy lane the same disk time.
+    virtual_time: Duration,
     /// The disk time that background work has earned and not spent, in microseconds.
     balance_us: i64,
     /// The sum of the estimates of all running background accesses.
@@ -92,7 +99,9 @@ impl DiskShare {
                 return None;
             }
             let state = &mut self.lanes[index];
-            (state.is_waiting, state.last_begun, prepaid) = (false, id, state.estimate);
+            (state.is_waiting, prepaid) = (false, state.estimate);
+            self.virtual_time = self.virtual_time.max(state.due);
+            state.due = self.virtual_time + prepaid.clamp(Duration::from_micros(1), TURN_TIME_MAX);
             state.running_count += 1;
             self.prepaid += prepaid;
             self.balance_us -= micros(prepaid);
@@ -162,7 +171,7 @@ impl DiskShare {
         self.now < self.anticipated_until || oldest.is_some_and(|access| access.begun + WAITING_FROM <= self.now)
     }
 
-    /// The index of the lane that may begin now: of those that wait, the one whose last turn was longest ago.
+    /// The index of the lane that may begin now: of those that wait, the one that is due first.
     fn next_lane(&self) -> Option<usize> {
         let do_clients_wait = self.do_clients_wait();
         let may_begin = |index: &usize| match self.lanes[*index].running_count {
@@ -175,9 +184,7 @@ impl DiskShare {
             _ => do_clients_wait || self.prepaid < BACKLOG_MAX,
         };
         let waiting = (0..Lane::COUNT).filter(|index| self.lanes[*index].is_waiting);
-        waiting
-            .filter(may_begin)
-            .min_by_key(|index| self.lanes[*index].last_begun)
+        waiting.filter(may_begin).min_by_key(|index| self.lanes[*index].due)
     }
 }
 
