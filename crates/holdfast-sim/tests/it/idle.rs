@@ -256,6 +256,7 @@ fn a_swept_chunk_whose_notes_are_lost_goes_within_a_month_or_after_a_lost_disk()
 #[test]
 fn many_acceptor_states_are_not_all_read_every_day() {
     let mut cluster = SmallCluster::configured(1, None, |config| config.scrub_every_ms = SCRUB_EVERY_MS);
+    cluster.feed(0, Input::Timer);
     let (mut now, (node, store)) = (cluster.now_at(0), &mut cluster.nodes[0]);
     let rows = (0..110_000_u32).map(|key| (Space::Registers, key.to_be_bytes().to_vec(), Some(Bytes::new())));
     store.write(Batch {

@@ -184,7 +184,8 @@ fn compare_range(
     // listed.
     let lacks_many = own.count > theirs.count.saturating_add(own.count / 4) || theirs.is_unknown();
     // The asker only sends chunks, so it skips the pieces in which it has none. A list would name them all.
-    let may_list = what != ComparisonSubject::Chunks || own.count <= ROWS_MAX as u64;
+    let listed_max = theirs.count.saturating_mul(LISTED_AT_ONCE).min(ROWS_MAX as u64);
+    let may_list = what != ComparisonSubject::Chunks || own.count <= listed_max;
     if own.count <= LISTED_AT_ONCE || lacks_many && may_list {
         let rows_max = if lacks_many { ROWS_MAX } else { LISTED_AT_ONCE as usize };
         return shared_range(step, peer, what, &range.from, &range.to, rows_max).map(Comparison::Rows);
