@@ -13,7 +13,7 @@ use alloc::vec::Vec;
 
 use crate::bodies::gather::note_mismatch;
 use crate::bodies::placement::write_quorum;
-use crate::bodies::write::{CHECK_MS, RESEND_MS, WriteChunkOp, code_of, header_of};
+use crate::bodies::write::{CHECK_MS, RESEND_MS, WriteChunkOp, code_of, header_of, lags_behind_others};
 use crate::layout::{Layout, Member};
 use crate::origin::Origin;
 use crate::replica::ReplicaLayer;
@@ -25,7 +25,7 @@ use crate::types::ids::NodeId;
 use crate::types::invariant::invariant;
 use crate::types::planted::Planted;
 use crate::types::quorum::Vote;
-use crate::types::response_times::{DiskWork, OUTLIER_FACTOR};
+use crate::types::response_times::DiskWork;
 use crate::types::storage::ChunkHeader;
 use crate::wire::message::{Message, OpId, Refusal};
 use crate::wire::operation::{Operation, Progress};
@@ -256,14 +256,6 @@ impl WriteStripeOp {
         }
     }
 
-    /// A sudden load delays all holders before any congestion is measured. Copies would wait for the same disks.
-    fn lags_behind_others(&self, step: &ReplicaStep<'_>, holder: &Holder) -> bool {
-        let outlier_us = self
-            .slowest_us
-            .map_or(u64::MAX, |took_us| holder.asked_us + OUTLIER_FACTOR * took_us);
-        step.now().mono_us >= outlier_us.min(self.resend_us) || step.is_planted(Planted::FixedTimeouts)
-    }
-
     fn left_ms(&self, step: &ReplicaStep<'_>) -> u32 {
         (self.deadline_us.saturating_sub(step.now().mono_us) / 1_000) as u32
     }
@@ -356,7 +348,7 @@ impl Operation<ReplicaLayer> for WriteStripeOp {
                     && step.is_queued(DiskWork::ChunkWrite, holder.node, holder.asked_us)
                 {
                     queued.push(holder.node);
-                } else if self.lags_behind_others(step, holder) {
+                } else if lags_behind_others(step, holder.asked_us, self.slowest_us, self.resend_us) {
                     step.note_unanswered(&[holder.node], holder.asked_us);
                 }
             }

@@ -28,8 +28,9 @@ use crate::types::disk_class::DiskClass;
 use crate::types::erasure::{Code, Piece};
 use crate::types::ids::NodeId;
 use crate::types::invariant::invariant;
+use crate::types::planted::Planted;
 use crate::types::quorum::{QuorumState, Tally, Vote};
-use crate::types::response_times::DiskWork;
+use crate::types::response_times::{DiskWork, OUTLIER_FACTOR};
 use crate::types::storage::{ChunkHeader, ChunkWriteError, Space, WriteSeq};
 use crate::wire::fault::{refused_write, timed_out_write, unchanged};
 use crate::wire::load::Load;
@@ -60,6 +61,8 @@ pub(crate) struct WriteChunkOp {
     /// The batch with this node's hint for the chunk, or its row in the worklist of strays.
     owed: WriteSeq,
     begun_us: u64,
+    /// The longest time that a home has taken to confirm its copy.
+    slowest_us: Option<u64>,
     /// When the nodes that have not answered are sent the chunk again.
     resend_us: u64,
     /// How long a home or stand-in may take before another member is asked in its place.
@@ -85,6 +88,18 @@ pub(super) fn code_of(step: &ReplicaStep<'_>, header: &ChunkHeader, settings: &B
     copies.with_length(header.length, step.config().block_bytes).code()
 }
 
+/// Whether a home may count as unresponsive: it takes far longer than those that have confirmed, or it is `latest_us`.
+/// A sudden load delays all homes before any congestion is measured, and other members would be no faster.
+pub(super) fn lags_behind_others(
+    step: &ReplicaStep<'_>,
+    asked_us: u64,
+    slowest_us: Option<u64>,
+    latest_us: u64,
+) -> bool {
+    let outlier_us = slowest_us.map_or(u64::MAX, |took_us| asked_us + OUTLIER_FACTOR * took_us);
+    step.now().mono_us >= outlier_us.min(latest_us) || step.is_planted(Planted::FixedTimeouts)
+}
+
 impl WriteChunkOp {
     pub(crate) fn new(step: &mut ReplicaStep<'_>, origin: Origin, deadline_ms: u32, write: WriteChunk) -> Self {
         let header = header_of(step, &write);
@@ -97,6 +112,7 @@ impl WriteChunkOp {
             settings: write.settings,
             stand_ins: StandIns::default(),
             owed: WriteSeq(0),
+            slowest_us: None,
             begun_us: step.now().mono_us,
             resend_us: step.now().after_ms(RESEND_MS),
             tally: write_quorum(step.buckets(), partition, &write.settings),
@@ -299,6 +315,7 @@ impl WriteChunkOp {
     fn take_answer(&mut self, step: &mut ReplicaStep<'_>, from: NodeId, result: Result<(), Refusal>) {
         if result.is_ok() && self.tally.with(Vote::Asked).any(|home| home == from) {
             step.measure(DiskWork::ChunkWrite, from, self.begun_us);
+            self.slowest_us = Some(step.now().mono_us - self.begun_us);
         }
         self.note(step, from, result);
         if matches!(result, Err(Refusal::DiskFull | Refusal::Io)) || result.is_err() && self.sends_on_demand(step) {
@@ -385,11 +402,18 @@ where
         }
         let (mut asked, mut expected) = (self.tally.asked(), self.tally.clone());
         // Stand-ins get at least half of the time.
-        if step.now().mono_us < self.begun_us.midpoint(self.deadline_us) {
+        if self.answered || step.now().mono_us < self.begun_us.midpoint(self.deadline_us) {
             step.remove_queued(DiskWork::ChunkWrite, &mut asked, self.begun_us);
         }
         asked.iter().for_each(|late| expected.set(*late, Vote::Down));
-        step.note_unanswered(&asked, self.begun_us);
+        if lags_behind_others(
+            step,
+            self.begun_us,
+            self.slowest_us,
+            self.begun_us + self.patience_ms * 1_000,
+        ) {
+            step.note_unanswered(&asked, self.begun_us);
+        }
         self.replace_unresponsive(step);
         if expected.possible() < expected.needed() || expected.asked().is_empty() {
             self.replace_overdue(step);

@@ -440,7 +440,7 @@ impl GatewayTurn<'_> {
                 .gateway
                 .response_times
                 .of_mut(work)
-                .is_queued(node, attempt.asked_us(), self.now.mono_us)
+                .is_queued(work, node, attempt.asked_us(), self.now.mono_us)
         {
             let until_us = self.now.after_ms(JUDGE_AGAIN_MS).min(pending.deadline_us);
             return self.store_until(op, pending, until_us);

@@ -255,7 +255,7 @@ pub(crate) trait Step<'a> {
     /// Whether a member is late only because all disks are congested, so that no other should be asked (rule Q2).
     fn is_queued(&mut self, work: DiskWork, node: NodeId, asked_us: u64) -> bool {
         let now_us = self.now().mono_us;
-        !self.is_planted(Planted::FixedTimeouts) && self.response_times(work).is_queued(node, asked_us, now_us)
+        !self.is_planted(Planted::FixedTimeouts) && self.response_times(work).is_queued(work, node, asked_us, now_us)
     }
 
     /// Removes the members that are only queued. Returns whether there were some, and no others.

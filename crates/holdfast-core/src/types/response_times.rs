@@ -38,6 +38,8 @@ const HEDGE_BURST: u32 = 12;
 /// late answers after a partition or a pause do not suffice.
 const CONGESTED_US: u64 = 150_000;
 const CONGESTED_ANSWERS: u32 = 32;
+/// A hard disk completes only a few writes of chunks a second, and each that is repeated costs as much again.
+const CONGESTED_CHUNK_WRITES: u32 = 4;
 
 /// How often a request that has passed its timeout is judged again, in milliseconds.
 pub(crate) const JUDGE_AGAIN_MS: u64 = 200;
@@ -163,8 +165,13 @@ impl WorkTimes {
     }
 
     /// Whether a request that has passed its timeout only waits in a queue, as it would on any other member.
-    pub(crate) fn is_queued(&mut self, node: NodeId, asked_us: u64, now_us: u64) -> bool {
-        self.congested_answers >= CONGESTED_ANSWERS
+    pub(crate) fn is_queued(&mut self, work: DiskWork, node: NodeId, asked_us: u64, now_us: u64) -> bool {
+        let answers_min = if work == DiskWork::ChunkWrite {
+            CONGESTED_CHUNK_WRITES
+        } else {
+            CONGESTED_ANSWERS
+        };
+        self.congested_answers >= answers_min
             && self.usual_us(node, now_us) >= Some(CONGESTED_US)
             && self.judge(node, asked_us, now_us) != Delay::Stalled
     }
@@ -216,17 +223,17 @@ mod tests {
     #[test]
     fn a_silent_member_is_waited_for_only_once() {
         let (mut times, later_us) = (after_answers(40), NOW_US + 4 * USUAL_US);
-        assert!(times.is_queued(NODE, NOW_US, later_us - 1));
-        assert!(!times.is_queued(NODE, NOW_US, later_us));
-        assert!(!times.is_queued(NODE, later_us, later_us) && times.is_avoided(NODE, later_us));
+        assert!(times.is_queued(DiskWork::RecordWrite, NODE, NOW_US, later_us - 1));
+        assert!(!times.is_queued(DiskWork::RecordWrite, NODE, NOW_US, later_us));
+        assert!(!times.is_queued(DiskWork::RecordWrite, NODE, later_us, later_us) && times.is_avoided(NODE, later_us));
         times.note_progress(NODE, later_us);
-        assert!(times.is_queued(NODE, later_us, later_us) && !times.is_avoided(NODE, later_us));
+        assert!(times.is_queued(DiskWork::RecordWrite, NODE, later_us, later_us) && !times.is_avoided(NODE, later_us));
     }
 
     #[test]
     fn few_or_old_answers_show_no_congestion() {
-        assert!(!after_answers(20).is_queued(NODE, NOW_US, NOW_US));
+        assert!(!after_answers(20).is_queued(DiskWork::RecordWrite, NODE, NOW_US, NOW_US));
         let later_us = NOW_US + FORGOTTEN_AFTER_US;
-        assert!(!after_answers(40).is_queued(NODE, later_us, later_us));
+        assert!(!after_answers(40).is_queued(DiskWork::RecordWrite, NODE, later_us, later_us));
     }
 }

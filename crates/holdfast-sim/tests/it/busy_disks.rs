@@ -193,7 +193,10 @@ fn congested_disks_write_each_piece_once() {
                 bytes_per_s: 400,
                 ..COSTS
             };
-            let work = load(&mut machine(code, fault, 0, costs), in_flight, write);
+            let mut cluster = machine(code, fault, 0, costs);
+            // This is the deadline of an upload's chunks.
+            cluster.deadline_ms = 60_000;
+            let work = load(&mut cluster, in_flight, write);
             assert!(fault.is_some() || work.failed == 0);
             work.written_bytes as f64 / (work.served * blocks * u64::from(BLOCK_BYTES)) as f64
         })
