@@ -28,7 +28,7 @@ fn copies_stay_while_one_home_lacks_its_fragment() {
             write(cluster, a);
             cluster.delay(move |_, to, message| to == d && is_make(message));
             convert(cluster, a, 2, 2);
-            !happens(cluster, 30_000, |cluster| !survives(cluster, 2))
+            !happens(cluster, 90_000, |cluster| !survives(cluster, 2))
         },
     );
 }
@@ -112,7 +112,7 @@ fn a_fragment_stays_until_all_homes_have_theirs() {
         erase(cluster, a);
         cluster.delay(move |_, to, message| to == a && is_make(message));
         edit(cluster, a, Drain(node_at(b)));
-        !happens(cluster, 30_000, |cluster| !survives(cluster, 1))
+        !happens(cluster, 90_000, |cluster| !survives(cluster, 1))
     });
 }
 
