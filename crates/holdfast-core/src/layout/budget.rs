@@ -201,10 +201,12 @@ impl Layout {
 
     /// Every set of homes of which some request needs a quorum. Uploads and conditional writes take no stand-ins.
     fn home_sets(&self, facts: &CodeFacts) -> Vec<HomeSet<'_>> {
-        let mut quorums = BTreeSet::from([(N_ALL, 0, false), (N_ALL, 0, self.is_joint())]);
+        let mut quorums = BTreeSet::from([(N_ALL, 0_usize, false), (N_ALL, 0, self.is_joint())]);
         for row in facts.buckets.iter().copied().chain([DEFAULT_ROW]) {
+            // Until the row has its new N, requests still ask for its R or W, if that was above the majority (rule B2).
+            let of_row = self.overruled_quorum(&row, row.r.max(row.w)).unwrap_or(0);
             for (settings, is_new) in self.effective_settings(row).into_iter().zip([false, self.is_joint()]) {
-                quorums.insert((settings.n, settings.r.max(settings.w), is_new));
+                quorums.insert((settings.n, of_row.max(settings.r.max(settings.w).into()), is_new));
             }
         }
         let mut sets = Vec::new();
@@ -216,7 +218,7 @@ impl Layout {
                 } else {
                     self.old_list(at, n)
                 };
-                let mut needed = usize::from(wanted).clamp(majority(homes.len()), homes.len());
+                let mut needed = wanted.clamp(majority(homes.len()), homes.len());
                 // After the operator has given up, a quorum needs at most the old homes that are left (rule G4).
                 if !is_new && self.gives_up() {
                     needed = needed.min(self.old_homes(at, n).count());

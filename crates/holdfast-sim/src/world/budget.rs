@@ -103,7 +103,15 @@ impl World {
         for (member, of) in self.members.iter().enumerate() {
             let Some(node) = of.running(self.now_us) else { continue };
             let (registry, budget) = (node.registry(), node.budget());
-            let buckets = (registry.buckets()).map(|bucket| self.layout.settled_settings(bucket.settings));
+            let buckets = (registry.buckets()).map(|bucket| {
+                let (row, mut settled) = (bucket.settings, self.layout.settled_settings(bucket.settings));
+                // No simulated member writes a new N into the row, so a quorum above its majority stays (rule T1).
+                let wanted = row.r.max(row.w);
+                if wanted > row.n / 2 + 1 && !self.layout.follows_raised_default(row.copies()) {
+                    settled.r = settled.r.max(wanted.min(settled.n));
+                }
+                settled
+            });
             let buckets = Vec::from_iter(buckets.chain([self.layout.default_settings()]));
             let (disks, hosts) = owed_when_repaired(&self.layout, &buckets);
             if budget.writable_disks != disks || budget.hosts < hosts || budget.is_exceeded {

@@ -368,6 +368,26 @@ fn the_promised_hosts_may_be_lost_with_their_spares() {
     }
 }
 
+/// Seed 9903350: the budget counted two of three homes, although a row with W=4 of five makes writes wait for all three.
+#[test]
+fn a_quorum_above_the_majority_counts_while_n_changes() {
+    for (w, disks) in [(3, 1), (4, 0)] {
+        let mut row = settings(w);
+        (row.n, row.r) = (5, 3);
+        let (bucket, from) = (row.id, row.n);
+        let change = edits(&[LayoutEdit::Copies { bucket, from, to: 3 }]);
+        let layout = layout_of(0, 5, 5)
+            .changed(&change, &QuorumsInUse::new())
+            .expect("valid");
+        let facts = CodeFacts {
+            buckets: vec![row],
+            ..CodeFacts::default()
+        };
+        let budget = layout.budget(&facts, &Losses::default());
+        assert_eq!([budget.disks, budget.durable_disks], [disks, 1], "W={w}");
+    }
+}
+
 /// The budget ignored the old homes of a layout that gives up, although rounds need all three that are left of four.
 #[test]
 fn giving_up_promises_no_further_loss() {
