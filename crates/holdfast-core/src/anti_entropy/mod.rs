@@ -73,8 +73,10 @@ pub(crate) struct AntiEntropy {
     repairing: BTreeSet<Place>,
     /// The keys of the rows of uploads and parts that are being repaired.
     repairing_uploads: BTreeSet<Vec<u8>>,
-    /// Members whose last comparison was not reported to them, because hints or strays were undelivered (rule E8).
+    /// Members whose last comparison was not reported to them, because of undelivered hints or strays, or an I/O error (rule E8).
     unreported: BTreeSet<NodeId>,
+    /// How many comparisons with a member have met an I/O error on this disk since the last complete one.
+    failed_comparisons: BTreeMap<NodeId, u8>,
     deliveries: RefillDeliveries,
     chunk_repairs: ChunkRepairs,
     /// Homes to which a handoff is running.

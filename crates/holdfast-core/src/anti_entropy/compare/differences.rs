@@ -94,7 +94,7 @@ impl CompareOp {
         let Some(what) = self.what() else { return };
         let theirs: BTreeMap<Vec<u8>, Digest> =
             theirs.rows.into_iter().filter(|(key, _)| range.contains(key)).collect();
-        let own: BTreeMap<Vec<u8>, Digest> = if own.is_unknown() {
+        let own: BTreeMap<Vec<u8>, Digest> = if own.is_unknown() && what != ComparisonSubject::Chunks {
             read_singly(step, what, theirs.keys())
         } else {
             let rows = shared_range(step.replica(), self.peer, what, &range.from, &range.to, usize::MAX);
@@ -102,7 +102,9 @@ impl CompareOp {
                 self.pending
                     .push((KeyRange::new(cut.to.clone(), range.to.clone()), None));
             }
-            if what == ComparisonSubject::Chunks && rows.is_err() {
+            if own.is_unknown() && matches!(rows, Err(Refusal::Io)) {
+                self.failed_reads += 1;
+            } else if what == ComparisonSubject::Chunks && rows.is_err() {
                 // The parts of the range that the disk can read are still compared.
                 self.is_partial |= !self.split(step, range);
             }

@@ -49,6 +49,10 @@ const NOT_READ_WAIT_MS: u64 = 500;
 /// soon.
 const ATTEMPTS_MAX: u32 = 20;
 
+/// I/O errors leave this many comparisons in a row incomplete. Then they count as damage, because a bad sector gives
+/// the same error for ever (rule E8).
+const FAILED_COMPARISONS_MAX: u8 = 3;
+
 /// A range in which this node has more rows than this is split before its rows are listed, if it
 /// can be. A member that lost its disk lacks all of them.
 const LISTED_ROWS_MAX: u64 = 4_096;
@@ -103,6 +107,8 @@ pub(crate) struct CompareOp {
     /// accept something. Damage on the member's disk does not count: the member asks this node for
     /// everything there.
     is_partial: bool,
+    /// I/O errors on this node's own chunks, or on their sums.
+    failed_reads: u64,
     /// The member's disk is full, so it is sent no more copies. A repair on demand goes on to list what it lacks.
     is_peer_full: bool,
     /// Hints or strays were undelivered at the start, so this comparison cannot complete a refill (rule E8).
@@ -134,6 +140,7 @@ impl CompareOp {
             begun_us: step.now().mono_us,
             missing: Some(BTreeSet::new()),
             is_partial: false,
+            failed_reads: 0,
             is_peer_full: false,
             precedes_deliveries: step.anti_entropy.deliveries.are_awaited(step.replica(), peer),
         };
@@ -369,8 +376,17 @@ impl CompareOp {
         if step.disk_mut().compared(self.peer, self.begun_us, missing) {
             step.acceptor_mut().copy_all_from(self.peer);
         }
+        if self.failed_reads > 0 {
+            let times = step.anti_entropy.failed_comparisons.entry(self.peer).or_default();
+            if *times < FAILED_COMPARISONS_MAX {
+                *times += 1;
+                self.is_partial = true;
+                step.anti_entropy.unreported.insert(self.peer);
+            }
+        }
         let is_complete = self.what().is_none() && !self.is_partial;
         if self.partition > 0 && is_complete {
+            step.anti_entropy.failed_comparisons.remove(&self.peer);
             step.anti_entropy.compared_without_chunks.insert(self.peer, 0);
             let can_read = step.layout().has_codes() || step.membership().is_known_to_have(self.peer, EVIDENCE_LEVEL);
             if self.precedes_deliveries || step.anti_entropy.deliveries.are_awaited(step.replica(), self.peer) {
@@ -459,6 +475,7 @@ impl Operation<AntiEntropyLayer> for CompareOp {
 
     fn own_chunk_read(&mut self, step: &mut AntiEntropyStep<'_>, result: Result<Option<Bytes>, ReadError>) -> Progress {
         self.is_partial |= result == Err(ReadError::Overloaded);
+        self.failed_reads += u64::from(result == Err(ReadError::Io));
         if PushChunk::take_body(&mut self.pushing, result) {
             self.send_chunk(step)
         } else {
