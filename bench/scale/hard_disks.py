@@ -9,6 +9,7 @@ import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
 from pathlib import Path
+from typing import NamedTuple
 
 import slow_disk
 from slow_disk.arm import FREE, Costs, Usage, total
@@ -97,13 +98,23 @@ def busy_disks(options: Options) -> Iterator[Figure]:
     yield Figure("gets that failed", errors, bar=0)
 
 
-def gets_per_second(options: Options, servers: Machines, objects: dict[str, int]) -> float:
-    return float(servers.run("get-4k", clients=CLIENTS_BESIDE, seconds=3 if options.quick else 12, **objects)["per_second"])
+class Gets(NamedTuple):
+    per_second: float
+    # The mean share of the disks' time. If it is low, the CPU has limited the rate.
+    busy: float
 
 
-def share_beside(work: str, beside: float, alone: float, more: str = "") -> Figure:
-    what, measured = f"gets of {CLIENTS_BESIDE} clients beside a {work} ÷ without it", f"{beside:.1f} and {alone:.1f} a second{more}"
-    return Figure(what, beside / alone, measured, bar=SHARE_BESIDE_BAR, goal=SHARE_BESIDE_GOAL, more_is_better=True)
+def measure_gets(options: Options, shelf: Shelf, servers: Machines, objects: dict[str, int]) -> Gets:
+    shelf.take_usage()
+    began = time.monotonic()
+    done = servers.run("get-4k", clients=CLIENTS_BESIDE, seconds=3 if options.quick else 12, **objects)
+    return Gets(done["per_second"], total(shelf.take_usage()).busy_s / len(shelf.disks) / (time.monotonic() - began))
+
+
+def share_beside(work: str, beside: Gets, alone: Gets, more: str = "") -> Figure:
+    what = f"gets of {CLIENTS_BESIDE} clients beside a {work} ÷ without it"
+    measured = f"{beside.per_second:.1f} and {alone.per_second:.1f} a second; without it the disks were {100 * alone.busy:.0f} % busy{more}"
+    return Figure(what, beside.per_second / alone.per_second, measured, bar=SHARE_BESIDE_BAR, goal=SHARE_BESIDE_GOAL, more_is_better=True)
 
 
 def scrub(options: Options) -> Iterator[Figure]:
@@ -113,7 +124,7 @@ def scrub(options: Options) -> Iterator[Figure]:
         with launchers(options, shelf.data, disks) as servers:
             objects = load(servers, 64 if options.quick else 256, MIB)
             shelf.set_costs(QUARTER_SPEED)
-            alone = gets_per_second(options, servers, objects)
+            alone = measure_gets(options, shelf, servers, objects)
             shelf.set_costs(FREE)
         with launchers(options, shelf.data, disks, flags=["--scrub-every-s=1"]) as servers:
 
@@ -137,7 +148,7 @@ def scrub(options: Options) -> Iterator[Figure]:
             measured = f"it read {mib / disks / seconds:.1f} MiB/s of each disk, including the pause between two scrubs"
             yield Figure("share of a disk's time that a scrub needs for 20 MiB/s", 100 * used.busy_s * 20 / mib, measured, " %")
             shelf.set_costs(QUARTER_SPEED)
-            yield share_beside("scrub", gets_per_second(options, servers, objects), alone)
+            yield share_beside("scrub", measure_gets(options, shelf, servers, objects), alone)
             shelf.set_costs(FREE)
 
 
@@ -192,21 +203,21 @@ def rebuild(options: Options) -> Iterator[Figure]:
         until(is_settled, every_s=1)
         with swapping(shelf, servers, second):
             shelf.set_costs(QUARTER_SPEED)
-            alone = gets_per_second(options, servers, objects)
+            alone = measure_gets(options, shelf, servers, objects)
         bytes_before = shelf.segment_bytes(second)
-        beside = gets_per_second(options, servers, objects)
+        beside = measure_gets(options, shelf, servers, objects)
         yield share_beside("rebuild", beside, alone, f"; it restored {(shelf.segment_bytes(second) - bytes_before) / MIB:.0f} MiB")
         shelf.set_costs(FREE)
 
 
 def rate_by_busy_time(mib: float, target: Usage, sources: list[Usage]) -> Figure:
-    """An upper bound, which shows whether the disks limit the rate, or rather the throttle or the CPU."""
+    """An upper bound that a busy CPU does not change. The new disk's time gives none: pieces that arrive slowly share no syncs."""
     source_s, read = max(source.busy_s for source in sources), total(sources)
     measured = (
         f"the new disk was busy for {target.busy_s:.1f} s with {target.syncs} syncs, and the busiest other for {source_s:.1f} s; "
         f"a restored MiB took {read.seeks / mib:.1f} seeks and {read.read_bytes / MIB / mib:.1f} MiB of reads"
     )
-    return Figure("MiB/s that the busiest disk would allow", mib / max(target.busy_s, source_s), measured, bar=40, more_is_better=True)
+    return Figure("MiB/s that the busiest source would allow", mib / source_s, measured, bar=40, more_is_better=True)
 
 
 def restart(options: Options) -> Iterator[Figure]:

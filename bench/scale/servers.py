@@ -23,6 +23,7 @@ MINIO_DRIVES = 4
 # Above the ports of the tests, and below those that the kernel hands out for outgoing connections.
 PORT_BASES = range(30_000, 32_700, 100)
 PORTS_PER_NODE = 10
+WARNINGS_SHOWN = 100
 HTTP = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 # One step of the load generator's JSON report.
@@ -204,7 +205,12 @@ def launchers(options: Options, data: Path, disks: int, machines: int = 1, flags
         keys = [f"--access-key={environment['HOLDFAST_ROOT_ACCESS_KEY']}", f"--secret-key={secret}"]
         access = [*(f"--endpoint=http://127.0.0.1:{port}" for port in ports), f"--pids={','.join(map(str, counted))}", *keys]
         servers = Machines(options, access, [process.pid for process in processes], worker_ports)
-        yield servers
+        try:
+            yield servers
+        except RuntimeError as error:
+            # The log is removed with the data.
+            warnings = [line for line in (data / "log").read_text().splitlines() if '"level":"INFO"' not in line]
+            raise RuntimeError("\n".join([str(error), *warnings[-WARNINGS_SHOWN:]])) from error
         if pids() != counted and not servers.has_killed:
             raise RuntimeError("a worker has ended during the measurement, so its CPU time is missing")
 
