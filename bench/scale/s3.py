@@ -7,10 +7,14 @@ from neighbours import Key, connect, request_head
 
 from scale.servers import Servers
 
+# On a busy machine, many uploads at once take minutes.
+TIMEOUT_S = 600
+
 
 def send(servers: Servers, method: str, target: str, body: Iterable[bytes], length: int) -> int:
     """Sends each piece of the body as it comes, and returns the status."""
     with connect(int(servers.flag("endpoint").rpartition(":")[2])) as connection:
+        connection.settimeout(TIMEOUT_S)
         connection.sendall(request_head(Key(servers.flag("access-key"), servers.flag("secret-key")), method, target, length))
         for piece in body:
             connection.sendall(piece)
