@@ -1,7 +1,7 @@
 //! Applies the lifecycle rules of each bucket: after every midnight UTC, and when they have changed.
 //!
 //! Each member passes through its own index shards (`shard_shares.rs`), from their checkpoints (`checkpoints.rs`).
-//! A step of a pass lists a page, expires one version each of a batch of keys, or aborts an upload.
+//! A step of a pass lists about a page, expires one version each of a batch of keys, or aborts an upload.
 //! `version_walk.rs` puts the versions of a key in order.
 //!
 //! **Invariant**: objects are deleted only by rules that a majority has confirmed within the last
@@ -41,6 +41,10 @@ use checkpoints::{ExpiryCheckpoints, ShardCheckpoint, retry_ms};
 const POLL_MS: u64 = 30_000;
 /// How often a pass stores its checkpoints. A restart repeats this much work, and the page that was under way.
 const SAVE_EVERY_MS: u64 = 20_000;
+/// A pass that has examined fewer versions stores no checkpoint, however long it has waited for its turns.
+const SAVED_FROM_VERSIONS: usize = 100;
+/// A step begins no further listing after this time.
+const LISTINGS_FOR: Duration = Duration::from_secs(1);
 /// This many deletions run concurrently, so that they share disk syncs.
 const AT_ONCE: usize = 16;
 /// How often a pass reads its rules from a majority. A node that is cut off stops deleting within this time.
@@ -109,6 +113,7 @@ pub(super) struct Pass {
     unsent: Option<UnsentVersions>,
     /// Versions that are due, but wait for their replication.
     waiting: u64,
+    examined: usize,
     expired: u64,
     failure: Option<OperationError>,
 }
@@ -201,6 +206,7 @@ impl Job for Lifecycle {
             is_whole: true,
             unsent: None,
             waiting: 0,
+            examined: 0,
             expired: 0,
             failure: None,
         }
@@ -208,13 +214,21 @@ impl Job for Lifecycle {
 
     async fn step(&self, pass: &mut Pass) -> ControlFlow<()> {
         let save_every = Duration::from_millis(SAVE_EVERY_MS.min(self.backend.lifecycle_day_ms));
-        if pass.saved.unwrap_or(pass.begun).elapsed() >= save_every {
+        if pass.examined >= SAVED_FROM_VERSIONS && pass.saved.unwrap_or(pass.begun).elapsed() >= save_every {
             self.save(pass).await;
         }
-        pass.advance(self).await.unwrap_or_else(|error| {
-            pass.fail(error);
-            ControlFlow::Break(())
-        })
+        // The shards of a small bucket are listed in one turn, so that it does not wait for one turn for each.
+        let (begun, examined_max) = (Instant::now(), pass.examined + PAGE_ENTRIES_MAX as usize);
+        loop {
+            let has_deleted = pass.has_deletions();
+            pass.advance(self).await.unwrap_or_else(|error| {
+                pass.fail(error);
+                ControlFlow::Break(())
+            })?;
+            if has_deleted || pass.examined >= examined_max || begun.elapsed() >= LISTINGS_FOR {
+                return ControlFlow::Continue(());
+            }
+        }
     }
 
     async fn finish(&self, mut pass: Pass) -> u64 {
@@ -314,6 +328,10 @@ impl Pass {
         ControlFlow::Continue(())
     }
 
+    fn has_deletions(&self) -> bool {
+        !self.due_keys.is_empty() || !self.due_uploads.is_empty()
+    }
+
     fn close_shard_if_ended(&mut self, day_ms: u64) {
         if self.checkpoint.has_ended {
             (self.shard, self.next_ms) = (None, self.next_ms.min(self.checkpoint.next_walk_ms(day_ms)));
@@ -371,6 +389,7 @@ impl Pass {
             .walk
             .take(&entries, page.next.as_ref().map(|next| next.key.as_str()));
         for visit in visits {
+            self.examined += visit.len();
             counter!(EXAMINED).increment(visit.len() as u64);
             let mut versions = VecDeque::new();
             for (older, &(index, successor)) in visit.iter().enumerate() {
@@ -450,8 +469,8 @@ impl Pass {
     /// Returns whether the rules still hold.
     async fn confirm_rules(&mut self, backend: &Backend) -> BackendResult<bool> {
         let (client, BucketRules { bucket, document, .. }) = (&backend.client, &self.plan);
-        // Every step checks the leased rows, because a change may be answered at once.
-        let current = if self.confirmed.is_some_and(|at| at.elapsed() < CONFIRMED_FOR) {
+        // Every step checks the leased rows, because a change may be answered at once. Only deletions need a majority.
+        let current = if !self.has_deletions() || self.confirmed.is_some_and(|at| at.elapsed() < CONFIRMED_FOR) {
             client.setting(&setting_of(bucket)).await?
         } else {
             self.confirmed = Some(Instant::now());

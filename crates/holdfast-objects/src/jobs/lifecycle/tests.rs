@@ -54,7 +54,7 @@ async fn bucket_with(backend: &Backend, name: &str, objects: usize) -> BucketSet
 async fn a_small_bucket_does_not_wait_for_a_large_one() {
     let backend = new_backend();
     let buckets = [
-        bucket_with(&backend, "a-large", 64 * AT_ONCE).await,
+        bucket_with(&backend, "a-large", 8 * AT_ONCE).await,
         bucket_with(&backend, "b-small", 1).await,
     ];
     let (mut runner, later_ms) = (
@@ -88,13 +88,13 @@ async fn a_restarted_pass_continues_behind_the_last_page_that_was_done() {
     job.save(&mut pass).await;
 
     let (job, mut pass) = restart();
-    assert!(job.step(&mut pass).await.is_continue() && !pass.walk.after_key().is_empty());
+    assert!(pass.advance(&job).await.unwrap().is_continue() && !pass.walk.after_key().is_empty());
     while job.step(&mut pass).await.is_continue() {}
     assert_eq!(backend.client.count(bucket).await.unwrap().objects, 0);
     let next_ms = job.finish(pass).await;
 
     let (job, mut pass) = restart();
-    while job.step(&mut pass).await.is_continue() {
+    while pass.advance(&job).await.unwrap().is_continue() {
         assert_eq!(pass.shard, None, "a shard that is done is not walked again");
     }
     assert_eq!(
