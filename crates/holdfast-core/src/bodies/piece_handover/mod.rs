@@ -3,7 +3,7 @@
 //!
 //! 1. Each home is asked which pieces it can confirm.
 //! 2. It is asked to make the others, up to 32 at a time.
-//! 3. If a chunk turns out to be short, the homes of its key are asked whether they name it.
+//! 3. If a chunk turns out to be short or unreadable, the homes of its key are asked whether they name it.
 //! 4. The strays that all homes have confirmed are dropped. `offer.rs` decides that.
 //!
 //! **Invariant**: all confirmations are given under one stamp. So the owner must drop this when the layout changes.
@@ -208,6 +208,11 @@ impl PieceHandover {
             self.stage = Stage::Make;
         }
         if self.stage == Stage::Make && (self.scope == Scope::Count || self.has_made_all(step)) {
+            // Not earlier, because a shortage would keep the other homes from trying.
+            for offer in self.offers.iter_mut().filter(|offer| offer.is_unreadable) {
+                offer.is_unreadable = offer.shortage.is_none();
+                offer.shortage = Some(Shortage::Unexplained);
+            }
             let asked = self.short_parts(step).into_iter();
             self.awaited = asked.flat_map(|(place, _)| key_homes(step, &place)).collect();
             (self.stage, self.questions, self.silent) = (Stage::Explain, 0, BTreeSet::new());
@@ -359,6 +364,11 @@ impl PieceHandover {
                 (offer.shortage, offer.is_out_of_reach) = (Some(Shortage::Unexplained), true);
                 HomeState::Unknown
             }
+            // A leaving member waits in any case: the errors may pass, and an upload may yet name the chunk.
+            MakeOutcome::Refused(Refusal::Damaged) if step.layout().is_serving(step.me()) => {
+                offer.is_unreadable = true;
+                HomeState::Unknown
+            }
             MakeOutcome::Refused(_) => HomeState::Unknown,
         };
         if matches!(home.state, HomeState::Confirmed(_) | HomeState::Holds) {
@@ -398,6 +408,10 @@ impl PieceHandover {
             if offer.is_out_of_reach {
                 // Nothing is dropped or abandoned for this, so a majority of the key's homes will do.
                 let is_unnamed = offer.shortage != Some(Shortage::Named) && 2 * silent_count < asked.len().max(1);
+                offer.shortage = is_unnamed.then_some(Shortage::Unnamed);
+            } else if offer.is_unreadable {
+                // It may become readable, so it is not abandoned.
+                let is_unnamed = offer.shortage != Some(Shortage::Named) && silent_count == 0;
                 offer.shortage = is_unnamed.then_some(Shortage::Unnamed);
             } else if offer.shortage == Some(Shortage::Named) {
                 step.chunks_mut().pieces_mut().stats.short_chunks += 1;

@@ -45,6 +45,8 @@ pub(super) struct Offer {
     pub(super) shortage: Option<Shortage>,
     /// The shortage is not certain, because members are away.
     pub(super) is_out_of_reach: bool,
+    /// The shortage is not certain, because pieces cannot be read or do not fit together.
+    pub(super) is_unreadable: bool,
     own_piece: Option<Piece>,
     has_empty_slot: bool,
     /// So many pieces give the chunk back.
@@ -62,6 +64,7 @@ impl Offer {
             homes: placement.pieces().filter_map(home).collect(),
             shortage: None,
             is_out_of_reach: false,
+            is_unreadable: false,
             own_piece: placement.piece_of(me),
             has_empty_slot: placement.pieces().any(|(_, home)| home.is_none()),
             k: placement.code().map_or(1, |code| code.k().into()),

@@ -17,7 +17,7 @@ fn bytes_of(cluster: &SmallCluster, at: usize, id: PieceId) -> Bytes {
 }
 
 /// Makes a piece wrong under valid checksums, and returns its right bytes.
-fn forge(cluster: &mut SmallCluster, at: usize, id: PieceId) -> Bytes {
+pub(super) fn forge(cluster: &mut SmallCluster, at: usize, id: PieceId) -> Bytes {
     let right = bytes_of(cluster, at, id);
     let wrong = right.iter().map(|byte| !byte).collect();
     assert!(cluster.nodes[at].1.forge_piece(id, wrong));

@@ -10,9 +10,10 @@ use holdfast_core::wire::piece_message::PieceRequest;
 use holdfast_core::wire::request::{Answer, ReadFault, Request};
 
 use super::one_chunk::{
-    blind_read, body, coded, commit, convert, copied, edit, erase, happens, holdings, is_at_rest, is_make, is_write,
-    piece_request, pieces, wait_for, write,
+    blind_read, body, coded, commit, convert, copied, edit, erase, fragment, happens, holdings, is_at_rest, is_make,
+    is_write, piece_request, pieces, wait_for, write,
 };
+use super::reads::forge;
 use crate::planted::holds_only_without;
 use crate::small_cluster::{SmallCluster, key, node_at};
 
@@ -112,4 +113,23 @@ fn a_short_chunk_of_an_object_is_reported_and_keeps_its_holder() {
     assert!(!is_drained_with_short_chunk(&mut cluster, roles));
     assert!(cluster.events.contains(&ClusterEvent::ChunkShort { of: key("k") }));
     assert_eq!(pieces(&cluster, roles[0]).len(), 1);
+}
+
+/// Seed 9903891: old copies brought back k fragments of a collected chunk, and one of them was wrong.
+#[test]
+fn an_unreadable_chunk_holds_up_a_conversion_only_if_an_object_names_it() {
+    for is_named in [false, true] {
+        let (mut cluster, [a, b, c, d]) = coded::<2, 2, 4>(None);
+        write(&mut cluster, a);
+        if is_named {
+            commit(&mut cluster, a);
+        }
+        forge(&mut cluster, d, fragment(2, 2, 3));
+        erase(&mut cluster, a);
+        erase(&mut cluster, b);
+        convert(&mut cluster, a, 0, 0);
+        let has_ended = happens(&mut cluster, 60_000, |cluster| is_at_rest(cluster.nodes[a].0.layout()));
+        assert_eq!(has_ended, !is_named);
+        assert_eq!([a, b, c, d].map(|at| pieces(&cluster, at).len()), [0, 0, 1, 1]);
+    }
 }
