@@ -85,6 +85,23 @@ fn differ_by_removal(one: &Record, other: &Record) -> bool {
     *one == Record::default() && is_removal(other) || *other == Record::default() && is_removal(one)
 }
 
+/// Whether one home of some key holds a tombstone while another has no row.
+pub(crate) fn has_uneven_tombstone(world: &World, monitor: &Monitor) -> bool {
+    monitor.truth.all_keys().any(|(_, of)| {
+        let row_key = of.place.row_key();
+        let (mut is_held, mut is_missing) = (false, false);
+        for home in &of.homes {
+            let disk = &world.members[number_of(world, *home)].disk;
+            match disk.get(Space::Rows, &row_key) {
+                Ok(Some(row)) => is_held |= decode_row(row).is_ok_and(|(_, record)| record.is_tombstone()),
+                Ok(None) => is_missing = true,
+                Err(_) => {}
+            }
+        }
+        is_held && is_missing
+    })
+}
+
 /// The record that all homes hold.
 pub(crate) fn agreed_record(world: &World, monitor: &mut Monitor, place: &Place, homes: &[NodeId]) -> Option<Record> {
     let row_key = place.row_key();

@@ -5,6 +5,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::checkers::membership::DEAD_WITHIN_US;
 use crate::checkers::{Promise, Violation};
+use crate::converged::has_uneven_tombstone;
 use crate::coverage::{Coverage, Situation};
 use crate::factors::Feature;
 use crate::monitor::Monitor;
@@ -265,10 +266,18 @@ impl Run {
     }
 
     fn converge_and_read(&mut self, within_us: u64) {
+        let erased_before = self.monitor.coverage.count(Situation::TombstonesForgotten);
         self.world.reconnect_all(&mut self.monitor);
         self.until("converge", within_us, |run| run.world.next_at_us().is_none());
         self.workloads.each(|clients| clients.probe_reads(&mut self.world));
         self.until("read everything", within_us, |run| run.world.next_at_us().is_none());
+        // A repair can return a tombstone to homes that have just erased it (rule G3). The next comparison
+        // makes the homes equal again, but a silent world wakes no node for it.
+        let has_erased = self.monitor.coverage.count(Situation::TombstonesForgotten) > erased_before;
+        if has_erased && !self.plan.forgets() && has_uneven_tombstone(&self.world, &self.monitor) {
+            self.world.reconnect_all(&mut self.monitor);
+            self.until("converge again", within_us, |run| run.world.next_at_us().is_none());
+        }
     }
 
     fn end_changes(&mut self) -> bool {
