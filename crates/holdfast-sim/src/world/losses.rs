@@ -10,7 +10,7 @@ use holdfast_core::types::storage::Space;
 use holdfast_core::wire::request::{Answer, Request, WriteFault};
 use holdfast_store::MemoryStore;
 
-use super::{InFlight, World};
+use super::{InFlight, Process, World};
 use crate::checkers::budget::MachineSet;
 use crate::checkers::{Promise, layouts};
 use crate::coverage::Situation;
@@ -114,9 +114,14 @@ impl World {
     }
 
     /// Whether the survivors have refilled what earlier faults took. A restarted half stays unconfirmed (rule T5).
+    /// A node whose clock was ahead does not restart while a destroyed disk is a member (rule S4), so it must serve as it is.
     #[must_use]
     pub fn are_survivors_ready(&self) -> bool {
-        self.are_all_sound() || self.loss.as_ref().is_some_and(|loss| loss.leaves_half)
+        let mut survivors = self.members.iter().filter(|of| of.may_run());
+        let are_refilled = survivors.all(|of| matches!(&of.process, Process::Up(node) if node.trust() == Trust::Sound));
+        let defers_restarts = |loss: &Loss| self.unremoved().iter().any(|disk| loss.disks.has(disk));
+        let is_ready = |loss: &Loss| loss.leaves_half || are_refilled && defers_restarts(loss);
+        self.are_all_sound() || self.loss.as_ref().is_some_and(is_ready)
     }
 
     /// Whether the requests that begin from now on must succeed without the destroyed disks.
