@@ -334,9 +334,13 @@ impl SweepOp {
         }
         self.stage = Stage::Finding;
         let parts = core::mem::take(&mut self.parts);
-        let noted = parts.keys().map(|(_, part)| *part).collect();
+        let mut noted: BTreeSet<PartId> = parts.keys().map(|(_, part)| *part).collect();
         if !step.is_planted(Planted::AbandonedKept) {
-            step.garbage_mut().note_abandoned(parts);
+            let grown = step.garbage_mut().note_abandoned(parts);
+            // A collection that has read the shorter note may be about to delete the longer one.
+            if step.gc.pass.removing > 0 {
+                noted.retain(|part| !grown.contains(part));
+            }
         }
         self.settle_batch(step, &noted);
         Progress::Until(step.now().mono_us)

@@ -34,12 +34,16 @@ const fn short_days(config: &mut NodeConfig) {
 
 /// Writes the only chunk of a part. Its commit deadline has passed already.
 fn write_chunk(cluster: &mut SmallCluster, part: u128) {
+    write_chunk_at(cluster, part, 0);
+}
+
+fn write_chunk_at(cluster: &mut SmallCluster, part: u128, index: u32) {
     let write = WriteChunk {
         settings: SETTINGS,
         owner: key(&format!("large/{part}")),
         id: ChunkId {
             part: PartId(part),
-            index: 0,
+            index,
         },
         commit_deadline_ms: BEGINNING_MS + part as u64,
         body: Bytes::from_static(&[7; 64]),
@@ -210,6 +214,21 @@ fn old_garbage_does_not_make_the_next_sweep_ask_about_younger_chunks() {
     cluster.pass_ms(DAY_MS * 5 / 4);
     assert_eq!((holders(&cluster, 99), holders(&cluster, 100)), (0, 3));
     assert_eq!(cluster.work_in_ms(DAY_MS).questions, 0);
+}
+
+/// Seeds 10000461 and 10000545. There are too many chunks to list them for another look.
+#[test]
+fn a_collector_that_holds_only_the_first_chunk_of_a_part_leaves_the_notes_of_the_second() {
+    let layout = Layout::new((1..=4).map(member).collect(), 2);
+    let mut cluster = swept(layout, Some(Planted::SweptNeverRechecked), short_days, 0);
+    for part in 0..200 {
+        (0..2).for_each(|index| write_chunk_at(&mut cluster, part, index));
+    }
+    // The restarted node sweeps first, and the others do while its collection waits at the gate.
+    cluster.pass_ms(DAY_MS / 2 - 8_000);
+    cluster.restart(3);
+    cluster.pass_ms(3 * DAY_MS);
+    assert_eq!((0..200).find(|part| holders(&cluster, *part) > 0), None);
 }
 
 #[test]

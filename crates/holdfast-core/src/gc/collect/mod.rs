@@ -168,8 +168,9 @@ impl CollectOp {
                 self.ask(step, Stage::References)
             }
             Stage::Dismiss(keys) => {
+                let me = step.me();
                 // Notes that cannot be read now are met again by the next pass.
-                let _ = forget_garbage(step.replica_mut(), keys);
+                let _ = forget_garbage(step.replica_mut(), me, keys);
                 self.use_batch(step)
             }
             Stage::Gate { opens_us } if step.now().mono_us < *opens_us => Ok(Progress::Until(*opens_us)),

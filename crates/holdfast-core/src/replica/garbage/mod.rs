@@ -105,9 +105,9 @@ impl Garbage<'_> {
         self.state.count_more(self.layouts.io().storage);
     }
 
-    /// Notes parts that no sibling and no upload names.
-    pub(crate) fn note_abandoned(&mut self, parts: BTreeMap<(Place, PartId), PartSeen>) {
-        let mut batch = Batch::default();
+    /// Notes parts that no sibling and no upload names. Returns those whose note has grown.
+    pub(crate) fn note_abandoned(&mut self, parts: BTreeMap<(Place, PartId), PartSeen>) -> Vec<PartId> {
+        let (mut batch, mut grown) = (Batch::default(), Vec::new());
         for ((place, id), met) in parts {
             // The length of the whole part is unknown. This names at least as many chunks as there
             // are.
@@ -130,12 +130,16 @@ impl Garbage<'_> {
             let known = self.io().storage.get(Space::Dead, &key).ok().flatten();
             match known.and_then(|row| decode_garbage(row).ok()) {
                 // An earlier batch of a sweep found fewer chunks of this part.
-                Some(known) if extent(&known) < extent(&body) => self.replace_note(key, &known, &body, &mut batch),
+                Some(known) if extent(&known) < extent(&body) => {
+                    self.replace_note(key, &known, &body, &mut batch);
+                    grown.push(id);
+                }
                 Some(_) => {}
                 None => self.put_note(key, &body, &mut batch),
             }
         }
         self.disk_mut().write_changes(batch);
+        grown
     }
 
     /// Adds to a batch the chunked bodies that this node's record no longer names.

@@ -4,6 +4,7 @@
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 
+use crate::replica::garbage::abandoned_key;
 use crate::replica::layouts::HandoverStage;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::replica::rows::multipart::upload_key_of;
@@ -68,8 +69,12 @@ pub(super) fn load_for_gc_request(step: &ReplicaStep<'_>, ask: &GcRequest) -> Lo
     }
 }
 
-/// Removes the notes of garbage that has been collected.
-pub(crate) fn forget_garbage(step: &mut ReplicaStep<'_>, keys: &[Vec<u8>]) -> Result<WriteSeq, ReadError> {
+/// Removes the notes of garbage that `collector` has collected.
+pub(crate) fn forget_garbage(
+    step: &mut ReplicaStep<'_>,
+    collector: NodeId,
+    keys: &[Vec<u8>],
+) -> Result<WriteSeq, ReadError> {
     let mut batch = Batch::default();
     for key in keys {
         let filed = match step.io().storage.get(Space::Dead, key) {
@@ -79,6 +84,13 @@ pub(crate) fn forget_garbage(step: &mut ReplicaStep<'_>, keys: &[Vec<u8>]) -> Re
             Err(ReadError::Corrupt) => None,
             Err(error) => return Err(error),
         };
+        // A sweep notes only the chunks on its own disk, so another collector may have removed fewer than this note names.
+        if collector != step.me()
+            && let Some(part) = filed.as_ref().and_then(|body| body.manifest.parts.first())
+            && Place::parse(key).is_some_and(|(place, _)| *key == abandoned_key(&place, part.id))
+        {
+            continue;
+        }
         let homes = filed.as_ref().map_or(0, |body| body.homes);
         // The object was alive when the collector checked it, and has been deleted again since.
         if let Some((place, _)) = Place::parse(key)
@@ -95,7 +107,7 @@ pub(crate) fn forget_garbage(step: &mut ReplicaStep<'_>, keys: &[Vec<u8>]) -> Re
 /// Answers a node that collects garbage, which may be this one. Removals of chunks go to
 /// `bodies/remove.rs` instead.
 pub(crate) fn serve_gc_request(step: &mut ReplicaStep<'_>, from: NodeId, op: OpId, ask: &GcRequest) {
-    let (result, seq) = match answer_gc_request(step, ask) {
+    let (result, seq) = match answer_gc_request(step, from, ask) {
         Ok((reply, seq)) => (Ok(reply), seq),
         Err(refusal) => (Err(refusal), WriteSeq(0)),
     };
@@ -106,7 +118,11 @@ pub(crate) fn serve_gc_request(step: &mut ReplicaStep<'_>, from: NodeId, op: OpI
 /// Answers every request but [`GcRequest::Remove`], and returns the batch that must be synced
 /// before the answer is given. Otherwise a power cut could bring back a row that names the
 /// garbage.
-fn answer_gc_request(step: &mut ReplicaStep<'_>, ask: &GcRequest) -> Result<(GcReply, WriteSeq), Refusal> {
+fn answer_gc_request(
+    step: &mut ReplicaStep<'_>,
+    from: NodeId,
+    ask: &GcRequest,
+) -> Result<(GcReply, WriteSeq), Refusal> {
     let is_for_read = matches!(ask, GcRequest::Testimony(..));
     if step.disk().abstains() && !(is_for_read && step.disk().reads_in_half()) {
         return Err(Refusal::Abstains);
@@ -130,7 +146,7 @@ fn answer_gc_request(step: &mut ReplicaStep<'_>, ask: &GcRequest) -> Result<(GcR
             step.io().storage.last_write(),
         ),
         GcRequest::Erase(tombstones) => (GcReply::Done, erase_tombstones(step, tombstones)?),
-        GcRequest::Forget(keys) => (GcReply::Done, forget_garbage(step, keys)?),
+        GcRequest::Forget(keys) => (GcReply::Done, forget_garbage(step, from, keys)?),
         GcRequest::Remove(_) => (GcReply::Done, WriteSeq(0)),
     })
 }
