@@ -43,11 +43,11 @@ pub async fn run(sim: Simulation) {
     let (three_s, (twelve_s, measurements), (repeated_s, done_s)) = tokio::join!(on_three, on_twelve, restart(&sim));
     let (speedup, per_host) = (three_s / twelve_s, measurements / HOSTS as f64);
     println!(
-        "figure: 12 | pace of expiry with syncs of 15 ms: twelve members ÷ three | {speedup:.2} | at least 3 | \
+        "figure: jobs | pace of expiry with syncs of 15 ms: twelve members ÷ three | {speedup:.2} | at least 3 | \
          {OBJECTS} objects in {twelve_s:.1} and {three_s:.1} s\n\
-         figure: 12 | seconds of expiry that a restart repeats | {repeated_s:.0} | at most 60 | \
+         figure: jobs | seconds of expiry that a restart repeats | {repeated_s:.0} | at most 60 | \
          all members killed {done_s:.0} s into a pass\n\
-         figure: 12 | measurements of a quota for each host and second | {per_host:.2} | at most 1.5 | \
+         figure: jobs | measurements of a quota for each host and second | {per_host:.2} | at most 1.5 | \
          {measurements:.1} a second by {HOSTS} hosts of {DISKS} workers"
     );
     if !(speedup >= 3.0 && repeated_s <= 60.0 && per_host <= 1.5) {

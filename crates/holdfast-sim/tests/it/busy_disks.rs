@@ -156,7 +156,7 @@ fn compare_readers(name: &str, code: Option<Code>) {
     let [few, some, many, crowd] = [4, 12, 32, 96].map(|clients| run(None, clients));
     let (ratio, old) = (many.seeks_each() / few.seeks_each(), run(OLD, 32));
     println!(
-        "figure: 1 | seeks for a read of {name}, 32 clients against 4 | {ratio:.2} | at most 1.25 | \
+        "figure: load | seeks for a read of {name}, 32 clients against 4 | {ratio:.2} | at most 1.25 | \
              {} seeks for {} reads, against {} for {}",
         many.seeks, many.served, few.seeks, few.served
     );

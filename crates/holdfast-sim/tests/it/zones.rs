@@ -50,7 +50,7 @@ fn hard_disk_figure_reads_stay_in_their_zone() {
         (bytes_from(4), bytes_from(0))
     });
     println!(
-        "figure: 11 | share of the bytes that are read in other zones | {:.2} | at most 0.05 | \
+        "figure: zones | share of the bytes that are read in other zones | {:.2} | at most 0.05 | \
          {far} of {all} bytes; {old_far} of {old_all} if zones are ignored",
         far as f64 / all as f64
     );
@@ -70,7 +70,7 @@ fn hard_disk_figure_a_small_put_takes_one_distant_round_trip() {
         times.max().expect("some puts")
     });
     println!(
-        "figure: 11 | distant round trips of the slowest small put | {} | at most 1 | \
+        "figure: zones | distant round trips of the slowest small put | {} | at most 1 | \
          {new_ms} ms; {old_ms} ms if zones are ignored",
         new_ms.div_ceil(ROUND_TRIP_MS)
     );

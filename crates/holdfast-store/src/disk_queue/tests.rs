@@ -78,7 +78,7 @@ fn hard_disk_figure_background_work_gets_a_fifth_while_clients_wait() {
         let (parts, _) = run(&mut DiskShare::default(), &groups);
         let (part, unqueued) = (1.0 - parts[0], 1.0 - run(&mut without_queue(), &groups).0[0]);
         println!(
-            "figure: 1 | background work's part of a disk with {clients} waiting reads | {part:.2} | at most 0.23 | {unqueued:.2} without the queue"
+            "figure: load | background work's part of a disk with {clients} waiting reads | {part:.2} | at most 0.23 | {unqueued:.2} without the queue"
         );
         assert!((0.17..=0.23).contains(&part) && unqueued > 0.4, "{parts:?}");
         assert!(parts.iter().all(|part| *part > 0.005), "no lane starves: {parts:?}");

@@ -128,7 +128,7 @@ fn remove(cluster: &mut SmallCluster) {
 fn hard_disk_figure_of_a_swapped_disk() {
     let [now, slow] = [None, Some(Planted::SlowRebuild)].map(|fault| measure(filled(fault, 400, |same| same), swap));
     println!(
-        "figure: 3 | MiB/s at which a swapped disk fills, 6+2 | {} | at least 40 | {} pieces, {} syncs",
+        "figure: rebuild | MiB/s at which a swapped disk fills, 6+2 | {} | at least 40 | {} pieces, {} syncs",
         now.mib_per_s, now.pieces, now.syncs
     );
     assert!(
@@ -142,7 +142,7 @@ fn hard_disk_figure_of_a_swapped_disk() {
 fn hard_disk_figure_of_a_wiped_disk() {
     let now = measure(filled(None, 400, |same| same), |cluster| cluster.wipe(DEAD, true));
     println!(
-        "figure: 3 | MiB/s at which a wiped disk refills, 6+2 | {} | at least 40 | {} pieces, {} syncs",
+        "figure: rebuild | MiB/s at which a wiped disk refills, 6+2 | {} | at least 40 | {} pieces, {} syncs",
         now.mib_per_s, now.pieces, now.syncs
     );
     assert!(now.mib_per_s >= 40, "{now:?}");
@@ -153,7 +153,7 @@ fn hard_disk_figure_of_a_removed_disk() {
     let [now, in_order] =
         [None, Some(Planted::PartitionsWalkedInOrder)].map(|fault| measure(filled(fault, 2_400, |same| same), remove));
     println!(
-        "figure: 3 | MiB/s at which eleven disks rebuild a twelfth, 6+2 | {} | at least 40 | {} pieces, {:.1} receivers at once",
+        "figure: rebuild | MiB/s at which eleven disks rebuild a twelfth, 6+2 | {} | at least 40 | {} pieces, {:.1} receivers at once",
         now.mib_per_s, now.pieces, now.receivers
     );
     assert!(now.mib_per_s >= in_order.mib_per_s.max(40), "{now:?} {in_order:?}");

@@ -97,7 +97,7 @@ fn hard_disk_figure_every_page_makes_progress() {
         }
     }
     println!(
-        "figure: 8 | pages without progress behind {DELETED_KEYS} deleted keys, with a short deadline | 0 | at most 0 | \
+        "figure: listing | pages without progress behind {DELETED_KEYS} deleted keys, with a short deadline | 0 | at most 0 | \
          {pages} short pages; a full page times out"
     );
 }
