@@ -69,7 +69,7 @@ pub const PLANTED: &[(Planted, u64)] = &[
     (Planted::CopyGetsNewId, 0),
     (Planted::CopyBelieved, 0),
     (Planted::RemovalUntold, 0),
-    (Planted::RemovalBeforeCopy, 2),
+    (Planted::RemovalBeforeCopy, 0),
     (Planted::ListingBelieved, 4),
     (Planted::CopyReplacesLockedNull, 4),
 ];

@@ -204,16 +204,20 @@ fn a_piece_that_is_written_after_its_deadline_is_swept_despite_a_restart() {
     });
 }
 
-/// The first sweep meets many old chunks of which nothing is left the next day.
+/// The first sweep meets many old chunks of which nothing is left the next day. The holders still collect their own
+/// notes then, which costs questions about the old chunks only.
 #[test]
 fn old_garbage_does_not_make_the_next_sweep_ask_about_younger_chunks() {
-    let layout = Layout::new((1..=3).map(member).collect(), 0);
-    let mut cluster = swept(layout, Some(Planted::SweptNeverRechecked), short_days, 0);
-    (0..100).for_each(|part| write_chunk(&mut cluster, part));
-    (100..200).for_each(|part| put_small_and_large(&mut cluster, part));
-    cluster.pass_ms(DAY_MS * 5 / 4);
-    assert_eq!((holders(&cluster, 99), holders(&cluster, 100)), (0, 3));
-    assert_eq!(cluster.work_in_ms(DAY_MS).questions, 0);
+    let [with_one, with_many] = [1, 100].map(|younger| {
+        let layout = Layout::new((1..=3).map(member).collect(), 0);
+        let mut cluster = swept(layout, Some(Planted::SweptNeverRechecked), short_days, 0);
+        (0..100).for_each(|part| write_chunk(&mut cluster, part));
+        (100..100 + younger).for_each(|part| put_small_and_large(&mut cluster, part));
+        cluster.pass_ms(DAY_MS * 5 / 4);
+        assert_eq!((holders(&cluster, 99), holders(&cluster, 100)), (0, 3));
+        [(); 2].map(|()| cluster.work_in_ms(DAY_MS).questions)
+    });
+    assert_eq!(with_many, [with_one[0], 0]);
 }
 
 /// Seeds 10000461 and 10000545. There are too many chunks to list them for another look.
