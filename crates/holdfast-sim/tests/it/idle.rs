@@ -218,6 +218,7 @@ fn old_garbage_does_not_make_the_next_sweep_ask_about_younger_chunks() {
         [(); 2].map(|()| cluster.work_in_ms(DAY_MS).questions)
     });
     assert_eq!(with_many, [with_one[0], 0]);
+    assert!(with_one[0] <= 400, "two further holders ask two homes about each part");
 }
 
 /// Seeds 10000461 and 10000545. There are too many chunks to list them for another look.
