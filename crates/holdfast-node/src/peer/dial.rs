@@ -439,7 +439,6 @@ async fn transfer(
     connection: &mut Option<BulkConnection>,
     message: OutgoingMessage,
 ) -> Result<(), WireError> {
-    close(connection.take_if(|open| matches!(open, BulkConnection::Unix(sender) if sender.has_retired_file()))).await;
     let connection = match connection {
         Some(open) => open,
         None => connection.insert(BulkConnection::open(shared, peer, session).await?),

@@ -17,8 +17,8 @@ use super::frame::{FrameHeader, FrameKind, HEADER_BYTES, Hello};
 use super::frame_io::{Frame, WireError};
 use super::payload_offset::page_offset;
 use crate::random::random_u128;
-use bytes::{Buf, Bytes};
-use holdfast_store::buffers::{BodyBuffer, prefer_slots};
+use bytes::Buf;
+use holdfast_store::buffers::BodyBuffer;
 use holdfast_store::shared_slots::SharedSlots;
 use parking_lot::Mutex;
 use rustix::net::{
@@ -37,8 +37,8 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
-/// Stands in place of an offset in the memory file if the payload follows on the socket.
-const NO_SLOT: u32 = 0;
+/// Stands in place of a slot's number if the payload follows on the socket.
+const NO_SLOT: u8 = 0xff;
 /// Spares a long payload most of its waits for the receiver.
 const SEND_BUFFER_BYTES: usize = 1 << 20;
 
@@ -69,7 +69,6 @@ impl SlotFiles {
             return Ok((own.0, slots));
         }
         let slots = Arc::new(SharedSlots::create()?);
-        prefer_slots(&slots);
         *own = (random_u128(), Arc::downgrade(&slots));
         Ok((own.0, slots))
     }
@@ -119,31 +118,20 @@ impl UnixSender {
         Ok(sender)
     }
 
-    /// Whether new bodies lie in another file, so that this connection would have to copy them.
-    pub(super) fn has_retired_file(&self) -> bool {
-        !std::ptr::eq(self.files.own.lock().1.as_ptr(), Arc::as_ptr(&self.slots))
-    }
-
     /// If this future is dropped before it ends, the connection can only be closed.
-    pub(super) async fn send(&mut self, head: &[u8], payload: &Bytes) -> Result<(), WireError> {
+    pub(super) async fn send(&mut self, head: &[u8], payload: &[u8]) -> Result<(), WireError> {
         let slot = self.slots.lend(payload, page_offset(head, payload.len()).unwrap_or(0));
         self.may_leak |= slot.is_some();
         self.write(FrameKind::Message, head, payload, slot).await
     }
 
-    async fn write(
-        &mut self,
-        kind: FrameKind,
-        head: &[u8],
-        payload: &[u8],
-        slot: Option<u32>,
-    ) -> Result<(), WireError> {
-        let (header, start) = (
+    async fn write(&mut self, kind: FrameKind, head: &[u8], payload: &[u8], slot: Option<u8>) -> Result<(), WireError> {
+        let (header, number) = (
             FrameHeader::new(kind, head.len(), payload.len()).encode(),
-            slot.unwrap_or(NO_SLOT).to_le_bytes(),
+            [slot.unwrap_or(NO_SLOT)],
         );
         let rest = if slot.is_some() { &[] } else { payload };
-        let mut frame = Buf::chain(&header[..], head).chain(&start[..]).chain(rest);
+        let mut frame = Buf::chain(&header[..], head).chain(&number[..]).chain(rest);
         Ok(self.stream.write_all_buf(&mut frame).await?)
     }
 
@@ -209,14 +197,14 @@ impl UnixReceiver {
         }
         let (mut head, bytes) = (vec![0; header.head_bytes], header.payload_bytes);
         self.stream.read_exact(&mut head).await?;
-        let start = self.stream.read_u32_le().await?;
-        let payload = if start == NO_SLOT {
-            let mut payload = BodyBuffer::new(bytes, page_offset(&head, bytes).unwrap_or(0));
+        let (slot, offset) = (self.stream.read_u8().await?, page_offset(&head, bytes).unwrap_or(0));
+        let payload = if slot == NO_SLOT {
+            let mut payload = BodyBuffer::new(bytes, offset);
             self.stream.read_exact(payload.spare(bytes)).await?;
             payload.advance(bytes);
             payload.into_bytes()
         } else {
-            let lent = self.slots.borrow(start, bytes);
+            let lent = self.slots.borrow(slot, offset, bytes);
             lent.ok_or_else(|| io::Error::from(io::ErrorKind::InvalidData))?
         };
         let head = head.into();
@@ -285,7 +273,7 @@ mod tests {
                 may_leak: false,
             };
             if has_lent {
-                sender.send(b"head", &"payload".into()).await.expect("sent");
+                sender.send(b"head", b"payload").await.expect("sent");
             }
             drop(sender);
             assert_eq!(files.own().expect("memory").0 != first, has_lent);
