@@ -74,7 +74,7 @@ pub(crate) fn free_space(
     metadata_ballast: Option<Ballast>,
 ) -> FreeSpace {
     let of_rows = |path, store_count: u64| {
-        // The neighbours on a metadata device are assumed to need as much room as this store.
+        // Each store that shares the metadata device is assumed to need as much free space as this one.
         let headroom = move |reserve: u64| {
             reserve.max(store_count * rows.merge_bytes_max()) + store_count * rows.unflushed_bytes()
         };

@@ -73,7 +73,7 @@ enum Stage {
     Rows(usize, Option<Vec<u8>>),
     /// Reading the suspects. Then the disk takes this step or, without one, the scrub is over.
     Chunks(Option<ScrubRequest>),
-    /// The disk takes a step. It always answers.
+    /// The store is running one step of the scrub. The wait for its completion has no timeout.
     AwaitingDisk,
 }
 

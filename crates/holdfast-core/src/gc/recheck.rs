@@ -20,7 +20,7 @@ const DISKS_KEY: &[u8] = b"rechecked-disks";
 /// What one sweep rechecks. Days are counted from 1970, so all members agree on whose turn it is.
 pub(super) struct Recheck {
     today: u64,
-    /// The days since the last sweep that ended.
+    /// The number of days since this node last completed a sweep.
     days_due: u64,
     disks_hash: u64,
     have_disks_changed: bool,

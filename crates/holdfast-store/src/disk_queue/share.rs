@@ -24,7 +24,7 @@ const BACKLOG_MAX: Duration = Duration::from_millis(25);
 const CREDIT_US_MAX: i64 = 25_000;
 /// Limits the pause after a long job to 2.5 s, which the members that wait for an answer tolerate. In microseconds.
 const DEBT_US_MAX: i64 = 500_000;
-/// A removal queues again after this long, and no turn sets its lane back by more.
+/// The time slice after which a removal of chunks yields the disk. It also caps what one turn costs its lane.
 pub(super) const TURN_TIME_MAX: Duration = Duration::from_millis(100);
 /// The latest cost makes up one part in this many of the estimate.
 const SMOOTHING: u32 = 4;

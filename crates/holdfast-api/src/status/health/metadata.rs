@@ -1,4 +1,4 @@
-//! What the status says of metadata devices, each of which all disks of a host depend on (rule K7).
+//! Health findings about metadata devices. If one fails, all disks of its host stop (rule K7).
 
 use std::collections::BTreeSet;
 

@@ -27,7 +27,7 @@ impl ClusterHealth<'_> {
             findings.extend(self.judge_stripes(code));
             findings.extend(self.empty_slots(code));
         }
-        // While a member copies its records back, it has another finding.
+        // A separate finding covers a member that is still refilling its records.
         let rebuilding = self
             .members_up()
             .filter(|member| piece_facts(member).is_refilling && !self.is_refilling(member));

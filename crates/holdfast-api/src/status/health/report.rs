@@ -37,7 +37,7 @@ pub(crate) struct MemberReport {
     /// Its refill waits for members that are down or refilling too.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     pub(crate) is_refill_stuck: bool,
-    /// The id of a member whose comparison its refill still needs (rule E8).
+    /// The id of a peer that must still compare its chunks with this member to end the refill (rule E8).
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) refill_awaits: Option<u64>,
     /// The id of a member whose hints or strays keep its comparisons from counting towards another's refill.

@@ -274,7 +274,7 @@ fn with_rules(registry: &Registry) -> impl Iterator<Item = (Arc<Bucket>, Arc<str
 }
 
 impl Pass {
-    /// Breaks after the last shard, and when the rules have changed.
+    /// Returns `Break` when the pass has finished its last shard, or the bucket's lifecycle rules have changed.
     async fn advance(&mut self, job: &Lifecycle) -> BackendResult<ControlFlow<()>> {
         let (backend, day_ms) = (&*job.backend, job.backend.lifecycle_day_ms);
         let Some(shard) = self.shard else {
