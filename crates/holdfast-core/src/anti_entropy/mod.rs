@@ -27,6 +27,7 @@ use alloc::vec::Vec;
 
 use crate::anti_entropy::catch_up::CatchUp;
 use crate::gc::GcStep;
+use crate::layout::Layout;
 use crate::replica::fingerprints::FingerprintIndex;
 use crate::replica::parts::{Parts, ReplicaStep};
 use crate::types::ids::NodeId;
@@ -75,8 +76,10 @@ pub(crate) struct AntiEntropy {
     repairing_uploads: BTreeSet<Vec<u8>>,
     /// Members whose last comparison was not reported to them, because of undelivered hints or strays, or an I/O error (rule E8).
     unreported: BTreeSet<NodeId>,
-    /// How many comparisons with a member have met an I/O error on this disk since the last complete one.
+    /// How many comparisons with a member have met an I/O error on this disk since the last complete one without an error.
     failed_comparisons: BTreeMap<NodeId, u8>,
+    /// Members that may lack chunks which this disk has but cannot read, because of lasting I/O errors or a corrupt index.
+    unserved: BTreeSet<NodeId>,
     deliveries: RefillDeliveries,
     chunk_repairs: ChunkRepairs,
     /// Homes to which a handoff is running.
@@ -125,7 +128,12 @@ impl AntiEntropy {
     }
 
     /// What has been found on this node's disk.
-    pub(crate) fn disk_health(&self, fingerprints: &FingerprintIndex, registers: Option<RegisterDamage>) -> DiskHealth {
+    pub(crate) fn disk_health(
+        &self,
+        layout: &Layout,
+        fingerprints: &FingerprintIndex,
+        registers: Option<RegisterDamage>,
+    ) -> DiskHealth {
         DiskHealth {
             is_read: fingerprints.are_known(),
             differences: self.differences,
@@ -135,6 +143,7 @@ impl AntiEntropy {
             chunks_repaired: self.chunks_repaired,
             copies_lost: self.copies_lost,
             registers,
+            has_unreadable_chunks: self.unserved.iter().any(|peer| layout.member(*peer).is_some()),
         }
     }
 

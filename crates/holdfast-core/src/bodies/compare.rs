@@ -132,12 +132,13 @@ pub(crate) fn load_for_shared_chunks(step: &ReplicaStep<'_>, peer: NodeId, range
 }
 
 /// The keys of the first chunks in a range that this node and `peer` should both hold. The list may end early
-/// with fewer than `rows_max`.
+/// with fewer than `rows_max`. `on_damage` is called if a corrupt index entry hides chunks from it.
 pub(crate) fn shared_chunks(
     step: &ReplicaStep<'_>,
     peer: NodeId,
     range: &KeyRange,
     rows_max: usize,
+    mut on_damage: impl FnMut(),
 ) -> Result<RangeRows, Refusal> {
     let (spans, mut rest) = spans_to_list(step, peer, range);
     let (mut rows, mut budget) = (Vec::<(Vec<u8>, Digest)>::new(), LISTED_CHUNKS_MAX);
@@ -155,9 +156,9 @@ pub(crate) fn shared_chunks(
             rows.push((key, digest));
         }
         // Damage hides the rest of its segment, but must not hide the segments behind it.
-        if walked.rest != Err(ReadError::Corrupt)
-            && let Some(unread) = walked.rest?
-        {
+        if walked.rest == Err(ReadError::Corrupt) {
+            on_damage();
+        } else if let Some(unread) = walked.rest? {
             rest = Some(unread);
             break;
         }

@@ -233,7 +233,9 @@ impl Node {
     #[must_use]
     pub fn disk_health(&self) -> DiskHealth {
         let registers = self.replica.acceptor().worst_damage(self.config.layout.stamp());
-        let mut health = self.anti_entropy.disk_health(self.replica.fingerprints(), registers);
+        let mut health = self
+            .anti_entropy
+            .disk_health(&self.config.layout, self.replica.fingerprints(), registers);
         health.fingerprints_wrong += self.replica.chunks().sums.wrong;
         health
     }

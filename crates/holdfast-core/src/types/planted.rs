@@ -73,6 +73,8 @@ pub enum Planted {
     RefillEndsWithRows,
     /// E8: a refill ends without the members that are down.
     RefillSkipsAbsentMembers,
+    /// E8: a member that cannot read the chunks that a refill lacks does not count as damaged.
+    UnreadableChunksForgotten,
     /// E8: a refill ends although hints, strays or the chunks of a draining member have not reached their homes.
     RefillSkipsUndelivered,
     /// E8: a refill also waits for the hints of writes that came long after the loss.

@@ -33,6 +33,8 @@ pub struct DiskHealth {
     pub copies_lost: u64,
     /// The most urgent case among the registers that are known to be damaged now.
     pub registers: Option<RegisterDamage>,
+    /// Lasting I/O errors or a corrupt index keep this node from sending chunks that another member may lack.
+    pub has_unreadable_chunks: bool,
 }
 
 /// The state of the repair of a damaged register (rule C6), in ascending order of urgency.

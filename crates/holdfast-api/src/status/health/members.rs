@@ -128,6 +128,15 @@ impl ClusterHealth<'_> {
                 },
                 _ => FindingKind::Repairing.says(format!("{votes}.")),
             }));
+            if report.has_unreadable_chunks {
+                let text = format!("{name} cannot read data that other {} may lack.", self.members_noun());
+                findings.push(HealthFinding {
+                    advice: format!(
+                        "run `holdfast repair`; if this stays, make a backup, check the drive of {name}, and replace it"
+                    ),
+                    ..FindingKind::DiskStalled.says(text)
+                });
+            }
             if report.damaged > 0 {
                 let count = counted(report.damaged, "damaged copy", "damaged copies");
                 findings.push(

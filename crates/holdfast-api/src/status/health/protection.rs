@@ -38,5 +38,8 @@ impl ClusterHealth<'_> {
 /// The pieces that a full disk lacks are no damage: their writes were acknowledged without it (rule E3).
 fn has_damage(report: &MemberReport) -> bool {
     let lacks_pieces = report.pieces.is_some_and(|pieces| pieces.short || pieces.missing > 0);
-    report.damaged > 0 || report.registers.is_some() || (!report.is_full && (lacks_pieces || report.unhealed > 0))
+    report.damaged > 0
+        || report.has_unreadable_chunks
+        || report.registers.is_some()
+        || (!report.is_full && (lacks_pieces || report.unhealed > 0))
 }

@@ -72,6 +72,9 @@ pub(crate) struct MemberReport {
     pub(crate) unhealed: u64,
     /// Damaged copies that its running scrub has found.
     pub(crate) damaged: u64,
+    /// Lasting I/O errors or a corrupt index keep it from sending chunks that another member may lack.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_unreadable_chunks: bool,
     /// Absent while it knows of no damaged register.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) registers: Option<RegisterReport>,

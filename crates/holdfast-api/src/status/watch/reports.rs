@@ -289,6 +289,7 @@ impl WatchState {
             copies_lost: view.checked.copies_lost,
             unhealed: node.repair_report().possibly_lost(),
             damaged: if scrub.is_running { scrub.damaged } else { 0 },
+            has_unreadable_chunks: view.checked.has_unreadable_chunks,
             registers: view.checked.registers.map(Into::into),
             hints: most_owed(view).map(|member| (member.id.0, member.hints_owed)).collect(),
             not_caught_up: view

@@ -224,7 +224,9 @@ pub(crate) fn shared_range(
 ) -> Result<RangeRows, Refusal> {
     match what {
         ComparisonSubject::Rows(space) => step.fingerprints().shared_rows(peer, space, from, to, rows_max),
-        ComparisonSubject::Chunks => shared_chunks(step, peer, &KeyRange::new(from.to_vec(), to.to_vec()), rows_max),
+        ComparisonSubject::Chunks => {
+            shared_chunks(step, peer, &KeyRange::new(from.to_vec(), to.to_vec()), rows_max, || {})
+        }
     }
 }
 

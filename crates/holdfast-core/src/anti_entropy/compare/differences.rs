@@ -8,6 +8,7 @@ use crate::anti_entropy::AntiEntropyStep;
 use crate::anti_entropy::compare::CompareOp;
 use crate::anti_entropy::compare::answer::shared_range;
 use crate::anti_entropy::read_repair::REPAIRS_MAX;
+use crate::bodies::compare::shared_chunks;
 use crate::bodies::piece_handover::{CHUNKS_MAX, PieceHandover, Scope};
 use crate::bodies::placement::Placement;
 use crate::bodies::push::PushChunk;
@@ -22,7 +23,7 @@ use crate::types::fingerprint::{Digest, Fingerprint, KeyRange};
 use crate::types::ids::{ChunkId, Partition};
 use crate::types::place::{Place, after_key};
 use crate::types::planted::Planted;
-use crate::types::storage::Space;
+use crate::types::storage::{ReadError, Space};
 use crate::wire::load::Load;
 use crate::wire::message::{ComparisonSubject, Message, MultipartRange, MultipartRow, RangeRows, Refusal};
 use crate::wire::operation::{OperationEvent, Progress, RESEND_MS};
@@ -97,16 +98,24 @@ impl CompareOp {
         let own: BTreeMap<Vec<u8>, Digest> = if own.is_unknown() && what != ComparisonSubject::Chunks {
             read_singly(step, what, theirs.keys())
         } else {
-            let rows = shared_range(step.replica(), self.peer, what, &range.from, &range.to, usize::MAX);
+            let rows = if what == ComparisonSubject::Chunks {
+                shared_chunks(step.replica(), self.peer, range, usize::MAX, || {
+                    self.has_corrupt_index = true
+                })
+            } else {
+                shared_range(step.replica(), self.peer, what, &range.from, &range.to, usize::MAX)
+            };
             if let Some(cut) = rows.as_ref().ok().filter(|rows| rows.to != range.to) {
                 self.pending
                     .push((KeyRange::new(cut.to.clone(), range.to.clone()), None));
             }
-            if own.is_unknown() && matches!(rows, Err(Refusal::Io)) {
-                self.failed_reads += 1;
-            } else if what == ComparisonSubject::Chunks && rows.is_err() {
-                // The parts of the range that the disk can read are still compared.
-                self.is_partial |= !self.split(step, range);
+            // If the range can be split, the parts that the disk can read are still compared.
+            match &rows {
+                Err(Refusal::Io) if own.is_unknown() => self.failed_reads += 1,
+                Err(_) if what != ComparisonSubject::Chunks || self.split(step, range) => {}
+                Err(Refusal::Io) => self.failed_reads += 1,
+                Err(_) => self.is_partial = true,
+                Ok(_) => {}
             }
             rows.map(|range| range.rows.into_iter().collect()).unwrap_or_default()
         };
@@ -291,7 +300,7 @@ impl CompareOp {
     fn name_chunks(&mut self, step: &mut AntiEntropyStep<'_>, chunks: Vec<(Partition, ChunkId)>) -> Progress {
         let mut coded = Vec::new();
         for (partition, id) in chunks {
-            let Ok(Some(chunk)) = step.chunks().stored(partition, id) else {
+            let Some(chunk) = self.count_failure(step.chunks().stored(partition, id)) else {
                 continue;
             };
             let placement = Placement::of_header(step.buckets(), &chunk.header);
@@ -340,8 +349,7 @@ impl CompareOp {
         partition: Partition,
         id: ChunkId,
     ) -> Option<Progress> {
-        // A chunk that cannot be read differs again in the next comparison.
-        let header = step.chunks().header(partition, id).ok()??;
+        let header = self.count_failure(step.chunks().header(partition, id))?;
         // The list may rest on a guessed N: damage can hide a bucket, and a rolled-back disk has its chunks before it
         // knows their buckets. Nothing would remove the copy from a member that is no home.
         let may_guess = !step.disk().trust().is_filling() && !step.buckets().may_have_forgotten(header.owner.bucket);
@@ -349,10 +357,21 @@ impl CompareOp {
             return None;
         }
         let op = step.new_op();
-        self.pushing = Some(PushChunk::begin(step.replica_mut(), op, partition, id).ok()??);
+        self.pushing = Some(self.count_failure(PushChunk::begin(step.replica_mut(), op, partition, id))?);
         self.attempts = 0;
         self.id = op;
         Some(Progress::Until(step.now().after_ms(RESEND_MS)))
+    }
+
+    /// Skips a chunk whose index entry cannot be read. The member may lack that chunk, so the failure is counted (rule E8).
+    fn count_failure<T>(&mut self, entry: Result<Option<T>, ReadError>) -> Option<T> {
+        match entry {
+            Err(ReadError::Corrupt) => self.has_corrupt_index = true,
+            Err(ReadError::Io) => self.failed_reads += 1,
+            Err(ReadError::Overloaded) => self.is_partial = true,
+            Ok(_) => {}
+        }
+        entry.ok().flatten()
     }
 
     pub(super) fn send_chunk(&self, step: &mut AntiEntropyStep<'_>) -> Progress {

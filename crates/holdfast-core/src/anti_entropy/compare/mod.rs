@@ -32,6 +32,7 @@ use crate::replica::parts::Parts;
 use crate::replica::step::{About, Step};
 use crate::types::fingerprint::{Fingerprint, KeyRange};
 use crate::types::ids::NodeId;
+use crate::types::planted::Planted;
 use crate::types::storage::{ReadError, Space};
 use crate::wire::EVIDENCE_LEVEL;
 use crate::wire::load::Load;
@@ -49,8 +50,8 @@ const NOT_READ_WAIT_MS: u64 = 500;
 /// soon.
 const ATTEMPTS_MAX: u32 = 20;
 
-/// I/O errors leave this many comparisons in a row incomplete. Then they count as damage, because a bad sector gives
-/// the same error for ever (rule E8).
+/// I/O errors leave this many comparisons in a row incomplete. A bad sector gives the same error for ever, so later
+/// ones no longer prolong a refill. This disk then counts as damaged instead (rules E8, T1).
 const FAILED_COMPARISONS_MAX: u8 = 3;
 
 /// A range in which this node has more rows than this is split before its rows are listed, if it
@@ -107,8 +108,10 @@ pub(crate) struct CompareOp {
     /// accept something. Damage on the member's disk does not count: the member asks this node for
     /// everything there.
     is_partial: bool,
-    /// I/O errors on this node's own chunks, or on their sums.
+    /// I/O errors on this node's own chunks, their index entries, or their sums.
     failed_reads: u64,
+    /// A corrupt index entry has hidden chunks of this node, which the member may lack.
+    has_corrupt_index: bool,
     /// The member's disk is full, so it is sent no more copies. A repair on demand goes on to list what it lacks.
     is_peer_full: bool,
     /// Hints or strays were undelivered at the start, so this comparison cannot complete a refill (rule E8).
@@ -141,6 +144,7 @@ impl CompareOp {
             missing: Some(BTreeSet::new()),
             is_partial: false,
             failed_reads: 0,
+            has_corrupt_index: false,
             is_peer_full: false,
             precedes_deliveries: step.anti_entropy.deliveries.are_awaited(step.replica(), peer),
         };
@@ -263,6 +267,7 @@ impl CompareOp {
         self.partition > 0
             || step.anti_entropy.repair.is_comparing(self.peer)
             || is_refilling(step.replica(), self.peer)
+            || step.anti_entropy.unserved.contains(&self.peer)
             || times.is_none_or(|times| *times >= CHUNKS_EVERY - 1)
     }
 
@@ -369,6 +374,26 @@ impl CompareOp {
         self.pending.extend(pending.into_iter().rev());
     }
 
+    /// Has the comparison repeated after an I/O error, or else marks this disk as damaged (rule E8). Returns whether
+    /// it met no error.
+    fn record_read_errors(&mut self, step: &mut AntiEntropyStep<'_>) -> bool {
+        let mut is_lasting = self.has_corrupt_index;
+        if self.failed_reads > 0 {
+            let times = step.anti_entropy.failed_comparisons.entry(self.peer).or_default();
+            if *times < FAILED_COMPARISONS_MAX {
+                *times += 1;
+                self.is_partial = true;
+                step.anti_entropy.unreported.insert(self.peer);
+            } else {
+                is_lasting = true;
+            }
+        }
+        if is_lasting {
+            step.anti_entropy.unserved.insert(self.peer);
+        }
+        self.failed_reads == 0 && !self.has_corrupt_index
+    }
+
     fn finish(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
         step.anti_entropy.comparing.remove(&self.peer);
         let are_rows_compared = !matches!(self.what(), Some(ComparisonSubject::Rows(_)));
@@ -376,17 +401,13 @@ impl CompareOp {
         if step.disk_mut().compared(self.peer, self.begun_us, missing) {
             step.acceptor_mut().copy_all_from(self.peer);
         }
-        if self.failed_reads > 0 {
-            let times = step.anti_entropy.failed_comparisons.entry(self.peer).or_default();
-            if *times < FAILED_COMPARISONS_MAX {
-                *times += 1;
-                self.is_partial = true;
-                step.anti_entropy.unreported.insert(self.peer);
-            }
-        }
+        let has_read_all = self.record_read_errors(step);
         let is_complete = self.what().is_none() && !self.is_partial;
         if self.partition > 0 && is_complete {
-            step.anti_entropy.failed_comparisons.remove(&self.peer);
+            if has_read_all || step.is_planted(Planted::UnreadableChunksForgotten) {
+                step.anti_entropy.failed_comparisons.remove(&self.peer);
+                step.anti_entropy.unserved.remove(&self.peer);
+            }
             step.anti_entropy.compared_without_chunks.insert(self.peer, 0);
             let can_read = step.layout().has_codes() || step.membership().is_known_to_have(self.peer, EVIDENCE_LEVEL);
             if self.precedes_deliveries || step.anti_entropy.deliveries.are_awaited(step.replica(), self.peer) {

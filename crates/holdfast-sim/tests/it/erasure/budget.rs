@@ -5,6 +5,7 @@ use holdfast_core::layout::{CodeFacts, Layout, LayoutChange, LayoutEdit, LayoutR
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::planted::Planted;
+use holdfast_core::types::storage::ReadError;
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::piece_message::PieceRequest;
 
@@ -206,6 +207,34 @@ fn a_wiped_disk_counts_as_lost_until_it_has_its_chunks() {
         cluster.pass_ms(20_000);
         has_held && cluster.nodes[a].0.budget().disks == 1 && is_promise_true(cluster, a)
     });
+}
+
+/// Read errors outlasted the comparisons of a refill. The sentence then recovered, with one unreadable copy left.
+#[test]
+fn a_disk_that_cannot_read_what_a_refill_lacks_counts_as_damaged() {
+    for index_error in [None, Some(ReadError::Io), Some(ReadError::Corrupt)] {
+        holds_only_without(
+            Planted::UnreadableChunksForgotten,
+            comparing_with::<0, 0, 3>,
+            |cluster, [a, b, c]| {
+                let is_damaged = |cluster: &SmallCluster| cluster.nodes[a].0.disk_health().has_unreadable_chunks;
+                write(cluster, a);
+                erase(cluster, c);
+                cluster.nodes[a].1.unreadable_entry = index_error.map(|error| (chunk(), error));
+                cluster.failing_chunks.extend(index_error.is_none().then_some(a));
+                cluster.wipe(b, true);
+                cluster.pass_ms(MINUTE_MS);
+                let has_refilled = |cluster: &SmallCluster| cluster.nodes[a].0.budget().disks == 1;
+                assert!(happens(cluster, 10 * MINUTE_MS, has_refilled), "{index_error:?}");
+                let has_counted = is_damaged(cluster);
+                cluster.nodes[a].1.unreadable_entry = None;
+                cluster.failing_chunks.clear();
+                assert!(!survives(cluster, 1));
+                assert!(happens(cluster, 10 * MINUTE_MS, |cluster| !is_damaged(cluster)));
+                has_counted && survives(cluster, 1)
+            },
+        );
+    }
 }
 
 /// A chunk that is too small for a code lies on `a` and `b`. Then `b` is wiped, and `a` goes down when `b` has only its

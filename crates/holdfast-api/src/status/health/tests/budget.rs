@@ -23,6 +23,16 @@ fn a_down_spare_with_hints_counts_as_lost() {
 }
 
 #[test]
+fn a_disk_that_cannot_read_what_others_may_lack_counts_as_lost() {
+    let mut story = Story::of(3);
+    story.report(2).has_unreadable_chunks = true;
+    assert_eq!(promised_disks(&story), 0);
+    let diagnosis = story.judge().diagnosis.unwrap();
+    assert_eq!(diagnosis.problem, "node-2 cannot read data that other nodes may lack.");
+    assert!(diagnosis.action.contains("`holdfast repair`"));
+}
+
+#[test]
 fn a_damaged_register_counts_as_lost_and_each_stall_has_a_remedy() {
     let mut story = Story::of(4);
     story.report(1).registers = Some(RegisterReport::Repairing);
