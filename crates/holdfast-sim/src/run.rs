@@ -185,7 +185,7 @@ impl Run {
         self.wait("settle", SETTLING_US);
         self.world.check_all_up(&mut self.monitor);
         self.workloads.each(|clients| clients.probe_writes(&mut self.world));
-        self.until("become silent", within_us, |run| run.world.next_at_us().is_none());
+        self.until_silent("become silent", within_us);
         self.converge_and_read(within_us);
         if self.is_over() {
             return;
@@ -265,18 +265,27 @@ impl Run {
         })
     }
 
+    /// Runs until nothing but gossip is left to do. Each periodic scrub leaves a superseded timeout in the queue, and on
+    /// many nodes these can overlap for ever (seed 10001516). So after half of the time they are no longer awaited.
+    fn until_silent(&mut self, what: &str, within_us: u64) {
+        let halfway_us = self.world.now_us + within_us / 2;
+        self.until(what, within_us, |Run { world, .. }| {
+            world.next_at_us().is_none() || world.now_us >= halfway_us && world.has_only_superseded_timers()
+        });
+    }
+
     fn converge_and_read(&mut self, within_us: u64) {
         let erased_before = self.monitor.coverage.count(Situation::TombstonesForgotten);
         self.world.reconnect_all(&mut self.monitor);
-        self.until("converge", within_us, |run| run.world.next_at_us().is_none());
+        self.until_silent("converge", within_us);
         self.workloads.each(|clients| clients.probe_reads(&mut self.world));
-        self.until("read everything", within_us, |run| run.world.next_at_us().is_none());
+        self.until_silent("read everything", within_us);
         // A repair can return a tombstone to homes that have just erased it (rule G3). The next comparison
         // makes the homes equal again, but a silent world wakes no node for it.
         let has_erased = self.monitor.coverage.count(Situation::TombstonesForgotten) > erased_before;
         if has_erased && !self.plan.forgets() && has_uneven_tombstone(&self.world, &self.monitor) {
             self.world.reconnect_all(&mut self.monitor);
-            self.until("converge again", within_us, |run| run.world.next_at_us().is_none());
+            self.until_silent("converge again", within_us);
         }
     }
 
@@ -299,9 +308,7 @@ impl Run {
         self.until("repair bit rot", SCRUBBING_US + 1, |run| run.world.now_us >= ends_us);
         self.world.await_scrubs(false);
         let gate_us = AT_THE_GATE_US * u64::from(self.plan.has(FaultKind::ClockJump) && !self.plan.forgets());
-        self.until("become silent again", CONVERGING_US_MAX + gate_us, |run| {
-            run.world.next_at_us().is_none()
-        });
+        self.until_silent("become silent again", CONVERGING_US_MAX + gate_us);
         let found = self.world.rotten();
         self.monitor.report(self.world.now_us, Promise::RotRepaired, found);
     }

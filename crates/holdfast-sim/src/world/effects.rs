@@ -237,6 +237,15 @@ impl World {
         }
     }
 
+    /// Whether all that is queued are timers that earlier ones have superseded, so no node has work and no message travels.
+    #[must_use]
+    pub fn has_only_superseded_timers(&self) -> bool {
+        self.queue.events().all(|event| match *event {
+            Event::Timer { member, planned_us, .. } => self.members[member].timer_at_us != Some(planned_us),
+            _ => false,
+        })
+    }
+
     pub(super) fn timer(&mut self, monitor: &mut Monitor, member: usize, planned_us: u64, incarnation: u32) {
         let of = &mut self.members[member];
         if of.incarnation != incarnation || of.timer_at_us != Some(planned_us) {

@@ -43,6 +43,11 @@ impl<T> EventQueue<T> {
         self.heap.peek().map(|Reverse((at, _, _))| *at)
     }
 
+    /// All events, in no particular order.
+    pub(crate) fn events(&self) -> impl Iterator<Item = &T> {
+        self.slots.iter().flatten()
+    }
+
     /// Removes the next event, and returns it with its time.
     pub(crate) fn pop(&mut self) -> Option<(u64, T)> {
         let Reverse((at, _, slot)) = self.heap.pop()?;
