@@ -105,6 +105,8 @@ struct CountingNode {
     state: Option<StripeState>,
     requests: Mutex<Vec<ReadChunk>>,
     hanging: Mutex<Vec<oneshot::Sender<Bytes>>>,
+    /// A chunk, and how many more reads of its first range are refused for overload.
+    refusals: Mutex<(u32, u32)>,
 }
 
 impl CountingNode {
@@ -146,6 +148,12 @@ impl RequestHandler for CountingNode {
     async fn handle(&self, _: RequestId, _: u32, what: Request) -> Option<Answer> {
         let Request::ReadChunk(read) = what else { return None };
         self.requests.lock().unwrap().push(read.clone());
+        if let (chunk, times @ 1..) = &mut *self.refusals.lock().unwrap()
+            && (read.id.index, read.from) == (*chunk, 0)
+        {
+            *times -= 1;
+            return Some(Answer::ReadFailed(ReadFault::Overloaded));
+        }
         Some(Answer::ChunkRead(self.range(&read)))
     }
 
@@ -178,6 +186,7 @@ fn counting_node(disk: Disk, state: Option<StripeState>) -> (Arc<CountingNode>, 
         state,
         requests: Mutex::default(),
         hanging: Mutex::default(),
+        refusals: Mutex::default(),
     });
     let (id, secret) = ("ROOT".to_owned(), "secret".to_owned());
     let config = ClusterClientConfig {
@@ -207,6 +216,24 @@ async fn the_core_is_asked_only_for_ranges_that_the_own_disk_does_not_give() {
             if disk == Disk::Hangs { 5 } else { 0 },
             "four ranges are read ahead"
         );
+    }
+}
+
+/// One refusal for overload cut a download off in the middle of its body.
+#[tokio::test(start_paused = true)]
+async fn overload_refuses_a_download_at_its_start_and_later_only_if_it_lasts() {
+    for (refusals, expected) in [((0, 1), Err(0)), ((1, 5), Ok(6 * MIB)), ((1, 6), Err(4 * MIB))] {
+        let (node, client) = counting_node(Disk::Empty, None);
+        *node.refusals.lock().unwrap() = refusals;
+        let (mut reader, mut bytes) = (BodyReader::part(&client, system_settings(2), PART, 0..PART.size), 0);
+        let outcome = loop {
+            match reader.next().await {
+                Some(Ok(range)) => bytes += range.len(),
+                Some(Err(_)) => break Err(bytes),
+                None => break Ok(bytes),
+            }
+        };
+        assert_eq!(outcome, expected);
     }
 }
 

@@ -24,7 +24,7 @@ use holdfast_store::{CachedRead, RANGE_BYTES};
 use tokio::runtime::Handle;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use crate::cluster::ClusterClient;
 use crate::cluster::bodies::ranges::{ChunkRange, StripeState, chunk_ranges};
@@ -44,6 +44,9 @@ const CACHED_BYTES: u32 = 256 * 1024;
 const DISK_WAIT: Duration = Duration::from_millis(400);
 /// How long it may take for one range while it gives others.
 const QUEUE_WAIT: Duration = Duration::from_secs(2);
+/// The pauses before a range is asked for again after a refusal for overload. Together they stay far below the 60 s
+/// for which botocore waits for the next bytes.
+const RETRY_PAUSES_MS: [u64; 5] = [50, 200, 800, 2_000, 4_000];
 
 /// The chunks on a node's own disk.
 pub trait LocalChunks: Sync {
@@ -107,6 +110,8 @@ pub struct BodyReader {
     window: StreamWindow,
     /// This disk was slow, so the rest of the body does not wait for it.
     avoids_disk: bool,
+    /// Bytes have been returned, so a failure can only cut the response off.
+    has_begun: bool,
     /// Memory for the range that is read. Reserved with the first one.
     memory: Option<PoolShare>,
     /// Further memory, while that range is one that is rebuilt.
@@ -165,6 +170,7 @@ impl BodyReader {
             ahead: VecDeque::new(),
             window: StreamWindow::new(AHEAD_BYTES),
             avoids_disk: false,
+            has_begun: false,
             memory: None,
             rebuild_memory: None,
             on_loss: None,
@@ -216,7 +222,7 @@ impl BodyReader {
             self.advance(ahead.read.length);
             self.ahead.push_back(ahead);
         }
-        let result = match self.finish(&read, reading).await {
+        let result = match self.finish_or_retry(&read, reading).await {
             Ok(bytes) if bytes.len() == read.length as usize => Ok(bytes),
             Ok(_) => Err(ReadFault::Damaged),
             Err(fault) => Err(fault),
@@ -354,6 +360,19 @@ impl BodyReader {
             memory: [Some(outgoing), far_ahead],
             is_rebuilt,
         })
+    }
+
+    /// Overload refuses a download only at its first range. Later the client could not get a 503, and would start over.
+    async fn finish_or_retry(&mut self, read: &ReadChunk, mut reading: Reading) -> Result<Bytes, ReadFault> {
+        let has_begun = std::mem::replace(&mut self.has_begun, true);
+        let mut pauses_ms = RETRY_PAUSES_MS.into_iter();
+        loop {
+            match (self.finish(read, reading).await, pauses_ms.next()) {
+                (Err(ReadFault::Overloaded), Some(ms)) if has_begun => sleep(Duration::from_millis(ms)).await,
+                (result, _) => return result,
+            }
+            reading = Reading::Core(self.ask_core(read.clone()));
+        }
     }
 
     async fn finish(&mut self, read: &ReadChunk, reading: Reading) -> Result<Bytes, ReadFault> {
