@@ -210,7 +210,8 @@ def test_no_removal_is_undone_without_consent(sites: Sites) -> None:
 
 
 @one_node
-def test_a_removed_version_is_listed_after_the_replication_was_off(sites: Sites) -> None:
+@pytest.mark.parametrize("is_wanted", [False, True], ids=["removed-there-too", "restored"])
+def test_a_removed_version_is_listed_after_the_replication_was_off(sites: Sites, is_wanted: bool) -> None:
     """Such an origin was taken for a new bucket, so the version came back unlisted."""
     a, first = versioned_bucket(sites.first), sites.first
     removed = put(a, "photos", "cat")
@@ -222,8 +223,14 @@ def test_a_removed_version_is_listed_after_the_replication_was_off(sites: Sites)
     assert sites.fail_back("--dry-run")[0] == {"cat": "restored"}
     command = [*sites.command, "--yes", "--restore-removed"]
     assert "holdfast cluster free-space" in first.holdfast(*command, check=False).stderr
-    sites.b.delete_object(**PHOTOS, Key="cat", VersionId=removed)
-    first.holdfast(*command)
+    if is_wanted:
+        first.holdfast("cluster", "free-space")
+        until(lambda: first.holdfast(*command, check=False).returncode == 0, 120)
+        restored, original = (s3.get_object(**PHOTOS, Key="cat") for s3 in (a, sites.b))
+        assert (restored["VersionId"], restored["Body"].read()) == (removed, original["Body"].read())
+    else:
+        sites.b.delete_object(**PHOTOS, Key="cat", VersionId=removed)
+        first.holdfast(*command)
     sites.assert_roles_are_restored("cat")
 
 
