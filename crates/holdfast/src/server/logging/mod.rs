@@ -3,7 +3,6 @@
 //! **Invariant.** Control characters are escaped here, for all fields of all events, so no other code
 //! needs to know whether its text comes from a client.
 
-mod access_line;
 mod output;
 
 pub use output::flush;
@@ -22,7 +21,6 @@ use tracing_subscriber::fmt::time::SystemTime;
 
 use crate::config::{LogFormat, ServerConfig};
 use crate::failure::Failure;
-use access_line::PlainFormat;
 use output::LogOutput;
 
 /// Adds the field `disk` to every line of this process, because all workers share one log.
@@ -47,7 +45,7 @@ pub fn start(config: &ServerConfig) -> Result<(), Failure> {
         LogFormat::Plain => lines
             .with_writer(output)
             .fmt_fields(EscapedFields)
-            .event_format(PlainFormat::new(write_time as fn(&mut Writer<'_>) -> fmt::Result))
+            .with_timer(write_time as fn(&mut Writer<'_>) -> fmt::Result)
             .try_init(),
         LogFormat::Json => lines
             .with_writer(EscapedJson(output))

@@ -12,10 +12,9 @@ use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
+use holdfast_api::http::ACCESS_TARGET;
 use tracing::Metadata;
 use tracing_subscriber::fmt::MakeWriter;
-
-use super::access_line::is_access;
 
 /// How long a line may wait for others. With 10 ms, waking the thread cost 1 % of a small get.
 const DELAY: Duration = Duration::from_millis(50);
@@ -69,7 +68,7 @@ impl<'a> MakeWriter<'a> for LogOutput {
 
     fn make_writer_for(&'a self, event: &Metadata<'_>) -> LineWriter<'a> {
         LineWriter {
-            flusher: is_access(event).then_some(&self.flusher),
+            flusher: (event.target() == ACCESS_TARGET).then_some(&self.flusher),
         }
     }
 }
