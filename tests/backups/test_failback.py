@@ -210,8 +210,7 @@ def test_no_removal_is_undone_without_consent(sites: Sites) -> None:
 
 
 @one_node
-@pytest.mark.parametrize("is_wanted", [False, True], ids=["removed-there-too", "restored"])
-def test_a_removed_version_is_listed_after_the_replication_was_off(sites: Sites, is_wanted: bool) -> None:
+def test_a_removed_version_is_listed_after_the_replication_was_off(sites: Sites) -> None:
     """Such an origin was taken for a new bucket, so the version came back unlisted."""
     a, first = versioned_bucket(sites.first), sites.first
     removed = put(a, "photos", "cat")
@@ -222,15 +221,22 @@ def test_a_removed_version_is_listed_after_the_replication_was_off(sites: Sites,
         first.holdfast("bucket", "set", "photos", "--replicate-to", target)
     assert sites.fail_back("--dry-run")[0] == {"cat": "restored"}
     command = [*sites.command, "--yes", "--restore-removed"]
-    assert "holdfast cluster free-space" in first.holdfast(*command, check=False).stderr
-    if is_wanted:
-        first.holdfast("cluster", "free-space")
-        until(lambda: first.holdfast(*command, check=False).returncode == 0, 120)
-        restored, original = (s3.get_object(**PHOTOS, Key="cat") for s3 in (a, sites.b))
-        assert (restored["VersionId"], restored["Body"].read()) == (removed, original["Body"].read())
-    else:
-        sites.b.delete_object(**PHOTOS, Key="cat", VersionId=removed)
-        first.holdfast(*command)
+    assert "has forgotten the removal" in first.holdfast(*command, check=False).stderr
+    sites.b.delete_object(**PHOTOS, Key="cat", VersionId=removed)
+    first.holdfast(*command)
+    sites.assert_roles_are_restored("cat")
+
+
+@pytest.mark.cluster(nodes=1, settings=["dead_wait_s=1", "message_life_ms=1000"])
+def test_a_removed_version_comes_back_once_its_removal_is_forgotten(sites: Sites) -> None:
+    a = versioned_bucket(sites.first)
+    removed = put(a, "photos", "cat")
+    sites.replicate()
+    a.delete_object(**PHOTOS, Key="cat", VersionId=removed)
+    sites.promote()
+    until(lambda: sites.first.holdfast(*sites.command, "--yes", "--restore-removed", check=False).returncode == 0)
+    restored, original = (s3.get_object(**PHOTOS, Key="cat") for s3 in (a, sites.b))
+    assert (restored["VersionId"], restored["Body"].read()) == (removed, original["Body"].read())
     sites.assert_roles_are_restored("cat")
 
 

@@ -284,8 +284,7 @@ impl KeyCopy<'_> {
             }
             Err(Unwritten::AwaitsCollection) => {
                 outcome.problem = Some(format!(
-                    "version {id} was gone at the source and is back; it can be copied in about an hour, or after \
-                     `holdfast cluster free-space`"
+                    "version {id} was gone at the source and is back; it can be copied in about an hour and a half"
                 ));
                 return Ok(());
             }

@@ -301,8 +301,8 @@ fn tick_of(step: ReceiveStep) -> ReceiveResult<Tick> {
         ReceiveStep::Outdated { read_ms } => Unstored(VersionReceipt::Outdated { read_ms }),
         ReceiveStep::OtherContent => refused("The version id names other content here, which stays."),
         ReceiveStep::Removed => refused(
-            "The version was removed here. It can be stored again in about an hour, or after `holdfast cluster \
-             free-space`.",
+            "The version was removed here. It can be stored again once the cluster has forgotten the removal, which \
+             takes about an hour and a half.",
         ),
     })
 }
