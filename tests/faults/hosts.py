@@ -1,26 +1,27 @@
 """Five hosts on one machine: network namespaces on a switch, so that nodes have addresses of their own and links can be cut.
 
 Why namespaces and not ports on loopback: a cut link must look to a node like a cut link, silence, and not like a closed
-port. A packet is dropped where it would arrive, so each direction of each link is cut alone; the link to the clients, who are
-on the machine itself, is never cut. The switch is a bridge in a namespace of its own, because the machine's own packet
-filter may drop what it forwards (Docker's does).
+port. A packet is dropped where it would arrive, so each direction of each link is cut alone; the link to the clients is never
+cut. The switch and the clients have namespaces too, so a run never changes the machine's own network: Chromium aborts its
+requests whenever an address appears there, and the machine's packet filter may drop what a bridge forwards (Docker's does).
 
 Invariant: whatever a run makes carries its name, and a file says who made it. A run takes down what it made when it
 ends, and what an earlier run left whose process is gone.
 """
 
-import fcntl
+import ctypes
 import json
 import os
 import shutil
 import subprocess
-from contextlib import suppress
 from pathlib import Path
 
 NODES = 5
 # One file for each run that may have left something behind.
 RUNS = Path("/run/holdfast-faults")
 TOOLS = ["ip", "nft", "nsenter", "mount", "umount", "mkfs.ext4"]
+# From <sched.h>. Python has `os.unshare` only from 3.12 on.
+CLONE_NEWNET = 0x40000000
 
 
 class Impossible(Exception):
@@ -35,7 +36,10 @@ def sh(*words, check=True):
 
 
 def require():
-    """Raises Impossible unless this machine lets us make namespaces, links, filters and mounts."""
+    """Moves this thread, and all that it starts later, into a network of its own.
+
+    Raises Impossible unless this machine lets us make namespaces, links, filters and mounts.
+    """
     if os.geteuid() != 0:
         raise Impossible("network namespaces need root, and this is not root")
     missing = [tool for tool in TOOLS if shutil.which(tool) is None]
@@ -43,6 +47,9 @@ def require():
         raise Impossible(f"these programs are missing: {' '.join(missing)} (`cargo xtask setup` installs them)")
     name = f"hfprobe{os.getpid()}"
     try:
+        if ctypes.CDLL(None, use_errno=True).unshare(CLONE_NEWNET) != 0:
+            raise OSError(os.strerror(ctypes.get_errno()))
+        sh("ip", "link", "set", "lo", "up")
         sh("ip", "netns", "add", name)
         sh("ip", "link", "add", f"hfp{os.getpid()}", "type", "veth", "peer", "name", "inside", "netns", name)
         sh("nsenter", f"--net=/run/netns/{name}", "nft", "add", "table", "inet", "probe")
@@ -50,7 +57,6 @@ def require():
         raise Impossible(f"network namespaces cannot be made here: {error}") from None
     finally:
         sh("ip", "netns", "del", name, check=False)
-        sh("ip", "link", "del", f"hfp{os.getpid()}", check=False)
 
 
 class Hosts:
@@ -58,13 +64,12 @@ class Hosts:
 
     def __init__(self):
         self.run = os.getpid()
-        self.subnet = f"10.213.{free_subnet()}"
+        self.subnet = "10.213.0"
         self.switch, self.uplink = f"holdfast-{self.run}-switch", f"hf{self.run}"
         self.record = RUNS / f"{self.run}.json"
         self.made = {
             "pid": self.run,
             "started": start_time(self.run),
-            "links": [self.uplink],
             "namespaces": [self.switch, *(self.namespace(node) for node in range(NODES))],
             "mounts": [],
             "processes": {},
@@ -142,19 +147,6 @@ def start_time(pid):
         return None
 
 
-def free_subnet():
-    """Locks the subnet until this process ends, because a run beside it may not have its route yet."""
-    taken = sh("ip", "-4", "route").stdout
-    RUNS.mkdir(parents=True, exist_ok=True)
-    locks = os.open(RUNS / "subnets", os.O_CREAT | os.O_WRONLY, 0o600)
-    for third in range(os.getpid() % 200, 256):
-        if f"10.213.{third}." not in taken:
-            with suppress(BlockingIOError):
-                fcntl.lockf(locks, fcntl.LOCK_EX | fcntl.LOCK_NB, 1, third)
-                return third
-    raise RuntimeError("no subnet of 10.213.0.0/16 is free; `ip route` shows what uses them")
-
-
 def take_down(made):
     for pid, started in made["processes"].items():
         if started is not None and start_time(pid) == started:
@@ -165,8 +157,6 @@ def take_down(made):
                 pass  # of an earlier run, so not ours to wait for
     for name in made["namespaces"]:
         sh("ip", "netns", "del", name, check=False)
-    for link in made["links"]:
-        sh("ip", "link", "del", link, check=False)
     for path in made["mounts"]:
         sh("umount", "--lazy", path, check=False)
 
