@@ -9,8 +9,9 @@ use fearless_simd::{Level, dispatch, u8x16, u8x64};
 
 use crate::field::multiply;
 
-/// Bytes of one turn of the loop.
-const STEP_BYTES: usize = 64;
+const VECTOR_BYTES: usize = 64;
+/// Bytes of one turn of the loop. Several vectors share the loads of the tables and the checks of bounds.
+const STEP_BYTES: usize = 4 * VECTOR_BYTES;
 
 /// The products of one factor with the lower and the upper half of a byte.
 struct Products([[u8; 16]; 2]);
@@ -53,17 +54,22 @@ impl Combination {
 )]
 #[inline(always)]
 fn add_products<S: Simd>(simd: S, terms: &[(&Products, &[u8])], sum: &mut [u8]) {
-    let whole = sum.len() - sum.len() % STEP_BYTES;
-    let (steps, rest) = sum.split_at_mut(whole);
-    for (number, step) in steps.chunks_exact_mut(STEP_BYTES).enumerate() {
-        let mut total = u8x64::splat(simd, 0);
+    let (steps, rest) = sum.as_chunks_mut::<STEP_BYTES>();
+    let whole = steps.len() * STEP_BYTES;
+    for (number, step) in steps.iter_mut().enumerate() {
+        let mut totals = [u8x64::splat(simd, 0); STEP_BYTES / VECTOR_BYTES];
         for (Products([lower, upper]), input) in terms {
-            let bytes = u8x64::from_slice(simd, &input[number * STEP_BYTES..][..STEP_BYTES]);
             let lower = u8x64::block_splat(u8x16::from_slice(simd, lower));
             let upper = u8x64::block_splat(u8x16::from_slice(simd, upper));
-            total ^= lower.swizzle_dyn_within_blocks(bytes & 0x0f) ^ upper.swizzle_dyn_within_blocks(bytes >> 4);
+            let input = &input[number * STEP_BYTES..][..STEP_BYTES];
+            for (total, bytes) in totals.iter_mut().zip(input.chunks_exact(VECTOR_BYTES)) {
+                let bytes = u8x64::from_slice(simd, bytes);
+                *total ^= lower.swizzle_dyn_within_blocks(bytes & 0x0f) ^ upper.swizzle_dyn_within_blocks(bytes >> 4);
+            }
         }
-        total.store_slice(step);
+        for (total, bytes) in totals.into_iter().zip(step.chunks_exact_mut(VECTOR_BYTES)) {
+            total.store_slice(bytes);
+        }
     }
     for (at, byte) in (whole..).zip(rest) {
         *byte = 0;
@@ -79,16 +85,16 @@ mod tests {
 
     #[test]
     fn all_instruction_sets_compute_the_plain_sum() {
-        let bytes: Vec<u8> = (0..700_u32).map(|at| (at * 37 + at / 256) as u8).collect();
-        let inputs = [&bytes[..300], &bytes[301..], &bytes[7..77], &[][..]];
+        let bytes: Vec<u8> = (0..2_800_u32).map(|at| (at * 37 + at / 256) as u8).collect();
+        let inputs = [&bytes[..1_200], &bytes[1_201..], &bytes[7..277], &[][..]];
         for first in 0..=255 {
             let factors = [first, !first, 1, 9];
             let term = |at: usize, input: usize| multiply(factors[input], inputs[input].get(at).copied().unwrap_or(0));
-            let plain: Vec<u8> = (0..450)
+            let plain: Vec<u8> = (0..1_800)
                 .map(|at| (0..4).fold(0, |sum, input| sum ^ term(at, input)))
                 .collect();
             for level in [Level::new(), Level::baseline()] {
-                let mut sum = vec![0xaa; 450];
+                let mut sum = vec![0xaa; 1_800];
                 Combination::new(&factors).apply_at(level, &inputs, &mut sum);
                 assert_eq!(sum, plain);
             }
