@@ -6,19 +6,22 @@
 //! was freed last. Its pages are still mapped and in the processor's cache, and its bytes are
 //! initialised, so a read or a cipher can fill it without zeroing it first.
 //!
+//! A worker takes its buffers from [`SharedSlots`] first, so that other workers can read them without a copy.
+//!
 //! **Invariants:** a body shows only bytes that were filled since its buffer left the pool. Each pool
 //! keeps a bounded number of buffers, and releases them when the node becomes idle.
 
 use std::ops::{Deref, Range};
+use std::sync::{Arc, Weak};
 
 use bytes::Bytes;
 use holdfast_core::types::content::CHUNK_BYTES;
 use parking_lot::Mutex;
 
+use crate::shared_slots::{OwnSlot, SLACK_BYTES, SharedSlots};
+
 /// What direct reads and writes need of addresses, offsets and lengths.
 pub const ALIGNMENT_BYTES: usize = 4096;
-/// Room in each pooled buffer for rounding a range to whole checksum blocks and to pages.
-const SLACK_BYTES: usize = 80 << 10;
 /// Shorter buffers come from the allocator, which handles them well.
 const POOLED_BYTES_MIN: usize = 128 << 10;
 
@@ -30,11 +33,20 @@ static POOLS: [Pool; 3] = [
     Pool::new(CHUNK_BYTES as usize, 8),
 ];
 
+static SHARED: Mutex<Weak<SharedSlots>> = Mutex::new(Weak::new());
+
+/// Takes large buffers from these slots, for as long as they exist.
+pub fn prefer_slots(slots: &Arc<SharedSlots>) {
+    *SHARED.lock() = Arc::downgrade(slots);
+}
+
 /// Bytes that are being collected. It grows beyond its room like a vector.
 #[derive(Default)]
 pub struct BodyBuffer {
     /// Its length is the number of initialised bytes. Those outside `filled` are of earlier bodies.
     memory: Vec<u8>,
+    /// Holds the bytes in place of `memory`.
+    slot: Option<OwnSlot>,
     filled: Range<usize>,
     pool: Option<&'static Pool>,
 }
@@ -45,10 +57,22 @@ impl BodyBuffer {
     #[must_use]
     pub fn new(bytes: usize, page_offset: usize) -> Self {
         let fits = |pool: &&Pool| (POOLED_BYTES_MIN..=pool.buffer_bytes - ALIGNMENT_BYTES).contains(&bytes);
-        match POOLS.iter().find(fits) {
-            Some(pool) => pool.take().aligned(page_offset),
-            None => Self::unpooled(bytes),
-        }
+        let Some(pool) = POOLS.iter().find(fits) else {
+            return Self::unpooled(bytes);
+        };
+        let slots = SHARED.lock().upgrade();
+        let slot = slots.and_then(|slots| slots.take(pool.buffer_bytes));
+        slot.map_or_else(|| pool.take(), Self::in_slot).aligned(page_offset)
+    }
+
+    fn in_slot(slot: OwnSlot) -> Self {
+        let mut buffer = Self::default();
+        buffer.slot = Some(slot);
+        buffer
+    }
+
+    fn initialised(&self) -> &[u8] {
+        self.slot.as_ref().map_or(&self.memory, OwnSlot::bytes)
     }
 
     /// An empty buffer from the allocator, for one that lives long.
@@ -56,6 +80,7 @@ impl BodyBuffer {
     pub fn unpooled(bytes: usize) -> Self {
         Self {
             memory: Vec::with_capacity(bytes),
+            slot: None,
             filled: 0..0,
             pool: None,
         }
@@ -67,7 +92,7 @@ impl BodyBuffer {
     }
 
     fn aligned(mut self, page_offset: usize) -> Self {
-        let start = page_offset.wrapping_sub(self.memory.as_ptr().addr()) % ALIGNMENT_BYTES;
+        let start = page_offset.wrapping_sub(self.initialised().as_ptr().addr()) % ALIGNMENT_BYTES;
         self.filled = start..start;
         self.spare(0);
         self
@@ -75,20 +100,31 @@ impl BodyBuffer {
 
     /// How many more bytes fit without moving the buffer.
     #[must_use]
-    pub const fn room(&self) -> usize {
-        self.memory.capacity() - self.filled.end
+    pub fn room(&self) -> usize {
+        self.memory.capacity().max(self.initialised().len()) - self.filled.end
     }
 
     pub fn extend_from_slice(&mut self, bytes: &[u8]) {
-        let (over_old, rest) = bytes.split_at(bytes.len().min(self.memory.len() - self.filled.end));
+        self.leave_slot_unless_fits(bytes.len());
+        let (over_old, rest) = bytes.split_at(bytes.len().min(self.initialised().len() - self.filled.end));
         self.spare(over_old.len()).copy_from_slice(over_old);
         self.memory.extend_from_slice(rest);
         self.filled.end += bytes.len();
     }
 
+    fn leave_slot_unless_fits(&mut self, bytes: usize) {
+        if let Some(slot) = self.slot.take_if(|slot| self.filled.end + bytes > slot.bytes().len()) {
+            self.memory = slot.bytes()[..self.filled.end].to_vec();
+        }
+    }
+
     /// The next bytes, with arbitrary contents. Fill them, and then call [`Self::advance`].
     pub fn spare(&mut self, bytes: usize) -> &mut [u8] {
+        self.leave_slot_unless_fits(bytes);
         let end = self.filled.end + bytes;
+        if let Some(slot) = &mut self.slot {
+            return &mut slot.bytes_mut()[self.filled.end..end];
+        }
         if self.memory.len() < end {
             self.memory.resize(end, 0);
         }
@@ -98,7 +134,10 @@ impl BodyBuffer {
     /// Adds this many bytes of [`Self::spare`], which the caller has filled.
     pub fn advance(&mut self, bytes: usize) {
         self.filled.end += bytes;
-        assert!(self.filled.end <= self.memory.len(), "only spare bytes can be added");
+        assert!(
+            self.filled.end <= self.initialised().len(),
+            "only spare bytes can be added"
+        );
     }
 
     pub const fn clear(&mut self) {
@@ -108,16 +147,16 @@ impl BodyBuffer {
     /// Turns the body into shared bytes. Its memory is reused once the last reference is dropped.
     #[must_use]
     pub fn into_bytes(mut self) -> Bytes {
-        match self.pool {
+        if self.pool.is_none() && self.slot.is_none() {
+            self.memory.truncate(self.filled.end);
+            let mut bytes = Bytes::from(std::mem::take(&mut self.memory));
+            bytes::Buf::advance(&mut bytes, self.filled.start);
+            bytes
+        } else if self.len() < POOLED_BYTES_MIN {
             // A few bytes must not keep a whole buffer from reuse.
-            Some(_) if self.len() < POOLED_BYTES_MIN => Bytes::copy_from_slice(&self),
-            Some(_) => Bytes::from_owner(self),
-            None => {
-                self.memory.truncate(self.filled.end);
-                let mut bytes = Bytes::from(std::mem::take(&mut self.memory));
-                bytes::Buf::advance(&mut bytes, self.filled.start);
-                bytes
-            }
+            Bytes::copy_from_slice(&self)
+        } else {
+            Bytes::from_owner(self)
         }
     }
 }
@@ -126,7 +165,7 @@ impl Deref for BodyBuffer {
     type Target = [u8];
 
     fn deref(&self) -> &[u8] {
-        &self.memory[self.filled.clone()]
+        &self.initialised()[self.filled.clone()]
     }
 }
 
@@ -174,6 +213,7 @@ impl Pool {
         let warm = self.kept.lock().pop();
         BodyBuffer {
             memory: warm.unwrap_or_else(|| Vec::with_capacity(self.buffer_bytes)),
+            slot: None,
             filled: 0..0,
             pool: Some(self),
         }
@@ -206,6 +246,17 @@ mod tests {
         assert!(longer.into_bytes() == body);
         drop([POOL.take(), POOL.take(), POOL.take()]);
         assert_eq!(POOL.kept.lock().len(), 2);
+    }
+
+    #[test]
+    fn a_body_that_outgrows_its_slot_keeps_its_bytes() {
+        let slots = Arc::new(SharedSlots::create().expect("memory"));
+        let mut buffer = BodyBuffer::in_slot(slots.take(1).expect("a slot")).aligned(611);
+        let body = Vec::from_iter((0..=buffer.room()).map(|at| (at % 251) as u8));
+        buffer.extend_from_slice(&body[..body.len() - 1]);
+        assert!(buffer.slot.is_some() && buffer.as_ptr().addr() % 4096 == 611);
+        buffer.extend_from_slice(&body[body.len() - 1..]);
+        assert!(buffer.into_bytes() == body);
     }
 
     #[test]

@@ -1,30 +1,38 @@
 //! Memory in which a process lends payloads to other processes of its machine (decision 56).
 //!
-//! A memory file holds a page of flags and then the slots. The lender sets a slot's flag, copies a payload into the
-//! slot, and tells one borrower. That borrower reads the payload in place, and clears the flag when it is done.
+//! A memory file holds a page of reference counts and then the slots. The lender keeps its large bodies in slots. To
+//! lend a part of one, it raises the slot's count and tells one borrower, which reads the payload in place and then
+//! lowers the count.
 //!
-//! **Invariant**: only the borrower clears a flag, so a payload never changes while it is read. No timeout and no
-//! lost connection frees a slot.
+//! **Invariant**: only the holder of a reference drops it, so a payload never changes while it is read. No timeout
+//! and no lost connection frees a slot.
 //!
 //! **Weak**: a slot stays taken if its borrower dies, or never hears of it. The lender then needs a new file.
 
 use std::io;
+use std::ops::Range;
 use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 
 use bytes::Bytes;
+use holdfast_core::types::content::CHUNK_BYTES;
 use memmap2::MmapRaw;
 use rustix::fs::{MemfdFlags, SealFlags, fcntl_add_seals, ftruncate, memfd_create};
 
 const PAGE_BYTES: usize = 4096;
-/// A range of a download, or a fragment of a full chunk with four data fragments.
-const PAYLOAD_BYTES_MAX: usize = 1 << 20;
-/// A payload may begin anywhere in the first page of its slot.
-const SLOT_BYTES: usize = PAGE_BYTES + PAYLOAD_BYTES_MAX;
-/// The first free slot is taken, so the later ones cost memory only when they have been needed.
-const SLOT_COUNT: u8 = 16;
-const FILE_BYTES: usize = PAGE_BYTES + SLOT_COUNT as usize * SLOT_BYTES;
+/// Room in each buffer for rounding a range to whole checksum blocks and to pages.
+pub(crate) const SLACK_BYTES: usize = 80 << 10;
+/// The file is sparse, so a slot costs only the pages that have been written.
+const SLOT_BYTES: usize = CHUNK_BYTES as usize + SLACK_BYTES;
+const SLOT_COUNT: usize = 64;
+/// The slots for each size of body, which bounds the pages in use. The first free slot is taken.
+const SIZE_CLASSES: [(usize, Range<usize>); 3] = [
+    ((256 << 10) + SLACK_BYTES, 0..32),
+    ((1 << 20) + SLACK_BYTES, 32..56),
+    (SLOT_BYTES, 56..SLOT_COUNT),
+];
+const FILE_BYTES: usize = PAGE_BYTES + SLOT_COUNT * SLOT_BYTES;
 
 /// The slots of one lender, mapped by it or by a borrower.
 #[derive(Debug)]
@@ -57,60 +65,97 @@ impl SharedSlots {
         self.file.as_fd()
     }
 
-    fn is_taken(&self, slot: u8) -> &AtomicBool {
-        // SAFETY: the byte lies in the first page of the mapping, and all processes access it only as this atomic.
-        unsafe { AtomicBool::from_ptr(self.memory.as_mut_ptr().add(slot.into()).cast()) }
+    /// The reference count of the slot that contains this range of the file. `None`: no single slot does.
+    fn references(&self, start: usize, bytes: usize) -> Option<&AtomicU32> {
+        let offset = start.checked_sub(PAGE_BYTES)?;
+        let slot = offset / SLOT_BYTES;
+        let is_inside = slot < SLOT_COUNT && bytes <= SLOT_BYTES - offset % SLOT_BYTES;
+        // SAFETY: the count lies aligned in the first page of the mapping, and all processes access it only as this atomic.
+        is_inside.then(|| unsafe { AtomicU32::from_ptr(self.memory.as_mut_ptr().add(slot * size_of::<u32>()).cast()) })
     }
 
-    /// The offset of a payload in the shared memory file. `None`: there is no such slot, or the payload is too large.
-    fn start(slot: u8, page_offset: usize, bytes: usize) -> Option<usize> {
-        let start = PAGE_BYTES + usize::from(slot) * SLOT_BYTES + page_offset % PAGE_BYTES;
-        (slot < SLOT_COUNT && bytes <= PAYLOAD_BYTES_MAX).then_some(start)
+    /// Takes a slot of at least this many bytes, with arbitrary contents. `None`: no such slot is free.
+    pub(crate) fn take(self: &Arc<Self>, bytes_min: usize) -> Option<OwnSlot> {
+        let (bytes, slots) = SIZE_CLASSES.into_iter().find(|(bytes, _)| bytes_min <= *bytes)?;
+        let claim = |count: &AtomicU32| {
+            count
+                .compare_exchange(0, 1, Ordering::Acquire, Ordering::Relaxed)
+                .is_ok()
+        };
+        let mut starts = slots.map(|slot| PAGE_BYTES + slot * SLOT_BYTES);
+        let start = starts.find(|start| self.references(*start, bytes).is_some_and(claim))?;
+        let slots = Arc::clone(self);
+        Some(OwnSlot(Reference { slots, start, bytes }))
     }
 
-    /// Copies a payload into a slot, at this offset within a page. `None`: it is too long, or no slot is free.
+    /// Lends a payload, and returns its offset in the file. A payload outside the slots is first copied into one, at
+    /// this offset within a page. `None`: it is too long, or no slot is free.
     #[must_use]
-    pub fn lend(&self, payload: &[u8], page_offset: usize) -> Option<u8> {
-        let (slot, start) = (0..SLOT_COUNT)
-            .filter_map(|slot| Some((slot, Self::start(slot, page_offset, payload.len())?)))
-            .find(|(slot, _)| !self.is_taken(*slot).swap(true, Ordering::Acquire))?;
-        // SAFETY: the range lies within the slot, which nobody else uses until the caller has told a borrower.
-        unsafe { std::ptr::copy_nonoverlapping(payload.as_ptr(), self.memory.as_mut_ptr().add(start), payload.len()) };
-        Some(slot)
+    pub fn lend(self: &Arc<Self>, payload: &Bytes, page_offset: usize) -> Option<u32> {
+        self.lend_in_place(payload).or_else(|| {
+            let from = page_offset % PAGE_BYTES;
+            let mut slot = self.take(from + payload.len())?;
+            let copy = &mut slot.bytes_mut()[from..from + payload.len()];
+            copy.copy_from_slice(payload);
+            self.lend_in_place(copy)
+        })
     }
 
-    /// The payload that the lender has told of. Call this once for each loan: the slot is free again when the last
-    /// reference to the bytes is dropped. `None`: there is no such loan.
+    /// The caller must not change the payload afterwards.
+    fn lend_in_place(&self, payload: &[u8]) -> Option<u32> {
+        // An empty slice may point into a slot without keeping it taken.
+        let address = std::ptr::from_ref(payload.first()?).addr();
+        let start = u32::try_from(address.checked_sub(self.memory.as_ptr().addr())?).ok()?;
+        self.references(start as usize, payload.len())?
+            .fetch_add(1, Ordering::Release);
+        Some(start)
+    }
+
+    /// The payload that the lender has told of. Call this once for each loan, which ends when the last reference
+    /// to the bytes is dropped. `None`: there is no such loan.
     #[must_use]
-    pub fn borrow(self: &Arc<Self>, slot: u8, page_offset: usize, bytes: usize) -> Option<Bytes> {
-        let start = Self::start(slot, page_offset, bytes).filter(|_| self.is_taken(slot).load(Ordering::Acquire))?;
-        Some(Bytes::from_owner(Loan {
-            slots: Arc::clone(self),
-            slot,
-            start,
-            bytes,
-        }))
+    pub fn borrow(self: &Arc<Self>, start: u32, bytes: usize) -> Option<Bytes> {
+        let (slots, start) = (Arc::clone(self), start as usize);
+        let is_taken = self.references(start, bytes)?.load(Ordering::Acquire) > 0;
+        is_taken.then(|| Bytes::from_owner(Reference { slots, start, bytes }))
     }
 }
 
-struct Loan {
+/// A range of a slot, which counts as one reference to it.
+struct Reference {
     slots: Arc<SharedSlots>,
-    slot: u8,
     start: usize,
     bytes: usize,
 }
 
-impl AsRef<[u8]> for Loan {
+impl AsRef<[u8]> for Reference {
     fn as_ref(&self) -> &[u8] {
-        // SAFETY: the range lies within a slot of a file that cannot shrink. The lender writes only to free slots,
-        // and this one is taken until the loan is dropped.
+        // SAFETY: the range lies within a slot of a file that cannot shrink. The lender writes to a slot only before
+        // it lends it, and cannot take it again until this reference is dropped.
         unsafe { std::slice::from_raw_parts(self.slots.memory.as_ptr().add(self.start), self.bytes) }
     }
 }
 
-impl Drop for Loan {
+impl Drop for Reference {
     fn drop(&mut self) {
-        self.slots.is_taken(self.slot).store(false, Ordering::Release);
+        if let Some(count) = self.slots.references(self.start, self.bytes) {
+            count.fetch_sub(1, Ordering::Release);
+        }
+    }
+}
+
+/// A slot that this process has taken.
+pub(crate) struct OwnSlot(Reference);
+
+impl OwnSlot {
+    pub(crate) fn bytes(&self) -> &[u8] {
+        self.0.as_ref()
+    }
+
+    pub(crate) fn bytes_mut(&mut self) -> &mut [u8] {
+        let Reference { slots, start, bytes } = &self.0;
+        // SAFETY: nobody else refers to the slot. It can be lent only as `Bytes`, which never give their owner back.
+        unsafe { std::slice::from_raw_parts_mut(slots.memory.as_mut_ptr().add(*start), *bytes) }
     }
 }
 
@@ -118,39 +163,56 @@ impl Drop for Loan {
 mod tests {
     use super::*;
 
-    fn lender_and_borrower() -> (SharedSlots, Arc<SharedSlots>) {
+    const CHUNK: usize = CHUNK_BYTES as usize;
+
+    fn lender_and_borrower() -> (Arc<SharedSlots>, Arc<SharedSlots>) {
         let lender = SharedSlots::create().expect("memory");
         let file = lender.file().try_clone_to_owned().expect("a descriptor");
-        (lender, Arc::new(SharedSlots::map(file).expect("mapped")))
+        (Arc::new(lender), Arc::new(SharedSlots::map(file).expect("mapped")))
     }
 
     #[test]
     fn a_payload_stays_until_its_last_reference_is_dropped() {
         let (lender, borrower) = lender_and_borrower();
-        let mut loans = Vec::from_iter((0..SLOT_COUNT).map(|number| {
-            let slot = lender
-                .lend(&vec![number; PAYLOAD_BYTES_MAX], 4095)
-                .expect("a free slot");
-            borrower.borrow(slot, 4095, PAYLOAD_BYTES_MAX).expect("a loan")
-        }));
-        let tail = loans.remove(3).slice(PAYLOAD_BYTES_MAX - 1..);
-        assert_eq!((lender.lend(b"more", 0), &tail[..]), (None, &[3][..]));
+        let lend = |byte| lender.lend(&vec![byte; CHUNK].into(), 4095);
+        let mut loans =
+            Vec::from_iter((0..).map_while(|number| Some((borrower.borrow(lend(number)?, CHUNK)?, number))));
+        let tail = loans.remove(3).0.slice(CHUNK - 1..);
+        assert_eq!((lend(0xff), &tail[..]), (None, &[3][..]));
         drop(tail);
-        assert_eq!(lender.lend(&vec![0xff; PAYLOAD_BYTES_MAX], 0), Some(3));
+        assert!(lend(0xff).is_some());
         drop(lender);
-        for (loan, number) in loans.iter().zip((0..SLOT_COUNT).filter(|number| *number != 3)) {
-            assert!(loan.iter().all(|byte| *byte == number));
+        for (loan, number) in loans {
+            assert!(loan == vec![number; CHUNK]);
             assert_eq!(loan.as_ptr().addr() % PAGE_BYTES, 4095);
         }
     }
 
     #[test]
+    fn parts_of_a_body_in_a_slot_are_lent_without_a_copy_and_outlive_it() {
+        let (lender, borrower) = lender_and_borrower();
+        let is_first_slot_free = || lender.take(8).expect("a slot").0.start == PAGE_BYTES;
+        let mut slot = lender.take(8).expect("a slot");
+        slot.bytes_mut()[..8].copy_from_slice(b"holdfast");
+        let body = Bytes::from_owner(slot.0);
+        let starts = [0..4, 4..8].map(|part| lender.lend(&body.slice(part), 0).expect("lent"));
+        assert_eq!(starts, [4096, 4100]);
+        drop(body);
+        for (start, expected) in starts.into_iter().zip(["hold", "fast"]) {
+            assert!(!is_first_slot_free());
+            assert_eq!(borrower.borrow(start, 4).expect("a loan"), expected);
+        }
+        assert!(is_first_slot_free());
+    }
+
+    #[test]
     fn what_lies_outside_a_taken_slot_is_refused() {
         let (lender, borrower) = lender_and_borrower();
-        assert_eq!(lender.lend(&vec![0; PAYLOAD_BYTES_MAX + 1], 0), None);
-        assert_eq!(lender.lend(b"first", 0), Some(0));
-        assert_eq!(borrower.borrow(0, 0, PAYLOAD_BYTES_MAX + 1), None);
-        assert_eq!(borrower.borrow(1, 0, 5), None);
-        assert_eq!(borrower.borrow(SLOT_COUNT, 0, 5), None);
+        assert_eq!(lender.lend(&vec![0; SLOT_BYTES + 1].into(), 0), None);
+        let start = lender.lend(&"first".into(), 0).expect("lent");
+        assert_eq!(borrower.borrow(start, SLOT_BYTES + 1), None);
+        for outside in [0, start + SLOT_BYTES as u32, FILE_BYTES as u32] {
+            assert_eq!(borrower.borrow(outside, 5), None);
+        }
     }
 }

@@ -121,7 +121,7 @@ impl AcceptedSessions {
     }
 
     /// The connection for small messages has ended, so the rest of its session ends as well.
-    fn ended(&self, hello: &Hello) {
+    pub(super) fn ended(&self, hello: &Hello) {
         let mut sessions = self.sessions.lock();
         if sessions
             .get(&hello.node)

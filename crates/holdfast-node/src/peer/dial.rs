@@ -12,7 +12,7 @@ use super::frame::{FrameKind, Hello, Lane};
 use super::frame_io::{FrameReader, FrameWriter, WireError};
 use super::handshake::{self, HandshakeError, TlsConnection};
 use super::outbox::{DueFrames, OutgoingMessage, PeerOutbox};
-use super::unix_socket::UnixSender;
+use super::unix_socket::{SlotSender, UnixSender};
 use super::{Peer, Shared, member_lists, random_u128};
 use crate::identity::keyring::COPY_KEYS;
 use crate::tls::{MemberTls, any_member_name, server_name};
@@ -185,8 +185,12 @@ async fn carry(
     tokio::pin!(lost);
     // The peer ends the connections for large messages with this one, so they drain first.
     let bulk_drained = async { while bulk.join_next().await.is_some() {} };
+    let sending = async {
+        let unix = dial_unix(shared, session).await;
+        send_small_until(writer, unix, &peer.outbox, bulk_drained).await
+    };
     tokio::select! {
-        sent = send_small_until(writer, &peer.outbox, bulk_drained) => sent?,
+        sent = sending => sent?,
         error = &mut lost => return Err(error),
     }
     // The writer is closed. The peer closes its side when it has read everything.
@@ -194,6 +198,19 @@ async fn carry(
         WireError::Closed => Ok(()),
         error => Err(error),
     }
+}
+
+/// A Unix socket for the small messages of a session. `None`: the peer's process is no worker on this machine.
+async fn dial_unix(shared: &Shared, session: Session) -> Option<UnixSender> {
+    if !shared.config.is_worker {
+        return None;
+    }
+    // The lane for small messages would begin a new session, and this one joins the present one.
+    let ours = shared.hello(session.id, Lane::Bulk);
+    timeout(DIAL_WITHIN, UnixSender::dial(session.process, &ours))
+        .await
+        .ok()?
+        .ok()
 }
 
 /// Opens a TLS connection to the peer.
@@ -286,13 +303,15 @@ fn timed_out(what: &str) -> WireError {
 
 /// Writes small messages, as many as are waiting in one write.
 pub(super) async fn send_small(writer: FrameWriter, outbox: &PeerOutbox) -> WireError {
-    let sent = send_small_until(writer, outbox, std::future::pending()).await;
+    let sent = send_small_until(writer, None, outbox, std::future::pending()).await;
     sent.err().unwrap_or(WireError::Closed)
 }
 
-/// Like [`send_small`], but closes the writer between two writes once `stop` is ready.
+/// Like [`send_small`], but closes the writer between two writes once `stop` is ready. If there is a Unix socket,
+/// it takes all messages, and the writer only pings.
 async fn send_small_until(
     mut writer: FrameWriter,
+    mut unix: Option<UnixSender>,
     outbox: &PeerOutbox,
     stop: impl Future<Output = ()>,
 ) -> Result<(), WireError> {
@@ -301,10 +320,10 @@ async fn send_small_until(
     loop {
         let due = tokio::select! {
             due = outbox.take_small(BATCH_BYTES_MAX, &mut batch) => due,
-            () = &mut stop => return Ok(()),
+            () = &mut stop => break,
         };
         let messages = batch.len();
-        match in_time(write_batch(&mut writer, due, &mut batch)).await {
+        match in_time(write_batch(&mut writer, unix.as_mut(), due, &mut batch)).await {
             Ok(bytes) => count_sent(outbox, messages, bytes),
             Err(error) => {
                 outbox.dropped(messages);
@@ -312,10 +331,16 @@ async fn send_small_until(
             }
         }
     }
+    // The peer ends the Unix connection with the writer's, so it drains first.
+    match &mut unix {
+        Some(unix) => in_time(unix.close()).await,
+        None => Ok(()),
+    }
 }
 
 async fn write_batch(
     writer: &mut FrameWriter,
+    unix: Option<&mut UnixSender>,
     due: DueFrames,
     batch: &mut Vec<OutgoingMessage>,
 ) -> Result<usize, WireError> {
@@ -325,9 +350,15 @@ async fn write_batch(
     if due.ping {
         writer.put(FrameKind::Ping, &[], &[]).await?;
     }
-    let mut bytes = 0;
+    let bytes = batch
+        .iter()
+        .map(|message| message.head.len() + message.payload.len())
+        .sum();
+    if let Some(unix) = unix {
+        unix.send_batch(batch).await?;
+        batch.clear();
+    }
     for message in batch.drain(..) {
-        bytes += message.head.len() + message.payload.len();
         writer.put(FrameKind::Message, &message.head, &message.payload).await?;
     }
     writer.flush().await?;
@@ -363,7 +394,7 @@ pub(super) async fn write_in_time(
 /// A connection for large messages.
 enum BulkConnection {
     Tls(Box<(FrameReader, FrameWriter, Hello)>),
-    Unix(UnixSender),
+    Unix(SlotSender),
 }
 
 impl BulkConnection {
@@ -372,7 +403,7 @@ impl BulkConnection {
         let ours = shared.hello(session.id, Lane::Bulk);
         if shared.config.is_worker
             && let Ok(Ok(connection)) =
-                timeout(DIAL_WITHIN, UnixSender::dial(&shared.slots, session.process, &ours)).await
+                timeout(DIAL_WITHIN, SlotSender::dial(&shared.slots, session.process, &ours)).await
         {
             return Ok(Self::Unix(connection));
         }
@@ -439,6 +470,7 @@ async fn transfer(
     connection: &mut Option<BulkConnection>,
     message: OutgoingMessage,
 ) -> Result<(), WireError> {
+    close(connection.take_if(|open| matches!(open, BulkConnection::Unix(sender) if sender.has_retired_file()))).await;
     let connection = match connection {
         Some(open) => open,
         None => connection.insert(BulkConnection::open(shared, peer, session).await?),

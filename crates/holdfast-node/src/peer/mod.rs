@@ -7,7 +7,7 @@
 //!
 //! Small messages to a peer share one connection, in order, many to a write. Large ones travel one
 //! at a time on a few further connections, where TCP does the flow control. There are no windows
-//! and no priorities. Between the workers of one machine those connections are Unix sockets.
+//! and no priorities. Between the workers of one machine, all messages travel on Unix sockets.
 //!
 //! **Invariants:**
 //! - Memory is bounded: queues by bytes, frames by the limits in [`frame`], connections by their
@@ -159,7 +159,7 @@ pub struct PeerConfig {
     pub members: Vec<PeerAddress>,
     /// Limits for the messages that wait for one peer.
     pub limits: PeerLimits,
-    /// This node is one of several that a launcher runs, and exchanges large messages with them on Unix sockets.
+    /// This node is one of several that a launcher runs, and exchanges messages with them on Unix sockets.
     pub is_worker: bool,
     /// Serves nodes that want to register. `None`: they are refused.
     pub registration_handler: Option<Arc<dyn UnauthenticatedHandler>>,

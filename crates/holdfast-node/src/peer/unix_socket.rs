@@ -1,10 +1,10 @@
-//! Carries large messages between the workers of one machine on Unix sockets, without encryption (decision 56).
+//! Carries messages between the workers of one machine on Unix sockets, without encryption (decision 56).
 //!
-//! The bytes never leave the machine, and both processes belong to the user who can read the nodes' keys. Only
-//! connections for large messages take this way. Their session begins and ends with its TLS connection.
+//! The bytes never leave the machine, and both processes belong to the user who can read the nodes' keys. A session
+//! still begins and ends with its TLS connection, which carries only its pings.
 //!
-//! A payload travels in one of the sender's [`SharedSlots`]. If it is too long, or no slot is free, it follows its
-//! head on the socket.
+//! The payload of a large message stays in one of the sender's [`SharedSlots`]. If no slot is free, it follows its
+//! head on the socket, as that of a small message does.
 //!
 //! **Invariants:** each side checks that the other runs as the same user. The dialling side names a session, whose
 //! id is random and has otherwise travelled only under TLS.
@@ -15,10 +15,11 @@ use super::Shared;
 use super::accept::{self, HANDSHAKE_WITHIN, Refused};
 use super::frame::{FrameHeader, FrameKind, HEADER_BYTES, Hello};
 use super::frame_io::{Frame, WireError};
+use super::outbox::OutgoingMessage;
 use super::payload_offset::page_offset;
 use crate::random::random_u128;
-use bytes::Buf;
-use holdfast_store::buffers::BodyBuffer;
+use bytes::Bytes;
+use holdfast_store::buffers::{BodyBuffer, prefer_slots};
 use holdfast_store::shared_slots::SharedSlots;
 use parking_lot::Mutex;
 use rustix::net::{
@@ -31,16 +32,20 @@ use std::mem::MaybeUninit;
 use std::os::fd::OwnedFd;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
-use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader, Interest};
+use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader, Interest};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout};
 use tracing::debug;
 
-/// Stands in place of a slot's number if the payload follows on the socket.
-const NO_SLOT: u8 = 0xff;
+/// Stands in place of an offset in the memory file if the payload follows on the socket.
+const NO_SLOT: u32 = 0;
 /// Spares a long payload most of its waits for the receiver.
 const SEND_BUFFER_BYTES: usize = 1 << 20;
+/// One read takes a few messages with small objects.
+const READ_BUFFER_BYTES: usize = 16 << 10;
+/// A frame's header, and the offset of its payload.
+const FRAME_OVERHEAD_BYTES: usize = HEADER_BYTES + size_of::<u32>();
 
 /// The leading zero byte makes the name abstract: it is no file, and ends with its process (unix(7)).
 fn socket_name(process: u128) -> String {
@@ -52,6 +57,14 @@ fn require_same_user(stream: &UnixStream) -> io::Result<()> {
     is_same
         .then_some(())
         .ok_or_else(|| io::ErrorKind::PermissionDenied.into())
+}
+
+/// Connects to the process of a peer. Fails at once if that runs on another machine.
+async fn connect(process: u128) -> io::Result<UnixStream> {
+    let stream = UnixStream::connect(socket_name(process)).await?;
+    require_same_user(&stream)?;
+    socket2::SockRef::from(&stream).set_send_buffer_size(SEND_BUFFER_BYTES)?;
+    Ok(stream)
 }
 
 /// The files of slots that connections use, each under a random id. A file's memory is freed with its last connection.
@@ -69,6 +82,7 @@ impl SlotFiles {
             return Ok((own.0, slots));
         }
         let slots = Arc::new(SharedSlots::create()?);
+        prefer_slots(&slots);
         *own = (random_u128(), Arc::downgrade(&slots));
         Ok((own.0, slots))
     }
@@ -87,64 +101,129 @@ impl SlotFiles {
 }
 
 /// The dialling side of a connection.
+///
+/// The socket is registered with the runtime only while it waits. Linux reports a Unix socket as writable each time
+/// that the other side reads, which would wake this process for nothing after every message.
 pub(super) struct UnixSender {
-    stream: UnixStream,
+    stream: std::os::unix::net::UnixStream,
+}
+
+impl UnixSender {
+    /// Opens a connection for small messages.
+    pub(super) async fn dial(process: u128, ours: &Hello) -> Result<Self, WireError> {
+        let mut stream = connect(process).await?;
+        stream.write_u8(0).await?;
+        Self::greet(stream, ours).await
+    }
+
+    async fn greet(mut stream: UnixStream, ours: &Hello) -> Result<Self, WireError> {
+        let mut hello = Vec::new();
+        put_frame_start(&mut hello, FrameKind::Hello, &ours.encode(), 0, NO_SLOT);
+        stream.write_all(&hello).await?;
+        // The receiver's only byte says that the session is known.
+        stream.read_u8().await?;
+        let stream = stream.into_std()?;
+        Ok(Self { stream })
+    }
+
+    /// Sends messages in one write. If this future is dropped before it ends, the connection can only be closed.
+    pub(super) async fn send_batch(&mut self, messages: &[OutgoingMessage]) -> Result<(), WireError> {
+        let frame_bytes = |message: &OutgoingMessage| FRAME_OVERHEAD_BYTES + message.head.len() + message.payload.len();
+        let mut frames = Vec::with_capacity(messages.iter().map(frame_bytes).sum());
+        for OutgoingMessage { head, payload } in messages {
+            put_frame_start(&mut frames, FrameKind::Message, head, payload.len(), NO_SLOT);
+            frames.extend_from_slice(payload);
+        }
+        self.write_all(&frames).await
+    }
+
+    async fn write_all(&mut self, bytes: &[u8]) -> Result<(), WireError> {
+        // A full socket and an error both count as nothing written. The write that waits then reports the error.
+        let written = match bytes {
+            [] => 0,
+            _ => io::Write::write(&mut self.stream, bytes).unwrap_or(0),
+        };
+        if written < bytes.len() {
+            self.registered()?.write_all(&bytes[written..]).await?;
+        }
+        Ok(())
+    }
+
+    fn registered(&self) -> io::Result<UnixStream> {
+        UnixStream::from_std(self.stream.try_clone()?)
+    }
+
+    /// Waits until the other side has read everything.
+    pub(super) async fn close(&mut self) -> Result<(), WireError> {
+        let mut stream = self.registered()?;
+        stream.shutdown().await?;
+        match stream.read(&mut [0]).await? {
+            0 => Ok(()),
+            _ => Err(io::Error::from(io::ErrorKind::InvalidData).into()),
+        }
+    }
+}
+
+/// Appends all of a frame but its payload, which lies at `start` in the memory file.
+fn put_frame_start(frames: &mut Vec<u8>, kind: FrameKind, head: &[u8], payload_bytes: usize, start: u32) {
+    frames.extend_from_slice(&FrameHeader::new(kind, head.len(), payload_bytes).encode());
+    frames.extend_from_slice(head);
+    frames.extend_from_slice(&start.to_le_bytes());
+}
+
+/// The dialling side of a connection for large messages.
+pub(super) struct SlotSender {
+    sender: UnixSender,
     files: Arc<SlotFiles>,
     slots: Arc<SharedSlots>,
     /// The receiver may not have heard of a slot, or may have died with it.
     may_leak: bool,
 }
 
-impl UnixSender {
-    /// Connects to the process of a peer. Fails at once if that runs on another machine.
+impl SlotSender {
     pub(super) async fn dial(files: &Arc<SlotFiles>, process: u128, ours: &Hello) -> Result<Self, WireError> {
-        let stream = UnixStream::connect(socket_name(process)).await?;
-        require_same_user(&stream)?;
-        socket2::SockRef::from(&stream).set_send_buffer_size(SEND_BUFFER_BYTES)?;
+        let mut stream = connect(process).await?;
         let (id, slots) = files.own()?;
         stream
             .async_io(Interest::WRITABLE, || send_file(&stream, &slots))
             .await?;
-        let mut sender = Self {
-            stream,
+        stream.write_u128_le(id).await?;
+        Ok(Self {
+            sender: UnixSender::greet(stream, ours).await?,
             files: Arc::clone(files),
             slots,
             may_leak: false,
-        };
-        sender.stream.write_u128_le(id).await?;
-        sender.write(FrameKind::Hello, &ours.encode(), &[], None).await?;
-        // The receiver's only byte says that the session is known.
-        sender.stream.read_u8().await?;
-        Ok(sender)
+        })
+    }
+
+    /// Whether new bodies lie in another file, so that this connection would have to copy them.
+    pub(super) fn has_retired_file(&self) -> bool {
+        !std::ptr::eq(self.files.own.lock().1.as_ptr(), Arc::as_ptr(&self.slots))
     }
 
     /// If this future is dropped before it ends, the connection can only be closed.
-    pub(super) async fn send(&mut self, head: &[u8], payload: &[u8]) -> Result<(), WireError> {
+    pub(super) async fn send(&mut self, head: &[u8], payload: &Bytes) -> Result<(), WireError> {
         let slot = self.slots.lend(payload, page_offset(head, payload.len()).unwrap_or(0));
         self.may_leak |= slot.is_some();
-        self.write(FrameKind::Message, head, payload, slot).await
-    }
-
-    async fn write(&mut self, kind: FrameKind, head: &[u8], payload: &[u8], slot: Option<u8>) -> Result<(), WireError> {
-        let (header, number) = (
-            FrameHeader::new(kind, head.len(), payload.len()).encode(),
-            [slot.unwrap_or(NO_SLOT)],
+        let (mut frame, start) = (
+            Vec::with_capacity(FRAME_OVERHEAD_BYTES + head.len()),
+            slot.unwrap_or(NO_SLOT),
         );
-        let rest = if slot.is_some() { &[] } else { payload };
-        let mut frame = Buf::chain(&header[..], head).chain(&number[..]).chain(rest);
-        Ok(self.stream.write_all_buf(&mut frame).await?)
+        put_frame_start(&mut frame, FrameKind::Message, head, payload.len(), start);
+        self.sender.write_all(&frame).await?;
+        self.sender.write_all(if slot.is_some() { &[] } else { payload }).await
     }
 
     /// Waits until the other side has read everything.
     pub(super) async fn close(mut self) {
-        if self.stream.shutdown().await.is_ok() && matches!(self.stream.read(&mut [0]).await, Ok(0)) {
+        if self.sender.close().await.is_ok() {
             self.may_leak = false;
         }
     }
 }
 
 /// A leaked slot is never reused, so later connections get a new file.
-impl Drop for UnixSender {
+impl Drop for SlotSender {
     fn drop(&mut self) {
         let mut own = self.files.own.lock();
         if self.may_leak && std::ptr::eq(own.1.as_ptr(), Arc::as_ptr(&self.slots)) {
@@ -165,7 +244,8 @@ fn send_file(stream: &UnixStream, slots: &SharedSlots) -> io::Result<()> {
     Ok(())
 }
 
-fn receive_file(stream: &UnixStream) -> io::Result<OwnedFd> {
+/// `None`: the connection is for small messages, and its first byte comes alone.
+fn receive_file(stream: &UnixStream) -> io::Result<Option<OwnedFd>> {
     let (mut byte, mut space) = ([0], [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))]);
     let mut control = RecvAncillaryBuffer::new(&mut space);
     recvmsg(
@@ -174,20 +254,28 @@ fn receive_file(stream: &UnixStream) -> io::Result<OwnedFd> {
         &mut control,
         RecvFlags::CMSG_CLOEXEC,
     )?;
-    let file = control.drain().find_map(|message| match message {
+    Ok(control.drain().find_map(|message| match message {
         RecvAncillaryMessage::ScmRights(mut files) => files.next(),
         _ => None,
-    });
-    file.ok_or_else(|| io::ErrorKind::InvalidData.into())
+    }))
 }
 
 /// The accepting side of a connection.
 struct UnixReceiver {
     stream: BufReader<UnixStream>,
-    slots: Arc<SharedSlots>,
+    slots: Option<Arc<SharedSlots>>,
 }
 
 impl UnixReceiver {
+    /// Confirms the greeting, and hands messages over until the sender closes the connection between two frames.
+    async fn receive(&mut self, deliver: impl Fn(Frame)) -> Result<(), WireError> {
+        self.stream.write_u8(0).await?;
+        while !self.stream.fill_buf().await?.is_empty() {
+            deliver(self.expect(FrameKind::Message).await?);
+        }
+        Ok(())
+    }
+
     async fn expect(&mut self, kind: FrameKind) -> Result<Frame, WireError> {
         let mut header = [0; HEADER_BYTES];
         self.stream.read_exact(&mut header).await?;
@@ -197,18 +285,33 @@ impl UnixReceiver {
         }
         let (mut head, bytes) = (vec![0; header.head_bytes], header.payload_bytes);
         self.stream.read_exact(&mut head).await?;
-        let (slot, offset) = (self.stream.read_u8().await?, page_offset(&head, bytes).unwrap_or(0));
-        let payload = if slot == NO_SLOT {
-            let mut payload = BodyBuffer::new(bytes, offset);
+        let start = self.stream.read_u32_le().await?;
+        let payload = if start == NO_SLOT {
+            let mut payload = BodyBuffer::new(bytes, page_offset(&head, bytes).unwrap_or(0));
             self.stream.read_exact(payload.spare(bytes)).await?;
             payload.advance(bytes);
             payload.into_bytes()
         } else {
-            let lent = self.slots.borrow(slot, offset, bytes);
+            let lent = self.slots.as_ref().and_then(|slots| slots.borrow(start, bytes));
             lent.ok_or_else(|| io::Error::from(io::ErrorKind::InvalidData))?
         };
         let head = head.into();
         Ok(Frame { kind, head, payload })
+    }
+}
+
+/// Ends the session if its connection for small messages fails or panics. The sender would otherwise learn of the
+/// lost messages only with its next write.
+struct SessionGuard<'a> {
+    shared: &'a Shared,
+    hello: Option<Hello>,
+}
+
+impl Drop for SessionGuard<'_> {
+    fn drop(&mut self) {
+        if let Some(hello) = &self.hello {
+            self.shared.accepted.ended(hello);
+        }
     }
 }
 
@@ -235,10 +338,12 @@ pub(super) async fn accept(shared: Arc<Shared>, listener: UnixListener) {
 
 async fn welcome(shared: Arc<Shared>, mut stream: UnixStream) -> Result<(), WireError> {
     let file = stream.async_io(Interest::READABLE, || receive_file(&stream)).await?;
-    let mut receiver = UnixReceiver {
-        slots: shared.slots.map(stream.read_u128_le().await?, file)?,
-        stream: BufReader::new(stream),
+    let slots = match file {
+        Some(file) => Some(shared.slots.map(stream.read_u128_le().await?, file)?),
+        None => None,
     };
+    let stream = BufReader::with_capacity(READ_BUFFER_BYTES, stream);
+    let mut receiver = UnixReceiver { stream, slots };
     let hello = Hello::decode(&receiver.expect(FrameKind::Hello).await?.head)?;
     let refused = |Refused(_, why)| WireError::Refused(why);
     let peer = shared
@@ -246,11 +351,12 @@ async fn welcome(shared: Arc<Shared>, mut stream: UnixStream) -> Result<(), Wire
         .ok_or_else(|| refused(Refused::session_over()))?;
     let sharing = shared.clone();
     let receiving = async move {
-        let mut result = receiver.stream.write_u8(0).await.map_err(WireError::Io);
-        while result.is_ok() {
-            let frame = receiver.expect(FrameKind::Message).await;
-            result = frame.map(|frame| accept::deliver(&sharing, &peer, frame));
-        }
+        let mut guard = SessionGuard {
+            shared: &sharing,
+            hello: receiver.slots.is_none().then_some(hello),
+        };
+        let result = receiver.receive(|frame| accept::deliver(&sharing, &peer, frame)).await;
+        guard.hello.take_if(|_| result.is_ok());
         debug!(peer = %peer.id, ?result, "a connection on the Unix socket has ended");
     };
     shared.accepted.admit_bulk(&hello, receiving).map_err(refused)
@@ -261,19 +367,44 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    async fn a_batch_that_overfills_the_socket_arrives_whole_and_in_order() {
+        let (near, far) = UnixStream::pair().expect("sockets");
+        let mut sender = UnixSender {
+            stream: near.into_std().expect("a socket"),
+        };
+        let mut receiver = UnixReceiver {
+            stream: BufReader::new(far),
+            slots: None,
+        };
+        let batch = Vec::from_iter((0..40).map(|number| OutgoingMessage {
+            head: vec![number; 9],
+            payload: vec![number; usize::from(number) * 6_000].into(),
+        }));
+        let receiving = async {
+            for sent in &batch {
+                let frame = receiver.expect(FrameKind::Message).await.expect("a frame");
+                assert!(frame.head == sent.head && frame.payload == sent.payload);
+            }
+        };
+        tokio::join!(sender.send_batch(&batch), receiving).0.expect("sent");
+        drop(receiver);
+        assert!(sender.send_batch(&batch).await.is_err(), "the session must end");
+    }
+
+    #[tokio::test]
     async fn a_connection_that_breaks_with_a_loan_leaves_later_ones_a_new_file() {
         let files = Arc::new(SlotFiles::default());
         let (first, _in_use) = files.own().expect("memory");
         for has_lent in [false, true] {
-            let (stream, _unread) = UnixStream::pair().expect("sockets");
-            let mut sender = UnixSender {
-                stream,
+            let (stream, _unread) = std::os::unix::net::UnixStream::pair().expect("sockets");
+            let mut sender = SlotSender {
+                sender: UnixSender { stream },
                 files: Arc::clone(&files),
                 slots: files.own().expect("memory").1,
                 may_leak: false,
             };
             if has_lent {
-                sender.send(b"head", b"payload").await.expect("sent");
+                sender.send(b"head", &"payload".into()).await.expect("sent");
             }
             drop(sender);
             assert_eq!(files.own().expect("memory").0 != first, has_lent);

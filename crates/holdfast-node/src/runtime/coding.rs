@@ -6,7 +6,7 @@
 
 use bytes::Bytes;
 use holdfast_core::node::Input;
-use holdfast_core::types::coding::CodingJob;
+use holdfast_core::types::coding::{CodingJob, CodingTask};
 use holdfast_core::wire::message::OpId;
 use holdfast_erasure::Buffer;
 use holdfast_store::buffers::BodyBuffer;
@@ -31,8 +31,19 @@ impl Buffer for PooledOutput {
     }
 }
 
-fn pooled_output(length: usize) -> Box<dyn Buffer> {
-    let buffer = BodyBuffer::new(length, 0);
+/// The offset within a page at which the store writes parity without a copy. The chunk is placed for its own record,
+/// and the header of parity is longer by a checksum for each block.
+fn page_offset(job: &CodingJob, length: usize) -> usize {
+    match &job.task {
+        CodingTask::Encode { chunk, .. } => {
+            chunk.as_ptr().addr() + length.div_ceil(job.stripe.block_bytes as usize) * size_of::<u64>()
+        }
+        CodingTask::Assemble { .. } => 0,
+    }
+}
+
+fn pooled_output(job: &CodingJob, length: usize) -> Box<dyn Buffer> {
+    let buffer = BodyBuffer::new(length, page_offset(job, length));
     Box::new(PooledOutput { buffer, length })
 }
 
@@ -40,7 +51,7 @@ impl Inner {
     pub(super) fn spawn_coding(&self, op: OpId, job: Box<CodingJob>) {
         let inner = self.itself.clone();
         self.runtime.spawn(async move {
-            let result = holdfast_erasure::run_in(&job, &pooled_output);
+            let result = holdfast_erasure::run_in(&job, &|length| pooled_output(&job, length));
             drop(job);
             if let Some(inner) = inner.upgrade() {
                 inner.feed(Input::Coded(op, result));

@@ -1,4 +1,4 @@
-//! Large messages between the workers of one machine.
+//! Messages between the workers of one machine.
 
 use crate::cluster::{Event, TestDirectory, TestNode, founded};
 use crate::sessions::body;
@@ -42,11 +42,11 @@ async fn only_two_workers_use_a_unix_socket_and_every_message_arrives() {
         let (mut nodes, hello) = pair(&scratch, are_workers).await;
         // More payloads are kept than there are slots, and one is too long for a slot.
         let sizes = Vec::from_iter(
-            (0..20)
+            (0..70)
                 .map(|more| SMALL_BYTES_MAX + more)
                 .chain([MESSAGE_BYTES_MAX - 4]),
         );
-        let (source, mut received) = (body(MESSAGE_BYTES_MAX + 20), Vec::new());
+        let (source, mut received) = (body(MESSAGE_BYTES_MAX + 70), Vec::new());
         let payloads = Vec::from_iter((0..).zip(sizes).map(|(from, size)| source.slice(from..from + size)));
         for payload in &payloads {
             nodes[0].peers().send(hello.node, b"head".to_vec(), payload.clone());
@@ -55,7 +55,30 @@ async fn only_two_workers_use_a_unix_socket_and_every_message_arrives() {
             received.push(payload);
         }
         assert!(received == payloads, "a payload arrived damaged, or has changed since");
-        assert_eq!(accepted_count(&hello) > 0, are_workers == [true, true]);
+        assert_eq!(accepted_count(&hello) > 1, are_workers == [true, true]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn small_messages_of_workers_keep_their_order_on_one_unix_socket_in_each_session() {
+    let scratch = TestDirectory::new();
+    let (mut nodes, mut hello) = pair(&scratch, [true, true]).await;
+    for boot in [2, 3] {
+        let payloads = Vec::from_iter((0..200).map(|number| body(number * 100)));
+        for payload in &payloads {
+            nodes[0].peers().send(hello.node, b"head".to_vec(), payload.clone());
+        }
+        for payload in &payloads {
+            assert!(nodes[1].message().await.2 == payload);
+        }
+        assert_eq!(accepted_count(&hello), 1);
+        nodes[1].stop();
+        assert_eq!(nodes[0].wait_down().await, hello.node);
+        nodes[1].start(boot, PeerLimits::default());
+        let Event::Up(restarted) = nodes[0].event().await else {
+            panic!("the next event is a connection");
+        };
+        hello = restarted;
     }
 }
 
@@ -80,7 +103,7 @@ async fn a_connection_that_names_no_session_is_closed() {
     let mut control = SendAncillaryBuffer::new(&mut space);
     control.push(SendAncillaryMessage::ScmRights(&files));
     let header = FrameHeader::new(FrameKind::Hello, ours.len(), 0).encode();
-    let greeting = [&[0; 17][..], &header, &ours, &[0xff]].concat();
+    let greeting = [&[0; 17][..], &header, &ours, &[0; 4]].concat();
     sendmsg(&stream, &[IoSlice::new(&greeting)], &mut control, SendFlags::empty()).expect("sent");
     assert_eq!(stream.read(&mut [0]).await.expect("closed in order"), 0);
 }

@@ -243,7 +243,7 @@ impl ChunkedWriter {
         let full = u64::from(CHUNK_BYTES);
         let expected = self.length.saturating_sub(u64::from(self.next_index) * full).min(full);
         BodyBuffer::new(
-            full as usize,
+            expected as usize,
             holdfast_store::body_offset(&self.owner, expected as usize),
         )
     }
