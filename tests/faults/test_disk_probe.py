@@ -13,9 +13,10 @@ def test_idle_workers_notice_a_hung_and_a_pulled_disk(new_machine, work):
     if reason := loop_disks.why_unavailable():
         pytest.skip(reason)
     machine = new_machine()
-    with loop_disks.mount_points(3) as paths, ExitStack() as cleanup:
+    # On two cores, each of four workers has a single thread, which is the harder case.
+    with loop_disks.mount_points(4) as paths, ExitStack() as cleanup:
         cleanup.callback(machine.power_off)
-        hung, pulled, _ = (loop_disks.LoopDisk(work / f"{path.name}.img").mount(path) for path in paths)
+        hung, pulled, *_ = (loop_disks.LoopDisk(work / f"{path.name}.img").mount(path) for path in paths)
         machine.start(paths, "--unsafe-disk-timeout-s=20")
         victim = machine.workers()[hung.path]
         with hung.frozen():

@@ -48,10 +48,9 @@ const CACHE_SHARE: u64 = 128;
 const CACHE_BYTES: std::ops::RangeInclusive<u64> = 8 << 20..=2 << 30;
 /// A `--cache-memory` below this gets a warning, because the operator has probably omitted the unit.
 const CACHE_BYTES_PLAUSIBLE: u64 = 1 << 20;
-/// A worker's threads, as a multiple of its share of the cores, because load is rarely spread evenly.
+/// A worker's threads, as a multiple of its share of the cores, because load is rarely spread evenly. Where that makes
+/// one thread, a second would find no free core, and waking it would cost up to a tenth of a get.
 const THREADS_PER_CORE: usize = 2;
-/// With one thread, a worker that hashes a body or writes its journal would answer nobody meanwhile.
-const WORKER_THREADS_MIN: usize = 2;
 /// Assumed where the system does not say how much memory there is.
 const MEMORY_BYTES_UNKNOWN: u64 = 4 << 30;
 
@@ -161,9 +160,7 @@ pub fn runtime_threads(config: &ServerConfig) -> Option<usize> {
 }
 
 fn worker_threads(cores: usize, worker_count: usize) -> usize {
-    (THREADS_PER_CORE * cores)
-        .div_ceil(worker_count)
-        .max(WORKER_THREADS_MIN)
+    (THREADS_PER_CORE * cores).div_ceil(worker_count)
 }
 
 /// How many processes share the machine.
@@ -299,7 +296,7 @@ mod tests {
         assert_eq!([24, 512].map(|gib| share("", gib * GIB).1), [768, 2_048]);
         let chosen = "connections_max = 80\nbody_memory = '1GiB'\ncache_memory = '2GiB'";
         assert_eq!(share(chosen, 8 * GIB), (10, 128, 256));
-        assert_eq!([1, 2, 32].map(|cores| worker_threads(cores, 12)), [2, 2, 6]);
+        assert_eq!([1, 6, 8, 32].map(|cores| worker_threads(cores, 12)), [1, 1, 2, 6]);
     }
 
     #[test]
