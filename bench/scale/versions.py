@@ -13,6 +13,7 @@ OPERATION_BAR, LISTING_BAR = 1.3, 1.5
 # The bodies of a history are small, so that loading it takes little time and the index weighs more in each figure.
 HISTORY_BYTES = 16
 LOAD_CLIENTS = 128
+WARM_UP_GETS_PER_KEY = 3
 # Every step ends by its number of operations, so that both sides of a ratio do the same work.
 NO_TIME_LIMIT_S = 3600
 
@@ -27,7 +28,7 @@ class Sizes(NamedTuple):
     pages: int
 
 
-FULL = Sizes(rounds=3, keys=10_000, versions=100_000, puts=2_000, gets=6_000, pages=200)
+FULL = Sizes(rounds=5, keys=10_000, versions=100_000, puts=2_000, gets=6_000, pages=200)
 QUICK = Sizes(rounds=1, keys=1_500, versions=2_500, puts=200, gets=600, pages=20)
 
 # One turn. It returns the CPU time of an operation.
@@ -71,6 +72,10 @@ def against_plain(cluster: Cluster, sizes: Sizes) -> Iterator[Figure]:
     ):
         versioned = turn(cluster, steps[0], "versioned", operations, keys=sizes.keys, clients=16)
         plain = turn(cluster, steps[1], "plain", operations, keys=sizes.keys, clients=16)
+        if steps[0] == "get-4k":
+            # Otherwise the side that reads first pays for the flushes of the puts, and finds fewer of its rows cached.
+            for bucket in ("versioned", "plain"):
+                turn(cluster, "get-4k", bucket, WARM_UP_GETS_PER_KEY * sizes.keys, keys=sizes.keys, clients=16)()
         yield ratio(f"CPU of {what}", sizes, (versioned, plain), bar)
 
 

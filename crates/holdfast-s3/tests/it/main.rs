@@ -4,3 +4,4 @@ mod examples;
 mod fuzz;
 mod portable;
 mod reader;
+mod short_pages;
