@@ -85,8 +85,11 @@ class Rig:
         self.machine.wait_for(self.machine.status, is_healthy)
 
     def narrow_the_code(self):
-        """Five disks are founded with 3+2, which needs them all. The autopilot removes a disk only if the code can do without it."""
+        """Five disks are founded with 3+2 and five copies of records. The autopilot removes a disk only if neither needs them all."""
         self.machine.holdfast("cluster", "erasure", "2+2", "--yes")
+        self.machine.wait_until_settled(self.ids)
+        self.machine.holdfast("cluster", "copies", "--default", "3", "--yes")
+        self.machine.wait_until_settled(self.ids)
 
     def let_autopilot_remove(self, disk):
         self.machine.holdfast("cluster", "tune", "--autopilot", "5s", "--yes")
