@@ -10,7 +10,7 @@ from pathlib import Path
 import loop_disks
 import pytest
 from fixtures.cluster import until
-from fixtures.machine import contents, is_running
+from fixtures.machine import contents, is_running, state_of
 from fixtures.traffic import new_traffic
 
 # On a machine without spare CPU, requests of healthy workers reach their deadlines too.
@@ -313,7 +313,8 @@ def test_stalls_of_all_disks_retire_none(rig):
         with rig.under_load() as traffic, ExitStack() as controller:
             for disk in rig.disks:
                 controller.enter_context(disk.frozen())
-            until(lambda stalled=stalled: not any(map(is_running, stalled)))
+            # A thread that waits for a frozen file system outlives its process, so only the main thread can end.
+            until(lambda stalled=stalled: all(state_of(pid) in (None, "Z") for pid in stalled))
         machine.wait_for_members(DISKS)
         machine.wait_for_paths(rig.paths)
         rig.assert_is_healthy()
