@@ -96,6 +96,10 @@ impl ClusterHealth<'_> {
         };
         let margin = match margin {
             0 => "the next failure makes them unreadable".to_owned(),
+            // The slots of a removed member have new homes, which count as sound although they still lack fragments.
+            _ if !self.layout.is_joint() && self.layout.lacks_copies_of_removed() => {
+                "some have fewer, until the rebuild has ended".to_owned()
+            }
             margin => format!("they can lose {margin} more"),
         };
         let text = format!("Chunks with the code {code} have as few as {fewest} of their {width} fragments: {margin}.");

@@ -56,6 +56,8 @@ struct Story {
     repair: RepairReport,
     backups: BackupHistory,
     edit: Option<LayoutEdit>,
+    /// The records have followed the edit, and the chunks are moving.
+    is_settled: bool,
     /// `None`: the members are nodes, each on its own host.
     disks_per_host: Option<u64>,
     /// The last members are spares.
@@ -84,6 +86,7 @@ impl Story {
             repair: RepairReport::default(),
             backups: BackupHistory::default(),
             edit: None,
+            is_settled: false,
             disks_per_host: None,
             spares: 0,
             idle: Vec::new(),
@@ -151,7 +154,7 @@ impl Story {
             };
             layout = layout.changed(&change, &QuorumsInUse::new()).unwrap();
         }
-        layout
+        if self.is_settled { layout.settled() } else { layout }
     }
 
     fn judge(&self) -> HealthSummary {

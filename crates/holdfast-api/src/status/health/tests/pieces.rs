@@ -106,6 +106,17 @@ fn a_removal_below_the_width_leaves_slots_empty() {
 }
 
 #[test]
+fn no_margin_is_promised_while_the_fragments_of_a_removed_member_are_rebuilt() {
+    let mut story = coded(3, 2).down(6, 60).down(5, 60);
+    (story.edit, story.is_settled) = (Some(LayoutEdit::Remove(NodeId(6))), true);
+    let sentence = story.judge().sentence;
+    assert!(
+        sentence.contains("4 of their 5 fragments: some have fewer"),
+        "{sentence}"
+    );
+}
+
+#[test]
 fn what_a_member_reports_has_a_finding_until_it_is_over() {
     let none = PieceReport::default();
     let strays = |stay_s| PieceReport {
