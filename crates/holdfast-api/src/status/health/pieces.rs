@@ -98,7 +98,7 @@ impl ClusterHealth<'_> {
             0 => "the next failure makes them unreadable".to_owned(),
             // The slots of a removed member have new homes, which count as sound although they still lack fragments.
             _ if !self.layout.is_joint() && self.layout.lacks_copies_of_removed() => {
-                "some have fewer, until the rebuild has ended".to_owned()
+                "some may have fewer until all chunks have moved".to_owned()
             }
             margin => format!("they can lose {margin} more"),
         };

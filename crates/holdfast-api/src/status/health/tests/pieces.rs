@@ -111,7 +111,7 @@ fn no_margin_is_promised_while_the_fragments_of_a_removed_member_are_rebuilt() {
     (story.edit, story.is_settled) = (Some(LayoutEdit::Remove(NodeId(6))), true);
     let sentence = story.judge().sentence;
     assert!(
-        sentence.contains("4 of their 5 fragments: some have fewer"),
+        sentence.contains("4 of their 5 fragments: some may have fewer"),
         "{sentence}"
     );
 }
