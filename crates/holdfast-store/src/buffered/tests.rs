@@ -288,19 +288,23 @@ fn a_row_that_is_in_no_cache_misses_and_is_then_read_from_the_disk() {
     engine.write(batch);
     let store = BufferedStore::new(engine.clone());
     let key = 2_000_u16.to_be_bytes();
-    // The row is cached until its memtable is flushed.
+    // The row is cached until its memtable is flushed. A miss also makes the kernel read ahead, so the scan that
+    // follows may find everything cached. Both cases are tried again.
     let begun = std::time::Instant::now();
-    while if_cached(|| engine.get(Space::Rows, &key)).is_some() {
+    while engine.statistics().blocking_reads == 0 {
         assert!(begun.elapsed().as_secs() < 60, "no read ever misses");
         engine.enter_idle();
         evict(&scratch.0);
+        if if_cached(|| engine.get(Space::Rows, &key)).is_some() {
+            continue;
+        }
+        let mut keys = Vec::new();
+        let scanned = store.scan(Space::Rows, &[], &[0xff], &mut |found, _| {
+            keys.push(u16::from_be_bytes([found[0], found[1]]));
+            Visit::Next
+        });
+        assert_eq!((scanned, keys), (Ok(()), (0..ROWS).collect()));
     }
-    let mut keys = Vec::new();
-    let scanned = store.scan(Space::Rows, &[], &[0xff], &mut |found, _| {
-        keys.push(u16::from_be_bytes([found[0], found[1]]));
-        Visit::Next
-    });
-    assert_eq!((scanned, keys), (Ok(()), (0..ROWS).collect()));
     assert_eq!(engine.statistics().blocking_reads, 1);
     assert_eq!(store.get(Space::Rows, &key), Ok(Some(vec![7; 500].into())));
     assert_eq!(
