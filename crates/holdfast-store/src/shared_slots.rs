@@ -26,7 +26,8 @@ pub(crate) const SLACK_BYTES: usize = 80 << 10;
 /// The file is sparse, so a slot costs only the pages that have been written.
 const SLOT_BYTES: usize = CHUNK_BYTES as usize + SLACK_BYTES;
 const SLOT_COUNT: usize = 64;
-/// The slots for each size of body, which bounds the pages in use. The first free slot is taken.
+/// The capacity and the slot numbers of each size class. A small body touches only the first pages of its slot, so the
+/// classes bound the resident memory.
 const SIZE_CLASSES: [(usize, Range<usize>); 3] = [
     ((256 << 10) + SLACK_BYTES, 0..32),
     ((1 << 20) + SLACK_BYTES, 32..56),
@@ -65,7 +66,8 @@ impl SharedSlots {
         self.file.as_fd()
     }
 
-    /// The reference count of the slot that contains this range of the file. `None`: no single slot does.
+    /// The reference count of the slot that contains this range of the file. `None` if the range is out of bounds
+    /// or spans two slots.
     fn references(&self, start: usize, bytes: usize) -> Option<&AtomicU32> {
         let offset = start.checked_sub(PAGE_BYTES)?;
         let slot = offset / SLOT_BYTES;
@@ -74,7 +76,7 @@ impl SharedSlots {
         is_inside.then(|| unsafe { AtomicU32::from_ptr(self.memory.as_mut_ptr().add(slot * size_of::<u32>()).cast()) })
     }
 
-    /// Takes a slot of at least this many bytes, with arbitrary contents. `None`: no such slot is free.
+    /// Allocates a slot of at least `bytes_min` bytes, without zeroing it. `None` if its size class has no free slot.
     pub(crate) fn take(self: &Arc<Self>, bytes_min: usize) -> Option<OwnSlot> {
         let (bytes, slots) = SIZE_CLASSES.into_iter().find(|(bytes, _)| bytes_min <= *bytes)?;
         let claim = |count: &AtomicU32| {
@@ -101,9 +103,10 @@ impl SharedSlots {
         })
     }
 
-    /// The caller must not change the payload afterwards.
+    /// Increments the reference count of the slot that holds `payload`, and returns the payload's offset in the file.
+    /// The caller must not write to the payload afterwards, because another process reads it.
     fn lend_in_place(&self, payload: &[u8]) -> Option<u32> {
-        // An empty slice may point into a slot without keeping it taken.
+        // Empty payloads are refused, because an empty `Bytes` may point into a slot that has been freed.
         let address = std::ptr::from_ref(payload.first()?).addr();
         let start = u32::try_from(address.checked_sub(self.memory.as_ptr().addr())?).ok()?;
         self.references(start as usize, payload.len())?
@@ -121,7 +124,7 @@ impl SharedSlots {
     }
 }
 
-/// A range of a slot, which counts as one reference to it.
+/// A byte range within a slot. Dropping it decrements the slot's reference count.
 struct Reference {
     slots: Arc<SharedSlots>,
     start: usize,
@@ -154,7 +157,8 @@ impl OwnSlot {
 
     pub(crate) fn bytes_mut(&mut self) -> &mut [u8] {
         let Reference { slots, start, bytes } = &self.0;
-        // SAFETY: nobody else refers to the slot. It can be lent only as `Bytes`, which never give their owner back.
+        // SAFETY: this is the only reference to the slot. Lending requires moving `self` into a `Bytes`, after which
+        // this method cannot be called.
         unsafe { std::slice::from_raw_parts_mut(slots.memory.as_mut_ptr().add(*start), *bytes) }
     }
 }

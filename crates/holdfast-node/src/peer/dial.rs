@@ -200,7 +200,8 @@ async fn carry(
     }
 }
 
-/// A Unix socket for the small messages of a session. `None`: the peer's process is no worker on this machine.
+/// Opens the Unix socket for a session's small messages. Returns `None` if the peer is not a worker on this machine, or
+/// if connecting fails or times out. The session then uses TLS.
 async fn dial_unix(shared: &Shared, session: Session) -> Option<UnixSender> {
     if !shared.config.is_worker {
         return None;

@@ -67,7 +67,7 @@ async fn connect(process: u128) -> io::Result<UnixStream> {
     Ok(stream)
 }
 
-/// The files of slots that connections use, each under a random id. A file's memory is freed with its last connection.
+/// The files of slots that connections use, each under a random id. A file is freed with its last connection and body.
 #[derive(Default)]
 pub(super) struct SlotFiles {
     /// The file for new connections of this process.
@@ -109,7 +109,7 @@ pub(super) struct UnixSender {
 }
 
 impl UnixSender {
-    /// Opens a connection for small messages.
+    /// Connects to the worker `process` without shared memory, so all payloads go through the socket.
     pub(super) async fn dial(process: u128, ours: &Hello) -> Result<Self, WireError> {
         let mut stream = connect(process).await?;
         stream.write_u8(0).await?;
@@ -138,7 +138,8 @@ impl UnixSender {
     }
 
     async fn write_all(&mut self, bytes: &[u8]) -> Result<(), WireError> {
-        // A full socket and an error both count as nothing written. The write that waits then reports the error.
+        // Tries a non-blocking write first. Its error can be ignored, because the async write below retries the bytes
+        // and reports a lasting one.
         let written = match bytes {
             [] => 0,
             _ => io::Write::write(&mut self.stream, bytes).unwrap_or(0),
@@ -164,14 +165,14 @@ impl UnixSender {
     }
 }
 
-/// Appends all of a frame but its payload, which lies at `start` in the memory file.
+/// Appends a frame's header, its head, and `start`: the payload's offset in shared memory, or [`NO_SLOT`].
 fn put_frame_start(frames: &mut Vec<u8>, kind: FrameKind, head: &[u8], payload_bytes: usize, start: u32) {
     frames.extend_from_slice(&FrameHeader::new(kind, head.len(), payload_bytes).encode());
     frames.extend_from_slice(head);
     frames.extend_from_slice(&start.to_le_bytes());
 }
 
-/// The dialling side of a connection for large messages.
+/// Sends large messages to another worker, with their payloads in shared memory.
 pub(super) struct SlotSender {
     sender: UnixSender,
     files: Arc<SlotFiles>,

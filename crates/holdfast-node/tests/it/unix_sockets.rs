@@ -1,4 +1,4 @@
-//! Messages between the workers of one machine.
+//! Tests that the workers of one machine exchange messages on Unix sockets, and that other nodes use TLS.
 
 use crate::cluster::{Event, TestDirectory, TestNode, founded};
 use crate::sessions::body;

@@ -1,4 +1,5 @@
-//! A listing that runs out of time behind many delete markers answers with a page that may be empty.
+//! Tests the continuation markers of an empty, truncated page. A listing returns one if it times out while it skips
+//! delete markers.
 
 use holdfast_s3::operation::S3Operation;
 use holdfast_s3::operation::listings::ObjectsQuery;

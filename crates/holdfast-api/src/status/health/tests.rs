@@ -56,7 +56,7 @@ struct Story {
     repair: RepairReport,
     backups: BackupHistory,
     edit: Option<LayoutEdit>,
-    /// The records have followed the edit, and the chunks are moving.
+    /// Whether the layout is past the joint phase of `edit`: records are on their new homes, and chunks are not yet.
     is_settled: bool,
     /// `None`: the members are nodes, each on its own host.
     disks_per_host: Option<u64>,
