@@ -1,4 +1,4 @@
-# A daily backup of the cluster of deploy/kubernetes, to a bucket of another S3 store. docs/operate/backup-schedule.md
+# A daily backup of the cluster of deploy/kubernetes, to a bucket of another S3 store. docs/operate/archives.md
 # says how to make the secret.
 apiVersion: batch/v1
 kind: CronJob

@@ -99,7 +99,7 @@ def test_the_backup_finds_the_cluster_and_its_secret():
     pod = job["spec"]["jobTemplate"]["spec"]["template"]
     services = {service["metadata"]["name"]: service["spec"] for service in of_kind("Service")}
     assert not any(service["selector"].items() <= pod["metadata"]["labels"].items() for service in services.values())
-    page = (ROOT / "docs/operate/backup-schedule.md").read_text()
+    page = (ROOT / "docs/operate/archives.md").read_text()
     (name,), keys = re.findall(r"kubectl create secret generic (\S+)", page), re.findall(r"--from-file=([\w-]+)", page)
     secret = pod["spec"]["volumes"][0]["secret"]
     for container in pod["spec"]["initContainers"] + pod["spec"]["containers"]:
