@@ -1,5 +1,5 @@
 //! The project's own commands: `cargo xtask ci`, `soak`, `tidy`, `sim`, `pytest`, `clients`,
-//! `console`, `apps`, `faults`, `gauntlet`, `upgrade`, `containers`, `image`, `deb`, `release`, `bench`, `setup`.
+//! `console`, `apps`, `faults`, `gauntlet`, `upgrade`, `containers`, `image`, `deb`, `release`, `bench`, `book`, `setup`.
 //!
 //! Why a program and not shell scripts: it runs wherever the project builds, its rules are tested
 //! like other code, and a checkout on a laptop runs exactly what the build server runs. It depends
@@ -27,6 +27,7 @@ mod setup;
 // Layer: one command for each kind of check.
 mod apps;
 mod bench;
+mod book;
 mod containers;
 mod faults;
 mod gauntlet;
@@ -52,6 +53,7 @@ usage: cargo xtask COMMAND
   soak [--only STEP] [--from STEP] [--list] what takes hours and seldom finds anything
   setup                                     checks for the tools that ci needs, installs what is missing
   tidy                                      the house rules that no compiler checks
+  book                                      the manual as a searchable site, in target/book; needs mdbook or micromamba
   interface                                 prints the public interface of holdfast-client, which a release records
   sim --seeds N [--from S]                  the simulator (also --seed S --trace, --planted)
   sim-jobs --seeds N [--workload NAME]      the real jobs on simulated clusters (the same modes)
@@ -103,6 +105,7 @@ fn main() -> ExitCode {
         "release" => release::run(rest),
         "containers" => containers::run(rest),
         "bench" => bench::run(rest),
+        "book" => book::run(),
         "help" | "--help" | "-h" => {
             print!("{USAGE}");
             Ok(())

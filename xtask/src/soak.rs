@@ -7,12 +7,18 @@ use crate::build::{self, CHECKED};
 use crate::process::{self, cargo};
 use crate::sequence::Sequence;
 use crate::step::{Outcome, Step};
-use crate::{apps, containers, faults, gauntlet, pytest, setup, sim, sim_jobs, skipped};
+use crate::{apps, book, containers, faults, gauntlet, pytest, setup, sim, sim_jobs, skipped};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 const SOAK: Sequence = Sequence {
     command: "soak",
     steps: &[
+        Step {
+            name: "book",
+            proves: "the manual builds as a site, in which every link works",
+            is_beside: false,
+            run: book::run,
+        },
         Step {
             name: "features",
             proves: "the programs compile without what tests want of their dependencies",

@@ -27,7 +27,9 @@ mod words;
 use crate::process;
 use crate::step::{Outcome, StepFailure};
 use std::fmt;
-use tree::SourceTree;
+
+pub use links::links_in;
+pub use tree::{File, SourceTree, resolve};
 
 /// One violation of a rule at one place.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
