@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 pytest_plugins = [f"fixtures.{name}" for name in ("programs", "cluster", "stores", "site", "machine", "scripts", "summary")]
-pytest.register_assert_rewrite("fixtures.comparison", "fixtures.operations", "fixtures.rack", "fixtures.traffic")
+pytest.register_assert_rewrite("fixtures.comparison", "fixtures.manual", "fixtures.operations", "fixtures.rack", "fixtures.traffic")
 
 # `cargo xtask apps` and `cargo xtask containers` run these, after they have installed or built what the scripts need.
 collect_ignore = ["apps", *(f"containers/test_{name}.py" for name in ("chart_pods", "compose", "disks", "first_object"))]

@@ -5,9 +5,9 @@ import shutil
 from dataclasses import replace
 from pathlib import Path
 
-import manual
 import pytest
 from archives import bucket_names, cut, end_second, flip_a_bit, inventories, photos
+from fixtures import manual
 from fixtures.cluster import until
 from fixtures.comparison import assert_holds, inventory, read, refusal
 from fixtures.contents import HEADERS, put, put_many, set_versioning
@@ -15,7 +15,7 @@ from fixtures.site import wait_for_status
 
 pytestmark = [pytest.mark.soak, pytest.mark.needs("jq")]
 one_node = pytest.mark.cluster(nodes=1)
-BLOCKS = manual.blocks_by_heading()
+BLOCKS = manual.blocks_by_heading("operate/disasters.md")
 KEYS = ["2025/old", "2026/a", "2026/b c", "2026/it's"]
 CHUNKED_BYTES = 40_000
 

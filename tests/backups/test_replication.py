@@ -9,10 +9,10 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from pathlib import Path
 
-import manual
 import pytest
 from botocore.exceptions import ClientError
 from fixtures import contents
+from fixtures import manual
 from fixtures.cluster import until
 from fixtures.comparison import assert_holds, inventory, read, refusal
 from fixtures.contents import MIB, PART_BYTES_MIN, days_from_now, put, put_many, put_parts, tag_set

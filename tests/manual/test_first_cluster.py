@@ -1,0 +1,191 @@
+"""Follows the five pages of "Your first cluster" in docs/README.md on four machines, with their commands as printed.
+
+**Weak**: no package manager and no systemd runs here. `cargo xtask containers` tests the package, and the node's unit under systemd.
+"""
+
+import json
+import re
+import shutil
+import subprocess
+from collections.abc import Callable
+from dataclasses import dataclass
+
+import pytest
+from fixtures.cluster import until
+from fixtures.manual import INTRODUCTION, blocks_by_heading
+from fixtures.programs import ROOT, TARGET
+from machines import Machine, network
+
+NODES = ["a", "b", "c"]
+OPERATOR = "d"
+MACHINES = [*NODES, OPERATOR]
+# `cargo xtask setup` unpacks Debian's package for its promtool.
+PROMETHEUS = shutil.which("prometheus") or shutil.which(TARGET / "clients/promtool/usr/bin/prometheus")
+
+
+@dataclass
+class Run:
+    """A block that runs as printed, in the shell of each of these machines."""
+
+    on: list[str]
+    shows: str = ""
+    # What the text after the block tells the reader to do.
+    then: Callable = lambda machines: None
+
+    def follow(self, machines, block):
+        for name in self.on:
+            assert self.shows in machines[name].run(block)
+        self.then(machines)
+
+
+@dataclass
+class NotRun:
+    """A block that cannot run in a test. It must still be these commands, so that a change of the page gets here."""
+
+    commands: list[str]
+    because: str
+    instead: Callable = lambda machines: None
+
+    def follow(self, machines, block):
+        self.instead(machines)
+
+
+class Scrape:
+    """A configuration with which a real Prometheus must reach every node, and load the alerts."""
+
+    def follow(self, machines, block):
+        operator = machines[OPERATOR]
+        shutil.copy(ROOT / "deploy/alerts.yaml", operator.work)
+        (operator.work / "prometheus").symlink_to(PROMETHEUS)
+        (operator.work / "prometheus.yml").write_text(block + "global: { scrape_interval: 2s }\n")
+        flags = ["--config.file=prometheus.yml", "--storage.tsdb.path=series", "--web.listen-address=127.0.0.1:9090"]
+        operator.start("prometheus.log", "./prometheus", *flags)
+
+        def ask(path):
+            command = [*operator.enter, "curl", "--silent", "--fail", f"http://127.0.0.1:9090/api/v1/{path}"]
+            answer = subprocess.run(command, cwd=operator.work, env=operator.environment, capture_output=True).stdout
+            return json.loads(answer)["data"] if answer else {}
+
+        until(lambda: len(ask("query?query=holdfast_build_info").get("result", [])) == len(NODES))
+        assert "HoldfastBackupOld" in [rule["name"] for group in ask("rules")["groups"] for rule in group["rules"]]
+
+
+def copy(*files, source, to):
+    def copy_files(machines):
+        for name in to:
+            for file in files:
+                shutil.copy(machines[source].work / file, machines[name].work)
+
+    return copy_files
+
+
+def add_examples(machines):
+    """The package has these beyond the files that the next block installs from the archive."""
+    shutil.copytree(ROOT / "deploy/backup", machines[OPERATOR].root / "usr/share/doc/holdfast/examples")
+
+
+def start_nodes(machines):
+    """Runs the unit's command as the unit's user, which must be able to read the secret."""
+    for name in NODES:
+        node = machines[name]
+        node.run("install -d -o holdfast -m 700 /var/lib/holdfast")
+        [variables] = node.unit("holdfast.service", "Environment")
+        as_user = ["setpriv", "--reuid=holdfast", "--regid=holdfast", "--clear-groups"]
+        node.start("holdfast.log", *as_user, "env", *variables.split(), *node.command_of("holdfast.service"))
+    for name in NODES:
+        machines[name].run("until holdfast health --config /etc/holdfast.toml 2> /dev/null; do sleep 0.5; done")
+
+
+def start_backup(machines):
+    """Runs the unit's command with the settings and the credentials that the page has written."""
+    operator, unit = machines[OPERATOR], "holdfast-backup.service"
+    [settings] = operator.unit(unit, "EnvironmentFile")
+    variables = dict(re.findall(r"^(\w+)=(.*)$", (operator.root / settings.lstrip("/")).read_text(), re.MULTILINE))
+    credentials = operator.work / "credentials"
+    credentials.mkdir()
+    for name, path in (credential.split(":/") for credential in operator.unit(unit, "LoadCredential")):
+        shutil.copy(operator.root / path, credentials / name)
+    backup = operator.start("backup.log", *operator.command_of(unit), **variables, CREDENTIALS_DIRECTORY=credentials.name)
+    assert backup.wait() == 0, (operator.root / "backup.log").read_text()
+
+
+NO_SYSTEMD = "the machines have no systemd"
+# For each page and heading, what becomes of its blocks.
+STEPS = {
+    "operate/install.md": {
+        INTRODUCTION: [
+            NotRun(["cargo xtask deb"], because="the test is given its program, and a release build takes many minutes"),
+            NotRun(["apt install ./holdfast_*.deb"], because="it would change this machine's /usr", instead=add_examples),
+        ],
+        "Build once, install anywhere": [Run(MACHINES)],
+    },
+    "operate/deploy.md": {
+        "Found a cluster": [
+            Run(["a"], then=copy("cluster-secret", source="a", to=["b", "c"])),
+            Run(NODES),
+            NotRun(["systemctl enable --now holdfast"], because=NO_SYSTEMD, instead=start_nodes),
+            Run(["a"], shows="Can lose 1"),
+        ],
+    },
+    "operate/buckets-and-keys.md": {
+        "An operator's shell": [
+            Run(["a"], then=copy("operator.env", "ca.pem", source="a", to=[OPERATOR])),
+            Run([OPERATOR], shows="c.example.org"),
+        ],
+        "A bucket and its key": [Run([OPERATOR], shows="hello.txt")],
+    },
+    "operate/backup.md": {
+        "The first backup": [Run([OPERATOR])],
+        "Every night": [
+            Run([OPERATOR]),
+            NotRun(
+                ["systemctl enable --now holdfast-backup.timer", "systemctl start holdfast-backup"],
+                because=NO_SYSTEMD,
+                instead=start_backup,
+            ),
+        ],
+        "Rehearse a restore": [Run([OPERATOR], shows="Hold fast.")],
+    },
+    "operate/monitor.md": {
+        INTRODUCTION: [Run([OPERATOR], shows="photos")],
+        "Prometheus": [Scrape()],
+    },
+}
+
+
+def steps_with_blocks():
+    for page, sections in STEPS.items():
+        blocks = {heading: found for heading, found in blocks_by_heading(page).items() if found}
+        counts = [(heading, len(found)) for heading, found in blocks.items()]
+        assert counts == [(heading, len(steps)) for heading, steps in sections.items()], f"STEPS must have each block of {page}"
+        for heading, steps in sections.items():
+            yield from zip(steps, blocks[heading], strict=True)
+
+
+def test_these_are_the_pages_of_the_path_and_each_leads_to_the_next():
+    pages = re.findall(r"^\d\. \[.*?\]\((.*?)\)", (ROOT / "docs/README.md").read_text(), re.MULTILINE)
+    assert pages == list(STEPS)
+    for page, following in zip(pages, pages[1:], strict=False):
+        assert (ROOT / "docs" / page).read_text().endswith(f"]({following.removeprefix('operate/')}).\n")
+
+
+def test_each_block_is_run_or_named():
+    for step, block in steps_with_blocks():
+        if isinstance(step, NotRun):
+            assert [line.partition("#")[0].strip() for line in block.splitlines()] == step.commands
+
+
+@pytest.mark.soak
+@pytest.mark.needs("curl", "hostname", "openssl", "setpriv", "systemd-sysusers", "unshare")
+@pytest.mark.skipif(not PROMETHEUS, reason="prometheus is missing: apt-get install prometheus")
+def test_a_newcomer_gets_a_backed_up_and_monitored_cluster(binary, work):
+    with network() as net:
+        machines = {name: Machine(net, MACHINES, name, work) for name in MACHINES}
+        for machine in machines.values():
+            # The reader has unpacked the archive of a release.
+            (machine.work / "holdfast").symlink_to(binary)
+            shutil.copytree(ROOT / "deploy", machine.work / "deploy")
+        # The reader mounts a disk for the archive here.
+        (machines[OPERATOR].root / "var/lib/private/holdfast-backup").mkdir(parents=True)
+        for step, block in steps_with_blocks():
+            step.follow(machines, block)
