@@ -8,7 +8,6 @@ the lowest priority and repeats prepared bytes, so that it takes little CPU from
 import argparse
 import base64
 import hashlib
-import hmac
 import http.client
 import http.server
 import itertools
@@ -17,7 +16,6 @@ import multiprocessing
 import os
 import socket
 import subprocess
-import tempfile
 import threading
 import time
 from collections import Counter
@@ -29,7 +27,8 @@ from multiprocessing.connection import Connection
 from pathlib import Path
 from typing import NamedTuple
 
-from compare import holdfast
+from scale.s3 import Key, connect, request_head
+from scale.servers import Options, holdfast, scratch
 
 MIB = 1 << 20
 PAUSE_S = 0.001
@@ -37,39 +36,13 @@ WARM_UP_S = 1.0
 CONNECTIONS = 4
 
 
-class Key(NamedTuple):
-    id: str
-    secret: str
-
-
 class Reply(NamedTuple):
     status: int
     headers: http.client.HTTPMessage
 
 
-def request_head(key: Key, method: str, target: str, length: int, headers: dict[str, str] | None = None) -> bytes:
-    """Signs with SigV4. `target` needs no escaping, and has at most one parameter, with its `=`."""
-    now = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
-    scope = f"{now[:8]}/us-east-1/s3/aws4_request"
-    signed = {"host": "127.0.0.1", "x-amz-content-sha256": "UNSIGNED-PAYLOAD", "x-amz-date": now}
-    path, _, query = target.partition("?")
-    lines = "".join(f"{name}:{value}\n" for name, value in signed.items())
-    canonical = "\n".join([method, path, query, lines, ";".join(signed), "UNSIGNED-PAYLOAD"])
-    text = "\n".join(["AWS4-HMAC-SHA256", now, scope, hashlib.sha256(canonical.encode()).hexdigest()])
-    digest = f"AWS4{key.secret}".encode()
-    for part in [*scope.split("/"), text]:
-        digest = hmac.digest(digest, part.encode(), "sha256")
-    authorization = f"AWS4-HMAC-SHA256 Credential={key.id}/{scope},SignedHeaders={';'.join(signed)},Signature={digest.hex()}"
-    fields = signed | (headers or {}) | {"authorization": authorization, "content-length": str(length)}
-    return (f"{method} {target} HTTP/1.1\r\n" + "".join(f"{name}: {value}\r\n" for name, value in fields.items()) + "\r\n").encode()
-
-
 def request(key: Key, method: str, target: str, body: bytes = b"", headers: dict[str, str] | None = None) -> bytes:
     return request_head(key, method, target, len(body), headers) + body
-
-
-def connect(port: int) -> socket.socket:
-    return socket.create_connection(("127.0.0.1", port), timeout=60)
 
 
 def read_reply(connection: socket.socket) -> Reply:
@@ -278,16 +251,15 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--binary", default="target/release/holdfast")
     parser.add_argument("--only", action="append", choices=list(FLOODS))
-    for option, default in {"seconds": 10, "buckets": 3000, "port-base": 17400}.items():
+    for option, default in {"seconds": 10, "buckets": 3000}.items():
         parser.add_argument(f"--{option}", type=int, default=default)
     options = parser.parse_args()
-    ports = [options.port_base + 10 * node for node in range(3)]
     print("| flood | usual p99, ms | flooded p99, ms | ratio | failed gets | usual MiB | peak MiB | answers to the flood |")
     print("| --- | ---: | ---: | ---: | ---: | ---: | ---: | --- |")
     for name in options.only or FLOODS:
-        with tempfile.TemporaryDirectory(prefix="holdfast-bench-") as data, holdfast(options.binary, Path(data), ports) as access:
-            pid = access[access.index("--pids") + 1].split(",")[0]
-            print(measure(name, Cluster(options.binary, Path(data), ports[0], options.buckets), pid, options.seconds), flush=True)
+        with scratch() as data, holdfast(Options(options.binary), data, nodes=3) as nodes:
+            cluster = Cluster(options.binary, data, nodes.s3_port(), options.buckets)
+            print(measure(name, cluster, str(nodes.pids[0]), options.seconds), flush=True)
 
 
 if __name__ == "__main__":

@@ -108,7 +108,7 @@ def main() -> None:
                 print(rows[name][-1], flush=True)
         except Skipped as reason:
             print(f"{name}: {'the rest is ' * bool(rows[name])}skipped: {reason}")
-        except (OSError, RuntimeError, subprocess.CalledProcessError) as error:
+        except (OSError, RuntimeError, subprocess.SubprocessError) as error:
             print(f"{name} FAILED: {explain(error)}")
             failed.append(name)
         print(f"{name} took {time.monotonic() - began:.0f} s", flush=True)

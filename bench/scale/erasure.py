@@ -31,8 +31,7 @@ def set_default_code(options: Options, code: str, rest: str, token: str) -> None
 @contextmanager
 def machine(options: Options, data: Path, code: str) -> Iterator[Servers]:
     with launchers(options, data, DISKS) as servers:
-        host, _, s3_port = servers.flag("endpoint").rpartition(":")
-        set_default_code(options, code, f"{host}:{int(s3_port) + 1}", servers.flag("secret-key"))
+        set_default_code(options, code, f"http://127.0.0.1:{servers.s3_port() + 1}", servers.flag("secret-key"))
         yield servers
 
 

@@ -17,6 +17,7 @@ from pathlib import Path
 from typing import Any
 
 import compare
+from dev_cluster import dev_cluster, read_environment
 
 # With four drives MinIO stores two data and two parity shards, and so survives the loss of two, as three copies do.
 MINIO_DRIVES = 4
@@ -33,11 +34,11 @@ Step = dict[str, Any]
 @dataclass(frozen=True)
 class Options:
     binary: str
-    bench: str
-    minio: str | None
-    baseline: str | None
-    objects: tuple[int, ...]
-    quick: bool
+    bench: str = "target/release/holdfast-bench"
+    minio: str | None = None
+    baseline: str | None = None
+    objects: tuple[int, ...] = ()
+    quick: bool = False
     import_keys: int | None = None
     import_mib: int | None = None
     backup_keys: int | None = None
@@ -53,6 +54,10 @@ class Servers:
     def flag(self, name: str) -> str:
         """The first value that the generator gets as `--name=value`."""
         return next(word.partition("=")[2] for word in self.generator if word.startswith(f"--{name}="))
+
+    def s3_port(self) -> int:
+        """The port of the first endpoint."""
+        return int(self.flag("endpoint").rpartition(":")[2])
 
     def use_first_endpoint(self) -> None:
         others = [word for word in self.generator if word.startswith("--endpoint=")][1:]
@@ -91,9 +96,10 @@ class Servers:
 class Cluster(Servers):
     """Nodes of `holdfast dev`."""
 
-    def __init__(self, options: Options, access: list[str], data: Path) -> None:
-        super().__init__(options, access)
-        environment = dict(line.removeprefix("export ").split("=", 1) for line in (data / "env").read_text().splitlines())
+    def __init__(self, options: Options, environment: dict[str, str]) -> None:
+        endpoints = [f"--endpoint={url}" for url in environment["HOLDFAST_S3_ENDPOINTS"].split(",")]
+        keys = [f"--access-key={environment['AWS_ACCESS_KEY_ID']}", f"--secret-key={environment['AWS_SECRET_ACCESS_KEY']}"]
+        super().__init__(options, [*endpoints, f"--pids={environment['HOLDFAST_PIDS']}", *keys])
         self.environment = environment
         self.rest_endpoints = environment["HOLDFAST_REST_ENDPOINTS"].split(",")
         self.pids = [int(pid) for pid in environment["HOLDFAST_PIDS"].split(",")]
@@ -128,8 +134,8 @@ def holdfast(options: Options, data: Path, nodes: int, **settings: object) -> It
     if is_new:
         ports_file.write_text(json.dumps(free_ports(nodes)))
     flags = [f"--set={name}={json.dumps(value)}" for name, value in settings.items() if is_new]
-    with compare.holdfast(options.binary, data, json.loads(ports_file.read_text()), *flags) as access:
-        yield Cluster(options, access, data)
+    with dev_cluster(options.binary, data / "cluster", data / "env", nodes, json.loads(ports_file.read_text())[0], flags):
+        yield Cluster(options, read_environment(data / "env"))
 
 
 class Machines(Servers):

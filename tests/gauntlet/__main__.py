@@ -1,4 +1,4 @@
-"""One run of the gauntlet. `cargo xtask gauntlet` starts it as `python -m gauntlet` in the directory `tests`.
+"""One run of the gauntlet. `cargo xtask gauntlet` starts it as `PYTHONPATH=../bench python -m gauntlet` in the directory `tests`.
 
 Three machines of two disks found a cluster with the last release, and are upgraded. Rounds of faults follow (`nemesis.py`). All the
 while clients use every feature (`clients.py`), and the oracle judges each answer (`oracle.py`). `ending.py` has the final checks.

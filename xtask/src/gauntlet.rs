@@ -19,6 +19,8 @@ pub fn run(arguments: &[String]) -> Outcome {
     let new = given("--binary").map_or_else(|| build::program("holdfast", CHECKED), Ok)?;
     let mut gauntlet = command(setup::python());
     gauntlet.current_dir(root.join("tests")).args(["-B", "-m", "gauntlet"]);
+    // The fixtures share their cluster starter with the benchmarks.
+    gauntlet.env("PYTHONPATH", root.join("bench"));
     gauntlet.arg("--binary").arg(new).arg("--from").arg(old);
     for name in ["--minutes", "--seed"] {
         if let Some(value) = option_value(arguments, name) {
