@@ -4,7 +4,7 @@
 //! waits for the one before and uses only integer units, while the SHA instructions use only vector
 //! units. So a processor runs both at once if their instructions alternate, which is known as
 //! function stitching. Calling two libraries in turn, block by block, gains nearly nothing
-//! (bench/README.md).
+//! (decision 44).
 //!
 //! **Weak:** only x86-64 with SHA instructions gains. Elsewhere two libraries run in turn.
 #![deny(unsafe_code)]
