@@ -77,10 +77,10 @@ def measure(program: str, options: argparse.Namespace) -> dict[str, float]:
     return figures
 
 
-def measure_running(generator: list[str], steps: Sequence[str], seconds: int) -> dict[str, float]:
+def measure_running(generator: list[str], steps: Sequence[str], seconds: int, keys: int = 1000) -> dict[str, float]:
     """The figure of each step, on servers that are running."""
     with tempfile.NamedTemporaryFile() as report:
-        command = [*generator, "--keys=1000", "--large-mib-max=1024", f"--seconds={seconds}", *(f"--step={step}" for step in ["load", *steps])]
+        command = [*generator, f"--keys={keys}", "--large-mib-max=1024", f"--seconds={seconds}", *(f"--step={step}" for step in ["load", *steps])]
         subprocess.run([*command, "--json", report.name], check=True, stdout=subprocess.DEVNULL)
         measured = {step["name"]: step["server"] for step in json.load(report)["steps"]}
     return {step: measured[step][FIGURES[step]] for step in steps}

@@ -1,1 +1,1 @@
-"""Benchmarks at scale: slow disks, many cores, nodes, buckets and objects. `cargo xtask bench --scale` runs them."""
+"""The benchmarks that `cargo xtask bench` runs, and the code that writes their figures into bench/README.md."""

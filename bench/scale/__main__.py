@@ -1,20 +1,23 @@
-"""Runs the benchmarks at scale, and prints each figure beside its bar. A missed bar is reported; only a failed benchmark is an error."""
+"""Runs the benchmarks, and prints each figure beside its bar. A missed bar is reported; only a failed benchmark is an error."""
 
 import argparse
+import os
 import shutil
 import signal
 import subprocess
 import sys
 import time
 from collections.abc import Callable, Iterator
+from dataclasses import fields
 
-from scale import cpu, hard_disks, many_disks, registry
+from scale import cpu, hard_disks, many_disks, page, registry
 from scale.audit import audit
 from scale.backups import backups
 from scale.core_lock import core_lock
 from scale.disk_use import disk_use
 from scale.erasure import erasure
-from scale.figures import TABLE_HEAD, Figure, Skipped, publish
+from scale.feature_costs import feature_costs
+from scale.figures import TABLE_HEAD, Figure, Skipped
 from scale.garbage import garbage
 from scale.imports import imports
 from scale.like_for_like import like_for_like
@@ -25,20 +28,22 @@ from scale.servers import Options
 from scale.simulated import simulated_disks
 from scale.slow_reads import slow_reads
 from scale.slow_uploads import slow_uploads
+from scale.three_nodes import three_nodes
 from scale.versions import versions
 
 BENCHMARKS: dict[str, Callable[[Options], Iterator[Figure]]] = {
+    "three-nodes": three_nodes,
     "slow-reads": slow_reads,
     "core-lock": core_lock,
     "large-gets": cpu.large_gets,
     "large-puts": cpu.large_puts,
     "like-for-like": like_for_like,
-    "small-objects": cpu.small_objects,
-    "audit": audit,
+    "feature-costs": feature_costs,
     "many-buckets": registry.many_buckets,
     "bucket-changes": registry.bucket_changes,
     "garbage": garbage,
     "versions": versions,
+    "audit": audit,
     "listings": listings,
     "many-objects": many_objects,
     "disk-use": disk_use,
@@ -58,8 +63,8 @@ BENCHMARKS: dict[str, Callable[[Options], Iterator[Figure]]] = {
     "slow-uploads": slow_uploads,
     "simulated-disks": simulated_disks,
 }
-# These take long.
-ONLY_BY_NAME = ("many-objects", "disk-use", "import", "backup", "replication", "many-disks", "disks-and-cores", "idle-disks", "erasure")
+# These take long, and the page shows none of their figures.
+ONLY_BY_NAME = ("many-objects", "disk-use", "import", "backup", "replication", "disks-and-cores", "erasure")
 
 
 def sizes(text: str) -> tuple[int, ...]:
@@ -72,50 +77,56 @@ def sizes(text: str) -> tuple[int, ...]:
 def program(name: str) -> str:
     if not (path := shutil.which(name)):
         raise argparse.ArgumentTypeError(f"{name} is not a program")
-    return path
+    # Some servers run in a directory of their own.
+    return os.path.abspath(path)
 
 
 def parse() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="cargo xtask bench --scale", description=__doc__)
+    parser = argparse.ArgumentParser(prog="cargo xtask bench", description=__doc__)
     parser.add_argument("--only", action="append", choices=BENCHMARKS, help="only this benchmark; may be repeated")
+    parser.add_argument("--scale", action="store_true", help="leave out three-nodes")
     parser.add_argument("--binary", type=program, default="target/release/holdfast")
     parser.add_argument("--bench", type=program, default="target/release/holdfast-bench", help="the load generator")
     parser.add_argument("--minio", type=program, default=shutil.which("minio"), help="MinIO's server, if it is not on the PATH")
-    parser.add_argument("--baseline", type=program, help="the build with which small-objects compares")
+    parser.add_argument("--garage", type=program, default=shutil.which("garage"), help="Garage, if it is not on the PATH")
+    parser.add_argument("--seaweedfs", type=program, default=shutil.which("weed"), help="SeaweedFS's weed, if it is not on the PATH")
     parser.add_argument("--objects", type=sizes, default="1000000,10000000", help="the sizes that many-objects compares")
     parser.add_argument("--import-keys", type=int, help="the small objects that import copies; default: 100000")
     parser.add_argument("--import-mib", type=int, help="the MiB of large objects that import copies; default: 4096")
     parser.add_argument("--backup-keys", type=int, help="the most small objects that backup and replication copy; default: 200000")
     parser.add_argument("--backup-mib", type=int, help="the MiB of large objects that backup copies; default: 1024")
-    parser.add_argument("--quick", action="store_true", help="one short round: shows that it works, but the figures mean little")
-    parser.add_argument("--publish", metavar="MACHINE", help="write the figures into bench/README.md, as those of this machine")
+    mode = parser.add_mutually_exclusive_group()
+    mode.add_argument("--quick", action="store_true", help="one short round: shows that it works, but the figures mean little")
+    about = "write the figures into bench/README.md; MACHINE replaces the detected hardware"
+    mode.add_argument("--publish", metavar="MACHINE", nargs="?", const=page.this_machine(), help=about)
     return parser.parse_args()
 
 
 def main() -> None:
     given = parse()
-    copied = (given.import_keys, given.import_mib, given.backup_keys, given.backup_mib)
-    options = Options(given.binary, given.bench, given.minio, given.baseline, given.objects, given.quick, *copied)
+    options = Options(**{field.name: getattr(given, field.name) for field in fields(Options) if field.name in given})
     # The exception stops the servers and removes their data.
     signal.signal(signal.SIGTERM, lambda *_: sys.exit("terminated"))
-    rows: dict[str, list[str]] = {name: [] for name in BENCHMARKS}
-    failed = []
-    for name in dict.fromkeys(given.only or [name for name in BENCHMARKS if name not in ONLY_BY_NAME]):
-        began = time.monotonic()
+    left_out = (*ONLY_BY_NAME, "three-nodes") if given.scale else ONLY_BY_NAME
+    rows, failed = [], []
+    for name in dict.fromkeys(given.only or [name for name in BENCHMARKS if name not in left_out]):
+        began, figures = time.monotonic(), []
         try:
             for figure in BENCHMARKS[name](options):
-                rows[name].append(figure.row(name))
-                print(rows[name][-1], flush=True)
+                figures.append(figure)
+                print(figure.row(name), flush=True)
         except Skipped as reason:
-            print(f"{name}: {'the rest is ' * bool(rows[name])}skipped: {reason}")
+            print(f"{name}: {'the rest is ' * bool(figures)}skipped: {reason}")
         except (OSError, RuntimeError, subprocess.SubprocessError) as error:
             print(f"{name} FAILED: {explain(error)}")
             failed.append(name)
         print(f"{name} took {time.monotonic() - began:.0f} s", flush=True)
-    print("", *TABLE_HEAD, *(row for table in rows.values() for row in table), sep="\n")
-    if given.publish and any(rows.values()):
-        publish(rows, given.publish)
-        print("wrote bench/README.md")
+        rows += [figure.row(name) for figure in figures]
+        cells = [cell for figure in figures for cell in figure.cells]
+        if given.publish and cells and name not in failed:
+            page.publish(name, cells, given.publish, BENCHMARKS)
+            print("wrote bench/README.md")
+    print("", *TABLE_HEAD, *rows, sep="\n")
     if failed:
         sys.exit(f"failed: {', '.join(failed)}")
 

@@ -1,4 +1,9 @@
-"""`holdfast backup create` and `holdfast restore` beside `rclone copy`, the cost of a second backup, and the memory of both commands."""
+"""`holdfast backup create` and `holdfast restore` beside `rclone copy`, the cost of a second backup, and the memory of both commands.
+
+In one round, three nodes are backed up to a directory on the same disk, and then rclone downloads the same bucket. Each result goes back
+into three fresh nodes. CPU is that of the nodes and the command. Unlike rclone, a backup encrypts and syncs its files. Memory is the peak
+anonymous memory of the command and of a single node.
+"""
 
 import os
 import subprocess

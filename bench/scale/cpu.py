@@ -1,4 +1,8 @@
-"""The CPU time of puts and gets, divided by that of MinIO or of an earlier build. `compare.py` takes each measurement."""
+"""The CPU time of large puts and gets on separate nodes, divided by that of MinIO on four drives.
+
+The figure is the median ratio of five rounds of `compare.py`, each on fresh servers. Two runs can differ by 0.1. The work is not equal:
+Holdfast stores three copies and sends two of them under TLS, while MinIO's one process stores 2+2 and sends nothing.
+"""
 
 import argparse
 import functools
@@ -14,7 +18,7 @@ from scale.servers import MINIO_DRIVES, Options, free_ports
 # Single rounds of one build against itself differ by up to a fifth.
 ROUNDS = 5
 # The first get of a large body reads the disk and later ones the page cache, so its figure depends on this time.
-LARGE_SECONDS, SMALL_SECONDS = 4, 2
+LARGE_SECONDS = 4
 # The generator finds what it reads only if the same run has put it.
 LARGE_STEPS, SMALL_STEPS = ("put-64m", "get-64m"), ("put-4k", "get-4k")
 
@@ -64,13 +68,3 @@ def large_gets(options: Options) -> Iterator[Figure]:
 def large_puts(options: Options) -> Iterator[Figure]:
     three, minio, _ = large_bodies(options)
     yield ratio("CPU of a put of 64 MiB ÷ MinIO, 3 nodes", "put-64m", three, minio, bar=None, goal=1.0)
-
-
-def small_objects(options: Options) -> Iterator[Figure]:
-    if not options.baseline:
-        raise Skipped("it needs --baseline FILE, a release build of commit 636796c")
-    for nodes in (3, 6):
-        setups = (Setup(options.binary, nodes), Setup(options.baseline, nodes))
-        ours, baseline = take_turns(options, setups, SMALL_STEPS, SMALL_SECONDS)
-        for verb in ("put", "get"):
-            yield ratio(f"CPU of a {verb} of 4 KiB ÷ the baseline, {nodes} nodes", f"{verb}-4k", ours, baseline, bar=0.85, goal=0.65)

@@ -1,4 +1,7 @@
-"""The disk space that one copy of an object takes, by the size of the object. docs/operate/sizing.md is based on it."""
+"""The disk space that one copy of an object takes, by the size of the object. docs/operate/sizing.md is based on it.
+
+One node is loaded with objects of one size, and then rests. The figure is the allocated space of its tables, blobs and segments.
+"""
 
 import time
 from collections.abc import Iterator

@@ -1,4 +1,11 @@
-"""The code 4+2 beside three copies and beside MinIO with the same code: space, CPU, degraded reads and the rebuild of a disk."""
+"""The code 4+2 beside three copies and beside MinIO with the same code: space, CPU, degraded reads and the rebuild of a disk.
+
+On six directories of one file system, the three setups take turns on fresh servers. Space is what the files have allocated after 512 MiB.
+
+Then six nodes store objects of 64 MiB through REST. Each is read once, from the disk and through four of the nodes: one half while all are
+up, and the other while two are down. One of those returns with an empty disk. Its rebuild is not throttled, and is timed from its first
+fragment to its last.
+"""
 
 import json
 import os

@@ -1,16 +1,34 @@
-"""What a benchmark reports, and the section of bench/README.md that shows it."""
+"""What a benchmark reports: figures for the terminal, with their bars and goals, and cells for the tables of bench/README.md."""
 
-import re
-from dataclasses import dataclass
-from pathlib import Path
+from dataclasses import dataclass, replace
+from enum import StrEnum
+from typing import NamedTuple
 
-PAGE = Path(__file__).resolve().parents[1] / "README.md"
-HEADING, NEXT_HEADING = "## At scale\n", "## Notes\n"
 TABLE_HEAD = ["| benchmark | what | figure | bar | goal | measured |", "| --- | --- | ---: | --- | --- | --- |"]
 
 
 class Skipped(Exception):
     """The machine or the command line lacks something that a benchmark needs."""
+
+
+class Table(StrEnum):
+    PEERS = "peers"
+    THREE_NODES = "three-nodes"
+    MANY_DISKS = "many-disks"
+    AT_REST = "at-rest"
+    FEATURES = "features"
+    HARD_DISKS = "hard-disks"
+
+
+class Cell(NamedTuple):
+    table: Table
+    row: str
+    column: str
+    value: float
+    unit: str = ""
+
+    def text(self) -> str:
+        return rounded(self.value) + self.unit
 
 
 @dataclass(frozen=True)
@@ -23,11 +41,15 @@ class Figure:
     bar: float | None = None
     goal: float | None = None
     more_is_better: bool = False
+    cells: tuple[Cell, ...] = ()
+
+    def shown(self, table: Table, row: str, column: str) -> "Figure":
+        """The same figure, with its value also on the page."""
+        return replace(self, cells=(*self.cells, Cell(table, row, column, self.value, self.unit)))
 
     def row(self, benchmark: str) -> str:
-        value = f"{self.value:,.0f}" if self.value >= 100 or isinstance(self.value, int) else f"{self.value:#.3g}"
         bar, goal = self.verdict(self.bar, "**missed**"), self.verdict(self.goal, "missed")
-        return f"| `{benchmark}` | {self.what} | {value}{self.unit} | {bar} | {goal} | {self.measured} |"
+        return f"| `{benchmark}` | {self.what} | {rounded(self.value)}{self.unit} | {bar} | {goal} | {self.measured} |"
 
     def verdict(self, limit: float | None, missed: str) -> str:
         if limit is None:
@@ -36,15 +58,10 @@ class Figure:
         return f"{sign} {limit:g}{self.unit}: {'met' if is_met else missed}"
 
 
+def rounded(value: float) -> str:
+    """Three significant digits, or a whole number."""
+    return f"{value:,.0f}" if value >= 99.95 or value == 0 or isinstance(value, int) else f"{value:#.3g}"
+
+
 def spread(ratios: list[float]) -> str:
     return f"; rounds from {min(ratios):#.3g} to {max(ratios):#.3g}" if len(ratios) > 1 else ""
-
-
-def publish(rows: dict[str, list[str]], machine: str) -> None:
-    """Rewrites the section. A benchmark without new rows keeps its old ones, if those are from the same machine."""
-    above, _, notes = PAGE.read_text().partition(NEXT_HEADING)
-    above, _, old = above.partition(HEADING)
-    introduction = f"Machine: {machine}. The [notes](#how-the-figures-at-scale-are-measured) explain each benchmark."
-    kept = old if introduction in old else ""
-    table = [row for name, new in rows.items() for row in new or re.findall(rf"^\| `{name}` .*", kept, re.MULTILINE)]
-    PAGE.write_text(above + "\n".join([HEADING, introduction, "", *TABLE_HEAD, *table, "", NEXT_HEADING]) + notes)

@@ -15,7 +15,7 @@ import slow_disk
 from slow_disk.arm import FREE, Costs, Usage, total
 
 from scale import s3
-from scale.figures import Figure, Skipped
+from scale.figures import Figure, Skipped, Table
 from scale.servers import Machines, Options, data_directory, launchers, scratch, until
 from scale.slow_reads import IDLE_S
 
@@ -67,6 +67,10 @@ def shelf_of(disks: int, machines: int = 1) -> Iterator[Shelf]:
         yield Shelf(data, [mounts.enter_context(slow_disk.mounted_hard_disk(path.with_suffix(".files"), path)) for path in paths])
 
 
+def shown(figure: Figure, row: str) -> Figure:
+    return figure.shown(Table.HARD_DISKS, row, "on the model")
+
+
 def load(servers: Machines, keys: int, size: int) -> dict[str, int]:
     """Returns the generator's flags for these objects."""
     objects = {"keys": keys, "small_bytes": size}
@@ -75,7 +79,7 @@ def load(servers: Machines, keys: int, size: int) -> dict[str, int]:
 
 
 def busy_disks(options: Options) -> Iterator[Figure]:
-    """No object is read twice in a turn, so no two gets can share a read."""
+    """Eight disks with 6+2. No object is read twice in a turn, so no two gets can share a read."""
     with shelf_of(8) as shelf, launchers(options, shelf.data, 8) as servers:
         objects = load(servers, 96 if options.quick else 320, MIB)
         shelf.set_costs(LONG_SEEKS)
@@ -94,7 +98,8 @@ def busy_disks(options: Options) -> Iterator[Figure]:
     compared = f"{MANY_CLIENTS} clients ÷ {FEW_CLIENTS}"
     measured = f"{seeks[1]:.1f} and {seeks[0]:.1f} seeks; each byte is read {reads[1]:.2f} and {reads[0]:.2f} times"
     yield Figure(f"seeks for a get of 1 MiB, 8 disks with seeks of 40 ms: {compared}", seeks[1] / seeks[0], measured, bar=1.25)
-    yield Figure(f"gets a second: {compared}", rates[1] / rates[0], f"{rates[1]:.1f} and {rates[0]:.1f}", bar=1, more_is_better=True)
+    growth = Figure(f"gets a second: {compared}", rates[1] / rates[0], f"{rates[1]:.1f} and {rates[0]:.1f}", bar=1, more_is_better=True)
+    yield shown(growth, f"gets a second on busy disks: {compared}")
     yield Figure("gets that failed", errors, bar=0)
 
 
@@ -114,11 +119,15 @@ def measure_gets(options: Options, shelf: Shelf, servers: Machines, objects: dic
 def share_beside(work: str, beside: Gets, alone: Gets, more: str = "") -> Figure:
     what = f"gets of {CLIENTS_BESIDE} clients beside a {work} ÷ without it"
     measured = f"{beside.per_second:.1f} and {alone.per_second:.1f} a second; without it the disks were {100 * alone.busy:.0f} % busy{more}"
-    return Figure(what, beside.per_second / alone.per_second, measured, bar=SHARE_BESIDE_BAR, goal=SHARE_BESIDE_GOAL, more_is_better=True)
+    share = Figure(what, beside.per_second / alone.per_second, measured, bar=SHARE_BESIDE_BAR, goal=SHARE_BESIDE_GOAL, more_is_better=True)
+    return shown(share, f"gets a second beside a {work} ÷ without it")
 
 
 def scrub(options: Options) -> Iterator[Figure]:
-    """With 2+2, objects of 1 MiB make fragments of 512 KiB. After the restart, one routine scrub follows the other."""
+    """With 2+2, objects of 1 MiB make fragments of 512 KiB. After the restart, one routine scrub follows the other.
+
+    Seeks are counted without clients, over as many bytes as are stored.
+    """
     disks = 4
     with shelf_of(disks) as shelf:
         with launchers(options, shelf.data, disks) as servers:
@@ -146,7 +155,8 @@ def scrub(options: Options) -> Iterator[Figure]:
             measured = f"{used.seeks} seeks and {used.syncs} syncs for {mib:.0f} MiB"
             yield Figure("seeks and syncs of a scrub for 8 MiB", (used.seeks + used.syncs) * 8 / mib, measured, bar=1)
             measured = f"it read {mib / disks / seconds:.1f} MiB/s of each disk, including the pause between two scrubs"
-            yield Figure("share of a disk's time that a scrub needs for 20 MiB/s", 100 * used.busy_s * 20 / mib, measured, " %")
+            what = "share of a disk's time that a scrub needs for 20 MiB/s"
+            yield shown(Figure(what, 100 * used.busy_s * 20 / mib, measured, " %"), what)
             shelf.set_costs(QUARTER_SPEED)
             yield share_beside("scrub", measure_gets(options, shelf, servers, objects), alone)
             shelf.set_costs(FREE)
@@ -177,7 +187,11 @@ def swapping(shelf: Shelf, servers: Machines, disk: int) -> Iterator[None]:
 
 
 def rebuild(options: Options) -> Iterator[Figure]:
-    """Swaps one of twelve disks of an idle machine, and then another one beside clients."""
+    """Swaps one of twelve disks of an idle machine, and then another one beside clients.
+
+    The first is timed from its first fragment to 90 %, which needs idle cores. For the second, the gets are compared while the disk is
+    dead and after its swap.
+    """
     disks, first, second = 12, 11, 10
     with shelf_of(disks) as shelf, launchers(options, shelf.data, disks) as servers:
         objects = load(servers, 96 if options.quick else 384, CHUNK_BYTES)
@@ -197,7 +211,7 @@ def rebuild(options: Options) -> Iterator[Figure]:
         until(is_nearly_full, every_s=0.05)
         seconds, mib, used = time.monotonic() - began, (shelf.segment_bytes(first) - bytes_before) / MIB, shelf.take_usage()
         what = "MiB/s at which a swapped disk fills, 12 idle disks with 6+2"
-        yield Figure(what, mib / seconds, f"{mib:.0f} MiB in {seconds:.1f} s", bar=40, more_is_better=True)
+        yield shown(Figure(what, mib / seconds, f"{mib:.0f} MiB in {seconds:.1f} s", bar=40, more_is_better=True), what)
         yield rate_by_busy_time(mib, used.pop(first), used)
         shelf.set_costs(FREE)
         until(is_settled, every_s=1)
@@ -240,10 +254,12 @@ def restart(options: Options) -> Iterator[Figure]:
         f"{used.syncs} syncs and {used.seeks} seeks: {segments.seeks} for {records} records in the open segment, "
         f"and {total(tables).seeks} for {len(tables)} tables and blob files"
     )
-    yield Figure("disk time of a cold start of a nearly empty disk", used.busy_s, measured, " s")
+    what = "disk time of a cold start of a nearly empty disk"
+    yield shown(Figure(what, used.busy_s, measured, " s"), what)
 
 
 def metadata_device(options: Options) -> Iterator[Figure]:
+    """One client on four disks. Half of its heads are of a large object."""
     for has_device in (False, True):
         with shelf_of(4) as shelf:
             (device := shelf.data / "metadata").mkdir()
@@ -251,7 +267,7 @@ def metadata_device(options: Options) -> Iterator[Figure]:
                 used = usage_of_metadata(shelf, servers)
         what = f"ms of the disks' time for 100 each of small puts, heads and listings, {'with' if has_device else 'without'} `--metadata`"
         measured = f"{used.seeks} seeks, {used.syncs} syncs, {used.read_bytes:,} bytes read and {used.written_bytes:,} written"
-        yield Figure(what, 1000 * used.busy_s, measured, bar=0 if has_device else None)
+        yield shown(Figure(what, 1000 * used.busy_s, measured, bar=0 if has_device else None), what)
 
 
 def usage_of_metadata(shelf: Shelf, servers: Machines) -> Usage:

@@ -1,4 +1,8 @@
-"""`holdfast import` beside `rclone copy`, and whether the memory of an import grows with the number of keys."""
+"""`holdfast import` beside `rclone copy`, and whether the memory of an import grows with the number of keys.
+
+The source is MinIO on one drive. Both commands take turns, each into three fresh nodes. The time ends with the import's first pass, without
+`import finish`. CPU is that of MinIO, the nodes and the command. Memory is the peak anonymous memory of a single node.
+"""
 
 from collections.abc import Iterator
 

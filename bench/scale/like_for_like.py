@@ -1,36 +1,86 @@
-"""The CPU of six directories with the code 4+2 and unsigned payloads, divided by that of MinIO with the same."""
+"""The CPU of six directories with the code 4+2, beside that of MinIO with the same. Garage and SeaweedFS take part if they are installed.
+
+The stores take turns on fresh servers. Each is loaded with 200 keys, and runs every step for 3 s with unsigned payloads. A step with
+large bodies writes at most 1 GiB. The page gets the median of each store's rounds, and the terminal the median of each round's ratio.
+
+**Weak**: the generator repeats a few bodies, which Garage stores only once.
+"""
 
 import os
-from collections.abc import Iterator
+import statistics
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from typing import NamedTuple
 
 import compare
 
 from scale.cpu import Rounds, ratio
 from scale.erasure import CODE, start
-from scale.figures import Figure
+from scale.figures import Cell, Figure, Table
 from scale.many_disks import require_minio
-from scale.servers import Options, scratch
+from scale.peers import garage, seaweedfs
+from scale.servers import Options, Servers, scratch
 
-ROUNDS, STEP_SECONDS = 5, 3
-# The name, the bar and the goal of each step.
+STEP_SECONDS = 3
+# The turns of the last two take longest. With these rounds, the run ends within five minutes.
+ROUNDS = {"Holdfast": 3, "MinIO": 3, "Garage": 2, "SeaweedFS": 2}
+# Garage syncs many times for each put, so a larger load would take most of its turn.
+KEYS = 200
+OURS = "Holdfast"
+
+
+class Operation(NamedTuple):
+    name: str
+    # Converts the step's figure, which is in s/GiB for large bodies, to ms.
+    to_ms: float
+    # Both are ratios to MinIO.
+    bar: float
+    goal: float
+
+
+# The chart has two panels across, so each put stands beside its get.
 STEPS = {
-    "get-64m": ("a get of 64 MiB", 1.25, 0.8),
-    "get-1m": ("a get of 1 MiB", 1.0, 0.6),
-    "put-64m": ("a put of 64 MiB in parts of 8", 1.0, 0.7),
-    "put-1m": ("a put of 1 MiB", 0.8, 0.5),
-    "put-4k": ("a put of 4 KiB", 0.33, 0.2),
-    "get-4k": ("a get of 4 KiB", 0.36, 0.2),
+    "put-4k": Operation("put of 4 KiB", 1, 0.33, 0.2),
+    "get-4k": Operation("get of 4 KiB", 1, 0.36, 0.2),
+    "put-1m": Operation("put of 1 MiB", 1000 / 1024, 0.8, 0.5),
+    "get-1m": Operation("get of 1 MiB", 1000 / 1024, 1.0, 0.6),
+    "put-64m": Operation("put of 64 MiB", 64 * 1000 / 1024, 1.0, 0.7),
+    "get-64m": Operation("get of 64 MiB", 64 * 1000 / 1024, 1.25, 0.8),
 }
+
+Start = Callable[[Options, Path], AbstractContextManager[Servers]]
 
 
 def like_for_like(options: Options) -> Iterator[Figure]:
     require_minio(options)
-    rounds: dict[str, Rounds] = {CODE: [], "MinIO": []}
-    for number in range(1 if options.quick else ROUNDS):
-        # The order alternates, so that a drift of the machine's speed favours neither.
-        for name in reversed(rounds) if number % 2 else rounds:
-            with scratch() as data, start(options, data, name) as servers:
-                rounds[name].append(compare.measure_running([*servers.generator, "--unsigned-payload"], list(STEPS), STEP_SECONDS))
+    stores: dict[str, Start] = {OURS: partial(start, name=CODE), "MinIO": partial(start, name="MinIO")}
+    for name, program, starter in (("Garage", options.garage, garage), ("SeaweedFS", options.seaweedfs, seaweedfs)):
+        if program:
+            stores[name] = starter
+        else:
+            print(f"{name} is not installed, and is left out")
+    rounds = take_turns(options, stores)
+    for step, operation in STEPS.items():
+        medians = {name: statistics.median(figures[step] for figures in own) for name, own in rounds.items()}
+        cells = tuple(Cell(Table.PEERS, operation.name, name, cpu * operation.to_ms, " ms") for name, cpu in medians.items())
+        what = f"CPU of a {operation.name} ÷"
+        yield replace(ratio(f"{what} MinIO, {CODE}", step, rounds[OURS], rounds["MinIO"], operation.bar, operation.goal), cells=cells)
+        for name in list(stores)[2:]:
+            yield ratio(f"{what} {name} with three copies", step, rounds[OURS][: ROUNDS[name]], rounds[name], bar=None, goal=None)
+
+
+def take_turns(options: Options, stores: dict[str, Start]) -> dict[str, Rounds]:
+    rounds: dict[str, Rounds] = {name: [] for name in stores}
+    for number in range(1 if options.quick else ROUNDS[OURS]):
+        # The order alternates, so that a drift of the machine's speed favours none.
+        for name in reversed(stores) if number % 2 else stores:
+            if number >= ROUNDS[name]:
+                continue
+            with scratch() as data, stores[name](options, data) as servers:
+                generator = [*servers.generator, "--unsigned-payload"]
+                rounds[name].append(compare.measure_running(generator, list(STEPS), 1 if options.quick else STEP_SECONDS, KEYS))
             os.sync()
-    for step, (what, bar, goal) in STEPS.items():
-        yield ratio(f"CPU of {what} ÷ MinIO, {CODE}", step, rounds[CODE], rounds["MinIO"], bar, goal)
+    return rounds

@@ -1,4 +1,7 @@
-"""The CPU time of a page of keys, divided by that of MinIO."""
+"""The CPU time of a page of keys, divided by that of MinIO.
+
+Three nodes and MinIO on four drives each hold 10,000 keys, and take turns in five rounds with 8 clients.
+"""
 
 from collections.abc import Iterator
 
@@ -6,7 +9,6 @@ from scale.figures import Figure, Skipped
 from scale.servers import Options, holdfast, minio, scratch
 from scale.versions import FULL, QUICK, ratio, turn
 
-# Commit 636796c had this ratio in a single run.
 GOAL = 0.022
 # MinIO's pages cost far more, so fewer of them fill as many of the kernel's CPU ticks.
 PAGES_PER_MINIO_PAGE = 10

@@ -1,17 +1,24 @@
-"""One machine with many disks: its CPU and its idle cost beside MinIO on as many directories, and how it uses more cores."""
+"""One machine with many disks: its CPU and its idle cost beside MinIO on as many directories, and how it uses more cores.
+
+The directories lie on one file system, and each store has the erasure code with which it is founded. CPU is that of the launcher and all
+workers, as the median of three rounds on fresh servers. For the use of cores, the servers are confined to 1, 2, 4 and more of them, and the
+generator runs on the others if there are any. The machines of the idle cluster all run on this one, and share the pages of the program.
+"""
 
 import os
 import re
+import statistics
 import time
 from collections.abc import Callable, Iterator
 from contextlib import AbstractContextManager, ExitStack, contextmanager
+from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
 import compare
 
 from scale.cpu import LARGE_STEPS, SMALL_STEPS, Rounds, ratio
-from scale.figures import Figure, Skipped
+from scale.figures import Cell, Figure, Skipped, Table
 from scale.servers import Options, Servers, cpu_ms, launchers, minio, scratch
 
 DISK_COUNTS = (4, 12)
@@ -27,6 +34,10 @@ class IdleCost(NamedTuple):
     mib: float
     percent_of_a_core: float
 
+    def cells(self, row: str) -> tuple[Cell, ...]:
+        memory = Cell(Table.AT_REST, row, "memory", self.mib, " MiB")
+        return memory, Cell(Table.AT_REST, row, "CPU of one core", self.percent_of_a_core, " %")
+
 
 def against_minio(options: Options) -> Iterator[Figure]:
     require_minio(options)
@@ -41,9 +52,13 @@ def against_minio(options: Options) -> Iterator[Figure]:
                     rounds.append(compare.measure_running(servers.generator, SMALL_STEPS + LARGE_STEPS, STEP_SECONDS))
                 # The next turn shall not pay for the removal of these files.
                 os.sync()
-        for size, steps, bar in (("4 KiB", SMALL_STEPS, 1.0), ("64 MiB", LARGE_STEPS, None)):
+        for size, steps, unit, bar in (("4 KiB", SMALL_STEPS, " ms", 1.0), ("64 MiB", LARGE_STEPS, " s/GiB", None)):
             for verb, step in zip(("put", "get"), steps, strict=True):
-                yield ratio(f"CPU of a {verb} of {size} ÷ MinIO, {disks} disks", step, ours, theirs, bar=bar, goal=None)
+                cells = tuple(
+                    Cell(Table.MANY_DISKS, f"{verb} of {size}", f"{store}, {disks} disks", statistics.median(f[step] for f in rounds), unit)
+                    for store, rounds in (("Holdfast", ours), ("MinIO", theirs))
+                )
+                yield replace(ratio(f"CPU of a {verb} of {size} ÷ MinIO, {disks} disks", step, ours, theirs, bar, goal=None), cells=cells)
 
 
 def against_cores(options: Options) -> Iterator[Figure]:
@@ -77,7 +92,8 @@ def idle(options: Options) -> Iterator[Figure]:
         # Two setups of one program would share its pages, so only those of different programs run together.
         with scratch() as data, scratch() as drives, launchers(options, data, disks) as ours, minio(options, drives, disks) as theirs:
             own, other = idle_costs(options, ours, theirs)
-        yield Figure(f"idle memory ÷ MinIO, {disks} disks", own.mib / other.mib, f"{own.mib:.0f} and {other.mib:.0f} MiB")
+        cells = own.cells(f"one machine with {disks} disks") + other.cells(f"MinIO with {disks} disks")
+        yield Figure(f"idle memory ÷ MinIO, {disks} disks", own.mib / other.mib, f"{own.mib:.0f} and {other.mib:.0f} MiB", cells=cells)
         yield Figure(f"idle CPU, {disks} disks", own.percent_of_a_core, f"of one core; MinIO: {other.percent_of_a_core:.2f} %", unit=" %")
     machines, disks = 2 if options.quick else MACHINES, DISK_COUNTS[-1]
     with scratch() as data, launchers(options, data, disks, machines) as cluster:

@@ -1,4 +1,9 @@
-"""How the costs of one node grow with the number of its objects, and how long its restarts take."""
+"""How the costs of one node grow with the number of its objects, and how long its restarts take.
+
+For each size, one node is loaded with objects of 16 bytes. Idle memory is its anonymous memory half a minute later. The nodes then take
+turns of 1 s. Before a turn, all tables of the node are read into the page cache, or for *cold* evicted from it. After a restart, a node
+*can compare* once it has read its rows and knows its fingerprints.
+"""
 
 import os
 import signal

@@ -1,4 +1,8 @@
-"""The CPU of a replicated put, the lag under load, and whether the memory of the first pass grows with the number of keys."""
+"""The CPU of a replicated put, the lag under load, and whether the memory of the first pass grows with the number of keys.
+
+Three nodes send to a replica of one node on the same cores. Puts into a plain and a replicated bucket take turns, with 32 clients. The lag
+is the one that the status reports while the clients put as fast as they can. Memory is measured as in `backups.py`.
+"""
 
 import statistics
 import time

@@ -33,9 +33,13 @@ Step = dict[str, Any]
 
 @dataclass(frozen=True)
 class Options:
+    """The command line of the benchmarks."""
+
     binary: str
     bench: str = "target/release/holdfast-bench"
     minio: str | None = None
+    garage: str | None = None
+    seaweedfs: str | None = None
     baseline: str | None = None
     objects: tuple[int, ...] = ()
     quick: bool = False

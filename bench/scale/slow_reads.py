@@ -1,4 +1,10 @@
-"""Gets of objects that are in no cache, from disks that take 2 ms for a read."""
+"""Gets of objects that are in no cache, from disks that take 2 ms for a read.
+
+Three nodes are loaded, and restarted on the slow disk with empty caches. All gets go through one node. Each object is read at most once,
+and the run fails if the disk sees too few reads.
+
+**Weak**: the disk takes about 0.1 ms of CPU for a read from the same cores, and MinIO reads four times for a get.
+"""
 
 import time
 from collections.abc import Callable, Iterator

@@ -1,4 +1,7 @@
-"""Whether a machine with twelve disks takes as many large uploads at once as thirteen `aws s3 cp` commands send."""
+"""Whether a machine with twelve disks takes as many large uploads at once as thirteen `aws s3 cp` commands send.
+
+All uploads begin at once, each on its own connection, and none is retried. The figure depends on the machine's memory.
+"""
 
 import os
 import time

@@ -1,15 +1,23 @@
-"""What versioning costs: against a bucket without it, and on a key with a long history against one with a short one."""
+"""What versioning costs: against a bucket without it, and on a key with a long history against one with a short one.
+
+Each figure is the median ratio of five rounds in which both sides take turns on three nodes, with 16 clients. A versioned and a plain
+bucket have 10,000 keys, and half of the puts overwrite one. Then one key gets 100,000 versions. Its gets are compared with those of a key
+with ten versions, and its puts with puts on 2,000 keys that begin with ten. Both are measured again after all but the ten oldest versions
+have been removed, newest first.
+"""
 
 import statistics
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
-from scale.figures import Figure, spread
+from scale.figures import Figure, Table, spread
 from scale.servers import Cluster, Options, Servers, cpu_ms, holdfast, scratch
 
 # The step `remove-versions` leaves this many, too.
 FEW = 10
 OPERATION_BAR, LISTING_BAR = 1.3, 1.5
+# The columns of the table of features.
+PUT, GET, PAGE = "put of 4 KiB", "get of 4 KiB", "page of 1,000 keys"
 # The bodies of a history are small, so that loading it takes little time and the index weighs more in each figure.
 HISTORY_BYTES = 16
 LOAD_CLIENTS = 128
@@ -64,11 +72,11 @@ def ratio(what: str, sizes: Sizes, turns: tuple[Turn, Turn], bar: float | None, 
 def against_plain(cluster: Cluster, sizes: Sizes) -> Iterator[Figure]:
     for bucket in ("versioned", "plain"):
         cluster.run("load", bucket=bucket, keys=sizes.keys)
-    for what, steps, operations, bar in (
-        ("a put of 4 KiB: versioned ÷ plain", ("put-4k", "put-4k"), sizes.puts, OPERATION_BAR),
-        ("a get of 4 KiB: versioned ÷ plain", ("get-4k", "get-4k"), sizes.gets, OPERATION_BAR),
-        ("a page of 1,000 keys: versioned ÷ plain", ("list-1000", "list-1000"), sizes.pages, LISTING_BAR),
-        ("a page of 1,000 versions ÷ of 1,000 plain keys", ("list-versions", "list-1000"), sizes.pages, None),
+    for request, steps, operations, bar in (
+        (PUT, ("put-4k", "put-4k"), sizes.puts, OPERATION_BAR),
+        (GET, ("get-4k", "get-4k"), sizes.gets, OPERATION_BAR),
+        (PAGE, ("list-1000", "list-1000"), sizes.pages, LISTING_BAR),
+        ("page of 1,000 versions or keys", ("list-versions", "list-1000"), sizes.pages, None),
     ):
         versioned = turn(cluster, steps[0], "versioned", operations, keys=sizes.keys, clients=16)
         plain = turn(cluster, steps[1], "plain", operations, keys=sizes.keys, clients=16)
@@ -76,7 +84,8 @@ def against_plain(cluster: Cluster, sizes: Sizes) -> Iterator[Figure]:
             # Otherwise the side that reads first pays for the flushes of the puts, and finds fewer of its rows cached.
             for bucket in ("versioned", "plain"):
                 turn(cluster, "get-4k", bucket, WARM_UP_GETS_PER_KEY * sizes.keys, keys=sizes.keys, clients=16)()
-        yield ratio(f"CPU of {what}", sizes, (versioned, plain), bar)
+        figure = ratio(f"CPU of a {request}: versioned ÷ plain", sizes, (versioned, plain), bar)
+        yield figure.shown(Table.FEATURES, "versioning", request) if steps[0] == steps[1] else figure
 
 
 def long_history(cluster: Cluster, sizes: Sizes) -> Iterator[Figure]:

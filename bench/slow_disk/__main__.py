@@ -1,4 +1,4 @@
-"""Mounts a slow disk, and serves it until the standard input ends.
+"""Mounts a slow disk, and serves it until the standard input ends. It needs `/dev/fuse` and `fusermount3`. Keep no data on it.
 
 Each line of input is a command, and gets a line of JSON as its answer. `delay SECONDS` sets the time of a read, which may be `inf`.
 `reads` counts the reads of each file since the last such command, and `cpu` gives the CPU seconds of this process.

@@ -1,13 +1,8 @@
-//! `cargo xtask bench`: measures a three-node cluster of its own, or any S3 server by `--endpoint`.
+//! `cargo xtask bench`: builds the server and the load generator, and runs the benchmarks.
 //!
-//! Its own cluster makes the published table: the results go into `bench/README.md`, with the facts
-//! about the machine that a reader needs to judge them. A run against another server, or a
-//! `--quick` one, only prints.
-//!
-//! The benchmarks at scale follow, or run alone with `--scale` or `--only`. They start many clusters
-//! and MinIO, so they are a Python package, `bench/scale`, which writes its own section of the page.
-
-mod page;
+//! The benchmarks start many clusters and other stores, so they are a Python package, `bench/scale`,
+//! which also writes their figures into `bench/README.md`. With `--endpoint` or another option of
+//! the load generator, only the generator runs, and the page stays as it is.
 
 use crate::build::{self, RELEASE};
 use crate::cluster::Cluster;
@@ -18,7 +13,7 @@ use std::process::Command;
 
 const NODES: u16 = 3;
 /// Passed on to the load generator as they are.
-const PASSED_ON: &[&str] = &[
+const PASSED_TO_GENERATOR: &[&str] = &[
     "--keys",
     "--seconds",
     "--large-mib-max",
@@ -28,11 +23,12 @@ const PASSED_ON: &[&str] = &[
     "--region",
     "--pids",
 ];
-/// Passed on to the benchmarks at scale as they are.
+/// Passed on to the benchmarks as they are.
 const PASSED_TO_SCALE: &[&str] = &[
     "--only",
     "--minio",
-    "--baseline",
+    "--garage",
+    "--seaweedfs",
     "--objects",
     "--import-keys",
     "--import-mib",
@@ -52,11 +48,16 @@ pub fn run(arguments: &[String]) -> Outcome {
     if let Some(dir) = json.parent() {
         std::fs::create_dir_all(dir).map_err(StepFailure::because(format!("cannot make {}", dir.display())))?;
     }
-    if endpoints.is_empty() {
-        own_clusters(&program, arguments, &json)
+    let mut generator = generator(&program, arguments, &json);
+    if !endpoints.is_empty() {
+        return process::run(generator.args(endpoints.iter().flat_map(|url| ["--endpoint", url])));
+    }
+    let binary = given_or_built(arguments, "--binary", "holdfast")?;
+    let is_given = |name: &&str| has_flag(arguments, name);
+    if PASSED_TO_GENERATOR.iter().chain(&["--json"]).any(is_given) {
+        on_three_nodes(generator, &binary)
     } else {
-        let mut generator = generator(&program, arguments, &json);
-        process::run(generator.args(endpoints.iter().flat_map(|url| ["--endpoint", url])))
+        benchmarks(&program, &binary, arguments)
     }
 }
 
@@ -67,24 +68,7 @@ fn given_or_built(arguments: &[String], flag: &str, package: &str) -> Outcome<Pa
     }
 }
 
-fn own_clusters(program: &Path, arguments: &[String], json: &Path) -> Outcome {
-    let mut machine = page::Machine::now();
-    if has_flag(arguments, "--binary") {
-        // Whatever was checked out when it was built, it is not for us to say.
-        machine.commit = "unknown".to_owned();
-    }
-    let binary = given_or_built(arguments, "--binary", "holdfast")?;
-    machine.load_before = page::load_average();
-    if !has_flag(arguments, "--scale") && !has_flag(arguments, "--only") {
-        three_nodes(program, &binary, arguments, json, &machine)?;
-    }
-    if has_flag(arguments, "--step") {
-        return Ok(());
-    }
-    at_scale(program, &binary, arguments, &machine)
-}
-
-fn at_scale(program: &Path, binary: &Path, arguments: &[String], machine: &page::Machine) -> Outcome {
+fn benchmarks(program: &Path, binary: &Path, arguments: &[String]) -> Outcome {
     let mut python = command("python3");
     python.env("PYTHONPATH", "bench").args(["-B", "-m", "scale"]);
     python.arg("--binary").arg(binary).arg("--bench").arg(program);
@@ -93,16 +77,18 @@ fn at_scale(program: &Path, binary: &Path, arguments: &[String], machine: &page:
         python.env("TMPDIR", process::target_dir().join("bench"));
     }
     pass_on(&mut python, arguments, PASSED_TO_SCALE);
+    if has_flag(arguments, "--scale") {
+        python.arg("--scale");
+    }
     if !has_flag(arguments, "--quick") {
-        python.args(["--publish", &machine.hardware()]);
+        python.arg("--publish");
     }
     process::run(&mut python)
 }
 
-fn three_nodes(program: &Path, binary: &Path, arguments: &[String], json: &Path, machine: &page::Machine) -> Outcome {
+fn on_three_nodes(mut generator: Command, binary: &Path) -> Outcome {
     let dir = process::target_dir().join("bench/cluster");
     let cluster = Cluster::start(binary, &dir, NODES, &[])?;
-    let mut generator = generator(program, arguments, json);
     for endpoint in cluster.list("HOLDFAST_S3_ENDPOINTS") {
         generator.args(["--endpoint", &endpoint]);
     }
@@ -112,15 +98,13 @@ fn three_nodes(program: &Path, binary: &Path, arguments: &[String], json: &Path,
     drop(cluster);
     measured?;
     // Gigabytes of random bodies are of no use to anybody.
-    std::fs::remove_dir_all(&dir).map_err(StepFailure::because(format!("cannot remove {}", dir.display())))?;
-    let whole = !has_flag(arguments, "--quick") && option_values(arguments, "--step").is_empty();
-    if whole { publish(json, machine) } else { Ok(()) }
+    std::fs::remove_dir_all(&dir).map_err(StepFailure::because(format!("cannot remove {}", dir.display())))
 }
 
 fn generator(program: &Path, arguments: &[String], json: &Path) -> Command {
     let mut generator = command(program);
     generator.arg("--json").arg(json);
-    pass_on(&mut generator, arguments, PASSED_ON);
+    pass_on(&mut generator, arguments, PASSED_TO_GENERATOR);
     generator
 }
 
@@ -134,16 +118,4 @@ fn pass_on(command: &mut Command, arguments: &[String], names: &[&str]) {
             command.args([name, value]);
         }
     }
-}
-
-fn publish(json: &Path, machine: &page::Machine) -> Outcome {
-    let text = std::fs::read_to_string(json).map_err(StepFailure::because("the load generator left no results"))?;
-    let results =
-        serde_json::from_str(&text).map_err(StepFailure::because("the load generator's results cannot be read"))?;
-    let path: PathBuf = process::workspace_root().join("bench/README.md");
-    // What people wrote below the generated part stays.
-    let existing = std::fs::read_to_string(&path).unwrap_or_default();
-    process::write_file(&path, &page::render(&results, machine, &existing))?;
-    println!("wrote bench/README.md");
-    Ok(())
 }

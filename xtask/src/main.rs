@@ -71,10 +71,10 @@ usage: cargo xtask COMMAND
   release [--binary FILE]                   all files of a release, in target/release-files; needs docker and dpkg-dev
   containers [--binary FILE] [--profile NAME] [--ports NNN]
                                             deploy/: manifests, chart, packages and containers; the latter need docker with compose
-  bench [--endpoint URL]... [--json FILE] [--quick] [--binary FILE] [--bench FILE]
-                                            the load generator and the tables of bench/README.md
-  bench --scale | --only NAME... [--minio FILE] [--baseline FILE]
-                                            only the benchmarks with slow disks, many nodes and many buckets
+  bench [--only NAME]... [--scale] [--quick] [--binary FILE] [--bench FILE] [--minio FILE] [--garage FILE] [--seaweedfs FILE]
+                                            the benchmarks, which write bench/README.md; --scale leaves out three-nodes
+  bench --endpoint URL... | --step NAME... [--json FILE]
+                                            only the load generator, against any S3 server or three nodes of its own
 ";
 
 fn main() -> ExitCode {

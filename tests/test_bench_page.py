@@ -1,0 +1,47 @@
+"""The benchmarks rewrite only their own figures in bench/README.md, and never mix machines."""
+
+import shutil
+from xml.etree import ElementTree
+
+import pytest
+from scale import page
+from scale.figures import Cell, Table
+
+ORDER = ["first", "second"]
+WORDS_MAX = 3000
+
+
+@pytest.fixture
+def copy(tmp_path):
+    for name in (page.PAGE, page.STORE):
+        shutil.copy(page.DIRECTORY / name, tmp_path)
+    return tmp_path
+
+
+def publish(directory, benchmark, value, machine="a machine", table=Table.FEATURES):
+    page.publish(benchmark, [Cell(table, benchmark, "A & B", value, " ms")], machine, ORDER, directory)
+    return (directory / page.PAGE).read_text()
+
+
+def test_the_page_is_short_and_shows_the_stored_figures(copy):
+    page.render(copy)
+    for written in copy.iterdir():
+        assert written.read_text() == (page.DIRECTORY / written.name).read_text(), f"{written.name} was edited by hand"
+    assert len((copy / page.PAGE).read_text().split()) < WORDS_MAX
+
+
+def test_a_run_replaces_only_its_own_figures(copy):
+    prose = page.GENERATED.sub("", (copy / page.PAGE).read_text())
+    publish(copy, "second", 1.5)
+    publish(copy, "first", 2)
+    text = publish(copy, "second", 1234.5678)
+    assert "| first | 2 ms |\n| second | 1,235 ms |\n\n" in text
+    assert page.GENERATED.sub("", text) == prose
+
+
+def test_a_run_on_another_machine_drops_the_earlier_figures_and_their_chart(copy):
+    assert page.CHART in publish(copy, "first", 1.5, table=Table.PEERS)
+    assert "A & B" in ElementTree.parse(copy / page.CHART).getroot().itertext()
+    text = publish(copy, "second", 2.5, machine="another")
+    assert "| second | 2.50 ms |" in text and "one machine: another;" in text
+    assert "| first |" not in text and page.CHART not in text and not (copy / page.CHART).exists()
