@@ -26,7 +26,7 @@ def main() -> None:
     parser.add_argument("binary", help="the instrumented program")
     parser.add_argument("bench", help="the load generator")
     given = parser.parse_args()
-    options = Options(given.binary, given.bench, minio=None, baseline=None, objects=(), quick=False)
+    options = Options(given.binary, given.bench, minio=None, objects=(), quick=False)
     with scratch() as data, holdfast(options, data, nodes=3) as nodes:
         train(nodes)
     with scratch() as data, launchers(options, data, disks=6) as machine:

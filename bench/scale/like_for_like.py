@@ -1,6 +1,6 @@
 """The CPU of six directories with the code 4+2, beside that of MinIO with the same. Garage and SeaweedFS take part if they are installed.
 
-The stores take turns on fresh servers. Each is loaded with 200 keys, and runs every step for 3 s with unsigned payloads. A step with
+The stores take turns on fresh servers. Each is loaded with its keys, and runs every step for 3 s with unsigned payloads. A step with
 large bodies writes at most 1 GiB. The page gets the median of each store's rounds, and the terminal the median of each round's ratio.
 
 **Weak**: the generator repeats a few bodies, which Garage stores only once.
@@ -25,10 +25,10 @@ from scale.peers import garage, seaweedfs
 from scale.servers import Options, Servers, scratch
 
 STEP_SECONDS = 3
-# The turns of the last two take longest. With these rounds, the run ends within five minutes.
-ROUNDS = {"Holdfast": 3, "MinIO": 3, "Garage": 2, "SeaweedFS": 2}
+# The turns of the last two take longest.
+ROUNDS = {"Holdfast": 5, "MinIO": 5, "Garage": 2, "SeaweedFS": 2}
 # Garage syncs many times for each put, so a larger load would take most of its turn.
-KEYS = 200
+KEYS = {"Holdfast": 1000, "MinIO": 1000, "Garage": 200, "SeaweedFS": 1000}
 OURS = "Holdfast"
 
 
@@ -81,6 +81,6 @@ def take_turns(options: Options, stores: dict[str, Start]) -> dict[str, Rounds]:
                 continue
             with scratch() as data, stores[name](options, data) as servers:
                 generator = [*servers.generator, "--unsigned-payload"]
-                rounds[name].append(compare.measure_running(generator, list(STEPS), 1 if options.quick else STEP_SECONDS, KEYS))
+                rounds[name].append(compare.measure_running(generator, list(STEPS), 1 if options.quick else STEP_SECONDS, KEYS[name]))
             os.sync()
     return rounds

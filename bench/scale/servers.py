@@ -40,7 +40,6 @@ class Options:
     minio: str | None = None
     garage: str | None = None
     seaweedfs: str | None = None
-    baseline: str | None = None
     objects: tuple[int, ...] = ()
     quick: bool = False
     import_keys: int | None = None
