@@ -1,24 +1,18 @@
 //! Builds the JSON that many responses share: nodes, clocks, siblings and times. Its types, like most of
 //! the REST API, are those of `holdfast_client::types`.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
-
 use axum::Json;
 use axum::response::{IntoResponse, Response};
-use holdfast_client::types::cluster::NodeJson;
 use holdfast_client::types::objects::{ClockEntry, SiblingJson};
-use holdfast_core::layout::Layout;
 use holdfast_core::types::context::Context;
-use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::record;
-use holdfast_objects::backend::Backend;
 use holdfast_objects::dots::actor_text;
 use http::StatusCode;
 use serde::Serialize;
 
 pub(crate) use holdfast_objects::dots::dot_text;
 pub(crate) use holdfast_s3::encoding::time::iso_date as time;
+pub(crate) use holdfast_status::json::NodeNames;
 
 /// Serializes with sorted field names at every depth. People compare responses as text, so the
 /// order of fields in a Rust type must not matter.
@@ -31,44 +25,6 @@ impl<T: Serialize> IntoResponse for SortedJson<T> {
             // Serialization only fails for maps whose keys are not strings. There are none.
             Err(_) => StatusCode::INTERNAL_SERVER_ERROR.into_response(),
         }
-    }
-}
-
-/// Names of the members. Every put and get of REST and gRPC needs a few of them.
-pub(crate) enum NodeNames {
-    /// On a node. Unlike a view of the cluster, the layout is shared, so its cost does not grow with the members.
-    OfLayout(Arc<Layout>),
-    /// On a gateway, which has no layout.
-    OfView(BTreeMap<NodeId, String>),
-}
-
-impl NodeNames {
-    pub(crate) fn of(backend: &Backend) -> Self {
-        if let Some(node) = backend.server.node() {
-            return Self::OfLayout(node.layout());
-        }
-        let members = backend.server.view().members;
-        Self::OfView(members.into_iter().map(|member| (member.id, member.name)).collect())
-    }
-
-    /// Empty for a node that is no member.
-    pub(crate) fn name(&self, id: NodeId) -> String {
-        let name = match self {
-            Self::OfLayout(layout) => layout.member(id).map(|member| &member.name),
-            Self::OfView(names) => names.get(&id),
-        };
-        name.cloned().unwrap_or_default()
-    }
-
-    pub(crate) fn node(&self, id: NodeId) -> NodeJson {
-        NodeJson {
-            id: id.to_string(),
-            name: self.name(id),
-        }
-    }
-
-    pub(crate) fn nodes(&self, ids: &[NodeId]) -> Vec<NodeJson> {
-        ids.iter().map(|id| self.node(*id)).collect()
     }
 }
 

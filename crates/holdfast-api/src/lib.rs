@@ -1,6 +1,6 @@
 //! The front ends of a node or gateway: S3, REST, gRPC and the web console.
 //!
-//! They parse requests, call [`holdfast_objects`], and print the results.
+//! They parse requests, call [`holdfast_objects`] or [`holdfast_status`], and print the results.
 #![forbid(unsafe_code)]
 
 // Layer: the answers, errors and input checks that REST and gRPC share.
@@ -14,9 +14,6 @@ pub mod http;
 
 // Layer: the web console and its sessions.
 mod console;
-
-// Layer: the state and the health of the whole cluster.
-mod status;
 
 // Layer: the protocols.
 mod grpc;

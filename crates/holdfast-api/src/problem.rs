@@ -11,6 +11,7 @@ use holdfast_node::cluster::DeleteBucketFault;
 use holdfast_objects::access::authentication::SignerError;
 use holdfast_objects::error::{OperationError, RequestError};
 use holdfast_s3::error::{ErrorCode, S3Error};
+use holdfast_status::layout_change::ChangeRefusal;
 use http::StatusCode;
 
 use crate::json::SortedJson;
@@ -437,6 +438,17 @@ impl From<S3Error> for Problem {
             ErrorCode::SlowDown => Self::new(code.status(), "unavailable", message, "see `holdfast cluster status`"),
             ErrorCode::MetadataTooLarge => Self::bad_request(message, "send less metadata"),
             _ => Self::bad_request(message, "correct the request"),
+        }
+    }
+}
+
+impl From<ChangeRefusal> for Problem {
+    fn from(refusal: ChangeRefusal) -> Self {
+        let problem = Self::new(refusal.status, refusal.error, refusal.message, refusal.what_to_do);
+        if refusal.is_state_unknown {
+            problem.with_unknown_state()
+        } else {
+            problem
         }
     }
 }

@@ -9,11 +9,10 @@ use holdfast_client::connection::{Credentials, Endpoints, TrustedAuthorities, Ur
 use holdfast_client::rest::{Authentication, RestClient};
 use holdfast_client::s3::S3Client;
 
-use crate::commands::local_node::LocalNode;
-use crate::config::has_token_flag;
 use crate::failure::Failure;
+use crate::input::{ca_bundle, secret_file};
+use crate::server::local_node::{LocalNode, has_token_flag};
 use crate::terminal::print::note;
-use crate::{ca_bundle, secret_file};
 
 #[derive(Args, Debug, Clone)]
 pub struct S3Args {
@@ -363,15 +362,6 @@ mod tests {
             ["http://b:2/", "https://[::1]:3/"]
         );
         assert!(parse_endpoints(None, Some(" ")).is_none());
-    }
-
-    /// The SDK must not depend on the server's crates, so each side derives this id itself.
-    #[test]
-    fn client_and_server_derive_the_same_key_id_from_the_admin_token() {
-        assert_eq!(
-            holdfast_client::rest::admin_key_id("a token"),
-            holdfast_objects::access::admin_key_id("a token")
-        );
     }
 
     #[test]

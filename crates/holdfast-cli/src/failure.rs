@@ -7,7 +7,7 @@ use std::fmt;
 use std::io::Write;
 
 use holdfast_client::ErrorKind;
-use holdfast_node::escape::{escape_control, escape_control_in_json};
+use holdfast_text::escape::{escape_control, escape_control_in_json};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -139,25 +139,6 @@ impl From<holdfast_client::Error> for Failure {
 }
 
 impl std::error::Error for Failure {}
-
-/// Errors of other crates that say themselves what an operator should do.
-macro_rules! from_errors_with_advice {
-    ($($error:ty),+ $(,)?) => {$(
-        impl From<$error> for Failure {
-            fn from(error: $error) -> Self {
-                Self::new(error.to_string(), error.advice())
-            }
-        }
-    )+};
-}
-
-from_errors_with_advice!(
-    holdfast_store::StoreFailure,
-    holdfast_node::founding::FoundingError,
-    holdfast_node::identity::IdentityError,
-    holdfast_node::runtime::StartError,
-    holdfast_api::frontends::BindError,
-);
 
 #[cfg(test)]
 mod tests {

@@ -5,14 +5,12 @@
 //! the core.
 #![forbid(unsafe_code)]
 
-// Layer: time, randomness and text.
+// Layer: time, randomness and bytes.
 pub mod clock;
 mod encoding;
-pub mod escape;
 #[cfg(test)]
 mod golden;
 pub mod random;
-pub mod text_file;
 
 // Layer: certificates and keys.
 pub mod identity;
@@ -30,3 +28,5 @@ mod lease_protocol;
 // Layer: a running gateway or node.
 pub mod gateway;
 pub mod runtime;
+
+pub use holdfast_text::text_file;

@@ -1,16 +1,26 @@
-//! The state of the whole cluster, as the console, the command line, REST and gRPC show it.
+//! The state of the whole cluster, as the console, the command line, REST, gRPC and Prometheus show it.
 //!
-//! `watch` collects what the members report, `health` judges it, and `layout_change` previews a change of
-//! the members. `view_json` and `event_json` convert to JSON, and `wording` formats numbers and names for
-//! sentences. `disk_reading` keeps reads of a disk off the runtime's workers, and `room` estimates how much more fits.
-//! `shares` says how copies and fragments spread over the members.
+//! [`watch`] collects what the members report, [`health`] judges it, and [`layout_change`] previews a change of the
+//! members. This crate serves no request: `holdfast-api` does, with what it finds here.
+#![forbid(unsafe_code)]
 
-pub(crate) mod disk_reading;
-pub(crate) mod event_json;
-pub(crate) mod health;
-pub(crate) mod layout_change;
-mod room;
-pub(crate) mod shares;
-pub(crate) mod view_json;
-pub(crate) mod watch;
+// Layer: what a server knows of itself, and the words for it.
+mod disk_reading;
+pub mod host_disks;
+pub mod stats;
 mod wording;
+
+// Layer: previews and findings, which are computed without any request to a member.
+pub mod health;
+pub mod layout_change;
+mod room;
+
+// Layer: the documents of the status.
+pub mod json;
+
+// Layer: collecting the reports of the members.
+pub mod watch;
+
+// Layer: answers that need current reports.
+pub mod change_plan;
+pub mod metrics;

@@ -18,8 +18,8 @@ use holdfast_objects::usage_history::StoredGrowth;
 
 use super::health::MemberHealth;
 use super::layout_change::{NamedBucket, largest_n};
-use super::shares::{BucketBytes, MemberShares, StorageForm, add_shares, coded_bytes_min};
 use super::wording::{bytes_text, copies_text, counted};
+use crate::layout_change::shares::{BucketBytes, MemberShares, StorageForm, add_shares, coded_bytes_min};
 
 /// A week of history says nothing about a longer time.
 const FORECAST_DAYS_MAX: f64 = 3_650.0;

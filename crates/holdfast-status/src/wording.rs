@@ -1,7 +1,7 @@
 //! Formats numbers, durations and lists of names for use in sentences.
 
 use holdfast_core::types::garbage::GcBlocker;
-use holdfast_node::escape::escape_control;
+use holdfast_text::escape::escape_control;
 
 /// Formats a duration in a single unit.
 pub(crate) fn duration_text(ms: u64) -> String {

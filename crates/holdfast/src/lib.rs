@@ -1,19 +1,15 @@
-//! The `holdfast` program: server, gateway, local test clusters and client in one.
+//! The `holdfast` program: server, gateway, local test clusters and, from `holdfast-cli`, the client commands.
 //!
 //! This crate connects the other crates and talks to people. It decides nothing about data, and
 //! must not know records, quorums or the files of a store.
+//!
+//! It is a library, because cargo starts a library while its dependencies are still being optimised, but a binary only
+//! afterwards. The paths of its modules are the targets of its log lines, which operators' filters name.
 #![deny(unsafe_code)]
 
-// Layer: failures, sizes, durations, files and the terminal.
+// Layer: errors and memory.
+mod advice;
 mod allocator;
-mod byte_size;
-mod ca_bundle;
-mod duration;
-mod failure;
-mod random_text;
-mod runtime;
-mod secret_file;
-mod terminal;
 
 // Layer: the settings of a server.
 mod config;
@@ -26,9 +22,9 @@ mod server;
 // Layer: running a node for each disk.
 mod launcher;
 
-// Layer: using a running cluster.
-mod commands;
-mod repl;
+// Layer: what client commands need of a server.
+mod local_node;
+mod server_code;
 
 // Layer: the whole command line.
 mod cli;
@@ -38,8 +34,10 @@ mod settings_page;
 
 use std::process::ExitCode;
 
-fn main() -> ExitCode {
+/// Runs the command of this process's arguments.
+pub fn run() -> ExitCode {
     allocator::configure();
+    server_code::SERVER_CODE.provide();
     let cli = help::parse();
     let json = cli.json;
     match cli::run(cli) {

@@ -10,7 +10,7 @@ use crate::cli::Cli;
 use crate::config::NodeSettings;
 
 const UPDATE_VARIABLE: &str = "UPDATE_SETTINGS_PAGE";
-const UPDATE_COMMAND: &str = "UPDATE_SETTINGS_PAGE=1 cargo test -p holdfast --bin holdfast settings_page";
+const UPDATE_COMMAND: &str = "UPDATE_SETTINGS_PAGE=1 cargo test -p holdfast --lib settings_page";
 
 const NODE: &str = "\
 `holdfast server` takes each setting from the first of these that has it: the flag, the environment

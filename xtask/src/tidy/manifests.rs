@@ -25,6 +25,7 @@ pub const RUNTIMES: &[&str] = &["tokio", "hyper", "rustls", "async-std", "smol",
 const NO_RUNTIME: Libraries = Libraries::AllBut(RUNTIMES);
 const NO_HTTP: Libraries = Libraries::AllBut(&["http", "hyper", "h2", "reqwest", "axum", "tonic", "utoipa"]);
 const NO_FRONT_END: Libraries = Libraries::AllBut(&["axum", "tonic", "utoipa"]);
+const NO_HTTP_SERVER: Libraries = Libraries::AllBut(&["axum", "tonic", "hyper", "h2", "utoipa-axum"]);
 /// Every command waits for xtask to compile, so it has only parsers, and no derive macros.
 const PARSERS: Libraries = Libraries::Only(&["proc-macro2", "serde_json", "syn", "toml"]);
 
@@ -32,28 +33,41 @@ const PARSERS: Libraries = Libraries::Only(&["proc-macro2", "serde_json", "syn",
 const CRATES: &[Crate] = &[
     Crate::new("holdfast-core", &[], NO_RUNTIME),
     Crate::new("holdfast-digest", &[], ANY),
+    Crate::new("holdfast-text", &[], Libraries::Only(&[])),
     Crate::new("holdfast-erasure", &["core"], NO_RUNTIME),
     Crate::new("holdfast-proto", &[], ANY),
     Crate::new("holdfast-s3", &["digest"], NO_RUNTIME),
     Crate::new("holdfast-store", &["core"], ANY),
-    Crate::new("holdfast-node", &["core", "erasure", "s3", "store"], NO_HTTP),
+    Crate::new("holdfast-node", &["core", "erasure", "s3", "store", "text"], NO_HTTP),
     Crate::new("holdfast-remote", &["s3"], NO_FRONT_END),
     Crate::new("holdfast-client", &["core", "digest", "s3", "remote"], ANY),
     Crate::new("holdfast-backup", &["s3", "client"], ANY),
+    Crate::new(
+        "holdfast-cli",
+        &["core", "text", "s3", "remote", "client", "backup"],
+        NO_FRONT_END,
+    ),
     Crate::new(
         "holdfast-objects",
         &["core", "digest", "s3", "store", "node", "remote"],
         NO_FRONT_END,
     ),
     Crate::new(
+        "holdfast-status",
+        &["core", "text", "s3", "store", "node", "client", "objects"],
+        NO_HTTP_SERVER,
+    ),
+    Crate::new(
         "holdfast-api",
-        &["core", "digest", "proto", "s3", "store", "node", "client", "objects"],
+        &[
+            "core", "digest", "text", "proto", "s3", "node", "client", "objects", "status",
+        ],
         ANY,
     ),
     Crate::new(
         "holdfast",
         &[
-            "core", "digest", "s3", "store", "node", "remote", "client", "backup", "objects", "api",
+            "core", "digest", "text", "s3", "store", "node", "remote", "client", "cli", "objects", "status", "api",
         ],
         ANY,
     ),
@@ -270,6 +284,12 @@ mod tests {
                 "client",
                 "holdfast-node holdfast-store holdfast-objects holdfast-api holdfast",
             ),
+            (
+                "cli",
+                "holdfast-node holdfast-store holdfast-objects holdfast-status holdfast-api axum",
+            ),
+            ("status", "axum tonic hyper utoipa-axum holdfast-api holdfast-cli"),
+            ("text", "bytes holdfast-core"),
             ("core", "tokio"),
             ("sim", "tokio"),
             ("s3", "tokio"),

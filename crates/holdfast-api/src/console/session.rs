@@ -19,6 +19,7 @@ use std::collections::BTreeMap;
 
 use base64_simd::URL_SAFE_NO_PAD;
 use holdfast_node::random::random_u128;
+use holdfast_status::watch::SignOuts;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::broadcast;
 
@@ -215,18 +216,6 @@ impl Sessions {
         let _ = self.signed_out.send(format!("{:032x}", session.id));
     }
 
-    /// Signs out a session that was signed out on another node.
-    pub(crate) fn end(&self, id: &str, now_ms: u64) {
-        if let Ok(id) = u128::from_str_radix(id, 16) {
-            self.remember(id, now_ms + RENEWABLE_MS, now_ms);
-        }
-    }
-
-    /// The ids of sessions that are signed out here from now on.
-    pub(crate) fn subscribe_sign_outs(&self) -> broadcast::Receiver<String> {
-        self.signed_out.subscribe()
-    }
-
     fn remember(&self, id: u128, until_ms: u64, now_ms: u64) {
         let mut ended = self.ended();
         ended.retain(|_, until_ms| *until_ms > now_ms);
@@ -246,10 +235,22 @@ impl Sessions {
     }
 }
 
+impl SignOuts for Sessions {
+    fn end(&self, id: &str, now_ms: u64) {
+        if let Ok(id) = u128::from_str_radix(id, 16) {
+            self.remember(id, now_ms + RENEWABLE_MS, now_ms);
+        }
+    }
+
+    fn subscribe_sign_outs(&self) -> broadcast::Receiver<String> {
+        self.signed_out.subscribe()
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::SessionProof::Absent;
-    use super::{RENEWABLE_MS, SESSION_MS, SIGNED_OUT_MAX, Sessions};
+    use super::{RENEWABLE_MS, SESSION_MS, SIGNED_OUT_MAX, Sessions, SignOuts};
 
     const NOW_MS: u64 = 1_767_323_045_678;
 

@@ -13,7 +13,6 @@ mod listen;
 mod shared_socket;
 
 pub use crate::rest::{OwnMetrics, rest_routes};
-pub use crate::status::watch::FailureReporter;
 pub use listen::BindError;
 
 use std::net::SocketAddr;
@@ -24,6 +23,7 @@ use holdfast_objects::audit_log::AuditWriter;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::jobs::Jobs;
 use holdfast_objects::server::Server;
+use holdfast_status::watch::{FailureReporter, WatchState};
 use tokio::task::JoinSet;
 
 use crate::grpc::GrpcApp;
@@ -31,7 +31,6 @@ use crate::http::tls::{Acceptor, Alpn};
 use crate::http::{ApiConfig, ApiLimits, ShutdownSignal, TlsReloader, TrustedProxies, prometheus};
 use crate::rest::RestApp;
 use crate::s3::S3App;
-use crate::status::watch::WatchState;
 use connection::Protocol;
 use listen::Listener;
 

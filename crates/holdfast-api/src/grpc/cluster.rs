@@ -14,6 +14,8 @@ use holdfast_objects::backend::Backend;
 use holdfast_objects::server::{ClusterView, MemberStatus};
 use holdfast_proto::v1;
 use holdfast_proto::v1::cluster_server::Cluster;
+use holdfast_status::health::{HealthLevel, HealthSummary};
+use holdfast_status::watch::WatchState;
 use tonic::{Request, Response, Status};
 
 use super::messages::{NodeNames, time};
@@ -22,8 +24,6 @@ use super::target::caller_at_target;
 use super::{caller_of, chord, events};
 use crate::http::ShutdownSignal;
 use crate::problem::ApiResult;
-use crate::status::health::{HealthLevel, HealthSummary};
-use crate::status::watch::WatchState;
 use crate::validation::object::validate_key;
 
 pub(super) struct Service(

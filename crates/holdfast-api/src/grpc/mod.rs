@@ -37,6 +37,7 @@ use holdfast_proto::v1::cluster_server::ClusterServer;
 use holdfast_proto::v1::objects_server::ObjectsServer;
 use holdfast_proto::v1::versions_server::VersionsServer;
 use holdfast_s3::signature::SignedPayload;
+use holdfast_status::watch::WatchState;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Request, Response, Version};
 use hyper::body::Incoming;
@@ -47,7 +48,6 @@ use tower_service::Service;
 
 use crate::http::{AccessLogEntry, ApiConfig, ConnectionInfo, MeteredBody, RequestBody};
 use crate::problem::{ApiResult, Problem};
-use crate::status::watch::WatchState;
 use deadline::{Deadline, DeadlineBody};
 use message_limit::{LimitedMessages, MessageLimit};
 use operation::Operation;

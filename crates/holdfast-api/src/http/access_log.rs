@@ -18,6 +18,7 @@ use holdfast_objects::access::RequestSource;
 use holdfast_objects::audit_record::AuditRecord;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::server::load::{LoadMeter, MeteredRequest, RequestKind, RequestOutcome};
+use holdfast_status::stats::requests::{self, FinishedRequest};
 use http::{Extensions, HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http_body::{Body, Frame, SizeHint};
 
@@ -250,7 +251,7 @@ impl Drop for AccessLogEntry {
         let took = self.began.elapsed();
         let operation = self.note.0.operation.get().map_or("-", String::as_str);
         super::prometheus::count(self.front_end, operation, self.status.as_u16(), took);
-        super::request_stats::count(super::request_stats::FinishedRequest {
+        requests::count(FinishedRequest {
             operation,
             failed: self.status.is_server_error(),
             bytes_in: self.note.0.bytes_in.load(Ordering::Relaxed),

@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use holdfast_objects::backend::BackendConfig;
 use holdfast_s3::website::WebsiteHosts;
+use holdfast_status::host_disks::HostDisks;
 
-use super::{HostDisks, TrustedProxies, WorkerConfig};
+use super::{TrustedProxies, WorkerConfig};
 
 /// Configuration of the API servers.
 #[derive(Clone, Debug)]

@@ -36,6 +36,8 @@ use holdfast_objects::backend::Backend;
 use holdfast_objects::request_id;
 use holdfast_s3::signature::SignedPayload;
 use holdfast_s3::website::WebsiteHosts;
+use holdfast_status::metrics::OrphanGauge;
+use holdfast_status::watch::{ClusterWatch, WatchState};
 use http::{HeaderName, HeaderValue, Request, StatusCode};
 use hyper::body::Incoming;
 use tower_service::Service;
@@ -47,7 +49,6 @@ use crate::http::{
     AccessLogEntry, ApiConfig, ConnectionInfo, MeteredBody, OtherPort, RequestBody, Siblings, TlsReloader,
 };
 use crate::problem::{ApiResult, Problem};
-use crate::status::watch::{ClusterWatch, WatchState};
 use verified::VerifiedBody;
 
 pub use cluster::metrics::OwnMetrics;
@@ -95,7 +96,7 @@ pub(crate) struct RestState {
     s3_advertise: String,
     website_hosts: WebsiteHosts,
     watch: ClusterWatch,
-    orphans: cluster::metrics::OrphanGauge,
+    orphans: OrphanGauge,
     authenticator: Arc<RestAuthenticator>,
 }
 
@@ -108,12 +109,12 @@ impl RestState {
             region: config.region.clone(),
             s3_advertise: config.s3_advertise.clone(),
             website_hosts: config.website_hosts.clone(),
-            orphans: cluster::metrics::OrphanGauge::default(),
+            orphans: OrphanGauge::default(),
             authenticator: Arc::clone(&authenticator),
             watch: ClusterWatch::begin(
                 Arc::clone(backend),
-                Arc::clone(&authenticator.sessions),
-                tls,
+                authenticator.sessions.clone(),
+                Box::new(move || tls.as_ref()?.validity()),
                 config.disks.clone(),
             ),
         })

@@ -10,6 +10,8 @@ use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use holdfast_client::types::events::EventJson;
 use holdfast_client::types::status::ProblemJson;
+use holdfast_status::json::view::View;
+use holdfast_status::watch::SampledRequest;
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
 use utoipa::openapi::path::{Operation, PathItem, Paths};
@@ -18,8 +20,6 @@ use utoipa::openapi::{self, RefOr, SecurityRequirement};
 use utoipa::{IntoResponses, OpenApi};
 
 use super::problem_responses::{BadRequest, Denied, text};
-use crate::status::view_json::View;
-use crate::status::watch::SampledRequest;
 
 /// Path of the document.
 pub(super) const PATH: &str = "/v1/openapi.json";

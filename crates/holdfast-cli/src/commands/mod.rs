@@ -6,20 +6,13 @@
 
 pub mod access;
 pub mod apply;
-pub mod arguments;
 pub mod audit;
 pub mod backup;
 pub mod buckets;
 pub mod cluster;
-pub mod connection;
 pub mod import;
-mod local_node;
-pub mod moment;
-pub mod node;
 pub mod objects;
-mod policy_file;
 pub mod remotes;
 pub mod replication;
 pub mod secrets;
 pub mod versions;
-mod wording;

@@ -9,14 +9,14 @@ use holdfast_client::field;
 use holdfast_client::rest::RestClient;
 use holdfast_client::s3::{Method, S3Client, S3Request, WRONG_REGION};
 use holdfast_client::types::remotes::RemoteDefinition;
-use holdfast_objects::remotes::{self, Remote, RemoteAddress, RemoteOptions};
 use holdfast_remote::RemoteClient;
 use serde_json::{Value, json};
 
-use crate::commands::connection::RestArgs;
-use crate::commands::policy_file;
+use crate::connection::RestArgs;
 use crate::failure::Failure;
-use crate::secret_file::read_argument;
+use crate::input::policy_file;
+use crate::input::secret_file::read_argument;
+use crate::server::code::ServerCode;
 use crate::terminal::print::{Printer, note, print_warnings, table};
 
 /// The region is tried on this many buckets, because those of one AWS account may lie in several regions.
@@ -91,22 +91,7 @@ pub async fn open(rest: &RestClient, name: &str) -> Result<RemoteStore, Failure>
 
 /// The client for a remote, or for the store of an archive.
 pub fn connect(given: RemoteDefinition) -> Result<RemoteClient, Failure> {
-    let remote = Remote {
-        address: RemoteAddress {
-            url: given.url,
-            region: given.region.unwrap_or_else(|| DEFAULT_REGION.to_owned()),
-            key_id: given.access_key_id,
-            ca: given.ca,
-            options: RemoteOptions {
-                proxy: given.proxy,
-                virtual_hosts: given.virtual_hosts,
-                no_tags: given.no_tags,
-            },
-        },
-        secret: given.secret_access_key,
-        session_token: given.session_token,
-    };
-    remotes::connect(remote).map_err(|problem| Failure::usage(problem.what, problem.advice))
+    (ServerCode::get().connect_remote)(given)
 }
 
 impl RemoteStore {

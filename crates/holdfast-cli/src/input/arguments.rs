@@ -6,7 +6,7 @@ use holdfast_client::HfUri;
 use holdfast_client::uri::{SCHEMES, UriError};
 use holdfast_s3::model::names::{check_bucket_name, check_user_name};
 
-use crate::byte_size::ByteSize;
+use crate::input::byte_size::ByteSize;
 
 pub const OFF: &str = "off";
 

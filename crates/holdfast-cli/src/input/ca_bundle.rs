@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use holdfast_client::connection::CaBundle;
-use holdfast_node::text_file;
+use holdfast_text::text_file;
 
 use crate::failure::{Exit, Failure};
 

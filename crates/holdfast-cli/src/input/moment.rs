@@ -9,7 +9,7 @@ use holdfast_s3::encoding::written_time::WrittenTime;
 use jiff::tz::TimeZone;
 use jiff::{Span, Timestamp};
 
-use crate::duration;
+use crate::input::duration;
 use crate::terminal::print::short_date;
 
 const FORMS: &str = "write for example \"2 hours ago\", 90m, yesterday, \"2026-03-01 14:30\" (UTC) or \

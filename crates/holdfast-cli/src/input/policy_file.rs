@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use holdfast_node::text_file;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
+use holdfast_text::text_file;
 use serde_json::Value;
 
 use crate::failure::{Exit, Failure};

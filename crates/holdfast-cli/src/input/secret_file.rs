@@ -6,8 +6,8 @@ use std::io::{ErrorKind, Write};
 use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
 use std::path::Path;
 
-use holdfast_node::escape::escape_control;
-use holdfast_node::text_file;
+use holdfast_text::escape::escape_control;
+use holdfast_text::text_file;
 
 use crate::failure::Failure;
 

@@ -6,8 +6,8 @@ use serde_json::json;
 
 use super::session::{DEFAULT_BUCKET, Reply, Session};
 use crate::commands::buckets::{self, MbArgs, ModeArg, RbArgs};
-use crate::commands::connection::RestUrlArgs;
 use crate::commands::objects::list::{self, LsArgs};
+use crate::connection::RestUrlArgs;
 use crate::failure::{Exit, Failure};
 
 pub async fn list(session: &Session) -> Result<(), Failure> {

@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout_at};
 
 use super::session::{Reply, Session, name, name_or_id};
 use crate::commands::cluster::{self, sentence_of};
-use crate::commands::connection::S3Args;
+use crate::connection::S3Args;
 use crate::failure::{Exit, Failure};
 
 /// If the node cannot be reached, the session keeps its present one.

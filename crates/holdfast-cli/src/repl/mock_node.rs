@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::session::Session;
-use crate::commands::connection::{RestArgs, RestEndpointArgs, S3Args};
+use crate::connection::{RestArgs, RestEndpointArgs, S3Args};
 
 /// Text in the first line of a request, and the status and body of the answer to it.
 pub type MockAnswers = Vec<(&'static str, u16, Value)>;

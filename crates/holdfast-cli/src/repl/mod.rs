@@ -21,7 +21,7 @@ use std::io::IsTerminal;
 
 use clap::Args;
 
-use crate::commands::connection::{RestArgs, RestEndpointArgs, S3Args};
+use crate::connection::{RestArgs, RestEndpointArgs, S3Args};
 use crate::failure::Failure;
 use crate::runtime::client_runtime;
 use session::Session;

@@ -9,15 +9,15 @@ use serde_json::json;
 
 use super::key_value::{exists, holders, names_of};
 use super::session::{Reply, Session, name};
-use crate::commands::arguments::PathOrUri;
-use crate::commands::connection::RestUrlArgs;
 use crate::commands::objects::conditions::ConditionArgs;
 use crate::commands::objects::copy::{self, CpArgs};
 use crate::commands::objects::list::{self, LsArgs};
 use crate::commands::objects::remove::{self, RmArgs};
 use crate::commands::objects::show::{self, CatArgs, StatArgs};
 use crate::commands::objects::transfers::DirectArgs;
+use crate::connection::RestUrlArgs;
 use crate::failure::{Exit, Failure};
+use crate::input::arguments::PathOrUri;
 
 /// The default of `holdfast cp`.
 const PARALLEL: u32 = 4;

@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, Cursor};
 
-use holdfast_node::text_file;
+use holdfast_text::text_file;
 use tokio::runtime::Runtime;
 
 use super::session::{Next, Session};

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::command::{self, ReplCommand};
 use super::command_line::CommandLine;
 use super::{buckets, chord, cluster, key_value, objects};
-use crate::commands::connection::{RestArgs, S3Args};
+use crate::connection::{RestArgs, S3Args};
 use crate::failure::Failure;
 use crate::terminal::print::Printer;
 

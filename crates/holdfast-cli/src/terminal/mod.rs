@@ -1,5 +1,6 @@
 //! How commands talk to people: results, progress bars and questions.
 
-pub mod confirm;
+pub(crate) mod confirm;
 pub mod print;
-pub mod progress;
+pub(crate) mod progress;
+pub(crate) mod wording;

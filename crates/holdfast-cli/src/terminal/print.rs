@@ -9,8 +9,8 @@
 
 use std::io::{BufWriter, ErrorKind, Stdout, Write};
 
-pub use holdfast_node::escape::escape_control;
-use holdfast_node::escape::escape_control_in_json;
+pub use holdfast_text::escape::escape_control;
+use holdfast_text::escape::escape_control_in_json;
 use serde_json::Value;
 
 use crate::failure::Failure;

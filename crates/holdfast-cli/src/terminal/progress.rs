@@ -6,7 +6,7 @@ use std::io::IsTerminal;
 use std::time::Duration;
 
 use holdfast_client::transfer::{Progress, ProgressObserver};
-use holdfast_node::escape::escape_control;
+use holdfast_text::escape::escape_control;
 use indicatif::{MultiProgress, ProgressBar, ProgressDrawTarget, ProgressFinish, ProgressStyle};
 
 /// The progress of one file.

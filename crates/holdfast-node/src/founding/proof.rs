@@ -63,7 +63,8 @@ impl SharedSecret {
 
 /// Reads a file that is small if it is the right one.
 pub fn read_small(path: &Path) -> Result<Vec<u8>, SettingsError> {
-    crate::text_file::read_or_raw(path, SECRET_BYTES_MAX).map_err(|error| SettingsError::unreadable(path, &error))
+    holdfast_text::text_file::read_or_raw(path, SECRET_BYTES_MAX)
+        .map_err(|error| SettingsError::unreadable(path, &error))
 }
 
 /// The secret with which a node proves itself.

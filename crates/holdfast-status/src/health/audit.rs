@@ -2,7 +2,7 @@
 //! records, and the member that delivers the log raises that of the target.
 
 use super::{ClusterHealth, FindingKind, HealthFinding};
-use crate::status::wording::counted;
+use crate::wording::counted;
 
 impl ClusterHealth<'_> {
     pub(super) fn audit_findings(&self) -> Vec<HealthFinding> {

@@ -4,7 +4,7 @@ use holdfast_core::types::import::ImportState;
 use holdfast_objects::admin::backups::history::{BackupHistory, ReportedBackup};
 
 use super::{ClusterHealth, FindingKind, HealthFinding};
-use crate::status::wording::{duration_text, join_names};
+use crate::wording::{duration_text, join_names};
 
 impl ClusterHealth<'_> {
     pub(super) fn backup_findings(&self) -> impl Iterator<Item = HealthFinding> {

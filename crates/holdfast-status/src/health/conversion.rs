@@ -11,8 +11,8 @@ use holdfast_objects::server::MemberStatus;
 
 use super::moves::STUCK_AFTER_S;
 use super::{ClusterHealth, FindingKind, HealthFinding, MoveReport};
-use crate::status::layout_change::{NamedBucket, code_text, former_code, member_names};
-use crate::status::wording::{duration_text, join_names, progress_text};
+use crate::layout_change::{NamedBucket, code_text, former_code, member_names};
+use crate::wording::{duration_text, join_names, progress_text};
 
 impl ClusterHealth<'_> {
     /// A change of members or copies goes first, and a conversion waits for its end.

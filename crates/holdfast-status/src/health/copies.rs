@@ -12,8 +12,8 @@ use holdfast_objects::hidden_buckets::{AUDIT_BUCKET, IMPORT_BUCKET, QUEUE_BUCKET
 use holdfast_objects::server::MemberStatus;
 
 use super::{ClusterHealth, FindingKind, HealthFinding};
-use crate::status::layout_change::settings_in;
-use crate::status::wording::{copies_text, counted, join_names};
+use crate::layout_change::{all_members_needed, settings_in};
+use crate::wording::{copies_text, counted, join_names};
 
 /// The settings of a bucket as they take effect: none exceeds the number of members (rule B2).
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -34,24 +34,6 @@ impl Replication {
             sloppy: settings.sloppy,
         }
     }
-
-    fn all_nodes_needed(self, members: usize, noun: &str, is_one_machine: bool) -> Option<String> {
-        let what = match (
-            self.r == members && !(is_one_machine && members == 2),
-            self.w == members,
-        ) {
-            (true, true) => "Requests",
-            (true, false) => "Reads",
-            (false, true) => "Writes",
-            (false, false) => return None,
-        };
-        (members > 1).then(|| format!("{what} fail unless all {members} {noun} are up."))
-    }
-}
-
-/// A warning if a bucket with these settings stops when any one node is down.
-pub(crate) fn all_nodes_needed(settings: BucketSettings, members: usize) -> Option<String> {
-    Replication::of(settings, members).all_nodes_needed(members, "nodes", false)
 }
 
 /// Lists buckets after the noun for one or for several. The cluster's hidden buckets come last and are
@@ -338,7 +320,9 @@ impl ClusterHealth<'_> {
         let counts = |member: &MemberStatus| set.members.contains(&member.id);
         let able = self.ids_up(|member| counts(member) && !self.is_refilling(member) && !self.is_full(member));
         if able.len() == all {
-            return Some(FindingKind::AllNodesNeeded.says(replication.all_nodes_needed(
+            return Some(FindingKind::AllNodesNeeded.says(all_members_needed(
+                r,
+                w,
                 all,
                 self.members_noun(),
                 self.is_one_machine(),

@@ -8,15 +8,15 @@ use holdfast_core::layout::Layout;
 use super::outage::Outage;
 use super::recovery::{NextStep, RecoveryPlan, RecoveryStep};
 use super::{ClusterHealth, FindingKind, HealthFinding, HealthLevel, HealthSummary, IdleDiskHealth};
-use crate::status::layout_change::{auto_advice, unusable_space};
-use crate::status::wording::sentence;
+use crate::layout_change::{auto_advice, unusable_space};
+use crate::wording::sentence;
 
-pub(crate) struct HealthDiagnosis {
-    pub(crate) kind: FindingKind,
-    pub(crate) problem: String,
+pub struct HealthDiagnosis {
+    pub kind: FindingKind,
+    pub problem: String,
     pub(crate) risk: String,
     pub(crate) action: String,
-    pub(crate) plan: Option<RecoveryPlan>,
+    pub plan: Option<RecoveryPlan>,
     /// Whether carrying out the plan is the next thing to do.
     pub(crate) is_ready: bool,
     pub(crate) others: Vec<HealthFinding>,

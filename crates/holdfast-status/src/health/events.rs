@@ -2,7 +2,7 @@
 //! raises their conditions.
 
 use super::{ClusterHealth, FindingKind, HealthFinding};
-use crate::status::wording::counted;
+use crate::wording::counted;
 
 impl ClusterHealth<'_> {
     pub(super) fn event_findings(&self) -> Vec<HealthFinding> {

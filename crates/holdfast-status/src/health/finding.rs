@@ -10,7 +10,7 @@ pub(super) const RECOVER: &str = "run `holdfast recover`, which proposes the saf
 
 /// The severity, which decides the colour in the console.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum HealthLevel {
+pub enum HealthLevel {
     /// Nothing to do.
     Good,
     /// Something needs attention, and the cluster still serves.
@@ -20,9 +20,9 @@ pub(crate) enum HealthLevel {
 }
 
 impl HealthLevel {
-    pub(crate) const ALL: [Self; 3] = [Self::Good, Self::Warning, Self::Alarm];
+    pub const ALL: [Self; 3] = [Self::Good, Self::Warning, Self::Alarm];
 
-    pub(crate) const fn name(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         match self {
             Self::Good => "good",
             Self::Warning => "watch",
@@ -32,16 +32,16 @@ impl HealthLevel {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct HealthFinding {
-    pub(crate) kind: FindingKind,
+pub struct HealthFinding {
+    pub kind: FindingKind,
     /// The description, in whole sentences.
-    pub(crate) text: String,
-    pub(crate) advice: String,
+    pub text: String,
+    pub advice: String,
 }
 
 /// The summary lists findings in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum FindingKind {
+pub enum FindingKind {
     DataLoss,
     ChunkShort,
     Unavailable,
@@ -91,7 +91,7 @@ pub(crate) enum FindingKind {
 }
 
 impl FindingKind {
-    pub(crate) const ALL: &[Self] = &[
+    pub const ALL: &[Self] = &[
         Self::DataLoss,
         Self::ChunkShort,
         Self::Unavailable,
@@ -149,7 +149,7 @@ impl FindingKind {
     }
 
     /// The name in REST and in the metrics. Alerts depend on it, so it must not change.
-    pub(crate) const fn name(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         match self {
             Self::DataLoss => "data_loss",
             Self::Unavailable => "unavailable",
@@ -264,7 +264,7 @@ impl FindingKind {
         )
     }
 
-    pub(crate) const fn level(self) -> HealthLevel {
+    pub const fn level(self) -> HealthLevel {
         match self {
             Self::DataLoss
             | Self::ChunkShort

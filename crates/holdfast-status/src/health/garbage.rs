@@ -5,7 +5,7 @@ use holdfast_core::types::invariant::RefusedDeletions;
 use holdfast_objects::server::conditions::MemberConditions;
 
 use super::{ClusterHealth, FindingKind, HealthFinding};
-use crate::status::wording::{bytes_text, counted, join_names};
+use crate::wording::{bytes_text, counted, join_names};
 
 /// Fewer overdue notes are no backlog: some tombstones stay for good reasons, such as a tick in the future.
 const OVERDUE_MIN: u64 = 1_000;

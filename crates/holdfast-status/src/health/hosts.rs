@@ -9,7 +9,7 @@ use holdfast_objects::server::MemberStatus;
 
 use super::finding::RECOVER;
 use super::{ClusterHealth, FindingKind, HealthFinding, IdleDiskHealth};
-use crate::status::wording::{counted, join_names};
+use crate::wording::{counted, join_names};
 
 impl ClusterHealth<'_> {
     pub(super) const fn has_disks(&self) -> bool {

@@ -14,8 +14,8 @@ use holdfast_objects::server::MemberStatus;
 
 use super::finding::RECOVER;
 use super::{ClusterHealth, FindingKind, HealthFinding};
-use crate::http::{IdleCause, IdleDisk};
-use crate::status::wording::{duration_text, join_names};
+use crate::host_disks::{IdleCause, IdleDisk};
+use crate::wording::{duration_text, join_names};
 
 /// More idle disks of one host and one cause become one finding, because they probably share a fault.
 const NAMED_APART_MAX: usize = 2;

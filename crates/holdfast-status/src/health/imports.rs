@@ -1,7 +1,7 @@
 //! The finding about imports that make no progress. The node that runs a bucket's import raises the condition.
 
 use super::{ClusterHealth, FindingKind, HealthFinding};
-use crate::status::wording::counted;
+use crate::wording::counted;
 
 impl ClusterHealth<'_> {
     pub(super) fn stalled_imports(&self) -> Option<HealthFinding> {

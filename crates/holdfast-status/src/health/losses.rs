@@ -8,8 +8,8 @@ use holdfast_objects::lost_objects::lost_count;
 use holdfast_objects::server::NodeControl;
 
 use super::{ClusterHealth, FindingKind, HealthFinding};
-use crate::status::layout_change::member_names;
-use crate::status::wording::{bytes_text, copies_text, counted};
+use crate::layout_change::member_names;
+use crate::wording::{bytes_text, copies_text, counted};
 
 /// Brings the conditions of this member up to date, before it reports them.
 pub(crate) fn raise_losses(backend: &Backend, node: &dyn NodeControl) {

@@ -3,7 +3,7 @@
 use holdfast_objects::encryption::key_report::MasterKeyState;
 
 use super::{ClusterHealth, FindingKind, HealthFinding};
-use crate::status::wording::join_names;
+use crate::wording::join_names;
 
 impl ClusterHealth<'_> {
     pub(super) fn master_key_findings(&self) -> Vec<HealthFinding> {

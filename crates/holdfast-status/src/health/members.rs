@@ -11,10 +11,8 @@ use holdfast_objects::server::MemberStatus;
 use super::finding::RECOVER;
 use super::report::RegisterReport;
 use super::{ClusterHealth, FindingKind, HealthFinding, IdleDiskHealth};
-use crate::status::layout_change::member_names;
-use crate::status::wording::{
-    bytes_text, counted, dead_bytes_text, duration_text, join_names, progress_text, why_name,
-};
+use crate::layout_change::member_names;
+use crate::wording::{bytes_text, counted, dead_bytes_text, duration_text, join_names, progress_text, why_name};
 
 /// The grace period for a member's first report. Its front ends, which send reports, start some seconds
 /// after it is up.

@@ -7,7 +7,7 @@ use holdfast_objects::server::MemberStatus;
 use holdfast_store::DiskBytes;
 
 use super::{ClusterHealth, FindingKind, HealthFinding};
-use crate::status::wording::join_names;
+use crate::wording::join_names;
 
 const MAKE_ROOM: &str = "enlarge the device, restart with a larger one as --metadata, or delete small objects. \
                          `holdfast server --check` names the directories on it that no disk uses";

@@ -59,13 +59,13 @@ use super::layout_change::NamedBucket;
 use super::wording::join_names;
 
 pub(crate) use backups::backup_text;
-pub(crate) use copies::all_nodes_needed;
 pub(crate) use diagnosis::HealthDiagnosis;
-pub(crate) use finding::{FindingKind, HealthFinding, HealthLevel};
+pub(crate) use finding::HealthFinding;
+pub use finding::{FindingKind, HealthLevel};
 pub(crate) use garbage::{raise_garbage_backlog, raise_refused_deletions};
 pub(crate) use idle_disks::{IdleDiskHealth, ReportedDisk};
 pub(crate) use losses::raise_losses;
-pub(crate) use recovery::RecoveryPlan;
+pub use recovery::RecoveryPlan;
 pub(crate) use report::{MemberReport, MoveReport, PATH_BYTES_MAX, PieceReport, VERSION};
 pub(crate) use stalled_disk::raise_stalled_disk;
 
@@ -87,42 +87,42 @@ pub(crate) struct ClusterHealth<'a> {
 }
 
 /// The health summary.
-pub(crate) struct HealthSummary {
+pub struct HealthSummary {
     /// The most severe finding comes first.
-    pub(crate) findings: Vec<HealthFinding>,
+    pub findings: Vec<HealthFinding>,
     /// `None` if nothing needs action.
-    pub(crate) diagnosis: Option<HealthDiagnosis>,
+    pub diagnosis: Option<HealthDiagnosis>,
     /// One short line above the findings.
-    pub(crate) headline: String,
+    pub headline: String,
     /// The texts of all findings in one string, for programs that read the field of that name.
-    pub(crate) sentence: String,
+    pub sentence: String,
     /// `None` at a gateway.
-    pub(crate) protection: Option<Protection>,
-    pub(crate) losses: Losses,
-    pub(crate) members: BTreeMap<NodeId, MemberHealth>,
+    pub protection: Option<Protection>,
+    pub losses: Losses,
+    pub members: BTreeMap<NodeId, MemberHealth>,
     pub(crate) idle_disks: Vec<IdleDiskHealth>,
-    pub(crate) members_are_disks: bool,
-    pub(crate) change: ChangeProgress,
+    pub members_are_disks: bool,
+    pub change: ChangeProgress,
 }
 
 /// What the health summary knows of one member, such as its version and its disk space.
 #[derive(Default)]
-pub(crate) struct MemberHealth {
-    pub(crate) host: String,
-    pub(crate) path: Option<String>,
-    pub(crate) drive: Option<Drive>,
+pub struct MemberHealth {
+    pub host: String,
+    pub path: Option<String>,
+    pub drive: Option<Drive>,
     pub(crate) is_up: bool,
     pub(crate) is_stalled: bool,
-    pub(crate) version: Option<String>,
-    pub(crate) disk: Option<DiskBytes>,
-    pub(crate) metadata: Option<DiskBytes>,
-    pub(crate) file_system: Option<u32>,
+    pub version: Option<String>,
+    pub disk: Option<DiskBytes>,
+    pub metadata: Option<DiskBytes>,
+    pub file_system: Option<u32>,
     pub(crate) is_full: bool,
     pub(crate) dead_bytes: u64,
     pub(crate) refill: Option<RefillProgress>,
-    pub(crate) role: Option<MemberRole>,
+    pub role: Option<MemberRole>,
     pub(crate) stored_bytes: Option<u64>,
-    pub(crate) moves: Option<MoveReport>,
+    pub moves: Option<MoveReport>,
 }
 
 /// What the headline says of the nodes.
@@ -189,12 +189,12 @@ impl HealthSummary {
             || (kind == FindingKind::NodeDown && failed.any(is_down))
     }
 
-    pub(crate) fn level(&self) -> HealthLevel {
+    pub fn level(&self) -> HealthLevel {
         let levels = self.findings.iter().map(|finding| finding.kind.level());
         levels.max().unwrap_or(HealthLevel::Good)
     }
 
-    pub(crate) fn verdict(&self) -> HealthVerdict {
+    pub fn verdict(&self) -> HealthVerdict {
         let verdicts = self.findings.iter().map(|finding| finding.kind.verdict());
         verdicts.max().unwrap_or(HealthVerdict::Ok)
     }

@@ -14,8 +14,8 @@ use holdfast_objects::server::MemberStatus;
 
 use super::finding::RECOVER;
 use super::{ClusterHealth, FindingKind, HealthFinding, MoveReport};
-use crate::status::layout_change::{largest_n, member_names};
-use crate::status::wording::{bytes_text, copies_text, duration_text, join_names, progress_text};
+use crate::layout_change::{largest_n, member_names};
+use crate::wording::{bytes_text, copies_text, duration_text, join_names, progress_text};
 
 /// A move counts as stuck after this long without progress. It is generous, because a member moves nothing
 /// while it counts the chunks of its disk, which takes minutes.

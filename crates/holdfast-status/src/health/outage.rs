@@ -4,8 +4,8 @@ use holdfast_objects::server::MemberStatus;
 
 use super::idle_disks::{after_colon, predicates};
 use super::{ClusterHealth, IdleDiskHealth};
-use crate::http::IdleCause;
-use crate::status::wording::join_names;
+use crate::host_disks::IdleCause;
+use crate::wording::join_names;
 
 /// With more dead disks than this, the status names only their paths. `--details` still lists the drives.
 const DRIVES_NAMED_MAX: usize = 3;

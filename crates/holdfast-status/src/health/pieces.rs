@@ -9,8 +9,8 @@ use holdfast_core::types::member::facts::{Hinted, PieceFacts};
 use holdfast_objects::server::MemberStatus;
 
 use super::{ClusterHealth, FindingKind, HealthFinding, PieceReport};
-use crate::status::layout_change::bucket_codes;
-use crate::status::wording::{counted, duration_text, join_names};
+use crate::layout_change::bucket_codes;
+use crate::wording::{counted, duration_text, join_names};
 
 /// A holder of strays retries about once a minute, so they are stuck if none has gone for this long.
 const STAY_AFTER_S: u64 = 600;

@@ -4,7 +4,7 @@ use holdfast_client::types::protection::Protection;
 use holdfast_core::layout::Losses;
 
 use super::{ClusterHealth, MemberReport};
-use crate::status::layout_change::protection;
+use crate::layout_change::protection;
 
 impl ClusterHealth<'_> {
     pub(super) fn losses(&self) -> Losses {

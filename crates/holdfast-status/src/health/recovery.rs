@@ -18,16 +18,16 @@ use holdfast_objects::server::MemberStatus;
 use super::outage::Outage;
 use super::report::RegisterReport;
 use super::{ClusterHealth, FindingKind, IdleDiskHealth, backup_text};
-use crate::http::IdleCause;
-use crate::status::layout_change::{member_names, stamp_text};
-use crate::status::wording::sentence;
+use crate::host_disks::IdleCause;
+use crate::layout_change::{member_names, stamp_text};
+use crate::wording::sentence;
 
 /// Members need some seconds after a start or a death to agree that exactly half of the disks are left (rule T5).
 /// Until then the status must not advise giving up.
 const HALF_KNOWN_WITHIN_MS: u64 = 15_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum RecoveryStep {
+pub enum RecoveryStep {
     /// Spares take the places of dead members.
     Replace,
     /// The remaining members share the places of dead ones.
@@ -43,7 +43,7 @@ pub(crate) enum RecoveryStep {
 }
 
 impl RecoveryStep {
-    pub(crate) const fn name(self) -> &'static str {
+    pub const fn name(self) -> &'static str {
         match self {
             Self::Replace => "replace",
             Self::Remove => "remove",
@@ -54,20 +54,20 @@ impl RecoveryStep {
         }
     }
 
-    pub(crate) const fn gives_up(self) -> bool {
+    pub const fn gives_up(self) -> bool {
         matches!(self, Self::GiveUp | Self::EndRefill)
     }
 }
 
 #[derive(Debug)]
-pub(crate) struct RecoveryPlan {
+pub struct RecoveryPlan {
     /// Equal on all nodes that propose the same step for the same members and layout.
-    pub(crate) id: String,
-    pub(crate) step: RecoveryStep,
-    pub(crate) summary: String,
-    pub(crate) risks: Vec<String>,
+    pub id: String,
+    pub step: RecoveryStep,
+    pub summary: String,
+    pub risks: Vec<String>,
     /// `None` for [`RecoveryStep::EndRefill`], which changes no layout.
-    pub(crate) change: Option<ChangeRequest>,
+    pub change: Option<ChangeRequest>,
 }
 
 /// What the operator should do, and the step that the cluster can take now, if any.

@@ -9,8 +9,8 @@ use holdfast_client::types::cluster::RefillProgress;
 use holdfast_objects::server::MemberStatus;
 
 use super::{ClusterHealth, FindingKind, HealthFinding};
-use crate::status::shares::StorageForm;
-use crate::status::wording::progress_text;
+use crate::layout_change::shares::StorageForm;
+use crate::wording::progress_text;
 
 impl ClusterHealth<'_> {
     pub(super) fn refill_finding(&self, member: &MemberStatus) -> Option<HealthFinding> {

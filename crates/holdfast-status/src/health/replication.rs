@@ -2,7 +2,7 @@
 //! condition.
 
 use super::{ClusterHealth, FindingKind, HealthFinding};
-use crate::status::wording::counted;
+use crate::wording::counted;
 
 impl ClusterHealth<'_> {
     pub(super) fn lagging_replications(&self) -> Option<HealthFinding> {

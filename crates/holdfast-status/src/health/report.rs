@@ -9,7 +9,7 @@ use holdfast_objects::encryption::key_report::MasterKeyReport;
 use holdfast_objects::server::conditions::RaisedCondition;
 use serde::{Deserialize, Serialize};
 
-use crate::status::wording::bounded_text;
+use crate::wording::bounded_text;
 
 /// The version of this program.
 pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");
@@ -136,13 +136,13 @@ impl From<RegisterDamage> for RegisterReport {
 /// A member's progress in moving its data for a layout.
 #[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct MoveReport {
+pub struct MoveReport {
     /// Era and epoch of that layout.
-    pub(crate) stamp: (u32, u64),
-    pub(crate) is_done: bool,
+    pub stamp: (u32, u64),
+    pub is_done: bool,
     /// Bytes to send. In a joint layout without such bytes: partitions to copy, counted for each source.
     pub(crate) left: u64,
-    pub(crate) left_bytes: u64,
+    pub left_bytes: u64,
     pub(crate) total: u64,
     pub(crate) left_s: Option<u64>,
     /// For how long it has moved nothing.

@@ -8,7 +8,7 @@ use holdfast_objects::server::MemberStatus;
 
 use super::finding::RECOVER;
 use super::{ClusterHealth, FindingKind, HealthFinding};
-use crate::status::layout_change::member_names;
+use crate::layout_change::member_names;
 
 impl ClusterHealth<'_> {
     pub(super) fn spare_findings(&self) -> Vec<HealthFinding> {

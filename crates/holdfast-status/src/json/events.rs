@@ -9,25 +9,25 @@ use holdfast_objects::backend::Backend;
 use holdfast_objects::server::EventNotice;
 use serde_json::Value;
 
-use super::view_json::state_name;
-use super::wording::why_name;
+use crate::json::view::state_name;
 use crate::json::{NodeNames, time};
+use crate::wording::why_name;
 
 /// Formats events for clients. Creating one looks up the names of all members, so reuse it.
-pub(crate) struct EventFormatter {
+pub struct EventFormatter {
     names: NodeNames,
     node: NodeJson,
 }
 
 impl EventFormatter {
-    pub(crate) fn of(backend: &Backend) -> Self {
+    pub fn of(backend: &Backend) -> Self {
         let names = NodeNames::of(backend);
         let node = names.node(backend.server.view().node);
         Self { names, node }
     }
 
     /// Formats an [`Event`], with sorted field names.
-    pub(crate) fn event_json(&self, backend: &Backend, notice: &EventNotice) -> Value {
+    pub fn event_json(&self, backend: &Backend, notice: &EventNotice) -> Value {
         let event = shape(notice, backend, &self.names, &self.node);
         serde_json::to_value(event).unwrap_or_default()
     }

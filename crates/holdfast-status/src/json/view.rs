@@ -21,15 +21,15 @@ use serde::Serialize;
 use serde_json::Value;
 use utoipa::ToSchema;
 
-use super::health::{HealthFinding, HealthSummary, IdleDiskHealth, MemberHealth, backup_text};
-use super::layout_change::{protection_text, role_name};
-use super::watch::NodeStats;
-use super::wording::why_name;
+use crate::health::{HealthFinding, HealthSummary, IdleDiskHealth, MemberHealth, backup_text};
 use crate::json::{NodeNames, time};
+use crate::layout_change::{protection_text, role_name};
+use crate::stats::NodeStats;
+use crate::wording::why_name;
 
 /// The cluster as seen by the node asked, with recent statistics of all members
 #[derive(Serialize, ToSchema)]
-pub(crate) struct View {
+pub struct View {
     #[serde(flatten)]
     cluster: ClusterStatus,
     /// Statistics by member id
@@ -40,7 +40,7 @@ pub(crate) struct View {
 /// The cluster as seen by the node asked
 #[derive(Serialize, ToSchema)]
 #[schema(as = Cluster)]
-pub(crate) struct ClusterStatus {
+pub struct ClusterStatus {
     // A new field in the client's released type would break programs that construct it.
     #[serde(flatten)]
     state: ClusterJson,
@@ -50,7 +50,7 @@ pub(crate) struct ClusterStatus {
     protection: Option<Protection>,
 }
 
-pub(crate) fn cluster_status(backend: &Backend, view: &ClusterView, health: &HealthSummary) -> ClusterStatus {
+pub fn cluster_status(backend: &Backend, view: &ClusterView, health: &HealthSummary) -> ClusterStatus {
     let drives = (health.members.iter()).filter_map(|(id, member)| Some((id.to_string(), member.drive.clone()?)));
     let mut guidance = ClusterGuidance::default();
     guidance.diagnosis = diagnosis_json(health);
@@ -66,7 +66,7 @@ pub(crate) fn cluster_status(backend: &Backend, view: &ClusterView, health: &Hea
     }
 }
 
-pub(crate) fn diagnosis_json(health: &HealthSummary) -> Option<Diagnosis> {
+pub fn diagnosis_json(health: &HealthSummary) -> Option<Diagnosis> {
     let (found, mut json) = (health.diagnosis.as_ref()?, Diagnosis::default());
     (json.kind, json.level) = (found.kind.name().into(), health.level().name().into());
     (json.problem, json.risk, json.action) = (found.problem.clone(), found.risk.clone(), found.action.clone());
@@ -138,7 +138,7 @@ fn known_backups(backend: &Backend) -> KnownBackups {
 }
 
 /// The last backup and the last whole one.
-pub(crate) fn backup_reports(history: &BackupHistory) -> [Option<BackupReport>; 2] {
+pub fn backup_reports(history: &BackupHistory) -> [Option<BackupReport>; 2] {
     [&history.last, &history.last_whole].map(|backup| {
         backup.as_ref().map(|backup| BackupReport {
             archive: backup.archive.clone(),
@@ -269,7 +269,7 @@ fn facts(facts: &NodeFacts, disk: Option<DiskBytes>) -> Facts {
 mod tests {
     use holdfast_client::types::words::{finding_kinds, levels, one_of};
 
-    use crate::status::health::{FindingKind, HealthLevel};
+    use crate::health::{FindingKind, HealthLevel};
 
     #[test]
     fn the_openapi_document_lists_every_kind_and_level_of_finding() {

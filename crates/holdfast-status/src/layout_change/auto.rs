@@ -5,7 +5,7 @@ use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::erasure::Code;
 
 use super::codes::code_text;
-use crate::status::wording::bytes_text;
+use crate::wording::bytes_text;
 
 /// Unusable space is named if it exceeds this fraction of the capacity. Disks of one nominal size differ by less.
 const UNUSABLE_DIVISOR: u64 = 10;
@@ -22,7 +22,7 @@ pub(super) fn auto_code(layout: &Layout, bucket: Option<BucketSettings>) -> Opti
 
 /// Why `auto` would protect the cluster better than its default code does, once the layout is settled and converted.
 /// A cluster with copies gets no advice, and neither does an N that an operator has chosen.
-pub(crate) fn auto_advice(layout: &Layout) -> Option<String> {
+pub fn auto_advice(layout: &Layout) -> Option<String> {
     let code = layout.default_code()?;
     let first = layout.serving().next()?;
     if layout.serving().any(|member| member.host != first.host) {

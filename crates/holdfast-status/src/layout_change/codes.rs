@@ -8,8 +8,8 @@ use holdfast_core::types::erasure::Code;
 use super::NamedBucket;
 use super::auto::auto_code;
 use super::refusal::no_such_bucket;
-use crate::problem::{ApiResult, Problem};
-use crate::status::wording::{bounded_text, copies_text};
+use crate::layout_change::{ChangeRefusal, ChangeResult};
+use crate::wording::{bounded_text, copies_text};
 
 /// An error quotes at most this much of what was typed.
 const QUOTED_BYTES_MAX: usize = 40;
@@ -24,7 +24,7 @@ pub(super) enum WantedCode {
 impl WantedCode {
     /// Also takes the separators of other stores, and the space that a form makes of a plus sign. The preview
     /// shows how the text was understood.
-    pub(super) fn parse(text: &str) -> ApiResult<Self> {
+    pub(super) fn parse(text: &str) -> ChangeResult<Self> {
         let (word, quoted) = (text.trim().to_ascii_lowercase(), bounded_text(text, QUOTED_BYTES_MAX));
         match word.as_str() {
             "auto" => return Ok(Self::Auto),
@@ -40,14 +40,14 @@ impl WantedCode {
             } else {
                 "is no erasure code"
             };
-            return Err(Problem::bad_request(
+            return Err(ChangeRefusal::bad_request(
                 format!("`{quoted}` {what}"),
                 "write the numbers of data and parity fragments, such as 4+2; or `auto`; or `off` for copies",
             ));
         };
         let code = u8::try_from(k).ok().zip(u8::try_from(m).ok());
         let code = code.and_then(|(k, m)| Code::new(k, m)).ok_or_else(|| {
-            Problem::bad_request(
+            ChangeRefusal::bad_request(
                 format!(
                     "a code has {} to {} data fragments and 1 to {} parity fragments, not {k}+{m}",
                     Code::K_MIN,
@@ -71,7 +71,7 @@ pub(super) fn code_edits(
     request: &ChangeRequest,
     layout: &Layout,
     buckets: &[NamedBucket<'_>],
-) -> ApiResult<Vec<LayoutEdit>> {
+) -> ChangeResult<Vec<LayoutEdit>> {
     let auto = |bucket| auto_code(layout, bucket);
     let mut edits = Vec::new();
     // The change of N and the conversion queued after it came from one command, so they are cancelled together.
@@ -89,7 +89,7 @@ pub(super) fn code_edits(
         let choice = match wanted {
             WantedCode::Auto => auto(None).into(),
             WantedCode::Exactly(CodeChoice::Default) => {
-                return Err(Problem::bad_request(
+                return Err(ChangeRefusal::bad_request(
                     "only a bucket can follow the default",
                     "give the cluster a code such as 4+2, `auto`, or `off`",
                 ));
@@ -147,14 +147,14 @@ pub(super) const fn is_about_codes(edit: &LayoutEdit) -> bool {
 }
 
 /// The code from which a bucket converts. If it does not convert, that is its present code.
-pub(crate) fn former_code(layout: &Layout, row: BucketSettings) -> Option<Code> {
+pub fn former_code(layout: &Layout, row: BucketSettings) -> Option<Code> {
     let target = layout.target_code(row.copies());
     let mut codes = layout.codes_of(row.copies()).into_iter();
     codes.find(|code| *code != target).unwrap_or(target)
 }
 
 /// The name of a code in the REST API, such as `4+2`, or `off` for copies.
-pub(crate) fn code_name(code: Option<Code>) -> String {
+pub fn code_name(code: Option<Code>) -> String {
     code.map_or_else(|| "off".to_owned(), |code| code.to_string())
 }
 

@@ -20,8 +20,8 @@ use super::failure_sentence::failure_sentence;
 use super::preview::PlannedChange;
 use super::refusal::{member_noun, members_text};
 use super::{NamedBucket, throttled_unit};
-use crate::status::shares::{MemberShares, StorageForm, add_shares, coded_bytes_min};
-use crate::status::wording::{bytes_text, counted, duration_text};
+use crate::layout_change::shares::{MemberShares, StorageForm, add_shares, coded_bytes_min};
+use crate::wording::{bytes_text, counted, duration_text};
 
 /// The summary has a sentence for so many buckets. The field `buckets` has all.
 const NAMED_MAX: usize = 10;
@@ -243,7 +243,7 @@ impl PlannedChange<'_> {
     /// The most that one step converts, as a part of the whole. Its old pieces stay until the new ones exist (rule E9).
     fn step_share(&self, loads: &MemberLoads) -> f64 {
         let count_of = |node: &NodeId| {
-            let stored = self.members.get(node).and_then(|health| health.stored_bytes);
+            let stored = self.members.get(node).and_then(|space| space.stored_bytes);
             self.next.step_partitions_count(*node, stored.unwrap_or(0))
         };
         let largest = loads.stored[0].keys().map(count_of).max().unwrap_or(0);
@@ -262,7 +262,7 @@ impl PlannedChange<'_> {
                 continue;
             };
             member.receives_bytes += extra;
-            if let Some(disk) = self.members.get(node).and_then(|health| health.disk) {
+            if let Some(disk) = self.members.get(node).and_then(|space| space.disk) {
                 let used = disk.used + member.receives_bytes;
                 let disk = DiskBytes { used, ..disk };
                 (member.free_bytes, member.fits) = (Some(disk.free()), extra == 0 || !disk.has_only_reserve());

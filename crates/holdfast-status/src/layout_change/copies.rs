@@ -9,9 +9,8 @@ use holdfast_core::types::bucket::BucketSettings;
 use super::PlannedChange;
 use super::failure_sentence::tolerance_text;
 use super::tolerance::tolerances;
-use crate::problem::{ApiResult, Problem};
-use crate::status::health::all_nodes_needed;
-use crate::status::wording::{bytes_text, copies_text, join_names};
+use crate::layout_change::{ChangeRefusal, ChangeResult};
+use crate::wording::{bytes_text, copies_text, join_names};
 
 /// The settings of a bucket before a joint layout, and after it. The bucket's registry row is updated only
 /// later.
@@ -19,10 +18,33 @@ pub(crate) fn settings_in(layout: &Layout, row: BucketSettings) -> [BucketSettin
     layout.effective_settings(row)
 }
 
+/// A warning if a bucket with these settings stops when any one node is down.
+pub fn all_nodes_needed(settings: BucketSettings, members: usize) -> Option<String> {
+    let [r, w] = [settings.r, settings.w].map(|count| usize::from(count).min(members));
+    all_members_needed(r, w, members, "nodes", false)
+}
+
+/// Like [`all_nodes_needed`], for quorums that do not exceed the number of members.
+pub(crate) fn all_members_needed(
+    r: usize,
+    w: usize,
+    members: usize,
+    noun: &str,
+    is_one_machine: bool,
+) -> Option<String> {
+    let what = match (r == members && !(is_one_machine && members == 2), w == members) {
+        (true, true) => "Requests",
+        (true, false) => "Reads",
+        (false, true) => "Writes",
+        (false, false) => return None,
+    };
+    (members > 1).then(|| format!("{what} fail unless all {members} {noun} are up."))
+}
+
 /// The edit for `cluster copies --default`. Asking for the present N again changes nothing.
-pub(super) fn default_copies_edit(to: u8) -> ApiResult<LayoutEdit> {
+pub(super) fn default_copies_edit(to: u8) -> ChangeResult<LayoutEdit> {
     if ![N_DEFAULT, N_RAISED, N_RAISED_MAX].contains(&to) {
-        return Err(Problem::bad_request(
+        return Err(ChangeRefusal::bad_request(
             format!("the default is {N_DEFAULT} or {N_RAISED} copies, or {N_RAISED_MAX} to survive three lost disks"),
             "give other numbers to single buckets, with `holdfast cluster copies BUCKET N`",
         ));

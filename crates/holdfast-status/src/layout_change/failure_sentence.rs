@@ -11,7 +11,7 @@ use holdfast_core::types::ids::NodeId;
 use super::refusal::{member_noun, members_text};
 use super::tolerance::group_sizes;
 use super::{NamedBucket, member_names};
-use crate::status::wording::{counted, join_names};
+use crate::wording::{counted, join_names};
 
 /// The budget as the status shows it.
 pub(crate) fn protection(
@@ -87,7 +87,7 @@ pub(super) fn failure_sentence(layout: &Layout, buckets: &[NamedBucket<'_>], up:
 }
 
 /// What stopping some members would break. `None`: the budget covers them, together with those that are `away`.
-pub(crate) fn stop_warning(
+pub fn stop_warning(
     layout: &Layout,
     facts: &CodeFacts,
     away: &BTreeSet<NodeId>,
@@ -245,7 +245,7 @@ mod tests {
     use holdfast_core::types::ids::BucketId;
 
     use super::*;
-    use crate::status::layout_change::tests::layout_of_disks;
+    use crate::layout_change::tests::layout_of_disks;
 
     fn sentence(layout: &Layout, buckets: &[NamedBucket<'_>], down_count: usize) -> String {
         let up = layout.members().iter().skip(down_count).map(|member| member.id);

@@ -6,28 +6,28 @@ use holdfast_core::layout::{Layout, Member};
 use holdfast_core::types::ids::NodeId;
 
 use super::refusal::no_such_member;
-use crate::problem::{ApiResult, Problem};
-use crate::status::wording::{counted, join_names};
+use crate::layout_change::{ChangeRefusal, ChangeResult};
+use crate::wording::{counted, join_names};
 
 /// Names a host also where a member has the host's name.
 const HOST_PREFIX: &str = "host:";
 
 /// What a name in a request means.
-pub(crate) enum NamedMembers<'a> {
+pub enum NamedMembers<'a> {
     One(&'a Member),
     /// All members of a host, by name. There is at least one.
     Host(Vec<&'a Member>),
 }
 
 /// A member's name or id wins. `host:NAME` is a host, and so is a bare name where members are disks.
-pub(crate) fn members_named<'a>(layout: &'a Layout, name: &str) -> ApiResult<NamedMembers<'a>> {
+pub fn members_named<'a>(layout: &'a Layout, name: &str) -> ChangeResult<NamedMembers<'a>> {
     let members = || layout.members().iter();
     let mut found = members().filter(|member| member.name == name || member.id.to_string() == name);
     match (found.next(), found.next()) {
         (Some(member), None) => return Ok(NamedMembers::One(member)),
         (None, _) => {}
         _ => {
-            return Err(Problem::bad_request(
+            return Err(ChangeRefusal::bad_request(
                 format!("several members are called {name}"),
                 "use the id from `holdfast cluster members`",
             ));
@@ -49,9 +49,9 @@ pub(crate) fn members_named<'a>(layout: &'a Layout, name: &str) -> ApiResult<Nam
 
 /// A node that has added disks often has the name of its host. Once it has left, a repeated command with that name
 /// must not take the whole machine out.
-pub(super) fn refuse_bare_host(layout: &Layout, name: &str) -> ApiResult<()> {
+pub(super) fn refuse_bare_host(layout: &Layout, name: &str) -> ChangeResult<()> {
     match members_named(layout, name)? {
-        NamedMembers::Host(_) if !name.starts_with(HOST_PREFIX) => Err(Problem::bad_request(
+        NamedMembers::Host(_) if !name.starts_with(HOST_PREFIX) => Err(ChangeRefusal::bad_request(
             format!("{name} is a host, and no member has that name"),
             "to take all its disks out of the cluster, write host:NAME",
         )),
@@ -61,7 +61,7 @@ pub(super) fn refuse_bare_host(layout: &Layout, name: &str) -> ApiResult<()> {
 
 /// A node that has added disks keeps its name, which is often also that of its host. So an operator who means
 /// the machine may name only its first disk.
-pub(crate) fn one_disk_warning(layout: &Layout, member: &Member) -> Option<String> {
+pub fn one_disk_warning(layout: &Layout, member: &Member) -> Option<String> {
     let Member { name, host, .. } = member;
     let disks = layout.members().iter().filter(|other| other.host == *host).count();
     (layout.settings().members_are_disks && name == host && disks > 1).then(|| {

@@ -1,10 +1,11 @@
 //! A change of the layout as an operator sees it: the request, its preview, and why it is refused.
 //! `copies`, `tolerance` and `traffic` compute parts of the preview, and `failure_sentence` also serves the status.
 //! `codes` reads requests for erasure codes, `auto` chooses one, and `conversion` previews them.
-//! `hosts` resolves names. All functions here are pure. The core decides what is safe, and `health/moves.rs` reports
-//! the progress.
+//! `hosts` resolves names, and `shares` says how copies and fragments spread over the members. All functions here are
+//! pure. The core decides what is safe, and `health/moves.rs` reports the progress.
 
 mod auto;
+mod change_refusal;
 mod codes;
 mod conversion;
 mod copies;
@@ -14,6 +15,7 @@ mod preview;
 mod refusal;
 mod replacement;
 mod request;
+pub(crate) mod shares;
 mod take_over;
 #[cfg(test)]
 mod tests;
@@ -30,19 +32,27 @@ use holdfast_objects::hidden_buckets::USAGE_BUCKET;
 
 use super::wording::{bytes_text, duration_text};
 
-pub(crate) use auto::{auto_advice, unusable_space};
-pub(crate) use codes::{code_name, code_text, former_code};
-pub(crate) use copies::settings_in;
-pub(crate) use failure_sentence::{protection, protection_text, stop_warning};
-pub(crate) use hosts::{NamedMembers, member_names, members_named, one_disk_warning};
-pub(crate) use preview::{PlannedChange, require_room};
-pub(crate) use refusal::{explain_refusal, what_is_at_risk};
-pub(crate) use request::{pin_request, resolve_request};
+pub use auto::auto_advice;
+pub(crate) use auto::unusable_space;
+pub use change_refusal::{ChangeRefusal, ChangeResult};
+pub(crate) use codes::code_text;
+pub use codes::{code_name, former_code};
+pub use copies::all_nodes_needed;
+pub(crate) use copies::{all_members_needed, settings_in};
+pub use failure_sentence::stop_warning;
+pub(crate) use failure_sentence::{protection, protection_text};
+pub(crate) use hosts::member_names;
+pub use hosts::{NamedMembers, members_named, one_disk_warning};
+pub(crate) use preview::{MemberSpace, PlannedChange, require_room};
+pub use refusal::explain_refusal;
+pub(crate) use refusal::what_is_at_risk;
+pub use request::pin_request;
+pub(crate) use request::resolve_request;
 pub(crate) use take_over::check_take_over;
 pub(crate) use tolerance::bucket_codes;
 
 /// The name of a bucket, and the settings in its row.
-pub(crate) type NamedBucket<'a> = (&'a str, BucketSettings);
+pub type NamedBucket<'a> = (&'a str, BucketSettings);
 
 pub(crate) const MEMBER_ROLES: [MemberRole; 4] = [
     MemberRole::Serving,
@@ -51,7 +61,7 @@ pub(crate) const MEMBER_ROLES: [MemberRole; 4] = [
     MemberRole::Gone,
 ];
 
-pub(crate) const fn role_name(role: MemberRole) -> &'static str {
+pub const fn role_name(role: MemberRole) -> &'static str {
     match role {
         MemberRole::Serving => "serving",
         MemberRole::Spare => "spare",
@@ -60,11 +70,11 @@ pub(crate) const fn role_name(role: MemberRole) -> &'static str {
     }
 }
 
-pub(crate) fn stamp_text(stamp: LayoutStamp) -> String {
+pub fn stamp_text(stamp: LayoutStamp) -> String {
     format!("{}.{}", stamp.era, stamp.epoch)
 }
 
-pub(crate) fn settings_text(settings: LayoutSettings) -> String {
+pub fn settings_text(settings: LayoutSettings) -> String {
     let throttle = match settings.move_bytes_per_s {
         0 => "Data move without a limit.".to_owned(),
         rate if settings.is_throttle_per_member => {
@@ -92,7 +102,7 @@ const fn throttled_unit(settings: LayoutSettings) -> &'static str {
 }
 
 /// The usage history is left out. Nobody has asked for it, so its copies must cause no finding and no warning.
-pub(crate) fn named_buckets(registry: &Registry) -> Vec<NamedBucket<'_>> {
+pub fn named_buckets(registry: &Registry) -> Vec<NamedBucket<'_>> {
     registry
         .buckets()
         .filter(|bucket| bucket.name != USAGE_BUCKET)
@@ -102,7 +112,7 @@ pub(crate) fn named_buckets(registry: &Registry) -> Vec<NamedBucket<'_>> {
 
 /// The most copies of any bucket's chunks, before a joint layout and after it. Shares and bytes are counted for this
 /// N.
-pub(crate) fn largest_n(layout: &Layout, buckets: &[NamedBucket<'_>]) -> [u8; 2] {
+pub fn largest_n(layout: &Layout, buckets: &[NamedBucket<'_>]) -> [u8; 2] {
     let each = buckets
         .iter()
         .map(|(_, row)| layout.n_of(layout.chunk_copies(row.copies())));
@@ -111,7 +121,7 @@ pub(crate) fn largest_n(layout: &Layout, buckets: &[NamedBucket<'_>]) -> [u8; 2]
 }
 
 /// Counts the partitions of which each member is a home, before a joint layout and after it.
-pub(crate) fn partition_counts(layout: &Layout, [old_n, new_n]: [u8; 2]) -> BTreeMap<NodeId, [u64; 2]> {
+pub fn partition_counts(layout: &Layout, [old_n, new_n]: [u8; 2]) -> BTreeMap<NodeId, [u64; 2]> {
     let mut counts: BTreeMap<_, _> = layout.members().iter().map(|member| (member.id, [0_u64; 2])).collect();
     for partition in layout.partitions() {
         for home in layout.old_homes(partition, old_n) {

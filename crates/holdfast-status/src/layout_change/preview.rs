@@ -19,12 +19,18 @@ use super::tolerance::{bucket_codes, group_sizes, tolerances};
 use super::{
     NamedBucket, largest_n, member_names, one_disk_warning, partition_counts, role_name, settings_text, throttled_unit,
 };
-use crate::problem::{ApiResult, Problem};
-use crate::status::health::MemberHealth;
-use crate::status::wording::{bytes_text, copies_text, counted, duration_text, join_names};
+use crate::layout_change::{ChangeRefusal, ChangeResult};
+use crate::wording::{bytes_text, copies_text, counted, duration_text, join_names};
 
 /// A machine may need this long to restart.
 const RESTART_MS: u64 = 600_000;
+
+/// What a member has reported of its disk and of its store.
+pub(crate) struct MemberSpace {
+    pub(crate) disk: Option<DiskBytes>,
+    pub(crate) stored_bytes: Option<u64>,
+    pub(crate) is_refilling: bool,
+}
 
 /// Everything that a preview depends on.
 pub(crate) struct PlannedChange<'a> {
@@ -37,7 +43,7 @@ pub(crate) struct PlannedChange<'a> {
     pub(crate) quorums: &'a QuorumsInUse,
     pub(crate) code_facts: &'a CodeFacts,
     pub(crate) up: &'a BTreeSet<NodeId>,
-    pub(crate) members: &'a BTreeMap<NodeId, MemberHealth>,
+    pub(crate) members: &'a BTreeMap<NodeId, MemberSpace>,
     /// Whether an earlier change is still moving data.
     pub(crate) is_moving: bool,
 }
@@ -110,7 +116,7 @@ impl PlannedChange<'_> {
 
     fn member(&self, old: &Member, counts: [u64; 2], [sends_bytes, receives_bytes]: [u64; 2]) -> PreviewedMember {
         let (new, role) = (self.next.member(old.id).unwrap_or(old), self.next.role(old.id));
-        let disk = self.members.get(&old.id).and_then(|health| health.disk);
+        let disk = self.members.get(&old.id).and_then(|space| space.disk);
         let disk = disk.map(|disk| DiskBytes {
             used: disk.used + receives_bytes,
             ..disk
@@ -391,11 +397,11 @@ impl PlannedChange<'_> {
 }
 
 /// Settings can be changed even while a running change lacks room.
-pub(crate) fn require_room(preview: &ChangePreview) -> ApiResult<()> {
+pub(crate) fn require_room(preview: &ChangePreview) -> ChangeResult<()> {
     let converts = preview.erasure.as_ref().is_some_and(|erasure| erasure.extra_bytes > 0);
     match preview.members.iter().find(|member| !member.fits) {
         Some(full) if converts || !preview.buckets.is_empty() || preview.members.iter().any(|member| member.edited) => {
-            Err(Problem::new(
+            Err(ChangeRefusal::new(
                 StatusCode::CONFLICT,
                 "no_room",
                 format!(

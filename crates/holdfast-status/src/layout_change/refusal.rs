@@ -5,15 +5,15 @@ use std::collections::BTreeSet;
 use holdfast_core::layout::{CodeMisfit, Layout, LayoutChange, LayoutEdit, LayoutRefusal, MemberRole};
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{BucketId, NodeId, Partition};
+use holdfast_s3::encoding::time::iso_date;
 use http::StatusCode;
 
 use super::{NamedBucket, member_names};
-use crate::json::time;
-use crate::problem::Problem;
-use crate::status::wording::{copies_text, counted};
+use crate::layout_change::ChangeRefusal;
+use crate::wording::{copies_text, counted};
 
-pub(super) fn no_such_member(name: &str) -> Problem {
-    Problem::new(
+pub(super) fn no_such_member(name: &str) -> ChangeRefusal {
+    ChangeRefusal::new(
         StatusCode::NOT_FOUND,
         "no_such_member",
         format!("{name} is no member"),
@@ -21,19 +21,21 @@ pub(super) fn no_such_member(name: &str) -> Problem {
     )
 }
 
-pub(super) fn no_such_bucket(name: &str) -> Problem {
-    Problem {
-        what_to_do: "`holdfast ls` lists the buckets",
-        ..Problem::no_such_bucket(name)
-    }
+pub(super) fn no_such_bucket(name: &str) -> ChangeRefusal {
+    ChangeRefusal::new(
+        StatusCode::NOT_FOUND,
+        "no_such_bucket",
+        format!("the bucket {name} does not exist"),
+        "`holdfast ls` lists the buckets",
+    )
 }
 
 /// Long on purpose: it is a table with one row for each refusal.
-pub(crate) fn explain_refusal(refusal: &LayoutRefusal, layout: &Layout, buckets: &[NamedBucket<'_>]) -> Problem {
+pub fn explain_refusal(refusal: &LayoutRefusal, layout: &Layout, buckets: &[NamedBucket<'_>]) -> ChangeRefusal {
     let name = |node: &NodeId| member_names(layout, [*node]);
-    let conflict = |error, message: &str, advice| Problem::new(StatusCode::CONFLICT, error, message, advice);
+    let conflict = |error, message: &str, advice| ChangeRefusal::new(StatusCode::CONFLICT, error, message, advice);
     let unavailable =
-        |error, message: &str, advice| Problem::new(StatusCode::SERVICE_UNAVAILABLE, error, message, advice);
+        |error, message: &str, advice| ChangeRefusal::new(StatusCode::SERVICE_UNAVAILABLE, error, message, advice);
     let noun = member_noun(layout);
     match refusal {
         LayoutRefusal::Outdated => conflict(
@@ -165,7 +167,7 @@ pub(crate) fn what_is_at_risk(
         format!(
             "At risk are the writes of the last seconds before the failure, which was noticed at {}, and those \
              that a {} had missed while it was down, cut off or full. All other objects survive",
-            time(failed_ms),
+            iso_date(failed_ms),
             member_noun(layout)
         )
     })
@@ -189,8 +191,8 @@ pub(super) fn members_text(layout: &Layout, count: usize) -> String {
     }
 }
 
-fn too_few_members(layout: &Layout, code: Code, serving: usize) -> Problem {
-    Problem::new(
+fn too_few_members(layout: &Layout, code: Code, serving: usize) -> ChangeRefusal {
+    ChangeRefusal::new(
         StatusCode::CONFLICT,
         "too_few_members",
         format!(
@@ -205,9 +207,9 @@ fn too_few_members(layout: &Layout, code: Code, serving: usize) -> Problem {
     )
 }
 
-fn drain_below_code(layout: &Layout, buckets: &[NamedBucket<'_>], code: Code, left: usize) -> Problem {
+fn drain_below_code(layout: &Layout, buckets: &[NamedBucket<'_>], code: Code, left: usize) -> ChangeRefusal {
     let has_code = |(_, row): &NamedBucket<'_>| layout.codes_of(row.copies()).contains(&Some(code));
-    Problem::new(
+    ChangeRefusal::new(
         StatusCode::CONFLICT,
         "too_few_members",
         format!(
@@ -225,7 +227,7 @@ fn drain_below_code(layout: &Layout, buckets: &[NamedBucket<'_>], code: Code, le
 }
 
 /// `bucket` is `None` for the cluster's default.
-fn code_misfit(buckets: &[NamedBucket<'_>], bucket: Option<BucketId>, code: Code, cause: &CodeMisfit) -> Problem {
+fn code_misfit(buckets: &[NamedBucket<'_>], bucket: Option<BucketId>, code: Code, cause: &CodeMisfit) -> ChangeRefusal {
     let subject = match buckets.iter().find(|(_, row)| Some(row.id) == bucket) {
         Some((name, _)) => format!("the bucket {name}"),
         None if bucket.is_some() => "a bucket".to_owned(),
@@ -261,7 +263,7 @@ fn code_misfit(buckets: &[NamedBucket<'_>], bucket: Option<BucketId>, code: Code
             "give that bucket a code such as 4+2, or `off`: `holdfast bucket set BUCKET --erasure CODE`",
         ),
     };
-    Problem::new(
+    ChangeRefusal::new(
         StatusCode::CONFLICT,
         "code_misfit",
         format!("the code {code} does not fit {subject}: {why}"),
@@ -269,7 +271,7 @@ fn code_misfit(buckets: &[NamedBucket<'_>], bucket: Option<BucketId>, code: Code
     )
 }
 
-fn wrong_role(name: &str, role: MemberRole) -> Problem {
+fn wrong_role(name: &str, role: MemberRole) -> ChangeRefusal {
     let (state, advice) = match role {
         MemberRole::Serving => (
             "is serving already",
@@ -288,5 +290,5 @@ fn wrong_role(name: &str, role: MemberRole) -> Problem {
             "keep it with `holdfast cluster cancel`, or let it join again with an empty directory",
         ),
     };
-    Problem::new(StatusCode::CONFLICT, "wrong_role", format!("{name} {state}"), advice)
+    ChangeRefusal::new(StatusCode::CONFLICT, "wrong_role", format!("{name} {state}"), advice)
 }

@@ -9,10 +9,14 @@ use http::StatusCode;
 
 use super::hosts::refuse_bare_host;
 use super::{NamedMembers, members_named};
-use crate::problem::{ApiResult, Problem};
+use crate::layout_change::{ChangeRefusal, ChangeResult};
 
 /// Members for which no spare is left are removed if they are down, and drained otherwise.
-pub(super) fn pair_replacements(request: &mut ChangeRequest, layout: &Layout, up: &BTreeSet<NodeId>) -> ApiResult<()> {
+pub(super) fn pair_replacements(
+    request: &mut ChangeRequest,
+    layout: &Layout,
+    up: &BTreeSet<NodeId>,
+) -> ChangeResult<()> {
     let mut taken = BTreeSet::new();
     for asked in std::mem::take(&mut request.replace) {
         refuse_bare_host(layout, &asked.old)?;
@@ -77,16 +81,16 @@ fn name_in_request(layout: &Layout, node: NodeId) -> String {
     member.map_or_else(|| node.to_string(), |member| member.name.clone())
 }
 
-fn no_spare(old: &str, is_serving: bool) -> Problem {
+fn no_spare(old: &str, is_serving: bool) -> ChangeRefusal {
     if !is_serving {
-        return Problem::new(
+        return ChangeRefusal::new(
             StatusCode::CONFLICT,
             "wrong_role",
             format!("{old} is not serving, so it has no place that a spare could take"),
             "`holdfast cluster layout` shows the roles, and `--wait` follows a running change",
         );
     }
-    Problem::new(
+    ChangeRefusal::new(
         StatusCode::CONFLICT,
         "no_spare",
         format!("no spare is up that could replace {old}"),

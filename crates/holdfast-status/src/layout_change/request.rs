@@ -18,8 +18,8 @@ use super::refusal::{explain_refusal, no_such_bucket};
 use super::replacement::pair_replacements;
 use super::take_over::is_take_over;
 use super::{NamedBucket, NamedMembers, member_names, members_named, stamp_text};
-use crate::problem::{ApiResult, Problem};
-use crate::status::wording::copies_text;
+use crate::layout_change::{ChangeRefusal, ChangeResult};
+use crate::wording::copies_text;
 
 /// 8 PiB. JSON cannot carry larger numbers exactly.
 const CAPACITY_BYTES_MAX: u64 = 1 << 53;
@@ -30,7 +30,7 @@ const REPLACE_AFTER_S_MAX: u32 = 365 * 86_400;
 
 /// Records in the request what its preview assumes: the layout, and which replaced members are down. So
 /// applying it never removes a member that the preview showed as being drained.
-pub(crate) fn pin_request(request: &mut ChangeRequest, layout: &Layout, up: &BTreeSet<NodeId>) -> ApiResult<()> {
+pub fn pin_request(request: &mut ChangeRequest, layout: &Layout, up: &BTreeSet<NodeId>) -> ChangeResult<()> {
     request.based_on.get_or_insert_with(|| stamp_text(layout.stamp()));
     pair_replacements(request, layout, up)?;
     for MemberReplacement { old, .. } in &request.replace {
@@ -48,9 +48,9 @@ pub(crate) fn resolve_request(
     buckets: &[NamedBucket<'_>],
     up: &BTreeSet<NodeId>,
     random: u16,
-) -> ApiResult<LayoutChange> {
+) -> ChangeResult<LayoutChange> {
     let based_on = request.based_on.as_ref().ok_or_else(|| {
-        Problem::bad_request(
+        ChangeRefusal::bad_request(
             "based_on is missing",
             "POST the change to /v1/layout/preview, and apply the `change` of the answer",
         )
@@ -59,13 +59,13 @@ pub(crate) fn resolve_request(
         return Err(explain_refusal(&LayoutRefusal::Outdated, layout, buckets));
     }
     if (request.give_up || request.force) && request.remove.is_empty() && !is_take_over(request) {
-        return Err(Problem::bad_request(
+        return Err(ChangeRefusal::bad_request(
             "only the removal of a dead member can give up or be forced",
             "leave that option out",
         ));
     }
     if request.move_bytes_per_s > Some(MOVE_BYTES_PER_S_MAX) || request.replace_after_s > Some(REPLACE_AFTER_S_MAX) {
-        return Err(Problem::bad_request(
+        return Err(ChangeRefusal::bad_request(
             "the throttle is at most 1 TiB/s, and the autopilot waits at most 365 days",
             "give less, or turn it off",
         ));
@@ -89,7 +89,7 @@ pub(crate) fn resolve_request(
     }
     edits.extend(code_edits(request, layout, buckets)?);
     if edits.is_empty() && !is_take_over(request) {
-        return Err(Problem::bad_request(
+        return Err(ChangeRefusal::bad_request(
             "the change is empty",
             "name a member, a bucket or a setting",
         ));
@@ -102,9 +102,9 @@ pub(crate) fn resolve_request(
     })
 }
 
-fn edits_of(request: &ChangeRequest, layout: &Layout, up: &BTreeSet<NodeId>) -> ApiResult<Vec<LayoutEdit>> {
+fn edits_of(request: &ChangeRequest, layout: &Layout, up: &BTreeSet<NodeId>) -> ChangeResult<Vec<LayoutEdit>> {
     use MemberRole::{Gone, Leaving, Serving, Spare};
-    let ids = |names: &[String], roles: &[MemberRole]| -> ApiResult<BTreeSet<NodeId>> {
+    let ids = |names: &[String], roles: &[MemberRole]| -> ChangeResult<BTreeSet<NodeId>> {
         let mut ids = BTreeSet::new();
         for name in names {
             ids.extend(find_all(layout, name, roles)?.iter().map(|member| member.id));
@@ -122,7 +122,7 @@ fn edits_of(request: &ChangeRequest, layout: &Layout, up: &BTreeSet<NodeId>) -> 
     for MemberReplacement { old, new } in &request.replace {
         let (old, new) = (find(layout, old)?.id, find(layout, new)?.id);
         if old == new {
-            return Err(Problem::bad_request(
+            return Err(ChangeRefusal::bad_request(
                 "a member cannot replace itself",
                 "name a spare; `holdfast cluster layout` lists them",
             ));
@@ -131,7 +131,7 @@ fn edits_of(request: &ChangeRequest, layout: &Layout, up: &BTreeSet<NodeId>) -> 
         edits.push(LayoutEdit::Replace { old, new });
     }
     if let Some(down) = leaving.difference(&removed).find(|node| !up.contains(*node)) {
-        return Err(Problem::new(
+        return Err(ChangeRefusal::new(
             StatusCode::CONFLICT,
             "member_down",
             format!(
@@ -168,13 +168,13 @@ fn cancelling_edit(layout: &Layout) -> LayoutEdit {
     }
 }
 
-fn updated_member(update: &MemberUpdate, member: &Member) -> ApiResult<Member> {
+fn updated_member(update: &MemberUpdate, member: &Member) -> ChangeResult<Member> {
     if let Some(zone) = &update.zone
         && (zone.is_empty()
             || zone.len() > ZONE_BYTES_MAX
             || zone.contains(|c: char| c.is_control() || c.is_whitespace()))
     {
-        return Err(Problem::bad_request(
+        return Err(ChangeRefusal::bad_request(
             "a zone has 1 to 64 characters without spaces",
             "use a name such as rack-2",
         ));
@@ -183,7 +183,7 @@ fn updated_member(update: &MemberUpdate, member: &Member) -> ApiResult<Member> {
         .capacity_bytes
         .is_some_and(|bytes| !(1..=CAPACITY_BYTES_MAX).contains(&bytes))
     {
-        return Err(Problem::bad_request(
+        return Err(ChangeRefusal::bad_request(
             "a capacity is more than 0 and at most 8 PiB",
             "give the size of the disk; to empty it, use `holdfast cluster drain`",
         ));
@@ -196,15 +196,15 @@ fn updated_member(update: &MemberUpdate, member: &Member) -> ApiResult<Member> {
 }
 
 /// `down` are the serving members that are down, and that this change does not remove.
-fn copies_edit(layout: &Layout, (name, row): &NamedBucket<'_>, to: u8, down: &[NodeId]) -> ApiResult<LayoutEdit> {
+fn copies_edit(layout: &Layout, (name, row): &NamedBucket<'_>, to: u8, down: &[NodeId]) -> ChangeResult<LayoutEdit> {
     if !(1..N_ALL).contains(&to) {
-        return Err(Problem::bad_request(
+        return Err(ChangeRefusal::bad_request(
             "a bucket has 1 to 254 copies",
             "3 copies serve with one of them down, and 5 with two",
         ));
     }
     if row.versioning == Versioning::Locked && to < LOCKED_COPIES_MIN {
-        return Err(Problem::new(
+        return Err(ChangeRefusal::new(
             StatusCode::CONFLICT,
             "locked",
             format!("the bucket {name} has object lock, so it keeps at least {LOCKED_COPIES_MIN} copies"),
@@ -214,7 +214,7 @@ fn copies_edit(layout: &Layout, (name, row): &NamedBucket<'_>, to: u8, down: &[N
     let [old, new] = layout.n_of(row.copies());
     if to == new {
         let has = if old == new { "has" } else { "is going to" };
-        return Err(Problem::new(
+        return Err(ChangeRefusal::new(
             StatusCode::CONFLICT,
             "same_copies",
             format!("the bucket {name} {has} {} already", copies_text(to.into())),
@@ -224,7 +224,7 @@ fn copies_edit(layout: &Layout, (name, row): &NamedBucket<'_>, to: u8, down: &[N
     // The change could not finish while a member is down, and would keep the autopilot from replacing that
     // member.
     if to != old && !down.is_empty() {
-        return Err(Problem::new(
+        return Err(ChangeRefusal::new(
             StatusCode::CONFLICT,
             "member_down",
             format!(
@@ -243,7 +243,7 @@ fn copies_edit(layout: &Layout, (name, row): &NamedBucket<'_>, to: u8, down: &[N
 
 /// A member, or those members of a host that have one of the roles. If none has, it returns all. So the core names
 /// the wrong role, and `add` takes back a host that is being drained.
-fn find_all<'a>(layout: &'a Layout, name: &str, roles: &[MemberRole]) -> ApiResult<Vec<&'a Member>> {
+fn find_all<'a>(layout: &'a Layout, name: &str, roles: &[MemberRole]) -> ChangeResult<Vec<&'a Member>> {
     let mut members = match members_named(layout, name)? {
         NamedMembers::One(member) => vec![member],
         NamedMembers::Host(members) => members,
@@ -255,10 +255,10 @@ fn find_all<'a>(layout: &'a Layout, name: &str, roles: &[MemberRole]) -> ApiResu
     Ok(members)
 }
 
-fn find<'a>(layout: &'a Layout, name: &str) -> ApiResult<&'a Member> {
+fn find<'a>(layout: &'a Layout, name: &str) -> ChangeResult<&'a Member> {
     match members_named(layout, name)? {
         NamedMembers::One(member) => Ok(member),
-        NamedMembers::Host(_) => Err(Problem::bad_request(
+        NamedMembers::Host(_) => Err(ChangeRefusal::bad_request(
             format!("{name} is a host, which one spare cannot replace"),
             "name one disk, or two hosts: `holdfast cluster replace host:OLD host:NEW`",
         )),

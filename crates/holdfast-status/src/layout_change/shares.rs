@@ -12,8 +12,8 @@ use holdfast_core::types::erasure::{BLOCK_BYTES, Code};
 use holdfast_core::types::ids::{NodeId, Partition};
 use holdfast_core::wire::request::ObjectCount;
 
-use super::layout_change::{NamedBucket, bucket_codes};
-use super::wording::copies_text;
+use super::{NamedBucket, bucket_codes};
+use crate::wording::copies_text;
 
 /// The bytes that each member stores for one byte of objects. Members that store none are absent.
 pub(crate) type MemberShares = BTreeMap<NodeId, f64>;

@@ -6,8 +6,8 @@ use holdfast_core::types::ids::NodeId;
 use http::StatusCode;
 
 use super::member_names;
-use crate::http::{IdleCause, IdleDisk};
-use crate::problem::{ApiResult, Problem};
+use crate::host_disks::{IdleCause, IdleDisk};
+use crate::layout_change::{ChangeRefusal, ChangeResult};
 
 /// Whether a request is forced, and asks for nothing else.
 pub(super) fn is_take_over(request: &ChangeRequest) -> bool {
@@ -36,12 +36,12 @@ pub(crate) fn check_take_over<'a>(
     half: &Half,
     idle: impl IntoIterator<Item = &'a IdleDisk>,
     preview: &mut ChangePreview,
-) -> ApiResult<()> {
+) -> ChangeResult<()> {
     let mut missing = unswapped(half, idle);
     // Members whose removal is already committed need no check. Their replacements may be running at the same paths.
     missing.retain(|node| layout.role(*node) != Some(MemberRole::Gone));
     if !missing.is_empty() {
-        return Err(Problem::new(
+        return Err(ChangeRefusal::new(
             StatusCode::CONFLICT,
             "disk_not_swapped",
             format!("no empty disk waits in place of {}", member_names(layout, missing)),

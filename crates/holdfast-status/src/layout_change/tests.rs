@@ -12,9 +12,8 @@ use holdfast_core::wire::request::ObjectCount;
 use holdfast_store::DiskBytes;
 use serde_json::{Value, json};
 
-use super::{PlannedChange, explain_refusal, pin_request, require_room, resolve_request};
-use crate::problem::ApiResult;
-use crate::status::health::MemberHealth;
+use super::{MemberSpace, PlannedChange, explain_refusal, pin_request, require_room, resolve_request};
+use crate::layout_change::ChangeResult;
 
 /// `hosts` has a word for each host: a letter for its zone, and its number of disks. The hosts are called `a`, `b`
 /// and so on, and their disks `a`, `a-d2` and so on, as if a node had added disks.
@@ -45,7 +44,7 @@ fn member(id: u64, name: &str, host: &str, zone: &str) -> Member {
 }
 
 /// `zones` has a letter for each member's zone. A capital letter means that the member is down.
-fn preview(zones: &str, disk_gib: u64, request: Value) -> ApiResult<Value> {
+fn preview(zones: &str, disk_gib: u64, request: Value) -> ChangeResult<Value> {
     let (mut table, mut up) = (Vec::new(), BTreeSet::new());
     for (number, zone) in (1_u64..).zip(zones.chars()) {
         let name = format!("n{number}");
@@ -56,21 +55,21 @@ fn preview(zones: &str, disk_gib: u64, request: Value) -> ApiResult<Value> {
 }
 
 /// All disks are up, except those of the host `down`.
-fn preview_of_disks(layout: &Layout, down: &str, request: Value) -> ApiResult<Value> {
+fn preview_of_disks(layout: &Layout, down: &str, request: Value) -> ChangeResult<Value> {
     let up = layout.members().iter().filter(|member| member.host != down);
     preview_of(layout, &up.map(|member| member.id).collect(), 10_000, request)
 }
 
-fn preview_of(before: &Layout, up: &BTreeSet<NodeId>, disk_gib: u64, request: Value) -> ApiResult<Value> {
-    let health = || MemberHealth {
+fn preview_of(before: &Layout, up: &BTreeSet<NodeId>, disk_gib: u64, request: Value) -> ChangeResult<Value> {
+    let space = || MemberSpace {
         disk: Some(DiskBytes {
             used: 300 << 30,
             total: disk_gib << 30,
         }),
         stored_bytes: Some(300 << 30),
-        ..MemberHealth::default()
+        is_refilling: false,
     };
-    let members: BTreeMap<_, _> = before.members().iter().map(|member| (member.id, health())).collect();
+    let members: BTreeMap<_, _> = before.members().iter().map(|member| (member.id, space())).collect();
     let quorums = &QuorumsInUse::from([(3, 2)]);
     let buckets = &[("photos", 1), ("other", 2)].map(|(name, id)| {
         (

@@ -163,7 +163,7 @@ fn weaker(one: FailureTolerance, other: FailureTolerance) -> FailureTolerance {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::status::layout_change::tests::layout_of_disks;
+    use crate::layout_change::tests::layout_of_disks;
 
     /// The members that one failure takes along, as bits by their place in the layout.
     fn units(layout: &Layout, group: fn(&Member) -> &String) -> Vec<u32> {

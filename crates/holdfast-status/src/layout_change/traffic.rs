@@ -11,7 +11,7 @@ use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{NodeId, Partition};
 
 use super::{NamedBucket, PlannedChange, largest_n, partition_counts};
-use crate::status::shares::StorageForm;
+use crate::layout_change::shares::StorageForm;
 
 /// A group of buckets whose data move in the same way.
 pub(super) struct BucketGroup {
@@ -72,8 +72,8 @@ impl PlannedChange<'_> {
         let stores: BTreeMap<NodeId, u64> = self
             .members
             .iter()
-            .filter(|(node, health)| health.refill.is_none() && self.before.role(**node) != Some(MemberRole::Spare))
-            .filter_map(|(node, health)| Some((*node, health.stored_bytes?)))
+            .filter(|(node, space)| !space.is_refilling && self.before.role(**node) != Some(MemberRole::Spare))
+            .filter_map(|(node, space)| Some((*node, space.stored_bytes?)))
             .collect();
         let partitions = |n| -> u64 {
             let counts = partition_counts(self.before, n);

@@ -1,7 +1,7 @@
 //! The disks that need an operator, with host and path, so that an alert can name them. Sound disks have no series.
 
 use super::page::MetricsPage;
-use crate::status::health::{HealthSummary, MemberHealth};
+use crate::health::{HealthSummary, MemberHealth};
 
 pub(super) fn write(page: &mut MetricsPage, health: &HealthSummary) {
     let idle = health.idle_disks.iter().filter(|idle| !idle.is_planned);

@@ -3,7 +3,7 @@
 use holdfast_objects::server::NodeControl;
 
 use super::page::MetricsPage;
-use crate::status::layout_change::{MEMBER_ROLES, role_name};
+use crate::layout_change::{MEMBER_ROLES, role_name};
 
 pub(crate) fn write(page: &mut MetricsPage, node: &dyn NodeControl) {
     let (layout, (_, moves)) = (node.layout(), node.move_progress());

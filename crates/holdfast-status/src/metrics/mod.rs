@@ -1,4 +1,4 @@
-//! `/metrics` for Prometheus. All but the request counters is computed when the page is read.
+//! Writes the page that Prometheus reads. All but the request counters is computed when the page is read.
 //!
 //! Some figures that only grow are gauges without `_total`, because the first release named them so.
 
@@ -16,12 +16,9 @@ mod store;
 mod users;
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Extension;
-use axum::extract::State;
-use axum::response::{IntoResponse, Response};
 use holdfast_core::node::RoundStats;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::member::state::MemberState;
@@ -29,110 +26,62 @@ use holdfast_core::types::repair::RepairReport;
 use holdfast_node::cluster::LeaseStats;
 use holdfast_objects::access::Caller;
 use holdfast_objects::admin::backups::history::BackupHistory;
+use holdfast_objects::backend::Backend;
 use holdfast_objects::server::{ClusterView, MemberStatus};
-use http::header::CONTENT_TYPE;
-use serde::Deserialize;
-use utoipa::IntoParams;
 
-use crate::http::{Siblings, metrics_page, request_stats};
-use crate::rest::problem_responses::BadRequest;
-use crate::rest::query::Query;
-use crate::rest::{App, RestState};
-use crate::status::health::{FindingKind, HealthLevel, HealthSummary, VERSION};
-use crate::status::view_json::{soundness_name, state_name};
+use crate::health::{FindingKind, HealthLevel, HealthSummary, VERSION};
+use crate::json::view::{soundness_name, state_name};
+use crate::stats::requests::request_stats;
+use crate::watch::WatchState;
 use page::MetricsPage;
 
-pub(crate) use orphans::OrphanGauge;
+pub use orphans::OrphanGauge;
 
 /// Buckets that are not counted within this timeout are left out. Prometheus gives a scrape 10 s by
 /// default.
 const COUNTED_WITHIN: Duration = Duration::from_secs(3);
 
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct MetricsQuery {
-    /// `false` leaves out the sizes of buckets and users, which every scrape counts in the whole cluster
-    #[param(nullable = false)]
-    sizes: Option<bool>,
-}
-
-/// Get metrics for Prometheus
-///
-/// Needs no credentials. With the admin token or a key without a policy, the page also has the
-/// requests, objects and bytes of each bucket.
-#[utoipa::path(
-    get, path = "/metrics", operation_id = "metrics", tag = "health", security(()), params(MetricsQuery),
-    responses((status = 200, description = "Prometheus text format", body = String, content_type = "text/plain"), BadRequest)
-)]
-pub(crate) async fn read(
-    State(app): App,
-    caller: Option<Extension<Caller>>,
-    siblings: Option<Extension<Arc<dyn Siblings>>>,
-    Query(query): Query<MetricsQuery>,
-) -> Response {
-    // Anonymous clients must neither learn the names of buckets nor make the whole cluster count objects.
-    let names_buckets = caller.is_some();
-    let servers = async {
-        match &siblings {
-            Some(Extension(siblings)) => gathered_page(&app, siblings.as_ref(), names_buckets).await,
-            None => own_page(&app, names_buckets).await,
-        }
-    };
-    let mut sizes = MetricsPage(String::new());
-    let counting = async {
-        if let Some(caller) = caller.filter(|_| query.sizes != Some(false)) {
-            buckets::write_sizes(&mut sizes, &app.backend).await;
-            users::write(&mut sizes, &app.backend, &caller).await;
-        }
-    };
-    let (page, ()) = tokio::join!(servers, counting);
-    (
-        [(CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")],
-        page + &sizes.0,
-    )
-        .into_response()
-}
-
-/// Writes a worker's own page for another worker, which gathers the pages of all.
-#[derive(Clone)]
-pub struct OwnMetrics(pub(crate) Weak<RestState>);
-
-impl OwnMetrics {
-    /// The page names buckets, so it must not reach a client as it is. Empty after the front ends have ended.
-    pub async fn page(&self) -> String {
-        match self.0.upgrade() {
-            Some(app) => own_page(&app, true).await,
-            None => String::new(),
-        }
-    }
-}
-
-/// The pages of all workers as one.
-async fn gathered_page(app: &RestState, siblings: &dyn Siblings, names_buckets: bool) -> String {
-    let (own, others) = tokio::join!(own_page(app, names_buckets), siblings.metrics());
-    let view = app.backend.server.view();
-    let own_name = view.members.iter().find(|member| member.id == view.node);
-    let mut pages = BTreeMap::from_iter(others);
-    pages.insert(own_name.map(|member| member.name.clone()).unwrap_or_default(), own);
-    merge::merge(&pages, |family| {
-        names_buckets || !family.starts_with(buckets::FAMILY_PREFIX)
-    })
-}
-
-async fn own_page(app: &RestState, names_buckets: bool) -> String {
-    let mut page = anonymous_page(app).await;
+/// The page of this server. `request_counters` is the text of the counters that the front ends keep.
+pub async fn server_page(
+    backend: &Arc<Backend>,
+    watch: &WatchState,
+    orphans: &OrphanGauge,
+    request_counters: fn() -> String,
+    names_buckets: bool,
+) -> String {
+    let mut page = anonymous_page(backend, watch, orphans, request_counters).await;
     if names_buckets {
-        buckets::write_requests(&mut page, &app.backend);
+        buckets::write_requests(&mut page, backend);
     }
     page.0
 }
 
+/// The sizes of buckets and users. They are counted in the whole cluster, so a machine shows them only once.
+pub async fn sizes_page(backend: &Backend, caller: &Caller) -> String {
+    let mut page = MetricsPage(String::new());
+    buckets::write_sizes(&mut page, backend).await;
+    users::write(&mut page, backend, caller).await;
+    page.0
+}
+
+/// The pages of a machine's workers, by their names, as one.
+pub fn merged_page(pages: &BTreeMap<String, String>, names_buckets: bool) -> String {
+    merge::merge(pages, |family| {
+        names_buckets || !family.starts_with(buckets::FAMILY_PREFIX)
+    })
+}
+
 /// What this server shows to everybody.
-async fn anonymous_page(app: &RestState) -> MetricsPage {
-    let (view, health) = app.watch.state().recent_health().await;
-    let mut page = MetricsPage(metrics_page());
+async fn anonymous_page(
+    backend: &Arc<Backend>,
+    watch: &WatchState,
+    orphans: &OrphanGauge,
+    request_counters: fn() -> String,
+) -> MetricsPage {
+    let (view, health) = watch.recent_health().await;
+    let mut page = MetricsPage(request_counters());
     page.labelled("holdfast_build_info", "Always 1.", "version", [(VERSION, 1)]);
-    if let Some(certificate) = app.watch.state().certificate() {
+    if let Some(certificate) = watch.certificate() {
         page.single(
             "holdfast_certificate_expiry_timestamp_seconds",
             "When the TLS certificate of the client ports expires.",
@@ -142,7 +91,7 @@ async fn anonymous_page(app: &RestState) -> MetricsPage {
     write_health(&mut page, &view, &health);
     write_members(&mut page, &view, &health);
     disks::write(&mut page, &health);
-    if let Some(room) = app.watch.state().room(&health, &[]) {
+    if let Some(room) = watch.room(&health, &[]) {
         page.single(
             "holdfast_room_bytes",
             "Estimate of the bytes of objects that still fit into the cluster.",
@@ -150,12 +99,12 @@ async fn anonymous_page(app: &RestState) -> MetricsPage {
         );
     }
     write_load(&mut page, &view);
-    write_leases(&mut page, app.backend.client.lease_stats());
-    let repair = app.backend.server.node().map(|node| node.repair_report());
+    write_leases(&mut page, backend.client.lease_stats());
+    let repair = backend.server.node().map(|node| node.repair_report());
     write_upkeep(&mut page, &view, &repair.unwrap_or_default());
-    if let Some(node) = app.backend.server.node() {
+    if let Some(node) = backend.server.node() {
         write_rounds(&mut page, node.rounds());
-        let late = app.backend.conditions.all().remove(FindingKind::EventsWaiting.name());
+        let late = backend.conditions.all().remove(FindingKind::EventsWaiting.name());
         page.single(
             "holdfast_events_waiting",
             "Late events of the webhooks that this node delivers.",
@@ -163,22 +112,22 @@ async fn anonymous_page(app: &RestState) -> MetricsPage {
         );
         layout::write(&mut page, node);
         pieces::write(&mut page, node, &health);
-        imports::write(&mut page, &app.backend);
-        replication::write(&mut page, &app.backend);
+        imports::write(&mut page, backend);
+        replication::write(&mut page, backend);
         if let Some(running) = node.running() {
             store::write(&mut page, running);
         }
-        let last_whole = BackupHistory::cached(&app.backend.client.registry()).last_whole;
+        let last_whole = BackupHistory::cached(&backend.client.registry()).last_whole;
         page.single(
             "holdfast_backup_last_whole_timestamp_seconds",
             "When the last whole backup of the cluster began. 0 if none is known.",
             last_whole.map_or(0, |backup| backup.began_ms / 1_000),
         );
-        app.orphans.write(&mut page, &app.backend).await;
+        orphans.write(&mut page, backend).await;
         page.single(
             "holdfast_lost_objects",
             "Objects of the whole cluster that are known to lack a chunk on every node.",
-            holdfast_objects::lost_objects::lost_count(&app.backend.client.registry()),
+            holdfast_objects::lost_objects::lost_count(&backend.client.registry()),
         );
     }
     process::write(&mut page);

@@ -9,7 +9,7 @@ use holdfast_core::wire::request::{ObjectCount, ReadFault};
 use holdfast_objects::backend::Backend;
 
 use super::page::MetricsPage;
-use crate::status::disk_reading::{DiskReading, READ_WITHIN};
+use crate::disk_reading::{DiskReading, READ_WITHIN};
 
 /// How long a count is cached. Counting reads a row for each index shard, and anybody may read the
 /// metrics as often as they like.
@@ -21,17 +21,17 @@ type OrphansByBucket = BTreeMap<BucketId, ObjectCount>;
 
 /// The last count, which is `None` if the disk could not be read.
 #[derive(Default)]
-pub(crate) struct OrphanGauge(DiskReading<Option<OrphansByBucket>>);
+pub struct OrphanGauge(DiskReading<Option<OrphansByBucket>>);
 
 impl OrphanGauge {
     /// Counts the orphans now.
-    pub(crate) async fn count(&self, backend: &Arc<Backend>) -> Result<OrphansByBucket, ReadFault> {
+    pub async fn count(&self, backend: &Arc<Backend>) -> Result<OrphansByBucket, ReadFault> {
         let counted = self.0.fresh(Duration::ZERO, COUNTED_WITHIN, counter(backend)).await;
         counted.ok_or(ReadFault::Overloaded)?.ok_or(ReadFault::Damaged)
     }
 
     /// While the disk is slow, the page has the last count, so that an alert does not end.
-    pub(crate) async fn write(&self, page: &mut MetricsPage, backend: &Arc<Backend>) {
+    pub(super) async fn write(&self, page: &mut MetricsPage, backend: &Arc<Backend>) {
         self.0.fresh(COUNTED_EVERY, READ_WITHIN, counter(backend)).await;
         if let Some((_, Some(orphans))) = self.0.latest() {
             page.single(

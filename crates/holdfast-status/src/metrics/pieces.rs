@@ -4,7 +4,7 @@ use holdfast_core::types::erasure::PieceStats;
 use holdfast_objects::server::NodeControl;
 
 use super::page::MetricsPage;
-use crate::status::health::HealthSummary;
+use crate::health::HealthSummary;
 
 pub(super) fn write(page: &mut MetricsPage, node: &dyn NodeControl, health: &HealthSummary) {
     write_stats(page, node.piece_stats());

@@ -3,7 +3,7 @@
 use std::fs;
 
 use super::page::MetricsPage;
-use crate::status::watch::memory_bytes;
+use crate::stats::memory_bytes;
 
 /// Linux reports times in these ticks, whatever the kernel's own rate is.
 const TICKS_PER_S: f64 = 100.0;

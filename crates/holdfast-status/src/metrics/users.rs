@@ -7,7 +7,9 @@ use holdfast_objects::quotas::users::{UserUsage, by_user, user_usage};
 
 use super::COUNTED_WITHIN;
 use super::page::MetricsPage;
-use crate::rest::access::users::USERS_AT_ONCE;
+
+/// Limits how many users a scrape measures concurrently. For each, several buckets are measured concurrently.
+const USERS_AT_ONCE: usize = 4;
 
 pub(crate) async fn write(page: &mut MetricsPage, backend: &Backend, caller: &Caller) {
     if !caller.manages_keys {

@@ -1,20 +1,22 @@
 //! Statistics that a node reports about itself: its load, and its hints for others.
 
+pub mod requests;
+
 use std::time::Duration;
 
 use holdfast_objects::server::{ClusterView, MemberStatus};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::http::RequestStats;
+use requests::RequestStats;
 
 /// Most members whose hints are reported, those with the most hints first.
 const HOMES_MAX: usize = 8;
 
 /// Requests in a time window.
-pub(crate) struct StatsWindow<'a> {
-    pub(crate) request_stats: &'a RequestStats,
-    pub(crate) over: Duration,
+pub struct StatsWindow<'a> {
+    pub request_stats: &'a RequestStats,
+    pub over: Duration,
 }
 
 /// Shorter windows give no useful rates.
@@ -23,7 +25,7 @@ const OVER_MIN: Duration = Duration::from_millis(250);
 /// What a node reports about itself. Rates are null if the measured time is too short
 #[derive(Serialize, ToSchema)]
 #[schema(as = Figures)]
-pub(crate) struct NodeStats {
+pub struct NodeStats {
     requests_per_s: Option<f64>,
     failed_per_s: Option<f64>,
     bytes_in_per_s: Option<f64>,
@@ -62,7 +64,7 @@ struct HintsOwed {
 }
 
 /// The statistics of this node.
-pub(crate) fn node_stats(view: &ClusterView, window: &StatsWindow<'_>, uptime: Duration) -> NodeStats {
+pub fn node_stats(view: &ClusterView, window: &StatsWindow<'_>, uptime: Duration) -> NodeStats {
     let StatsWindow {
         request_stats: window,
         over,
@@ -94,7 +96,7 @@ pub(crate) fn node_stats(view: &ClusterView, window: &StatsWindow<'_>, uptime: D
 }
 
 /// The members for which this node holds most hints.
-pub(super) fn most_owed(view: &ClusterView) -> impl Iterator<Item = &MemberStatus> {
+pub(crate) fn most_owed(view: &ClusterView) -> impl Iterator<Item = &MemberStatus> {
     let mut owed: Vec<_> = view.members.iter().filter(|member| member.hints_owed > 0).collect();
     owed.sort_by_key(|member| std::cmp::Reverse(member.hints_owed));
     owed.into_iter().take(HOMES_MAX)

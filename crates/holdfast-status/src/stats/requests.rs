@@ -23,16 +23,16 @@ const UNTIMED: [&str; 6] = ["events", "stream", "top", "overview", "console", "-
 
 /// A finished request.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct FinishedRequest<'a> {
-    pub(crate) operation: &'a str,
-    pub(crate) failed: bool,
-    pub(crate) bytes_in: u64,
-    pub(crate) bytes_out: u64,
-    pub(crate) took: Duration,
+pub struct FinishedRequest<'a> {
+    pub operation: &'a str,
+    pub failed: bool,
+    pub bytes_in: u64,
+    pub bytes_out: u64,
+    pub took: Duration,
 }
 
 /// Counts a request.
-pub(crate) fn count(request: FinishedRequest<'_>) {
+pub fn count(request: FinishedRequest<'_>) {
     BYTES_IN.fetch_add(request.bytes_in, Ordering::Relaxed);
     BYTES_OUT.fetch_add(request.bytes_out, Ordering::Relaxed);
     if UNTIMED.contains(&request.operation) {
@@ -60,16 +60,16 @@ fn bound_us(bucket: usize) -> u64 {
 
 /// A reading, or the difference of two.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct RequestStats {
-    pub(crate) requests: u64,
-    pub(crate) failed: u64,
-    pub(crate) bytes_in: u64,
-    pub(crate) bytes_out: u64,
+pub struct RequestStats {
+    pub requests: u64,
+    pub failed: u64,
+    pub bytes_in: u64,
+    pub bytes_out: u64,
     took: [u64; BUCKETS],
 }
 
 /// Everything since the process started.
-pub(crate) fn request_stats() -> RequestStats {
+pub fn request_stats() -> RequestStats {
     RequestStats {
         requests: REQUESTS.load(Ordering::Relaxed),
         failed: FAILED.load(Ordering::Relaxed),
@@ -81,7 +81,7 @@ pub(crate) fn request_stats() -> RequestStats {
 
 impl RequestStats {
     /// The difference to an earlier reading.
-    pub(crate) fn since(&self, earlier: &Self) -> Self {
+    pub fn since(&self, earlier: &Self) -> Self {
         Self {
             requests: self.requests.saturating_sub(earlier.requests),
             failed: self.failed.saturating_sub(earlier.failed),

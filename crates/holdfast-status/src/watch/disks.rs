@@ -18,9 +18,9 @@ use holdfast_objects::server::{ClusterView, MemberStatus};
 
 use super::WatchState;
 use super::messages::{FailureReport, IdleListPart, WatchMessage};
-use crate::http::{IdleCause, IdleDisk};
-use crate::status::health::{PATH_BYTES_MAX, ReportedDisk};
-use crate::status::wording::bounded_text;
+use crate::health::{PATH_BYTES_MAX, ReportedDisk};
+use crate::host_disks::{IdleCause, IdleDisk};
+use crate::wording::bounded_text;
 
 /// Limits an error, and the advice on it.
 const TEXT_BYTES_MAX: usize = 240;
@@ -87,7 +87,7 @@ pub(super) struct ReceivedFailure {
 
 /// Sends the other members a last status report, with the error of this member's failed disk.
 #[derive(Clone)]
-pub struct FailureReporter(pub(crate) Arc<WatchState>);
+pub struct FailureReporter(pub Arc<WatchState>);
 
 impl FailureReporter {
     /// Sends the path and the cause to all members. Call it before the node stops. It needs neither the disk, nor

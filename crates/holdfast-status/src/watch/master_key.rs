@@ -14,7 +14,7 @@ use holdfast_objects::server::{ClusterView, MemberStatus};
 use tracing::{error, info};
 
 use super::WatchState;
-use crate::status::disk_reading::READ_WITHIN;
+use crate::disk_reading::READ_WITHIN;
 
 const POLL_EVERY: Duration = Duration::from_secs(2);
 /// A gateway must poll the cluster for the wrapped keys. The interval is long, so that an unused cluster
@@ -62,14 +62,19 @@ pub(super) async fn run(state: Arc<WatchState>) {
     }
 }
 
+/// Operators' filters and queries name this target, so it does not follow the path of the module.
+const LOG_TARGET: &str = "holdfast_api::status::watch::master_key";
+
 fn log(state: MasterKeyState) {
     match state {
-        MasterKeyState::Usable => info!("the master key is in order again"),
+        MasterKeyState::Usable => info!(target: LOG_TARGET, "the master key is in order again"),
         MasterKeyState::FileChanged => error!(
+            target: LOG_TARGET,
             "--master-key-file is unreadable or no longer holds the master key. Do not restart this server: restore \
              the file, or put a new key into it on every server and run `holdfast secret replace master-key`"
         ),
         MasterKeyState::Missing => error!(
+            target: LOG_TARGET,
             "this server lacks the cluster's master key, so its requests for encrypted objects fail. Put the key \
              into --master-key-file"
         ),
@@ -87,7 +92,7 @@ impl WatchState {
     }
 
     /// Collects the members' reports on their master keys. None is older than this call.
-    pub(crate) async fn fresh_master_keys(&self) -> Vec<(MemberStatus, Option<MasterKeyReport>)> {
+    pub async fn fresh_master_keys(&self) -> Vec<(MemberStatus, Option<MasterKeyReport>)> {
         let (view, began) = (&self.backend.server.view(), Instant::now());
         loop {
             self.refresh_reports(view).await;

@@ -18,8 +18,8 @@ use serde_json::{Value, json};
 use utoipa::ToSchema;
 use utoipa::openapi::schema::Object;
 
-use crate::http::IdleDisk;
-use crate::status::health::MemberReport;
+use crate::health::MemberReport;
+use crate::host_disks::IdleDisk;
 
 /// Limits the combined length of bucket and key in a sampled request, because several must fit into a
 /// datagram.
@@ -188,7 +188,7 @@ fn encode_report(mut report: MemberReport) -> Vec<u8> {
 /// A request that a node answered. Members are indexes into the members of `GET /v1/layout`
 #[derive(Serialize, ToSchema)]
 #[schema(as = Request)]
-pub(crate) struct SampledRequest {
+pub struct SampledRequest {
     #[schema(schema_with = verbs)]
     verb: &'static str,
     bucket: String,
@@ -251,7 +251,7 @@ mod tests {
     use serde_json::json;
 
     use super::{FRONTEND_DATAGRAM_BYTES_MAX, WatchMessage};
-    use crate::status::health::{FindingKind, MemberReport};
+    use crate::health::{FindingKind, MemberReport};
     use holdfast_objects::server::conditions::MemberConditions;
 
     #[test]

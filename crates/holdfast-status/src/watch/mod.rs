@@ -5,7 +5,7 @@
 //! cluster.
 //!
 //! One `task` per process does this, with the datagrams of `messages`. `reports` collects the members'
-//! reports, to which `disks`, `master_key` and `move_meter` contribute; `stats` measures the load, and
+//! reports, to which `disks`, `master_key` and `move_meter` contribute, and
 //! `event_history` keeps recent events. Without clients the task only records recent events. `top` and
 //! `overview` ask the members for their load. No other part of the node depends on this module.
 
@@ -18,7 +18,6 @@ mod overview;
 mod piece_meter;
 mod reports;
 mod sizes;
-mod stats;
 mod task;
 mod top;
 
@@ -29,6 +28,7 @@ use std::time::{Duration, Instant};
 use holdfast_client::types::usage::Overview;
 use holdfast_core::types::ids::NodeId;
 use holdfast_objects::backend::Backend;
+use holdfast_objects::certificate::CertificateValidity;
 use holdfast_objects::usage_history::{UnsavedLoad, UsageHistory};
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
@@ -36,17 +36,15 @@ use tokio::sync::{Notify, broadcast, watch};
 use tokio::task::AbortHandle;
 
 use super::disk_reading::DiskReading;
-use super::event_json::EventFormatter;
-use crate::console::Sessions;
-use crate::http::{HostDisks, TlsReloader};
+use crate::host_disks::HostDisks;
+use crate::json::events::EventFormatter;
 use disks::{IdleLists, ReceivedFailure};
 use event_history::EventHistory;
 use reports::MemberReports;
 use top::TopWindows;
 
 pub use disks::FailureReporter;
-pub(crate) use messages::SampledRequest;
-pub(crate) use stats::{NodeStats, StatsWindow, memory_bytes, node_stats};
+pub use messages::SampledRequest;
 
 /// Most frames queued for a slow client: some seconds of a busy cluster.
 const FRAMES_KEPT_MAX: usize = 512;
@@ -56,6 +54,18 @@ const REPORT_VALID_FOR: Duration = Duration::from_secs(10);
 
 /// A server-sent event, ready to send.
 pub(crate) type SseFrame = Arc<str>;
+
+/// Returns the certificate that the client ports have at this moment. `None` without TLS.
+pub type CurrentCertificate = Box<dyn Fn() -> Option<CertificateValidity> + Send + Sync>;
+
+/// The sessions of the console. Their sign-outs travel between the nodes in the datagrams of this module.
+pub trait SignOuts: Send + Sync {
+    /// The ids of sessions that are signed out here from now on.
+    fn subscribe_sign_outs(&self) -> broadcast::Receiver<String>;
+
+    /// Signs out a session that was signed out on another node.
+    fn end(&self, id: &str, now_ms: u64);
+}
 
 /// Recent reports of other members.
 #[derive(Default)]
@@ -73,26 +83,26 @@ struct PeerReports {
 }
 
 /// The watch service of this process.
-pub(crate) struct ClusterWatch {
+pub struct ClusterWatch {
     state: Arc<WatchState>,
     tasks: [AbortHandle; 3],
 }
 
 /// State shared by the task and the connected clients.
-pub(crate) struct WatchState {
+pub struct WatchState {
     backend: Arc<Backend>,
     /// `None` after shutdown was requested.
     frames: Mutex<Option<broadcast::Sender<SseFrame>>>,
     reports: Mutex<PeerReports>,
     report_arrived: watch::Sender<()>,
     top: Mutex<TopWindows>,
-    pub(crate) usage: UsageHistory,
+    pub usage: UsageHistory,
     /// The latest overview, and when it was finished. The lock is held while the next one is computed.
     overview: tokio::sync::Mutex<Option<(Instant, Overview)>>,
     store_size: DiskReading<Option<u64>>,
     /// The keyring keeps the result.
     master_key_file: DiskReading<()>,
-    tls: Option<TlsReloader>,
+    certificate: CurrentCertificate,
     disks: HostDisks,
     wake: Notify,
     began: Instant,
@@ -100,10 +110,10 @@ pub(crate) struct WatchState {
 
 impl ClusterWatch {
     /// Starts the task. Call it within a tokio runtime.
-    pub(crate) fn begin(
+    pub fn begin(
         backend: Arc<Backend>,
-        sessions: Arc<Sessions>,
-        tls: Option<TlsReloader>,
+        sessions: Arc<dyn SignOuts>,
+        certificate: CurrentCertificate,
         disks: HostDisks,
     ) -> Self {
         let state = Arc::new(WatchState {
@@ -116,7 +126,7 @@ impl ClusterWatch {
             report_arrived: watch::Sender::new(()),
             store_size: DiskReading::default(),
             master_key_file: DiskReading::default(),
-            tls,
+            certificate,
             disks,
             wake: Notify::new(),
             began: Instant::now(),
@@ -132,7 +142,7 @@ impl ClusterWatch {
         Self { state, tasks }
     }
 
-    pub(crate) fn state(&self) -> &Arc<WatchState> {
+    pub fn state(&self) -> &Arc<WatchState> {
         &self.state
     }
 }
@@ -145,7 +155,7 @@ impl Drop for ClusterWatch {
 
 impl WatchState {
     /// Recent events, and a receiver for all later frames.
-    pub(crate) fn listen(&self) -> (Vec<SseFrame>, broadcast::Receiver<SseFrame>) {
+    pub fn listen(&self) -> (Vec<SseFrame>, broadcast::Receiver<SseFrame>) {
         let frames = match &*self.frames() {
             Some(frames) => frames.subscribe(),
             None => broadcast::Sender::new(1).subscribe(),
@@ -160,12 +170,12 @@ impl WatchState {
     }
 
     /// Time since this process started to serve.
-    pub(crate) fn uptime(&self) -> Duration {
+    pub fn uptime(&self) -> Duration {
         self.began.elapsed()
     }
 
     /// The cluster as in `GET /v1/cluster`, with the statistics of all members.
-    pub(crate) fn view(&self) -> Value {
+    pub fn view(&self) -> Value {
         let view = self.backend.server.view();
         let health = self.health(&view);
         let reports = self.reports();
@@ -176,7 +186,7 @@ impl WatchState {
         let stats = fresh.map(|(node, (_, stats))| (node.to_string(), stats.clone()));
         let stats = stats.collect();
         drop(reports);
-        crate::status::view_json::view_json(&self.backend, &view, &health, stats)
+        crate::json::view::view_json(&self.backend, &view, &health, stats)
     }
 
     fn reports(&self) -> MutexGuard<'_, PeerReports> {

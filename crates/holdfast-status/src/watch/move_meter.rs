@@ -8,7 +8,7 @@ use std::time::Instant;
 use holdfast_core::layout::Layout;
 use holdfast_core::node::{HandoverStage, MoveStats};
 
-use crate::status::health::MoveReport;
+use crate::health::MoveReport;
 
 #[derive(Default)]
 pub(super) struct MoveMeter {

@@ -23,11 +23,11 @@ use tokio::time::timeout;
 
 use super::WatchState;
 use super::messages::WatchMessage;
+use crate::health::HealthSummary;
 use crate::json::NodeNames;
-use crate::status::health::HealthSummary;
-use crate::status::layout_change::{member_names, named_buckets};
-use crate::status::room::{RoomEstimate, estimate_room, forecast};
-use crate::status::wording::{counted, dead_bytes_text};
+use crate::layout_change::{member_names, named_buckets};
+use crate::room::{RoomEstimate, estimate_room, forecast};
+use crate::wording::{counted, dead_bytes_text};
 
 /// Readers share an overview for this long after it was finished, so their number does not decide the cluster's work.
 const REUSED_FOR: Duration = Duration::from_secs(1);
@@ -41,7 +41,7 @@ const SAMPLED_WITHIN: Duration = Duration::from_secs(2);
 const BUCKETS_LISTED: usize = 10;
 
 impl WatchState {
-    pub(crate) async fn overview(self: &Arc<Self>) -> Overview {
+    pub async fn overview(self: &Arc<Self>) -> Overview {
         let mut latest = self.overview.lock().await;
         if let Some((_, overview)) = latest.as_ref().filter(|(at, _)| at.elapsed() < REUSED_FOR) {
             return overview.clone();

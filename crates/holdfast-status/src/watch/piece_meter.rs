@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use holdfast_core::types::erasure::PieceStats;
 
-use crate::status::health::PieceReport;
+use crate::health::PieceReport;
 
 /// Nothing tells that a failed check is over. It is reported for this long, and a lasting cause renews it.
 const REPORTED_FOR: Duration = Duration::from_secs(3_600);

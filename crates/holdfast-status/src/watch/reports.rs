@@ -19,13 +19,13 @@ use super::disks::hash_of;
 use super::messages::WatchMessage;
 use super::move_meter::MoveMeter;
 use super::piece_meter::PieceMeter;
-use super::stats::most_owed;
-use crate::status::disk_reading::READ_WITHIN;
-use crate::status::health::{
+use crate::disk_reading::READ_WITHIN;
+use crate::health::{
     ClusterHealth, HealthSummary, MemberReport, VERSION, raise_garbage_backlog, raise_losses, raise_refused_deletions,
     raise_stalled_disk,
 };
-use crate::status::layout_change::named_buckets;
+use crate::layout_change::named_buckets;
+use crate::stats::most_owed;
 
 /// The minimum interval between two requests for reports. `/metrics` needs no credentials, so its readers
 /// must not decide how much work the members do.
@@ -69,7 +69,7 @@ impl MemberReports {
 
 impl WatchState {
     /// The view of this node and the health of the cluster, with fresh reports of the members.
-    pub(crate) async fn current_health(&self) -> (ClusterView, HealthSummary) {
+    pub async fn current_health(&self) -> (ClusterView, HealthSummary) {
         let view = self.backend.server.view();
         self.refresh_reports(&view).await;
         let health = self.health(&view);
@@ -94,7 +94,7 @@ impl WatchState {
     }
 
     /// Asks the members for their reports, and waits a short time for those that are up.
-    pub(crate) async fn refresh_reports(&self, view: &ClusterView) {
+    pub async fn refresh_reports(&self, view: &ClusterView) {
         if self.backend.server.node().is_none() {
             // A gateway reports only on itself. After a timeout, it judges its key by what it read last.
             let _ = tokio::time::timeout(ANSWERS_WITHIN, self.backend.keyring.refresh()).await;
@@ -153,7 +153,7 @@ impl WatchState {
 
     /// The certificate of this server's client ports. `None` without TLS.
     pub(crate) fn certificate(&self) -> Option<CertificateValidity> {
-        self.tls.as_ref()?.validity()
+        (self.certificate)()
     }
 
     /// Asks all members, unless that was just done. Returns when they were asked.
@@ -175,7 +175,7 @@ impl WatchState {
 
     /// Tells the refilling members to finish without the unreachable data (rule T7). If a datagram is lost, its
     /// member stays stuck, and the status proposes this again.
-    pub(crate) fn give_up_refills(&self) {
+    pub fn give_up_refills(&self) {
         for _ in 0..2 {
             self.send_datagram(None, &WatchMessage::GiveUpRefill.encode());
         }

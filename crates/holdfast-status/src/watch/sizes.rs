@@ -8,7 +8,7 @@ use holdfast_core::node::SizeSample;
 use holdfast_core::wire::request::ObjectCount;
 
 use super::WatchState;
-use crate::status::shares::BucketBytes;
+use crate::layout_change::shares::BucketBytes;
 
 /// Smaller buckets hardly affect the estimate, so their mean object size is used instead of a sample.
 const SAMPLED_BUCKETS_MAX: usize = 16;

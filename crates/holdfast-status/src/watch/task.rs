@@ -15,11 +15,10 @@ use serde_json::Value;
 use tokio::time::{Interval, MissedTickBehavior};
 
 use super::messages::{REQUESTS_MAX, WatchMessage, request};
-use super::stats::{StatsWindow, node_stats};
-use super::{WatchState, frame};
-use crate::console::Sessions;
-use crate::http::{RequestStats, request_stats};
-use crate::status::event_json::EventFormatter;
+use super::{SignOuts, WatchState, frame};
+use crate::json::events::EventFormatter;
+use crate::stats::requests::{RequestStats, request_stats};
+use crate::stats::{StatsWindow, node_stats};
 
 /// Interval between two batches of requests.
 const TICK: Duration = Duration::from_millis(250);
@@ -39,7 +38,7 @@ const REQUESTS_PER_TICK: usize = 10;
 const EVENTS_PER_TICK: usize = 20;
 
 /// Runs until shutdown is requested.
-pub(super) async fn run(state: Arc<WatchState>, sessions: Arc<Sessions>) {
+pub(super) async fn run(state: Arc<WatchState>, sessions: Arc<dyn SignOuts>) {
     let node = state.backend.server.node();
     let mut datagrams = node.map_or_else(|| stream::pending().boxed(), |node| node.datagrams());
     let mut notices = state.backend.server.events();
@@ -98,7 +97,7 @@ fn interval() -> Interval {
 /// State of the task between two ticks.
 struct WatchTask {
     state: Arc<WatchState>,
-    sessions: Arc<Sessions>,
+    sessions: Arc<dyn SignOuts>,
     node: NodeId,
     ring: Option<PreferenceLists>,
     /// Nodes with watching clients, and when they expire.
@@ -114,7 +113,7 @@ struct WatchTask {
 }
 
 impl WatchTask {
-    fn new(state: Arc<WatchState>, sessions: Arc<Sessions>) -> Self {
+    fn new(state: Arc<WatchState>, sessions: Arc<dyn SignOuts>) -> Self {
         let node = state.backend.server.view().node;
         Self {
             ring: state.backend.preference_lists(),

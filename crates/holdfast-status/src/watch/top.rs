@@ -45,7 +45,7 @@ pub(super) struct TopWindows {
 
 impl WatchState {
     /// The current load. It takes one window if nobody has asked lately.
-    pub(crate) async fn top(self: &Arc<Self>) -> TopLoad {
+    pub async fn top(self: &Arc<Self>) -> TopLoad {
         let (view, began) = (self.backend.server.view(), Instant::now());
         let gateway = self.backend.server.node().is_none();
         self.measure_load_for(view.node);

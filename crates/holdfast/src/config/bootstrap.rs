@@ -5,14 +5,15 @@
 //! Addresses are compared as text and not resolved, because two nodes that both recognised
 //! themselves in one address would found two clusters.
 
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use holdfast_cli::failure::Failure;
+use holdfast_cli::server::local_node::is_loopback;
 use holdfast_node::founding::{Seeds, same_address};
 
 use crate::config::NodeSettings;
 use crate::config::resolve::NODE_PORT;
-use crate::failure::Failure;
 
 /// How a node with an empty data directory gets into a cluster.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -180,13 +181,6 @@ pub fn check_reachable(
     Ok(())
 }
 
-/// Whether an address can only be reached from this machine.
-pub fn is_loopback(address: &str) -> bool {
-    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-    let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
-    host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -310,7 +304,7 @@ mod tests {
             let mut settings = alike("holdfast-1.holdfast");
             spoil(&mut settings);
             let failure = resolve(settings.clone()).expect_err(&format!("{settings:?}"));
-            assert_eq!(failure.exit, crate::failure::Exit::Usage);
+            assert_eq!(failure.exit, holdfast_cli::failure::Exit::Usage);
         }
     }
 }

@@ -10,10 +10,9 @@
 
 use std::path::{Path, PathBuf};
 
+use holdfast_cli::failure::Failure;
 use holdfast_core::layout::MEMBERS_MAX;
 use serde::{Deserialize, Deserializer};
-
-use crate::failure::Failure;
 
 const DEFAULT_DIRECTORY: &str = "holdfast-data";
 /// Linux's `PATH_MAX`. It also bounds the work of an expansion.

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Command;
+use holdfast_cli::server::local_node::has_token_flag;
 
 /// Only the environment file of `holdfast dev` sets it.
 const DEV_VARIABLE: &str = "HOLDFAST_PIDS";
@@ -62,9 +63,4 @@ fn collect_variables(command: &Command, names: &mut BTreeSet<String>) {
 pub fn has_dev_token() -> bool {
     let is_set = |name| std::env::var_os(name).is_some();
     is_set(DEV_VARIABLE) && is_set("HOLDFAST_ADMIN_TOKEN") && !has_token_flag()
-}
-
-/// Whether the command line names an admin token, or its file.
-pub fn has_token_flag() -> bool {
-    std::env::args_os().any(|word| word.as_encoded_bytes().starts_with(b"--admin-token"))
 }

@@ -2,14 +2,15 @@
 
 use std::path::Path;
 
+use holdfast_cli::failure::{Exit, Failure};
+
 use crate::config::NodeSettings;
-use crate::failure::{Exit, Failure};
 
 /// A longer file is not a configuration.
 const FILE_BYTES_MAX: u64 = 1 << 20;
 
 pub fn read(path: &Path) -> Result<NodeSettings, Failure> {
-    let text = holdfast_node::text_file::read(path, FILE_BYTES_MAX).map_err(|error| {
+    let text = holdfast_text::text_file::read(path, FILE_BYTES_MAX).map_err(|error| {
         Failure::io(format!("the configuration {} cannot be read", path.display()), &error).exit(Exit::Usage)
     })?;
     parse(&text).map_err(|why| Failure::usage(format!("{}, {why}", path.display()), ADVICE))
@@ -50,7 +51,7 @@ fn parse(text: &str) -> Result<NodeSettings, FileError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::byte_size::ByteSize;
+    use holdfast_cli::input::byte_size::ByteSize;
 
     #[test]
     fn every_kind_of_value_is_read() {

@@ -2,11 +2,11 @@
 
 use std::net::IpAddr;
 
+use holdfast_cli::failure::Failure;
 use holdfast_s3::configuration::cors::normalized_origin;
 use holdfast_s3::website::WebsiteHosts;
 
 use crate::config::NodeSettings;
-use crate::failure::Failure;
 
 /// Browsers and curl resolve every name below `localhost` to this machine (RFC 6761 §6.3).
 pub const WEBSITE_DOMAIN_DEFAULT: &str = "s3-website.localhost";

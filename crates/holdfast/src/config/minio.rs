@@ -6,13 +6,13 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
+use holdfast_cli::input::secret_file;
 use holdfast_core::types::bucket::is_plain_key_id;
 use holdfast_node::cluster::RootKey;
 
 use crate::config::host_names::cors_origin;
 use crate::config::resolve::SECRET_BYTES_MIN;
 use crate::config::{NodeSettings, resolve};
-use crate::secret_file;
 
 /// MinIO's own minimum.
 const PASSWORD_BYTES_MIN: usize = 8;

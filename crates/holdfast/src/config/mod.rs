@@ -34,8 +34,8 @@ use holdfast_s3::website::WebsiteHosts;
 use holdfast_store::MetadataPlace;
 use serde::{Deserialize, Serialize};
 
-pub use bootstrap::{BootstrapMode, Credential, is_loopback};
-pub use environment::{DEV_TOKEN_IGNORED, has_dev_token, has_token_flag, unknown_variables};
+pub use bootstrap::{BootstrapMode, Credential};
+pub use environment::{DEV_TOKEN_IGNORED, has_dev_token, unknown_variables};
 pub use resolve::{AUTHORITY_FILE, AUTO_TLS_FILE, NODE_PORT, resolve};
 pub use served_ports::ServedPorts;
 pub use settings::{LogFormat, LostDiskAction, NodeSettings};
@@ -43,8 +43,8 @@ pub use worker::{DiskSlot, name_with_suffix};
 
 use crate::config::data_list::data_directories;
 use crate::config::resolve::resolve_in;
-use crate::failure::Failure;
-use crate::secret_file;
+use holdfast_cli::failure::Failure;
+use holdfast_cli::input::secret_file;
 
 /// Arguments of `holdfast server`.
 #[derive(Args, Debug)]

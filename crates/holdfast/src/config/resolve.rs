@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use holdfast_api::http::{TlsFiles, TrustedProxies};
+use holdfast_cli::failure::Failure;
 use holdfast_core::types::bucket::{AccessKey, KeyState, is_plain_key_id};
 use holdfast_node::cluster::RootKey;
 
@@ -16,7 +17,6 @@ use crate::config::bootstrap::{bootstrap_mode, check_reachable};
 use crate::config::data_list::data_directories;
 use crate::config::host_names::{base_domains, cors_origins, website_hosts};
 use crate::config::{LogFormat, NodeSettings, ServerConfig, metadata, slips, worker};
-use crate::failure::Failure;
 
 pub(super) const S3_PORT: u16 = 9000;
 pub(super) const REST_PORT: u16 = 9001;
@@ -432,7 +432,7 @@ mod tests {
         ];
         for settings in wrong {
             let failure = resolve(settings.clone()).expect_err(&format!("{settings:?}"));
-            assert_eq!(failure.exit, crate::failure::Exit::Usage);
+            assert_eq!(failure.exit, holdfast_cli::failure::Exit::Usage);
         }
     }
 }

@@ -1,8 +1,9 @@
 //! Takes secrets from the files that the settings name.
 
+use holdfast_cli::failure::Failure;
+use holdfast_cli::input::secret_file;
+
 use crate::config::NodeSettings;
-use crate::failure::Failure;
-use crate::secret_file;
 
 impl NodeSettings {
     /// Puts the content of each `…_file` in the place of its secret, and warns of open files. Call it

@@ -4,13 +4,13 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
+use holdfast_cli::input::secret_file::write_secret;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tracing::warn;
 
 use super::ServerConfig;
 use super::resolve::{REGION, REST_PORT, S3_PORT};
-use crate::secret_file::write_secret;
 
 /// In `identity/`, because older releases refuse a data directory with other names in it.
 const FILE: &str = "identity/ports.json";

@@ -8,11 +8,11 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
+use holdfast_cli::input::byte_size::ByteSize;
+use holdfast_cli::input::duration;
 use serde::{Deserialize, Serialize};
 
-use crate::byte_size::ByteSize;
 use crate::config::data_list::one_or_several;
-use crate::duration;
 
 /// What one source sets. `None` leaves the decision to the next source.
 #[derive(Args, Serialize, Deserialize, Debug, Default, Clone, PartialEq, Eq)]

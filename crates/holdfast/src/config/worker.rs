@@ -7,10 +7,10 @@
 use std::net::SocketAddr;
 
 use holdfast_api::http::TlsFiles;
+use holdfast_cli::failure::Failure;
 
 use crate::config::ServerConfig;
 use crate::config::resolve::{AUTO_TLS_FILE, NAME_BYTES_MAX, NODE_PORT};
-use crate::failure::Failure;
 
 /// A node port and a REST port.
 const PORTS_PER_DISK: usize = 2;

@@ -5,14 +5,14 @@
 
 use std::path::Path;
 
+use holdfast_cli::failure::Failure;
+use holdfast_cli::input::secret_file::write_secret;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
 };
 
 use crate::config::host_names::WEBSITE_DOMAIN_DEFAULT;
 use crate::dev::cluster::make_dir;
-use crate::failure::Failure;
-use crate::secret_file::write_secret;
 
 /// Writes `ca.pem`, `node.pem` and `node.key` into a directory.
 pub fn write(dir: &Path) -> Result<(), Failure> {

@@ -15,14 +15,14 @@ use std::fs::{File, OpenOptions};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use holdfast_cli::failure::{Exit, Failure};
+use holdfast_cli::input::secret_file::write_secret;
+use holdfast_cli::random_text::random_text;
 use holdfast_core::layout::MEMBERS_MAX;
 use serde::{Deserialize, Serialize};
 
 use crate::config::NodeSettings;
 use crate::dev::node::DevNode;
-use crate::failure::{Exit, Failure};
-use crate::random_text::random_text;
-use crate::secret_file::write_secret;
 use crate::server::data_dir::belongs_to_volume;
 
 /// The ports of each node begin at a multiple of this above the port base.

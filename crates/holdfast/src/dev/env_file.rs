@@ -5,12 +5,12 @@
 
 use std::path::Path;
 
+use holdfast_cli::failure::Failure;
+use holdfast_cli::input::secret_file::write_secret;
 use holdfast_client::shell_quote::quote;
 
 use crate::dev::cluster::{DevCluster, absolute};
 use crate::dev::node::DevNode;
-use crate::failure::Failure;
-use crate::secret_file::write_secret;
 
 /// The file in the cluster's directory that holds the absolute path of the environment file.
 const PATH_FILE: &str = "env-file-path";

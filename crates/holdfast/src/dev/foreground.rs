@@ -3,6 +3,9 @@
 
 use std::path::{Path, PathBuf};
 
+use holdfast_cli::failure::Failure;
+use holdfast_cli::random_text::random_text;
+use holdfast_cli::terminal::print::Printer;
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;
@@ -13,9 +16,6 @@ use crate::dev::cluster::{DevCluster, DevLock, DevState, make_dir};
 use crate::dev::readiness::ReadinessProbe;
 use crate::dev::start::StartedNode;
 use crate::dev::{StartArgs, certificate, env_file, start, stop};
-use crate::failure::Failure;
-use crate::random_text::random_text;
-use crate::terminal::print::Printer;
 
 const NODES: usize = 3;
 const PORT_BASE: u16 = 9000;

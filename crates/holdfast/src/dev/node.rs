@@ -2,9 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
+use holdfast_cli::failure::Failure;
+use holdfast_cli::input::secret_file::write_secret;
+
 use crate::dev::cluster::{DevCluster, make_dir};
-use crate::failure::Failure;
-use crate::secret_file::write_secret;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct DevNode {

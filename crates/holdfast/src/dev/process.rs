@@ -11,12 +11,12 @@
 
 use std::path::Path;
 
+use holdfast_cli::failure::Failure;
+use holdfast_cli::input::secret_file::write_secret;
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 
 use crate::dev::node::DevNode;
-use crate::failure::Failure;
-use crate::secret_file::write_secret;
 
 #[derive(Serialize, Deserialize, Debug, Clone, PartialEq, Eq)]
 pub struct NodeProcess {

@@ -2,16 +2,16 @@
 
 use std::time::Duration;
 
+use holdfast_cli::failure::{Changes, Exit, Failure};
+use holdfast_cli::input::ca_bundle;
 use holdfast_client::connection::{Endpoints, TrustedAuthorities};
 use holdfast_client::types::cluster::JoinInvitation;
 use reqwest::{Client, Url};
 use tokio::time::{Instant, sleep};
 
-use crate::ca_bundle;
 use crate::dev::cluster::DevCluster;
 use crate::dev::node::DevNode;
 use crate::dev::process::NodeProcess;
-use crate::failure::{Changes, Exit, Failure};
 
 /// Recovery of a large store takes longest.
 const READY_WITHIN: Duration = Duration::from_secs(120);

@@ -10,6 +10,8 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use clap::ValueEnum;
+use holdfast_cli::failure::{Changes, Failure};
+use holdfast_cli::terminal::print::Printer;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -19,8 +21,6 @@ use crate::dev::env_file;
 use crate::dev::node::{BootstrapRole, DevNode};
 use crate::dev::process::NodeProcess;
 use crate::dev::readiness::{ReadinessProbe, ended_while_starting};
-use crate::failure::{Changes, Failure};
-use crate::terminal::print::Printer;
 
 /// The founder writes its token within milliseconds, unless the machine is slow at making keys.
 const TOKEN_WITHIN: Duration = Duration::from_secs(30);

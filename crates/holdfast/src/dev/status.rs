@@ -2,12 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
+use holdfast_cli::failure::{Exit, Failure};
+use holdfast_cli::terminal::print::{Printer, table};
 use serde_json::json;
 
 use crate::dev::cluster::DevCluster;
 use crate::dev::readiness::ReadinessProbe;
-use crate::failure::{Exit, Failure};
-use crate::terminal::print::{Printer, table};
 
 /// The exit code is 4 if a node or one of its disks is not ready.
 pub async fn run(dir: &Path, json: bool) -> Result<(), Failure> {

@@ -3,13 +3,13 @@
 use std::path::Path;
 use std::time::Duration;
 
+use holdfast_cli::failure::Failure;
+use holdfast_cli::terminal::print::Printer;
 use rustix::process::Signal;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::dev::cluster::{DevCluster, DevLock};
-use crate::failure::Failure;
-use crate::terminal::print::Printer;
 
 /// A node finishes requests for some seconds and syncs. One that takes longer than this is killed.
 const ENDS_WITHIN: Duration = Duration::from_secs(30);

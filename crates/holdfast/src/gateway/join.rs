@@ -3,11 +3,10 @@
 use std::path::Path;
 use std::time::Duration;
 
+use holdfast_cli::failure::{Exit, Failure};
 use holdfast_node::founding::Seeds;
 use holdfast_node::gateway::{GatewayAdmissionError, GatewayIdentity, GatewayToken, request_admission};
 use tracing::{info, warn};
-
-use crate::failure::{Exit, Failure};
 
 /// Pause between two passes through the seeds, doubled each time.
 const RETRY_MIN: Duration = Duration::from_millis(300);
@@ -91,7 +90,7 @@ fn denied(why: String) -> JoinError {
 pub fn read(token: &TokenSource<'_>) -> Result<GatewayToken, JoinError> {
     let text = match token {
         TokenSource::Text(token) => (*token).to_owned(),
-        TokenSource::File(path) => holdfast_node::text_file::read(path, TOKEN_BYTES_MAX)
+        TokenSource::File(path) => holdfast_text::text_file::read(path, TOKEN_BYTES_MAX)
             .map_err(|error| JoinError::Retry(vec![format!("{} cannot be read: {error}", path.display())]))?,
     };
     text.parse().map_err(|error| {

@@ -14,14 +14,15 @@ use tracing::{info, warn};
 
 pub use args::GatewayArgs;
 
+use crate::advice::AdvisedError;
 use crate::allocator;
 use crate::config::{self, NODE_PORT, ServerConfig};
 use crate::dev::DEV_KEY_PREFIX;
-use crate::failure::Failure;
-use crate::secret_file;
 use crate::server::client_limits::ClientLimits;
 use crate::server::service::{self, RunningFrontends};
 use crate::server::signals::Signals;
+use holdfast_cli::failure::Failure;
+use holdfast_cli::input::secret_file;
 use join::TokenSource;
 
 /// Runs `gateway`.
@@ -94,7 +95,8 @@ async fn run_gateway(
         rest: config.rest_advertise.clone(),
         events_ended,
     };
-    let frontends = RunningFrontends::start(Frontends::bind(api, server).await?);
+    let bound = Frontends::bind(api, server).await;
+    let frontends = RunningFrontends::start(bound.map_err(AdvisedError::into_failure)?);
     info!(
         gateway = %admitted.gateway, cluster = %admitted.cluster, s3 = config.s3_advertise, rest = config.rest_advertise,
         console = config.console_url(), "ready to serve"

@@ -6,14 +6,14 @@
 
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 
-use holdfast_node::escape::escape_control;
+use holdfast_cli::failure::Failure;
+use holdfast_cli::runtime::client_runtime;
+use holdfast_text::escape::escape_control;
 
 use crate::config::{ServerConfig, probe};
-use crate::failure::Failure;
 use crate::launcher::directories::{Directory, DiskContent, DiskVerdict, check_start, inspect, judge};
 use crate::launcher::entry::first_entries;
 use crate::launcher::origin::ExpectedOrigin;
-use crate::runtime::client_runtime;
 use crate::server::ports::open_failed;
 use crate::server::preflight::Preflight;
 use crate::server::{check, data_dir, master_key};

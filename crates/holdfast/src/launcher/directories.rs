@@ -9,14 +9,14 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use holdfast_api::http::IdleCause;
+use holdfast_cli::failure::Failure;
 use holdfast_client::types::drive::Drive;
 use holdfast_node::identity::{NodeIdentity, is_removed};
 use holdfast_node::runtime::{ClusterSpec, stored_host};
+use holdfast_status::host_disks::IdleCause;
 use rustix::fs::{Access, access};
 use serde::{Deserialize, Serialize};
 
-use crate::failure::Failure;
 use crate::launcher::fault::DiskFault;
 use crate::launcher::forks::{CHOOSE_HISTORY, DiskLineage, describe_fork};
 use crate::launcher::origin::ExpectedOrigin;

@@ -5,14 +5,14 @@ use std::net::SocketAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::PathBuf;
 
-use holdfast_api::http::{IdleCause, IdleDisk};
+use holdfast_cli::failure::Failure;
 use holdfast_client::types::drive::Drive;
 use holdfast_node::clock::unix_ms;
+use holdfast_status::host_disks::{IdleCause, IdleDisk};
 use tokio::sync::mpsc;
 use tracing::{error, info, warn};
 
 use crate::config::ServerConfig;
-use crate::failure::Failure;
 use crate::launcher::channel::{Order, StartOrder};
 use crate::launcher::directories::{Directory, DiskContent, Inspection};
 use crate::launcher::fault::DiskFault;

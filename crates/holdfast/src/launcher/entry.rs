@@ -2,10 +2,10 @@
 //!
 //! **Invariant:** a machine founds a cluster only at its start, and only if none of its directories holds a member.
 
+use holdfast_cli::failure::Failure;
 use holdfast_node::founding::Seeds;
 
 use crate::config::{BootstrapMode, Credential, NODE_PORT, ServerConfig, name_with_suffix};
-use crate::failure::Failure;
 use crate::launcher::channel::{EntryMode, Invitation};
 
 /// The entry of each directory of a new machine. `None`: it waits for the founder's invitation.

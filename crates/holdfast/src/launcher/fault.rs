@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use holdfast_api::http::IdleCause;
+use holdfast_cli::failure::{Exit, Failure};
+use holdfast_status::host_disks::IdleCause;
 use serde::{Deserialize, Serialize};
 
-use crate::failure::{Exit, Failure};
 use crate::launcher::directories::DiskRefusal;
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]

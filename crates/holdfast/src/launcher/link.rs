@@ -11,9 +11,9 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use holdfast_api::http::Siblings;
+use holdfast_cli::failure::Exit;
 use tokio::sync::mpsc;
 
-use crate::failure::Exit;
 use crate::launcher::channel::{Ending, Order, Report, StartOrder, encode, receive_sockets};
 use crate::server::logging;
 

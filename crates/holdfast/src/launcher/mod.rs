@@ -25,10 +25,10 @@ mod sockets;
 mod supervisor;
 pub mod worker;
 
+use holdfast_cli::failure::Failure;
 use tracing::info;
 
 use crate::config::{ServerArgs, ServerConfig, Sources, gather};
-use crate::failure::Failure;
 use crate::server::signals::Signals;
 use crate::server::{self, logging, machine, membership, service, warnings};
 use supervisor::{Conclusion, Supervisor};

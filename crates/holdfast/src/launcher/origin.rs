@@ -6,7 +6,7 @@
 //! **Weak:** machines with the same host or name, and no token in their settings, cannot be told apart.
 
 use holdfast_node::founding::JoinToken;
-use holdfast_node::text_file;
+use holdfast_text::text_file;
 
 use crate::config::{BootstrapMode, Credential, ServerConfig};
 

@@ -11,18 +11,18 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use holdfast_api::frontends::OwnMetrics;
-use holdfast_api::http::{IdleCause, IdleDisk};
+use holdfast_cli::failure::Failure;
 use holdfast_core::layout::MemberRole;
 use holdfast_core::layout::duty::DiskDuty;
 use holdfast_core::types::ids::NodeId;
 use holdfast_node::runtime::RunningNode;
+use holdfast_status::host_disks::{IdleCause, IdleDisk};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::MissedTickBehavior;
 use tracing::warn;
 
 use crate::config::ServerConfig;
-use crate::failure::Failure;
 use crate::launcher::channel::{Invitation, Order, Report};
 use crate::launcher::directories::inspect;
 use crate::launcher::fault::DiskFault;

@@ -3,7 +3,7 @@
 //! Time is counted in ticks of the launcher, not read from a clock. So a machine that was suspended, or
 //! a launcher that was stopped, does not take all its workers for silent.
 
-use holdfast_api::http::IdleCause;
+use holdfast_status::host_disks::IdleCause;
 
 /// Ticks in the disk timeout, which is a minute. A worker sends one heartbeat in each tick.
 pub const TICKS_PER_TIMEOUT: u32 = 12;

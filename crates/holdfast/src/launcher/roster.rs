@@ -8,12 +8,11 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
+use holdfast_cli::failure::Failure;
+use holdfast_cli::input::secret_file::write_secret;
 use holdfast_client::types::drive::Drive;
-use holdfast_node::text_file;
+use holdfast_text::text_file;
 use serde::{Deserialize, Serialize};
-
-use crate::failure::Failure;
-use crate::secret_file::write_secret;
 
 /// In `identity/`, because older releases refuse a data directory with other names in it.
 const FILE: &str = "identity/disks.json";

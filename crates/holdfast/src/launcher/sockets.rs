@@ -8,11 +8,11 @@ use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
 
+use holdfast_cli::failure::Failure;
 use rustix::net::{Shutdown, shutdown};
 use tokio::net::TcpSocket;
 use tokio::task::JoinHandle;
 
-use crate::failure::Failure;
 use crate::server::ports::open_failed;
 
 /// The same as that of a node without a launcher.

@@ -3,13 +3,13 @@
 
 use std::time::Duration;
 
-use holdfast_api::http::{IdleCause, IdleDisk};
+use holdfast_cli::failure::{Changes, Exit, Failure};
+use holdfast_status::host_disks::{IdleCause, IdleDisk};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until, timeout};
 use tracing::{info, warn};
 
 use crate::config::{BootstrapMode, ServerConfig, Sources};
-use crate::failure::{Changes, Exit, Failure};
 use crate::launcher::channel::{Ending, EntryMode, Invitation, Order, Report, StartOrder};
 use crate::launcher::directories::{Directory, DiskContent, DiskVerdict, check_start, judge};
 use crate::launcher::disk::{ManagedDisk, WorkerStage};

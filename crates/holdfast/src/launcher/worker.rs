@@ -9,11 +9,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_api::http::{IdleCause, WorkerConfig};
+use holdfast_api::http::WorkerConfig;
+use holdfast_cli::failure::{Exit, Failure};
+use holdfast_status::host_disks::IdleCause;
 use tokio::sync::{mpsc, watch};
 
+use crate::advice::AdvisedError;
 use crate::config::ServerConfig;
-use crate::failure::{Exit, Failure};
 use crate::launcher::channel::{Ending, EntryMode, Order};
 use crate::launcher::directories::inspect;
 use crate::launcher::entry::worker_config;
@@ -92,7 +94,9 @@ async fn serve(
         },
         idle,
         on_progress: Arc::new(move |step| match step {
-            NodeProgress::Hung(failure) => hung_link.end(Ending::Idle(DiskFault::new(IdleCause::Hung, failure.into()))),
+            NodeProgress::Hung(failure) => {
+                hung_link.end(Ending::Idle(DiskFault::new(IdleCause::Hung, failure.into_failure())))
+            }
             step => drop(progress_sender.send(step)),
         }),
     };

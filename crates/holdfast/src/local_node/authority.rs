@@ -1,13 +1,16 @@
 //! `authority`: prints the certificate of the cluster's authority, on the machine of a node.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
+use holdfast_cli::failure::Failure;
+use holdfast_cli::terminal::print::Printer;
+use holdfast_node::identity::NodeIdentity;
+use holdfast_node::identity::keyring::Keyring;
 use serde_json::json;
 
-use crate::commands::local_node::LocalNode;
-use crate::failure::Failure;
-use crate::terminal::print::Printer;
+use crate::advice::AdvisedError;
+use crate::local_node::find;
 
 /// Print the CA certificate that clients need for nodes with --tls-auto
 ///
@@ -24,8 +27,21 @@ pub struct AuthorityArgs {
 
 /// Runs `authority`.
 pub fn run(args: AuthorityArgs, as_json: bool) -> Result<(), Failure> {
-    let pem = LocalNode::find(args.config, args.data)?.authorities_pem()?;
+    let pem = authorities_pem(&find(args.config, args.data)?.data)?;
     let mut out = Printer::new(as_json);
     out.lines(pem.trim_end().to_owned(), || json!({ "certificate": pem }))?;
     out.finish()
+}
+
+/// The certificates of the cluster's authority.
+fn authorities_pem(data: &Path) -> Result<String, Failure> {
+    let identity = NodeIdentity::load(data).map_err(AdvisedError::into_failure)?;
+    let identity = identity.ok_or_else(|| {
+        Failure::new(
+            format!("{} holds no node of a founded cluster", data.display()),
+            "name the node's data directory with --data",
+        )
+    })?;
+    let keyring = Keyring::load(data, &identity).map_err(AdvisedError::into_failure)?;
+    Ok(keyring.authorities_pem())
 }

@@ -7,15 +7,15 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Args;
+use holdfast_cli::failure::Failure;
+use holdfast_cli::terminal::print::Printer;
 use holdfast_client::connection::Credentials;
 use holdfast_client::rest::RestClient;
 use holdfast_client::shell_quote::quote;
 use holdfast_client::types::cluster::MemberJson;
 use serde_json::{Value, json};
 
-use crate::commands::local_node::LocalNode;
-use crate::failure::Failure;
-use crate::terminal::print::Printer;
+use crate::local_node::find;
 
 /// Print the endpoints and keys of this machine's cluster, for a shell
 ///
@@ -32,11 +32,11 @@ pub struct EnvArgs {
 
 /// Runs `env`.
 pub async fn run(args: EnvArgs, as_json: bool) -> Result<(), Failure> {
-    let local_node = LocalNode::find(args.config, args.data)?;
+    let local_node = find(args.config, args.data)?;
     let (id, secret) = local_node.root_key()?;
     let token = local_node.admin_token()?;
     let root_key = Credentials {
-        region: local_node.region().to_owned(),
+        region: local_node.region.clone(),
         ..Credentials::new(&id, &secret)
     };
     let cluster = RestClient::unverified(local_node.rest()?, root_key)?.cluster().await?;
@@ -57,8 +57,8 @@ pub async fn run(args: EnvArgs, as_json: bool) -> Result<(), Failure> {
         ("HOLDFAST_ADMIN_TOKEN", token),
         ("AWS_ACCESS_KEY_ID", id),
         ("AWS_SECRET_ACCESS_KEY", secret),
-        ("AWS_REGION", local_node.region().to_owned()),
-        ("AWS_DEFAULT_REGION", local_node.region().to_owned()),
+        ("AWS_REGION", local_node.region.clone()),
+        ("AWS_DEFAULT_REGION", local_node.region.clone()),
     ];
     lines.extend(
         local_node

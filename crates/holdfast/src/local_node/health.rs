@@ -8,13 +8,13 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use holdfast_cli::failure::Failure;
+use holdfast_cli::terminal::print::Printer;
 use holdfast_client::connection::{Url, error_chain, parse_endpoint, scheme_problem, unverified_http};
 use holdfast_client::rest::read_problem;
 use serde_json::json;
 
-use crate::commands::local_node::LocalNode;
-use crate::failure::Failure;
-use crate::terminal::print::Printer;
+use crate::local_node::find;
 
 /// Docker allows 30 s for a check. Kubernetes allows one second by default.
 const ANSWER_WITHIN: Duration = Duration::from_secs(4);
@@ -39,7 +39,7 @@ pub struct HealthArgs {
 pub async fn run(args: HealthArgs, json: bool) -> Result<(), Failure> {
     let endpoint = match &args.rest_endpoint {
         Some(endpoint) => parse_endpoint(endpoint)?,
-        None => LocalNode::find(args.config, None)?.rest()?,
+        None => find(args.config, None)?.rest()?,
     };
     let what = if args.live { "live" } else { "ready" };
     check(&endpoint, what).await?;

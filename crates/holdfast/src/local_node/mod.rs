@@ -2,4 +2,7 @@
 
 pub mod authority;
 pub mod env;
+mod find;
 pub mod health;
+
+pub use find::find;

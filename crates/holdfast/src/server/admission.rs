@@ -3,12 +3,13 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use holdfast_cli::failure::Failure;
+use holdfast_cli::server::local_node::is_loopback;
 use holdfast_node::founding::{CredentialSource, JoinToken, SettingsError, SharedSecret, TokenError};
 use tokio::time::sleep;
 use tracing::{info, warn};
 
-use crate::config::{BootstrapMode, Credential, ServerConfig, is_loopback};
-use crate::failure::Failure;
+use crate::config::{BootstrapMode, Credential, ServerConfig};
 use crate::server::JOIN_TOKEN_FILE;
 use crate::server::data_dir::DataDir;
 

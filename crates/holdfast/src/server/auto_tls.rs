@@ -3,6 +3,8 @@
 use std::time::Duration;
 
 use holdfast_api::http::TlsReloader;
+use holdfast_cli::failure::Failure;
+use holdfast_cli::input::secret_file::write_secret;
 use holdfast_node::clock::unix_s;
 use holdfast_node::identity::keyring::Keyring;
 use reqwest::Url;
@@ -10,8 +12,6 @@ use tokio::sync::watch;
 use tracing::error;
 
 use crate::config::{AUTHORITY_FILE, AUTO_TLS_FILE, ServerConfig};
-use crate::failure::Failure;
-use crate::secret_file::write_secret;
 
 /// Far more often than a certificate expires, so that a clock that was corrected soon counts.
 const RENEW_EVERY: Duration = Duration::from_secs(3600);

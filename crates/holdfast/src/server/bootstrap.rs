@@ -1,5 +1,8 @@
 //! Makes a new node a member of a cluster: it founds one or joins one (rule L7).
 
+use holdfast_cli::failure::{Exit, Failure};
+use holdfast_cli::input::secret_file::write_secret;
+use holdfast_cli::server::local_node::is_loopback;
 use holdfast_core::wire::{DISKS_LEVEL, EVIDENCE_LEVEL};
 use holdfast_node::cluster::RootKey;
 use holdfast_node::founding::{
@@ -9,9 +12,8 @@ use holdfast_node::identity::NodeIdentity;
 use holdfast_node::runtime::{ClusterSpec, MemberAddresses};
 use tracing::{info, warn};
 
-use crate::config::{BootstrapMode, ServerConfig, is_loopback};
-use crate::failure::{Exit, Failure};
-use crate::secret_file::write_secret;
+use crate::advice::AdvisedError;
+use crate::config::{BootstrapMode, ServerConfig};
 use crate::server::data_dir::DataDir;
 use crate::server::worker::{NodeProgress, Worker};
 use crate::server::{JOIN_TOKEN_FILE, NodeListener, admission, secrets, supervisor};
@@ -204,8 +206,8 @@ fn encode_cluster(
 pub fn founding_failure(error: FoundingError) -> Failure {
     match error {
         FoundingError::Settings(error) => Failure::usage(error.to_string(), error.advice()),
-        FoundingError::Refused(_) | FoundingError::Founder(_) => Failure::from(error).exit(Exit::Denied),
-        other => other.into(),
+        FoundingError::Refused(_) | FoundingError::Founder(_) => error.into_failure().exit(Exit::Denied),
+        other => other.into_failure(),
     }
 }
 

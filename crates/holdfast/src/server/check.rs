@@ -3,12 +3,12 @@
 
 use std::io::Write;
 
-use holdfast_node::escape::{escape_control, escape_control_in_json};
+use holdfast_cli::failure::{Exit, Failure};
+use holdfast_cli::input::byte_size::show_bytes;
+use holdfast_cli::runtime::client_runtime;
+use holdfast_text::escape::{escape_control, escape_control_in_json};
 
-use crate::byte_size::show_bytes;
 use crate::config::{BootstrapMode, ServerConfig};
-use crate::failure::{Exit, Failure};
-use crate::runtime::client_runtime;
 use crate::server::preflight::Preflight;
 use crate::server::{client_limits, master_key, metadata};
 

@@ -12,10 +12,10 @@
 use std::fs;
 use std::path::Path;
 
+use holdfast_cli::input::byte_size::show_bytes;
 use holdfast_core::layout::MEMBERS_MAX;
 use tracing::{info, warn};
 
-use crate::byte_size::show_bytes;
 use crate::config::ServerConfig;
 
 /// Client connections where files and memory are plenty.

@@ -1,10 +1,9 @@
 //! Checks what a node needs of its machine: a plausible clock, and enough open files.
 
+use holdfast_cli::failure::Failure;
 use holdfast_node::clock::unix_s;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing::warn;
-
-use crate::failure::Failure;
 
 /// 2026-01-01. No version of Holdfast is older.
 const CLOCK_SECONDS_MIN: u64 = 1_767_225_600;

@@ -3,11 +3,11 @@
 //! A node keeps a copy of the wrapped cluster keys in a file. The copy is no secret: the store beside it
 //! has the same text.
 
+use holdfast_cli::failure::Failure;
 use holdfast_core::registry::Registry;
 use holdfast_objects::encryption::MasterKey;
 
 use crate::config::ServerConfig;
-use crate::failure::Failure;
 use crate::server::data_dir::DataDir;
 
 pub const WRAPPED_KEYS_FILE: &str = "wrapped-keys";

@@ -1,12 +1,13 @@
 //! What the operator sees of a node that has joined as a spare, was drained, or was removed.
 
+use holdfast_cli::failure::{Exit, Failure};
 use holdfast_client::shell_quote::quote;
 use holdfast_core::layout::{Member, MemberRole};
 use holdfast_node::founding::same_address;
 use holdfast_node::runtime::{RunningNode, StartError};
 use tracing::{error, info};
 
-use crate::failure::{Exit, Failure};
+use crate::advice::AdvisedError;
 use crate::server::signals::Signals;
 
 /// Logs the command that puts a spare to use.
@@ -74,7 +75,7 @@ pub async fn end(was_drained: bool, signals: &mut Signals) -> Result<(), Failure
     } else if is_container {
         error!(advice = removed.advice(), "{removed}");
     } else {
-        return Err(Failure::from(removed).exit(Exit::Denied));
+        return Err(removed.into_failure().exit(Exit::Denied));
     }
     if is_container {
         signals.stop_requested().await;

@@ -4,12 +4,12 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use holdfast_cli::failure::Failure;
 use holdfast_node::identity::NodeIdentity;
 use holdfast_store::{MetadataOptions, MetadataPlace, MetadataRepair, rows_home};
 use rustix::fs::{Access, access};
 
 use crate::config::{LostDiskAction, ServerConfig, probe};
-use crate::failure::Failure;
 use crate::server::data_dir::belongs_to_volume;
 use crate::server::file_system::FileSystem;
 

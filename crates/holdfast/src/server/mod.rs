@@ -35,20 +35,22 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_api::frontends::Frontends;
-use holdfast_api::http::{ApiConfig, HostDisks, IdleCause};
+use holdfast_api::http::ApiConfig;
+use holdfast_cli::failure::{Changes, Exit, Failure};
 use holdfast_core::node::EndCause;
 use holdfast_node::founding::{RegisteredWith, Seeds};
 use holdfast_node::identity::NodeIdentity;
 use holdfast_node::runtime::{LostDiskPolicy, RunningNode, RuntimeConfig, StartError, StopReason};
 use holdfast_objects::server::NodeServer;
+use holdfast_status::host_disks::{HostDisks, IdleCause};
 use holdfast_store::{OpenError, Options, StoreFailure};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tracing::{error, info, warn};
 
+use crate::advice::AdvisedError;
 use crate::allocator;
 use crate::config::{LostDiskAction, ServerConfig};
-use crate::failure::{Changes, Exit, Failure};
 use client_limits::ClientLimits;
 use data_dir::DataDir;
 use service::RunningFrontends;
@@ -149,7 +151,7 @@ pub async fn run_node(
     if let Err(failure) = metadata::check(config) {
         return Ok(NodeOutcome::Refused(failure));
     }
-    let identity = match NodeIdentity::load(data_dir.path())? {
+    let identity = match NodeIdentity::load(data_dir.path()).map_err(AdvisedError::into_failure)? {
         Some(identity) => {
             bootstrap::warn_of_settled_differences(&identity, config);
             identity
@@ -167,14 +169,23 @@ pub async fn run_node(
     let (end_sender, mut end) = watch::channel(None);
     let node_config = runtime_config(setup, identity, end_sender);
     let started = match worker.map(|worker| worker.gossip.try_clone()) {
-        Some(gossip) => RunningNode::start_on(node_config, listener, gossip.map_err(StartError::NodePort)?).await,
+        Some(gossip) => {
+            RunningNode::start_on(
+                node_config,
+                listener,
+                gossip.map_err(|error| StartError::NodePort(error).into_failure())?,
+            )
+            .await
+        }
         None => RunningNode::start(node_config, listener).await,
     };
     let node = match started {
         Err(error) if error.is_disk_full() => return Ok(NodeOutcome::DiskFull(error.to_string())),
         Err(StartError::Removed) => return Ok(NodeOutcome::Left { was_drained: false }),
-        Err(error @ StartError::Store(OpenError::Metadata { .. })) => return Ok(NodeOutcome::Refused(error.into())),
-        started => started?,
+        Err(error @ StartError::Store(OpenError::Metadata { .. })) => {
+            return Ok(NodeOutcome::Refused(error.into_failure()));
+        }
+        started => started.map_err(AdvisedError::into_failure)?,
     };
     if let Some(worker) = worker {
         worker.report(NodeProgress::Running(node.clone()));
@@ -327,7 +338,9 @@ async fn serve(
         data_dir.remove(crate::config::AUTHORITY_FILE)?;
     }
     crate::config::ServedPorts::save(config);
-    let frontends = Frontends::bind(api_config(setup, node), server).await?;
+    let frontends = Frontends::bind(api_config(setup, node), server)
+        .await
+        .map_err(AdvisedError::into_failure)?;
     if let Some(tls) = frontends.tls_reloader().filter(|_| config.tls_auto) {
         renewing.spawn(auto_tls::renew(config.clone(), keyring, tls));
     }
@@ -430,7 +443,7 @@ fn stop_reason(end: &watch::Receiver<Option<StopReason>>) -> Result<NodeEnd, Fai
         Some(StopReason::StoreFailed(error)) => {
             // Supervisors do not restart a process that ends with this exit code (deploy/).
             let exit = if error.comes_again { Exit::Usage } else { Exit::Failed };
-            Err(Failure::from(error).exit(exit))
+            Err(error.into_failure().exit(exit))
         }
         None => Err(Failure::new("the node stopped without a reason", advice)),
     }

@@ -8,10 +8,10 @@ use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener as StdListener, UdpSocket};
 use std::sync::Arc;
 
+use holdfast_cli::failure::Failure;
 use tokio::net::TcpListener;
 
 use crate::config::ServerConfig;
-use crate::failure::Failure;
 use crate::server::NodeListener;
 
 /// Opens the node port, and checks that the other two can be opened.

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use holdfast_api::http::TlsReloader;
+use holdfast_cli::failure::Failure;
 use holdfast_node::founding::{CredentialSource, Seeds, SharedSecret, same_address};
 use holdfast_node::identity::NodeIdentity;
 use holdfast_node::identity::keyring::Keyring;
@@ -15,8 +16,8 @@ use rustix::fs::{Access, access};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use crate::advice::AdvisedError;
 use crate::config::{BootstrapMode, Credential, NODE_PORT, ServerConfig};
-use crate::failure::Failure;
 use crate::server::{admission, bootstrap, client_limits, data_dir, logging, machine, metadata, ports};
 
 const CONNECT_WITHIN: Duration = Duration::from_secs(3);
@@ -75,9 +76,9 @@ impl Preflight {
         let identity = NodeIdentity::load(&config.data);
         let is_new = matches!(identity, Ok(None));
         if let Ok(Some(identity)) = &identity {
-            self.note(Keyring::load(&config.data, identity).map_err(Failure::from));
+            self.note(Keyring::load(&config.data, identity).map_err(AdvisedError::into_failure));
         }
-        self.note(identity.map_err(Failure::from));
+        self.note(identity.map_err(AdvisedError::into_failure));
         is_new
     }
 

@@ -8,7 +8,7 @@ use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
 
-use crate::failure::Failure;
+use holdfast_cli::failure::Failure;
 
 /// Returns only if it fails.
 pub fn restart() -> Failure {

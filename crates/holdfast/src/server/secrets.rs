@@ -6,6 +6,8 @@
 
 use std::convert::Infallible;
 
+use holdfast_cli::failure::Failure;
+use holdfast_cli::random_text::random_text;
 use holdfast_node::cluster::RootKey;
 use holdfast_node::cluster::secrets::{ADMIN_TOKEN_SETTING, ROOT_KEY_SETTING};
 use holdfast_node::gateway::GatewayToken;
@@ -14,8 +16,6 @@ use holdfast_node::runtime::RunningNode;
 use tracing::{error, warn};
 
 use crate::config::ServerConfig;
-use crate::failure::Failure;
-use crate::random_text::random_text;
 use crate::server::GATEWAY_TOKEN_FILE;
 use crate::server::data_dir::DataDir;
 use crate::server::master_key::keep_wrapped_keys;

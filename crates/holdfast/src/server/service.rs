@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use holdfast_api::frontends::Frontends;
 use holdfast_api::http::{ApiConfig, ApiLimits, ShutdownSignal, TlsReloader};
+use holdfast_cli::failure::Failure;
 use holdfast_s3::configuration::lifecycle::DAY_MS;
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
@@ -13,7 +14,6 @@ use tracing::{error, info, warn};
 
 use crate::allocator;
 use crate::config::{LogFormat, ServerConfig};
-use crate::failure::Failure;
 use crate::server::client_limits::{self, ClientLimits};
 use crate::server::signals::{SignalRequest, Signals};
 use crate::server::{logging, machine, signals, supervisor};

@@ -2,11 +2,10 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use holdfast_cli::failure::{Exit, Failure};
 use serde::{Deserialize, Serialize};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::mpsc;
-
-use crate::failure::{Exit, Failure};
 
 /// Whether this process is a worker, whose launcher alone judges a second request to stop.
 static IS_RELAYED: AtomicBool = AtomicBool::new(false);

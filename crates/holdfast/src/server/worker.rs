@@ -4,9 +4,10 @@ use std::net::UdpSocket;
 use std::sync::Arc;
 
 use holdfast_api::frontends::OwnMetrics;
-use holdfast_api::http::{IdleDisk, WorkerConfig};
+use holdfast_api::http::WorkerConfig;
 use holdfast_node::founding::JoinToken;
 use holdfast_node::runtime::RunningNode;
+use holdfast_status::host_disks::IdleDisk;
 use holdfast_store::StoreFailure;
 use tokio::sync::{oneshot, watch};
 

@@ -21,7 +21,7 @@ use crate::rest::problem_responses::{AnyConflict, BadRequest, NoSuchName, ReadFa
 use crate::rest::{App, By};
 
 /// Limits how many users are measured concurrently. For each, several buckets are measured concurrently.
-pub(crate) const USERS_AT_ONCE: usize = 4;
+const USERS_AT_ONCE: usize = 4;
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Path)]

@@ -13,6 +13,7 @@ use holdfast_objects::admin::backups::history::{BackupHistory, ReportedBackup};
 use holdfast_objects::admin::backups::restore_access::{self, AccessOptions};
 use holdfast_objects::admin::backups::restore_bucket::{self, BucketRestore, RestoreOutcome};
 use holdfast_objects::admin::backups::{BucketDefinition, export};
+use holdfast_status::json::view::backup_reports;
 use http::header::CACHE_CONTROL;
 use http::{HeaderName, HeaderValue};
 use tracing::info;
@@ -23,7 +24,6 @@ use crate::json::SortedJson;
 use crate::problem::{ApiResult, Problem};
 use crate::rest::problem_responses::{AnyConflict, BadRequest, NoSuchBucket, NotThisNode, ReadFaults, WriteFaults};
 use crate::rest::{App, By};
-use crate::status::view_json::backup_reports;
 use crate::validation::create_bucket_request;
 
 /// Room for about 100,000 access keys with small policies.

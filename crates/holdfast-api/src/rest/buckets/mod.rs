@@ -31,6 +31,7 @@ use holdfast_objects::buckets::ownership::create_bucket;
 use holdfast_objects::quotas::usage::uploads_in;
 use holdfast_objects::quotas::users::require_deletable;
 use holdfast_objects::server::NodeControl;
+use holdfast_status::layout_change::all_nodes_needed;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use utoipa::openapi::schema::{AllOfBuilder, ObjectBuilder, Schema};
@@ -43,7 +44,6 @@ use super::{App, By};
 use crate::http::document;
 use crate::json::{NodeNames, SortedJson, time};
 use crate::problem::{ApiResult, Problem};
-use crate::status::health::all_nodes_needed;
 use crate::validation::create_bucket_request;
 use crate::versioning::settings_of;
 

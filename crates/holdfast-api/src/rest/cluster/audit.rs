@@ -9,6 +9,7 @@ use holdfast_objects::audit_log::search::{self, AuditQuery};
 use holdfast_objects::audit_log::target::{self, QueuedBatches};
 use holdfast_objects::audit_record::AuditRecord;
 use holdfast_s3::encoding::written_time::WrittenTime;
+use holdfast_status::health::FindingKind;
 
 use crate::http::document;
 use crate::json::{SortedJson, time};
@@ -16,7 +17,6 @@ use crate::problem::{ApiResult, Problem};
 use crate::rest::problem_responses::{AnyConflict, BadRequest, NoSuchBucket, ReadFaults, WriteFaults};
 use crate::rest::query::Query;
 use crate::rest::{App, By, RestState};
-use crate::status::health::FindingKind;
 
 const RECORDS_DEFAULT: u32 = 100;
 const RECORDS_MAX: u32 = 1_000;

@@ -13,6 +13,7 @@ use axum::response::Response;
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 use holdfast_objects::access::Caller;
+use holdfast_status::json::events::EventFormatter;
 use http::HeaderValue;
 use http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use http::request::Parts;
@@ -20,7 +21,6 @@ use serde_json::Value;
 
 use crate::problem::ApiResult;
 use crate::rest::App;
-use crate::status::event_json::EventFormatter;
 
 /// Interval between keep-alive comments. Writing them reveals a client that has gone away.
 const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);

@@ -1,20 +1,20 @@
 //! Shows, previews and changes the members of the cluster, and the copies and erasure codes of buckets
 //! (docs/operate/members.md, docs/operate/erasure-coding.md).
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::State;
 use holdfast_client::types::layout::{
-    BucketCopies, ChangeApplied, ChangePhase, ChangePreview, ChangePreviewed, ChangeRequest, LayoutStatus, MemberShare,
+    BucketCopies, ChangeApplied, ChangePreview, ChangePreviewed, ChangeRequest, LayoutStatus, MemberShare,
 };
 use holdfast_client::types::status::Success;
-use holdfast_core::layout::{CodeChoice, Layout, LayoutChange, LayoutEdit, LayoutRefusal, LayoutStamp};
-use holdfast_core::types::ids::{BucketId, NodeId};
-use holdfast_node::random::random_bytes;
-use holdfast_node::runtime::RunningNode;
-use holdfast_objects::buckets::counts::count_buckets;
+use holdfast_core::layout::{CodeChoice, Layout, LayoutChange, LayoutStamp};
+use holdfast_status::change_plan::{members_up, plan_change};
+use holdfast_status::layout_change::{
+    NamedBucket, code_name, explain_refusal, former_code, largest_n, named_buckets, partition_counts, pin_request,
+    role_name, settings_text, stamp_text,
+};
 use tracing::info;
 
 use crate::http::document;
@@ -22,17 +22,9 @@ use crate::json::SortedJson;
 use crate::problem::{ApiResult, Problem};
 use crate::rest::problem_responses::{AnyConflict, BadRequest, NoSuchMember, NoVote, NotThisNode};
 use crate::rest::{App, By, RestState};
-use crate::status::layout_change::{
-    NamedBucket, PlannedChange, check_take_over, code_name, explain_refusal, former_code, largest_n, named_buckets,
-    partition_counts, pin_request, require_room, resolve_request, role_name, settings_text, stamp_text,
-    what_is_at_risk,
-};
-use crate::status::shares::StorageForm;
 
 /// A short timeout for the body, so that a thief cannot delay a change until the stolen secret is replaced.
 const BODY_WITHIN: Duration = Duration::from_secs(2);
-/// A preview goes on without the sizes of the buckets that are not counted by then.
-const COUNTS_WITHIN: Duration = Duration::from_secs(10);
 
 /// Get the roles of the members and the progress of a change
 ///
@@ -122,7 +114,7 @@ pub(crate) async fn preview(State(app): App, caller: By, body: Body) -> ApiResul
     caller.require_operator()?;
     let node = app.backend.require_node("layout")?;
     let mut change: ChangeRequest = document(body).await?;
-    pin_request(&mut change, &node.layout(), &members_up(&app))?;
+    pin_request(&mut change, &node.layout(), &members_up(&app.backend))?;
     let (_, preview) = plan(&app, &change).await?;
     Ok(SortedJson(ChangePreviewed {
         status: Success::Success,
@@ -183,91 +175,5 @@ pub(super) fn change_applied(stamp: LayoutStamp) -> SortedJson<ChangeApplied> {
 
 pub(super) async fn plan(app: &RestState, request: &ChangeRequest) -> ApiResult<(LayoutChange, ChangePreview)> {
     let node = app.backend.require_node("layout")?;
-    let (before, up) = (node.layout(), members_up(app));
-    let registry = app.backend.client.registry();
-    let buckets = named_buckets(&registry);
-    let change = resolve_request(request, &before, &buckets, &up, u16::from_le_bytes(random_bytes()))?;
-    let next = node
-        .preview(&change)
-        .map_err(|refusal| refused(app, &refusal, &change, &before, &buckets))?;
-    let mut bucket_bytes = coded_bytes(app, &before).await;
-    for bucket in next.changing_copies().filter_map(|(id, _)| registry.bucket_by_id(id)) {
-        // A bucket that cannot be counted must not prevent the change that mends it.
-        let count = app.backend.client.count(bucket.settings).await;
-        bucket_bytes.extend(count.map(|count| (bucket.settings.id, count.bytes)));
-    }
-    app.watch.state().ask_for_sizes();
-    let (_, health) = app.watch.state().current_health().await;
-    let planned = PlannedChange {
-        before: &before,
-        change: &change,
-        next: &next,
-        buckets: &buckets,
-        bucket_bytes: &bucket_bytes,
-        quorums: &registry.quorums(&before),
-        code_facts: &node.running().map(RunningNode::code_facts).unwrap_or_default(),
-        up: &up,
-        members: &health.members,
-        is_moving: health.change.phase == ChangePhase::Moving,
-    };
-    let mut preview = planned.preview();
-    if change.is_take_over() {
-        let half = app.backend.server.view().half;
-        let half = half.ok_or_else(|| explain_refusal(&LayoutRefusal::Outdated, &before, &buckets))?;
-        let idle = health.idle_disks.iter().map(|idle| &idle.disk);
-        check_take_over(&before, &half, idle, &mut preview)?;
-    }
-    let converting = planned.converting_buckets();
-    let converting = Vec::from_iter(converting.filter_map(|(_, row)| registry.bucket_by_id(row.id).cloned()));
-    let counts = count_buckets(&app.backend, &converting, COUNTS_WITHIN).await;
-    planned.add_conversion(&mut preview, request, &counts.counted.into_iter().collect());
-    // A conversion that has filled a disk must be able to turn back.
-    if !request.ignore_space && !change.edits.contains(&LayoutEdit::CancelConversion) {
-        require_room(&preview)?;
-    }
-    Ok((change, preview))
-}
-
-/// Explains a refusal, and beyond the budget adds what is at risk.
-fn refused(
-    app: &RestState,
-    refusal: &LayoutRefusal,
-    change: &LayoutChange,
-    layout: &Layout,
-    buckets: &[NamedBucket<'_>],
-) -> Problem {
-    let mut problem = explain_refusal(refusal, layout, buckets);
-    let members = app.backend.server.view().members;
-    let since_ms = |node| Some(members.iter().find(|member| member.id == node)?.since_ms);
-    if let LayoutRefusal::WouldLoseData(_) = refusal
-        && let Some(node) = app.backend.server.node().and_then(|node| node.running())
-        && let Some(risk) = what_is_at_risk(layout, buckets, change, &node.code_facts().refilling, since_ms)
-    {
-        problem.message = format!("{}. {risk}", problem.message);
-    }
-    problem
-}
-
-/// The sizes of the buckets whose bytes are mostly fragments. One that is not counted in time is taken for copies.
-async fn coded_bytes(app: &RestState, layout: &Layout) -> BTreeMap<BucketId, u64> {
-    const COUNTED_WITHIN: Duration = Duration::from_secs(3);
-    let registry = app.backend.client.registry();
-    let coded = (registry.buckets()).filter(|bucket| layout.target_code(bucket.settings.copies()).is_some());
-    let coded = Vec::from_iter(coded.cloned());
-    let counts = BTreeMap::from_iter(count_buckets(&app.backend, &coded, COUNTED_WITHIN).await.counted);
-    let sizes = coded.iter().filter_map(|bucket| {
-        let (count, settings) = (*counts.get(&bucket.name)?, bucket.settings);
-        let form = StorageForm::target(layout, settings.copies()).for_objects(count, settings.n);
-        matches!(form, StorageForm::Coded(_)).then_some((settings.id, count.bytes))
-    });
-    sizes.collect()
-}
-
-fn members_up(app: &RestState) -> BTreeSet<NodeId> {
-    let members = app.backend.server.view().members;
-    members
-        .iter()
-        .filter(|member| member.up)
-        .map(|member| member.id)
-        .collect()
+    Ok(plan_change(&app.backend, node, app.watch.state(), request).await?)
 }

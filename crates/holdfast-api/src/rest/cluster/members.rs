@@ -7,6 +7,8 @@ use holdfast_client::types::status::Success;
 use holdfast_core::layout::Layout;
 use holdfast_core::types::ids::NodeId;
 use holdfast_objects::access::Caller;
+use holdfast_status::json::view::{ClusterStatus, cluster_status};
+use holdfast_status::layout_change::{NamedMembers, auto_advice, members_named, one_disk_warning, stop_warning};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -14,8 +16,6 @@ use crate::json::{NodeNames, SortedJson};
 use crate::problem::ApiResult;
 use crate::rest::problem_responses::NoSuchMember;
 use crate::rest::{App, By, RestState};
-use crate::status::layout_change::{NamedMembers, auto_advice, members_named, one_disk_warning, stop_warning};
-use crate::status::view_json::{ClusterStatus, cluster_status};
 
 /// Get the state of the cluster
 ///

@@ -1,10 +1,12 @@
-//! Proposes the safest step after a failure, and carries it out. `status/health/recovery.rs` chooses the step.
+//! Proposes the safest step after a failure, and carries it out. [`holdfast_status::health`] chooses the step.
 
 use axum::body::Body;
 use axum::extract::State;
 use holdfast_client::types::layout::ChangeApplied;
 use holdfast_client::types::recovery::{Recovery, RecoveryProposal, RecoveryRequest};
 use holdfast_client::types::status::Success;
+use holdfast_status::health::RecoveryPlan;
+use holdfast_status::json::view::diagnosis_json;
 use http::StatusCode;
 use tracing::info;
 
@@ -13,8 +15,6 @@ use crate::json::SortedJson;
 use crate::problem::{ApiResult, Problem};
 use crate::rest::problem_responses::{AnyConflict, BadRequest, NoVote, NotThisNode};
 use crate::rest::{App, By, RestState};
-use crate::status::health::RecoveryPlan;
-use crate::status::view_json::diagnosis_json;
 
 /// Propose the safest step after a failure
 ///

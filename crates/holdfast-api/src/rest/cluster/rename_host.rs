@@ -5,6 +5,7 @@ use axum::body::Body;
 use axum::extract::State;
 use holdfast_client::types::layout::{ChangeApplied, HostRenaming};
 use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit};
+use holdfast_status::layout_change::{explain_refusal, members_named};
 use http::StatusCode;
 use tracing::info;
 
@@ -14,7 +15,6 @@ use crate::json::SortedJson;
 use crate::problem::{ApiResult, Problem};
 use crate::rest::problem_responses::{AnyConflict, BadRequest, NoSuchMember, NoVote, NotThisNode};
 use crate::rest::{App, By};
-use crate::status::layout_change::{explain_refusal, members_named};
 
 /// The same limit as for `holdfast server --host`.
 const HOST_BYTES_MAX: usize = 253;

@@ -3,13 +3,13 @@
 use axum::extract::State;
 use holdfast_client::types::cluster::NodeJson;
 use holdfast_client::types::status::Success;
+use holdfast_status::stats::requests::request_stats;
+use holdfast_status::stats::{NodeStats, StatsWindow, node_stats};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use crate::http::request_stats;
 use crate::json::{NodeNames, SortedJson};
 use crate::rest::App;
-use crate::status::watch::{NodeStats, StatsWindow, node_stats};
 
 /// Load of a node
 #[derive(Serialize, ToSchema)]

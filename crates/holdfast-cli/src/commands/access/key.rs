@@ -10,10 +10,10 @@ use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use crate::commands::access::key_rights::{self, KeyLimitArgs, KeyRightsArgs};
-use crate::commands::arguments::user_name;
-use crate::commands::connection::RestArgs;
+use crate::connection::RestArgs;
 use crate::failure::{Changes, Failure};
-use crate::secret_file;
+use crate::input::arguments::user_name;
+use crate::input::secret_file;
 use crate::terminal::print::{Printer, escape_control, print_warnings, short_date, table};
 
 /// Manage access keys

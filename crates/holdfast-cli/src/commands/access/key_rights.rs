@@ -8,11 +8,11 @@ use holdfast_client::types::access::{KeyRights, RightName};
 use holdfast_s3::policy::PolicyHolder;
 use serde_json::json;
 
-use crate::commands::arguments::bucket_name;
-use crate::commands::connection::RestArgs;
-use crate::commands::moment::{self, Moment};
-use crate::commands::policy_file;
+use crate::connection::RestArgs;
 use crate::failure::{Exit, Failure};
+use crate::input::arguments::bucket_name;
+use crate::input::moment::{self, Moment};
+use crate::input::policy_file;
 use crate::terminal::print::{Printer, print_warnings};
 
 #[derive(ValueEnum, Clone, Copy, Debug)]

@@ -7,10 +7,10 @@ use holdfast_client::field;
 use holdfast_client::types::access::ProviderJson;
 use serde_json::{Value, json};
 
-use crate::commands::connection::RestArgs;
-use crate::commands::policy_file;
+use crate::connection::RestArgs;
 use crate::failure::Failure;
-use crate::secret_file::read_argument;
+use crate::input::policy_file;
+use crate::input::secret_file::read_argument;
 use crate::terminal::print::{Printer, print_warnings, table};
 
 #[derive(Subcommand, Debug)]

@@ -6,9 +6,9 @@ use holdfast_client::types::access::NewRole;
 use serde_json::{Value, json};
 
 use crate::commands::access::key_rights::KeyLimitArgs;
-use crate::commands::connection::RestArgs;
-use crate::duration;
+use crate::connection::RestArgs;
 use crate::failure::Failure;
+use crate::input::duration;
 use crate::terminal::print::{Printer, print_warnings, short_date, table};
 
 #[derive(Subcommand, Debug)]

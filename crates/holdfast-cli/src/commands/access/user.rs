@@ -6,11 +6,11 @@ use holdfast_client::rest::RestAnswer;
 use holdfast_client::types::access::{KeyLimit, UserJson, UserList, UserQuotaJson};
 use serde_json::Value;
 
-use crate::byte_size::show_bytes;
-use crate::commands::arguments::{OrOff, count, size, user_name};
-use crate::commands::connection::RestArgs;
 use crate::commands::versions::markers::ListedMarkers;
+use crate::connection::RestArgs;
 use crate::failure::Failure;
+use crate::input::arguments::{OrOff, count, size, user_name};
+use crate::input::byte_size::show_bytes;
 use crate::terminal::print::{Printer, table};
 
 #[derive(Subcommand, Debug)]

@@ -3,7 +3,6 @@
 
 use std::path::Path;
 
-use holdfast_objects::remotes::is_remote_name;
 use holdfast_s3::model::names::{check_bucket_name, check_user_name};
 use holdfast_s3::sts::is_name;
 use serde_json::{Value, json};
@@ -13,8 +12,9 @@ use super::short_forms::{self, both};
 use super::source::Source;
 use super::state::{Entries, Entry, Mistake, Section, Sections, Wrong, null_limit, suggestion, wrong};
 use super::values::{self, unusable};
-use crate::commands::policy_file;
-use crate::secret_file;
+use crate::input::policy_file;
+use crate::input::secret_file;
+use crate::server::rules::is_remote_name;
 
 /// Looks up an environment variable.
 pub type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;

@@ -17,9 +17,9 @@ use super::preview::action_word;
 use super::requests;
 use super::state::Section;
 use super::steps::{EntrySteps, phases};
-use crate::commands::wording::grouped;
 use crate::failure::{Changes, Exit, Failure};
 use crate::terminal::print::{Printer, escape_control, note};
+use crate::terminal::wording::grouped;
 
 /// Each change waits for a round among the nodes, so several buckets or keys change at once.
 const ENTRIES_AT_ONCE: usize = 8;

@@ -5,14 +5,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
-use holdfast_node::escape::escape_control_in_json;
+use holdfast_text::escape::escape_control_in_json;
 use serde_json::{Value, json};
 
 use super::grammar::{FieldKind, FieldLife, default_of, fields_of};
 use super::live::LiveReader;
 use super::short_forms::written;
 use super::state::{Entries, Entry, LiveState, Section, toml_key};
-use crate::commands::connection::RestArgs;
+use crate::connection::RestArgs;
 use crate::failure::{Exit, Failure};
 use crate::terminal::print::{Printer, note};
 

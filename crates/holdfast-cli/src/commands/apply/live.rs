@@ -18,9 +18,9 @@ use super::progress::CountProgress;
 use super::short_forms::split_lifecycle;
 use super::state::{Entries, Entry, LiveState, OTHER_SECRET, Section, Sections, or_null};
 use super::values::{configuration, time};
-use crate::commands::wording::amount;
 use crate::failure::{Exit, Failure};
 use crate::terminal::print::note;
+use crate::terminal::wording::amount;
 
 /// Hides the round trips, and stays far below a node's limit on the requests of one tenant.
 const BUCKETS_AT_ONCE: usize = 8;

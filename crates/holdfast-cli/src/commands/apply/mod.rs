@@ -33,11 +33,11 @@ use self::difference::EntryDifference;
 use self::live::LiveReader;
 use self::source::Source;
 use self::state::Mistake;
-use crate::commands::connection::RestArgs;
-use crate::commands::wording::amount;
+use crate::connection::RestArgs;
 use crate::failure::{Changes, Exit, Failure};
 use crate::terminal::confirm::confirm;
 use crate::terminal::print::{Printer, note, print_warnings};
+use crate::terminal::wording::amount;
 
 /// More mistakes are only counted, so that the first ones stay on the screen.
 const MISTAKES_SHOWN_MAX: usize = 10;

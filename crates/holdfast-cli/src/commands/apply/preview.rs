@@ -9,9 +9,9 @@ use super::difference::{EntryAction, EntryDifference};
 use super::grammar::{FieldKind, FieldSpec};
 use super::short_forms::written;
 use super::state::Section;
-use crate::commands::wording::grouped;
 use crate::failure::Failure;
 use crate::terminal::print::{Printer, escape_control};
+use crate::terminal::wording::grouped;
 
 /// Longer values are shown as indented JSON, line by line.
 const INLINE_CHARS_MAX: usize = 90;

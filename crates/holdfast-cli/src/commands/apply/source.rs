@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use holdfast_node::text_file;
+use holdfast_text::text_file;
 use serde_json::Value;
 use toml::de::DeTable;
 

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use holdfast_node::escape::escape_control_in_json;
+use holdfast_text::escape::escape_control_in_json;
 use serde_json::Value;
 
 /// A top-level table of the file.

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use holdfast_node::escape::escape_control;
+use holdfast_text::escape::escape_control;
 use serde_json::{Value, json};
 
 use super::difference::{EntryAction, EntryDifference, compare};

@@ -18,10 +18,10 @@ use serde_json::{Value, json};
 
 use super::grammar::FieldKind;
 use super::state::{Wrong, or_null, strings, suggestion, wrong};
-use crate::commands::arguments::{size, user_name};
 use crate::commands::buckets::rule_templates::default_encryption;
 use crate::commands::buckets::versioning::default_retention;
-use crate::duration::{self, DAY_S};
+use crate::input::arguments::{size, user_name};
+use crate::input::duration::{self, DAY_S};
 
 const RETENTION_DAYS_MAX: u64 = 36_500;
 pub const TIME_FORM: &str = "write a time with its zone, such as \"2040-01-31T12:00:00Z\"";

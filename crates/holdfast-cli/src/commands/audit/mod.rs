@@ -5,12 +5,12 @@ mod search;
 use clap::{Args, Subcommand};
 use holdfast_client::types::audit::{AuditOptions, AuditStatus};
 
-use crate::commands::arguments::bucket_name;
-use crate::commands::connection::RestArgs;
-use crate::commands::wording::amount;
-use crate::duration;
+use crate::connection::RestArgs;
 use crate::failure::Failure;
+use crate::input::arguments::bucket_name;
+use crate::input::duration;
 use crate::terminal::print::{Printer, short_date};
+use crate::terminal::wording::amount;
 use search::AuditSearchArgs;
 
 const EXAMPLES: &str = "\

@@ -4,9 +4,9 @@ use clap::Args;
 use holdfast_client::types::audit::{AuditRecordJson, AuditSearch};
 use holdfast_client::{HfUri, field};
 
-use crate::commands::connection::{RestUrlArgs, S3Args};
-use crate::commands::moment::{self, Moment};
+use crate::connection::{RestUrlArgs, S3Args};
 use crate::failure::Failure;
+use crate::input::moment::{self, Moment};
 use crate::terminal::print::{Printer, note, short_date};
 use crate::terminal::progress::Spinner;
 

@@ -12,10 +12,11 @@ use holdfast_client::s3::S3Client;
 use holdfast_client::types::remotes::RemoteDefinition;
 
 use super::output::{note_line, note_retry};
-use crate::commands::connection::RestArgs;
-use crate::commands::{policy_file, remotes};
+use crate::commands::remotes;
+use crate::connection::RestArgs;
 use crate::failure::Failure;
-use crate::secret_file;
+use crate::input::policy_file;
+use crate::input::secret_file;
 use crate::terminal::print::note;
 
 const URL_EXAMPLE: &str = "write a directory, or a URL such as https://s3.example.org/BUCKET/PREFIX";

@@ -8,11 +8,11 @@ use serde_json::{Value, json};
 use super::ends::ArchiveArgs;
 use super::output::{backup_table, note_line};
 use super::signals::until_signal;
-use crate::byte_size::show_bytes;
-use crate::commands::wording::amount;
 use crate::failure::{Exit, Failure};
+use crate::input::byte_size::show_bytes;
 use crate::terminal::confirm::confirm;
 use crate::terminal::print::{Printer, note};
+use crate::terminal::wording::amount;
 
 /// Delete backups, and the files that no other backup needs
 ///

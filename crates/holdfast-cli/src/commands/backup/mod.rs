@@ -19,13 +19,13 @@ use holdfast_backup::progress::WorkProgress;
 use holdfast_backup::seal::BackupKey;
 use serde_json::{Value, json};
 
-use crate::byte_size::show_bytes;
-use crate::commands::arguments::{OrOff, bucket_name, or_off};
-use crate::commands::connection::RestArgs;
-use crate::commands::wording::amount;
-use crate::duration;
+use crate::connection::RestArgs;
 use crate::failure::{Changes, Exit, Failure};
+use crate::input::arguments::{OrOff, bucket_name, or_off};
+use crate::input::byte_size::show_bytes;
+use crate::input::duration;
 use crate::terminal::print::{Printer, escape_control, print_warnings};
+use crate::terminal::wording::amount;
 use ends::{ArchiveArgs, DeletedFilesArgs, cluster_nodes};
 use forget::ForgetArgs;
 use output::{backup_json, backup_table, contents, note_line, warn_of_unreadable, with_progress};

@@ -13,14 +13,14 @@ use serde_json::json;
 
 use super::ends::{ArchiveArgs, DeletedFilesArgs, cluster_nodes};
 use super::output::{backup_json, contents, note_line, warn_of_unreadable, with_progress};
-use crate::byte_size::show_bytes;
-use crate::commands::arguments::bucket_name;
-use crate::commands::connection::RestArgs;
-use crate::commands::moment::{self, Moment};
-use crate::commands::wording::amount;
+use crate::connection::RestArgs;
 use crate::failure::{Changes, Exit, Failure};
+use crate::input::arguments::bucket_name;
+use crate::input::byte_size::show_bytes;
+use crate::input::moment::{self, Moment};
 use crate::terminal::confirm::confirm;
 use crate::terminal::print::{Printer, print_warnings};
+use crate::terminal::wording::amount;
 
 const RESTORED_EARLIER: &str = "restored earlier";
 

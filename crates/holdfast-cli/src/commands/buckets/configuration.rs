@@ -13,10 +13,10 @@ use holdfast_client::types::buckets::{ConfigurationJson, NewConfiguration};
 use holdfast_s3::configuration::ConfigurationKind;
 use serde_json::Value;
 
-use crate::commands::arguments::bucket_name;
-use crate::commands::connection::RestArgs;
-use crate::commands::policy_file;
+use crate::connection::RestArgs;
 use crate::failure::Failure;
+use crate::input::arguments::bucket_name;
+use crate::input::policy_file;
 use crate::terminal::print::{Printer, print_warnings};
 
 #[derive(Args, Debug)]

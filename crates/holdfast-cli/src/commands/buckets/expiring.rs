@@ -10,10 +10,10 @@ use holdfast_client::types::buckets::{ExpirationQuery, Expirations, ExpiringObje
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
 
-use crate::byte_size::show_bytes;
-use crate::commands::arguments::bucket_name;
-use crate::commands::connection::RestArgs;
+use crate::connection::RestArgs;
 use crate::failure::Failure;
+use crate::input::arguments::bucket_name;
+use crate::input::byte_size::show_bytes;
 use crate::terminal::print::{Printer, table};
 
 const SOONEST_MAX: usize = 20;

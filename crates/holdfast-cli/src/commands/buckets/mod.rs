@@ -18,7 +18,6 @@ use holdfast_client::rest::KeySelection;
 use holdfast_client::{ErrorKind, HfUri, field};
 use serde_json::json;
 
-use crate::byte_size::show_bytes;
 use crate::commands::buckets::cors::BucketCorsArgs;
 use crate::commands::buckets::expiring::ExpiringArgs;
 use crate::commands::buckets::orphans::OrphansArgs;
@@ -26,12 +25,13 @@ use crate::commands::buckets::ownership::BucketOwnerArgs;
 use crate::commands::buckets::policy::BucketPolicyArgs;
 use crate::commands::buckets::set::BucketSetArgs;
 use crate::commands::buckets::website::BucketWebsiteArgs;
-use crate::commands::connection::{RestArgs, RestUrlArgs, S3Args};
 use crate::commands::objects::remove::remove_all;
 use crate::commands::versions::markers::ListedMarkers;
 use crate::commands::versions::purge::Purge;
 use crate::commands::versions::selection::counted;
+use crate::connection::{RestArgs, RestUrlArgs, S3Args};
 use crate::failure::Failure;
+use crate::input::byte_size::show_bytes;
 use crate::terminal::print::{Printer, escape_control};
 
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]

@@ -10,9 +10,9 @@ use holdfast_client::types::cluster::MemberJson;
 use holdfast_client::types::versions::{ListedVersionJson, VersionPageJson};
 use serde_json::{Value, json};
 
-use crate::byte_size::show_bytes;
-use crate::commands::connection::RestArgs;
+use crate::connection::RestArgs;
 use crate::failure::{Changes, Exit, Failure};
+use crate::input::byte_size::show_bytes;
 use crate::terminal::print::Printer;
 
 /// List, recover or discard objects whose bucket is deleted

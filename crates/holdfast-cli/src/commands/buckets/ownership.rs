@@ -4,10 +4,10 @@ use clap::{Args, ValueEnum};
 use holdfast_client::types::buckets::{NewBucketDefaults, OwnershipChange, OwnershipJson};
 use holdfast_s3::model::acl::ObjectOwnership;
 
-use crate::commands::arguments::{bucket_name, user_name};
 use crate::commands::buckets::policy::confirm_public;
-use crate::commands::connection::RestArgs;
+use crate::connection::RestArgs;
 use crate::failure::Failure;
+use crate::input::arguments::{bucket_name, user_name};
 use crate::terminal::confirm::confirm;
 use crate::terminal::print::Printer;
 

@@ -15,10 +15,10 @@ use holdfast_s3::policy::ready_made::public_read;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 use serde_json::json;
 
-use crate::commands::arguments::bucket_name;
-use crate::commands::connection::RestArgs;
-use crate::commands::policy_file::{self, indented};
+use crate::connection::RestArgs;
 use crate::failure::Failure;
+use crate::input::arguments::bucket_name;
+use crate::input::policy_file::{self, indented};
 use crate::terminal::confirm::confirm;
 use crate::terminal::print::{Printer, print_warnings};
 

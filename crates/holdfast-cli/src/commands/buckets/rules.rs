@@ -4,10 +4,10 @@ use holdfast_client::types::versions::{VersioningJson, VersioningState};
 use holdfast_s3::configuration::compatibility::{COMPATIBILITY, DROP_LEADING_SLASHES};
 use serde_json::Value;
 
-use crate::byte_size::show_bytes;
 use crate::commands::buckets::configuration::{list, text};
 use crate::commands::buckets::versioning;
 use crate::commands::versions::selection::counted;
+use crate::input::byte_size::show_bytes;
 use crate::terminal::print::escape_control;
 
 /// One line for each rule. `all` has the configurations by the names of their kinds.

@@ -24,7 +24,6 @@ use holdfast_s3::configuration::replication::REPLICATION;
 use holdfast_s3::configuration::tags::BUCKET_TAGS;
 use serde_json::{Value, json};
 
-use crate::commands::arguments::{OFF, OrOff, bucket_name, count, or_off, size};
 use crate::commands::buckets::configuration::{checked_document, list};
 use crate::commands::buckets::expiring::Forecast;
 use crate::commands::buckets::rule_templates::{
@@ -33,9 +32,10 @@ use crate::commands::buckets::rule_templates::{
 use crate::commands::buckets::rules::{self, in_words};
 use crate::commands::buckets::versioning::{self, VersioningArgs};
 use crate::commands::cluster::layout::{ChangeArgs, set_bucket_code};
-use crate::commands::connection::RestArgs;
-use crate::duration;
+use crate::connection::RestArgs;
 use crate::failure::{Changes, Failure};
+use crate::input::arguments::{OFF, OrOff, bucket_name, count, or_off, size};
+use crate::input::duration;
 use crate::terminal::confirm::confirm;
 use crate::terminal::print::{Printer, print_warnings};
 

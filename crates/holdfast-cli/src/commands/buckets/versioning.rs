@@ -5,11 +5,11 @@ use holdfast_client::types::versions::{
     DefaultRetentionJson, RetentionModeJson, VersioningJson, VersioningState, VersioningUpdate,
 };
 
-use crate::commands::arguments::{OrOff, or_off};
 use crate::commands::versions::lock::mode_and_time;
 use crate::commands::versions::selection::counted;
-use crate::duration;
 use crate::failure::Failure;
+use crate::input::arguments::{OrOff, or_off};
+use crate::input::duration;
 use crate::terminal::confirm::confirm;
 
 #[derive(Args, Debug)]

@@ -7,8 +7,8 @@ use std::collections::BTreeMap;
 use holdfast_client::types::cluster::{ClusterJson, IdleDiskJson, MemberJson};
 use holdfast_client::types::drive::Drive;
 
-use crate::commands::wording::amount;
 use crate::terminal::print::{TextTable, table};
+use crate::terminal::wording::amount;
 
 /// Up to this many disks are all listed.
 const LISTED_ALL_MAX: usize = 16;

@@ -5,10 +5,10 @@ use holdfast_client::types::cluster::{FreeingSpace, MemberJson};
 use serde_json::json;
 use tokio::time::timeout;
 
-use crate::byte_size::show_bytes;
 use crate::commands::cluster::member_endpoints::{ANSWER_WITHIN, MemberEndpoints};
-use crate::commands::connection::RestArgs;
+use crate::connection::RestArgs;
 use crate::failure::{Changes, Exit, Failure};
+use crate::input::byte_size::show_bytes;
 use crate::terminal::print::Printer;
 
 /// Runs `cluster free-space`.

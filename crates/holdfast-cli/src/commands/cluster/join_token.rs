@@ -4,9 +4,9 @@ use std::io::Write;
 
 use holdfast_client::types::cluster::JoinInvitation;
 
-use crate::commands::connection::RestArgs;
-use crate::config::is_loopback;
+use crate::connection::RestArgs;
 use crate::failure::Failure;
+use crate::server::local_node::is_loopback;
 use crate::terminal::print::Printer;
 
 /// Standard output has only the token, so that it can go into a file.

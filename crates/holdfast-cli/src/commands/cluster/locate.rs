@@ -6,9 +6,9 @@ use holdfast_client::rest::RestClient;
 use holdfast_client::types::cluster::NodeJson;
 use serde_json::json;
 
-use crate::byte_size::show_bytes;
-use crate::commands::connection::RestArgs;
+use crate::connection::RestArgs;
 use crate::failure::Failure;
+use crate::input::byte_size::show_bytes;
 use crate::terminal::print::{Printer, escape_control};
 
 /// Show which nodes store an object, and which stand in for them

@@ -8,7 +8,7 @@ use holdfast_client::rest::RestClient;
 use holdfast_client::types::cluster::{ClusterJson, MemberJson};
 use tokio::time::timeout;
 
-use crate::commands::connection::RestArgs;
+use crate::connection::RestArgs;
 use crate::failure::Failure;
 
 /// The timeout for a request to one member. Only a frozen node takes longer.

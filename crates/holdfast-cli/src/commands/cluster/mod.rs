@@ -21,12 +21,12 @@ use holdfast_client::types::events::EventJson;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use crate::byte_size::show_bytes;
 use crate::commands::buckets::ownership::{self, ClusterDefaultsArgs};
 use crate::commands::cluster::disk_table::member_state;
 use crate::commands::cluster::layout::LayoutCommand;
-use crate::commands::connection::RestArgs;
+use crate::connection::RestArgs;
 use crate::failure::Failure;
+use crate::input::byte_size::show_bytes;
 use crate::terminal::print::{Printer, escape_control, table};
 
 /// Show the state of the cluster, and change its members

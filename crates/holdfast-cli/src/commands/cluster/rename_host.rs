@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use crate::commands::connection::RestArgs;
+use crate::connection::RestArgs;
 use crate::failure::Failure;
 use crate::terminal::print::{Printer, escape_control};
 

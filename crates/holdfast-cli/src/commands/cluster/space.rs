@@ -2,11 +2,11 @@
 
 use serde_json::json;
 
-use crate::byte_size::show_bytes;
-use crate::commands::connection::RestArgs;
-use crate::commands::wording::{amount, grouped};
+use crate::connection::RestArgs;
 use crate::failure::Failure;
+use crate::input::byte_size::show_bytes;
 use crate::terminal::print::{Printer, escape_control, print_warnings, table};
+use crate::terminal::wording::{amount, grouped};
 
 /// Runs `cluster space`.
 pub async fn run(rest: &RestArgs, json: bool) -> Result<(), Failure> {

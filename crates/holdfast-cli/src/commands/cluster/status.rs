@@ -9,7 +9,7 @@ use holdfast_client::types::recovery::ClusterGuidance;
 use serde_json::json;
 
 use crate::commands::cluster::disk_table::disk_table;
-use crate::commands::connection::RestArgs;
+use crate::connection::RestArgs;
 use crate::failure::{Exit, Failure};
 use crate::terminal::print::{Printer, escape_control};
 

@@ -7,11 +7,11 @@ use clap::{Args, ValueEnum};
 use holdfast_client::types::usage::{LoadRates, TopLoad};
 use tokio::time::MissedTickBehavior;
 
-use crate::byte_size::show_bytes;
-use crate::commands::connection::RestArgs;
-use crate::commands::wording::grouped;
+use crate::connection::RestArgs;
 use crate::failure::{Exit, Failure};
+use crate::input::byte_size::show_bytes;
 use crate::terminal::print::{Printer, escape_control};
+use crate::terminal::wording::grouped;
 
 /// The nodes measure in windows of this length.
 const REFRESH: Duration = Duration::from_secs(2);

@@ -20,10 +20,10 @@ use crate::commands::import::status::{SelectionArgs, selected, warn_if_unconfigu
 use crate::commands::import::wait::{self, bucket_names};
 use crate::commands::import::wording::{conflict_lines, held_deletions, leave_out_flags, problem_lines};
 use crate::commands::remotes::{self, RemoteStore};
-use crate::commands::wording::{amount, grouped};
 use crate::failure::{Changes, Failure};
 use crate::terminal::confirm::confirm;
 use crate::terminal::print::{Printer, escape_control, note, short_date};
+use crate::terminal::wording::{amount, grouped};
 
 /// Prove that nothing is left behind, and end the import
 ///

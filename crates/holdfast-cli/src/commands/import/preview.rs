@@ -6,11 +6,11 @@ use holdfast_client::shell_quote::quote;
 use holdfast_client::types::versions::VersioningState;
 use serde_json::{Value, json};
 
-use crate::byte_size::show_bytes;
 use crate::commands::import::plan::{BucketAction, BucketImport};
-use crate::commands::wording::grouped;
 use crate::failure::Failure;
+use crate::input::byte_size::show_bytes;
 use crate::terminal::print::Printer;
+use crate::terminal::wording::grouped;
 
 const NEVER_IMPORTED: &str = "Never imported: objects under a customer's key (SSE-C), open uploads, the ACLs of objects, \
                               LDAP identities, and the right to upload without a signature.";

@@ -10,8 +10,6 @@ use holdfast_client::types::remotes::RemoteDefinition;
 use indicatif::ProgressBar;
 use serde_json::json;
 
-use crate::commands::arguments::bucket_name;
-use crate::commands::connection::{RestArgs, RestEndpointArgs, S3Args};
 use crate::commands::import::minio_admin::MinioAdmin;
 use crate::commands::import::minio_keys::KeyImport;
 use crate::commands::import::named_keys::NamedKeys;
@@ -20,10 +18,12 @@ use crate::commands::import::preview::{MINIO_DIFFERENCES, Preview};
 use crate::commands::import::source::StoreReader;
 use crate::commands::import::{status, wait};
 use crate::commands::remotes::{self, RemoteStore};
-use crate::commands::wording::amount;
+use crate::connection::{RestArgs, RestEndpointArgs, S3Args};
 use crate::failure::{Changes, Failure};
+use crate::input::arguments::bucket_name;
 use crate::terminal::confirm::confirm;
 use crate::terminal::print::{Printer, note};
+use crate::terminal::wording::amount;
 
 /// Each bucket takes nearly 20 requests in a row.
 const BUCKETS_READ_AT_ONCE: usize = 8;

@@ -8,11 +8,11 @@ use holdfast_client::rest::{RestAnswer, RestClient};
 use holdfast_client::types::imports::{ChangeImport, ImportList, ImportStage, ImportStatus};
 use serde_json::Value;
 
-use crate::commands::arguments::bucket_name;
-use crate::commands::connection::RestArgs;
 use crate::commands::import::wait::{self, select};
 use crate::commands::import::wording::{attention_lines, has_begun, progress_line};
+use crate::connection::RestArgs;
 use crate::failure::{Exit, Failure};
+use crate::input::arguments::bucket_name;
 use crate::terminal::print::{Printer, note};
 
 /// Nodes report their progress only every few seconds.

@@ -13,10 +13,6 @@ use holdfast_client::transfer::{ExpectedObject, ObjectMetadata, TransferStats};
 use holdfast_client::uri::check_key;
 use serde_json::json;
 
-use crate::byte_size::show_bytes;
-use crate::commands::arguments::PathOrUri;
-use crate::commands::connection::S3Args;
-use crate::commands::moment::{self, Moment};
 use crate::commands::objects::conditions::ConditionArgs;
 use crate::commands::objects::ends::{Ends, Stores};
 use crate::commands::objects::file_tree::{NO_FILE, as_folder, file_size, join_key, key_of, path_below, walk};
@@ -24,7 +20,11 @@ use crate::commands::objects::single_copy::{Copied, copy_object_to, download_fil
 use crate::commands::objects::transfers::{self, DirectArgs, SkippedObjects, stats_json, to_stdout};
 use crate::commands::versions::past::Viewpoint;
 use crate::commands::versions::selection::version_id;
+use crate::connection::S3Args;
 use crate::failure::{Exit, Failure};
+use crate::input::arguments::PathOrUri;
+use crate::input::byte_size::show_bytes;
+use crate::input::moment::{self, Moment};
 use crate::terminal::print::Printer;
 use crate::terminal::progress::{ProgressBars, TransferBar};
 

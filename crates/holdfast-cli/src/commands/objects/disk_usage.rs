@@ -8,16 +8,16 @@ use holdfast_client::HfUri;
 use holdfast_client::s3::S3Client;
 use serde_json::json;
 
-use crate::byte_size::show_bytes;
-use crate::commands::connection::{RestUrlArgs, S3Args};
 use crate::commands::objects::file_tree::as_folder;
 use crate::commands::objects::object_walk::{ObjectWalk, given_or_all_buckets};
 use crate::commands::versions::past::Viewpoint;
 use crate::commands::versions::selection::{KeyTree, VersionPages};
-use crate::commands::wording::{amount, grouped};
+use crate::connection::{RestUrlArgs, S3Args};
 use crate::failure::Failure;
+use crate::input::byte_size::show_bytes;
 use crate::terminal::print::Printer;
 use crate::terminal::progress::Spinner;
+use crate::terminal::wording::{amount, grouped};
 
 /// Show how much is stored in each folder or bucket
 ///

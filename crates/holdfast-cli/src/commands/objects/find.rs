@@ -8,19 +8,19 @@ use holdfast_client::s3::ObjectEntry;
 use holdfast_s3::encoding::time::parse_iso_date_ms;
 use unicode_normalization::UnicodeNormalization;
 
-use crate::byte_size::show_bytes;
-use crate::commands::arguments;
-use crate::commands::connection::S3Args;
-use crate::commands::moment::{self, Moment};
 use crate::commands::objects::file_tree::as_folder;
 use crate::commands::objects::list::entry_json;
 use crate::commands::objects::object_walk::{ObjectWalk, given_or_all_buckets};
 use crate::commands::objects::sync::path_filter::matches;
 use crate::commands::versions::past::Viewpoint;
-use crate::commands::wording::{amount, grouped};
+use crate::connection::S3Args;
 use crate::failure::Failure;
+use crate::input::arguments;
+use crate::input::byte_size::show_bytes;
+use crate::input::moment::{self, Moment};
 use crate::terminal::print::{Printer, note, short_date};
 use crate::terminal::progress::Spinner;
+use crate::terminal::wording::{amount, grouped};
 
 /// Search objects by name, size and age
 ///

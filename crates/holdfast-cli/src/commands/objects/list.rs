@@ -6,12 +6,12 @@ use holdfast_client::rest::KeySelection;
 use holdfast_client::s3::{BucketEntry, ListPage, ObjectEntry};
 use serde_json::{Value, json};
 
-use crate::byte_size::show_bytes;
-use crate::commands::connection::{RestUrlArgs, S3Args};
-use crate::commands::moment::{self, Moment};
 use crate::commands::versions::history;
 use crate::commands::versions::past::Viewpoint;
+use crate::connection::{RestUrlArgs, S3Args};
 use crate::failure::Failure;
+use crate::input::byte_size::show_bytes;
+use crate::input::moment::{self, Moment};
 use crate::terminal::print::{Printer, short_date};
 
 /// List buckets, or the objects in a bucket

@@ -4,14 +4,14 @@ use clap::Args;
 use holdfast_client::HfUri;
 use holdfast_client::rest::KeySelection;
 use holdfast_client::s3::S3Client;
-use holdfast_node::escape::escape_control;
+use holdfast_text::escape::escape_control;
 use serde_json::json;
 
-use crate::commands::connection::{RestUrlArgs, S3Args};
 use crate::commands::objects::file_tree::as_folder;
 use crate::commands::objects::object_walk::object_at;
 use crate::commands::versions::purge::Purge;
 use crate::commands::versions::selection::{KeyTree, version_id};
+use crate::connection::{RestUrlArgs, S3Args};
 use crate::failure::{Changes, Exit, Failure};
 use crate::terminal::print::{Printer, note};
 

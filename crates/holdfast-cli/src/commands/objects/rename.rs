@@ -9,18 +9,18 @@ use holdfast_client::transfer::{MoveOutcome, ObjectMover, Progress};
 use holdfast_client::uri::check_key;
 use serde_json::json;
 
-use crate::byte_size::show_bytes;
-use crate::commands::arguments::PathOrUri;
-use crate::commands::connection::S3Args;
 use crate::commands::objects::copy::with_source_name;
 use crate::commands::objects::file_tree::{as_folder, join_key};
 use crate::commands::objects::object_walk::{ObjectWalk, object_at};
 use crate::commands::objects::transfers;
 use crate::commands::versions::past::Viewpoint;
-use crate::commands::wording::amount;
+use crate::connection::S3Args;
 use crate::failure::{Changes, Exit, Failure};
+use crate::input::arguments::PathOrUri;
+use crate::input::byte_size::show_bytes;
 use crate::terminal::print::{Printer, escape_control, note};
 use crate::terminal::progress::{Spinner, TransferBar};
+use crate::terminal::wording::amount;
 
 /// A key that may not delete leaves a copy of each object. So the command ends after this many refusals without a move.
 const REFUSALS_MAX: u64 = 100;

@@ -6,10 +6,10 @@ use clap::Args;
 use holdfast_client::HfUri;
 use holdfast_client::rest::{Authentication, RestClient};
 
-use crate::commands::connection::{RestArgs, RestEndpointArgs, S3Args, with_trust};
 use crate::commands::versions::selection::version_id;
-use crate::duration::{self, DAY_S};
+use crate::connection::{RestArgs, RestEndpointArgs, S3Args, with_trust};
 use crate::failure::Failure;
+use crate::input::duration::{self, DAY_S};
 use crate::terminal::print::{Printer, note, short_date};
 
 /// Print a link with which anybody can read an object for a while

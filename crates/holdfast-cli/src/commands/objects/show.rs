@@ -6,11 +6,11 @@ use holdfast_client::{ErrorKind, HfUri};
 use holdfast_s3::encoding::time::{iso_date, parse_http_date};
 use serde_json::{Map, Value};
 
-use crate::byte_size::show_bytes;
-use crate::commands::connection::S3Args;
 use crate::commands::objects::transfers::to_stdout;
 use crate::commands::versions::selection::version_id;
+use crate::connection::S3Args;
 use crate::failure::Failure;
+use crate::input::byte_size::show_bytes;
 use crate::terminal::print::{Printer, short_date};
 
 /// Show an object's size, type, ETag, checksums and metadata

@@ -9,7 +9,7 @@ use holdfast_client::{ErrorKind, HfUri};
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
 
-use crate::commands::connection::{RestUrlArgs, S3Args, parse_endpoints, with_trust};
+use crate::connection::{RestUrlArgs, S3Args, parse_endpoints, with_trust};
 use crate::failure::{Changes, Exit, Failure};
 use crate::terminal::print::note;
 

@@ -10,13 +10,13 @@ use serde_json::{Value, json};
 
 use super::status::not_replicated;
 use super::target::{at_site, other_site, rules_of};
-use crate::commands::arguments::bucket_name;
-use crate::commands::connection::RestArgs;
-use crate::commands::wording::amount;
+use crate::connection::RestArgs;
 use crate::failure::{Exit, Failure};
-use crate::secret_file;
+use crate::input::arguments::bucket_name;
+use crate::input::secret_file;
 use crate::terminal::confirm::confirm;
 use crate::terminal::print::{Printer, print_warnings};
+use crate::terminal::wording::amount;
 
 /// Give a replica the settings of its origin, and chosen access keys. It previews, and asks
 ///

@@ -11,9 +11,9 @@ mod target;
 use clap::{Args, Subcommand};
 use holdfast_client::field;
 
-use crate::commands::arguments::bucket_name;
-use crate::commands::connection::RestArgs;
+use crate::connection::RestArgs;
 use crate::failure::Failure;
+use crate::input::arguments::bucket_name;
 use crate::terminal::confirm::confirm;
 use crate::terminal::print::Printer;
 

@@ -8,19 +8,19 @@ use std::time::{Duration, Instant};
 use holdfast_client::ErrorKind;
 use holdfast_client::rest::RestClient;
 use holdfast_client::types::replication::{OrderPass, ReplicatedBucket, ReplicationPass};
-use holdfast_objects::replication::target::PROMOTED;
 use serde_json::json;
 use tokio::time::sleep;
 
-use crate::byte_size::show_bytes;
 use crate::commands::replication::status::{
     details, headline, not_replicated, problem_lines, target_of, unsent_key_count,
 };
-use crate::commands::wording::{amount, grouped};
 use crate::failure::{Changes, Exit, Failure};
+use crate::input::byte_size::show_bytes;
+use crate::server::rules::PROMOTED;
 use crate::terminal::confirm::confirm;
 use crate::terminal::print::{Printer, escape_control, note};
 use crate::terminal::progress::StatusBoard;
+use crate::terminal::wording::{amount, grouped};
 
 pub const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How often progress is printed when standard error is not a terminal.

@@ -6,14 +6,13 @@ use holdfast_client::field;
 use holdfast_client::rest::RestClient;
 use holdfast_client::shell_quote::quote;
 use holdfast_client::types::replication::{ReplicaBucket, ReplicatedBucket};
-use holdfast_node::clock::unix_ms;
-use holdfast_objects::replication::differences::is_difference;
-use holdfast_objects::replication::target::{FAILING_BACK, PROMOTED, PROMOTED_ADVICE};
+use jiff::Timestamp;
 use serde_json::Value;
 
-use crate::commands::wording::{amount, grouped, rough_duration};
 use crate::failure::{Exit, Failure};
+use crate::server::rules::{FAILING_BACK, PROMOTED, PROMOTED_ADVICE, is_difference};
 use crate::terminal::print::{Printer, note};
+use crate::terminal::wording::{amount, grouped, rough_duration};
 
 const WAITING_KEYS_SHOWN: usize = 5;
 
@@ -143,7 +142,8 @@ pub fn details(bucket: &ReplicatedBucket) -> Vec<String> {
 }
 
 pub fn replica_line(replica: &ReplicaBucket) -> String {
-    let ago = |at_ms| rough_duration(unix_ms().saturating_sub(at_ms) / 1_000);
+    let now_ms = u64::try_from(Timestamp::now().as_millisecond()).unwrap_or_default();
+    let ago = |at_ms| rough_duration(now_ms.saturating_sub(at_ms) / 1_000);
     let state = match (&replica.origin, replica.last_contact_ms) {
         _ if replica.is_promoted => "promoted; it takes clients' writes, and refuses its former origin".to_owned(),
         (None, _) => "a replica that no origin has reached yet".to_owned(),

@@ -3,7 +3,7 @@
 use clap::Subcommand;
 use serde_json::json;
 
-use crate::commands::connection::RestArgs;
+use crate::connection::RestArgs;
 use crate::failure::Failure;
 use crate::terminal::confirm::confirm;
 use crate::terminal::print::Printer;

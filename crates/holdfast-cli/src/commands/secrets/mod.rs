@@ -8,17 +8,19 @@ use holdfast_client::field;
 use holdfast_client::rest::RestClient;
 use holdfast_client::shell_quote::quote;
 use holdfast_client::types::secrets::NewSecret;
-use holdfast_node::cluster::secrets::{ADMIN_TOKEN, CERTIFICATES, CLUSTER_SECRET, GATEWAY_TOKEN, ROOT_KEY};
-use holdfast_node::random::random_bytes;
-use holdfast_s3::encoding::binary::hex;
 use serde_json::{Value, json};
 
-use crate::commands::connection::RestArgs;
 use crate::commands::secrets::master_key::{MASTER_KEY, confirm_loss};
-use crate::duration;
+use crate::connection::RestArgs;
 use crate::failure::{Changes, Failure};
-use crate::secret_file;
+use crate::input::duration;
+use crate::input::secret_file;
+use crate::random_text::random_text;
+use crate::server::rules::{ADMIN_TOKEN, CERTIFICATES, CLUSTER_SECRET, GATEWAY_TOKEN, ROOT_KEY};
 use crate::terminal::print::{Printer, note, short_date, table};
+
+/// A secret that the command draws has 160 bits, in hex.
+const DRAWN_SECRET_DIGITS: usize = 40;
 
 const GATEWAY_ADVICE: &str = "Write it into the --token-file of each gateway, which takes it up within seconds.\n\
                               Gateways of release 0.1.0 cannot use it: upgrade them.";
@@ -139,7 +141,7 @@ async fn replace(rest: &RestClient, name: &str, mut new: NewSecret, out: &mut Pr
     let is_chosen = new.value.is_some();
     let is_drawn = !is_chosen && [ROOT_KEY, ADMIN_TOKEN].contains(&name);
     if is_drawn {
-        new.value = Some(hex(&random_bytes::<20>()));
+        new.value = Some(random_text(DRAWN_SECRET_DIGITS, b"0123456789abcdef")?);
     }
     let has_steps = [CLUSTER_SECRET, CERTIFICATES].contains(&name);
     let answer = tokio::select! {

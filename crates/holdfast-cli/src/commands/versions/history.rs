@@ -6,11 +6,11 @@ use holdfast_client::rest::{KeySelection, RestClient};
 use holdfast_client::types::versions::ListedVersionJson;
 use serde_json::json;
 
-use crate::byte_size::show_bytes;
-use crate::commands::connection::{RestUrlArgs, S3Args};
 use crate::commands::versions::lock::retention_in_words;
 use crate::commands::versions::selection::VersionPages;
+use crate::connection::{RestUrlArgs, S3Args};
 use crate::failure::{Exit, Failure};
+use crate::input::byte_size::show_bytes;
 use crate::terminal::print::{Printer, short_date};
 
 /// List the versions of an object, the newest first

@@ -5,11 +5,11 @@ use clap::builder::{PossibleValuesParser, TypedValueParser};
 use holdfast_client::HfUri;
 use holdfast_client::types::versions::{LockChange, RetentionJson, RetentionModeJson};
 
-use crate::commands::arguments::{OFF, OrOff, or_off};
-use crate::commands::connection::{RestUrlArgs, S3Args};
-use crate::commands::moment;
 use crate::commands::versions::selection::version_id;
+use crate::connection::{RestUrlArgs, S3Args};
 use crate::failure::{Changes, Failure};
+use crate::input::arguments::{OFF, OrOff, or_off};
+use crate::input::moment;
 use crate::terminal::confirm::confirm;
 use crate::terminal::print::{Printer, short_date};
 

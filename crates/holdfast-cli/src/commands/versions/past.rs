@@ -4,9 +4,9 @@ use holdfast_client::HfUri;
 use holdfast_client::rest::{KeySelection, RestClient};
 use holdfast_client::s3::{ListPage, ObjectEntry, S3Client};
 
-use crate::commands::connection::{RestUrlArgs, S3Args};
-use crate::commands::moment::Moment;
+use crate::connection::{RestUrlArgs, S3Args};
 use crate::failure::{Exit, Failure};
+use crate::input::moment::Moment;
 
 /// The time from which a command reads.
 pub enum Viewpoint {

@@ -12,14 +12,14 @@ use futures_util::{StreamExt, stream};
 use holdfast_client::rest::RestClient;
 use holdfast_client::types::versions::{RewindAction, RewindChange};
 use holdfast_client::{ErrorKind, HfUri};
-use holdfast_node::escape::escape_control;
+use holdfast_text::escape::escape_control;
 use serde_json::{Value, json};
 
-use crate::byte_size::show_bytes;
-use crate::commands::connection::{RestUrlArgs, S3Args};
-use crate::commands::moment::{self, Moment};
 use crate::commands::versions::selection::{KeyTree, counted};
+use crate::connection::{RestUrlArgs, S3Args};
 use crate::failure::{Changes, Exit, Failure};
+use crate::input::byte_size::show_bytes;
+use crate::input::moment::{self, Moment};
 use crate::terminal::confirm::confirm;
 use crate::terminal::print::{Printer, note, short_date};
 use crate::terminal::progress::StatusBoard;

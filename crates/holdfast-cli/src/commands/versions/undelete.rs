@@ -6,8 +6,8 @@ use holdfast_client::HfUri;
 use holdfast_client::rest::{RestAnswer, RestClient};
 use holdfast_client::types::versions::Undeleted;
 
-use crate::commands::connection::{RestUrlArgs, S3Args};
 use crate::commands::versions::selection::{KeyTree, VersionPages, counted};
+use crate::connection::{RestUrlArgs, S3Args};
 use crate::failure::{Changes, Exit, Failure};
 use crate::terminal::print::Printer;
 

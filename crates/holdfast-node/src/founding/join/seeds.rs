@@ -156,7 +156,8 @@ async fn read_in_background(path: &Path, port: u16) -> Result<Vec<String>, Setti
 
 /// The seeds in a file: one in each line, with comments after `#`.
 fn read(path: &Path, port: u16) -> Result<Vec<String>, SettingsError> {
-    let text = crate::text_file::read(path, FILE_BYTES_MAX).map_err(|error| SettingsError::unreadable(path, &error))?;
+    let text = holdfast_text::text_file::read(path, FILE_BYTES_MAX)
+        .map_err(|error| SettingsError::unreadable(path, &error))?;
     let lines = text
         .lines()
         .map(|line| line.split('#').next().unwrap_or_default().trim());

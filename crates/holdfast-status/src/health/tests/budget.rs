@@ -5,8 +5,8 @@ use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::member::facts::{Hinted, Trust};
 
 use super::{Story, facts};
-use crate::status::health::recovery::RecoveryStep;
-use crate::status::health::report::RegisterReport;
+use crate::health::recovery::RecoveryStep;
+use crate::health::report::RegisterReport;
 
 fn promised_disks(story: &Story) -> u64 {
     story.judge().protection.unwrap().disks

@@ -5,9 +5,9 @@ use holdfast_core::types::ids::NodeId;
 use holdfast_objects::server::conditions::MemberConditions;
 
 use super::{NOW_MS, Story};
-use crate::http::{IdleCause, IdleDisk};
-use crate::status::health::HealthLevel::{Alarm, Good, Warning};
-use crate::status::health::{FindingKind, ReportedDisk, raise_stalled_disk};
+use crate::health::HealthLevel::{Alarm, Good, Warning};
+use crate::health::{FindingKind, ReportedDisk, raise_stalled_disk};
+use crate::host_disks::{IdleCause, IdleDisk};
 
 /// Hosts are called `a`, `b` and so on.
 pub(super) fn host_of(member: u64, disks_per_host: u64) -> String {

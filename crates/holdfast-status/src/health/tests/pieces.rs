@@ -6,8 +6,8 @@ use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{BucketId, NodeId};
 
 use super::{Story, facts};
-use crate::status::health::HealthLevel::{Alarm, Good, Warning};
-use crate::status::health::PieceReport;
+use crate::health::HealthLevel::{Alarm, Good, Warning};
+use crate::health::PieceReport;
 
 const WELL: &str = "All 6 nodes up. No write waits for a node, and no damage is known.";
 

@@ -9,10 +9,10 @@ use holdfast_core::types::member::state::MemberState;
 
 use super::disks::swapped;
 use super::{Story, facts};
-use crate::http::IdleCause;
-use crate::status::health::recovery::RecoveryStep::{self, Add, EndRefill, GiveUp, Remove, Replace, TakeOver};
-use crate::status::health::report::RegisterReport;
-use crate::status::health::{FindingKind, HealthDiagnosis};
+use crate::health::recovery::RecoveryStep::{self, Add, EndRefill, GiveUp, Remove, Replace, TakeOver};
+use crate::health::report::RegisterReport;
+use crate::health::{FindingKind, HealthDiagnosis};
+use crate::host_disks::IdleCause;
 
 impl Story {
     fn diagnosis(&self) -> HealthDiagnosis {

@@ -12,7 +12,8 @@ use std::path::Path;
 use std::{fmt, io};
 
 use holdfast_api::http::LOG_DIRECTIVES;
-use holdfast_node::escape::{escape_control, escape_control_in_json};
+use holdfast_cli::failure::Failure;
+use holdfast_text::escape::{escape_control, escape_control_in_json};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::MakeWriter;
@@ -20,7 +21,6 @@ use tracing_subscriber::fmt::format::{DefaultFields, FormatFields, Writer};
 use tracing_subscriber::fmt::time::SystemTime;
 
 use crate::config::{LogFormat, ServerConfig};
-use crate::failure::Failure;
 use output::LogOutput;
 
 /// Adds the field `disk` to every line of this process, because all workers share one log.

@@ -9,7 +9,7 @@ use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::ops::Bound;
 
-use holdfast_node::escape::escape_control;
+use holdfast_text::escape::escape_control;
 
 /// Names the entries of one archive.
 pub(super) struct EntryNames<'a> {

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use holdfast_core::layout::CodeMisfit;
-use holdfast_node::cluster::LOCKED_COPIES_MIN;
 use holdfast_s3::configuration::KINDS;
 use holdfast_s3::configuration::notification::NotificationRules;
 use holdfast_s3::configuration::replication::ReplicationRules;
@@ -15,6 +14,7 @@ use crate::commands::apply::grammar::{DEFAULT_COPIES, NO_ACLS, OPERATOR_FIELDS, 
 use crate::commands::apply::state::{LiveState, Section, strings};
 use crate::commands::apply::steps::{changed_configurations, switches_in_the_way};
 use crate::commands::apply::values::{named_code, refused};
+use crate::server::rules::LOCKED_COPIES_MIN;
 
 impl EntryCheck<'_> {
     pub(super) fn bucket_references(&mut self, live: &LiveState) {

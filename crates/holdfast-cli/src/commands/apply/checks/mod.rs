@@ -8,9 +8,7 @@ mod buckets;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_objects::admin::keys::check_chosen_key;
-use holdfast_objects::audit_log::target::KEEP_DAYS_MAX;
-use holdfast_objects::events::webhooks::{Webhook, WebhookError};
+use holdfast_client::types::webhooks::WebhookJson;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 use jiff::Timestamp;
 use serde_json::Value;
@@ -20,7 +18,9 @@ use super::grammar::{FieldKind, FieldLife, fields_of, required_fields};
 use super::short_forms::{limits_of, scope_of};
 use super::state::{Entry, LiveState, Mistake, OTHER_SECRET, Section, Sections, null_limit, strings, suggestion};
 use super::values::{refused, written};
-use crate::duration::DAY_S;
+use crate::input::duration::DAY_S;
+use crate::server::code::ServerCode;
+use crate::server::rules::{KEEP_DAYS_MAX, check_chosen_key};
 
 /// A suggestion compares a name with all others, so only the first mistakes get one.
 const SUGGESTIONS_MAX: usize = 20;
@@ -385,15 +385,13 @@ impl EntryCheck<'_> {
             self.refuse("backlog_max", "it must be at least 1", "raise it, or leave it out");
         }
         let Some(url) = new["url"].as_str() else { return };
-        let webhook = Webhook {
+        let webhook = WebhookJson {
             url: url.to_owned(),
             token: new["token"].as_str().map(str::to_owned),
             ca: new["ca"].as_str().map(str::to_owned),
             backlog_max: None,
         };
-        // Without a `ca`, a failure to load authorities is about this machine, and not about the nodes.
-        let is_local = |why: &WebhookError| matches!(why, WebhookError::Http(_)) && webhook.ca.is_none();
-        if let Some(why) = webhook.validate().err().filter(|why| !is_local(why)) {
+        if let Some(why) = (ServerCode::get().webhook_problem)(webhook) {
             self.refuse(
                 "",
                 format!("the webhook cannot be used: {why}"),

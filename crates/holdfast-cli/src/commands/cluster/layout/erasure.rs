@@ -7,9 +7,9 @@ use holdfast_client::types::layout::{ChangeRequest, LayoutStatus};
 
 use super::output::progress_lines;
 use super::read_status;
-use crate::commands::arguments::OFF;
-use crate::commands::connection::RestArgs;
+use crate::connection::RestArgs;
 use crate::failure::Failure;
+use crate::input::arguments::OFF;
 use crate::terminal::print::{Printer, escape_control, table};
 
 pub fn require_support(status: &RestAnswer<LayoutStatus>) -> Result<(), Failure> {

@@ -14,11 +14,11 @@ use holdfast_client::types::layout::{
     MemberUpdate, PreviewedBucket, PreviewedMember,
 };
 
-use crate::byte_size::ByteSize;
-use crate::commands::arguments::{bucket_name, or_off};
-use crate::commands::connection::RestArgs;
-use crate::duration;
+use crate::connection::RestArgs;
 use crate::failure::{Changes, Failure};
+use crate::input::arguments::{bucket_name, or_off};
+use crate::input::byte_size::ByteSize;
+use crate::input::duration;
 use crate::terminal::confirm::confirm;
 use crate::terminal::print::Printer;
 

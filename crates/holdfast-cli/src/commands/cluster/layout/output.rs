@@ -7,7 +7,7 @@ use holdfast_client::types::layout::{
 };
 
 use super::member_rows::{member_rows, name_cells, name_titles};
-use crate::byte_size::show_bytes;
+use crate::input::byte_size::show_bytes;
 use crate::terminal::print::{escape_control, table};
 
 pub fn status_text(status: &LayoutStatus) -> String {

@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use super::{PREVIEWS_MAX, read_status, wait};
 use crate::commands::cluster::status;
-use crate::commands::connection::RestArgs;
+use crate::connection::RestArgs;
 use crate::failure::{Changes, Exit, Failure};
 use crate::terminal::confirm::confirm;
 use crate::terminal::print::{Printer, escape_control};

@@ -12,7 +12,7 @@ use tokio::time::{sleep, timeout};
 use super::output::progress_lines;
 use super::read_status;
 use crate::commands::cluster::member_endpoints::ANSWER_WITHIN;
-use crate::commands::connection::RestArgs;
+use crate::connection::RestArgs;
 use crate::failure::{Changes, Exit, Failure};
 use crate::terminal::print::note;
 use crate::terminal::progress::StatusBoard;

@@ -4,7 +4,7 @@ use holdfast_client::field;
 use holdfast_client::types::repair::{CheckedObjects, LostKeyJson};
 
 use crate::commands::cluster::repair::{RepairState, RepairingNode};
-use crate::commands::connection::RestArgs;
+use crate::connection::RestArgs;
 use crate::failure::Failure;
 use crate::terminal::print::Printer;
 

@@ -24,8 +24,8 @@ use crate::commands::cluster::member_endpoints::{ANSWER_WITHIN, MemberEndpoints}
 use crate::commands::cluster::repair::output::{
     RepairContext, RepairSummary, SkipReason, degraded_keys, node_line, summarize,
 };
-use crate::commands::connection::RestArgs;
 use crate::commands::secrets::master_key::require_after_repair;
+use crate::connection::RestArgs;
 use crate::failure::{Changes, Exit, Failure};
 use crate::terminal::print::Printer;
 use crate::terminal::progress::StatusBoard;

@@ -9,11 +9,11 @@ use holdfast_client::types::cluster::{ClusterJson, MemberJson};
 use holdfast_client::types::repair::{HealedJson, Repair, UnhealedKey};
 use serde_json::{Value, json};
 
-use crate::byte_size::show_bytes;
 use crate::commands::cluster::repair::lost::{object_check, path_of};
 use crate::commands::cluster::repair::{RepairState, RepairingNode};
-use crate::commands::wording::amount;
 use crate::failure::{Changes, Exit, Failure};
+use crate::input::byte_size::show_bytes;
+use crate::terminal::wording::amount;
 
 /// Limits how many unhealed keys the summary names.
 const NAMED_MAX: usize = 5;

@@ -17,15 +17,15 @@ use holdfast_s3::encoding::time::parse_iso_date_ms;
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
 
-use crate::commands::arguments::bucket_name;
-use crate::commands::connection::{RestArgs, RestEndpointArgs, S3Args};
 use crate::commands::import::source::StoreReader;
 use crate::commands::import::start::{new_name, source_bucket};
 use crate::commands::import::wait::REPORT_INTERVAL;
 use crate::commands::remotes;
-use crate::commands::wording::{amount, grouped};
+use crate::connection::{RestArgs, RestEndpointArgs, S3Args};
 use crate::failure::Failure;
+use crate::input::arguments::bucket_name;
 use crate::terminal::print::{Printer, note};
+use crate::terminal::wording::{amount, grouped};
 use bucket::BucketCheck;
 use compare::{DifferenceKind, VersionDifference};
 use listing::NULL_ID;

@@ -5,12 +5,12 @@
 use std::collections::BTreeSet;
 
 use holdfast_client::types::access::NewKey;
-use holdfast_objects::admin::keys::check_chosen_key;
 use jiff::Timestamp;
 use serde_json::json;
 
 use super::export::{AttachedPolicies, IamExport, ServiceAccount};
 use super::policy::{KeyPolicy, boundary_without};
+use crate::server::rules::check_chosen_key;
 
 /// The longest name of a key.
 const NAME_CHARS_MAX: usize = 256;

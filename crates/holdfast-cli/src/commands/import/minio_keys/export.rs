@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{self, Cursor, Read, Seek};
 use std::path::Path;
 
-use holdfast_node::text_file;
+use holdfast_text::text_file;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;

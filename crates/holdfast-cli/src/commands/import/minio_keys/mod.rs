@@ -20,7 +20,7 @@ use std::path::Path;
 use futures_util::{StreamExt, stream};
 use holdfast_client::rest::RestClient;
 use holdfast_client::types::access::NewKey;
-use holdfast_node::escape::escape_control;
+use holdfast_text::escape::escape_control;
 use jiff::Timestamp;
 
 use crate::failure::{Changes, Failure};

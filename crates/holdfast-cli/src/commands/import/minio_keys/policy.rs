@@ -5,8 +5,8 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_node::escape::escape_control;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
+use holdfast_text::escape::escape_control;
 use serde_json::{Value, json};
 
 use super::actions::has_counterpart;

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use super::BucketImport;
 use super::read::Planner;
-use crate::commands::wording::amount;
+use crate::terminal::wording::amount;
 
 /// A large folder can take minutes to list, and the preview does not depend on it.
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -15,11 +15,11 @@ use holdfast_s3::model::names::check_bucket_name;
 use holdfast_s3::sts::is_name;
 
 use super::{BucketAction, BucketImport, ClusterInventory};
-use crate::byte_size::show_bytes;
 use crate::commands::import::minio_admin::{MinioAdmin, StoreUsage};
 use crate::commands::import::source::{SourceError, StoreReader};
 use crate::commands::import::wording::has_begun;
 use crate::failure::Failure;
+use crate::input::byte_size::show_bytes;
 
 pub struct Planner<'a> {
     pub source: &'a StoreReader,

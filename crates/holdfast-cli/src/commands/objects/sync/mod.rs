@@ -14,9 +14,6 @@ use holdfast_client::HfUri;
 use holdfast_client::transfer::TransferStats;
 use serde_json::json;
 
-use crate::byte_size::show_bytes;
-use crate::commands::arguments::PathOrUri;
-use crate::commands::connection::S3Args;
 use crate::commands::objects::ends::{Ends, Stores};
 use crate::commands::objects::file_tree::{NO_FILE, as_folder, join_key};
 use crate::commands::objects::sync::compare::{CompareBy, SyncSide, are_same, is_copy};
@@ -24,7 +21,10 @@ use crate::commands::objects::sync::direction::{Direction, object_at};
 use crate::commands::objects::sync::listing::{DirectoryListing, FileInfo, FileMap};
 use crate::commands::objects::sync::path_filter::PathFilter;
 use crate::commands::objects::transfers::{self, DirectArgs, SkippedObjects, stats_json};
+use crate::connection::S3Args;
 use crate::failure::{Changes, Failure};
+use crate::input::arguments::PathOrUri;
+use crate::input::byte_size::show_bytes;
 use crate::terminal::print::Printer;
 use crate::terminal::progress::ProgressBars;
 

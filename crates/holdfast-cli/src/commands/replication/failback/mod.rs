@@ -22,7 +22,6 @@ use std::time::Instant;
 use clap::Args;
 use holdfast_client::types::replication::{OrderPass, ReplicationEnd};
 use holdfast_core::types::amendment::AmendedHeader;
-use holdfast_objects::replication::target::PROMOTED;
 use holdfast_s3::portable::{PortableVersion, ReplicaOrigin};
 use serde_json::json;
 use tokio::time::sleep;
@@ -33,14 +32,15 @@ use self::site::{KeyWalk, SiteBucket};
 use self::transfer::{STEPS_PER_REQUEST, VersionTransfer};
 use super::passes;
 use super::target::{at_site, other_site};
-use crate::byte_size::show_bytes;
-use crate::commands::arguments::bucket_name;
-use crate::commands::connection::RestArgs;
-use crate::commands::wording::{amount, rough_duration};
+use crate::connection::RestArgs;
 use crate::failure::{Changes, Exit, Failure};
-use crate::secret_file;
+use crate::input::arguments::bucket_name;
+use crate::input::byte_size::show_bytes;
+use crate::input::secret_file;
+use crate::server::rules::PROMOTED;
 use crate::terminal::confirm::confirm;
 use crate::terminal::progress::Spinner;
+use crate::terminal::wording::{amount, rough_duration};
 
 /// Copying is repeated while clients write, until a round is so small that the next one will hardly delay them.
 const LIVE_ROUNDS_MAX: usize = 5;

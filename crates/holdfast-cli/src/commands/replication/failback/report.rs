@@ -11,10 +11,10 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::plan::{KeyStep, WriteFate};
-use crate::byte_size::show_bytes;
-use crate::commands::wording::{amount, grouped};
 use crate::failure::Failure;
+use crate::input::byte_size::show_bytes;
 use crate::terminal::print::{Printer, short_date};
+use crate::terminal::wording::{amount, grouped};
 
 #[derive(Clone, Copy, Default, Debug, Serialize)]
 pub struct FailbackCounts {

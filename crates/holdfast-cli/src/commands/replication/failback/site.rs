@@ -8,9 +8,9 @@ use holdfast_client::types::replication::{DemoteBucket, ReplicationEnd};
 use holdfast_s3::portable::PortableVersion;
 
 use super::plan::SharedPast;
-use crate::commands::connection::RestArgs;
 use crate::commands::replication::status::not_replicated;
 use crate::commands::replication::target::rules_of;
+use crate::connection::RestArgs;
 use crate::failure::{Exit, Failure};
 
 #[derive(Clone)]

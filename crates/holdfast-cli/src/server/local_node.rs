@@ -1,0 +1,130 @@
+//! The node that runs on this machine: its ports, and the keys in its data directory. Commands that run beside a node
+//! use these, so they need no flags.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::OnceLock;
+
+use reqwest::Url;
+
+use crate::failure::Failure;
+use crate::server::code::ServerCode;
+
+/// Limits how much of a key or token file is used. Real ones are far shorter.
+const FILE_BYTES_MAX: usize = 4096;
+
+pub struct LocalNode {
+    /// Of several directories, the one with the most current secrets.
+    pub data: PathBuf,
+    /// The file exists only if the node runs with `--tls-auto`.
+    pub authority_file: PathBuf,
+    pub s3_bind: SocketAddr,
+    pub rest_bind: SocketAddr,
+    pub has_tls: bool,
+    pub region: String,
+}
+
+impl LocalNode {
+    /// `None` unless the environment names the data directory or configuration file of a node.
+    pub(crate) fn in_environment() -> Option<&'static Self> {
+        // The result is cached, or each lookup of one command would wait for a hung disk's timeout again.
+        static FOUND: OnceLock<Option<LocalNode>> = OnceLock::new();
+        let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
+        let is_named = is_set("HOLDFAST_DATA") || is_set("HOLDFAST_CONFIG");
+        let find = || is_named.then(|| (ServerCode::get().find_local_node)()).flatten();
+        FOUND.get_or_init(find).as_ref()
+    }
+
+    pub fn rest(&self) -> Result<Url, Failure> {
+        self.endpoint(self.rest_bind)
+    }
+
+    pub fn s3(&self) -> Result<Url, Failure> {
+        self.endpoint(self.s3_bind)
+    }
+
+    pub fn admin_token(&self) -> Result<String, Failure> {
+        Ok(self.read("admin-token")?.trim().to_owned())
+    }
+
+    /// The id and the secret.
+    pub fn root_key(&self) -> Result<(String, String), Failure> {
+        let text = self.read("root-key")?;
+        let value = |name: &str| text.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix('='));
+        match (value("AWS_ACCESS_KEY_ID"), value("AWS_SECRET_ACCESS_KEY")) {
+            (Some(id), Some(secret)) => Ok((id.to_owned(), secret.to_owned())),
+            _ => Err(Failure::new(
+                format!("{} does not hold a key", self.data.join("root-key").display()),
+                "remove the file and restart the node, which writes it again",
+            )),
+        }
+    }
+
+    /// The CA file of a node that runs with `--tls-auto`. We test whether it exists, because we cannot see the
+    /// node's flags.
+    pub fn ca_bundle(&self) -> Option<PathBuf> {
+        std::fs::canonicalize(&self.authority_file).ok()
+    }
+
+    fn endpoint(&self, bound: SocketAddr) -> Result<Url, Failure> {
+        let scheme = if self.has_tls || self.ca_bundle().is_some() {
+            "https"
+        } else {
+            "http"
+        };
+        let text = format!("{scheme}://{}", dial_address(bound));
+        Url::parse(&text).map_err(|error| Failure::new(format!("{text} is not a URL: {error}"), "correct --bind"))
+    }
+
+    fn read(&self, name: &str) -> Result<String, Failure> {
+        let path = self.data.join(name);
+        let bytes = std::fs::read(&path).map_err(|error| {
+            let failure = Failure::io(format!("{} cannot be read", path.display()), &error);
+            match error.kind() {
+                std::io::ErrorKind::NotFound => Failure {
+                    advice: "check that this is the node's data directory (--data or HOLDFAST_DATA), and that its cluster is founded"
+                        .to_owned(),
+                    ..failure
+                },
+                _ => failure,
+            }
+        })?;
+        let text = String::from_utf8_lossy(&bytes[..bytes.len().min(FILE_BYTES_MAX)]);
+        Ok(text.into_owned())
+    }
+}
+
+/// The address to connect to, for a port that may listen on all interfaces.
+fn dial_address(bound: SocketAddr) -> SocketAddr {
+    let ip = match bound.ip() {
+        IpAddr::V4(ip) if ip.is_unspecified() => IpAddr::V4(Ipv4Addr::LOCALHOST),
+        IpAddr::V6(ip) if ip.is_unspecified() => IpAddr::V6(Ipv6Addr::LOCALHOST),
+        ip => ip,
+    };
+    SocketAddr::new(ip, bound.port())
+}
+
+/// Whether an address can only be reached from this machine.
+pub fn is_loopback(address: &str) -> bool {
+    let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
+    let ip = host.trim_matches(['[', ']']).parse::<IpAddr>();
+    host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback())
+}
+
+/// Whether the command line names an admin token, or its file.
+pub fn has_token_flag() -> bool {
+    std::env::args_os().any(|word| word.as_encoded_bytes().starts_with(b"--admin-token"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn whoever_listens_everywhere_is_dialled_on_loopback() {
+        let shown = |bound: &str| dial_address(bound.parse().expect("an address")).to_string();
+        assert_eq!(shown("0.0.0.0:9001"), "127.0.0.1:9001");
+        assert_eq!(shown("[::]:9001"), "[::1]:9001");
+        assert_eq!(shown("192.0.2.7:1"), "192.0.2.7:1");
+    }
+}

@@ -1,0 +1,127 @@
+//! Gathers what the preview of a change needs from a running cluster: the sizes of buckets and disks, and who is up.
+//! [`crate::layout_change`] computes the preview from it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use holdfast_client::types::layout::{ChangePhase, ChangePreview, ChangeRequest};
+use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal};
+use holdfast_core::types::ids::{BucketId, NodeId};
+use holdfast_node::random::random_bytes;
+use holdfast_node::runtime::RunningNode;
+use holdfast_objects::backend::Backend;
+use holdfast_objects::buckets::counts::count_buckets;
+use holdfast_objects::server::NodeControl;
+
+use crate::health::MemberHealth;
+use crate::layout_change::shares::StorageForm;
+use crate::layout_change::{
+    ChangeRefusal, ChangeResult, MemberSpace, NamedBucket, PlannedChange, check_take_over, explain_refusal,
+    named_buckets, require_room, resolve_request, what_is_at_risk,
+};
+use crate::watch::WatchState;
+
+/// A preview goes on without the sizes of the buckets that are not counted by then.
+const COUNTS_WITHIN: Duration = Duration::from_secs(10);
+
+/// The change that a request asks for, and what it would do. It changes nothing.
+pub async fn plan_change(
+    backend: &Backend,
+    node: &dyn NodeControl,
+    watch: &WatchState,
+    request: &ChangeRequest,
+) -> ChangeResult<(LayoutChange, ChangePreview)> {
+    let (before, up) = (node.layout(), members_up(backend));
+    let registry = backend.client.registry();
+    let buckets = named_buckets(&registry);
+    let change = resolve_request(request, &before, &buckets, &up, u16::from_le_bytes(random_bytes()))?;
+    let next = node
+        .preview(&change)
+        .map_err(|refusal| refused(backend, &refusal, &change, &before, &buckets))?;
+    let mut bucket_bytes = coded_bytes(backend, &before).await;
+    for bucket in next.changing_copies().filter_map(|(id, _)| registry.bucket_by_id(id)) {
+        // A bucket that cannot be counted must not prevent the change that mends it.
+        let count = backend.client.count(bucket.settings).await;
+        bucket_bytes.extend(count.map(|count| (bucket.settings.id, count.bytes)));
+    }
+    watch.ask_for_sizes();
+    let (_, health) = watch.current_health().await;
+    let space_of = |member: &MemberHealth| MemberSpace {
+        disk: member.disk,
+        stored_bytes: member.stored_bytes,
+        is_refilling: member.refill.is_some(),
+    };
+    let space = BTreeMap::from_iter(health.members.iter().map(|(id, member)| (*id, space_of(member))));
+    let planned = PlannedChange {
+        before: &before,
+        change: &change,
+        next: &next,
+        buckets: &buckets,
+        bucket_bytes: &bucket_bytes,
+        quorums: &registry.quorums(&before),
+        code_facts: &node.running().map(RunningNode::code_facts).unwrap_or_default(),
+        up: &up,
+        members: &space,
+        is_moving: health.change.phase == ChangePhase::Moving,
+    };
+    let mut preview = planned.preview();
+    if change.is_take_over() {
+        let half = backend.server.view().half;
+        let half = half.ok_or_else(|| explain_refusal(&LayoutRefusal::Outdated, &before, &buckets))?;
+        let idle = health.idle_disks.iter().map(|idle| &idle.disk);
+        check_take_over(&before, &half, idle, &mut preview)?;
+    }
+    let converting = planned.converting_buckets();
+    let converting = Vec::from_iter(converting.filter_map(|(_, row)| registry.bucket_by_id(row.id).cloned()));
+    let counts = count_buckets(backend, &converting, COUNTS_WITHIN).await;
+    planned.add_conversion(&mut preview, request, &counts.counted.into_iter().collect());
+    // A conversion that has filled a disk must be able to turn back.
+    if !request.ignore_space && !change.edits.contains(&LayoutEdit::CancelConversion) {
+        require_room(&preview)?;
+    }
+    Ok((change, preview))
+}
+
+/// Explains a refusal, and beyond the budget adds what is at risk.
+fn refused(
+    backend: &Backend,
+    refusal: &LayoutRefusal,
+    change: &LayoutChange,
+    layout: &Layout,
+    buckets: &[NamedBucket<'_>],
+) -> ChangeRefusal {
+    let mut explained = explain_refusal(refusal, layout, buckets);
+    let members = backend.server.view().members;
+    let since_ms = |node| Some(members.iter().find(|member| member.id == node)?.since_ms);
+    if let LayoutRefusal::WouldLoseData(_) = refusal
+        && let Some(node) = backend.server.node().and_then(|node| node.running())
+        && let Some(risk) = what_is_at_risk(layout, buckets, change, &node.code_facts().refilling, since_ms)
+    {
+        explained.message = format!("{}. {risk}", explained.message);
+    }
+    explained
+}
+
+/// The sizes of the buckets whose bytes are mostly fragments. One that is not counted in time is taken for copies.
+async fn coded_bytes(backend: &Backend, layout: &Layout) -> BTreeMap<BucketId, u64> {
+    const COUNTED_WITHIN: Duration = Duration::from_secs(3);
+    let registry = backend.client.registry();
+    let coded = (registry.buckets()).filter(|bucket| layout.target_code(bucket.settings.copies()).is_some());
+    let coded = Vec::from_iter(coded.cloned());
+    let counts = BTreeMap::from_iter(count_buckets(backend, &coded, COUNTED_WITHIN).await.counted);
+    let sizes = coded.iter().filter_map(|bucket| {
+        let (count, settings) = (*counts.get(&bucket.name)?, bucket.settings);
+        let form = StorageForm::target(layout, settings.copies()).for_objects(count, settings.n);
+        matches!(form, StorageForm::Coded(_)).then_some((settings.id, count.bytes))
+    });
+    sizes.collect()
+}
+
+pub fn members_up(backend: &Backend) -> BTreeSet<NodeId> {
+    let members = backend.server.view().members;
+    members
+        .iter()
+        .filter(|member| member.up)
+        .map(|member| member.id)
+        .collect()
+}
