@@ -1,4 +1,4 @@
-//! Builds the JSON that many responses share: nodes, clocks, siblings and times. Its types, like most of
+//! Builds the JSON that many responses share: clocks, siblings and times. Its types, like most of
 //! the REST API, are those of `holdfast_client::types`.
 
 use axum::Json;

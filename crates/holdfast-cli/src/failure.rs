@@ -25,6 +25,9 @@ pub struct Failure {
     pub changes: Changes,
     /// The exit code of the process.
     pub exit: Exit,
+    /// Whether a disk without room caused it. A worker tells its launcher that as the cause of its end.
+    #[serde(skip)]
+    pub is_disk_full: bool,
 }
 
 const fn no_changes() -> Changes {
@@ -59,6 +62,7 @@ impl Failure {
             advice: advice.into(),
             changes: Changes::None,
             exit: Exit::Failed,
+            is_disk_full: false,
         }
     }
 
@@ -77,7 +81,12 @@ impl Failure {
 
     /// An error of the operating system about a local file, directory or stream.
     pub fn io(what: impl fmt::Display, error: &std::io::Error) -> Self {
-        holdfast_client::Error::io(what, error).into()
+        Self::from(holdfast_client::Error::io(what, error)).disk_full(error.kind() == std::io::ErrorKind::StorageFull)
+    }
+
+    #[must_use]
+    pub fn disk_full(self, is_disk_full: bool) -> Self {
+        Self { is_disk_full, ..self }
     }
 
     #[must_use]

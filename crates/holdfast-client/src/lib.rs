@@ -19,6 +19,7 @@
 pub mod checksum;
 mod error;
 mod random;
+mod server_messages;
 pub mod shell_quote;
 pub mod types;
 pub mod uri;

@@ -61,6 +61,36 @@ error_codes! {
     FORBIDDEN: InvalidClientTokenId MissingAuthenticationToken;
 }
 
+/// Carries the name of an [`ErrorReason`].
+pub const REASON_HEADER: &str = "x-holdfast-reason";
+
+/// Tells apart errors to which S3 gives one code, so that no client has to read their messages.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum ErrorReason {
+    /// `AccessDenied`: a retention or a legal hold protects the version.
+    Locked,
+    /// `InvalidArgument`: no version can have this id.
+    InvalidVersion,
+}
+
+impl ErrorReason {
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Locked => "locked",
+            Self::InvalidVersion => "invalid-version",
+        }
+    }
+
+    /// `None` for the reason of a later release.
+    #[must_use]
+    pub fn parse(name: &str) -> Option<Self> {
+        [Self::Locked, Self::InvalidVersion]
+            .into_iter()
+            .find(|reason| reason.name() == name)
+    }
+}
+
 impl ErrorCode {
     /// An error with this code.
     #[must_use]
@@ -89,6 +119,11 @@ impl S3Error {
     pub fn with(mut self, element: &'static str, value: impl fmt::Display) -> Self {
         self.details.push((element, value.to_string()));
         self
+    }
+
+    #[must_use]
+    pub fn with_reason(self, reason: ErrorReason) -> Self {
+        self.with(REASON_HEADER, reason.name())
     }
 
     /// A header, parameter or field whose value breaks `rule`.

@@ -1,26 +1,51 @@
 //! Turns the errors of the server's crates into failures. Each of them says itself what an operator should do.
 
+use std::io::ErrorKind;
+
+use holdfast_api::frontends::BindError;
 use holdfast_cli::failure::Failure;
+use holdfast_node::founding::FoundingError;
+use holdfast_node::identity::IdentityError;
+use holdfast_node::runtime::StartError;
+use holdfast_store::{OpenError, StoreFailure};
 
 /// Stands in for `From`, which this crate cannot implement between the types of two other crates.
 pub trait AdvisedError {
     fn into_failure(self) -> Failure;
 }
 
-macro_rules! errors_with_advice {
-    ($($error:ty),+ $(,)?) => {$(
-        impl AdvisedError for $error {
-            fn into_failure(self) -> Failure {
-                Failure::new(self.to_string(), self.advice())
-            }
-        }
-    )+};
+impl AdvisedError for StoreFailure {
+    fn into_failure(self) -> Failure {
+        Failure::new(self.to_string(), self.advice()).disk_full(self.is_disk_full)
+    }
 }
 
-errors_with_advice!(
-    holdfast_store::StoreFailure,
-    holdfast_node::founding::FoundingError,
-    holdfast_node::identity::IdentityError,
-    holdfast_node::runtime::StartError,
-    holdfast_api::frontends::BindError,
-);
+impl AdvisedError for IdentityError {
+    fn into_failure(self) -> Failure {
+        Failure::new(self.to_string(), self.advice()).disk_full(self.is_disk_full())
+    }
+}
+
+impl AdvisedError for FoundingError {
+    fn into_failure(self) -> Failure {
+        let is_disk_full = matches!(&self, Self::Identity(error) if error.is_disk_full());
+        Failure::new(self.to_string(), self.advice()).disk_full(is_disk_full)
+    }
+}
+
+impl AdvisedError for StartError {
+    fn into_failure(self) -> Failure {
+        let is_disk_full = match &self {
+            Self::Identity(error) => error.is_disk_full(),
+            Self::Store(OpenError::Io { error, .. }) => error.kind() == ErrorKind::StorageFull,
+            other => other.is_disk_full(),
+        };
+        Failure::new(self.to_string(), self.advice()).disk_full(is_disk_full)
+    }
+}
+
+impl AdvisedError for BindError {
+    fn into_failure(self) -> Failure {
+        Failure::new(self.to_string(), self.advice())
+    }
+}

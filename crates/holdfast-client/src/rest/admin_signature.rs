@@ -17,9 +17,7 @@ use sha2::{Digest, Sha256};
 use crate::connection::DEFAULT_REGION;
 use crate::error::{Error, ErrorKind};
 use crate::rest::problem::{problem_in, wrong_port};
-
-/// Prefixes of the messages with which current and earlier servers reject a signature as unverifiable.
-const UNVERIFIED: [&str; 2] = ["the signature is invalid", "the request is not signed as it must be"];
+use crate::server_messages::says_unverified;
 
 /// The key id of a signature whose secret is this admin token. It holds the token's fingerprint, by
 /// which a server tells a wrong token from a request that a proxy has changed.
@@ -52,7 +50,7 @@ pub(super) async fn send(
     let problem = problem_in(&serde_json::from_slice(refusal.body()).unwrap_or_default());
     let why = if problem.error == "clock_skew" {
         "its clock and this machine's differ by more than 15 minutes"
-    } else if UNVERIFIED.iter().any(|start| problem.message.starts_with(start)) {
+    } else if says_unverified(&problem.message) {
         "it runs an earlier release, or a proxy changes requests"
     } else {
         return Ok(Ok(refusal.into()));

@@ -4,6 +4,7 @@ use holdfast_remote::StoreRefusal;
 use holdfast_s3::encoding::headers::value;
 use holdfast_s3::encoding::time::parse_http_date;
 use holdfast_s3::encoding::xml::{self, Element};
+use holdfast_s3::error::{ErrorReason, REASON_HEADER};
 use http::{HeaderMap, StatusCode};
 use jiff::Timestamp;
 use reqwest::Response;
@@ -11,6 +12,7 @@ use reqwest::Response;
 use crate::error::{Changes, Error, ErrorKind};
 use crate::s3::S3Request;
 use crate::s3::remote_errors;
+use crate::server_messages::{self, MissingRight};
 use crate::shell_quote::quote;
 
 /// Asks for a strict bucket, and tells whether a bucket is one.
@@ -60,7 +62,7 @@ pub fn from_refusal(refusal: &StoreRefusal, server: &str, call: &S3Request<'_>, 
     };
     let explain = || match remote {
         Some(remote) => remote_errors::of_answer(remote, refusal, code, &reason_suffix(message), call),
-        None => failure_for(code, message, call),
+        None => failure_for(code, message, reason_of(refusal), call),
     };
     let failure = match wrong_clock {
         // The code of a refusal for clock skew may be `AccessDenied`, which callers take for a missing right.
@@ -72,11 +74,18 @@ pub fn from_refusal(refusal: &StoreRefusal, server: &str, call: &S3Request<'_>, 
         return failure.with_advice(format!("it was deleted; `holdfast undelete {at}` brings it back"));
     }
     // With a 5xx, some nodes may have stored the write. A failed condition holds for all attempts.
-    let is_unknown = status >= 500 && !message.to_ascii_lowercase().contains("nothing was changed");
+    let is_unknown = status >= 500 && !server_messages::says_unchanged(message);
     if call.writes() && (refusal.is_of_retry || is_unknown) && code != "NotImplemented" && status != 412 {
         return failure.changes(Changes::Unknown);
     }
     failure
+}
+
+fn reason_of(refusal: &StoreRefusal) -> Option<ErrorReason> {
+    match value(&refusal.headers, REASON_HEADER) {
+        Some(name) => ErrorReason::parse(&name),
+        None => server_messages::reason_in(&refusal.message),
+    }
 }
 
 /// Reports clock skew if that is why a signature was refused. The error code does not show skew: a URL that was
@@ -162,7 +171,7 @@ async fn read_error_body(response: &mut Response) -> Vec<u8> {
 
 /// Whether a HEAD was answered with 400, as it is for an object with a customer's key (SSE-C).
 pub fn is_bad_request(failure: &Error) -> bool {
-    failure.kind == ErrorKind::Failed && failure.message.ends_with(BAD_REQUEST)
+    failure.kind == ErrorKind::Failed && failure.has_code(BAD_REQUEST)
 }
 
 /// A response to HEAD has no body with an error code.
@@ -214,7 +223,7 @@ fn signature_failure(code: &str) -> Option<Error> {
 }
 
 /// Says what each error code means, and what to do.
-fn failure_for(code: &str, message: &str, call: &S3Request<'_>) -> Error {
+fn failure_for(code: &str, message: &str, reason: Option<ErrorReason>, call: &S3Request<'_>) -> Error {
     if let Some(failure) = signature_failure(code) {
         return failure;
     }
@@ -222,7 +231,7 @@ fn failure_for(code: &str, message: &str, call: &S3Request<'_>) -> Error {
     let bucket = call.bucket.unwrap_or_default();
     let names_version = call.query.iter().any(|(name, _)| *name == "versionId");
     match code {
-        "AccessDenied" if message.contains("object lock") => Error::new(
+        "AccessDenied" if reason == Some(ErrorReason::Locked) => Error::new(
             format!("a lock protects this version of {at}"),
             format!("see its retention and legal hold with `holdfast history {}`", quote(&at)),
         )
@@ -237,7 +246,7 @@ fn failure_for(code: &str, message: &str, call: &S3Request<'_>) -> Error {
             format!("list its versions with `holdfast history {}`", quote(&at)),
         )
         .kind(ErrorKind::NotFound),
-        "InvalidArgument" if message == "Invalid version id specified" => Error::usage(
+        "InvalidArgument" if reason == Some(ErrorReason::InvalidVersion) => Error::usage(
             "a version id is 32 hex digits or null, unless the version was imported",
             "list the versions with `holdfast history hf://BUCKET/KEY`",
         ),
@@ -303,21 +312,20 @@ fn failure_for(code: &str, message: &str, call: &S3Request<'_>) -> Error {
 
 /// What to do if the message is a refusal by a policy. A wrong key has the same error code.
 pub fn policy_advice(message: &str) -> Option<&'static str> {
-    if message.contains(" may not s3:ListBucket ") {
-        Some(
-            "if the key is limited to a prefix, name all of it, as in hf://BUCKET/PREFIX/; an administrator sees the rights with `holdfast key rights ID` and `holdfast bucket policy BUCKET`",
-        )
-    } else if message.contains(" may not s3:") {
-        Some(
-            "use another key, or ask an administrator: `holdfast key rights ID` and `holdfast bucket policy BUCKET` show what is allowed, and until when",
-        )
-    } else if message.contains("the root key may delete it") {
-        Some("ask an administrator to delete the bucket; `holdfast rm -r hf://BUCKET` empties it")
-    } else if message.contains("BlockPublicPolicy") {
-        Some("if the bucket shall be public, first run `aws s3api delete-public-access-block --bucket BUCKET`")
-    } else {
-        None
-    }
+    Some(match MissingRight::named_in(message)? {
+        MissingRight::List => {
+            "if the key is limited to a prefix, name all of it, as in hf://BUCKET/PREFIX/; an administrator sees the rights with `holdfast key rights ID` and `holdfast bucket policy BUCKET`"
+        }
+        MissingRight::OtherAction => {
+            "use another key, or ask an administrator: `holdfast key rights ID` and `holdfast bucket policy BUCKET` show what is allowed, and until when"
+        }
+        MissingRight::DeleteBucket => {
+            "ask an administrator to delete the bucket; `holdfast rm -r hf://BUCKET` empties it"
+        }
+        MissingRight::PublicPolicy => {
+            "if the bucket shall be public, first run `aws s3api delete-public-access-block --bucket BUCKET`"
+        }
+    })
 }
 
 pub fn quota_advice(bucket: &str) -> String {
@@ -362,7 +370,7 @@ mod tests {
     #[test]
     fn a_replica_is_not_taken_for_a_bucket_of_another_mode() {
         let put = S3Request::object(crate::s3::Method::Put, "b", "k");
-        let said = format!("{:?}", failure_for("InvalidBucketState", "it is a replica", &put));
+        let said = format!("{:?}", failure_for("InvalidBucketState", "it is a replica", None, &put));
         assert!(
             said.contains("it is a replica") && !said.contains("holdfast rb"),
             "{said}"
@@ -380,21 +388,46 @@ mod tests {
     #[test]
     fn codes_become_advice() {
         let call = S3Request::object(Method::Get, "photos", "kelp.jpg");
-        let missing = failure_for("NoSuchKey", "", &call);
+        let missing = failure_for("NoSuchKey", "", None, &call);
         assert_eq!(
             (missing.kind, missing.message.as_str()),
             (ErrorKind::NotFound, "hf://photos/kelp.jpg does not exist")
         );
-        let head = failure_for("NotFound", "", &S3Request::bucket(Method::Head, "photos"));
+        let head = failure_for("NotFound", "", None, &S3Request::bucket(Method::Head, "photos"));
         assert_eq!(head.message, "hf://photos does not exist");
-        let odd = failure_for("OddThing", "It broke.", &call);
+        let odd = failure_for("OddThing", "It broke.", None, &call);
         assert_eq!(odd.message, "hf://photos/kelp.jpg: OddThing: It broke");
     }
 
     #[test]
     fn a_head_that_lacks_a_customers_key_is_told_from_a_fault_of_the_node() {
         let head = S3Request::object(Method::Head, "b", "BadRequest");
-        let told = [400, 404, 500, 503].map(|status| is_bad_request(&failure_for(status_code(status), "", &head)));
+        let told = [400, 404, 500, 503].map(|status| is_bad_request(&refused(status, HeaderMap::new(), "", &head)));
         assert_eq!(told, [true, false, false, false]);
+    }
+
+    #[test]
+    fn a_lock_is_recognised_by_its_reason_or_by_the_words_of_an_older_server() {
+        let delete = S3Request::object(Method::Delete, "b", "k");
+        let is_lock = |headers, message: &str| {
+            let body = format!("<Error><Code>AccessDenied</Code><Message>{message}</Message></Error>");
+            refused(403, headers, &body, &delete).message == "a lock protects this version of hf://b/k"
+        };
+        let mut with_reason = HeaderMap::new();
+        with_reason.insert(
+            REASON_HEADER,
+            http::HeaderValue::from_static(ErrorReason::Locked.name()),
+        );
+        assert!(is_lock(with_reason, "Any words."));
+        assert!(is_lock(
+            HeaderMap::new(),
+            "Access Denied because object protected by object lock."
+        ));
+        assert!(!is_lock(HeaderMap::new(), "Any words."));
+    }
+
+    fn refused(status: u16, headers: HeaderMap, body: &str, call: &S3Request<'_>) -> Error {
+        let refusal = StoreRefusal::new(StatusCode::from_u16(status).unwrap(), headers, body.to_owned().into());
+        from_refusal(&refusal, "node:9000", call, None)
     }
 }

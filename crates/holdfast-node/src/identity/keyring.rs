@@ -124,6 +124,7 @@ impl Keyring {
             path,
             problem: "it is damaged, or belongs to another cluster".into(),
             remedy: COPY_KEYS,
+            is_disk_full: false,
         })
     }
 

@@ -105,6 +105,7 @@ pub struct IdentityError {
     path: PathBuf,
     problem: String,
     remedy: &'static str,
+    is_disk_full: bool,
 }
 
 const RESTORE: &str = "restore the identity directory from a backup; without one, join with an empty data directory, and replace this node";
@@ -118,11 +119,17 @@ impl IdentityError {
         self.remedy
     }
 
+    #[must_use]
+    pub const fn is_disk_full(&self) -> bool {
+        self.is_disk_full
+    }
+
     pub(crate) fn io(path: &Path, error: &io::Error) -> Self {
         Self {
             path: path.to_owned(),
             problem: error.to_string(),
             remedy: PERMISSIONS,
+            is_disk_full: error.kind() == io::ErrorKind::StorageFull,
         }
     }
 
@@ -131,6 +138,7 @@ impl IdentityError {
             path: path.to_owned(),
             problem: problem.into(),
             remedy: RESTORE,
+            is_disk_full: false,
         }
     }
 }

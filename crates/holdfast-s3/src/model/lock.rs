@@ -8,7 +8,7 @@ use crate::encoding::time::{iso_date, parse_iso_date_ms};
 use crate::error::ErrorCode::{
     AccessDenied, InvalidArgument, InvalidBucketState, InvalidRequest, NoSuchObjectLockConfiguration,
 };
-use crate::error::{S3Error, S3Result};
+use crate::error::{ErrorReason, S3Error, S3Result};
 
 const MODE_HEADER: &str = "x-amz-object-lock-mode";
 const UNTIL_HEADER: &str = "x-amz-object-lock-retain-until-date";
@@ -148,7 +148,9 @@ fn invalid(argument: &str, message: &str) -> S3Error {
 impl S3Error {
     #[must_use]
     pub fn locked() -> Self {
-        AccessDenied.because("Access Denied because object protected by object lock.")
+        AccessDenied
+            .because("Access Denied because object protected by object lock.")
+            .with_reason(ErrorReason::Locked)
     }
 
     #[must_use]

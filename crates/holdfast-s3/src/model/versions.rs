@@ -6,7 +6,7 @@ use http::HeaderMap;
 
 use crate::encoding::{headers, time};
 use crate::error::ErrorCode::{InvalidArgument, MethodNotAllowed, NoSuchKey, NoSuchVersion};
-use crate::error::{S3Error, S3Result};
+use crate::error::{ErrorReason, S3Error, S3Result};
 
 pub const VERSION_HEADER: &str = "x-amz-version-id";
 pub const DELETE_MARKER_HEADER: &str = "x-amz-delete-marker";
@@ -68,7 +68,9 @@ impl S3Error {
     /// No version of this bucket can have the id.
     #[must_use]
     pub fn invalid_version(version: impl fmt::Display) -> Self {
-        let error = InvalidArgument.because("Invalid version id specified");
+        let error = InvalidArgument
+            .because("Invalid version id specified")
+            .with_reason(ErrorReason::InvalidVersion);
         error.with("ArgumentName", "versionId").with("ArgumentValue", version)
     }
 

@@ -142,9 +142,8 @@ fn ending_of(outcome: Result<NodeOutcome, Failure>, data_dir: &DataDir) -> Endin
 }
 
 fn failed(failure: Failure) -> Ending {
-    // A small file beside the store may be the first that finds no room. Its failure keeps only the error's text.
-    let no_space = std::io::Error::from(rustix::io::Errno::NOSPC).to_string();
-    let cause = if failure.what.contains(&no_space) {
+    // A small file beside the store may be the first that finds no room.
+    let cause = if failure.is_disk_full {
         IdleCause::Full
     } else if failure.exit == Exit::Denied {
         IdleCause::Refused

@@ -213,6 +213,7 @@ fn not_writable(path: &Path, error: &std::io::Error) -> Failure {
         format!("the data directory {} cannot be used: {error}", path.display()),
         advice,
     )
+    .disk_full(error.kind() == ErrorKind::StorageFull)
 }
 
 #[cfg(test)]

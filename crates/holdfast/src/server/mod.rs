@@ -40,7 +40,7 @@ use holdfast_cli::failure::{Changes, Exit, Failure};
 use holdfast_core::node::EndCause;
 use holdfast_node::founding::{RegisteredWith, Seeds};
 use holdfast_node::identity::NodeIdentity;
-use holdfast_node::runtime::{LostDiskPolicy, RunningNode, RuntimeConfig, StartError, StopReason};
+use holdfast_node::runtime::{LostDiskPolicy, RunningNode, RuntimeConfig, StartError, StopError, StopReason};
 use holdfast_objects::server::NodeServer;
 use holdfast_status::host_disks::{HostDisks, IdleCause};
 use holdfast_store::{OpenError, Options, StoreFailure};
@@ -209,6 +209,7 @@ pub async fn run_node(
             format!("the node stopped, but its last sync failed: {error}"),
             "check the disk; no acknowledged write is lost",
         )
+        .disk_full(matches!(&error, StopError::StoreFailed(failure) if failure.is_disk_full))
         .changes(Changes::Unknown)
     });
     let next = match reason {

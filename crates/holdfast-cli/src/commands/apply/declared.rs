@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::grammar::{FieldKind, FieldSpec, default_of, fields_of};
 use super::short_forms::{self, both};
 use super::source::Source;
-use super::state::{Entries, Entry, Mistake, Section, Sections, Wrong, null_limit, suggestion, wrong};
+use super::state::{Entries, Entry, Mistake, Section, Sections, Wrong, close_word, null_limit, suggestion, wrong};
 use super::values::{self, unusable};
 use crate::input::policy_file;
 use crate::input::secret_file;
@@ -215,7 +215,10 @@ fn find_field(section: Section, spelling: &str, given: &Value) -> Result<(&'stat
                 .map(|(field, suffix)| [field.name, suffix].concat())
                 .collect();
             let mut advice = suggestion(spelling, known.iter().map(String::as_str));
-            if given.is_object() && advice.starts_with("choose") {
+            if given.is_object()
+                && !known.is_empty()
+                && close_word(spelling, known.iter().map(String::as_str)).is_none()
+            {
                 advice = format!("if the name has dots, quote it, as in [buckets.\"example.org\"]; or {advice}");
             }
             ("there is no such field".to_owned(), advice)

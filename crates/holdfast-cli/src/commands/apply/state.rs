@@ -161,13 +161,19 @@ impl Mistake {
 pub fn suggestion<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> String {
     const LISTED_MAX: usize = 40;
     let known: Vec<&str> = known.into_iter().collect();
+    match close_word(word, known.iter().copied()) {
+        Some(nearest) => format!("did you mean {nearest}?"),
+        None if known.is_empty() => "leave it out".to_owned(),
+        None => format!("choose from {}", known[..known.len().min(LISTED_MAX)].join(", ")),
+    }
+}
+
+/// The known word of which this one is probably a misspelling.
+pub fn close_word<'a>(word: &str, known: impl IntoIterator<Item = &'a str>) -> Option<&'a str> {
     let word: String = word.to_lowercase().chars().take(200).collect();
     let distance = |known: &str| strsim::damerau_levenshtein(&known.to_lowercase(), &word);
-    match known.iter().map(|known| (distance(known), known)).min() {
-        Some((distance, nearest)) if distance <= word.len().div_ceil(3) => format!("did you mean {nearest}?"),
-        Some(_) => format!("choose from {}", known[..known.len().min(LISTED_MAX)].join(", ")),
-        None => "leave it out".to_owned(),
-    }
+    let (distance, nearest) = known.into_iter().map(|known| (distance(known), known)).min()?;
+    (distance <= word.len().div_ceil(3)).then_some(nearest)
 }
 
 /// The strings of a list. Null is an empty list.

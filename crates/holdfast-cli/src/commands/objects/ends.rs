@@ -19,7 +19,8 @@ use crate::input::arguments::PathOrUri;
 use crate::server::rules::is_remote_name;
 use crate::terminal::print::note;
 
-/// How a node's refusals of a valid key begin. Wrong credentials get the same status and code.
+/// How a node's refusals of a valid key begin. This is a fallback: wrong credentials get the same status and code, and
+/// the code of a REST error must not change.
 const NO_OPERATOR_MESSAGES: [&str; 2] = ["only the admin token and the root key", "an access key with a policy"];
 
 /// A definite answer to the question for a remote.
