@@ -1,0 +1,245 @@
+//! `key`: creates, lists, disables and deletes access keys. The root key cannot be disabled.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use holdfast_client::field;
+use holdfast_client::rest::{RestAnswer, RestClient};
+use holdfast_client::types::access::{Key, KeyCreated, KeyRights, KeyUser, NewKey};
+use jiff::Timestamp;
+use serde_json::{Value, json};
+
+use crate::commands::access::key_rights::{self, KeyLimitArgs, KeyRightsArgs};
+use crate::connection::RestArgs;
+use crate::failure::{Changes, Failure};
+use crate::input::arguments::user_name;
+use crate::input::secret_file;
+use crate::terminal::print::{Printer, escape_control, print_warnings, short_date, table};
+
+/// Manage access keys
+#[derive(Subcommand, Debug)]
+pub enum KeyCommand {
+    /// Create a key and print it. The secret is not shown again
+    ///
+    /// Without --user, --rights or --policy, the key has all rights in all buckets. A key that a
+    /// user creates always belongs to that user.
+    Create {
+        /// Name of the key, for people. Default: that of its user, or its id
+        #[arg(required_unless_present_any = ["user", "id"])]
+        name: Option<String>,
+        /// The key gets this id, so that clients of another store can keep theirs
+        #[arg(long)]
+        id: Option<String>,
+        /// The key gets the secret in this file, which is not printed
+        #[arg(long = "secret-file", value_name = "FILE")]
+        secret_file: Option<PathBuf>,
+        /// The key belongs to this user, who owns the buckets that it creates and sees no others
+        #[arg(long, value_parser = user_name)]
+        user: Option<String>,
+        #[command(flatten)]
+        limits: KeyLimitArgs,
+        #[command(flatten)]
+        rest: RestArgs,
+    },
+    Rights(KeyRightsArgs),
+    User(KeyUserArgs),
+    /// List all keys, without their secrets
+    #[command(visible_alias = "ls")]
+    List {
+        #[command(flatten)]
+        rest: RestArgs,
+    },
+    /// Disable a key
+    Disable {
+        /// Id of the access key
+        id: String,
+        #[command(flatten)]
+        rest: RestArgs,
+    },
+    /// Enable a disabled key
+    Enable {
+        /// Id of the access key
+        id: String,
+        #[command(flatten)]
+        rest: RestArgs,
+    },
+    /// Delete a key
+    Delete {
+        /// Id of the access key
+        id: String,
+        #[command(flatten)]
+        rest: RestArgs,
+    },
+}
+
+/// Give a key to a user. Buckets keep their owners
+#[derive(Args, Debug)]
+pub struct KeyUserArgs {
+    /// Id of the access key
+    id: String,
+    /// Name of the user
+    #[arg(value_parser = user_name, required_unless_present = "none")]
+    user: Option<String>,
+    /// Take the key from its user, so that its rights hold in the buckets of all users
+    #[arg(long, conflicts_with = "user")]
+    none: bool,
+    #[command(flatten)]
+    rest: RestArgs,
+}
+
+/// Runs `key …`.
+pub async fn run(command: KeyCommand, json: bool) -> Result<(), Failure> {
+    let mut out = Printer::new(json);
+    match command {
+        KeyCommand::Create {
+            name,
+            id,
+            secret_file,
+            user,
+            limits,
+            rest,
+        } => {
+            let new = NewKey {
+                name: name.or_else(|| user.clone()).or_else(|| id.clone()).unwrap_or_default(),
+                user,
+                access_key_id: id,
+                secret_access_key: secret_file.as_deref().map(secret_file::read).transpose()?,
+                ..NewKey::default()
+            };
+            let created = create(&rest.client_or_key()?, new, limits.rights()?).await?;
+            print_warnings(&created.key.warnings);
+            let mut lines = format!(
+                "export AWS_ACCESS_KEY_ID={}",
+                escape_control(&created.key.access_key_id)
+            );
+            if secret_file.is_none() {
+                lines += "\nexport AWS_SECRET_ACCESS_KEY=";
+                lines += &escape_control(&created.secret_access_key);
+            }
+            out.lines(lines, || {
+                let mut answer = created.into_json();
+                if let Some(fields) = answer.as_object_mut().filter(|_| secret_file.is_some()) {
+                    fields.remove("secret_access_key");
+                }
+                answer
+            })?;
+        }
+        KeyCommand::Rights(args) => key_rights::run(&args, &mut out).await?,
+        KeyCommand::User(args) => set_user(&args, &mut out).await?,
+        KeyCommand::List { rest } => {
+            let answer = rest.client_or_key()?.keys().await?;
+            let mut rows = table(&["access key", "name", "state", "created", "rights", "user"]);
+            for key in field!(answer.keys).items() {
+                if json {
+                    out.line("", || key.json().clone())?;
+                    continue;
+                }
+                let of_key = |warning| format!("{}: {warning}", key.access_key_id);
+                print_warnings(&key.warnings.iter().map(of_key).collect::<Vec<_>>());
+                // The root key is as old as the cluster, and the date of that is not kept.
+                let created = key
+                    .created
+                    .as_deref()
+                    .map_or_else(|| "at founding".to_owned(), short_date);
+                let unlimited = key.user.as_ref().map_or("all", |_| "own buckets");
+                let rights = key.policy.as_ref().or(key.boundary.as_ref());
+                let rights = rights.map_or(unlimited, |_| "limited").to_owned();
+                rows.add([
+                    key.access_key_id.clone(),
+                    key.name.clone(),
+                    state_of(&key),
+                    created,
+                    rights,
+                    key.user.clone().unwrap_or_default(),
+                ]);
+            }
+            if !json {
+                out.lines(rows, || Value::Null)?;
+            }
+        }
+        KeyCommand::Disable { id, rest } => {
+            print_warnings(&rest.client()?.disable_key(&id).await?.key.warnings);
+            print_state(&id, "disabled", &mut out)?;
+        }
+        KeyCommand::Enable { id, rest } => {
+            rest.client()?.enable_key(&id).await?;
+            print_state(&id, "enabled", &mut out)?;
+        }
+        KeyCommand::Delete { id, rest } => {
+            print_warnings(&rest.client_or_key()?.delete_key(&id).await?.key.warnings);
+            print_state(&id, "deleted", &mut out)?;
+        }
+    }
+    out.finish()
+}
+
+async fn create(rest: &RestClient, new: NewKey, limits: Option<KeyRights>) -> Result<RestAnswer<KeyCreated>, Failure> {
+    let is_limited = limits.is_some();
+    let KeyRights {
+        policy,
+        rights,
+        buckets,
+        prefix,
+        until,
+    } = limits.unwrap_or_default();
+    let new = NewKey {
+        policy,
+        rights,
+        buckets,
+        prefix,
+        until,
+        ..new
+    };
+    let created = rest.create_key(&new).await?;
+    let differs = |chosen: &Option<String>, stored: &String| chosen.as_ref().is_some_and(|chosen| chosen != stored);
+    let ignores_choice = differs(&new.access_key_id, &created.key.access_key_id)
+        || differs(&new.secret_access_key, &created.secret_access_key);
+    // A user need not name itself to get a key of its own.
+    let ignores_user = new.user.is_some() && created.key.user != new.user;
+    // An earlier release may ignore the limits. The secret of such a key must not be handed out.
+    if (is_limited && created.key.policy.is_none()) || ignores_user || ignores_choice {
+        let id = &created.key.access_key_id;
+        let changes = match rest.delete_key(id).await {
+            Ok(_) => Changes::None,
+            Err(_) => Changes::Partial(format!("the key {id} was created with all rights; delete it")),
+        };
+        return Err(Failure::new(
+            if ignores_choice {
+                "the server runs a release that takes no chosen id or secret"
+            } else {
+                "the server runs a release that cannot limit keys"
+            },
+            "upgrade all nodes and gateways, and try again",
+        )
+        .changes(changes));
+    }
+    Ok(created)
+}
+
+/// The state of a key, with its expiry.
+fn state_of(key: &Key) -> String {
+    let has_passed = |time: &str| time.parse::<Timestamp>().is_ok_and(|time| time <= Timestamp::now());
+    match key.expires.as_deref() {
+        None => key.state.to_string(),
+        Some(time) if has_passed(time) => format!("expired {}", short_date(time)),
+        Some(time) => format!("{}, expires {}", key.state, short_date(time)),
+    }
+}
+
+async fn set_user(args: &KeyUserArgs, out: &mut Printer) -> Result<(), Failure> {
+    let rest = args.rest.client()?;
+    let changed = match args.user.clone() {
+        Some(user) if !args.none => rest.set_key_user(&args.id, &KeyUser { user }).await?,
+        _ => rest.delete_key_user(&args.id).await?,
+    };
+    print_warnings(&changed.key.warnings);
+    let user = changed.key.user.as_deref().unwrap_or("no user");
+    out.line(format!("{} belongs to {user}", args.id), || changed.into_json())
+}
+
+fn print_state(id: &str, state: &str, out: &mut Printer) -> Result<(), Failure> {
+    out.line(
+        format!("{state} {id}"),
+        || json!({ "access_key_id": id, "state": state }),
+    )
+}

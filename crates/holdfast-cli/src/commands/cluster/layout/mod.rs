@@ -1,0 +1,434 @@
+//! The commands that change the layout: each shows a preview, asks, applies, and waits.
+
+mod erasure;
+mod member_rows;
+mod output;
+pub mod recover;
+mod wait;
+
+use clap::{Args, Subcommand};
+use holdfast_client::field;
+use holdfast_client::rest::{RestAnswer, RestClient};
+use holdfast_client::types::layout::{
+    ChangePhase, ChangePreview, ChangeRequest, DEFAULT_COPIES_KEY, LayoutStatus, MemberReplacement, MemberShare,
+    MemberUpdate, PreviewedBucket, PreviewedMember,
+};
+
+use crate::connection::RestArgs;
+use crate::failure::{Changes, Failure};
+use crate::input::arguments::{bucket_name, or_off};
+use crate::input::byte_size::ByteSize;
+use crate::input::duration;
+use crate::terminal::confirm::confirm;
+use crate::terminal::print::Printer;
+
+/// Limits the retries of a preview. Each step of a running change makes the last preview outdated.
+const PREVIEWS_MAX: u32 = 4;
+
+#[derive(Subcommand, Debug)]
+pub enum LayoutCommand {
+    /// Show the role and share of each member, and how far a change is
+    Layout {
+        /// Wait until all data have moved
+        #[arg(long)]
+        wait: bool,
+        #[command(flatten)]
+        rest: RestArgs,
+    },
+    /// Give nodes that have joined their share of the data
+    Add {
+        /// Names or ids of spares, or host:NAME for all spares of a host
+        #[arg(required = true, value_name = "NAME")]
+        names: Vec<String>,
+        #[command(flatten)]
+        how: ChangeArgs,
+    },
+    /// Move all data off running members, which then leave the cluster and stop
+    Drain {
+        /// Names or ids of the members, or host:NAME for all disks of a host
+        #[arg(required = true, value_name = "NAME")]
+        names: Vec<String>,
+        #[command(flatten)]
+        how: ChangeArgs,
+    },
+    /// Let a spare take the place of a member, dead or alive. Without names, the same as `holdfast recover`
+    Replace {
+        /// Name or id of the member that leaves, or host:NAME for all disks of a host
+        old: Option<String>,
+        /// Name or id of the spare, or host:NAME. Without it, the cluster chooses among its spares
+        new: Option<String>,
+        /// Further pairs of OLD and NEW. Replace several dead members in one command, because each waits for the others
+        #[arg(value_name = "MORE")]
+        more: Vec<String>,
+        #[command(flatten)]
+        last_resort: LastResortArgs,
+        #[command(flatten)]
+        how: ChangeArgs,
+    },
+    /// Remove dead members, and restore their copies on the others
+    Remove {
+        /// Names or ids of the members, or host:NAME for all disks of a host
+        #[arg(required = true, value_name = "NAME")]
+        names: Vec<String>,
+        #[command(flatten)]
+        last_resort: LastResortArgs,
+        #[command(flatten)]
+        how: ChangeArgs,
+    },
+    /// Change the zone or capacity of members
+    Set {
+        /// Names or ids of the members, or host:NAME for all disks of a host
+        #[arg(required = true, value_name = "NAME")]
+        names: Vec<String>,
+        /// Copies are spread over zones
+        #[arg(long, required_unless_present = "capacity")]
+        zone: Option<String>,
+        /// A member's share is proportional to this, for example 4TB
+        #[arg(long, value_name = "SIZE")]
+        capacity: Option<ByteSize>,
+        #[command(flatten)]
+        how: ChangeArgs,
+    },
+    /// Change how many copies a bucket keeps of each object
+    Copies {
+        /// The bucket, as BUCKET or hf://BUCKET
+        #[arg(value_parser = bucket_name, required_unless_present = "default")]
+        bucket: Option<String>,
+        /// Reads and writes will need the majority of them
+        #[arg(value_name = "N", value_parser = clap::value_parser!(u8).range(1..=254), required_unless_present = "default")]
+        copies: Option<u8>,
+        /// Set the cluster's default instead, which its own buckets follow too: 3, 5 to survive two lost disks, or 6 for three
+        #[arg(long, value_name = "N", conflicts_with = "bucket")]
+        default: Option<u8>,
+        #[command(flatten)]
+        how: ChangeArgs,
+    },
+    /// Show the erasure codes of all buckets, or set the code of those that name none
+    Erasure {
+        /// Data and parity fragments, such as 4+2; or auto, which suits the members; or off, for copies
+        #[arg(value_name = "CODE")]
+        code: Option<String>,
+        #[command(flatten)]
+        how: ChangeArgs,
+    },
+    /// Undo a change that is still in its first step, or a conversion to another erasure code
+    Cancel {
+        #[command(flatten)]
+        how: ChangeArgs,
+    },
+    /// Set how fast data move, and when the autopilot replaces a dead member
+    Tune {
+        /// What each host sends, and receives, in a second at most, or `off`. At first 64MiB, for each disk of a
+        /// host that has several
+        #[arg(long, value_name = "SIZE", value_parser = throttle, required_unless_present = "autopilot")]
+        throttle: Option<u64>,
+        /// Replace a member that is dead for this long, or `off`. At first 1h
+        #[arg(long, value_name = "DURATION", value_parser = autopilot)]
+        autopilot: Option<u32>,
+        #[command(flatten)]
+        how: ChangeArgs,
+    },
+}
+
+#[derive(Args, Debug)]
+pub struct ChangeArgs {
+    /// Do not ask
+    #[arg(long)]
+    pub yes: bool,
+    /// Only show what would happen
+    #[arg(long)]
+    pub dry_run: bool,
+    /// Return before the data have moved
+    #[arg(long)]
+    pub no_wait: bool,
+    /// Go on although the data seem not to fit on the disks
+    #[arg(long)]
+    pub ignore_space: bool,
+    #[command(flatten)]
+    pub rest: RestArgs,
+}
+
+#[derive(Args, Debug)]
+pub struct LastResortArgs {
+    /// Do without the writes that only the dead members hold
+    #[arg(long)]
+    give_up: bool,
+    /// Also do without a majority. The dead machines must never run again
+    #[arg(long)]
+    force: bool,
+}
+
+fn throttle(text: &str) -> Result<u64, &'static str> {
+    match text.trim_end_matches("/s").parse::<ByteSize>() {
+        _ if text == "off" => Ok(0),
+        Ok(ByteSize(bytes)) if bytes > 0 => Ok(bytes),
+        _ => Err("write it like 200MiB, or `off` for no limit"),
+    }
+}
+
+fn autopilot(text: &str) -> Result<u32, String> {
+    let seconds = or_off(text, duration::seconds)?.0.unwrap_or(0);
+    u32::try_from(seconds).map_err(|_| "write at most 365d, or `off`".to_owned())
+}
+
+fn replacements(mut names: impl Iterator<Item = String>) -> Result<Vec<MemberReplacement>, Failure> {
+    let mut pairs = Vec::new();
+    while let Some(old) = names.next() {
+        let Some(new) = names.next() else {
+            return Err(Failure::usage(
+                format!("no spare is named for {old}"),
+                "name pairs: `holdfast cluster replace OLD NEW OLD NEW`",
+            ));
+        };
+        pairs.push(MemberReplacement { old, new });
+    }
+    Ok(pairs)
+}
+
+fn recovery_args(last_resort: &LastResortArgs, how: ChangeArgs) -> Result<recover::RecoverArgs, Failure> {
+    // A script whose variables are empty must not give up data.
+    if last_resort.force || last_resort.give_up || how.ignore_space {
+        let advice = "name the members, or run `holdfast recover`";
+        return Err(Failure::usage(
+            "--force, --give-up and --ignore-space need names",
+            advice,
+        ));
+    }
+    Ok(recover::RecoverArgs {
+        yes: how.yes,
+        dry_run: how.dry_run,
+        no_wait: how.no_wait,
+        give_up: false,
+        rest: how.rest,
+    })
+}
+
+pub async fn run(command: LayoutCommand, json: bool) -> Result<(), Failure> {
+    let mut request = ChangeRequest::default();
+    let how = match command {
+        LayoutCommand::Layout { wait, rest } => return show(&rest, wait, json).await,
+        LayoutCommand::Add { names, how } => {
+            request.add = names;
+            how
+        }
+        LayoutCommand::Drain { names, how } => {
+            request.drain = names;
+            how
+        }
+        LayoutCommand::Replace {
+            old: None,
+            last_resort,
+            how,
+            ..
+        } => return recover::run(recovery_args(&last_resort, how)?, json).await,
+        LayoutCommand::Replace {
+            old: Some(old),
+            new,
+            more,
+            last_resort,
+            how,
+        } => {
+            request.replace = replacements([old, new.unwrap_or_default()].into_iter().chain(more))?;
+            (request.give_up, request.force) = (last_resort.give_up, last_resort.force);
+            how
+        }
+        LayoutCommand::Remove {
+            names,
+            last_resort,
+            how,
+        } => {
+            request.remove = names;
+            (request.give_up, request.force) = (last_resort.give_up, last_resort.force);
+            how
+        }
+        LayoutCommand::Set {
+            names,
+            zone,
+            capacity,
+            how,
+        } => {
+            let capacity_bytes = capacity.map(|size| size.0);
+            let update = |member| MemberUpdate {
+                member,
+                zone: zone.clone(),
+                capacity_bytes,
+            };
+            request.set = names.into_iter().map(update).collect();
+            how
+        }
+        LayoutCommand::Copies {
+            bucket,
+            copies,
+            default,
+            how,
+        } => {
+            let default = default.map(|n| (DEFAULT_COPIES_KEY.to_owned(), n));
+            request.copies.extend(bucket.zip(copies).or(default));
+            how
+        }
+        LayoutCommand::Erasure { code: None, how } => return erasure::show(&how.rest, json).await,
+        LayoutCommand::Erasure { code, how } => {
+            request.default_erasure = code;
+            how
+        }
+        LayoutCommand::Cancel { how } => {
+            request.cancel = true;
+            how
+        }
+        LayoutCommand::Tune {
+            throttle,
+            autopilot,
+            how,
+        } => {
+            (request.move_bytes_per_s, request.replace_after_s) = (throttle, autopilot);
+            how
+        }
+    };
+    change(request, &how, json).await
+}
+
+/// Runs `bucket set --erasure`.
+pub async fn set_bucket_code(bucket: String, code: String, how: &ChangeArgs, json: bool) -> Result<(), Failure> {
+    let request = ChangeRequest {
+        erasure: [(bucket, code)].into(),
+        ..ChangeRequest::default()
+    };
+    change(request, how, json).await
+}
+
+async fn read_status(rest: &RestClient) -> Result<RestAnswer<LayoutStatus>, Failure> {
+    rest.layout_status().await.map_err(|error| {
+        if !error.has_code("no_such_resource") {
+            return error.into();
+        }
+        Failure::new(
+            "the node runs a release that cannot change members",
+            "upgrade all nodes",
+        )
+    })
+}
+
+async fn show(args: &RestArgs, waits: bool, json: bool) -> Result<(), Failure> {
+    let mut status = read_status(&args.client()?).await?;
+    if waits {
+        status = wait::until(&[ChangePhase::Idle], args, &status, status.epoch, json).await?;
+    }
+    let mut out = Printer::new(json);
+    out.lines(output::status_text(&status), || status.into_json())?;
+    out.finish()
+}
+
+async fn change(mut request: ChangeRequest, how: &ChangeArgs, json: bool) -> Result<(), Failure> {
+    request.ignore_space = how.ignore_space;
+    let (rest, mut out) = (how.rest.client()?, Printer::for_changes(json));
+    let before = read_status(&rest).await?;
+    if request.default_erasure.is_some() || !request.erasure.is_empty() {
+        erasure::require_support(&before)?;
+    }
+    let mut previews = 0;
+    let (previewed, applied) = loop {
+        previews += 1;
+        let previewed = rest
+            .preview_layout_change(&request)
+            .await
+            .map_err(|error| Failure::from(error).changes(Changes::None))?;
+        out.lines(output::preview_text(&field!(previewed.preview)), || {
+            previewed.json().clone()
+        })?;
+        out.flush()?;
+        let codes = previewed.preview.erasure.as_ref();
+        let is_repeated = codes.is_some_and(|codes| codes.changes_nothing);
+        if is_repeated && !how.dry_run && !how.no_wait && erasure::is_converting(&request, &before) {
+            let status = wait::until(&[ChangePhase::Idle], &how.rest, &before, before.epoch, json).await?;
+            out.line("The conversion has ended.", || status.into_json())?;
+            return out.finish();
+        }
+        if how.dry_run || is_repeated {
+            return Ok(());
+        }
+        if !how.yes {
+            confirm(
+                "this changes the cluster as shown",
+                "run the command again when you are ready",
+            )?;
+        }
+        match rest.apply_layout_change(&previewed).await {
+            Ok(applied) => break (previewed, applied),
+            Err(refused) if refused.has_code("layout_outdated") && previews < PREVIEWS_MAX => {
+                wait::note_unless_json("The layout has changed meanwhile. Here is a new preview.", json);
+            }
+            Err(refused) => return Err(refused.into()),
+        }
+    };
+    let preview = &previewed.preview;
+    if !preview.members.iter().any(|member| member.edited) && preview.buckets.is_empty() && preview.erasure.is_none() {
+        out.line("Done.", || applied.into_json())?;
+    } else if request.cancel && preview.erasure.is_some() {
+        out.line(
+            "Cancelled. What was already converted goes back. Follow it with `holdfast cluster layout --wait`.",
+            || applied.into_json(),
+        )?;
+    } else if request.cancel {
+        // We do not wait: surplus copies are dropped only when all replicas are up, and a dead one is the usual
+        // reason to cancel.
+        out.line(
+            "Cancelled. What was already copied is dropped once everything is up.",
+            || applied.into_json(),
+        )?;
+    } else if how.no_wait {
+        out.line(
+            "The change has begun. Follow it with `holdfast cluster layout --wait`.",
+            || applied.into_json(),
+        )?;
+    } else {
+        // A change of members does not wait for the conversion that it has interrupted, which may take weeks.
+        let ends: &[_] = match preview.erasure {
+            Some(_) => &[ChangePhase::Idle],
+            None => &[ChangePhase::Idle, ChangePhase::Converting],
+        };
+        let status = wait::until(ends, &how.rest, &before, applied.epoch, json).await?;
+        out.line(closing_sentence(preview, &status)?, || status.into_json())?;
+    }
+    out.finish()
+}
+
+/// Fails unless the layout has ended as the preview showed it.
+fn closing_sentence(preview: &ChangePreview, status: &LayoutStatus) -> Result<&'static str, Failure> {
+    let edited: Vec<&PreviewedMember> = preview.members.iter().filter(|member| member.edited).collect();
+    if !edited.iter().all(|wanted| is_as_wanted(wanted, status))
+        || !preview.buckets.iter().all(|wanted| has_its_copies(wanted, status))
+        || !preview
+            .erasure
+            .iter()
+            .all(|wanted| erasure::has_its_codes(wanted, status))
+    {
+        let failure = Failure::new("the change was cancelled or overruled", "see `holdfast cluster layout`");
+        return Err(failure.changes(Changes::Partial("a later change holds".to_owned())));
+    }
+    let is_absent = |member: &MemberShare| member.role == "serving" && !member.up;
+    Ok(match &preview.erasure {
+        Some(codes) if codes.buckets.is_empty() => "Done.",
+        Some(_) => "Done. All objects are converted. The disks free the old space in the background.",
+        None if status.members.iter().any(is_absent) => {
+            "Done on everything that is up. The rest catches up when it returns."
+        }
+        None if edited.is_empty() => "Done. The bucket has its new number of copies.",
+        None => "Done. All data have moved.",
+    })
+}
+
+fn has_its_copies(wanted: &PreviewedBucket, status: &LayoutStatus) -> bool {
+    status
+        .buckets
+        .iter()
+        .any(|bucket| bucket.name == wanted.name && bucket.copies == wanted.copies)
+}
+
+fn is_as_wanted(wanted: &PreviewedMember, status: &LayoutStatus) -> bool {
+    match status.members.iter().find(|member| member.id == wanted.id) {
+        Some(member) => {
+            member.role == wanted.role && member.zone == wanted.zone && member.capacity_bytes == wanted.capacity_bytes
+        }
+        None => wanted.role != "serving",
+    }
+}

@@ -1,0 +1,61 @@
+//! Finds the REST endpoint of each member, for commands that every node carries out by itself.
+
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use holdfast_client::connection::Url;
+use holdfast_client::rest::RestClient;
+use holdfast_client::types::cluster::{ClusterJson, MemberJson};
+use tokio::time::timeout;
+
+use crate::connection::RestArgs;
+use crate::failure::Failure;
+
+/// The timeout for a request to one member. Only a frozen node takes longer.
+pub const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+
+pub struct MemberEndpoints<'a> {
+    args: &'a RestArgs,
+    /// The endpoints that the user gave, each with the id of the node that answers there.
+    given: Vec<(String, Url)>,
+}
+
+impl<'a> MemberEndpoints<'a> {
+    pub async fn find(args: &'a RestArgs, cluster: &ClusterJson) -> Result<Self, Failure> {
+        let asked = args.endpoints()?.into_iter().map(|endpoint| node_at(args, endpoint));
+        let answered = join_all(asked).await.into_iter().flatten();
+        let given = answered
+            .filter(|(id, endpoint)| !may_be_shared(cluster, id, endpoint))
+            .collect();
+        Ok(Self { args, given })
+    }
+
+    /// A given endpoint wins, because the advertised one may not be reachable from here.
+    pub fn client_of(&self, member: &MemberJson) -> Result<Option<RestClient>, Failure> {
+        let given = self.given.iter().find(|(id, _)| *id == member.id);
+        let advertised = || Url::parse(&member.rest).ok();
+        let endpoint = given.map(|(_, endpoint)| endpoint.clone()).or_else(advertised);
+        endpoint.map(|endpoint| self.args.client_at(vec![endpoint])).transpose()
+    }
+}
+
+/// Whether another worker may answer the next request to the endpoint at which this member has answered (rule K4).
+/// Only a worker's own port, which it advertises, always leads to it.
+fn may_be_shared(cluster: &ClusterJson, id: &str, endpoint: &Url) -> bool {
+    cluster
+        .members
+        .iter()
+        .find(|member| member.id == id)
+        .is_some_and(|member| {
+            let is_sibling = |other: &MemberJson| other.id != id && other.host == member.host && other.s3 == member.s3;
+            let is_own_port = Url::parse(&member.rest).is_ok_and(|own| own.port() == endpoint.port());
+            cluster.members_are_disks && cluster.members.iter().any(is_sibling) && !is_own_port
+        })
+}
+
+/// The id of the node that answers at an endpoint.
+async fn node_at(args: &RestArgs, endpoint: Url) -> Option<(String, Url)> {
+    let rest = args.client_at(vec![endpoint.clone()]).ok()?;
+    let answer = timeout(ANSWER_WITHIN, rest.cluster()).await.ok()?.ok()?;
+    Some((answer.into_typed().node.id, endpoint))
+}

@@ -1,0 +1,249 @@
+//! Finds the stores at the two ends of `cp` and `sync`: the cluster, or a remote that is written `REMOTE:BUCKET/KEY`.
+//!
+//! **Invariant**: such an argument is a local path only if it is certain that the caller has no remote of that name.
+//! Paths with a colon meant that before there were remotes. A failed lookup is an error, because a backup to a remote
+//! must never turn into a download.
+
+use std::path::Path;
+use std::sync::Arc;
+
+use holdfast_client::s3::S3Client;
+use holdfast_client::transfer::{Progress, TransferClient, TransferStats};
+use holdfast_client::{Error, ErrorKind, HfUri};
+
+use crate::commands::objects::transfers::{DirectArgs, copy_failed, transfer_client};
+use crate::commands::remotes::RemoteStore;
+use crate::connection::S3Args;
+use crate::failure::{Exit, Failure};
+use crate::input::arguments::PathOrUri;
+use crate::server::rules::is_remote_name;
+use crate::terminal::print::note;
+
+/// How a node's refusals of a valid key begin. This is a fallback: wrong credentials get the same status and code, and
+/// the code of a REST error must not change.
+const NO_OPERATOR_MESSAGES: [&str; 2] = ["only the admin token and the root key", "an access key with a policy"];
+
+/// A definite answer to the question for a remote.
+enum Lookup {
+    Found(Box<RemoteStore>),
+    /// With the reason why the caller has no such remote.
+    Absent(Failure),
+}
+
+/// The ends of a copy, with the client of each that is a remote.
+pub struct Ends {
+    pub from: PathOrUri,
+    pub to: PathOrUri,
+    pub from_remote: Option<Arc<S3Client>>,
+    pub to_remote: Option<Arc<S3Client>>,
+}
+
+/// The clients of a copy.
+#[derive(Clone)]
+pub struct Stores {
+    /// For the target. If the target is local, for the source.
+    pub transfer: TransferClient,
+    /// For the source, if its bytes must pass this process on their way to another client.
+    relayed_source: Option<Arc<S3Client>>,
+}
+
+impl Ends {
+    pub async fn find(from: PathOrUri, to: PathOrUri, s3: &S3Args, direct: &DirectArgs) -> Result<Self, Failure> {
+        let (from, from_remote) = resolve(from, false, s3, direct).await?;
+        // A target such as `a:b` may be a new local path only in a download from the cluster, as in earlier releases.
+        let may_be_new_path = matches!(from, PathOrUri::Uri(_)) && from_remote.is_none();
+        let (to, to_remote) = resolve(to, may_be_new_path, s3, direct).await?;
+        Ok(Self {
+            from,
+            to,
+            from_remote,
+            to_remote,
+        })
+    }
+
+    pub fn stores(&self, s3: &S3Args, direct: &DirectArgs, parallel: u32) -> Result<Stores, Failure> {
+        let is_download = !matches!(self.to, PathOrUri::Uri(_));
+        let transfer = match if is_download {
+            &self.from_remote
+        } else {
+            &self.to_remote
+        } {
+            Some(remote) => TransferClient::new(Arc::clone(remote), parallel as usize),
+            None => transfer_client(s3, direct, parallel)?,
+        };
+        let relayed_source = match (&self.from, &self.from_remote) {
+            _ if is_download => None,
+            (_, Some(remote)) => Some(Arc::clone(remote)),
+            (PathOrUri::Uri(_), None) if self.to_remote.is_some() => Some(Arc::new(s3.client()?)),
+            _ => None,
+        };
+        Ok(Stores {
+            transfer,
+            relayed_source,
+        })
+    }
+}
+
+impl Stores {
+    pub fn source(&self) -> &S3Client {
+        self.relayed_source.as_ref().unwrap_or(&self.transfer.s3)
+    }
+
+    pub fn target(&self) -> &S3Client {
+        &self.transfer.s3
+    }
+
+    /// Whether a remote takes part in a copy between two buckets.
+    pub const fn is_relayed(&self) -> bool {
+        self.relayed_source.is_some()
+    }
+
+    pub fn is_same_bucket(&self, from: &HfUri, to: &HfUri) -> bool {
+        self.source().remote() == self.target().remote() && from.bucket == to.bucket
+    }
+
+    pub async fn relay(&self, from: &HfUri, to: &HfUri, progress: &Progress) -> Result<TransferStats, Failure> {
+        self.transfer
+            .relay(self.source(), from, to, progress)
+            .await
+            .map_err(copy_failed)
+    }
+}
+
+async fn resolve(
+    end: PathOrUri,
+    may_be_new_path: bool,
+    s3: &S3Args,
+    direct: &DirectArgs,
+) -> Result<(PathOrUri, Option<Arc<S3Client>>), Failure> {
+    let PathOrUri::Path(path) = &end else {
+        return Ok((end, None));
+    };
+    let Some((name, uri)) = as_remote(path) else {
+        return Ok((end, None));
+    };
+    let shown = path.display();
+    let exists = std::fs::symlink_metadata(format!("{name}:{}", uri.bucket)).is_ok();
+    // A path that exists must keep working without the REST port, as it did before there were remotes.
+    let lookup = match find_remote(name, s3, direct).await {
+        Err(failure) if exists => Ok(Lookup::Absent(failure)),
+        lookup => lookup,
+    };
+    let lookup = lookup.map_err(|failure| {
+        let what = format!("{shown} may name a remote, which cannot be looked up: {}", failure.what);
+        Failure::new(what, format!("{}; or write ./{shown} for a local path", failure.advice)).exit(failure.exit)
+    })?;
+    match lookup {
+        Lookup::Found(_) if exists => Err(Failure::usage(
+            format!("{shown} names both a local path and the remote {name}"),
+            format!("write ./{shown} for the local path; for the remote, rename that path or change the directory"),
+        )),
+        Lookup::Found(_) if uri.bucket.is_empty() => Err(Failure::usage(
+            format!("{shown} names no bucket of the remote {name}"),
+            format!("write {name}:BUCKET/KEY, or ./{shown} for a local path"),
+        )),
+        Lookup::Found(store) => Ok((PathOrUri::Uri(uri), Some(store.s3))),
+        Lookup::Absent(_) if exists => Ok((end, None)),
+        Lookup::Absent(failure) if may_be_new_path => {
+            note(format_args!("note: {shown} is taken as a local path: {}", failure.what));
+            Ok((end, None))
+        }
+        Lookup::Absent(failure) => {
+            let what = format!("{shown} is no local path, and no remote was found: {}", failure.what);
+            let exit = match failure.exit {
+                // This is the code for a file that does not exist.
+                Exit::NotFound => Exit::Failed,
+                exit => exit,
+            };
+            Err(Failure::new(what, failure.advice).exit(exit))
+        }
+    }
+}
+
+/// The remote and the place that an argument may name. `None` if it is certainly local.
+fn as_remote(path: &Path) -> Option<(&str, HfUri)> {
+    let text = path.to_str()?;
+    let (name, rest) = text.split_once(':').filter(|(name, _)| is_remote_name(name))?;
+    let (bucket, key) = rest.split_once('/').unwrap_or((rest, ""));
+    Some((name, HfUri::new(bucket, key)))
+}
+
+/// Asks with the admin token if the environment has one, and otherwise with the access key.
+async fn find_remote(name: &str, s3: &S3Args, direct: &DirectArgs) -> Result<Lookup, Failure> {
+    let rest = match direct.rest.operator_client(s3) {
+        Err(failure) if !direct.rest.has_endpoint() => return Ok(Lookup::Absent(failure)),
+        rest => rest?,
+    };
+    let mut error = match rest.remote_definition(name).await {
+        Ok(answer) => return RemoteStore::new(name, answer.into_typed().remote).map(|it| Lookup::Found(it.into())),
+        Err(error) => error,
+    };
+    if error.kind == ErrorKind::Denied {
+        error = error.with_advice("only operators may use remotes: set HOLDFAST_ADMIN_TOKEN, or use the root key");
+    }
+    if is_definite(&error) {
+        return Ok(Lookup::Absent(error.into()));
+    }
+    Err(error.into())
+}
+
+/// Whether the server has said that there is no such remote, that it lacks the route, as a gateway does, or that the key is
+/// no operator.
+fn is_definite(error: &Error) -> bool {
+    let is_no_operator = NO_OPERATOR_MESSAGES
+        .iter()
+        .any(|start| error.message.starts_with(start));
+    error.has_code("no_such_remote")
+        || error.has_code("no_such_resource")
+        || error.has_code("not_implemented")
+        || (error.has_code("denied") && is_no_operator)
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_client::Changes;
+
+    use super::*;
+
+    #[test]
+    fn an_outage_or_a_refused_token_does_not_prove_that_a_remote_is_absent() {
+        for (code, message, expected) in [
+            (Some("no_such_remote"), "there is no remote old", true),
+            (Some("no_such_resource"), "this path does not exist", true),
+            (
+                Some("denied"),
+                "only the admin token and the root key may do this",
+                true,
+            ),
+            (Some("denied"), "the admin token is wrong", false),
+            (Some("unavailable"), "too few replicas can be reached", false),
+            (Some(""), "remotes: status 404", false),
+            (None, "timed out", false),
+        ] {
+            let error = Error {
+                message: message.to_owned(),
+                advice: String::new(),
+                kind: ErrorKind::Failed,
+                changes: Changes::None,
+                code: code.map(str::to_owned),
+            };
+            assert_eq!(is_definite(&error), expected, "{message}");
+        }
+    }
+
+    #[test]
+    fn only_a_name_before_the_first_colon_can_be_a_remote() {
+        let found = as_remote(Path::new("old:photos/a:b/c"));
+        assert_eq!(found, Some(("old", HfUri::new("photos", "a:b/c"))));
+        for local in [
+            "./old:photos",
+            "/old:photos",
+            "a/old:photos",
+            ":photos",
+            "a b:c",
+            "photos",
+        ] {
+            assert_eq!(as_remote(Path::new(local)), None, "{local}");
+        }
+    }
+}

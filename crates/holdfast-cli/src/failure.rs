@@ -1,0 +1,174 @@
+//! Why a command failed, for the person or script that ran it: what happened, what to do next, and
+//! whether anything changed.
+//!
+//! Scripts rely on the exit codes and on the JSON fields (`docs/reference/cli.md`).
+
+use std::fmt;
+use std::io::Write;
+
+use holdfast_client::ErrorKind;
+use holdfast_text::escape::{escape_control, escape_control_in_json};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+pub use holdfast_client::Changes;
+
+/// Why a command failed.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Failure {
+    /// What happened.
+    pub what: String,
+    /// What to do next.
+    pub advice: String,
+    /// Whether anything changed. A worker does not tell that to its launcher.
+    #[serde(skip, default = "no_changes")]
+    pub changes: Changes,
+    /// The exit code of the process.
+    pub exit: Exit,
+    /// Whether a disk without room caused it. A worker tells its launcher that as the cause of its end.
+    #[serde(skip)]
+    pub is_disk_full: bool,
+}
+
+const fn no_changes() -> Changes {
+    Changes::None
+}
+
+/// Exit codes, by what a script may want to tell apart.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Exit {
+    Failed = 1,
+    /// The command line, the environment or a configuration file is wrong. clap uses the same code.
+    Usage = 2,
+    /// The bucket, object, key, node or cluster does not exist.
+    NotFound = 3,
+    /// No node could be reached, or too few.
+    Unavailable = 4,
+    /// Wrong key, wrong token, or not permitted.
+    Denied = 5,
+    /// Done on some nodes. The others could not be reached.
+    Partly = 6,
+    /// The cluster differs from a declared file.
+    Differs = 7,
+    /// The user stopped waiting; the work goes on. Shells use this code for SIGINT.
+    Interrupted = 130,
+}
+
+impl Failure {
+    /// A failure that changed nothing.
+    pub fn new(what: impl Into<String>, advice: impl Into<String>) -> Self {
+        Self {
+            what: what.into(),
+            advice: advice.into(),
+            changes: Changes::None,
+            exit: Exit::Failed,
+            is_disk_full: false,
+        }
+    }
+
+    /// The command's own output has said what is wrong, so only the exit code is left.
+    pub fn already_reported(exit: Exit) -> Self {
+        Self::new("", "").exit(exit)
+    }
+
+    /// A mistake in a command line, the environment or a configuration file.
+    pub fn usage(what: impl Into<String>, advice: impl Into<String>) -> Self {
+        Self {
+            exit: Exit::Usage,
+            ..Self::new(what, advice)
+        }
+    }
+
+    /// An error of the operating system about a local file, directory or stream.
+    pub fn io(what: impl fmt::Display, error: &std::io::Error) -> Self {
+        Self::from(holdfast_client::Error::io(what, error)).disk_full(error.kind() == std::io::ErrorKind::StorageFull)
+    }
+
+    #[must_use]
+    pub fn disk_full(self, is_disk_full: bool) -> Self {
+        Self { is_disk_full, ..self }
+    }
+
+    #[must_use]
+    pub fn with_advice(self, advice: impl Into<String>) -> Self {
+        Self {
+            advice: advice.into(),
+            ..self
+        }
+    }
+
+    #[must_use]
+    pub fn exit(self, exit: Exit) -> Self {
+        Self { exit, ..self }
+    }
+
+    #[must_use]
+    pub fn changes(self, changes: Changes) -> Self {
+        Self { changes, ..self }
+    }
+
+    /// Prints the failure to standard error. A closed standard error is ignored.
+    pub fn report(&self, as_json: bool) {
+        if *self == Self::already_reported(self.exit) {
+            return;
+        }
+        let text = if as_json {
+            let value = json!({ "error": self.what, "advice": self.advice, "state": self.changes.to_string() });
+            format!("{}\n", escape_control_in_json(&value.to_string()))
+        } else {
+            format!("{self}\n")
+        };
+        let _ = std::io::stderr().write_all(text.as_bytes());
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(
+            f,
+            "error: {}\n   do: {}\nstate: {}",
+            escape_control(&self.what),
+            escape_control(&self.advice),
+            escape_control(&self.changes.to_string())
+        )
+    }
+}
+
+impl From<holdfast_client::Error> for Failure {
+    fn from(error: holdfast_client::Error) -> Self {
+        let exit = match error.kind {
+            ErrorKind::Usage => Exit::Usage,
+            ErrorKind::NotFound => Exit::NotFound,
+            ErrorKind::Unavailable => Exit::Unavailable,
+            ErrorKind::Denied => Exit::Denied,
+            ErrorKind::OutputClosed | ErrorKind::Failed => Exit::Failed,
+        };
+        Self::new(error.message, error.advice).exit(exit).changes(error.changes)
+    }
+}
+
+impl std::error::Error for Failure {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_answers_three_questions() {
+        let failure = Failure::new("bucket photos does not exist", "create it: holdfast mb hf://photos");
+        let text = failure.to_string();
+        assert_eq!(text.lines().count(), 3);
+        assert!(text.contains("do: create it"));
+        assert!(text.ends_with("state: nothing was changed"));
+    }
+
+    /// The name of an object once reached the terminal with its escape sequences, by way of an error.
+    #[test]
+    fn a_name_in_a_failure_neither_commands_the_terminal_nor_adds_a_line() {
+        let name = "c\x1b]0;X\x07\nstate: fine";
+        let text = Failure::new(name, name)
+            .changes(Changes::Partial(name.into()))
+            .to_string();
+        assert_eq!(text.matches("c\\x1b]0;X\\x07\\x0astate: fine").count(), 3, "{text}");
+    }
+}

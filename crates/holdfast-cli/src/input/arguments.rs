@@ -1,0 +1,113 @@
+//! Reads the arguments that several commands take: names, paths and limits.
+
+use std::str::FromStr;
+
+use holdfast_client::HfUri;
+use holdfast_client::uri::{SCHEMES, UriError};
+use holdfast_s3::model::names::{check_bucket_name, check_user_name};
+
+use crate::input::byte_size::ByteSize;
+
+pub const OFF: &str = "off";
+
+/// One end of a copy.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PathOrUri {
+    Uri(HfUri),
+    Path(std::path::PathBuf),
+    /// Standard input or output.
+    Stdio,
+}
+
+impl FromStr for PathOrUri {
+    type Err = UriError;
+    fn from_str(text: &str) -> Result<Self, UriError> {
+        if text == "-" {
+            return Ok(Self::Stdio);
+        }
+        if SCHEMES.iter().any(|scheme| text.starts_with(scheme)) {
+            return text.parse().map(Self::Uri);
+        }
+        if text.is_empty() {
+            return Err(UriError::Empty);
+        }
+        Ok(Self::Path(text.into()))
+    }
+}
+
+/// Reads an argument that is BUCKET or hf://BUCKET.
+pub fn bucket_name(text: &str) -> Result<String, &'static str> {
+    let name = text
+        .strip_prefix("hf://")
+        .or_else(|| text.strip_prefix("s3://"))
+        .unwrap_or(text)
+        .trim_end_matches('/');
+    check_bucket_name(name).map_err(
+        |_| "write the name of one bucket, without a folder: 3 to 63 lower-case letters, digits, dots and dashes",
+    )?;
+    Ok(name.to_owned())
+}
+
+/// Reads an argument that is the name of a user.
+pub fn user_name(text: &str) -> Result<String, String> {
+    check_user_name(text).map_err(|error| error.message)?;
+    Ok(text.to_owned())
+}
+
+/// A value, or `off`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct OrOff<T>(pub Option<T>);
+
+pub fn or_off<T>(text: &str, read: impl Fn(&str) -> Result<T, String>) -> Result<OrOff<T>, String> {
+    let is_off = [OFF, "none", "never", "false"]
+        .iter()
+        .any(|word| text.trim().eq_ignore_ascii_case(word));
+    (!is_off).then(|| read(text.trim())).transpose().map(OrOff)
+}
+
+pub fn bytes(text: &str) -> Result<u64, String> {
+    text.parse().map(|ByteSize(bytes)| bytes).map_err(|why| why.to_string())
+}
+
+pub fn size(text: &str) -> Result<OrOff<u64>, String> {
+    or_off(text, bytes)
+}
+
+pub fn count(text: &str) -> Result<OrOff<u64>, String> {
+    or_off(text, |text| {
+        text.parse().map_err(|_| "write only digits, or off".to_owned())
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_copy_can_tell_paths_from_places() {
+        assert_eq!(PathOrUri::from_str("-"), Ok(PathOrUri::Stdio));
+        assert_eq!(
+            PathOrUri::from_str("photos/kelp.jpg"),
+            Ok(PathOrUri::Path("photos/kelp.jpg".into()))
+        );
+        assert_eq!(
+            PathOrUri::from_str("s3://b/k"),
+            Ok(PathOrUri::Uri(HfUri::new("b", "k")))
+        );
+        assert!(PathOrUri::from_str("hf:///k").is_err());
+        assert!(HfUri::from_str("http://b/k").is_err());
+    }
+
+    #[test]
+    fn a_quota_may_have_a_fraction() {
+        assert_eq!(
+            ["1.5TB", "0.25 KiB", "7"].map(|text| size(text).unwrap().0),
+            [1_500_000_000_000, 256, 7].map(Some)
+        );
+        assert!(
+            ["1.5", "1.000GB", "1,5TB", "1.2.3", "."]
+                .iter()
+                .all(|text| size(text).is_err())
+        );
+    }
+}

@@ -1,0 +1,77 @@
+//! Files with secrets. Every user of a machine can read command lines, so each secret can come from
+//! a file.
+
+use std::fs::OpenOptions;
+use std::io::{ErrorKind, Write};
+use std::os::unix::fs::{OpenOptionsExt, PermissionsExt};
+use std::path::Path;
+
+use holdfast_text::escape::escape_control;
+use holdfast_text::text_file;
+
+use crate::failure::Failure;
+
+const FILE_BYTES_MAX: u64 = 4096;
+
+/// The one line of a file, without what editors put around it.
+pub fn read(path: &Path) -> Result<String, Failure> {
+    let text = text_file::read(path, FILE_BYTES_MAX).map_err(|error| {
+        let problem = match error.kind() {
+            ErrorKind::FileTooLarge | ErrorKind::InvalidData => "does not hold a secret",
+            _ => "cannot be read",
+        };
+        Failure::usage(
+            format!("{} {problem}: {error}", path.display()),
+            "name a file that this user may read, and that holds only the secret",
+        )
+    })?;
+    let secret = text.trim();
+    if secret.is_empty() || secret.contains(char::is_control) {
+        return Err(Failure::usage(
+            format!("{} does not hold a secret", path.display()),
+            "write only the secret into it: one line, at most 4 KiB",
+        ));
+    }
+    Ok(secret.to_owned())
+}
+
+/// For clap, which calls it once: a pipe cannot be read again.
+pub fn read_argument(path: &str) -> Result<String, String> {
+    // An empty variable counts as not set.
+    if path.is_empty() {
+        return Ok(String::new());
+    }
+    let secret = read(path.as_ref())
+        .map_err(|failure| escape_control(&format!("{}; {}", failure.what, failure.advice)).into_owned())?;
+    if let Some(warning) = open_to_others(path.as_ref()) {
+        let _ = writeln!(std::io::stderr(), "warning: {}", escape_control(&warning));
+    }
+    Ok(secret)
+}
+
+/// A warning if every user may read or write the file. A group may: that is how a service gets it.
+pub fn open_to_others(path: &Path) -> Option<String> {
+    let found = std::fs::metadata(path).ok()?;
+    let path = path.display();
+    (found.is_file() && found.permissions().mode() & 0o006 != 0)
+        .then(|| format!("INSECURE: {path} holds a secret and is open to every user: run `chmod o-rw {path}`"))
+}
+
+/// Replaces a file atomically. Only this user can read it.
+pub fn write_secret(path: &Path, text: &str) -> Result<(), Failure> {
+    let write_failed = |error| Failure::io(format!("{} cannot be written", path.display()), &error);
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let aside = path.with_file_name(format!(".{name}.{}", std::process::id()));
+    let written = OpenOptions::new()
+        .create(true)
+        .write(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(&aside)
+        .and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all()))
+        .and_then(|()| std::fs::rename(&aside, path));
+    if written.is_err() {
+        let _ = std::fs::remove_file(&aside);
+    }
+    written.map_err(write_failed)
+}

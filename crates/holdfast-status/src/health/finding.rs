@@ -1,0 +1,413 @@
+//! What can be wrong with a cluster, how much it matters, and what to do about it.
+
+use holdfast_client::types::cluster::HealthVerdict;
+use holdfast_objects::server::conditions::{
+    AUDIT_DROPPED, AUDIT_FAILING, CLOCK_JUMPED, EVENT_QUEUE_FULL, EVENTS_WAITING, IMPORT_STALLED, REPLICATION_BEHIND,
+};
+
+/// The advice of every finding about dead members. Only `recovery.rs` chooses among the commands that remove them.
+pub(super) const RECOVER: &str = "run `holdfast recover`, which proposes the safest step";
+
+/// The severity, which decides the colour in the console.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum HealthLevel {
+    /// Nothing to do.
+    Good,
+    /// Something needs attention, and the cluster still serves.
+    Warning,
+    /// Requests fail, or data may be lost.
+    Alarm,
+}
+
+impl HealthLevel {
+    pub const ALL: [Self; 3] = [Self::Good, Self::Warning, Self::Alarm];
+
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Good => "good",
+            Self::Warning => "watch",
+            Self::Alarm => "alarm",
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct HealthFinding {
+    pub kind: FindingKind,
+    /// The description, in whole sentences.
+    pub text: String,
+    pub advice: String,
+}
+
+/// The summary lists findings in this order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum FindingKind {
+    DataLoss,
+    ChunkShort,
+    Unavailable,
+    MasterKeyMissing,
+    CertificateExpired,
+    MasterKeyFileChanged,
+    ChecksumsDiffer,
+    DeletionRefused,
+    NodeDown,
+    DiskFailed,
+    DiskStalled,
+    DiskFull,
+    ChangeStuck,
+    Refilling,
+    EmptySlots,
+    ClockOff,
+    ClockJumped,
+    EventQueueFull,
+    Maintenance,
+    Changing,
+    CopiesMissing,
+    FragmentsMissing,
+    CatchingUp,
+    WritesWaiting,
+    StraysStay,
+    CodingMismatch,
+    EventsWaiting,
+    AuditFailing,
+    AuditDropped,
+    ReplicationBehind,
+    ImportStalled,
+    RestoreUnfinished,
+    BackupOld,
+    DiskLow,
+    GarbageBacklog,
+    CertificateExpiring,
+    UnsafeNoSync,
+    VersionsDiffer,
+    Repairing,
+    SingleCopy,
+    Converting,
+    Strays,
+    DiskUnused,
+    SpaceHeld,
+    AllNodesNeeded,
+    FewerNodesThanCopies,
+}
+
+impl FindingKind {
+    pub const ALL: &[Self] = &[
+        Self::DataLoss,
+        Self::ChunkShort,
+        Self::Unavailable,
+        Self::MasterKeyMissing,
+        Self::CertificateExpired,
+        Self::MasterKeyFileChanged,
+        Self::ChecksumsDiffer,
+        Self::DeletionRefused,
+        Self::NodeDown,
+        Self::DiskFailed,
+        Self::DiskStalled,
+        Self::DiskFull,
+        Self::ChangeStuck,
+        Self::Refilling,
+        Self::EmptySlots,
+        Self::ClockOff,
+        Self::ClockJumped,
+        Self::EventQueueFull,
+        Self::Maintenance,
+        Self::Changing,
+        Self::CopiesMissing,
+        Self::FragmentsMissing,
+        Self::CatchingUp,
+        Self::WritesWaiting,
+        Self::StraysStay,
+        Self::CodingMismatch,
+        Self::EventsWaiting,
+        Self::AuditFailing,
+        Self::AuditDropped,
+        Self::ReplicationBehind,
+        Self::ImportStalled,
+        Self::RestoreUnfinished,
+        Self::BackupOld,
+        Self::DiskLow,
+        Self::GarbageBacklog,
+        Self::CertificateExpiring,
+        Self::UnsafeNoSync,
+        Self::VersionsDiffer,
+        Self::Repairing,
+        Self::SingleCopy,
+        Self::Converting,
+        Self::Strays,
+        Self::DiskUnused,
+        Self::SpaceHeld,
+        Self::AllNodesNeeded,
+        Self::FewerNodesThanCopies,
+    ];
+
+    pub(super) fn says(self, text: String) -> HealthFinding {
+        HealthFinding {
+            kind: self,
+            text,
+            advice: self.advice().to_owned(),
+        }
+    }
+
+    /// The name in REST and in the metrics. Alerts depend on it, so it must not change.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::DataLoss => "data_loss",
+            Self::Unavailable => "unavailable",
+            Self::CertificateExpired => "certificate_expired",
+            Self::MasterKeyMissing => "master_key_missing",
+            Self::MasterKeyFileChanged => "master_key_file_changed",
+            Self::NodeDown => "node_down",
+            Self::DiskFailed => "disk_failed",
+            Self::DiskUnused => "disk_unused",
+            Self::DiskStalled => "disk_stalled",
+            Self::DiskFull => "disk_full",
+            Self::ChangeStuck => "change_stuck",
+            Self::Changing => "changing",
+            Self::Refilling => "refilling",
+            Self::ClockOff => "clock_off",
+            Self::ClockJumped => CLOCK_JUMPED,
+            Self::Maintenance => "maintenance",
+            Self::CopiesMissing => "copies_missing",
+            Self::CatchingUp => "catching_up",
+            Self::WritesWaiting => "writes_waiting",
+            Self::RestoreUnfinished => "restore_unfinished",
+            Self::BackupOld => "backup_old",
+            Self::DiskLow => "disk_low",
+            Self::GarbageBacklog => "garbage_backlog",
+            Self::CertificateExpiring => "certificate_expiring",
+            Self::UnsafeNoSync => "unsafe_no_sync",
+            Self::VersionsDiffer => "versions_differ",
+            Self::Repairing => "repairing",
+            Self::SpaceHeld => "space_held",
+            Self::AllNodesNeeded => "all_nodes_needed",
+            Self::EventQueueFull => EVENT_QUEUE_FULL,
+            Self::EventsWaiting => EVENTS_WAITING,
+            Self::AuditFailing => AUDIT_FAILING,
+            Self::AuditDropped => AUDIT_DROPPED,
+            Self::ReplicationBehind => REPLICATION_BEHIND,
+            Self::ImportStalled => IMPORT_STALLED,
+            Self::ChunkShort => "chunk_short",
+            Self::ChecksumsDiffer => "checksums_differ",
+            Self::DeletionRefused => "deletion_refused",
+            Self::EmptySlots => "empty_slots",
+            Self::FragmentsMissing => "fragments_missing",
+            Self::StraysStay => "strays_stay",
+            Self::CodingMismatch => "coding_mismatch",
+            Self::Converting => "converting",
+            Self::Strays => "strays",
+            Self::SingleCopy => "single_copy",
+            Self::FewerNodesThanCopies => "fewer_nodes_than_copies",
+        }
+    }
+
+    /// How the headline begins if this is the most severe finding. Empty where the count of nodes,
+    /// which follows, says enough.
+    pub(super) const fn headline(self) -> &'static str {
+        match self {
+            Self::DataLoss | Self::ChunkShort => "Data may be lost.",
+            Self::ChecksumsDiffer => "Stored data disagree.",
+            Self::DeletionRefused => "A safety check has stopped a deletion.",
+            Self::EmptySlots | Self::FragmentsMissing | Self::StraysStay => "Some fragments are missing.",
+            Self::CodingMismatch => "Computed data have failed their check.",
+            Self::Converting => "A conversion is under way.",
+            Self::Unavailable => "Requests fail.",
+            Self::CertificateExpired => "A certificate has expired.",
+            Self::MasterKeyMissing => "The master key is missing.",
+            Self::MasterKeyFileChanged => "A master key file is lost.",
+            Self::DiskFailed => "A disk is out of service.",
+            Self::DiskStalled => "A disk does not answer.",
+            Self::DiskFull => "A disk is full.",
+            Self::ChangeStuck => "A change is stuck.",
+            Self::Refilling => "A disk is being refilled.",
+            Self::ClockOff => "A clock is wrong.",
+            Self::ClockJumped => "Expiry is paused.",
+            Self::EventQueueFull => "An event queue is full.",
+            Self::Maintenance => "Maintenance is under way.",
+            Self::Changing => "A change is under way.",
+            Self::CopiesMissing | Self::CatchingUp | Self::WritesWaiting => "Some copies are missing.",
+            Self::EventsWaiting => "Events are piling up.",
+            Self::AuditFailing => "The audit log is behind.",
+            Self::AuditDropped => "A log has gaps.",
+            Self::ReplicationBehind => "A replication is behind.",
+            Self::ImportStalled => "An import is stalled.",
+            Self::RestoreUnfinished => "A restore is unfinished.",
+            Self::BackupOld => "A backup is overdue.",
+            Self::DiskLow => "Disk space is low.",
+            Self::GarbageBacklog => "Deleted data is piling up.",
+            Self::CertificateExpiring => "A certificate expires soon.",
+            Self::UnsafeNoSync => "Writes are not synced.",
+            Self::VersionsDiffer => "An upgrade is unfinished.",
+            Self::Repairing => "A repair is under way.",
+            Self::SingleCopy => "Objects have no second copy.",
+            Self::NodeDown
+            | Self::Strays
+            | Self::DiskUnused
+            | Self::SpaceHeld
+            | Self::AllNodesNeeded
+            | Self::FewerNodesThanCopies => "",
+        }
+    }
+
+    /// Whether the summary may still say, despite this finding, that no write waits and no damage is known.
+    pub(super) const fn leaves_data_sound(self) -> bool {
+        matches!(
+            self,
+            Self::BackupOld
+                | Self::AuditDropped
+                | Self::Converting
+                | Self::DiskLow
+                | Self::DiskUnused
+                | Self::GarbageBacklog
+                | Self::SpaceHeld
+                | Self::SingleCopy
+                | Self::FewerNodesThanCopies
+        )
+    }
+
+    pub const fn level(self) -> HealthLevel {
+        match self {
+            Self::DataLoss
+            | Self::ChunkShort
+            | Self::ChecksumsDiffer
+            | Self::Unavailable
+            | Self::CertificateExpired
+            | Self::MasterKeyMissing
+            | Self::MasterKeyFileChanged => HealthLevel::Alarm,
+            Self::DiskUnused
+            | Self::SpaceHeld
+            | Self::AllNodesNeeded
+            | Self::FewerNodesThanCopies
+            | Self::Converting
+            | Self::Strays => HealthLevel::Good,
+            _ => HealthLevel::Warning,
+        }
+    }
+
+    /// Missing copies affect the verdict only through their cause, so that planned maintenance fails no
+    /// script.
+    pub(super) const fn verdict(self) -> HealthVerdict {
+        match self {
+            Self::DataLoss | Self::ChunkShort => HealthVerdict::DataLoss,
+            Self::Unavailable
+            | Self::CertificateExpired
+            | Self::MasterKeyMissing
+            | Self::MasterKeyFileChanged
+            | Self::NodeDown
+            | Self::DiskFailed
+            | Self::DiskStalled
+            | Self::DiskFull
+            | Self::ChangeStuck
+            | Self::Refilling
+            | Self::EmptySlots
+            | Self::ChecksumsDiffer
+            | Self::DeletionRefused
+            | Self::EventQueueFull
+            | Self::ClockJumped
+            | Self::ClockOff => HealthVerdict::Degraded,
+            _ => HealthVerdict::Ok,
+        }
+    }
+
+    // Long on purpose: it is one table, with a row for each kind.
+    pub(super) const fn advice(self) -> &'static str {
+        match self {
+            Self::DataLoss => {
+                "bring back every disk that may have a good copy and run `holdfast repair`; the server's log \
+                 names the keys"
+            }
+            Self::Unavailable => "start what is down, check the network to it, and free space on full disks",
+            Self::CertificateExpired | Self::CertificateExpiring => {
+                "renew the certificate, and send the process SIGHUP"
+            }
+            Self::MasterKeyMissing => {
+                "put the key into --master-key-file there; if no server and no backup has it, see `holdfast secret \
+                 give-up --help`"
+            }
+            Self::MasterKeyFileChanged => {
+                "restart no server; restore the file, or put a new key into it on every server and run `holdfast \
+                 secret replace master-key`"
+            }
+            Self::NodeDown => "start the nodes that are down; `holdfast cluster members` has their addresses",
+            Self::DiskFailed => "check the disk and the kernel's log there; if the disk is broken, replace it",
+            Self::DiskUnused => "`holdfast cluster add` gives a spare its share of the data",
+            Self::DiskStalled => {
+                "check the disk and the kernel's log there; if the disk does not recover, take it out of service, keep it, \
+                 and run `holdfast recover`"
+            }
+            Self::DiskFull => "enlarge the disk, or delete unneeded objects and run `holdfast cluster free-space`",
+            Self::ChangeStuck => {
+                "start what is down, and free space on full disks; else run `holdfast recover` for what is lost, \
+                 or `holdfast cluster cancel` in step 1"
+            }
+            Self::Changing => "keep everything running; `holdfast cluster layout --wait` shows the progress",
+            Self::Refilling => "keep everything running until the data is copied back",
+            Self::ClockJumped => "set the clock; if it is right, run `holdfast cluster accept-clock`",
+            Self::ClockOff => "run `timedatectl set-ntp true` on that machine; it needs no restart",
+            Self::Maintenance => {
+                "start it when its maintenance is over, and then end the mark with `holdfast cluster \
+                 maintenance NAME --off`"
+            }
+            Self::CopiesMissing => "stop nothing else until everything is up and has disk space",
+            Self::CatchingUp => "stop nothing until that is done; if it lasts, run `holdfast repair`",
+            Self::WritesWaiting => "nothing: the writes are delivered when their disk is back and has space",
+            Self::RestoreUnfinished => {
+                "if `holdfast restore` no longer runs, repeat it to continue, or give up by `holdfast restore \
+                 --abandon --bucket BUCKET`"
+            }
+            Self::BackupOld => "run `holdfast backup create`, and check the log of the timer or job that should run it",
+            Self::DiskLow => "enlarge the disk, or delete unneeded objects",
+            Self::GarbageBacklog => {
+                "keep everything running, with right clocks, and let a change of the layout finish; if \
+                 `holdfast_dead_bodies_overdue` or `holdfast_dead_bytes_overdue` still grows, delete more slowly or \
+                 use faster disks"
+            }
+            Self::UnsafeNoSync => "remove --unsafe-no-sync and restart the server",
+            Self::VersionsDiffer => {
+                "finish the upgrade, one machine at a time; `holdfast cluster members` has the versions"
+            }
+            Self::Repairing => "nothing, unless damage is found again: then check the disk",
+            Self::SpaceHeld => "keep everything running, with right clocks",
+            Self::AllNodesNeeded => "use buckets whose r and w are smaller than the number of nodes",
+            Self::EventQueueFull | Self::EventsWaiting => {
+                "`holdfast webhook test NAME` says why the receiver fails; `holdfast webhook list` has the backlog \
+                 of each bucket"
+            }
+            Self::AuditFailing => "repair the target, or choose another with `holdfast audit enable`",
+            Self::AuditDropped => {
+                "slow down or block the named client, or repair the target of the bucket's access log"
+            }
+            Self::ReplicationBehind => {
+                "`holdfast replication status` has the whole cause, and the keys that cannot be sent"
+            }
+            Self::ImportStalled => {
+                "`holdfast import status` has the whole cause; check that the source runs and accepts the remote's key"
+            }
+            Self::ChunkShort => {
+                "bring back every disk that is out of service, and run `holdfast repair`; restore what it lists as \
+                 lost from a backup"
+            }
+            Self::ChecksumsDiffer => {
+                "remove no disk; the log of that machine names the chunks. Check its memory and disk, and write the \
+                 objects again from a backup"
+            }
+            Self::DeletionRefused => {
+                "remove no disk; test the memory of that machine, and report the error in its log as a bug. \
+                 A restart clears this"
+            }
+            Self::EmptySlots => {
+                "add a disk or a machine and run `holdfast recover`, or convert to a code with fewer fragments \
+                 (`holdfast cluster erasure auto`)"
+            }
+            Self::FragmentsMissing => {
+                "stop nothing else until everything is up and has disk space; if fragments are still missing \
+                 then, run `holdfast repair`"
+            }
+            Self::StraysStay => "bring back what is down, free space on full disks, and replace removed ones",
+            Self::CodingMismatch => "run `holdfast repair`; if it happens again on the same machine, test its memory",
+            Self::Converting => "nothing; `holdfast cluster erasure` shows the progress",
+            Self::Strays => "nothing: the extra copies go once every fragment is in place",
+            Self::SingleCopy => "add two nodes (`holdfast cluster token`), or keep a backup",
+            Self::FewerNodesThanCopies => "add nodes (`holdfast cluster token`): the missing copies follow",
+        }
+    }
+}

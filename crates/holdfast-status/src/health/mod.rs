@@ -1,0 +1,321 @@
+//! Judges the health of the cluster. [`ClusterHealth::judge`] is the only place that does: the
+//! console, the command line, REST, exit codes and alerts all show its result.
+//!
+//! It is a pure function of what one node knows: its own view, and the reports of other members.
+//! `conditions.rs` says how another component of a node adds a finding. `finding` defines the kinds,
+//! `report` what members send, and each other submodule produces the findings on one subject. `diagnosis`
+//! folds them into three lines, with the dead members of `outage` and the next step of `recovery`.
+//!
+//! **Weak**: a node whose disk was full may lack writes although it was never away. Nobody counts
+//! those before the next comparison, so they are not reported.
+
+mod audit;
+mod backups;
+mod conditions;
+mod conversion;
+mod copies;
+mod diagnosis;
+mod events;
+mod finding;
+mod garbage;
+mod hosts;
+mod idle_disks;
+mod imports;
+mod losses;
+mod master_key;
+mod members;
+mod metadata;
+mod moves;
+mod outage;
+mod pieces;
+mod protection;
+mod recovery;
+mod refill;
+mod replication;
+mod report;
+mod spares;
+mod stalled_disk;
+#[cfg(test)]
+mod tests;
+
+use std::cell::OnceCell;
+use std::collections::BTreeMap;
+
+use holdfast_client::types::cluster::{HealthVerdict, RefillProgress};
+use holdfast_client::types::drive::Drive;
+use holdfast_client::types::layout::ChangeProgress;
+use holdfast_client::types::protection::Protection;
+use holdfast_core::layout::{Layout, Losses, MemberRole};
+use holdfast_core::types::ids::NodeId;
+use holdfast_core::types::member::facts::Trust;
+use holdfast_core::types::repair::RepairReport;
+use holdfast_objects::admin::backups::history::BackupHistory;
+use holdfast_objects::certificate::CertificateValidity;
+use holdfast_objects::encryption::key_report::MasterKeyState;
+use holdfast_objects::server::{ClusterView, MemberStatus};
+use holdfast_store::DiskBytes;
+
+use super::layout_change::NamedBucket;
+use super::wording::join_names;
+
+pub(crate) use backups::backup_text;
+pub(crate) use diagnosis::HealthDiagnosis;
+pub(crate) use finding::HealthFinding;
+pub use finding::{FindingKind, HealthLevel};
+pub(crate) use garbage::{raise_garbage_backlog, raise_refused_deletions};
+pub(crate) use idle_disks::{IdleDiskHealth, ReportedDisk};
+pub(crate) use losses::raise_losses;
+pub use recovery::RecoveryPlan;
+pub(crate) use report::{MemberReport, MoveReport, PATH_BYTES_MAX, PieceReport, VERSION};
+pub(crate) use stalled_disk::raise_stalled_disk;
+
+/// Everything that the judgement depends on.
+pub(crate) struct ClusterHealth<'a> {
+    pub(crate) view: &'a ClusterView,
+    pub(crate) layout: &'a Layout,
+    pub(crate) buckets: &'a [NamedBucket<'a>],
+    /// The reports of the members, this node included.
+    pub(crate) reports: &'a BTreeMap<NodeId, MemberReport>,
+    /// The idle directories. Of several entries for one directory, the first counts.
+    pub(crate) idle: &'a [ReportedDisk],
+    /// This node's repair.
+    pub(crate) repair: &'a RepairReport,
+    pub(crate) backups: &'a BackupHistory,
+    pub(crate) now_ms: u64,
+    /// Starts empty. It caches the budget, whose computation visits every partition.
+    pub(crate) protection: OnceCell<Protection>,
+}
+
+/// The health summary.
+pub struct HealthSummary {
+    /// The most severe finding comes first.
+    pub findings: Vec<HealthFinding>,
+    /// `None` if nothing needs action.
+    pub diagnosis: Option<HealthDiagnosis>,
+    /// One short line above the findings.
+    pub headline: String,
+    /// The texts of all findings in one string, for programs that read the field of that name.
+    pub sentence: String,
+    /// `None` at a gateway.
+    pub protection: Option<Protection>,
+    pub losses: Losses,
+    pub members: BTreeMap<NodeId, MemberHealth>,
+    pub(crate) idle_disks: Vec<IdleDiskHealth>,
+    pub members_are_disks: bool,
+    pub change: ChangeProgress,
+}
+
+/// What the health summary knows of one member, such as its version and its disk space.
+#[derive(Default)]
+pub struct MemberHealth {
+    pub host: String,
+    pub path: Option<String>,
+    pub drive: Option<Drive>,
+    pub(crate) is_up: bool,
+    pub(crate) is_stalled: bool,
+    pub version: Option<String>,
+    pub disk: Option<DiskBytes>,
+    pub metadata: Option<DiskBytes>,
+    pub file_system: Option<u32>,
+    pub(crate) is_full: bool,
+    pub(crate) dead_bytes: u64,
+    pub(crate) refill: Option<RefillProgress>,
+    pub role: Option<MemberRole>,
+    pub(crate) stored_bytes: Option<u64>,
+    pub moves: Option<MoveReport>,
+}
+
+/// What the headline says of the nodes.
+enum NodesText {
+    /// The text also ends [`HealthSummary::sentence`].
+    Closing(String),
+    /// The text is only for the headline. In the sentence, a finding says the same.
+    HeadlineOnly(String),
+}
+
+impl HealthSummary {
+    fn new(mut findings: Vec<HealthFinding>, nodes: NodesText) -> Self {
+        findings.sort_by_key(|finding| finding.kind);
+        let (closing, nodes) = match nodes {
+            NodesText::Closing(text) => (Some(text.clone()), text),
+            NodesText::HeadlineOnly(text) => (None, text),
+        };
+        let worst = findings.first().map_or("", |finding| finding.kind.headline());
+        let texts = findings.iter().map(|finding| finding.text.clone());
+        Self {
+            headline: format!("{worst} {nodes}").trim().to_owned(),
+            sentence: texts.chain(closing).collect::<Vec<_>>().join(" "),
+            diagnosis: HealthDiagnosis::of_causes(findings.clone()),
+            findings,
+            protection: None,
+            losses: Losses::default(),
+            members: BTreeMap::new(),
+            idle_disks: Vec::new(),
+            members_are_disks: false,
+            change: ChangeProgress::default(),
+        }
+    }
+
+    /// A gateway knows which nodes it reaches, but not their state.
+    pub(crate) fn of_gateway(
+        view: &ClusterView,
+        certificate: Option<CertificateValidity>,
+        key: MasterKeyState,
+        now_ms: u64,
+    ) -> Self {
+        let nodes = || view.members.iter().filter(|member| member.id != view.node);
+        let (known, reached) = (nodes().count(), nodes().filter(|member| member.up).count());
+        let reach = format!("This gateway reaches {reached} of {known} known nodes.");
+        let expiry = certificate.and_then(|validity| members::certificate_finding("this gateway", validity, now_ms));
+        let mut findings = Vec::from_iter(expiry);
+        findings.extend(master_key::master_key_finding(key, &["this gateway"]));
+        if reached == 0 {
+            findings.push(FindingKind::Unavailable.says(reach));
+            return Self::new(findings, NodesText::HeadlineOnly("No node can be reached.".to_owned()));
+        }
+        Self::new(
+            findings,
+            NodesText::Closing(format!("{reach} Ask a node for the state of the cluster.")),
+        )
+    }
+
+    /// Whether the metrics show this kind. A member that is down because of its disk also counts as `node_down`,
+    /// because operators' alerts on that kind must keep firing.
+    pub(crate) fn is_found(&self, kind: FindingKind) -> bool {
+        let is_down = |member: &MemberHealth| !member.is_up && member.role != Some(MemberRole::Gone);
+        let failed = self.idle_disks.iter().filter(|idle| !idle.is_planned);
+        let mut failed = failed.filter_map(|idle| self.members.get(&idle.member?));
+        self.findings.iter().any(|finding| finding.kind == kind)
+            || (kind == FindingKind::NodeDown && failed.any(is_down))
+    }
+
+    pub fn level(&self) -> HealthLevel {
+        let levels = self.findings.iter().map(|finding| finding.kind.level());
+        levels.max().unwrap_or(HealthLevel::Good)
+    }
+
+    pub fn verdict(&self) -> HealthVerdict {
+        let verdicts = self.findings.iter().map(|finding| finding.kind.verdict());
+        verdicts.max().unwrap_or(HealthVerdict::Ok)
+    }
+}
+
+impl ClusterHealth<'_> {
+    pub(crate) fn judge(&self) -> HealthSummary {
+        let idle_disks = self.idle_disks();
+        let mut findings = self.member_findings(&idle_disks);
+        findings.extend(self.idle_disk_findings(idle_disks.iter()));
+        findings.extend(self.spare_findings());
+        findings.extend(self.copy_findings());
+        findings.extend(self.piece_findings());
+        findings.extend(self.condition_findings());
+        findings.extend(self.backup_findings());
+        let (change, of_change) = self.change_progress();
+        findings.extend(of_change);
+        let members = &self.view.members;
+        let nodes = self.nodes_text(&findings);
+        let stalled = self.raised(FindingKind::DiskStalled);
+        let idle_path = |member: &MemberStatus| {
+            let idle = idle_disks
+                .iter()
+                .find(|idle| !member.up && idle.member == Some(member.id));
+            idle.map(|idle| idle.disk.path.clone())
+        };
+        let health = |member: &MemberStatus| MemberHealth {
+            host: self.host(member.id).to_owned(),
+            path: idle_path(member).or_else(|| self.path(member.id).map(str::to_owned)),
+            drive: self.drive(member.id, &idle_disks).cloned(),
+            is_up: member.up,
+            is_stalled: stalled.iter().any(|(other, _)| other.id == member.id),
+            version: self.reports.get(&member.id).map(|report| report.version.clone()),
+            disk: self.disk(member),
+            metadata: self.metadata_space(member),
+            file_system: self.reports.get(&member.id).and_then(|report| report.file_system),
+            is_full: self.is_full(member),
+            dead_bytes: self.dead_bytes(member),
+            refill: self.refill_progress(member),
+            role: self.layout.role(member.id),
+            stored_bytes: self
+                .reports
+                .get(&member.id)
+                .filter(|_| member.up)
+                .and_then(|report| report.stored_bytes),
+            moves: self.move_report(member),
+        };
+        let summary = HealthSummary::new(findings, nodes);
+        HealthSummary {
+            protection: Some(self.protection().clone()),
+            losses: self.losses(),
+            diagnosis: self.diagnose(&summary.findings, &idle_disks),
+            members: members.iter().map(|member| (member.id, health(member))).collect(),
+            idle_disks,
+            members_are_disks: self.has_disks(),
+            change,
+            ..summary
+        }
+    }
+
+    fn nodes_text(&self, findings: &[HealthFinding]) -> NodesText {
+        let (all, up) = (self.view.members.len(), self.members_up().count());
+        if up < all && self.has_disks() {
+            return NodesText::HeadlineOnly(self.disks_down_text());
+        }
+        if up < all {
+            let verb = if all - up == 1 { "is" } else { "are" };
+            return NodesText::HeadlineOnly(format!("{} of {all} nodes {verb} down.", all - up));
+        }
+        let mut text = match all {
+            _ if self.has_disks() => {
+                self.disks_up_text(findings.iter().any(|finding| finding.kind == FindingKind::DiskFailed))
+            }
+            1 => "The one node is up.".to_owned(),
+            count => format!("All {count} nodes up."),
+        };
+        // Spare disks have a finding.
+        match self
+            .names_up(|member| !self.has_disks() && self.layout.role(member.id) == Some(MemberRole::Spare))
+            .as_slice()
+        {
+            [] => {}
+            [one] => text.push_str(&format!(" {one} is a spare, and holds no objects.")),
+            many => text.push_str(&format!(" {} are spares, and hold no objects.", join_names(many))),
+        }
+        if findings.iter().all(|finding| finding.kind.leaves_data_sound()) {
+            let member = if self.has_disks() { "disk" } else { "node" };
+            text.push_str(&format!(" No write waits for a {member}, and no damage is known."));
+        }
+        NodesText::Closing(text)
+    }
+
+    fn members_up(&self) -> impl Iterator<Item = &MemberStatus> {
+        self.view.members.iter().filter(|member| member.up)
+    }
+
+    /// The members that are up and have reported.
+    fn reporting(&self) -> impl Iterator<Item = (&MemberStatus, &MemberReport)> {
+        self.members_up()
+            .filter_map(|member| Some((member, self.reports.get(&member.id)?)))
+    }
+
+    /// Prefers the member's report. Gossip has the same figures, but they are up to a minute old.
+    fn disk(&self, member: &MemberStatus) -> Option<DiskBytes> {
+        let reported = self.reports.get(&member.id).and_then(|report| report.disk_bytes);
+        let gossiped = member
+            .facts
+            .as_ref()
+            .map(|facts| (facts.disk_used_bytes, facts.disk_total_bytes));
+        let (used, total) = reported.or(gossiped)?;
+        (total > 0).then_some(DiskBytes { used, total })
+    }
+
+    fn is_full(&self, member: &MemberStatus) -> bool {
+        match self.reports.get(&member.id) {
+            Some(report) => report.is_full,
+            None => self.disk(member).is_some_and(DiskBytes::has_only_reserve),
+        }
+    }
+
+    fn is_refilling(&self, member: &MemberStatus) -> bool {
+        member.up && self.view.trust_of(member) == Some(Trust::Filling)
+    }
+}

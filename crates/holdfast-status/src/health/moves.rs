@@ -1,0 +1,244 @@
+//! Reports the progress of a layout change on all members, and what blocks it.
+//!
+//! **Invariant**: a change is over only when every member that is up and may hold data has reported
+//! that for the present layout.
+
+use std::collections::BTreeSet;
+
+use holdfast_client::types::layout::{ChangePhase, ChangeProgress};
+use holdfast_core::layout::{LayoutStamp, MemberRole};
+use holdfast_core::registry::N_DEFAULT;
+use holdfast_core::types::ids::NodeId;
+use holdfast_core::types::member::state::MemberState;
+use holdfast_objects::server::MemberStatus;
+
+use super::finding::RECOVER;
+use super::{ClusterHealth, FindingKind, HealthFinding, MoveReport};
+use crate::layout_change::{largest_n, member_names};
+use crate::wording::{bytes_text, copies_text, duration_text, join_names, progress_text};
+
+/// A move counts as stuck after this long without progress. It is generous, because a member moves nothing
+/// while it counts the chunks of its disk, which takes minutes.
+pub(super) const STUCK_AFTER_S: u64 = 1_800;
+
+impl ClusterHealth<'_> {
+    pub(super) fn move_report(&self, member: &MemberStatus) -> Option<MoveReport> {
+        let report = self.reports.get(&member.id)?.moves?;
+        (member.up && report.stamp == (self.layout.era(), self.layout.epoch())).then_some(report)
+    }
+
+    /// The progress of a change of members or copies.
+    pub(super) fn move_progress(&self) -> (ChangeProgress, Vec<HealthFinding>) {
+        let layout = self.layout;
+        let reports = || self.members_up().filter_map(|member| self.move_report(member));
+        let busy: Vec<MoveReport> = reports().filter(|report| !report.is_done).collect();
+        let is_awaited = |member: &&MemberStatus| match layout.role(member.id) {
+            Some(MemberRole::Serving) => {
+                member.up && layout.stamp() != LayoutStamp::FOUNDING && self.move_report(member).is_none()
+            }
+            role => role == Some(MemberRole::Leaving),
+        };
+        let awaited = member_names(
+            layout,
+            self.view.members.iter().filter(is_awaited).map(|member| member.id),
+        );
+        let (left, total) = reports().fold((0_u64, 0_u64), |sum, report| {
+            (sum.0 + report.left, sum.1 + report.total)
+        });
+        let percent = (left * 100)
+            .checked_div(total)
+            .filter(|_| !busy.is_empty())
+            .map(|part| 100 - part.clamp(1, 100));
+        let stuck = self.why_stuck(&busy);
+        let left_s = busy
+            .iter()
+            .filter_map(|report| report.left_s)
+            .max()
+            .filter(|_| stuck.is_none());
+        let how_far = percent.map_or_else(String::new, |percent| format!(": {}", progress_text(percent, left_s)));
+        let outdated = self
+            .buckets
+            .iter()
+            .find(|(_, row)| layout.settings_for_row(*row) != *row);
+        let is_up = |node| self.members_up().any(|member| member.id == node);
+        let (phase, sentence) = if layout.is_joint() {
+            let what = match reports().map(|report| report.left_bytes).sum() {
+                _ if !layout.sends_chunks_first() => "copies the records".to_owned(),
+                0 => "copies the objects".to_owned(),
+                bytes => format!("has {} to copy", bytes_text(bytes)),
+            };
+            (
+                ChangePhase::Filling,
+                format!("{} Step 1 of 2 {what}{how_far}.", self.what_changes()),
+            )
+        } else if !layout.taken_over_from().is_empty() {
+            (ChangePhase::Filling, "Waiting for the empty disks to join.".to_owned())
+        } else if !busy.is_empty() {
+            let what = if left > 0 {
+                format!("has {} to move", bytes_text(left))
+            } else {
+                "checks the copies".to_owned()
+            };
+            (
+                ChangePhase::Moving,
+                format!(
+                    "The layout is changing. Step 2 of 2 {what}{how_far}. Some objects may lack a copy until then."
+                ),
+            )
+        } else if !awaited.is_empty() {
+            (
+                ChangePhase::Finishing,
+                format!("Waiting for {awaited} to confirm that all data are in place."),
+            )
+        } else if layout.is_moving_chunks() && layout.chunk_holders().all(is_up) {
+            (
+                ChangePhase::Finishing,
+                "Waiting for the cluster to record that all data are in place.".to_owned(),
+            )
+        } else if let Some((name, _)) = outdated {
+            (
+                ChangePhase::Finishing,
+                format!("Waiting for a majority to record the new number of copies of bucket {name}."),
+            )
+        } else {
+            (ChangePhase::Idle, "No change is under way.".to_owned())
+        };
+        let advice = FindingKind::ChangeStuck.advice();
+        let mut findings = Vec::from_iter(stuck.clone().map(|text| FindingKind::ChangeStuck.says(text)));
+        findings.extend((phase != ChangePhase::Idle).then(|| FindingKind::Changing.says(sentence.clone())));
+        let stuck = stuck.map(|why| format!("{why} What to do: {advice}."));
+        (
+            ChangeProgress {
+                phase,
+                sentence,
+                percent,
+                left_s,
+                stuck,
+                conversion: None,
+            },
+            findings,
+        )
+    }
+
+    fn what_changes(&self) -> String {
+        let each = self
+            .buckets
+            .iter()
+            .map(|(name, row)| (*name, self.layout.n_of(row.copies())));
+        let changing: Vec<_> = each.filter(|(_, [old, new])| old != new).collect();
+        match changing[..] {
+            [] => "The layout is changing.".to_owned(),
+            [(name, [old, new])] => format!("Bucket {name} goes from {old} to {}.", copies_text(new.into())),
+            _ => format!(
+                "Buckets {} change their number of copies.",
+                join_names(&Vec::from_iter(changing.iter().map(|(name, _)| *name)))
+            ),
+        }
+    }
+
+    fn why_stuck(&self, busy: &[MoveReport]) -> Option<String> {
+        let (layout, n) = (self.layout, self.most_copies());
+        let mut needed: BTreeSet<NodeId> = busy.iter().filter_map(|report| report.waits_for.map(NodeId)).collect();
+        for partition in layout.partitions().take_while(|_| layout.is_joint()) {
+            needed.extend(layout.homes(partition, n).skip(layout.old_homes(partition, n).count()));
+        }
+        // A change of copies involves every member. Only more copies need free space.
+        if layout.changing_copies().next().is_some() {
+            needed.extend(
+                layout
+                    .serving()
+                    .filter(|_| layout.sends_chunks_first())
+                    .map(|member| member.id),
+            );
+            needed.extend(
+                self.view
+                    .members
+                    .iter()
+                    .filter(|member| !member.up)
+                    .map(|member| member.id),
+            );
+        }
+        let blocks = |member: &&MemberStatus| match layout.role(member.id) {
+            Some(MemberRole::Leaving) => !member.up,
+            Some(MemberRole::Serving) => needed.contains(&member.id) && (!member.up || self.is_full(member)),
+            _ => false,
+        };
+        let names = member_names(layout, self.view.members.iter().filter(blocks).map(|member| member.id));
+        if !names.is_empty() {
+            return Some(format!(
+                "The change of the layout waits for {names}: down, or out of disk space."
+            ));
+        }
+        let idle_s = busy.iter().map(|report| report.idle_s).min()?;
+        (idle_s >= STUCK_AFTER_S).then(|| {
+            format!(
+                "The change of the layout has made no progress for {}.",
+                duration_text(idle_s * 1_000)
+            )
+        })
+    }
+
+    fn most_copies(&self) -> u8 {
+        largest_n(self.layout, self.buckets)
+            .into_iter()
+            .chain(self.layout.default_n())
+            .fold(N_DEFAULT, u8::max)
+    }
+
+    /// The most members that the copies or the fragments of one chunk need.
+    pub(super) fn most_homes(&self) -> u8 {
+        let widths = self.layout.needed_codes().into_iter().map(|code| code.width());
+        widths.fold(self.most_copies(), u8::max)
+    }
+
+    /// Advises how to replace dead members. The autopilot's own decisions are made in the core.
+    pub(super) fn replacement_advice(&self, down: &[&MemberStatus]) -> String {
+        match down {
+            [dead] if self.layout.is_serving(dead.id) => {
+                format!(
+                    "If it is lost for good, {RECOVER}. The autopilot {}",
+                    self.autopilot_plan(dead)
+                )
+            }
+            _ if down
+                .iter()
+                .all(|dead| self.layout.role(dead.id) == Some(MemberRole::Spare)) =>
+            {
+                let names = Vec::from_iter(down.iter().map(|dead| self.argument(dead))).join(" ");
+                format!("For a spare that is lost for good, run `holdfast cluster remove {names}`")
+            }
+            _ => format!("For what is lost for good, {RECOVER}"),
+        }
+    }
+
+    /// What the autopilot will do about a dead member, as the rest of a sentence.
+    pub(super) fn autopilot_plan(&self, dead: &MemberStatus) -> String {
+        let layout = self.layout;
+        let (wait_ms, serving) = (layout.settings().replace_after_ms, layout.serving().count());
+        let is_stopped = dead.state == MemberState::Stopped;
+        let is_left_alone = is_stopped && !layout.is_one_of_several_disks(dead.id);
+        let down_ms = if dead.state == MemberState::Down || is_stopped {
+            self.now_ms.saturating_sub(dead.since_ms)
+        } else {
+            0
+        };
+        if wait_ms == 0 {
+            "is off".to_owned()
+        } else if is_left_alone {
+            "leaves a stopped server alone".to_owned()
+        } else if serving < 3 {
+            format!("cannot act now: it needs three serving {}", self.members_noun())
+        } else if self.protection().is_exceeded {
+            "cannot act now: that might lose writes".to_owned()
+        } else if serving <= usize::from(self.most_homes()) && layout.with_role(MemberRole::Spare).is_empty() {
+            format!("replaces it after {} if a spare has joined", duration_text(wait_ms))
+        } else if down_ms < wait_ms {
+            format!(
+                "replaces it in about {}, if copies, zones and disk space allow",
+                duration_text(wait_ms - down_ms)
+            )
+        } else {
+            "replaces it as soon as copies, zones and disk space allow".to_owned()
+        }
+    }
+}

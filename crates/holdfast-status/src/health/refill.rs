@@ -1,0 +1,126 @@
+//! Estimates the progress of a member that copies its data back after it lost its disk, and names what it waits for.
+//!
+//! Partitions hold about the same amount of data. So the stores of the other members tell how large
+//! this one will be.
+//!
+//! **Weak**: those stores also hold deleted data that is not freed yet, so a refill can end early.
+
+use holdfast_client::types::cluster::RefillProgress;
+use holdfast_objects::server::MemberStatus;
+
+use super::{ClusterHealth, FindingKind, HealthFinding};
+use crate::layout_change::shares::StorageForm;
+use crate::wording::progress_text;
+
+impl ClusterHealth<'_> {
+    pub(super) fn refill_finding(&self, member: &MemberStatus) -> Option<HealthFinding> {
+        self.is_refilling(member).then(|| {
+            let progress = self.refill_progress(member).map_or_else(String::new, |progress| {
+                format!(": {}", progress_text(progress.percent, progress.left_s))
+            });
+            let cause = match (self.is_rolled_back(member), self.has_disks()) {
+                (true, _) => "was an old copy",
+                (false, true) => "was emptied",
+                (false, false) => "lost its disk",
+            };
+            FindingKind::Refilling.says(format!(
+                "{} {cause} and copies its data back from the other {}{progress}. It serves no reads until that is \
+                 done.",
+                member.name,
+                self.members_noun()
+            ))
+        })
+    }
+
+    /// The finding for a member that has its records back, but not all its chunks (rule E8).
+    pub(super) fn chunk_refill_finding(&self, member: &MemberStatus) -> HealthFinding {
+        let (name, noun) = (&member.name, self.members_noun());
+        let mut finding =
+            FindingKind::Refilling.says(format!("{name} rebuilds its large objects from the other {noun}."));
+        if let Some((text, needed)) = self.refill_wait(member) {
+            let (name, text) = (&needed.name, format!("{} {text}", finding.text));
+            if !needed.up {
+                finding.text = format!("{text}, and {name} is down.");
+                finding.advice = format!("bring {name} back; if it is lost, run `holdfast recover`");
+            } else if self.is_full(needed) {
+                finding.text = format!("{text}, and {name} is full.");
+                finding.advice = format!("free space on {name}");
+            } else {
+                finding.text = format!("{text}.");
+            }
+        }
+        finding
+    }
+
+    /// What a refill waits for, and the member that must be up and have room for it.
+    fn refill_wait<'m>(&'m self, member: &'m MemberStatus) -> Option<(String, &'m MemberStatus)> {
+        let with_id = |id: u64| self.view.members.iter().find(|member| member.id.0 == id);
+        let awaited = with_id(self.reports.get(&member.id)?.refill_awaits?)?;
+        let report = self.reports.get(&awaited.id).filter(|_| awaited.up);
+        let Some(holder) = report.and_then(|report| with_id(report.refill_blocker?)) else {
+            let text = format!("That needs a complete comparison with {}", awaited.name);
+            return Some((text, if awaited.up { member } else { awaited }));
+        };
+        let text = format!(
+            "That cannot end before {} has delivered the writes that it holds for",
+            holder.name
+        );
+        let hints = self
+            .reports
+            .get(&holder.id)
+            .filter(|_| holder.up)
+            .into_iter()
+            .flat_map(|report| &report.hints);
+        let homes = hints.filter_map(|(home, _)| with_id(*home));
+        Some(match homes.min_by_key(|home| home.up && !self.is_full(home)) {
+            Some(home) => (format!("{text} {}", home.name), home),
+            None => (format!("{text} others"), if holder.up { member } else { holder }),
+        })
+    }
+
+    fn is_rolled_back(&self, member: &MemberStatus) -> bool {
+        self.reports.get(&member.id).is_some_and(|report| report.is_rolled_back)
+    }
+
+    /// The refilling members, if all of them are stuck. A member that can still finish may later supply the others.
+    pub(super) fn stuck_refills(&self) -> Option<Vec<&MemberStatus>> {
+        let refilling = Vec::from_iter(self.members_up().filter(|member| self.is_refilling(member)));
+        let is_stuck = |member: &&MemberStatus| self.reports.get(&member.id).is_some_and(|own| own.is_refill_stuck);
+        (!refilling.is_empty() && refilling.iter().all(is_stuck)).then_some(refilling)
+    }
+
+    pub(super) fn stuck_refill_text(&self, stuck: &[&MemberStatus]) -> String {
+        let cause = if stuck.iter().all(|member| self.is_rolled_back(member)) {
+            "went back to an earlier state"
+        } else {
+            "lost data"
+        };
+        let (places, noun) = (self.places(stuck.iter().copied()), self.members_noun());
+        format!("{places} {cause}, and too few other {noun} are intact to refill from.")
+    }
+
+    pub(super) fn refill_progress(&self, member: &MemberStatus) -> Option<RefillProgress> {
+        let own = self.reports.get(&member.id).filter(|_| self.is_refilling(member))?;
+        let stored = u128::from(own.stored_bytes?);
+        let shares = StorageForm::usual(self.layout, self.buckets).shares(self.layout);
+        let share_of = |member: &MemberStatus| shares.get(&member.id).copied().unwrap_or(0.0);
+        let (mut bytes, mut share) = (0, 0.0);
+        for (other, report) in self.reporting().filter(|(other, _)| !self.is_refilling(other)) {
+            if let Some(stored) = report.stored_bytes {
+                bytes += u128::from(stored);
+                share += share_of(other);
+            }
+        }
+        let expected = (share > 0.0).then(|| (bytes as f64 * share_of(member) / share).round() as u128)?;
+        let percent = (stored * 100).checked_div(expected)?.min(99) as u64;
+        let left_s = expected
+            .saturating_sub(stored)
+            .checked_div(own.refill_bytes_per_s.into());
+        Some(RefillProgress {
+            percent,
+            left_s: left_s
+                .and_then(|left_s| left_s.try_into().ok())
+                .filter(|_| (1..99).contains(&percent)),
+        })
+    }
+}

@@ -1,0 +1,266 @@
+//! Resolves the names in an operator's request, and turns it into a change for the core.
+
+use std::collections::BTreeSet;
+
+use holdfast_client::types::layout::{ChangeRequest, DEFAULT_COPIES_KEY, MemberReplacement, MemberUpdate};
+use holdfast_core::layout::{
+    Layout, LayoutChange, LayoutEdit, LayoutRefusal, LayoutSettings, Member, MemberRole, N_ALL,
+};
+use holdfast_core::types::bucket::Versioning;
+use holdfast_core::types::ids::NodeId;
+use holdfast_node::cluster::LOCKED_COPIES_MIN;
+use http::StatusCode;
+
+use super::codes::code_edits;
+use super::copies::default_copies_edit;
+use super::hosts::refuse_bare_host;
+use super::refusal::{explain_refusal, no_such_bucket};
+use super::replacement::pair_replacements;
+use super::take_over::is_take_over;
+use super::{NamedBucket, NamedMembers, member_names, members_named, stamp_text};
+use crate::layout_change::{ChangeRefusal, ChangeResult};
+use crate::wording::copies_text;
+
+/// 8 PiB. JSON cannot carry larger numbers exactly.
+const CAPACITY_BYTES_MAX: u64 = 1 << 53;
+/// As for `holdfast server --zone`.
+const ZONE_BYTES_MAX: usize = 64;
+const MOVE_BYTES_PER_S_MAX: u64 = 1 << 40;
+const REPLACE_AFTER_S_MAX: u32 = 365 * 86_400;
+
+/// Records in the request what its preview assumes: the layout, and which replaced members are down. So
+/// applying it never removes a member that the preview showed as being drained.
+pub fn pin_request(request: &mut ChangeRequest, layout: &Layout, up: &BTreeSet<NodeId>) -> ChangeResult<()> {
+    request.based_on.get_or_insert_with(|| stamp_text(layout.stamp()));
+    pair_replacements(request, layout, up)?;
+    for MemberReplacement { old, .. } in &request.replace {
+        if !up.contains(&find(layout, old)?.id) {
+            request.remove.push(old.clone());
+        }
+    }
+    Ok(())
+}
+
+/// `random` distinguishes two forced layouts.
+pub(crate) fn resolve_request(
+    request: &ChangeRequest,
+    layout: &Layout,
+    buckets: &[NamedBucket<'_>],
+    up: &BTreeSet<NodeId>,
+    random: u16,
+) -> ChangeResult<LayoutChange> {
+    let based_on = request.based_on.as_ref().ok_or_else(|| {
+        ChangeRefusal::bad_request(
+            "based_on is missing",
+            "POST the change to /v1/layout/preview, and apply the `change` of the answer",
+        )
+    })?;
+    if *based_on != stamp_text(layout.stamp()) {
+        return Err(explain_refusal(&LayoutRefusal::Outdated, layout, buckets));
+    }
+    if (request.give_up || request.force) && request.remove.is_empty() && !is_take_over(request) {
+        return Err(ChangeRefusal::bad_request(
+            "only the removal of a dead member can give up or be forced",
+            "leave that option out",
+        ));
+    }
+    if request.move_bytes_per_s > Some(MOVE_BYTES_PER_S_MAX) || request.replace_after_s > Some(REPLACE_AFTER_S_MAX) {
+        return Err(ChangeRefusal::bad_request(
+            "the throttle is at most 1 TiB/s, and the autopilot waits at most 365 days",
+            "give less, or turn it off",
+        ));
+    }
+    let mut edits = edits_of(request, layout, up)?;
+    let stays = |node: &NodeId| !edits.contains(&LayoutEdit::Remove(*node));
+    let serving = layout.serving().map(|member| member.id).filter(stays);
+    let down: Vec<NodeId> = serving.filter(|node| !up.contains(node)).collect();
+    for (name, to) in &request.copies {
+        if name == DEFAULT_COPIES_KEY {
+            edits.push(default_copies_edit(*to)?);
+            continue;
+        }
+        let bucket = buckets.iter().find(|(known, _)| known == name);
+        edits.push(copies_edit(
+            layout,
+            bucket.ok_or_else(|| no_such_bucket(name))?,
+            *to,
+            &down,
+        )?);
+    }
+    edits.extend(code_edits(request, layout, buckets)?);
+    if edits.is_empty() && !is_take_over(request) {
+        return Err(ChangeRefusal::bad_request(
+            "the change is empty",
+            "name a member, a bucket or a setting",
+        ));
+    }
+    Ok(LayoutChange {
+        based_on: Some(layout.stamp()),
+        edits,
+        gives_up: request.give_up,
+        force: request.force.then_some(random),
+    })
+}
+
+fn edits_of(request: &ChangeRequest, layout: &Layout, up: &BTreeSet<NodeId>) -> ChangeResult<Vec<LayoutEdit>> {
+    use MemberRole::{Gone, Leaving, Serving, Spare};
+    let ids = |names: &[String], roles: &[MemberRole]| -> ChangeResult<BTreeSet<NodeId>> {
+        let mut ids = BTreeSet::new();
+        for name in names {
+            ids.extend(find_all(layout, name, roles)?.iter().map(|member| member.id));
+        }
+        Ok(ids)
+    };
+    for name in request.remove.iter().chain(&request.drain) {
+        refuse_bare_host(layout, name)?;
+    }
+    let removed = ids(&request.remove, &[Serving, Spare, Leaving, Gone])?;
+    let mut leaving = ids(&request.drain, &[Serving, Spare])?;
+    let mut edits = Vec::from_iter(request.cancel.then(|| cancelling_edit(layout)));
+    edits.extend(leaving.iter().copied().map(LayoutEdit::Drain));
+    edits.extend(removed.iter().copied().map(LayoutEdit::Remove));
+    for MemberReplacement { old, new } in &request.replace {
+        let (old, new) = (find(layout, old)?.id, find(layout, new)?.id);
+        if old == new {
+            return Err(ChangeRefusal::bad_request(
+                "a member cannot replace itself",
+                "name a spare; `holdfast cluster layout` lists them",
+            ));
+        }
+        leaving.insert(old);
+        edits.push(LayoutEdit::Replace { old, new });
+    }
+    if let Some(down) = leaving.difference(&removed).find(|node| !up.contains(*node)) {
+        return Err(ChangeRefusal::new(
+            StatusCode::CONFLICT,
+            "member_down",
+            format!(
+                "{} is down, and cannot hand its data over",
+                member_names(layout, [*down])
+            ),
+            "start it; if it is lost for good, run `holdfast recover`",
+        ));
+    }
+    edits.extend(ids(&request.add, &[Spare])?.into_iter().map(LayoutEdit::Add));
+    for update in &request.set {
+        for member in find_all(layout, &update.member, &[Serving, Spare])? {
+            edits.push(LayoutEdit::Update(updated_member(update, member)?));
+        }
+    }
+    if request.move_bytes_per_s.is_some() || request.replace_after_s.is_some() {
+        let now = layout.settings();
+        edits.push(LayoutEdit::Tune(LayoutSettings {
+            replace_after_ms: request
+                .replace_after_s
+                .map_or(now.replace_after_ms, |seconds| u64::from(seconds) * 1_000),
+            ..request.move_bytes_per_s.map_or(now, |rate| now.with_throttle(rate))
+        }));
+    }
+    Ok(edits)
+}
+
+/// An operator who is too late to cancel a change of members must not cancel the conversion behind it instead.
+fn cancelling_edit(layout: &Layout) -> LayoutEdit {
+    if layout.is_converting() && !layout.is_changing() && !layout.is_moving_chunks() {
+        LayoutEdit::CancelConversion
+    } else {
+        LayoutEdit::Cancel
+    }
+}
+
+fn updated_member(update: &MemberUpdate, member: &Member) -> ChangeResult<Member> {
+    if let Some(zone) = &update.zone
+        && (zone.is_empty()
+            || zone.len() > ZONE_BYTES_MAX
+            || zone.contains(|c: char| c.is_control() || c.is_whitespace()))
+    {
+        return Err(ChangeRefusal::bad_request(
+            "a zone has 1 to 64 characters without spaces",
+            "use a name such as rack-2",
+        ));
+    }
+    if update
+        .capacity_bytes
+        .is_some_and(|bytes| !(1..=CAPACITY_BYTES_MAX).contains(&bytes))
+    {
+        return Err(ChangeRefusal::bad_request(
+            "a capacity is more than 0 and at most 8 PiB",
+            "give the size of the disk; to empty it, use `holdfast cluster drain`",
+        ));
+    }
+    Ok(Member {
+        zone: update.zone.as_ref().unwrap_or(&member.zone).clone(),
+        capacity_bytes: update.capacity_bytes.unwrap_or(member.capacity_bytes),
+        ..member.clone()
+    })
+}
+
+/// `down` are the serving members that are down, and that this change does not remove.
+fn copies_edit(layout: &Layout, (name, row): &NamedBucket<'_>, to: u8, down: &[NodeId]) -> ChangeResult<LayoutEdit> {
+    if !(1..N_ALL).contains(&to) {
+        return Err(ChangeRefusal::bad_request(
+            "a bucket has 1 to 254 copies",
+            "3 copies serve with one of them down, and 5 with two",
+        ));
+    }
+    if row.versioning == Versioning::Locked && to < LOCKED_COPIES_MIN {
+        return Err(ChangeRefusal::new(
+            StatusCode::CONFLICT,
+            "locked",
+            format!("the bucket {name} has object lock, so it keeps at least {LOCKED_COPIES_MIN} copies"),
+            "give a higher number",
+        ));
+    }
+    let [old, new] = layout.n_of(row.copies());
+    if to == new {
+        let has = if old == new { "has" } else { "is going to" };
+        return Err(ChangeRefusal::new(
+            StatusCode::CONFLICT,
+            "same_copies",
+            format!("the bucket {name} {has} {} already", copies_text(to.into())),
+            "give another number, or follow a running change with `holdfast cluster layout --wait`",
+        ));
+    }
+    // The change could not finish while a member is down, and would keep the autopilot from replacing that
+    // member.
+    if to != old && !down.is_empty() {
+        return Err(ChangeRefusal::new(
+            StatusCode::CONFLICT,
+            "member_down",
+            format!(
+                "a change of copies needs everything to be up, and {} cannot be reached",
+                member_names(layout, down.iter().copied())
+            ),
+            "start what is down; if it is lost for good, first run `holdfast recover`",
+        ));
+    }
+    Ok(LayoutEdit::Copies {
+        bucket: row.id,
+        from: row.n,
+        to,
+    })
+}
+
+/// A member, or those members of a host that have one of the roles. If none has, it returns all. So the core names
+/// the wrong role, and `add` takes back a host that is being drained.
+fn find_all<'a>(layout: &'a Layout, name: &str, roles: &[MemberRole]) -> ChangeResult<Vec<&'a Member>> {
+    let mut members = match members_named(layout, name)? {
+        NamedMembers::One(member) => vec![member],
+        NamedMembers::Host(members) => members,
+    };
+    let is_meant = |member: &&Member| layout.role(member.id).is_some_and(|role| roles.contains(&role));
+    if members.iter().any(is_meant) {
+        members.retain(is_meant);
+    }
+    Ok(members)
+}
+
+fn find<'a>(layout: &'a Layout, name: &str) -> ChangeResult<&'a Member> {
+    match members_named(layout, name)? {
+        NamedMembers::One(member) => Ok(member),
+        NamedMembers::Host(_) => Err(ChangeRefusal::bad_request(
+            format!("{name} is a host, which one spare cannot replace"),
+            "name one disk, or two hosts: `holdfast cluster replace host:OLD host:NEW`",
+        )),
+    }
+}

@@ -1,0 +1,339 @@
+//! Collects the members' reports about themselves, and computes the cluster's health from them.
+//!
+//! A node asks for reports when it starts, and when somebody wants to know the health of the
+//! cluster. So an idle cluster sends none. If a datagram is lost, the member's last report counts.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, LazyLock};
+use std::time::{Duration, Instant};
+
+use holdfast_core::types::ids::NodeId;
+use holdfast_core::types::member::facts::Trust;
+use holdfast_node::clock::unix_ms;
+use holdfast_objects::admin::backups::history::BackupHistory;
+use holdfast_objects::certificate::CertificateValidity;
+use holdfast_objects::server::{ClusterView, MemberStatus, NodeControl};
+
+use super::WatchState;
+use super::disks::hash_of;
+use super::messages::WatchMessage;
+use super::move_meter::MoveMeter;
+use super::piece_meter::PieceMeter;
+use crate::disk_reading::READ_WITHIN;
+use crate::health::{
+    ClusterHealth, HealthSummary, MemberReport, VERSION, raise_garbage_backlog, raise_losses, raise_refused_deletions,
+    raise_stalled_disk,
+};
+use crate::layout_change::named_buckets;
+use crate::stats::most_owed;
+
+/// The minimum interval between two requests for reports. `/metrics` needs no credentials, so its readers
+/// must not decide how much work the members do.
+const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
+/// Readers that poll on every node, such as Prometheus, reuse the reports for this time multiplied by the
+/// number of members. So a node sends at most ten requests and ten reports a second for them.
+const REUSED_PER_MEMBER: Duration = Duration::from_millis(100);
+/// How long a reader waits for members that are up and do not answer.
+const ANSWERS_WITHIN: Duration = Duration::from_millis(300);
+/// After a preview has asked for sizes, reports include the size of the store for this long.
+const SIZE_WANTED_FOR: Duration = Duration::from_secs(2);
+/// An older size of the store is not reported. It is from an earlier preview, or the disk hangs.
+const SIZE_VALID_FOR: Duration = Duration::from_secs(10);
+/// Limits the members that a report lists as not caught up, because it must fit into one datagram.
+const NOT_CAUGHT_UP_MAX: usize = 8;
+
+#[derive(Default)]
+pub(super) struct MemberReports {
+    asked_at: Option<Instant>,
+    received: BTreeMap<NodeId, (Instant, MemberReport)>,
+    /// The first and the latest size of this node's store during a refill, each with its time.
+    store_sizes: Option<[(Instant, u64); 2]>,
+    size_wanted_at: Option<Instant>,
+    moves: MoveMeter,
+    pieces: PieceMeter,
+}
+
+impl MemberReports {
+    /// The report of a member's present run, and when it arrived.
+    fn current(&self, member: &MemberStatus) -> Option<&(Instant, MemberReport)> {
+        let received = self.received.get(&member.id);
+        received.filter(|(_, report)| member.facts.as_ref().is_none_or(|facts| facts.run == report.run))
+    }
+
+    /// The hash of the idle list that a member has reported, and when that arrived.
+    pub(super) fn idle_list(&self, member: &MemberStatus) -> Option<(Instant, u64)> {
+        let (at, report) = self.current(member)?;
+        Some((*at, report.idle_list?))
+    }
+}
+
+impl WatchState {
+    /// The view of this node and the health of the cluster, with fresh reports of the members.
+    pub async fn current_health(&self) -> (ClusterView, HealthSummary) {
+        let view = self.backend.server.view();
+        self.refresh_reports(&view).await;
+        let health = self.health(&view);
+        (view, health)
+    }
+
+    /// Like [`Self::current_health`], for readers that poll on every node.
+    pub(crate) async fn recent_health(&self) -> (ClusterView, HealthSummary) {
+        let view = self.backend.server.view();
+        self.refresh_old_reports(&view).await;
+        let health = self.health(&view);
+        (view, health)
+    }
+
+    /// Refreshes the reports unless they may be reused. Those that were just asked for may still be on their way.
+    pub(super) async fn refresh_old_reports(&self, view: &ClusterView) {
+        let reusable = ASK_AGAIN_AFTER..REUSED_PER_MEMBER * view.members.len() as u32;
+        let asked_at = self.reports().members.asked_at;
+        if !asked_at.is_some_and(|at| reusable.contains(&at.elapsed())) {
+            self.refresh_reports(view).await;
+        }
+    }
+
+    /// Asks the members for their reports, and waits a short time for those that are up.
+    pub async fn refresh_reports(&self, view: &ClusterView) {
+        if self.backend.server.node().is_none() {
+            // A gateway reports only on itself. After a timeout, it judges its key by what it read last.
+            let _ = tokio::time::timeout(ANSWERS_WITHIN, self.backend.keyring.refresh()).await;
+            return self.read_master_key_file().await;
+        }
+        let asked_at = self.ask_for_reports();
+        self.read_for_report(view).await;
+        let has_answered = |member: &MemberStatus| {
+            let reports = self.reports();
+            reports.members.received.get(&member.id).is_some_and(|(at, report)| {
+                *at >= asked_at && report.idle_list.is_none_or(|hash| reports.idle_lists.is_complete(hash))
+            })
+        };
+        let mut arrivals = self.report_arrived.subscribe();
+        let others = || view.members.iter().filter(|member| member.up && member.id != view.node);
+        let answered = arrivals.wait_for(|()| others().all(has_answered));
+        let _ = tokio::time::timeout(ANSWERS_WITHIN.saturating_sub(asked_at.elapsed()), answered).await;
+    }
+
+    /// The health of the cluster, by the reports that have arrived.
+    pub(super) fn health(&self, view: &ClusterView) -> HealthSummary {
+        let Some(node) = self.backend.server.node() else {
+            return HealthSummary::of_gateway(
+                view,
+                self.certificate(),
+                self.backend.keyring.last_report().state,
+                unix_ms(),
+            );
+        };
+        let mut reports = BTreeMap::from([(view.node, self.own_report(node, view))]);
+        for member in &view.members {
+            if let Some((_, report)) = self.reports().members.current(member) {
+                reports.insert(member.id, report.clone());
+            }
+        }
+        let registry = self.backend.client.registry();
+        ClusterHealth {
+            view,
+            layout: &node.layout(),
+            buckets: &named_buckets(&registry),
+            reports: &reports,
+            idle: &self.reported_disks(view),
+            repair: &node.repair_report(),
+            backups: &BackupHistory::cached(&registry),
+            now_ms: unix_ms(),
+            protection: Default::default(),
+        }
+        .judge()
+    }
+
+    /// A member's last report, unless it arrived before `since`.
+    pub(super) fn report_of(&self, member: NodeId, since: Option<Instant>) -> Option<MemberReport> {
+        let (at, report) = self.reports().members.received.get(&member)?.clone();
+        (Some(at) >= since).then_some(report)
+    }
+
+    /// The certificate of this server's client ports. `None` without TLS.
+    pub(crate) fn certificate(&self) -> Option<CertificateValidity> {
+        (self.certificate)()
+    }
+
+    /// Asks all members, unless that was just done. Returns when they were asked.
+    pub(super) fn ask_for_reports(&self) -> Instant {
+        let asked_at = &mut self.reports().members.asked_at;
+        asked_at.take_if(|at| at.elapsed() >= ASK_AGAIN_AFTER);
+        *asked_at.get_or_insert_with(|| {
+            self.send_datagram(None, &WatchMessage::ReportWanted.encode());
+            Instant::now()
+        })
+    }
+
+    /// Asks all members for reports with the sizes of their stores.
+    pub(crate) fn ask_for_sizes(&self) {
+        let (members, now) = (&mut self.reports().members, Some(Instant::now()));
+        (members.asked_at, members.size_wanted_at) = (now, now);
+        self.send_datagram(None, &WatchMessage::SizeWanted.encode());
+    }
+
+    /// Tells the refilling members to finish without the unreachable data (rule T7). If a datagram is lost, its
+    /// member stays stuck, and the status proposes this again.
+    pub fn give_up_refills(&self) {
+        for _ in 0..2 {
+            self.send_datagram(None, &WatchMessage::GiveUpRefill.encode());
+        }
+        self.give_up_own_refill();
+    }
+
+    pub(super) fn give_up_own_refill(&self) {
+        if let Some(running) = self.backend.server.node().and_then(NodeControl::running) {
+            running.give_up_refill();
+        }
+    }
+
+    pub(super) fn send_size(self: &Arc<Self>, to: NodeId) {
+        self.reports().members.size_wanted_at = Some(Instant::now());
+        self.send_report(Some(to));
+    }
+
+    /// Sends this node's report to one member, or to all, once its figures are read.
+    pub(super) fn send_report(self: &Arc<Self>, to: Option<NodeId>) {
+        let state = Arc::clone(self);
+        tokio::spawn(async move {
+            if let Some(node) = state.backend.server.node() {
+                let view = state.backend.server.view();
+                state.read_for_report(&view).await;
+                let report = state.own_report(node, &view);
+                node.send_datagram(to, &WatchMessage::Report(Box::new(report)).encode());
+            }
+        });
+    }
+
+    /// Reads what this node's report needs of a disk. The report itself never waits, and takes the latest values.
+    pub(super) async fn read_for_report(&self, view: &ClusterView) {
+        let disk = self.backend.server.node().and_then(NodeControl::disk);
+        if let Some(disk) = disk.filter(|_| self.is_size_wanted(view)) {
+            let measure = move || disk.stored_bytes();
+            self.store_size.fresh(ASK_AGAIN_AFTER, READ_WITHIN, measure).await;
+        }
+        self.read_master_key_file().await;
+    }
+
+    pub(super) fn receive_report(&self, from: NodeId, report: MemberReport) {
+        if let Some(layout) = self.backend.server.node().map(NodeControl::layout) {
+            self.reports()
+                .members
+                .received
+                .retain(|member, _| layout.role(*member).is_some());
+        }
+        let (now, idle_list) = (Instant::now(), report.idle_list);
+        let lacks_list = {
+            let reports = &mut *self.reports();
+            let received = &mut reports.members.received;
+            received.insert(from, (now, report));
+            (reports.idle_lists).retain(|hash| received.values().any(|(_, report)| report.idle_list == Some(hash)));
+            idle_list.is_some_and(|hash| reports.idle_lists.should_ask(hash, now))
+        };
+        if lacks_list {
+            self.send_datagram(Some(from), &WatchMessage::IdleWanted.encode());
+        }
+        self.report_arrived.send_replace(());
+    }
+
+    fn own_report(&self, node: &dyn NodeControl, view: &ClusterView) -> MemberReport {
+        let own = view.members.iter().find(|member| member.id == view.node);
+        let (stored_bytes, refill_bytes_per_s) = self.store_growth(view).unzip();
+        let scrub = view.checked.scrub;
+        let read_wait = (node.running())
+            .map(|running| (running.longest_load_wait()).max(running.store_statistics().longest_chunk_wait));
+        let read_wait = read_wait.max(node.running().map(|running| running.longest_disk_wait()));
+        raise_stalled_disk(&self.backend.conditions, read_wait.unwrap_or_default());
+        // We read the layout first, so that the completion of one change is never attributed to the next.
+        let (layout, progress) = (node.layout(), node.move_progress());
+        let moves = self.reports().members.moves.read(&layout, progress, Instant::now());
+        let pieces = node.piece_stats();
+        let pieces = self.reports().members.pieces.read(pieces, Instant::now());
+        raise_losses(&self.backend, node);
+        raise_garbage_backlog(&self.backend.conditions, view.forgetting);
+        raise_refused_deletions(&self.backend.conditions, view.forgetting.refused);
+        let refill = node
+            .running()
+            .map(|running| running.refill_status())
+            .unwrap_or_default();
+        let waits = node.running().map(|running| running.refill_waits()).unwrap_or_default();
+        MemberReport {
+            run: own.and_then(|own| own.facts.as_ref()).map_or(0, |facts| facts.run),
+            version: VERSION.to_owned(),
+            path: self.own_path(),
+            drive: self.disks.own_drive.clone(),
+            is_rolled_back: refill.is_rolled_back,
+            is_refill_stuck: refill.is_stuck,
+            refill_awaits: waits.awaited.map(|id| id.0),
+            refill_blocker: waits.blocker.map(|id| id.0),
+            idle_list: hash_of(&self.own_idle_disks()),
+            moves: Some(moves),
+            pieces,
+            conditions: self.backend.conditions.all(),
+            disk_bytes: node
+                .disk()
+                .and_then(|disk| disk.disk_bytes())
+                .map(|disk| (disk.used, disk.total)),
+            metadata: (node.disk().and_then(|disk| disk.metadata_device()))
+                .map(|(device, is_full)| (device.used, device.total, is_full)),
+            file_system: node.disk().and_then(|disk| disk.device()).and_then(file_system_id),
+            is_full: node.disk().is_some_and(|disk| disk.is_full()),
+            dead_bytes: (node.running().map(|running| running.store_statistics().dead_bytes))
+                .filter(|bytes| *bytes > 0),
+            stored_bytes,
+            refill_bytes_per_s: refill_bytes_per_s.unwrap_or(0),
+            certificate: self.certificate(),
+            master_key: Some(self.backend.keyring.last_report()),
+            unsafe_no_sync: view.unsafe_no_sync,
+            copies_lost: view.checked.copies_lost,
+            unhealed: node.repair_report().possibly_lost(),
+            damaged: if scrub.is_running { scrub.damaged } else { 0 },
+            has_unreadable_chunks: view.checked.has_unreadable_chunks,
+            registers: view.checked.registers.map(Into::into),
+            hints: most_owed(view).map(|member| (member.id.0, member.hints_owed)).collect(),
+            not_caught_up: view
+                .not_caught_up
+                .iter()
+                .take(NOT_CAUGHT_UP_MAX)
+                .map(|id| id.0)
+                .collect(),
+        }
+    }
+
+    /// Measuring the store visits every segment file, so it is done only for a preview, and while some member
+    /// refills its disk.
+    fn is_size_wanted(&self, view: &ClusterView) -> bool {
+        let wanted_at = self.reports().members.size_wanted_at;
+        let is_filling = |member: &MemberStatus| member.up && view.trust_of(member) == Some(Trust::Filling);
+        wanted_at.is_some_and(|at| at.elapsed() < SIZE_WANTED_FOR) || view.members.iter().any(is_filling)
+    }
+
+    /// The size of this node's store and its growth per second, if they are wanted.
+    fn store_growth(&self, view: &ClusterView) -> Option<(u64, u64)> {
+        let is_wanted = self.is_size_wanted(view);
+        let sizes = &mut self.reports().members.store_sizes;
+        if !is_wanted {
+            *sizes = None;
+            return None;
+        }
+        let (at, bytes) = self.store_size.latest()?;
+        let latest = (at, bytes.filter(|_| at.elapsed() < SIZE_VALID_FOR)?);
+        let first = sizes.map_or(latest, |[first, _]| first);
+        let [(since, before), (at, bytes)] = *sizes.insert([first, latest]);
+        let growth = bytes.saturating_sub(before).checked_div((at - since).as_secs());
+        Some((bytes, growth.unwrap_or(0)))
+    }
+}
+
+/// A hash of the device and of the running kernel, which the containers of a machine share. Without Linux's boot id,
+/// equal devices of two machines count as one, so the estimate of the room errs on the safe side.
+fn file_system_id(device: u64) -> Option<u32> {
+    static BOOT_ID: LazyLock<Vec<u8>> =
+        LazyLock::new(|| std::fs::read("/proc/sys/kernel/random/boot_id").unwrap_or_default());
+    let hash = blake3::Hasher::new()
+        .update(&BOOT_ID)
+        .update(&device.to_be_bytes())
+        .finalize();
+    hash.as_bytes().first_chunk().copied().map(u32::from_be_bytes)
+}

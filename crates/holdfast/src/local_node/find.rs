@@ -1,0 +1,109 @@
+//! Finds the node that runs on this machine, by the settings of that node.
+//!
+//! Commands that run beside a node (`docker exec`, `kubectl exec`, a shell with the same
+//! environment) read the same environment and configuration file as the node, and the keys and ports
+//! in its data directory. So they need no flags.
+//!
+//! Of several directories, any may hang or hold outdated secrets. So one with a running worker is
+//! preferred: a worker keeps these files current.
+
+use std::path::{Path, PathBuf};
+
+use clap::Parser;
+use holdfast_cli::failure::Failure;
+use holdfast_cli::server::local_node::LocalNode;
+use holdfast_node::identity::is_removed;
+
+use crate::config::{AUTHORITY_FILE, ServedPorts, ServerArgs, load_for_client, probe};
+use crate::server::data_dir::is_in_use;
+
+/// The settings of a server without flags.
+#[derive(Parser)]
+struct EnvironmentSettings {
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+/// Uses the environment, and a configuration file from the argument or the environment.
+/// `data` goes before both.
+pub fn find(file: Option<PathBuf>, data: Option<Vec<PathBuf>>) -> Result<LocalNode, Failure> {
+    let parsed = EnvironmentSettings::try_parse_from(["holdfast"]).map_err(|error| {
+        Failure::usage(
+            format!(
+                "a HOLDFAST_… variable has an invalid value: {}",
+                error.to_string().trim()
+            ),
+            "correct the variable; `holdfast server --help` lists all settings",
+        )
+    })?;
+    let mut server = parsed.server;
+    server.config = file.or(server.config);
+    server.settings.data = data.or(server.settings.data);
+    let mut config = load_for_client(server)?;
+    if config.needs_launcher() {
+        config.data = best_directory(&config.directories)?;
+    }
+    let ServedPorts { s3, rest, tls, region } = ServedPorts::find(&config);
+    Ok(LocalNode {
+        authority_file: config.data.join(AUTHORITY_FILE),
+        data: config.data,
+        s3_bind: s3,
+        rest_bind: rest,
+        has_tls: tls,
+        region,
+    })
+}
+
+/// How well a directory can stand for the machine, the best first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Suitability {
+    RunningMember,
+    StoppedMember,
+    /// Reading from it gives the user an error that names the cause.
+    Other,
+}
+
+fn suitability(data: &Path) -> Suitability {
+    let has_secrets = std::fs::read(data.join("admin-token")).is_ok() && !is_removed(data);
+    match (has_secrets, is_in_use(data)) {
+        (true, true) => Suitability::RunningMember,
+        (true, false) => Suitability::StoppedMember,
+        (false, _) => Suitability::Other,
+    }
+}
+
+fn best_directory(directories: &[PathBuf]) -> Result<PathBuf, Failure> {
+    let mut answers = Vec::new();
+    for (index, suitability) in probe::answers_within(directories, probe::TIMEOUT, suitability) {
+        answers.push((suitability, index));
+        if suitability == Suitability::RunningMember {
+            break;
+        }
+    }
+    let (_, index) = answers.into_iter().min().ok_or_else(|| {
+        Failure::new(
+            format!("none of the {} data directories answers", directories.len()),
+            "check the kernel's log for errors of the disks or their controller",
+        )
+    })?;
+    Ok(directories[index].clone())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_directory_of_a_running_worker_is_preferred() {
+        let root = std::env::temp_dir().join(format!("holdfast-local-{}", std::process::id()));
+        let directories = ["missing", "stopped", "running"].map(|name| root.join(name));
+        for member in &directories[1..] {
+            std::fs::create_dir_all(member).expect("makes");
+            std::fs::write(member.join("admin-token"), "token").expect("writes");
+        }
+        assert_eq!(best_directory(&directories).as_ref(), Ok(&directories[1]));
+        let _running = crate::server::data_dir::DataDir::open(&directories[2]).expect("locks");
+        assert_eq!(best_directory(&directories).as_ref(), Ok(&directories[2]));
+        std::fs::remove_dir_all(root).expect("cleans up");
+    }
+}
