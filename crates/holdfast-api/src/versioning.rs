@@ -9,9 +9,10 @@ use holdfast_client::types::versions::{
 };
 use holdfast_core::types::bucket::{Bucket, Versioning};
 use holdfast_core::types::lock::{DefaultRetention, Lock, Retention, RetentionMode, RetentionPeriod};
-use holdfast_objects::access::{Caller, WantedAction};
+use holdfast_objects::access::{self, Caller, WantedAction};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::buckets::versioning::{self, change_versioning};
+use holdfast_objects::operations::ObjectRef;
 use holdfast_s3::configuration::lifecycle::{LIFECYCLE, keep_versions, kept_versions_days};
 use holdfast_s3::model::versions::VersionName;
 use http::StatusCode;
@@ -55,9 +56,9 @@ pub(crate) fn settings_of(bucket: &Bucket) -> VersioningJson {
 
 pub(crate) async fn read_settings(backend: &Backend, caller: &Caller, name: &str) -> ApiResult<VersioningAnswer> {
     let wanted = WantedAction::on_bucket("GetBucketVersioning");
-    let bucket = backend.bucket(caller, name, wanted).await?;
+    let bucket = access::open_bucket(backend, caller, name, wanted).await?;
     let wanted = WantedAction::on_bucket(LIFECYCLE.get_action);
-    let rules = match backend.bucket(caller, name, wanted).await {
+    let rules = match access::open_bucket(backend, caller, name, wanted).await {
         Ok(_) => lifecycle_of(backend, &bucket).await?,
         Err(_) => Value::Null,
     };
@@ -109,7 +110,7 @@ pub(crate) async fn change_settings(
         (asked.keep_versions_days.is_some(), LIFECYCLE.put_action),
     ] {
         if is_needed {
-            judged = Some(backend.bucket(caller, name, WantedAction::on_bucket(action)).await?);
+            judged = Some(access::open_bucket(backend, caller, name, WantedAction::on_bucket(action)).await?);
         }
     }
     let mut bucket: Arc<Bucket> = judged.ok_or_else(|| {
@@ -118,7 +119,7 @@ pub(crate) async fn change_settings(
             "set versioning, object_lock, default_retention or keep_versions_days",
         )
     })?;
-    let may_read_rules = backend.bucket(caller, name, WantedAction::on_bucket(LIFECYCLE.get_action));
+    let may_read_rules = access::open_bucket(backend, caller, name, WantedAction::on_bucket(LIFECYCLE.get_action));
     let mut rules = if asked.keep_versions_days.is_some() || may_read_rules.await.is_ok() {
         lifecycle_of(backend, &bucket).await?
     } else {
@@ -225,16 +226,12 @@ pub(crate) struct LockRequest {
 impl LockTarget<'_> {
     pub(crate) async fn read(self) -> ApiResult<(VersionName, Lock)> {
         let wanted = |action| WantedAction::on_object(action, self.key).at(self.version);
-        let opened = self
-            .backend
-            .open_object(self.caller, self.bucket, wanted("GetObjectLegalHold"));
+        let opened = access::open_object(self.backend, self.caller, self.bucket, wanted("GetObjectLegalHold"));
         opened.await?.judge(None).await?;
-        let opened = self
-            .backend
-            .open_object(self.caller, self.bucket, wanted("GetObjectRetention"));
+        let opened = access::open_object(self.backend, self.caller, self.bucket, wanted("GetObjectRetention"));
         let opened = opened.await?;
         require_object_lock(&opened.bucket)?;
-        Ok(opened.object().lock().await?)
+        Ok(ObjectRef::of(&opened).lock().await?)
     }
 
     /// Returns the lock after the change. The part that the request did not set is included only if the client may read
@@ -263,14 +260,14 @@ impl LockTarget<'_> {
             lock: Some(&new),
             ..WantedAction::on_object(action, self.key).at(self.version)
         };
-        let opened = self.backend.open_object(self.caller, self.bucket, wanted).await?;
+        let opened = access::open_object(self.backend, self.caller, self.bucket, wanted).await?;
         require_object_lock(&opened.bucket)?;
-        let object = opened.object().by(self.caller);
+        let object = ObjectRef::of(&opened).by(self.caller);
         let version = match asked.legal_hold {
             Some(is_on) => object.set_legal_hold(is_on).await?,
             None => object.set_retention(asked.retention, asked.asks_bypass).await?,
         };
-        let changed = self.backend.object(object.bucket, self.key).named(Some(&version));
+        let changed = ObjectRef::new(self.backend, object.bucket, self.key).named(Some(&version));
         let stored = changed
             .lock()
             .await

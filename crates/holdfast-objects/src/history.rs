@@ -15,10 +15,11 @@ use holdfast_s3::model::object_headers::is_stored;
 use holdfast_s3::model::versions::VersionName;
 use http::StatusCode;
 
-use crate::access::{Caller, WantedAction};
+use crate::access::{self, Caller, WantedAction};
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
 use crate::listing::{ListedVersion, SINGLE_KEY_ENTRIES, VersionPage, VersionPosition, VersionQuery};
+use crate::operations::{self, ObjectRef};
 use crate::version_names::own_name;
 
 /// The keys that a request is about.
@@ -136,7 +137,7 @@ impl<'a> VersionHistory<'a> {
         Ok(Self {
             backend,
             caller,
-            bucket: backend.bucket(caller, bucket, wanted).await?,
+            bucket: access::open_bucket(backend, caller, bucket, wanted).await?,
             keys,
         })
     }
@@ -267,15 +268,13 @@ impl<'a> VersionHistory<'a> {
         };
         // The top marker goes last, so the object stays deleted if a removal fails.
         for marker in markers.iter().rev().map(Some) {
-            let bucket = match backend
-                .bucket(caller, bucket, WantedAction::delete(key).at(marker))
-                .await
+            let bucket = match access::open_bucket(backend, caller, bucket, WantedAction::delete(key).at(marker)).await
             {
                 Err(OperationError::Denied(_)) if history.bucket.settings.versioning.is_enabled() => {
-                    let bucket = backend
-                        .bucket_for_restore(caller, bucket, WantedAction::put(key), &version)
-                        .await?;
-                    let object = backend.object(&bucket, key).by(caller);
+                    let bucket =
+                        operations::open_bucket_for_restore(backend, caller, bucket, WantedAction::put(key), &version)
+                            .await?;
+                    let object = ObjectRef::new(backend, &bucket, key).by(caller);
                     let options = object.write_options(&caller.principal, "restore", None);
                     undeleted.version = own_name(object.restore(caller, &version, options).await?.outcome.version);
                     undeleted.is_copy = true;
@@ -283,7 +282,7 @@ impl<'a> VersionHistory<'a> {
                 }
                 judged => judged?,
             };
-            let object = backend.object(&bucket, key).named(marker).by(caller);
+            let object = ObjectRef::new(backend, &bucket, key).named(marker).by(caller);
             object
                 .delete(object.write_options(&caller.principal, "delete", None))
                 .await?;
@@ -325,7 +324,7 @@ impl<'a> VersionHistory<'a> {
             after,
             count_max,
         };
-        self.backend.list_versions(&self.bucket, query).await
+        operations::list_versions(self.backend, &self.bucket, query).await
     }
 
     fn entry(&self, listed: &ListedVersion<'_>) -> HistoryEntry {
@@ -342,7 +341,7 @@ impl<'a> VersionHistory<'a> {
             }
         }
         let version = listed.version_name();
-        let object = self.backend.object(&self.bucket, listed.key).named(Some(&version));
+        let object = ObjectRef::new(self.backend, &self.bucket, listed.key).named(Some(&version));
         let lock = object.readable_part(self.caller, lock);
         HistoryEntry {
             key: listed.key.to_owned(),

@@ -1,10 +1,7 @@
 //! What the front ends of a node or gateway call: objects, buckets, rights and jobs, without a server library.
 //!
 //! A front end authenticates its client with [`access::Authenticator`], opens the object with
-//! [`backend::Backend::open_object`], and calls a method of [`operations::ObjectRef`].
-//!
-//! A module may add methods to a type of a lower layer. Such a method belongs to the layer of its module, and
-//! lower layers do not call it.
+//! [`access::open_object()`], and calls a method of [`operations::ObjectRef`].
 #![forbid(unsafe_code)]
 
 // Layer: names and errors.

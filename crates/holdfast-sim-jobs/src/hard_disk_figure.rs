@@ -12,6 +12,7 @@ use holdfast_node::cluster::CreateBucket;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::error::BackendResult;
 use holdfast_objects::listing::page_of_keys;
+use holdfast_objects::operations::ObjectRef;
 use holdfast_s3::configuration::quota::QUOTA;
 
 use crate::objects;
@@ -77,7 +78,7 @@ async fn create_bucket(site: &Site, name: &'static str) -> BucketSettings {
 
 async fn put(backend: &Backend, bucket: &str, key: String) -> BackendResult<()> {
     let bucket = objects::bucket(backend, bucket).await?;
-    let object = backend.object(&bucket, &key);
+    let object = ObjectRef::new(backend, &bucket, &key);
     objects::put(object, Bytes::new(), Vec::new(), object.write_options("", "", None))
         .await
         .map(drop)

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::future::{join, join_all};
 use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::planted::Planted;
-use holdfast_objects::operations::{MoveError, ObjectMove};
+use holdfast_objects::operations::{self, MoveError, ObjectMove, ObjectRef};
 use holdfast_objects::records::WriteOptions;
 
 use crate::objects;
@@ -87,7 +87,13 @@ impl KeyGroup {
         for ((name, key), body) in self.places.clone().into_iter().zip(self.bodies.clone()) {
             let put = self.site.retry("put an object", move |backend| async move {
                 let bucket = objects::bucket(&backend, name).await?;
-                objects::put(backend.object(&bucket, &key), body, Vec::new(), WriteOptions::default()).await
+                objects::put(
+                    ObjectRef::new(&backend, &bucket, &key),
+                    body,
+                    Vec::new(),
+                    WriteOptions::default(),
+                )
+                .await
             });
             put.await;
         }
@@ -121,7 +127,7 @@ impl KeyGroup {
                 to_key: &to_key,
                 replaces,
             };
-            backend.move_object(&objects::root(), wanted).await
+            operations::move_object(&backend, &objects::root(), wanted).await
         });
         let answer = moving.await;
         self.sim.trace(format_args!("{what}: {answer:?}"));
@@ -139,7 +145,7 @@ impl KeyGroup {
         for (name, key) in self.places.clone() {
             let read = self.site.retry("read an object", move |backend| async move {
                 let bucket = objects::bucket(&backend, name).await?;
-                objects::read(backend.object(&bucket, &key)).await
+                objects::read(ObjectRef::new(&backend, &bucket, &key)).await
             });
             shown.extend(read.await.map(|found| found.body));
         }

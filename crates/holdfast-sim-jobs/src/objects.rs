@@ -13,7 +13,7 @@ use holdfast_objects::backend::Backend;
 use holdfast_objects::error::{BackendResult, OperationError};
 use holdfast_objects::ingest::IncomingBody;
 use holdfast_objects::listing::{VersionPosition, VersionQuery};
-use holdfast_objects::operations::{CommittedObject, ObjectRef};
+use holdfast_objects::operations::{self, CommittedObject, ObjectRef};
 use holdfast_objects::records::WriteOptions;
 use holdfast_s3::configuration::lifecycle::LIFECYCLE;
 use holdfast_s3::error::ErrorCode::ServiceUnavailable;
@@ -133,7 +133,7 @@ pub async fn versions(backend: &Backend, bucket: &Bucket) -> BackendResult<Vec<S
             after,
             count_max: PAGE_ENTRIES_MAX,
         };
-        let page = backend.list_versions(bucket, query).await?;
+        let page = operations::list_versions(backend, bucket, query).await?;
         all.extend(page.versions().map(|listed| StoredVersion {
             key: listed.key.to_owned(),
             version: listed.version,

@@ -16,6 +16,7 @@ use holdfast_core::wire::request::PutOutcome;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::error::BackendResult;
 use holdfast_objects::listing::{page_of_keys, visible_in};
+use holdfast_objects::operations::ObjectRef;
 use holdfast_objects::records::WriteOptions;
 use holdfast_s3::model::multipart::CompletedPart;
 use parking_lot::Mutex;
@@ -102,7 +103,7 @@ async fn write(
     is_upload: bool,
 ) -> BackendResult<PutOutcome> {
     let bucket = objects::bucket(&backend, BUCKET).await?;
-    let object = backend.object(&bucket, &key);
+    let object = ObjectRef::new(&backend, &bucket, &key);
     if !is_upload {
         let options = WriteOptions {
             condition,
@@ -198,7 +199,7 @@ impl Clients {
         let (node, start) = (self.site.random_node(), self.start_read());
         let answer = self.site.call(node, |backend| async move {
             let bucket = objects::bucket(&backend, BUCKET).await?;
-            objects::read(backend.object(&bucket, &key.to_string())).await
+            objects::read(ObjectRef::new(&backend, &bucket, &key.to_string())).await
         });
         let Ok(Ok(found)) = answer.await else { return false };
         let shown = found.map(|found| self.keys.lock()[key].iter().position(|value| value.body == found.body));

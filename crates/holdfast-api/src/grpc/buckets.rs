@@ -6,8 +6,9 @@ use futures_core::stream::BoxStream;
 use futures_util::{StreamExt, stream};
 use holdfast_core::types::bucket::Conflict;
 use holdfast_node::cluster::CreateBucket;
-use holdfast_objects::access::{Caller, WantedAction};
+use holdfast_objects::access::{self, Caller, WantedAction};
 use holdfast_objects::backend::Backend;
+use holdfast_objects::buckets;
 use holdfast_objects::buckets::counts::counted_bucket;
 use holdfast_objects::buckets::ownership::create_bucket;
 use holdfast_objects::quotas::users::require_deletable;
@@ -51,7 +52,7 @@ impl Buckets for Service {
     async fn list(&self, request: Request<v1::ListBucketsRequest>) -> Result<Response<Self::ListStream>, Status> {
         let (caller, pacer) = (caller_of(&request)?, &self.0.fairness.costly);
         let buckets = pacer
-            .run(caller.tenant(), self.0.visible_buckets(&caller))
+            .run(caller.tenant(), access::visible_buckets(&self.0, &caller))
             .await
             .map_err(status_of)?;
         // We convert all buckets now, so that a client that does not read keeps no policies in memory.
@@ -65,13 +66,11 @@ impl Buckets for Service {
     ) -> Result<Response<v1::DeleteBucketResponse>, Status> {
         let caller = caller_at_target(&request)?;
         let wanted = WantedAction::on_bucket("DeleteBucket");
-        let bucket = self
-            .0
-            .bucket(&caller, &request.get_ref().name, wanted)
+        let bucket = access::open_bucket(&self.0, &caller, &request.get_ref().name, wanted)
             .await
             .map_err(status_of)?;
         require_deletable(&self.0, &caller, &bucket).await.map_err(status_of)?;
-        let coordinator = self.0.delete_bucket(&bucket).await;
+        let coordinator = buckets::delete_bucket(&self.0, &bucket).await;
         let coordinator = coordinator.map_err(|error| Problem::delete_bucket_failed(&error))?;
         Ok(Response::new(v1::DeleteBucketResponse {
             node: Some(NodeNames::of(&self.0).node(coordinator)),

@@ -9,7 +9,7 @@ use holdfast_core::types::ids::Position;
 use holdfast_core::types::member::facts::{Hinted, NodeFacts, Trust};
 use holdfast_core::types::member::state::MemberState;
 use holdfast_core::types::scrub::DiskHealth;
-use holdfast_objects::access::{Authenticator, Caller, WantedAction};
+use holdfast_objects::access::{self, Authenticator, Caller, WantedAction};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::server::{ClusterView, MemberStatus};
 use holdfast_proto::v1;
@@ -74,8 +74,7 @@ pub(super) async fn locate(
     request: v1::LocateRequest,
 ) -> ApiResult<(Position, v1::Location)> {
     validate_key(&request.key)?;
-    let bucket = backend
-        .open_object(caller, &request.bucket, WantedAction::get(&request.key))
+    let bucket = access::open_object(backend, caller, &request.bucket, WantedAction::get(&request.key))
         .await?
         .judge(None)
         .await?;

@@ -8,9 +8,9 @@ use std::ops::Range;
 use bytes::Bytes;
 use futures_core::stream::BoxStream;
 use futures_util::{StreamExt, stream};
-use holdfast_objects::access::{Caller, WantedAction};
+use holdfast_objects::access::{self, Caller, WantedAction};
 use holdfast_objects::backend::Backend;
-use holdfast_objects::operations::{ChosenSibling, ResponseBody};
+use holdfast_objects::operations::{ChosenSibling, ObjectRef, ResponseBody};
 use holdfast_proto::v1;
 use holdfast_proto::v1::get_object_response::Part;
 use http::StatusCode;
@@ -33,11 +33,10 @@ pub(super) async fn get(backend: &Backend, caller: &Caller, request: v1::GetObje
     let sibling = sibling_of(request.sibling.as_deref())?;
     let version = version_of(request.version_id.as_deref())?;
     let wanted = WantedAction::get(&request.key).at(version.as_ref());
-    let opened = backend
-        .open_object(caller, &request.bucket, wanted)
+    let opened = access::open_object(backend, caller, &request.bucket, wanted)
         .await
         .map_err(status_of)?;
-    let object = opened.object().by(caller);
+    let object = ObjectRef::of(&opened).by(caller);
     let (got, chosen) = object
         .get_sibling(sibling, copies(request.r)?, true)
         .await

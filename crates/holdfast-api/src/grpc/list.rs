@@ -8,10 +8,11 @@ use futures_util::{StreamExt, stream};
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::wire::request::{List, Listed, PageEntry};
 use holdfast_node::cluster::PoolShare;
-use holdfast_objects::access::{Caller, WantedAction};
+use holdfast_objects::access::{self, Caller, WantedAction};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::dots::dot_text;
 use holdfast_objects::history::{KeyRange, VersionHistory};
+use holdfast_objects::operations;
 use holdfast_objects::version_names::record_name;
 use holdfast_proto::v1;
 use tonic::Status;
@@ -47,7 +48,7 @@ pub(super) async fn list(
         None => WantedAction::list(&request.prefix, &request.delimiter, left),
         Some(_) => WantedAction::list_versions(&request.prefix, &request.delimiter, left),
     };
-    let bucket = backend.bucket(caller, &request.bucket, wanted).await?;
+    let bucket = access::open_bucket(&backend, caller, &request.bucket, wanted).await?;
     let walk = ListPager {
         backend,
         bucket,
@@ -111,7 +112,7 @@ impl ListPager {
             count_max,
             scope: Default::default(),
         };
-        let page = self.backend.list(&self.bucket, page).await?;
+        let page = operations::list(&self.backend, &self.bucket, page).await?;
         let has_versions = self.bucket.settings.versioning.has_versions();
         let mut response = v1::ListObjectsResponse {
             next: page.next,

@@ -6,6 +6,7 @@ use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::record::Sibling;
 use holdfast_core::wire::request::{GetOutcome, PutOutcome};
+use holdfast_objects::access;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::dots::{actor_text, dot_text};
 use holdfast_objects::operations::ObjectRef;
@@ -174,7 +175,7 @@ pub(super) fn bucket(backend: &Backend, bucket: &Bucket) -> v1::Bucket {
         conflict: conflict.into(),
         mode: mode.into(),
         settings_version: quorums.version,
-        public: backend.is_public(bucket),
+        public: access::is_public(backend, bucket),
         user: bucket.access.ownership.user.as_deref().unwrap_or_default().to_owned(),
         object_ownership: holdfast_objects::access::ownership_of(&bucket.access).name().to_owned(),
         versioning: Some(versioning(settings_of(bucket))),

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use futures_core::stream::BoxStream;
 use holdfast_core::wire::request::WantedBodies;
-use holdfast_objects::access::{Caller, WantedAction};
+use holdfast_objects::access::{self, Caller, WantedAction};
 use holdfast_objects::backend::Backend;
+use holdfast_objects::operations::ObjectRef;
 use holdfast_objects::records::WriteOptions;
 use holdfast_proto::v1;
 use holdfast_proto::v1::objects_server::Objects;
@@ -61,8 +62,8 @@ async fn stat(backend: &Backend, caller: &Caller, request: v1::StatObjectRequest
     validate_key(&request.key)?;
     let version = version_of(request.version_id.as_deref())?;
     let wanted = WantedAction::get(&request.key).at(version.as_ref());
-    let opened = backend.open_object(caller, &request.bucket, wanted).await?;
-    let object = opened.object();
+    let opened = access::open_object(backend, caller, &request.bucket, wanted).await?;
+    let object = ObjectRef::of(&opened);
     let got = object.record(copies(request.r)?, WantedBodies::None).await?;
     Ok(messages::found(object, &got))
 }
@@ -83,8 +84,10 @@ async fn delete(backend: &Backend, caller: &Caller, request: v1::DeleteObjectReq
     let wanted = WantedAction::delete(&request.key)
         .at(version.as_ref())
         .with_conditions(&conditions);
-    let bucket = backend.bucket(caller, &request.bucket, wanted).await?;
-    let object = backend.object(&bucket, &request.key).named(version.as_ref()).by(caller);
+    let bucket = access::open_bucket(backend, caller, &request.bucket, wanted).await?;
+    let object = ObjectRef::new(backend, &bucket, &request.key)
+        .named(version.as_ref())
+        .by(caller);
     // REST derives the same request id, so a retry may use either API.
     let id = request.request_id.as_deref().map(str::as_bytes);
     let options = WriteOptions {

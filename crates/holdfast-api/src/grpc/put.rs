@@ -9,10 +9,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures_util::StreamExt;
 use holdfast_core::types::content::INLINE_BYTES_MAX;
-use holdfast_objects::access::{Caller, WantedAction};
+use holdfast_objects::access::{self, Caller, WantedAction};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::error::OperationError;
 use holdfast_objects::ingest::IncomingBody;
+use holdfast_objects::operations::ObjectRef;
 use holdfast_objects::records::WriteOptions;
 use holdfast_proto::v1;
 use holdfast_proto::v1::put_object_request::Part;
@@ -52,8 +53,8 @@ pub(super) async fn put(
     let mut kept = object_headers::from_request(&headers)?;
     let conditions = WriteConditions::on_etags(header.if_match.as_deref(), header.if_none_match.as_deref())?;
     let wanted = WantedAction::put_with(&header.key, &headers).with_conditions(&conditions);
-    let bucket = backend.bucket(caller, &header.bucket, wanted).await?;
-    let object = backend.object(&bucket, &header.key).by(caller);
+    let bucket = access::open_bucket(backend, caller, &header.bucket, wanted).await?;
+    let object = ObjectRef::new(backend, &bucket, &header.key).by(caller);
     object.add_acl(caller, wanted, &mut kept).await?;
     // REST derives the same request id, so a retry may use either API.
     let id = header.request_id.as_deref().map(str::as_bytes);

@@ -7,6 +7,7 @@ use holdfast_core::types::lock::{Lock, Retention, RetentionMode};
 use holdfast_objects::access::{Caller, WantedAction};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::history::{HistoryEntry, KeyStates, RewindStep, VersionHistory};
+use holdfast_objects::operations::{self, ObjectRef};
 use holdfast_proto::v1;
 use holdfast_proto::v1::versions_server::Versions;
 use holdfast_s3::model::versions::VersionName;
@@ -223,10 +224,15 @@ fn listed_version(entry: HistoryEntry) -> v1::ListedVersion {
 async fn restore(backend: &Backend, caller: &Caller, request: &v1::RestoreRequest) -> ApiResult<v1::WriteOutcome> {
     validate_key(&request.key)?;
     let version = &named_version(&request.version_id)?;
-    let bucket = backend
-        .bucket_for_restore(caller, &request.bucket, WantedAction::put(&request.key), version)
-        .await?;
-    let object = backend.object(&bucket, &request.key).by(caller);
+    let bucket = operations::open_bucket_for_restore(
+        backend,
+        caller,
+        &request.bucket,
+        WantedAction::put(&request.key),
+        version,
+    )
+    .await?;
+    let object = ObjectRef::new(backend, &bucket, &request.key).by(caller);
     let id = request.request_id.as_deref().map(str::as_bytes);
     let options = object.write_options(&caller.principal, "restore", id);
     let restored = object.restore(caller, version, options).await?;

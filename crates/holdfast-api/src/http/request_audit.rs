@@ -5,6 +5,7 @@
 use std::sync::Arc;
 
 use holdfast_objects::audit::RequestTrail;
+use holdfast_objects::audit::setting::audit_scope;
 use holdfast_objects::audit_record::AuditRecord;
 use holdfast_objects::backend::{AccessDetails, Backend};
 use holdfast_s3::server_access_log::{logged_operation, without_credentials};
@@ -77,7 +78,7 @@ impl RequestAudit {
         (connection, request_id): (&ConnectionInfo, &str),
         describe: impl FnOnce() -> Option<AuditedRequest>,
     ) -> Option<Box<Self>> {
-        let scope = backend.audit_scope();
+        let scope = audit_scope(backend);
         // The request that turns the log on begins while it is off.
         if scope.is_empty() && request.uri().path() != "/v1/audit" {
             return None;

@@ -9,7 +9,7 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use futures_util::FutureExt;
 use holdfast_objects::access::RightsDependOn::{Body, Head};
-use holdfast_objects::access::{Caller, WantedAction};
+use holdfast_objects::access::{self, Caller, WantedAction};
 use holdfast_objects::backend::Backend;
 use holdfast_s3::configuration::KINDS;
 use holdfast_s3::configuration::lifecycle::LIFECYCLE;
@@ -93,7 +93,7 @@ async fn judge_head(backend: &Backend, route: &str, head: &mut Parts) -> ApiResu
     };
     let mut refusal: Option<Problem> = None;
     for wanted in choices {
-        let Err(error) = backend.admit(caller, bucket, wanted, Body).await else {
+        let Err(error) = access::admit(backend, caller, bucket, wanted, Body).await else {
             return Ok(());
         };
         let problem = Problem::from(error);
@@ -124,5 +124,5 @@ async fn judge_head(backend: &Backend, route: &str, head: &mut Parts) -> ApiResu
         (&Method::POST, "/uploads/{*key}") => (WantedAction::put_with(key, &head.headers), Body),
         _ => return Ok(()),
     };
-    Ok(backend.admit(caller, bucket, wanted, depends_on).await?)
+    Ok(access::admit(backend, caller, bucket, wanted, depends_on).await?)
 }

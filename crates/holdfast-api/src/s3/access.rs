@@ -1,5 +1,6 @@
 //! Reads and changes the policy and the public access block of a bucket.
 
+use holdfast_objects::access;
 use holdfast_objects::buckets::ownership::set_public_access_block;
 use holdfast_objects::buckets::policy::set_bucket_policy;
 use holdfast_s3::error::{ErrorCode, S3Result};
@@ -17,7 +18,9 @@ impl Call {
         let (backend, bucket) = (&self.app.backend, &self.open(self.wanted()).await?.bucket);
         let missing = |code, what| buckets::unset(&bucket.name, Unset::Missing(code, what));
         match (operation, &bucket.access.policy) {
-            (AccessOperation::GetPolicyStatus, _) if backend.is_public(bucket) => Ok(buckets::policy_status(true)),
+            (AccessOperation::GetPolicyStatus, _) if access::is_public(backend, bucket) => {
+                Ok(buckets::policy_status(true))
+            }
             (AccessOperation::GetPolicy | AccessOperation::GetPolicyStatus, None) => {
                 missing(ErrorCode::NoSuchBucketPolicy, "policy")
             }

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 
 use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::Tenant;
-use holdfast_objects::access::{Caller, RequestSource, RightsDependOn, WantedAction};
+use holdfast_objects::access::{self, Caller, RequestSource, RightsDependOn, WantedAction};
 use holdfast_objects::error::OperationError;
 use holdfast_s3::body::{BodyKind, DeclaredBody};
 use holdfast_s3::error::S3Result;
@@ -125,7 +125,7 @@ impl S3App {
                 Likelihood::Unlikely => false,
                 Likelihood::Plausible => {
                     let root = self.root_key_id.as_deref();
-                    self.backend.could_mean(caller, reading.bucket, in_path, root).await
+                    access::could_mean(&self.backend, caller, reading.bucket, in_path, root).await
                 }
                 Likelihood::Presumed => {
                     let found = self.backend.client.bucket_for_stranger(reading.bucket).await;
@@ -182,7 +182,7 @@ impl S3App {
             _ if wanted.continues_upload => RightsDependOn::Body,
             _ => RightsDependOn::Head,
         };
-        let admit = |wanted| self.backend.admit(caller, &request.bucket, wanted, depends_on);
+        let admit = |wanted| access::admit(&self.backend, caller, &request.bucket, wanted, depends_on);
         match admit(wanted).await {
             // The body may name versions, and deleting those needs `DeleteObjectVersion` instead of `DeleteObject`.
             Err(denied @ OperationError::Denied(_)) if row.name == "DeleteObjects" => {

@@ -3,7 +3,8 @@
 use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::import::ImportState;
 use holdfast_node::cluster::CreateBucket;
-use holdfast_objects::buckets::ownership;
+use holdfast_objects::access;
+use holdfast_objects::buckets::{delete_bucket, ownership};
 use holdfast_objects::quotas::users::require_deletable;
 use holdfast_objects::replication::target::{ITSELF, ORIGIN_HEADER, origin_id};
 use holdfast_s3::encoding::headers;
@@ -19,7 +20,7 @@ use super::{S3App, errors};
 
 impl Call {
     pub(super) async fn list_buckets(&self, query: BucketsQuery) -> S3Result<S3Response> {
-        let all = self.app.backend.visible_buckets(&self.caller).await?;
+        let all = access::visible_buckets(&self.app.backend, &self.caller).await?;
         let entries = all.iter().map(|bucket| (bucket.name.as_str(), bucket.created_ms));
         Ok(buckets::list(
             &self.app.account_of(self.caller.user.clone()),
@@ -75,8 +76,7 @@ impl Call {
     pub(super) async fn delete_bucket(&self) -> S3Result<S3Response> {
         let (backend, bucket) = (&self.app.backend, self.open(self.wanted()).await?.bucket);
         require_deletable(backend, &self.caller, &bucket).await?;
-        backend
-            .delete_bucket(&bucket)
+        delete_bucket(backend, &bucket)
             .await
             .map_err(errors::bucket_not_deleted)?;
         Ok(empty(StatusCode::NO_CONTENT))

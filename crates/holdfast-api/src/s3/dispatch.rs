@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use futures_util::future::BoxFuture;
-use holdfast_objects::access::{Caller, OpenObject, WantedAction};
+use holdfast_objects::access::{self, Caller, OpenObject, WantedAction};
 use holdfast_objects::attributes::{StoredHeaders, lock_of};
 use holdfast_objects::operations::ObjectRef;
 use holdfast_objects::records::WriteOptions;
@@ -92,7 +92,7 @@ impl Call {
     /// first, except `delete_many`, which authorizes each key.
     pub(super) async fn open<'a>(&'a self, wanted: WantedAction<'a>) -> S3Result<OpenObject<'a>> {
         let backend = &self.app.backend;
-        let opened = backend.open_object(&self.caller, &self.request.bucket, wanted).await?;
+        let opened = access::open_object(backend, &self.caller, &self.request.bucket, wanted).await?;
         match &self.version {
             Some(id) if !id.is_null() && !opened.bucket.settings.versioning.has_versions() => {
                 Err(S3Error::invalid_version(id))
@@ -102,8 +102,7 @@ impl Call {
     }
 
     pub(super) fn object<'a>(&'a self, opened: &'a OpenObject<'_>) -> ObjectRef<'a> {
-        opened
-            .object()
+        ObjectRef::of(opened)
             .by(&self.caller)
             .with_encryption(self.encryption.as_ref())
     }

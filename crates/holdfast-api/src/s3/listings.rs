@@ -8,6 +8,7 @@ use holdfast_core::wire::request::{List, Listed, PageEntry, UploadInfo};
 use holdfast_objects::access::{OpenObject, WantedAction, ownership_of};
 use holdfast_objects::attributes::Attributes;
 use holdfast_objects::listing::{VersionPosition, VersionQuery, visible_in};
+use holdfast_objects::operations::{self, ObjectRef};
 use holdfast_s3::error::S3Result;
 use holdfast_s3::model::checksum::{Algorithm, ChecksumType, UploadChecksum};
 use holdfast_s3::model::multipart::UploadName;
@@ -41,7 +42,7 @@ impl Call {
             }
             reads.push(async move {
                 let name = entry.version.as_ref().map(|version| &version.name);
-                let object = self.app.backend.object(bucket, entry.key).named(name);
+                let object = ObjectRef::new(&self.app.backend, bucket, entry.key).named(name);
                 entry.details = Box::pin(object.listed_details(&self.caller, &content)).await?;
                 // Most entries need no read, and judging a whole page at once would hold up other requests.
                 tokio::task::yield_now().await;
@@ -77,7 +78,7 @@ impl Call {
             count_max: query.page.count_max,
             scope: Default::default(),
         };
-        let found = self.app.backend.list(bucket, list).await?;
+        let found = operations::list(&self.app.backend, bucket, list).await?;
         let mut page = ListingPage {
             entries: Vec::with_capacity(found.entries.len()),
             prefixes: Vec::new(),
@@ -114,10 +115,10 @@ impl Call {
         let wanted = VersionQuery {
             prefix: &asked.prefix,
             delimiter: &asked.delimiter,
-            after: backend.version_position(bucket, &asked.after, marker).await?,
+            after: operations::version_position(backend, bucket, &asked.after, marker).await?,
             count_max: asked.count_max,
         };
-        let found = backend.list_versions_in_time(bucket, wanted).await?;
+        let found = operations::list_versions_in_time(backend, bucket, wanted).await?;
         let entries = found.versions().map(|listed| ObjectSummary {
             version: Some(VersionSummary {
                 name: listed.version_name(),
@@ -150,7 +151,7 @@ impl Call {
 
     pub(super) async fn list_uploads(&self, query: UploadsQuery) -> S3Result<S3Response> {
         let (bucket, query) = (&self.open_listing().await?.bucket, &query);
-        let found = self.app.backend.list_uploads(bucket, query).await?;
+        let found = operations::list_uploads(&self.app.backend, bucket, query).await?;
         let page = ListingPage {
             entries: found.uploads.iter().map(|upload| summary(bucket, upload)).collect(),
             prefixes: found.prefixes.iter().map(String::as_str).collect(),

@@ -11,7 +11,7 @@ use holdfast_core::types::record::Sibling;
 use holdfast_core::wire::request::WantedBodies;
 use holdfast_objects::attributes::{Attributes, shown_encryption};
 use holdfast_objects::configurations::BucketFeature;
-use holdfast_objects::operations::{CommittedObject, ObjectRef};
+use holdfast_objects::operations::{CommittedObject, ObjectRef, expiration};
 use holdfast_objects::replication::status::version_status;
 use holdfast_objects::version_names::own_name;
 use holdfast_s3::configuration::lifecycle::LifecycleRules;
@@ -143,7 +143,7 @@ pub(super) fn with_source_version(version: Option<VersionName>, mut response: S3
 
 async fn add_expiry_headers(object: ObjectRef<'_>, size: u64, modified_ms: u64, tags: &Tags, response: &mut HeaderMap) {
     if let Ok(Some(rules)) = object.backend.rules_of::<LifecycleRules>(object.bucket).await
-        && let Some(expiration) = object.expiration(&rules, size, modified_ms, tags)
+        && let Some(expiration) = expiration(object, &rules, size, modified_ms, tags)
     {
         expiration.write_for_object(response);
     }

@@ -3,10 +3,10 @@
 use axum::body::Body;
 use holdfast_core::types::bucket::{Bucket, Versioning};
 use holdfast_core::wire::request::WantedBodies;
-use holdfast_objects::access::WantedAction;
+use holdfast_objects::access::{self, WantedAction};
 use holdfast_objects::attributes::{StoredHeaders, s3_lock};
 use holdfast_objects::error::{BackendResult, OperationError};
-use holdfast_objects::operations::{CommittedObject, DeletedObject, FoundObject, ObjectRef};
+use holdfast_objects::operations::{self, CommittedObject, DeletedObject, FoundObject, ObjectRef};
 use holdfast_objects::records::WriteOptions;
 use holdfast_objects::version_names::{is_possible, own_name};
 use holdfast_s3::configuration::notification::EventName;
@@ -187,9 +187,9 @@ impl Call {
             .iter()
             .map(|entry| (entry.key.as_str(), entry.version.as_ref(), &entry.conditions))
             .collect();
-        let (bucket, judged) = backend
-            .bucket_for_deletions(&self.caller, &self.request.bucket, self.wanted(), &keys)
-            .await?;
+        let (bucket, judged) =
+            access::open_bucket_for_deletions(backend, &self.caller, &self.request.bucket, self.wanted(), &keys)
+                .await?;
         let bucket: &Bucket = &bucket;
         let asks_bypass = self.deletion_asks_bypass(bucket)?;
         for (entry, judged) in list.entries.iter_mut().zip(judged) {
@@ -208,14 +208,18 @@ impl Call {
             } else {
                 &format!("DeleteObjects {index}")
             };
-            let options = self.write_options(backend.object(bucket, &entry.key), operation, entry.conditions.clone());
+            let options = self.write_options(
+                ObjectRef::new(backend, bucket, &entry.key),
+                operation,
+                entry.conditions.clone(),
+            );
             (
                 entry.key.clone(),
                 entry.version.clone(),
                 WriteOptions { asks_bypass, ..options },
             )
         });
-        let results = backend.delete_many(&self.caller, bucket, keys.collect()).await;
+        let results = operations::delete_many(backend, &self.caller, bucket, keys.collect()).await;
         for (result, entry) in results.into_iter().zip(accepted) {
             match deleted(result, &entry.conditions) {
                 Ok(deleted) => {

@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use holdfast_core::types::bucket::Bucket;
-use holdfast_objects::access::{Caller, RequestSource, WantedAction};
+use holdfast_objects::access::{self, Caller, RequestSource, WantedAction};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::error::OperationError;
-use holdfast_objects::operations::FoundObject;
+use holdfast_objects::operations::{FoundObject, ObjectRef};
 use holdfast_s3::configuration::website::{WEBSITE, Website};
 use holdfast_s3::error::ErrorCode::{AccessDenied, KeyTooLongError, NoSuchKey};
 use holdfast_s3::error::{S3Error, S3Result};
@@ -96,12 +96,9 @@ struct SiteVisitor<'a> {
 impl SiteVisitor<'_> {
     async fn find(&self, key: &str, with_body: bool) -> S3Result<(Arc<Bucket>, FoundObject)> {
         check_key(key)?;
-        let opened = self
-            .backend
-            .open_object(&self.caller, self.bucket, WantedAction::get(key))
-            .await?;
-        let found = opened.object().get(objects::wanted(with_body)).await?;
-        let found = opened.object().by(&self.caller).unlock(found).await?;
+        let opened = access::open_object(self.backend, &self.caller, self.bucket, WantedAction::get(key)).await?;
+        let found = ObjectRef::of(&opened).get(objects::wanted(with_body)).await?;
+        let found = ObjectRef::of(&opened).by(&self.caller).unlock(found).await?;
         Ok((opened.bucket, found))
     }
 
@@ -109,7 +106,14 @@ impl SiteVisitor<'_> {
         let (bucket, found) = self.find(key, options.with_body).await?;
         match website::object_redirect(&found.sibling.content.headers) {
             Some(redirect) => Ok(redirect.map(Body::from)),
-            None => objects::send(self.backend.object(&bucket, key).by(&self.caller), &found, options).await,
+            None => {
+                objects::send(
+                    ObjectRef::new(self.backend, &bucket, key).by(&self.caller),
+                    &found,
+                    options,
+                )
+                .await
+            }
         }
     }
 }

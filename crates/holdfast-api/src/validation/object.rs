@@ -7,7 +7,7 @@ use holdfast_objects::backend::Backend;
 use holdfast_objects::dots::parse_dot;
 use holdfast_objects::history::KeyRange;
 use holdfast_objects::listing::VersionPosition;
-use holdfast_objects::operations::ObjectRef;
+use holdfast_objects::operations::{self, ObjectRef};
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use holdfast_s3::model::digests::{DeclaredDigests, declared_checksum};
 use holdfast_s3::model::versions::VersionName;
@@ -127,7 +127,7 @@ pub(crate) async fn position_of(
     after: &str,
     after_version: Option<&str>,
 ) -> Result<VersionPosition, Problem> {
-    let position = backend.version_position(bucket, after, after_version).await;
+    let position = operations::version_position(backend, bucket, after, after_version).await;
     position.map_err(|error| match Problem::from(error) {
         problem if problem.error == "bad_request" => Problem::bad_request(
             "after_version names no version of the key `after`",

@@ -7,11 +7,12 @@ use futures_util::{Stream, stream};
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::ids::{ObjectKey, PartId, UploadId};
 use holdfast_core::wire::request::{Upload, UploadPart, UploadStep, WantedBodies};
-use holdfast_objects::access::{Caller, WantedAction};
+use holdfast_objects::access::{self, Caller, WantedAction};
 use holdfast_objects::backend::{Backend, BackendConfig};
 use holdfast_objects::buckets::ownership::set_object_ownership;
 use holdfast_objects::error::OperationError as E;
 use holdfast_objects::ingest::IncomingBody;
+use holdfast_objects::operations::{self, ObjectRef};
 use holdfast_objects::server::MemoryNode;
 use holdfast_s3::model::acl::{ObjectOwnership, RequestedAcl};
 use holdfast_s3::model::checksum::Algorithm::{Crc32, Sha1};
@@ -33,7 +34,7 @@ fn body(text: &'static str) -> IncomingBody<impl Stream<Item = Result<Bytes, E>>
 #[tokio::test]
 async fn a_completion_must_tell_the_truth() {
     let (backend, bucket) = start().await;
-    let object = backend.object(&bucket, "k");
+    let object = ObjectRef::new(&backend, &bucket, "k");
     let checksum = UploadChecksum::from_names(Some("CRC32"), Some("FULL_OBJECT")).unwrap();
     let upload = object.create_upload("me".into(), Vec::new(), checksum).await.unwrap();
     object.put_part(upload, 2, body("abc")).await.unwrap();
@@ -75,8 +76,7 @@ async fn a_completion_must_tell_the_truth() {
 async fn uploads_and_their_groups_are_listed_once_for_any_page_size() {
     let (backend, bucket) = start().await;
     for key in ["a", "a", "b/1", "b/2", "b/\u{10FFFF}x", "c", "d/", "d/1"] {
-        backend
-            .object(&bucket, key)
+        ObjectRef::new(&backend, &bucket, key)
             .create_upload("me".into(), Vec::new(), None)
             .await
             .unwrap();
@@ -91,8 +91,7 @@ async fn uploads_and_their_groups_are_listed_once_for_any_page_size() {
                 count_max,
                 is_url_encoded: false,
             };
-            let page = backend
-                .list_uploads(&bucket, &UploadsQuery { page, after_upload })
+            let page = operations::list_uploads(&backend, &bucket, &UploadsQuery { page, after_upload })
                 .await
                 .unwrap();
             let last = page.uploads.last().filter(|info| page.next.as_ref() == Some(&info.key));
@@ -119,7 +118,10 @@ async fn uploads_and_their_groups_are_listed_once_for_any_page_size() {
 #[tokio::test]
 async fn a_trailing_checksum_is_verified_and_a_copy_keeps_it() {
     let (backend, bucket) = start().await;
-    let (object, other) = (backend.object(&bucket, "k"), backend.object(&bucket, "l"));
+    let (object, other) = (
+        ObjectRef::new(&backend, &bucket, "k"),
+        ObjectRef::new(&backend, &bucket, "l"),
+    );
     let options = || object.write_options("me", "put", None);
     for (text, is_stored) in [("abc", true), ("abd", false)] {
         let mut body = body(text);
@@ -156,7 +158,7 @@ async fn a_trailing_checksum_is_verified_and_a_copy_keeps_it() {
 #[tokio::test]
 async fn an_object_may_be_larger_than_5_tib() {
     let (backend, bucket) = start().await;
-    let object = backend.object(&bucket, "k");
+    let object = ObjectRef::new(&backend, &bucket, "k");
     let upload = object.create_upload("me".into(), Vec::new(), None).await.unwrap();
     let first = object.put_part(upload, 1, body("abc")).await.unwrap();
     let (id, settings, mut completion) = (UploadId(upload.id), bucket.settings, UploadCompletion::default());
@@ -197,11 +199,10 @@ async fn an_acl_ends_with_its_version() {
         .await
         .unwrap();
     let stranger = Caller::default();
-    let opened = backend
-        .open_object(&stranger, "things", WantedAction::get("k"))
+    let opened = access::open_object(&backend, &stranger, "things", WantedAction::get("k"))
         .await
         .unwrap();
-    let object = backend.object(&opened.bucket, "k");
+    let object = ObjectRef::new(&backend, &opened.bucket, "k");
     let options = || object.write_options("me", "put", None);
     let mut headers = http::HeaderMap::new();
     headers.insert("x-amz-acl", http::HeaderValue::from_static("public-read"));
@@ -211,11 +212,11 @@ async fn an_acl_ends_with_its_version() {
     for _ in 0..2 {
         object.put(body("abc"), Vec::new(), options()).await.unwrap();
         assert!(matches!(
-            opened.object().get(WantedBodies::None).await,
+            ObjectRef::of(&opened).get(WantedBodies::None).await,
             Err(E::Denied(_))
         ));
         object.set_acl(&Caller::default(), &public).await.unwrap();
-        opened.object().get(WantedBodies::None).await.unwrap();
+        ObjectRef::of(&opened).get(WantedBodies::None).await.unwrap();
         bytes.push(backend.client.count(side).await.unwrap().bytes);
     }
     assert!(bytes[0] > 0 && bytes[0] == bytes[1], "{bytes:?}");

@@ -11,7 +11,8 @@ use holdfast_s3::model::versions::VersionName;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder, PolicyRequest};
 
 use super::authentication::ADMIN;
-use super::rights::{acl_of, ownership_of};
+use super::open_object::open_object;
+use super::rights::{acl_of, is_in_scope, ownership_of, unjudged_bucket};
 use super::strangers::is_for_strangers;
 use super::{Caller, WantedAction};
 use crate::backend::Backend;
@@ -25,98 +26,108 @@ pub enum RightsDependOn {
     Body,
 }
 
-impl Backend {
-    pub async fn admit(
-        &self,
-        caller: &Caller,
-        name: &str,
-        wanted: WantedAction<'_>,
-        depends_on: RightsDependOn,
-    ) -> BackendResult<()> {
-        if wanted.action == "CreateBucket" && self.could_create(caller, name, wanted) {
-            return Ok(());
+pub async fn admit(
+    backend: &Backend,
+    caller: &Caller,
+    name: &str,
+    wanted: WantedAction<'_>,
+    depends_on: RightsDependOn,
+) -> BackendResult<()> {
+    if wanted.action == "CreateBucket" && could_create(backend, caller, name, wanted) {
+        return Ok(());
+    }
+    match open_object(backend, caller, name, wanted).await.map(drop) {
+        Err(denied @ OperationError::Denied(_)) if depends_on == RightsDependOn::Body => {
+            let bucket = unjudged_bucket(backend, caller, name).await?;
+            let bucket = bucket.as_deref();
+            let could_allow =
+                |wanted: WantedAction<'_>| could_allow(backend, caller, name, bucket, wanted.in_bucket(bucket));
+            // The body of a batch may name versions, and those need the version-specific action.
+            let is_possible = could_allow(wanted) || could_allow(wanted.at(Some(&VersionName::NULL)));
+            if is_possible { Ok(()) } else { Err(denied) }
         }
-        match self.open_object(caller, name, wanted).await.map(drop) {
-            Err(denied @ OperationError::Denied(_)) if depends_on == RightsDependOn::Body => {
-                let bucket = self.unjudged_bucket(caller, name).await?;
-                let bucket = bucket.as_deref();
-                let could_allow =
-                    |wanted: WantedAction<'_>| self.could_allow(caller, name, bucket, wanted.in_bucket(bucket));
-                // The body of a batch may name versions, and those need the version-specific action.
-                let is_possible = could_allow(wanted) || could_allow(wanted.at(Some(&VersionName::NULL)));
-                if is_possible { Ok(()) } else { Err(denied) }
-            }
-            judged => judged,
-        }
+        judged => judged,
     }
+}
 
-    /// Tools such as rclone create their existing bucket before every upload, which any key of it may do.
-    fn could_create(&self, caller: &Caller, name: &str, wanted: WantedAction<'_>) -> bool {
-        !caller.principal.is_empty() && (self.is_in_scope(caller, name) || self.keys_could_allow(caller, name, wanted))
+/// Tools such as rclone create their existing bucket before every upload, which any key of it may do.
+fn could_create(backend: &Backend, caller: &Caller, name: &str, wanted: WantedAction<'_>) -> bool {
+    !caller.principal.is_empty()
+        && (is_in_scope(backend, caller, name) || keys_could_allow(backend, caller, name, wanted))
+}
+
+fn could_allow(
+    backend: &Backend,
+    caller: &Caller,
+    name: &str,
+    bucket: Option<&Bucket>,
+    wanted: WantedAction<'_>,
+) -> bool {
+    if caller.principal.is_empty() && !is_for_strangers(bucket, wanted) {
+        return false;
     }
-
-    fn could_allow(&self, caller: &Caller, name: &str, bucket: Option<&Bucket>, wanted: WantedAction<'_>) -> bool {
-        if caller.principal.is_empty() && !is_for_strangers(bucket, wanted) {
-            return false;
-        }
-        let is_guest = bucket.map_or(caller.user.is_some(), |bucket| caller.is_guest_in(bucket));
-        match (self.keys_could_allow(caller, name, wanted), bucket) {
-            (true, _) if !is_guest => true,
-            (false, _) if caller.user.is_some() => false,
-            (_, bucket) => bucket.is_some_and(|bucket| self.bucket_could_allow(caller, bucket, wanted)),
-        }
+    let is_guest = bucket.map_or(caller.user.is_some(), |bucket| caller.is_guest_in(bucket));
+    match (keys_could_allow(backend, caller, name, wanted), bucket) {
+        (true, _) if !is_guest => true,
+        (false, _) if caller.user.is_some() => false,
+        (_, bucket) => bucket.is_some_and(|bucket| bucket_could_allow(backend, caller, bucket, wanted)),
     }
+}
 
-    fn keys_could_allow(&self, caller: &Caller, name: &str, wanted: WantedAction<'_>) -> bool {
-        let resource = wanted.resource(name);
-        let request = caller.request(wanted, &resource);
-        let could_allow = |text: &Arc<str>| {
-            let policy = self.policies.get(text, PolicyHolder::AccessKey);
-            policy.is_ok_and(|policy| policy.could_allow(&request))
+fn keys_could_allow(backend: &Backend, caller: &Caller, name: &str, wanted: WantedAction<'_>) -> bool {
+    let resource = wanted.resource(name);
+    let request = caller.request(wanted, &resource);
+    let could_allow = |text: &Arc<str>| {
+        let policy = backend.policies.get(text, PolicyHolder::AccessKey);
+        policy.is_ok_and(|policy| policy.could_allow(&request))
+    };
+    !caller.principal.is_empty()
+        && (caller.policies.as_ref()).is_none_or(|texts| texts.iter().any(could_allow))
+        && caller.limiting_policies().all(could_allow)
+}
+
+fn bucket_could_allow(backend: &Backend, caller: &Caller, bucket: &Bucket, wanted: WantedAction<'_>) -> bool {
+    let resource = wanted.resource(&bucket.name);
+    let request = caller.request(wanted, &resource);
+    let by_policy = |policy: Arc<AccessPolicy>| {
+        let as_role = |role: &Arc<str>| {
+            policy.could_allow(&PolicyRequest {
+                role: Some(role),
+                ..request
+            })
         };
-        !caller.principal.is_empty()
-            && (caller.policies.as_ref()).is_none_or(|texts| texts.iter().any(could_allow))
-            && caller.limiting_policies().all(could_allow)
-    }
+        policy.could_allow(&request) || caller.roles.iter().any(as_role)
+    };
+    let parse = |text| backend.policies.get(text, PolicyHolder::Bucket(&bucket.name));
+    let by_acl = |permission| acl_of(&bucket.access).allows(caller.as_grantee(bucket), permission);
+    (bucket.access.policy.as_ref()).is_some_and(|text| parse(text).is_ok_and(by_policy))
+        || AclPermission::on_bucket(wanted.action).is_some_and(by_acl)
+        || (ownership_of(&bucket.access).has_acls() && AclPermission::on_object(wanted.action).is_some())
+}
 
-    fn bucket_could_allow(&self, caller: &Caller, bucket: &Bucket, wanted: WantedAction<'_>) -> bool {
-        let resource = wanted.resource(&bucket.name);
-        let request = caller.request(wanted, &resource);
-        let by_policy = |policy: Arc<AccessPolicy>| {
-            let as_role = |role: &Arc<str>| {
-                policy.could_allow(&PolicyRequest {
-                    role: Some(role),
-                    ..request
-                })
-            };
-            policy.could_allow(&request) || caller.roles.iter().any(as_role)
-        };
-        let parse = |text| self.policies.get(text, PolicyHolder::Bucket(&bucket.name));
-        let by_acl = |permission| acl_of(&bucket.access).allows(caller.as_grantee(bucket), permission);
-        (bucket.access.policy.as_ref()).is_some_and(|text| parse(text).is_ok_and(by_policy))
-            || AclPermission::on_bucket(wanted.action).is_some_and(by_acl)
-            || (ownership_of(&bucket.access).has_acls() && AclPermission::on_object(wanted.action).is_some())
-    }
-
-    /// Whether a client could mean the bucket `in_host` by a request that has `in_path` in its path.
-    ///
-    /// Only a bucket of the client, of the operator, or of the owner of `in_path` counts, and no policy
-    /// or ACL does. So a team that names a bucket like the server disturbs only the use of its own buckets.
-    pub async fn could_mean(&self, caller: &Caller, in_host: &str, in_path: &str, root_key_id: Option<&str>) -> bool {
-        // These lookups are bounded. If one fails, requests that never meant a bucket must still be served.
-        let holder = async |name: &str| {
-            let bucket = self.client.bucket_for_stranger(name).await.ok()??;
-            let user = bucket.access.ownership.user.as_deref();
-            Some((user.is_some(), user.unwrap_or(&bucket.owner).to_owned()))
-        };
-        let Some((is_user, name)) = holder(in_host).await else {
-            return false;
-        };
-        let is_callers =
-            is_user == caller.user.is_some() && name == caller.user.as_deref().unwrap_or(&caller.principal);
-        let is_operators = !is_user && (name == ADMIN || root_key_id == Some(&name));
-        let is_given_to_caller = is_operators && caller.user.is_none() && self.is_in_scope(caller, in_host);
-        (!caller.principal.is_empty() && (is_callers || is_given_to_caller))
-            || (!in_path.is_empty() && holder(in_path).await == Some((is_user, name)))
-    }
+/// Whether a client could mean the bucket `in_host` by a request that has `in_path` in its path.
+///
+/// Only a bucket of the client, of the operator, or of the owner of `in_path` counts, and no policy
+/// or ACL does. So a team that names a bucket like the server disturbs only the use of its own buckets.
+pub async fn could_mean(
+    backend: &Backend,
+    caller: &Caller,
+    in_host: &str,
+    in_path: &str,
+    root_key_id: Option<&str>,
+) -> bool {
+    // These lookups are bounded. If one fails, requests that never meant a bucket must still be served.
+    let holder = async |name: &str| {
+        let bucket = backend.client.bucket_for_stranger(name).await.ok()??;
+        let user = bucket.access.ownership.user.as_deref();
+        Some((user.is_some(), user.unwrap_or(&bucket.owner).to_owned()))
+    };
+    let Some((is_user, name)) = holder(in_host).await else {
+        return false;
+    };
+    let is_callers = is_user == caller.user.is_some() && name == caller.user.as_deref().unwrap_or(&caller.principal);
+    let is_operators = !is_user && (name == ADMIN || root_key_id == Some(&name));
+    let is_given_to_caller = is_operators && caller.user.is_none() && is_in_scope(backend, caller, in_host);
+    (!caller.principal.is_empty() && (is_callers || is_given_to_caller))
+        || (!in_path.is_empty() && holder(in_path).await == Some((is_user, name)))
 }

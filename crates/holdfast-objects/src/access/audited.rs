@@ -6,7 +6,9 @@ use holdfast_core::types::bucket::Bucket;
 use holdfast_s3::error::S3Error;
 use holdfast_s3::model::versions::VersionName;
 
+use super::rights::unjudged_bucket;
 use super::{Caller, RequestSource};
+use crate::audit::audit_job;
 use crate::audit_record::{ADDED_MARKER, AuditRecord, DESTROYED_VERSION};
 use crate::backend::Backend;
 use crate::error::OperationError;
@@ -52,26 +54,24 @@ impl RequestSource {
     }
 }
 
-impl Backend {
-    /// Records one key of a request whose own record names only the bucket, such as a zip download.
-    pub async fn audit_key(
-        &self,
-        caller: &Caller,
-        operation: &'static str,
-        (bucket, key): (&str, &str),
-        error: Option<&OperationError>,
-    ) {
-        if caller.source.is_audited()
-            && let Ok(Some(bucket)) = self.unjudged_bucket(caller, bucket).await
-        {
-            let audited = AuditedKey {
-                operation,
-                bucket: &bucket,
-                key,
-                version: None,
-            };
-            audited.record(self, caller, error.map_or(Ok(None), Err));
-        }
+/// Records one key of a request whose own record names only the bucket, such as a zip download.
+pub async fn audit_key(
+    backend: &Backend,
+    caller: &Caller,
+    operation: &'static str,
+    (bucket, key): (&str, &str),
+    error: Option<&OperationError>,
+) {
+    if caller.source.is_audited()
+        && let Ok(Some(bucket)) = unjudged_bucket(backend, caller, bucket).await
+    {
+        let audited = AuditedKey {
+            operation,
+            bucket: &bucket,
+            key,
+            version: None,
+        };
+        audited.record(backend, caller, error.map_or(Ok(None), Err));
     }
 }
 
@@ -129,7 +129,7 @@ impl<'a> AuditedKey<'a> {
             (_, Some(_)) if self.operation == "DeleteObject" => DESTROYED_VERSION,
             _ => "",
         };
-        backend.audit_job(Some(self.bucket), logged_as, || AuditRecord {
+        audit_job(backend, Some(self.bucket), logged_as, || AuditRecord {
             key: self.key.to_owned(),
             version: self.version.map(ToString::to_string).unwrap_or_default(),
             detail: detail.to_owned(),

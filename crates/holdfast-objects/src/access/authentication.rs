@@ -211,6 +211,11 @@ impl Caller {
         self.has_policy() || self.user.is_some()
     }
 
+    /// Whether it has a stored key with all rights of a user.
+    pub const fn manages_own_keys(&self) -> bool {
+        self.user.is_some() && self.temporary.is_none() && !self.has_policy()
+    }
+
     /// Refuses a client that may not operate the cluster.
     pub fn require_operator(&self) -> RequestResult<()> {
         self.must_be_admin("only the admin token and the root key may do this")

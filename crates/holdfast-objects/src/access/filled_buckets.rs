@@ -11,6 +11,7 @@ use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::import::ImportState;
 use holdfast_s3::policy::{PolicyHolder, PolicyRequest, is_on_object};
 
+use super::rights::authorize;
 use super::{Caller, WantedAction};
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
@@ -37,33 +38,31 @@ pub(super) fn require_open(bucket: &Bucket, wanted: WantedAction<'_>) -> Backend
     }
 }
 
-impl Backend {
-    /// Refuses a client that may not replicate. The wanted action is `ReplicateObject` or `ReplicateDelete`.
-    pub(crate) fn require_replicator(
-        &self,
-        caller: &Caller,
-        name: &str,
-        bucket: Option<&Bucket>,
-        wanted: WantedAction<'_>,
-    ) -> BackendResult<()> {
-        self.authorize(caller, name, bucket, wanted)?;
-        let resource = wanted.resource(name);
-        let request = PolicyRequest {
-            cluster_id: self.cluster_id(),
-            region: &self.region,
-            ..caller.request(wanted, &resource)
-        };
-        let names_it = |text: &Arc<str>| {
-            let policy = self.policies.get(text, PolicyHolder::AccessKey);
-            policy.is_ok_and(|policy| policy.allows_replication(&request))
-        };
-        if caller.manages_keys || caller.policies.iter().flatten().any(names_it) {
-            return Ok(());
-        }
-        Err(OperationError::Denied(format!(
-            "{}, because its own policy does not name that action; an operator makes a key with `holdfast key create NAME --rights \
-             replicate --bucket {name}`",
-            caller.denied(name, wanted)
-        )))
+/// Refuses a client that may not replicate. The wanted action is `ReplicateObject` or `ReplicateDelete`.
+pub(crate) fn require_replicator(
+    backend: &Backend,
+    caller: &Caller,
+    name: &str,
+    bucket: Option<&Bucket>,
+    wanted: WantedAction<'_>,
+) -> BackendResult<()> {
+    authorize(backend, caller, name, bucket, wanted)?;
+    let resource = wanted.resource(name);
+    let request = PolicyRequest {
+        cluster_id: backend.cluster_id(),
+        region: &backend.region,
+        ..caller.request(wanted, &resource)
+    };
+    let names_it = |text: &Arc<str>| {
+        let policy = backend.policies.get(text, PolicyHolder::AccessKey);
+        policy.is_ok_and(|policy| policy.allows_replication(&request))
+    };
+    if caller.manages_keys || caller.policies.iter().flatten().any(names_it) {
+        return Ok(());
     }
+    Err(OperationError::Denied(format!(
+        "{}, because its own policy does not name that action; an operator makes a key with `holdfast key create NAME --rights \
+         replicate --bucket {name}`",
+        caller.denied(name, wanted)
+    )))
 }

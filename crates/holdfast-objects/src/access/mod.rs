@@ -24,9 +24,16 @@ mod write_facts;
 mod write_grants;
 
 pub use admin_token::admin_key_id;
-pub use admission::RightsDependOn;
+pub use admission::{RightsDependOn, admit, could_mean};
+pub use audited::audit_key;
 pub use authentication::Authenticator;
 pub use caller::{Caller, RequestSource, WantedAction};
-pub use open_object::OpenObject;
-pub use rights::{acl_of, block_of, ownership_of};
-pub use strangers::{takes_unsigned_writes, unsigned_writes_warning};
+pub(crate) use filled_buckets::require_replicator;
+pub use open_object::{OpenObject, open_object};
+pub use rights::{
+    acl_of, block_of, has_public_policy, is_public, open_bucket, open_bucket_for_deletions, open_bucket_for_operator,
+    ownership_of, visible_buckets,
+};
+pub(crate) use rights::{authorize, is_in_scope, rule, unjudged_bucket};
+pub use strangers::{set_unsigned_writes, takes_unsigned_writes, unsigned_writes_warning};
+pub(crate) use write_facts::write_facts;

@@ -15,7 +15,8 @@ use holdfast_s3::model::tags::Tags;
 use holdfast_s3::model::versions::VersionName;
 use holdfast_s3::policy::ObjectTags;
 
-use super::rights::{Ruling, ownership_of};
+use super::rights::{self, Ruling, confine, ownership_of, unjudged_bucket};
+use super::write_facts::write_facts;
 use super::{Caller, WantedAction};
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
@@ -69,61 +70,59 @@ impl OpenObject<'_> {
     }
 }
 
-impl Backend {
-    /// Like [`Self::bucket`], but the ACL and the tags of the object count, too.
-    pub async fn open_object<'a>(
-        &'a self,
-        caller: &'a Caller,
-        name: &str,
-        wanted: WantedAction<'a>,
-    ) -> BackendResult<OpenObject<'a>> {
-        let bucket = self.unjudged_bucket(caller, name).await?;
-        wanted.check_version(bucket.as_deref())?;
-        caller.source.audit_version(name, wanted.key, wanted.version);
-        let (version, wanted) = (wanted.version, wanted.in_bucket(bucket.as_deref()));
-        let has_acls = bucket
-            .as_ref()
-            .is_some_and(|bucket| ownership_of(&bucket.access).has_acls());
-        let (unread, permission) = (ObjectTags::default(), AclPermission::on_object(wanted.action));
-        let facts = self.write_facts(caller, bucket.as_deref(), wanted).await?;
-        let first = WantedAction {
-            object_tags: (bucket.is_some() && READING_ACTIONS.contains(&wanted.action)).then_some(&unread),
-            ..wanted.knowing(facts.as_deref())
-        };
-        let rule = |wanted| self.rule(caller, name, bucket.as_deref(), wanted);
-        let ruling = rule(first)?;
-        let is_pending = match (ruling, permission) {
-            _ if unread.was_asked() => true,
-            (Ruling::LeftToAcl, Some(_)) if has_acls => true,
-            // s3cmd sets the ACL of each copy. That changes nothing while ACLs are off.
-            (Ruling::LeftToAcl | Ruling::OutOfScope, Some(AclPermission::WriteAcp))
-                if !has_acls && !caller.principal.is_empty() && rule(wanted.also("PutObject"))? == Ruling::Allowed =>
-            {
-                false
-            }
-            _ => {
-                ruling.or_refusal(caller, name, bucket.as_deref(), wanted)?;
-                false
-            }
-        };
-        let pending = is_pending.then(|| {
-            Box::new(PendingRuling {
-                caller,
-                wanted,
-                needs_tags: unread.was_asked(),
-                permission: permission.filter(|_| has_acls),
-            })
-        });
-        let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
-        self.confine(ruling, caller, &bucket, wanted).await?;
-        Ok(OpenObject {
-            version: checked_version(&bucket, version)?,
-            bucket,
-            backend: self,
-            key: wanted.key,
-            pending,
+/// Like [`open_bucket`](super::open_bucket), but the ACL and the tags of the object count, too.
+pub async fn open_object<'a>(
+    backend: &'a Backend,
+    caller: &'a Caller,
+    name: &str,
+    wanted: WantedAction<'a>,
+) -> BackendResult<OpenObject<'a>> {
+    let bucket = unjudged_bucket(backend, caller, name).await?;
+    wanted.check_version(bucket.as_deref())?;
+    caller.source.audit_version(name, wanted.key, wanted.version);
+    let (version, wanted) = (wanted.version, wanted.in_bucket(bucket.as_deref()));
+    let has_acls = bucket
+        .as_ref()
+        .is_some_and(|bucket| ownership_of(&bucket.access).has_acls());
+    let (unread, permission) = (ObjectTags::default(), AclPermission::on_object(wanted.action));
+    let facts = write_facts(backend, caller, bucket.as_deref(), wanted).await?;
+    let first = WantedAction {
+        object_tags: (bucket.is_some() && READING_ACTIONS.contains(&wanted.action)).then_some(&unread),
+        ..wanted.knowing(facts.as_deref())
+    };
+    let rule = |wanted| rights::rule(backend, caller, name, bucket.as_deref(), wanted);
+    let ruling = rule(first)?;
+    let is_pending = match (ruling, permission) {
+        _ if unread.was_asked() => true,
+        (Ruling::LeftToAcl, Some(_)) if has_acls => true,
+        // s3cmd sets the ACL of each copy. That changes nothing while ACLs are off.
+        (Ruling::LeftToAcl | Ruling::OutOfScope, Some(AclPermission::WriteAcp))
+            if !has_acls && !caller.principal.is_empty() && rule(wanted.also("PutObject"))? == Ruling::Allowed =>
+        {
+            false
+        }
+        _ => {
+            ruling.or_refusal(caller, name, bucket.as_deref(), wanted)?;
+            false
+        }
+    };
+    let pending = is_pending.then(|| {
+        Box::new(PendingRuling {
+            caller,
+            wanted,
+            needs_tags: unread.was_asked(),
+            permission: permission.filter(|_| has_acls),
         })
-    }
+    });
+    let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
+    confine(backend, ruling, caller, &bucket, wanted).await?;
+    Ok(OpenObject {
+        version: checked_version(&bucket, version)?,
+        bucket,
+        backend,
+        key: wanted.key,
+        pending,
+    })
 }
 
 /// Refuses an id in a bucket that never had versioning, as AWS does.
@@ -177,7 +176,7 @@ impl PendingRuling<'_> {
                 object_tags: Some(&ObjectTags::new(tags)),
                 ..wanted
             };
-            backend.rule(caller, &bucket.name, Some(bucket), wanted)
+            rights::rule(backend, caller, &bucket.name, Some(bucket), wanted)
         };
         for sibling in &siblings {
             let is_granted = acls

@@ -24,6 +24,8 @@ use holdfast_s3::policy::{AccessPolicy, Permission, PolicyHolder, PolicyRequest}
 use super::audited::AuditedKey;
 use super::filled_buckets::require_open;
 use super::strangers::is_for_strangers;
+use super::write_facts::write_facts;
+use super::write_grants::require_own_siblings;
 use super::{Caller, WantedAction};
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
@@ -115,297 +117,312 @@ impl Caller {
     }
 }
 
-impl Backend {
-    /// The bucket of this name, if the client may do this in it. No ACL of an object counts here:
-    /// [`Self::open_object`] is for that.
-    pub async fn bucket(&self, caller: &Caller, name: &str, wanted: WantedAction<'_>) -> BackendResult<Arc<Bucket>> {
-        let bucket = self.unjudged_bucket(caller, name).await?;
-        wanted.check_version(bucket.as_deref())?;
-        caller.source.audit_version(name, wanted.key, wanted.version);
-        let facts = self.write_facts(caller, bucket.as_deref(), wanted).await?;
-        let ruling = self.authorize(caller, name, bucket.as_deref(), wanted.knowing(facts.as_deref()))?;
-        let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
-        self.confine(ruling, caller, &bucket, wanted).await?;
-        Ok(bucket)
+/// The bucket of this name, if the client may do this in it. No ACL of an object counts here:
+/// [`open_object`](super::open_object()) is for that.
+pub async fn open_bucket(
+    backend: &Backend,
+    caller: &Caller,
+    name: &str,
+    wanted: WantedAction<'_>,
+) -> BackendResult<Arc<Bucket>> {
+    let bucket = unjudged_bucket(backend, caller, name).await?;
+    wanted.check_version(bucket.as_deref())?;
+    caller.source.audit_version(name, wanted.key, wanted.version);
+    let facts = write_facts(backend, caller, bucket.as_deref(), wanted).await?;
+    let ruling = authorize(
+        backend,
+        caller,
+        name,
+        bucket.as_deref(),
+        wanted.knowing(facts.as_deref()),
+    )?;
+    let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
+    confine(backend, ruling, caller, &bucket, wanted).await?;
+    Ok(bucket)
+}
+
+/// Like [`open_bucket`], for facts that an operator needs to run the cluster, such as a bucket's size. No
+/// policy hides those from an operator.
+pub async fn open_bucket_for_operator(
+    backend: &Backend,
+    caller: &Caller,
+    name: &str,
+    wanted: WantedAction<'_>,
+) -> BackendResult<Arc<Bucket>> {
+    if !caller.manages_keys {
+        return open_bucket(backend, caller, name, wanted).await;
     }
+    let bucket = unjudged_bucket(backend, caller, name).await?;
+    bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))
+}
 
-    /// Like [`Self::bucket`], for facts that an operator needs to run the cluster, such as a bucket's size. No
-    /// policy hides those from an operator.
-    pub async fn bucket_for_operator(
-        &self,
-        caller: &Caller,
-        name: &str,
-        wanted: WantedAction<'_>,
-    ) -> BackendResult<Arc<Bucket>> {
-        if !caller.manages_keys {
-            return self.bucket(caller, name, wanted).await;
-        }
-        let bucket = self.unjudged_bucket(caller, name).await?;
-        bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))
-    }
-
-    /// Completes the judgement of a request that [`Self::authorize`] has passed.
-    pub(crate) async fn confine(
-        &self,
-        ruling: Ruling,
-        caller: &Caller,
-        bucket: &Bucket,
-        wanted: WantedAction<'_>,
-    ) -> BackendResult<()> {
-        require_open(bucket, wanted)?;
-        if ruling == Ruling::OwnObjectsOnly {
-            // The box keeps this rarely needed read from enlarging the future of every request.
-            Box::pin(RecordRef::new(self, bucket, wanted.key).require_own_siblings(caller, wanted)).await?;
-        }
-        Ok(())
-    }
-
-    pub(crate) async fn unjudged_bucket(&self, caller: &Caller, name: &str) -> BackendResult<Option<Arc<Bucket>>> {
-        Ok(match name {
-            _ if is_hidden(name) => None,
-            _ if caller.principal.is_empty() => self.client.bucket_for_stranger(name).await?,
-            _ => self.client.bucket(name).await?,
-        })
-    }
-
-    /// The bucket for a request that deletes several keys, with the judgement on each. If the client may
-    /// delete none, the whole request is refused.
-    pub async fn bucket_for_deletions(
-        &self,
-        caller: &Caller,
-        name: &str,
-        wanted: WantedAction<'_>,
-        keys: &[(&str, Option<&VersionName>, &WriteConditions)],
-    ) -> BackendResult<(Arc<Bucket>, Vec<BackendResult<()>>)> {
-        let bucket = self.unjudged_bucket(caller, name).await?;
-        let audit_refusal = |bucket: Option<&Bucket>, (key, version): (&str, Option<&VersionName>), error: &_| {
-            if let Some(bucket) = bucket {
-                AuditedKey::deletion(bucket, key, version).record(self, caller, Err(error));
-            }
-        };
-        let (mut judged, mut resumed) = (Vec::with_capacity(keys.len()), Instant::now());
-        for &(key, version, conditions) in keys {
-            let version = version.filter(|name| is_possible(name, bucket.as_deref()));
-            let wanted = WantedAction { key, ..wanted }.at(version).with_conditions(conditions);
-            let ruling = self.authorize(caller, name, bucket.as_deref(), wanted);
-            if let Err(refusal) = &ruling {
-                audit_refusal(bucket.as_deref(), (key, version), refusal);
-                // Refusals cost about as much as deletions, because the answer explains each.
-                self.fairness.costly.charge_writes(caller.tenant(), 1);
-            }
-            judged.push(ruling);
-            if resumed.elapsed() > JUDGING_SLICE {
-                tokio::task::yield_now().await;
-                resumed = Instant::now();
-            }
-        }
-        if !judged.iter().any(Result::is_ok) {
-            let (key, version) = keys.first().map_or(("", None), |&(key, version, _)| (key, version));
-            let first = WantedAction::delete(key).at(version);
-            return Err(caller.refusal(name, bucket.as_deref(), first));
-        }
-        let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
-        require_open(&bucket, wanted)?;
-        let mut confined = Vec::with_capacity(keys.len());
-        for (ruling, &(key, version, _)) in judged.into_iter().zip(keys) {
-            let bucket = &bucket;
-            confined.push(async move {
-                let wanted = WantedAction { key, ..wanted };
-                let confined = self.confine(ruling?, caller, bucket, wanted).await;
-                confined.inspect_err(|refusal| audit_refusal(Some(bucket), (key, version), refusal))
-            });
-        }
-        let judged = stream::iter(confined).buffered(OWNER_READS_MAX).collect().await;
-        Ok((bucket, judged))
-    }
-
-    /// Refuses what is not allowed. Before a put or a deletion, the ruling must pass [`Self::confine`].
-    pub(crate) fn authorize(
-        &self,
-        caller: &Caller,
-        name: &str,
-        bucket: Option<&Bucket>,
-        wanted: WantedAction<'_>,
-    ) -> BackendResult<Ruling> {
-        self.rule(caller, name, bucket, wanted)?
-            .or_refusal(caller, name, bucket, wanted)
-    }
-
-    /// Whether the value of `x-amz-expected-bucket-owner` names the owner. STS tells every client the same
-    /// account number, so that number does not fit the bucket of another user than the client's.
-    fn is_owner(&self, id: &str, caller: &Caller, bucket: &Bucket) -> bool {
-        let ownership = &bucket.access.ownership;
-        id == self.owner_id(ownership) || (id == ACCOUNT && (ownership.user.is_none() || !caller.is_guest_in(bucket)))
-    }
-
-    pub(crate) fn rule(
-        &self,
-        caller: &Caller,
-        name: &str,
-        bucket: Option<&Bucket>,
-        wanted: WantedAction<'_>,
-    ) -> BackendResult<Ruling> {
-        let wanted = wanted.in_bucket(bucket);
-        let is_unexpected = |(id, bucket): (&str, &Bucket)| !self.is_owner(id, caller, bucket);
-        if wanted.expected_owner.zip(bucket).is_some_and(is_unexpected)
-            || (caller.principal.is_empty() && !is_for_strangers(bucket, wanted))
-        {
-            return Ok(Ruling::Denied);
-        }
-        // A bucket policy must not be able to keep the operator from changing that policy, or a setting that nobody else
-        // may change.
-        let is_about = |setting| wanted.action.ends_with(setting);
-        if caller.manages_keys && (is_about("BucketPolicy") || is_about("ReplicationConfiguration")) {
-            return Ok(Ruling::Allowed);
-        }
-        let ruling = self.rule_by_policies(caller, name, bucket, wanted)?;
-        if ruling != Ruling::LeftToAcl {
-            return Ok(ruling);
-        }
-        let is_allowed = match bucket {
-            Some(bucket) => return Ok(rule_by_acl(caller, bucket, wanted)),
-            // Tools ask whether a bucket exists before they create it.
-            None => {
-                caller.user.is_some()
-                    && (name.is_empty()
-                        || self.rule_by_policies(
-                            caller,
-                            name,
-                            None,
-                            WantedAction {
-                                key: "",
-                                ..wanted.also("CreateBucket")
-                            },
-                        )? == Ruling::LeftToAcl)
-            }
-        };
-        Ok(if is_allowed { Ruling::Allowed } else { ruling })
-    }
-
-    fn rule_by_policies(
-        &self,
-        caller: &Caller,
-        name: &str,
-        bucket: Option<&Bucket>,
-        wanted: WantedAction<'_>,
-    ) -> BackendResult<Ruling> {
-        let of_bucket = bucket.map_or(Ok(None), |bucket| self.policy_of(bucket))?;
-        let is_unlimited = !caller.principal.is_empty() && caller.policies.is_none();
-        let mut by_caller = if is_unlimited {
-            Permission::Allowed
-        } else {
-            Permission::Unstated
-        };
-        let (mut by_bucket, mut by_limits) = (Permission::Unstated, Permission::Allowed);
-        if of_bucket.is_some() || caller.has_policy() {
-            let resource = wanted.resource(name);
-            let request = PolicyRequest {
-                cluster_id: self.cluster_id(),
-                region: &self.region,
-                ..caller.request(wanted, &resource)
-            };
-            let ask = |text| {
-                self.policies
-                    .get(text, PolicyHolder::AccessKey)
-                    .map(|policy| policy.permission(&request))
-            };
-            for text in caller.policies.iter().flatten() {
-                by_caller = by_caller.max(ask(text)?);
-            }
-            for text in caller.limiting_policies() {
-                let permission = ask(text)?;
-                if permission != Permission::Allowed && by_limits != Permission::Denied {
-                    by_limits = permission;
-                }
-            }
-
-            if let Some((policy, bucket)) = of_bucket.zip(bucket) {
-                let makers = caller.makers.as_deref().unwrap_or_default();
-                let request = PolicyRequest { makers, ..request };
-                let as_role = |role: &Arc<str>| {
-                    policy.permission(&PolicyRequest {
-                        role: Some(role),
-                        ..request
-                    })
-                };
-                let by_roles = caller.roles.iter().map(as_role).max();
-                by_bucket = match by_roles.unwrap_or_else(|| policy.permission(&request)) {
-                    Permission::Allowed
-                        if block_of(&bucket.access).restricts_public_buckets() && policy.is_public() =>
-                    {
-                        Permission::Unstated
-                    }
-                    permission => permission,
-                };
-            }
-        }
-        let is_guest = bucket.map_or(caller.user.is_some(), |bucket| caller.is_guest_in(bucket));
-        // A key without a user is a guest of a user, too, unless its own policies allow the request.
-        let is_of_other_owner = is_guest
-            || (by_caller == Permission::Unstated
-                && bucket.is_some_and(|bucket| bucket.access.ownership.user.is_some()));
-        Ok(match (by_caller, by_limits, by_bucket) {
-            (Permission::Denied, ..) | (_, Permission::Denied, _) | (.., Permission::Denied) => Ruling::Denied,
-            (_, Permission::Unstated, _) => Ruling::OutOfScope,
-            (Permission::Unstated, ..) if caller.user.is_some() => Ruling::OutOfScope,
-            (.., Permission::Allowed) if is_of_other_owner && wanted.action.ends_with("BucketPolicy") => {
-                Ruling::OwnerOnly
-            }
-            (.., Permission::Allowed) => Ruling::Allowed,
-            (Permission::Allowed, ..) if !is_guest => Ruling::Allowed,
-            _ => Ruling::LeftToAcl,
-        })
-    }
-
-    /// Whether the client's own policies may allow something in the bucket.
-    pub(crate) fn is_in_scope(&self, caller: &Caller, name: &str) -> bool {
-        let request = caller.request(WantedAction::on_bucket("ListBucket"), name);
-        let opens = |text| {
-            self.policies
-                .get(text, PolicyHolder::AccessKey)
-                .is_ok_and(|policy| policy.opens_bucket(&request))
-        };
-        caller.policies.as_ref().is_none_or(|texts| texts.iter().any(opens)) && caller.limiting_policies().all(opens)
-    }
-
-    /// All buckets, or those of the client's user. Without `ListAllMyBuckets`, only those of them that
-    /// its policies name or that it may list.
-    pub async fn visible_buckets(&self, caller: &Caller) -> BackendResult<Vec<Arc<Bucket>>> {
-        let wanted = WantedAction::on_bucket("ListAllMyBuckets");
-        let ruling = self.rule(caller, "", None, wanted)?;
-        if ruling == Ruling::Denied {
-            return Err(caller.denied("*", wanted));
-        }
-        let mut buckets = self.client.buckets().await?;
-        buckets.retain(|bucket| !is_hidden(&bucket.name) && !caller.is_guest_in(bucket));
-        buckets.retain(|bucket| {
-            ruling == Ruling::Allowed || self.is_in_scope(caller, &bucket.name) || self.may_list(caller, bucket)
-        });
-        Ok(buckets)
-    }
-
-    fn may_list(&self, caller: &Caller, bucket: &Bucket) -> bool {
-        self.rule(
+/// Completes the judgement of a request that [`authorize`] has passed.
+pub(crate) async fn confine(
+    backend: &Backend,
+    ruling: Ruling,
+    caller: &Caller,
+    bucket: &Bucket,
+    wanted: WantedAction<'_>,
+) -> BackendResult<()> {
+    require_open(bucket, wanted)?;
+    if ruling == Ruling::OwnObjectsOnly {
+        // The box keeps this rarely needed read from enlarging the future of every request.
+        Box::pin(require_own_siblings(
+            RecordRef::new(backend, bucket, wanted.key),
             caller,
-            &bucket.name,
-            Some(bucket),
-            WantedAction::on_bucket("ListBucket"),
-        ) == Ok(Ruling::Allowed)
+            wanted,
+        ))
+        .await?;
     }
+    Ok(())
+}
 
-    fn policy_of(&self, bucket: &Bucket) -> BackendResult<Option<Arc<AccessPolicy>>> {
-        let parse = |text| self.policies.get(text, PolicyHolder::Bucket(&bucket.name));
-        bucket.access.policy.as_ref().map(parse).transpose()
-    }
+pub(crate) async fn unjudged_bucket(
+    backend: &Backend,
+    caller: &Caller,
+    name: &str,
+) -> BackendResult<Option<Arc<Bucket>>> {
+    Ok(match name {
+        _ if is_hidden(name) => None,
+        _ if caller.principal.is_empty() => backend.client.bucket_for_stranger(name).await?,
+        _ => backend.client.bucket(name).await?,
+    })
+}
 
-    /// Whether the bucket's policy allows something to strangers.
-    pub fn has_public_policy(&self, bucket: &Bucket) -> bool {
-        self.policy_of(bucket)
-            .is_ok_and(|policy| policy.is_some_and(|policy| policy.is_public()))
+/// The bucket for a request that deletes several keys, with the judgement on each. If the client may
+/// delete none, the whole request is refused.
+pub async fn open_bucket_for_deletions(
+    backend: &Backend,
+    caller: &Caller,
+    name: &str,
+    wanted: WantedAction<'_>,
+    keys: &[(&str, Option<&VersionName>, &WriteConditions)],
+) -> BackendResult<(Arc<Bucket>, Vec<BackendResult<()>>)> {
+    let bucket = unjudged_bucket(backend, caller, name).await?;
+    let audit_refusal = |bucket: Option<&Bucket>, (key, version): (&str, Option<&VersionName>), error: &_| {
+        if let Some(bucket) = bucket {
+            AuditedKey::deletion(bucket, key, version).record(backend, caller, Err(error));
+        }
+    };
+    let (mut judged, mut resumed) = (Vec::with_capacity(keys.len()), Instant::now());
+    for &(key, version, conditions) in keys {
+        let version = version.filter(|name| is_possible(name, bucket.as_deref()));
+        let wanted = WantedAction { key, ..wanted }.at(version).with_conditions(conditions);
+        let ruling = authorize(backend, caller, name, bucket.as_deref(), wanted);
+        if let Err(refusal) = &ruling {
+            audit_refusal(bucket.as_deref(), (key, version), refusal);
+            // Refusals cost about as much as deletions, because the answer explains each.
+            backend.fairness.costly.charge_writes(caller.tenant(), 1);
+        }
+        judged.push(ruling);
+        if resumed.elapsed() > JUDGING_SLICE {
+            tokio::task::yield_now().await;
+            resumed = Instant::now();
+        }
     }
+    if !judged.iter().any(Result::is_ok) {
+        let (key, version) = keys.first().map_or(("", None), |&(key, version, _)| (key, version));
+        let first = WantedAction::delete(key).at(version);
+        return Err(caller.refusal(name, bucket.as_deref(), first));
+    }
+    let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
+    require_open(&bucket, wanted)?;
+    let mut confined = Vec::with_capacity(keys.len());
+    for (ruling, &(key, version, _)) in judged.into_iter().zip(keys) {
+        let bucket = &bucket;
+        confined.push(async move {
+            let wanted = WantedAction { key, ..wanted };
+            let confined = confine(backend, ruling?, caller, bucket, wanted).await;
+            confined.inspect_err(|refusal| audit_refusal(Some(bucket), (key, version), refusal))
+        });
+    }
+    let judged = stream::iter(confined).buffered(OWNER_READS_MAX).collect().await;
+    Ok((bucket, judged))
+}
 
-    /// Whether the bucket's policy or ACL allows something to strangers. The ACLs of its objects are not checked.
-    pub fn is_public(&self, bucket: &Bucket) -> bool {
-        self.has_public_policy(bucket) || acl_of(&bucket.access).is_public()
+/// Refuses what is not allowed. Before a put or a deletion, the ruling must pass [`confine`].
+pub(crate) fn authorize(
+    backend: &Backend,
+    caller: &Caller,
+    name: &str,
+    bucket: Option<&Bucket>,
+    wanted: WantedAction<'_>,
+) -> BackendResult<Ruling> {
+    rule(backend, caller, name, bucket, wanted)?.or_refusal(caller, name, bucket, wanted)
+}
+
+/// Whether the value of `x-amz-expected-bucket-owner` names the owner. STS tells every client the same
+/// account number, so that number does not fit the bucket of another user than the client's.
+fn is_owner(backend: &Backend, id: &str, caller: &Caller, bucket: &Bucket) -> bool {
+    let ownership = &bucket.access.ownership;
+    id == backend.owner_id(ownership) || (id == ACCOUNT && (ownership.user.is_none() || !caller.is_guest_in(bucket)))
+}
+
+pub(crate) fn rule(
+    backend: &Backend,
+    caller: &Caller,
+    name: &str,
+    bucket: Option<&Bucket>,
+    wanted: WantedAction<'_>,
+) -> BackendResult<Ruling> {
+    let wanted = wanted.in_bucket(bucket);
+    let is_unexpected = |(id, bucket): (&str, &Bucket)| !is_owner(backend, id, caller, bucket);
+    if wanted.expected_owner.zip(bucket).is_some_and(is_unexpected)
+        || (caller.principal.is_empty() && !is_for_strangers(bucket, wanted))
+    {
+        return Ok(Ruling::Denied);
     }
+    // A bucket policy must not be able to keep the operator from changing that policy, or a setting that nobody else
+    // may change.
+    let is_about = |setting| wanted.action.ends_with(setting);
+    if caller.manages_keys && (is_about("BucketPolicy") || is_about("ReplicationConfiguration")) {
+        return Ok(Ruling::Allowed);
+    }
+    let ruling = rule_by_policies(backend, caller, name, bucket, wanted)?;
+    if ruling != Ruling::LeftToAcl {
+        return Ok(ruling);
+    }
+    let is_allowed = match bucket {
+        Some(bucket) => return Ok(rule_by_acl(caller, bucket, wanted)),
+        // Tools ask whether a bucket exists before they create it.
+        None => {
+            caller.user.is_some()
+                && (name.is_empty()
+                    || rule_by_policies(
+                        backend,
+                        caller,
+                        name,
+                        None,
+                        WantedAction {
+                            key: "",
+                            ..wanted.also("CreateBucket")
+                        },
+                    )? == Ruling::LeftToAcl)
+        }
+    };
+    Ok(if is_allowed { Ruling::Allowed } else { ruling })
+}
+
+fn rule_by_policies(
+    backend: &Backend,
+    caller: &Caller,
+    name: &str,
+    bucket: Option<&Bucket>,
+    wanted: WantedAction<'_>,
+) -> BackendResult<Ruling> {
+    let of_bucket = bucket.map_or(Ok(None), |bucket| policy_of(backend, bucket))?;
+    let is_unlimited = !caller.principal.is_empty() && caller.policies.is_none();
+    let mut by_caller = if is_unlimited {
+        Permission::Allowed
+    } else {
+        Permission::Unstated
+    };
+    let (mut by_bucket, mut by_limits) = (Permission::Unstated, Permission::Allowed);
+    if of_bucket.is_some() || caller.has_policy() {
+        let resource = wanted.resource(name);
+        let request = PolicyRequest {
+            cluster_id: backend.cluster_id(),
+            region: &backend.region,
+            ..caller.request(wanted, &resource)
+        };
+        let ask = |text| {
+            backend
+                .policies
+                .get(text, PolicyHolder::AccessKey)
+                .map(|policy| policy.permission(&request))
+        };
+        for text in caller.policies.iter().flatten() {
+            by_caller = by_caller.max(ask(text)?);
+        }
+        for text in caller.limiting_policies() {
+            let permission = ask(text)?;
+            if permission != Permission::Allowed && by_limits != Permission::Denied {
+                by_limits = permission;
+            }
+        }
+
+        if let Some((policy, bucket)) = of_bucket.zip(bucket) {
+            let makers = caller.makers.as_deref().unwrap_or_default();
+            let request = PolicyRequest { makers, ..request };
+            let as_role = |role: &Arc<str>| {
+                policy.permission(&PolicyRequest {
+                    role: Some(role),
+                    ..request
+                })
+            };
+            let by_roles = caller.roles.iter().map(as_role).max();
+            by_bucket = match by_roles.unwrap_or_else(|| policy.permission(&request)) {
+                Permission::Allowed if block_of(&bucket.access).restricts_public_buckets() && policy.is_public() => {
+                    Permission::Unstated
+                }
+                permission => permission,
+            };
+        }
+    }
+    let is_guest = bucket.map_or(caller.user.is_some(), |bucket| caller.is_guest_in(bucket));
+    // A key without a user is a guest of a user, too, unless its own policies allow the request.
+    let is_of_other_owner = is_guest
+        || (by_caller == Permission::Unstated && bucket.is_some_and(|bucket| bucket.access.ownership.user.is_some()));
+    Ok(match (by_caller, by_limits, by_bucket) {
+        (Permission::Denied, ..) | (_, Permission::Denied, _) | (.., Permission::Denied) => Ruling::Denied,
+        (_, Permission::Unstated, _) => Ruling::OutOfScope,
+        (Permission::Unstated, ..) if caller.user.is_some() => Ruling::OutOfScope,
+        (.., Permission::Allowed) if is_of_other_owner && wanted.action.ends_with("BucketPolicy") => Ruling::OwnerOnly,
+        (.., Permission::Allowed) => Ruling::Allowed,
+        (Permission::Allowed, ..) if !is_guest => Ruling::Allowed,
+        _ => Ruling::LeftToAcl,
+    })
+}
+
+/// Whether the client's own policies may allow something in the bucket.
+pub(crate) fn is_in_scope(backend: &Backend, caller: &Caller, name: &str) -> bool {
+    let request = caller.request(WantedAction::on_bucket("ListBucket"), name);
+    let opens = |text| {
+        backend
+            .policies
+            .get(text, PolicyHolder::AccessKey)
+            .is_ok_and(|policy| policy.opens_bucket(&request))
+    };
+    caller.policies.as_ref().is_none_or(|texts| texts.iter().any(opens)) && caller.limiting_policies().all(opens)
+}
+
+/// All buckets, or those of the client's user. Without `ListAllMyBuckets`, only those of them that
+/// its policies name or that it may list.
+pub async fn visible_buckets(backend: &Backend, caller: &Caller) -> BackendResult<Vec<Arc<Bucket>>> {
+    let wanted = WantedAction::on_bucket("ListAllMyBuckets");
+    let ruling = rule(backend, caller, "", None, wanted)?;
+    if ruling == Ruling::Denied {
+        return Err(caller.denied("*", wanted));
+    }
+    let mut buckets = backend.client.buckets().await?;
+    buckets.retain(|bucket| !is_hidden(&bucket.name) && !caller.is_guest_in(bucket));
+    buckets.retain(|bucket| {
+        ruling == Ruling::Allowed || is_in_scope(backend, caller, &bucket.name) || may_list(backend, caller, bucket)
+    });
+    Ok(buckets)
+}
+
+fn may_list(backend: &Backend, caller: &Caller, bucket: &Bucket) -> bool {
+    rule(
+        backend,
+        caller,
+        &bucket.name,
+        Some(bucket),
+        WantedAction::on_bucket("ListBucket"),
+    ) == Ok(Ruling::Allowed)
+}
+
+fn policy_of(backend: &Backend, bucket: &Bucket) -> BackendResult<Option<Arc<AccessPolicy>>> {
+    let parse = |text| backend.policies.get(text, PolicyHolder::Bucket(&bucket.name));
+    bucket.access.policy.as_ref().map(parse).transpose()
+}
+
+/// Whether the bucket's policy allows something to strangers.
+pub fn has_public_policy(backend: &Backend, bucket: &Bucket) -> bool {
+    policy_of(backend, bucket).is_ok_and(|policy| policy.is_some_and(|policy| policy.is_public()))
+}
+
+/// Whether the bucket's policy or ACL allows something to strangers. The ACLs of its objects are not checked.
+pub fn is_public(backend: &Backend, bucket: &Bucket) -> bool {
+    has_public_policy(backend, bucket) || acl_of(&bucket.access).is_public()
 }

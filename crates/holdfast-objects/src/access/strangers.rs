@@ -98,27 +98,25 @@ impl Caller {
     }
 }
 
-impl Backend {
-    /// Turns unsigned writes on or off. The caller must have checked that the client is an operator.
-    pub async fn set_unsigned_writes(&self, bucket: &Bucket, is_on: bool) -> BackendResult<BucketAccess> {
-        if is_on {
-            self.require_sharing_level()?;
-        }
-        let bit = BucketFeature::UnsignedWrites as u8;
-        let change = |access: &mut BucketAccess| {
-            access.features = if is_on {
-                access.features | bit
-            } else {
-                access.features & !bit
-            };
-        };
-        let access = self.client.change_bucket_access(bucket, change).await?;
-        if is_on {
-            warn!(
-                bucket = bucket.name,
-                "this bucket takes unsigned writes now; give it a quota, or turn them off if that is not meant"
-            );
-        }
-        Ok(access)
+/// Turns unsigned writes on or off. The caller must have checked that the client is an operator.
+pub async fn set_unsigned_writes(backend: &Backend, bucket: &Bucket, is_on: bool) -> BackendResult<BucketAccess> {
+    if is_on {
+        backend.require_sharing_level()?;
     }
+    let bit = BucketFeature::UnsignedWrites as u8;
+    let change = |access: &mut BucketAccess| {
+        access.features = if is_on {
+            access.features | bit
+        } else {
+            access.features & !bit
+        };
+    };
+    let access = backend.client.change_bucket_access(bucket, change).await?;
+    if is_on {
+        warn!(
+            bucket = bucket.name,
+            "this bucket takes unsigned writes now; give it a quota, or turn them off if that is not meant"
+        );
+    }
+    Ok(access)
 }

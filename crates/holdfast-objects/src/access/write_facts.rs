@@ -11,6 +11,7 @@ use holdfast_s3::configuration::encryption::BucketEncryption;
 use holdfast_s3::model::encryption::Encryption;
 use holdfast_s3::policy::PolicyHolder;
 
+use super::rights::authorize;
 use super::{Caller, WantedAction};
 use crate::backend::Backend;
 use crate::configurations::BucketFeature;
@@ -41,53 +42,51 @@ impl<'a> WantedAction<'a> {
     }
 }
 
-impl Backend {
-    /// Looks up what policy conditions test of a write beyond its request, such as the bucket's default
-    /// encryption. Returns `None` if no policy depends on that.
-    pub(crate) async fn write_facts(
-        &self,
-        caller: &Caller,
-        bucket: Option<&Bucket>,
-        wanted: WantedAction<'_>,
-    ) -> BackendResult<Option<Box<WriteFacts>>> {
-        let has_facts = |bucket: &&Bucket| wanted.upload.is_some() || BucketFeature::Encryption.is_in(bucket);
-        match bucket.filter(has_facts) {
-            Some(bucket) if wanted.action == "PutObject" && self.judges_new_objects(caller, bucket) => {
-                // The box keeps this rarely used future from enlarging the future of every request.
-                let facts = Box::pin(self.read_write_facts(caller, bucket, wanted)).await?;
-                Ok(Some(Box::new(facts)))
-            }
-            _ => Ok(None),
+/// Looks up what policy conditions test of a write beyond its request, such as the bucket's default
+/// encryption. Returns `None` if no policy depends on that.
+pub(crate) async fn write_facts(
+    backend: &Backend,
+    caller: &Caller,
+    bucket: Option<&Bucket>,
+    wanted: WantedAction<'_>,
+) -> BackendResult<Option<Box<WriteFacts>>> {
+    let has_facts = |bucket: &&Bucket| wanted.upload.is_some() || BucketFeature::Encryption.is_in(bucket);
+    match bucket.filter(has_facts) {
+        Some(bucket) if wanted.action == "PutObject" && judges_new_objects(backend, caller, bucket) => {
+            // The box keeps this rarely used future from enlarging the future of every request.
+            let facts = Box::pin(read_write_facts(backend, caller, bucket, wanted)).await?;
+            Ok(Some(Box::new(facts)))
+        }
+        _ => Ok(None),
+    }
+}
+
+fn judges_new_objects(backend: &Backend, caller: &Caller, bucket: &Bucket) -> bool {
+    let judges = |text, holder| (backend.policies.get(text, holder)).is_ok_and(|policy| policy.judges_new_objects());
+    let mut of_caller = caller.policies.iter().flatten().chain(caller.limiting_policies());
+    of_caller.any(|text| judges(text, PolicyHolder::AccessKey))
+        || (bucket.access.policy.as_ref()).is_some_and(|text| judges(text, PolicyHolder::Bucket(&bucket.name)))
+}
+
+async fn read_write_facts(
+    backend: &Backend,
+    caller: &Caller,
+    bucket: &Bucket,
+    wanted: WantedAction<'_>,
+) -> BackendResult<WriteFacts> {
+    let mut facts = WriteFacts::default();
+    match wanted.upload {
+        None => {
+            let rules = backend.rules_of::<BucketEncryption>(bucket).await?;
+            facts.default_encryption = rules.and_then(|rules| rules.by_default.clone());
+        }
+        // A client that would be refused whatever the upload says must not cause a read.
+        Some(id) => {
+            authorize(backend, caller, &bucket.name, Some(bucket), wanted)?;
+            facts.upload = Some(upload_headers(RecordRef::new(backend, bucket, wanted.key), id).await?);
         }
     }
-
-    fn judges_new_objects(&self, caller: &Caller, bucket: &Bucket) -> bool {
-        let judges = |text, holder| (self.policies.get(text, holder)).is_ok_and(|policy| policy.judges_new_objects());
-        let mut of_caller = caller.policies.iter().flatten().chain(caller.limiting_policies());
-        of_caller.any(|text| judges(text, PolicyHolder::AccessKey))
-            || (bucket.access.policy.as_ref()).is_some_and(|text| judges(text, PolicyHolder::Bucket(&bucket.name)))
-    }
-
-    async fn read_write_facts(
-        &self,
-        caller: &Caller,
-        bucket: &Bucket,
-        wanted: WantedAction<'_>,
-    ) -> BackendResult<WriteFacts> {
-        let mut facts = WriteFacts::default();
-        match wanted.upload {
-            None => {
-                let rules = self.rules_of::<BucketEncryption>(bucket).await?;
-                facts.default_encryption = rules.and_then(|rules| rules.by_default.clone());
-            }
-            // A client that would be refused whatever the upload says must not cause a read.
-            Some(id) => {
-                self.authorize(caller, &bucket.name, Some(bucket), wanted)?;
-                facts.upload = Some(upload_headers(RecordRef::new(self, bucket, wanted.key), id).await?);
-            }
-        }
-        Ok(facts)
-    }
+    Ok(facts)
 }
 
 async fn upload_headers(record: RecordRef<'_>, id: UploadId) -> BackendResult<SharedHeaders> {

@@ -29,28 +29,30 @@ impl Caller {
     }
 }
 
-impl RecordRef<'_> {
-    /// Refuses a put or a deletion that would replace a sibling of another owner.
-    pub(crate) async fn require_own_siblings(self, caller: &Caller, wanted: WantedAction<'_>) -> BackendResult<()> {
-        if wanted.key.is_empty() || !matches!(wanted.action, "PutObject" | "DeleteObject") {
-            return Ok(());
-        }
-        let is_replaceable = |sibling: &Sibling| {
-            let owner = Attributes::of(sibling).owner();
-            sibling.content.is_deletion() || (owner.is_some() && owner == caller.writer_id())
-        };
-        let mut records = vec![self.read_for_client(None, WantedBodies::None).await?.record];
-        if self.bucket.settings.versioning == Versioning::Suspended {
-            // The write replaces the null version, which need not be the current one.
-            let null = self.at(Some(VersionId::NULL));
-            records.push(null.read_for_client(None, WantedBodies::None).await?.record);
-        }
-        if records.iter().flat_map(|record| record.siblings()).all(is_replaceable) {
-            return Ok(());
-        }
-        Err(OperationError::Denied(format!(
-            "{}: the object has another owner, and the grant WRITE covers only new keys and one's own objects",
-            caller.denied(&self.bucket.name, wanted)
-        )))
+/// Refuses a put or a deletion that would replace a sibling of another owner.
+pub(crate) async fn require_own_siblings(
+    object: RecordRef<'_>,
+    caller: &Caller,
+    wanted: WantedAction<'_>,
+) -> BackendResult<()> {
+    if wanted.key.is_empty() || !matches!(wanted.action, "PutObject" | "DeleteObject") {
+        return Ok(());
     }
+    let is_replaceable = |sibling: &Sibling| {
+        let owner = Attributes::of(sibling).owner();
+        sibling.content.is_deletion() || (owner.is_some() && owner == caller.writer_id())
+    };
+    let mut records = vec![object.read_for_client(None, WantedBodies::None).await?.record];
+    if object.bucket.settings.versioning == Versioning::Suspended {
+        // The write replaces the null version, which need not be the current one.
+        let null = object.at(Some(VersionId::NULL));
+        records.push(null.read_for_client(None, WantedBodies::None).await?.record);
+    }
+    if records.iter().flat_map(|record| record.siblings()).all(is_replaceable) {
+        return Ok(());
+    }
+    Err(OperationError::Denied(format!(
+        "{}: the object has another owner, and the grant WRITE covers only new keys and one's own objects",
+        caller.denied(&object.bucket.name, wanted)
+    )))
 }

@@ -20,6 +20,7 @@ use crate::buckets::ownership::create_bucket;
 use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
 use crate::hidden_buckets::IMPORT_BUCKET;
 use crate::imports::copy::Inspected;
+use crate::imports::serve::copy_now;
 use crate::imports::source::{ImportError, require_rights, set_has_versions, versioning_at};
 use crate::imports::state::{ImportOrders, ImportProgress, ORIGIN_SETTING, RESTORE_SETTING, Verdict, forget_import};
 use crate::records::RecordRef;
@@ -182,10 +183,7 @@ pub async fn copy_keys(backend: &Backend, name: &str, keys: Vec<String>) -> Requ
     }
     let bucket = &importing(backend, name).await?;
     let copies = stream::iter(keys).map(|key| async move {
-        let problem = match RecordRef::new(backend, bucket, &key)
-            .copy_now(Inspected::None, false)
-            .await
-        {
+        let problem = match copy_now(RecordRef::new(backend, bucket, &key), Inspected::None, false).await {
             Ok(outcome) if outcome.found == 0 => Some("the source has no such key".to_owned()),
             Ok(outcome) => outcome.problem,
             Err(error) => Some(error.to_string()),

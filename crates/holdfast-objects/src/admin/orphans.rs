@@ -87,240 +87,242 @@ struct HistoryEntry {
     is_marker: bool,
 }
 
-impl ObjectRef<'_> {
-    /// Moves the orphans of this key into a bucket.
-    pub async fn recover_orphan(self, into: &Bucket) -> BackendResult<OrphanOutcome> {
-        let Some(history) = self.orphaned_history().await? else {
-            let recovered_as = self.recover_siblings(into).await?;
-            return Ok(OrphanOutcome {
-                recovered_as,
-                locked: 0,
-            });
+/// Moves the orphans of this key into a bucket.
+pub async fn recover_orphan(object: ObjectRef<'_>, into: &Bucket) -> BackendResult<OrphanOutcome> {
+    let Some(history) = orphaned_history(object).await? else {
+        let recovered_as = recover_siblings(object, into).await?;
+        return Ok(OrphanOutcome {
+            recovered_as,
+            locked: 0,
+        });
+    };
+    let target = ObjectRef::new(object.backend, into, object.key);
+    check_target(object, &history, into).await?;
+    for entry in &history[count_recovered(object, &history, target).await?..] {
+        if entry.is_marker {
+            target.delete(WriteOptions::default()).await?;
+        } else {
+            let source = source_at(object, entry.version).await?;
+            target
+                .copy_sibling(&source, unchanged(&source), WriteOptions::default())
+                .await?;
+        }
+    }
+    Ok(OrphanOutcome {
+        recovered_as: vec![object.key.to_owned()],
+        locked: remove_unlocked(object, &history).await?,
+    })
+}
+
+/// Deletes the orphans of this key for good, except for locked versions.
+pub async fn discard_orphan(object: ObjectRef<'_>) -> BackendResult<OrphanOutcome> {
+    let mut outcome = OrphanOutcome::default();
+    match orphaned_history(object).await? {
+        Some(history) => outcome.locked = remove_unlocked(object, &history).await?,
+        None => delete_seen(object, &orphan(object, WantedBodies::None).await?).await?,
+    }
+    Ok(outcome)
+}
+
+/// Returns the key's history, or `None` if it has no markers and no versions other than the null version.
+async fn orphaned_history(object: ObjectRef<'_>) -> BackendResult<Option<Vec<HistoryEntry>>> {
+    if !object.bucket.settings.versioning.has_versions() {
+        return Ok(None);
+    }
+    let history = history_of(object).await?;
+    let is_plain = history.iter().all(|entry| entry.version.is_null() && !entry.is_marker);
+    Ok((!is_plain).then_some(history))
+}
+
+/// The versions and markers of this key, from old to new.
+async fn history_of(object: ObjectRef<'_>) -> BackendResult<Vec<HistoryEntry>> {
+    let (mut history, mut next) = (Vec::new(), Some(VersionPosition::default()));
+    while let Some(after) = next {
+        let query = VersionQuery {
+            prefix: object.key,
+            delimiter: "",
+            after,
+            count_max: PAGE_ENTRIES_MAX,
         };
-        let target = self.backend.object(into, self.key);
-        self.check_target(&history, into).await?;
-        for entry in &history[self.count_recovered(&history, target).await?..] {
-            if entry.is_marker {
-                target.delete(WriteOptions::default()).await?;
-            } else {
-                let source = self.source_at(entry.version).await?;
-                target
-                    .copy_sibling(&source, unchanged(&source), WriteOptions::default())
-                    .await?;
-            }
-        }
-        Ok(OrphanOutcome {
-            recovered_as: vec![self.key.to_owned()],
-            locked: self.remove_unlocked(&history).await?,
-        })
+        let page = page_of_versions(&object.backend.client, object.bucket, query).await?;
+        let own = page.versions().filter(|listed| listed.key == object.key);
+        history.extend(own.map(|listed| HistoryEntry {
+            version: listed.version,
+            is_marker: listed.is_marker,
+        }));
+        next = page.next.filter(|next| next.key == object.key);
     }
+    history.reverse();
+    Ok(history)
+}
 
-    /// Deletes the orphans of this key for good, except for locked versions.
-    pub async fn discard_orphan(self) -> BackendResult<OrphanOutcome> {
-        let mut outcome = OrphanOutcome::default();
-        match self.orphaned_history().await? {
-            Some(history) => outcome.locked = self.remove_unlocked(&history).await?,
-            None => self.delete_seen(&self.orphan(WantedBodies::None).await?).await?,
-        }
-        Ok(outcome)
-    }
-
-    /// Returns the key's history, or `None` if it has no markers and no versions other than the null version.
-    async fn orphaned_history(self) -> BackendResult<Option<Vec<HistoryEntry>>> {
-        if !self.bucket.settings.versioning.has_versions() {
-            return Ok(None);
-        }
-        let history = self.history().await?;
-        let is_plain = history.iter().all(|entry| entry.version.is_null() && !entry.is_marker);
-        Ok((!is_plain).then_some(history))
-    }
-
-    /// The versions and markers of this key, from old to new.
-    async fn history(self) -> BackendResult<Vec<HistoryEntry>> {
-        let (mut history, mut next) = (Vec::new(), Some(VersionPosition::default()));
-        while let Some(after) = next {
-            let query = VersionQuery {
-                prefix: self.key,
-                delimiter: "",
-                after,
-                count_max: PAGE_ENTRIES_MAX,
-            };
-            let page = page_of_versions(&self.backend.client, self.bucket, query).await?;
-            let own = page.versions().filter(|listed| listed.key == self.key);
-            history.extend(own.map(|listed| HistoryEntry {
-                version: listed.version,
-                is_marker: listed.is_marker,
-            }));
-            next = page.next.filter(|next| next.key == self.key);
-        }
-        history.reverse();
-        Ok(history)
-    }
-
-    /// Refuses a bucket that could not keep all versions, or their locks.
-    async fn check_target(self, history: &[HistoryEntry], into: &Bucket) -> BackendResult<()> {
-        let refusal = |option: &str| {
-            let (key, name) = (self.key, &into.name);
-            let message =
-                format!("The orphan {key} has versions that need `holdfast bucket set hf://{name} {option}`.");
-            Err(InvalidBucketState.because(message).into())
-        };
-        if into.settings.versioning != Versioning::Locked {
-            for entry in history {
-                if self.is_locked(&self.read_version(entry).await?).await? {
-                    return refusal("--lock on");
-                }
-            }
-        }
-        if !into.settings.versioning.is_enabled() {
-            return refusal("--versioning");
-        }
-        Ok(())
-    }
-
-    /// Counts the orphans that an interrupted recovery has already copied. It may have stopped while copying or while
-    /// removing. Fails if further copies would hide an unrelated version in the target.
-    async fn count_recovered(self, history: &[HistoryEntry], target: Self) -> BackendResult<usize> {
-        let (present, mut count) = (target.history().await?, 0);
-        for there in &present {
-            let is_same = match history.get(count) {
-                None => break,
-                Some(entry) if entry.is_marker || there.is_marker => entry.is_marker == there.is_marker,
-                Some(entry) => {
-                    let source = self.source_at(entry.version).await?;
-                    target.at(Some(there.version)).has_body_of(&source).await?
-                }
-            };
-            count += usize::from(is_same);
-        }
-        if count < history.len() && count < present.len() {
-            return Err(OperationError::PreconditionFailed);
-        }
-        Ok(count)
-    }
-
-    /// Removes versions from old to new, so that a deleted object never reappears. Returns how many are locked.
-    async fn remove_unlocked(self, history: &[HistoryEntry]) -> BackendResult<u64> {
-        let mut locked = 0;
+/// Refuses a bucket that could not keep all versions, or their locks.
+async fn check_target(object: ObjectRef<'_>, history: &[HistoryEntry], into: &Bucket) -> BackendResult<()> {
+    let refusal = |option: &str| {
+        let (key, name) = (object.key, &into.name);
+        let message = format!("The orphan {key} has versions that need `holdfast bucket set hf://{name} {option}`.");
+        Err(InvalidBucketState.because(message).into())
+    };
+    if into.settings.versioning != Versioning::Locked {
         for entry in history {
-            // Markers above a locked version stay, because the deleted object would otherwise reappear.
-            if entry.is_marker && locked > 0 {
-                continue;
+            if is_locked(object, &read_version(object, entry).await?).await? {
+                return refusal("--lock on");
             }
-            // The round checks the lock, too, but it reads only a majority of the homes, which may lack the orphan.
-            let read = self.read_version(entry).await?;
-            let stays = self.is_locked(&read).await? || !self.unjudged().remove_confirmed(&read).await?;
-            locked += u64::from(stays && read.record.shown().is_some());
         }
-        Ok(locked)
     }
-
-    async fn read_version(self, entry: &HistoryEntry) -> BackendResult<Confirmed<GetOutcome>> {
-        self.unjudged()
-            .at(Some(entry.version))
-            .read_confirmed(WantedBodies::None)
-            .await
+    if !into.settings.versioning.is_enabled() {
+        return refusal("--versioning");
     }
+    Ok(())
+}
 
-    async fn is_locked(self, read: &Confirmed<GetOutcome>) -> BackendResult<bool> {
-        let now_ms = self.backend.time_before_jump().await?.unwrap_or_else(unix_ms);
-        Ok(read
-            .record
-            .visible()
-            .is_some_and(|value| value.content.lock().is_active(now_ms)))
-    }
-
-    async fn source_at(&self, version: VersionId) -> BackendResult<SourceObject<'_>> {
-        let found = self.at(Some(version)).get(WantedBodies::Newest).await?;
-        Ok(SourceObject {
-            backend: self.backend,
-            bucket: Arc::new(self.bucket.clone()),
-            key: self.key,
-            found: self.unlock(found).await?,
-        })
-    }
-
-    /// Returns the keys of the copies. The newest sibling keeps the key, and each other one gets its dot appended.
-    async fn recover_siblings(self, into: &Bucket) -> BackendResult<Vec<String>> {
-        let got = self.orphan(WantedBodies::All).await?;
-        let mut keys = Vec::new();
-        for sibling in got.record.siblings().iter().rev() {
-            if sibling.content.is_deletion() {
-                continue;
+/// Counts the orphans that an interrupted recovery has already copied. It may have stopped while copying or while
+/// removing. Fails if further copies would hide an unrelated version in the target.
+async fn count_recovered(
+    object: ObjectRef<'_>,
+    history: &[HistoryEntry],
+    target: ObjectRef<'_>,
+) -> BackendResult<usize> {
+    let (present, mut count) = (history_of(target).await?, 0);
+    for there in &present {
+        let is_same = match history.get(count) {
+            None => break,
+            Some(entry) if entry.is_marker || there.is_marker => entry.is_marker == there.is_marker,
+            Some(entry) => {
+                let source = source_at(object, entry.version).await?;
+                has_body_of(target.at(Some(there.version)), &source).await?
             }
-            let key = if keys.is_empty() {
-                self.key.to_owned()
-            } else {
-                format!("{}.{}", self.key, dot_text(sibling.dot))
-            };
-            check_key(&key).map_err(OperationError::Invalid)?;
-            let source = SourceObject {
-                backend: self.backend,
-                bucket: Arc::new(self.bucket.clone()),
-                key: self.key,
-                found: self.unlock(FoundObject::new(&got, sibling)).await?,
-            };
-            self.backend.object(into, &key).copy_unless_taken(&source).await?;
-            keys.push(key);
-        }
-        self.delete_seen(&got).await?;
-        Ok(keys)
-    }
-
-    async fn orphan(self, bodies: WantedBodies) -> BackendResult<Confirmed<GetOutcome>> {
-        let got = self.unjudged().read_confirmed(bodies).await?;
-        if got.record.visible().is_none() {
-            return Err(OperationError::NoSuchKey(self.key.to_owned()));
-        }
-        Ok(got)
-    }
-
-    async fn copy_unless_taken(self, source: &SourceObject<'_>) -> BackendResult<()> {
-        let condition = WriteCondition {
-            shows_siblings: self.bucket.conflict == Conflict::Siblings,
-            ..WriteCondition::absent()
         };
-        let options = WriteOptions {
-            condition: Some(Box::new(condition)),
-            ..WriteOptions::default()
+        count += usize::from(is_same);
+    }
+    if count < history.len() && count < present.len() {
+        return Err(OperationError::PreconditionFailed);
+    }
+    Ok(count)
+}
+
+/// Removes versions from old to new, so that a deleted object never reappears. Returns how many are locked.
+async fn remove_unlocked(object: ObjectRef<'_>, history: &[HistoryEntry]) -> BackendResult<u64> {
+    let mut locked = 0;
+    for entry in history {
+        // Markers above a locked version stay, because the deleted object would otherwise reappear.
+        if entry.is_marker && locked > 0 {
+            continue;
+        }
+        // The round checks the lock, too, but it reads only a majority of the homes, which may lack the orphan.
+        let read = read_version(object, entry).await?;
+        let stays = is_locked(object, &read).await? || !object.unjudged().remove_confirmed(&read).await?;
+        locked += u64::from(stays && read.record.shown().is_some());
+    }
+    Ok(locked)
+}
+
+async fn read_version(object: ObjectRef<'_>, entry: &HistoryEntry) -> BackendResult<Confirmed<GetOutcome>> {
+    object
+        .unjudged()
+        .at(Some(entry.version))
+        .read_confirmed(WantedBodies::None)
+        .await
+}
+
+async fn is_locked(object: ObjectRef<'_>, read: &Confirmed<GetOutcome>) -> BackendResult<bool> {
+    let now_ms = object.backend.time_before_jump().await?.unwrap_or_else(unix_ms);
+    Ok(read
+        .record
+        .visible()
+        .is_some_and(|value| value.content.lock().is_active(now_ms)))
+}
+
+async fn source_at(object: ObjectRef<'_>, version: VersionId) -> BackendResult<SourceObject<'_>> {
+    let found = object.at(Some(version)).get(WantedBodies::Newest).await?;
+    Ok(SourceObject {
+        backend: object.backend,
+        bucket: Arc::new(object.bucket.clone()),
+        key: object.key,
+        found: object.unlock(found).await?,
+    })
+}
+
+/// Returns the keys of the copies. The newest sibling keeps the key, and each other one gets its dot appended.
+async fn recover_siblings(object: ObjectRef<'_>, into: &Bucket) -> BackendResult<Vec<String>> {
+    let got = orphan(object, WantedBodies::All).await?;
+    let mut keys = Vec::new();
+    for sibling in got.record.siblings().iter().rev() {
+        if sibling.content.is_deletion() {
+            continue;
+        }
+        let key = if keys.is_empty() {
+            object.key.to_owned()
+        } else {
+            format!("{}.{}", object.key, dot_text(sibling.dot))
         };
-
-        let result = self.copy_sibling(source, unchanged(source), options).await;
-        // An earlier recovery may have ended between its copy and its deletion.
-        if let Err(OperationError::Write(WriteError {
-            fault: WriteFault::Unmet(_),
-            ..
-        })) = &result
-            && self.has_body_of(source).await == Ok(true)
-        {
-            return Ok(());
-        }
-        result.map(drop)
-    }
-
-    /// A copy has another ETag than its source if a key hides the MD5, or if the source has parts.
-    async fn has_body_of(self, source: &SourceObject<'_>) -> BackendResult<bool> {
-        let there = self.get(WantedBodies::Newest).await?;
-        let (copy, original) = (&there.sibling.content, &source.found.sibling.content);
-        if copy.etag == original.etag || copy.size != original.size {
-            return Ok(copy.etag == original.etag);
-        }
-        let original = self.backend.object(&source.bucket, source.key);
-        Ok(self.body_hash(&self.unlock(there).await?).await? == original.body_hash(&source.found).await?)
-    }
-
-    async fn delete_seen(self, got: &Confirmed<GetOutcome>) -> BackendResult<()> {
-        if self.bucket.settings.versioning.has_versions() {
-            // An ordinary deletion would add a delete marker instead of removing the orphan.
-            return self.unjudged().remove_confirmed(got).await.map(drop);
-        }
-        let options = WriteOptions {
-            context: Some(got.record.context().clone()),
-            wait_all: true,
-            ..WriteOptions::default()
+        check_key(&key).map_err(OperationError::Invalid)?;
+        let source = SourceObject {
+            backend: object.backend,
+            bucket: Arc::new(object.bucket.clone()),
+            key: object.key,
+            found: object.unlock(FoundObject::new(&got, sibling)).await?,
         };
-        self.delete(options).await.map(drop)
+        copy_unless_taken(ObjectRef::new(object.backend, into, &key), &source).await?;
+        keys.push(key);
     }
+    delete_seen(object, &got).await?;
+    Ok(keys)
+}
+
+async fn orphan(object: ObjectRef<'_>, bodies: WantedBodies) -> BackendResult<Confirmed<GetOutcome>> {
+    let got = object.unjudged().read_confirmed(bodies).await?;
+    if got.record.visible().is_none() {
+        return Err(OperationError::NoSuchKey(object.key.to_owned()));
+    }
+    Ok(got)
+}
+
+async fn copy_unless_taken(object: ObjectRef<'_>, source: &SourceObject<'_>) -> BackendResult<()> {
+    let condition = WriteCondition {
+        shows_siblings: object.bucket.conflict == Conflict::Siblings,
+        ..WriteCondition::absent()
+    };
+    let options = WriteOptions {
+        condition: Some(Box::new(condition)),
+        ..WriteOptions::default()
+    };
+
+    let result = object.copy_sibling(source, unchanged(source), options).await;
+    // An earlier recovery may have ended between its copy and its deletion.
+    if let Err(OperationError::Write(WriteError {
+        fault: WriteFault::Unmet(_),
+        ..
+    })) = &result
+        && has_body_of(object, source).await == Ok(true)
+    {
+        return Ok(());
+    }
+    result.map(drop)
+}
+
+/// A copy has another ETag than its source if a key hides the MD5, or if the source has parts.
+async fn has_body_of(object: ObjectRef<'_>, source: &SourceObject<'_>) -> BackendResult<bool> {
+    let there = object.get(WantedBodies::Newest).await?;
+    let (copy, original) = (&there.sibling.content, &source.found.sibling.content);
+    if copy.etag == original.etag || copy.size != original.size {
+        return Ok(copy.etag == original.etag);
+    }
+    let original = ObjectRef::new(object.backend, &source.bucket, source.key);
+    Ok(object.body_hash(&object.unlock(there).await?).await? == original.body_hash(&source.found).await?)
+}
+
+async fn delete_seen(object: ObjectRef<'_>, got: &Confirmed<GetOutcome>) -> BackendResult<()> {
+    if object.bucket.settings.versioning.has_versions() {
+        // An ordinary deletion would add a delete marker instead of removing the orphan.
+        return object.unjudged().remove_confirmed(got).await.map(drop);
+    }
+    let options = WriteOptions {
+        context: Some(got.record.context().clone()),
+        wait_all: true,
+        ..WriteOptions::default()
+    };
+    object.delete(options).await.map(drop)
 }
 
 /// A copy that keeps the metadata and the tags of its source, and its lock while that is in force.

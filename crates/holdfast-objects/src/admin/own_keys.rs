@@ -35,13 +35,6 @@ pub struct KeyOwner<'a> {
     key_id: &'a str,
 }
 
-impl Caller {
-    /// Whether it has a stored key with all rights of a user.
-    pub const fn manages_own_keys(&self) -> bool {
-        self.user.is_some() && self.temporary.is_none() && !self.has_policy()
-    }
-}
-
 impl<'a> KeyOwner<'a> {
     /// Refuses every client that may not manage its own keys, operators included.
     pub fn of(backend: &'a Backend, caller: &'a Caller) -> RequestResult<Self> {

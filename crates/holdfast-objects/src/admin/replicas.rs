@@ -23,7 +23,7 @@ use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 
 use super::imports::fence;
-use crate::access::{Caller, WantedAction};
+use crate::access::{self, Caller, WantedAction};
 use crate::backend::Backend;
 use crate::buckets::ownership::create_bucket;
 use crate::buckets::versioning::{VersioningChange, change_versioning, require_versions_level};
@@ -304,14 +304,14 @@ pub struct ReplicaAccess<'a> {
 impl<'a> ReplicaAccess<'a> {
     /// The client needs `ReplicateObject` for `BUCKET/*`, so that it is judged before its request's body is read.
     pub async fn open(backend: &'a Backend, caller: &'a Caller, name: &str) -> BackendResult<Self> {
-        let bucket = match backend.unjudged_bucket(caller, name).await? {
+        let bucket = match access::unjudged_bucket(backend, caller, name).await? {
             Some(bucket) if is_or_was_replica(&bucket) => {
                 Some(without_copied_limits(backend, bucket, caller.user.as_deref()).await?)
             }
             other => other,
         };
         let wanted = WantedAction::on_object("ReplicateObject", "*");
-        backend.require_replicator(caller, name, bucket.as_deref(), wanted)?;
+        access::require_replicator(backend, caller, name, bucket.as_deref(), wanted)?;
         let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
         require_replica(&bucket)?;
         Ok(Self {
@@ -334,7 +334,7 @@ impl<'a> ReplicaAccess<'a> {
     /// A page of the replica's versions, for a client that may list all of them.
     pub async fn list(&self, prefix: &str, after: &str) -> BackendResult<ExportedPage> {
         let (bucket, wanted) = (&*self.bucket, WantedAction::list_versions("", "", 1_000));
-        (self.backend).authorize(self.caller, &bucket.name, Some(bucket), wanted)?;
+        access::authorize(self.backend, self.caller, &bucket.name, Some(bucket), wanted)?;
         match prefix {
             "" => export::page(self.backend, bucket, "", after).await,
             _ => export::short_page(self.backend, bucket, prefix, after).await,
@@ -388,7 +388,7 @@ impl<'a> ReplicaAccess<'a> {
     fn require_write(&self, key: &str, deletes: bool) -> BackendResult<()> {
         let action = if deletes { "ReplicateDelete" } else { "ReplicateObject" };
         let (bucket, wanted) = (&*self.bucket, WantedAction::on_object(action, key));
-        (self.backend).require_replicator(self.caller, &bucket.name, Some(bucket), wanted)
+        access::require_replicator(self.backend, self.caller, &bucket.name, Some(bucket), wanted)
     }
 
     /// Refuses a second origin, and gives the replica the versioning and the object lock that its origin has.

@@ -124,21 +124,19 @@ impl AuditScope {
     }
 }
 
-impl Backend {
-    pub fn audit_scope(&self) -> AuditScope {
-        match self.known_setting(AUDIT_SETTING) {
-            None => AuditScope::UNKNOWN,
-            Some(None) => AuditScope::NOTHING,
-            Some(Some(stored)) => AuditScope::of(&stored),
-        }
+pub fn audit_scope(backend: &Backend) -> AuditScope {
+    match known_setting(backend, AUDIT_SETTING) {
+        None => AuditScope::UNKNOWN,
+        Some(None) => AuditScope::NOTHING,
+        Some(Some(stored)) => AuditScope::of(&stored),
     }
+}
 
-    /// A setting without a request. `None` on a gateway that has no lease for it. A node is told of every change.
-    pub(super) fn known_setting(&self, name: &str) -> Option<Option<Arc<str>>> {
-        match self.server.node() {
-            Some(_) => Some(self.client.registry().setting(name).cloned()),
-            None => self.client.leased_setting(name),
-        }
+/// A setting without a request. `None` on a gateway that has no lease for it. A node is told of every change.
+pub(super) fn known_setting(backend: &Backend, name: &str) -> Option<Option<Arc<str>>> {
+    match backend.server.node() {
+        Some(_) => Some(backend.client.registry().setting(name).cloned()),
+        None => backend.client.leased_setting(name),
     }
 }
 

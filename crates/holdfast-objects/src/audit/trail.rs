@@ -7,7 +7,8 @@ use holdfast_node::clock::unix_ms;
 use holdfast_s3::signature::SignatureFacts;
 use parking_lot::Mutex;
 
-use super::setting::AuditScope;
+use super::audit;
+use super::setting::{AuditScope, audit_scope};
 use crate::audit_record::{AuditRecord, COPY_SOURCE};
 use crate::backend::{AccessDetails, Backend};
 
@@ -94,8 +95,8 @@ impl RequestTrail {
                 ..AccessDetails::default()
             })
         };
-        let scope = self.scope.until(|| backend.audit_scope());
-        backend.audit(scope, is_read, Some(bucket), record, details);
+        let scope = self.scope.until(|| audit_scope(backend));
+        audit(backend, scope, is_read, Some(bucket), record, details);
     }
 
     pub fn finish(&self) -> FinishedTrail {
@@ -112,7 +113,7 @@ impl RequestTrail {
 impl FinishedTrail {
     /// Hands the record to the logs that want it. `details` is called only if its bucket has a server access log.
     pub fn submit(self, backend: &Backend, is_read: bool, details: impl FnOnce(&AuditRecord) -> AccessDetails) {
-        let (scope, registry) = (self.scope.until(|| backend.audit_scope()), backend.client.registry());
+        let (scope, registry) = (self.scope.until(|| audit_scope(backend)), backend.client.registry());
         // The owner of a bucket that was created meanwhile must not see a request to its predecessor.
         let bucket = registry.bucket(&self.record.bucket).filter(|bucket| {
             bucket.deletions == 0 || bucket.created_ms <= self.began_ms || self.record.operation == "CreateBucket"
@@ -124,6 +125,13 @@ impl FinishedTrail {
                 ..details(record)
             })
         };
-        backend.audit(scope, is_read, bucket.map(|bucket| &**bucket), self.record, details);
+        audit(
+            backend,
+            scope,
+            is_read,
+            bucket.map(|bucket| &**bucket),
+            self.record,
+            details,
+        );
     }
 }

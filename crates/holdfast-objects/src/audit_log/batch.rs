@@ -25,6 +25,7 @@ use crate::audit_record::{AuditRecord, RECORDS_DROPPED};
 use crate::backend::Backend;
 use crate::error::BackendResult;
 use crate::hidden_buckets::AUDIT_BUCKET;
+use crate::operations::ObjectRef;
 use crate::queues::{hidden_bucket, queue_position, write_queue};
 
 pub(crate) const LOG_PREFIX: &str = "log/";
@@ -84,7 +85,7 @@ impl BatchName {
     /// The batch's lines.
     pub(crate) async fn read(self, backend: &Backend, store: &Bucket) -> BackendResult<String> {
         let key = self.key();
-        let object = backend.object(store, &key);
+        let object = ObjectRef::new(backend, store, &key);
         let found = object.get(WantedBodies::Newest).await?;
         let body = object.read(&found, 0..found.sibling.content.size).await?;
         let compressed = body.collect().await.map_err(|interrupted| interrupted.0)?.to_bytes();

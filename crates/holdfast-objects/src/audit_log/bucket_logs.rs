@@ -25,7 +25,7 @@ use metrics::counter;
 use tracing::info;
 
 use super::{SKIPPED_METRIC, cause_of, put_log_object, require_writable};
-use crate::access::{Caller, WantedAction};
+use crate::access::{self, Caller, WantedAction};
 use crate::audit_record::{AuditRecord, JOB};
 use crate::backend::{AuditEntry, Backend};
 use crate::buckets::versioning::require_versions_level;
@@ -58,7 +58,7 @@ pub async fn change_logging(
     require_versions_level(backend)?;
     require_writable(&*target_bucket(backend, bucket, target).await?)?;
     let key = target.object_key((&bucket.name, &backend.region), unix_ms(), unix_ms(), 0);
-    backend.bucket(caller, &target.bucket, WantedAction::put(&key)).await?;
+    access::open_bucket(backend, caller, &target.bucket, WantedAction::put(&key)).await?;
     backend.set_configuration(bucket, LOGGING, document).await
 }
 
@@ -92,7 +92,7 @@ struct LogObject {
 fn is_of_stranger(backend: &Backend, source: &Bucket, record: &AuditRecord) -> bool {
     let owner = source.access.ownership.user.as_deref().unwrap_or_default();
     let is_own = record.user == owner || record.front_end == JOB;
-    record.principal.is_empty() || (!is_own && (record.status >= 400 || backend.is_public(source)))
+    record.principal.is_empty() || (!is_own && (record.status >= 400 || access::is_public(backend, source)))
 }
 
 impl BucketLogLines {

@@ -27,6 +27,7 @@ use holdfast_s3::model::digests::DeclaredDigests;
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
 use crate::ingest::IncomingBody;
+use crate::operations::ObjectRef;
 use crate::server::conditions::AUDIT_FAILING;
 
 /// Records that were lost. An alert watches it.
@@ -44,7 +45,7 @@ async fn put_log_object(
     body: Bytes,
 ) -> BackendResult<()> {
     require_writable(bucket)?;
-    let (object, length) = (backend.object(bucket, key), body.len() as u64);
+    let (object, length) = (ObjectRef::new(backend, bucket, key), body.len() as u64);
     let source = stream::iter([Ok::<_, OperationError>(body)]);
     let body = IncomingBody::new(source, Some(length), DeclaredDigests::default());
     // A repeated delivery is the same write, so it adds no second version.
@@ -66,21 +67,19 @@ pub(crate) fn cause_of(error: OperationError) -> String {
     S3Error::from(error).message.trim_end_matches('.').to_owned()
 }
 
-impl Backend {
-    /// Shows in the status why this part of the log fails, or that it works again. Returns whether that is a change.
-    pub(crate) fn set_audit_failure(&self, part: &'static str, failure: Option<String>) -> bool {
-        let mut failures = self.audit_buffer.failures.lock();
-        let is_failing = failure.is_some();
-        let was_failing = match failure {
-            Some(why) => failures.insert(part, why),
-            None => failures.remove(part),
-        };
-        if failures.is_empty() {
-            self.conditions.clear(AUDIT_FAILING);
-        } else {
-            let causes: Vec<&str> = failures.values().map(String::as_str).collect();
-            (self.conditions).raise(AUDIT_FAILING, causes.len() as u64, causes.join("; "));
-        }
-        is_failing != was_failing.is_some()
+/// Shows in the status why this part of the log fails, or that it works again. Returns whether that is a change.
+pub(crate) fn set_audit_failure(backend: &Backend, part: &'static str, failure: Option<String>) -> bool {
+    let mut failures = backend.audit_buffer.failures.lock();
+    let is_failing = failure.is_some();
+    let was_failing = match failure {
+        Some(why) => failures.insert(part, why),
+        None => failures.remove(part),
+    };
+    if failures.is_empty() {
+        backend.conditions.clear(AUDIT_FAILING);
+    } else {
+        let causes: Vec<&str> = failures.values().map(String::as_str).collect();
+        (backend.conditions).raise(AUDIT_FAILING, causes.len() as u64, causes.join("; "));
     }
+    is_failing != was_failing.is_some()
 }

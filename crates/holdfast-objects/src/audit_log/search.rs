@@ -20,7 +20,7 @@ use holdfast_s3::encoding::time::iso_date_us;
 use super::batch::{BatchName, HAS_DROPS, LOG_PREFIX, NAMES_HEADER, SPAN_US_MAX};
 use super::name_filter::{NameFilter, SearchTerm, TermHash};
 use crate::access::rights::Ruling;
-use crate::access::{Caller, WantedAction};
+use crate::access::{self, Caller, WantedAction};
 use crate::audit::bucket_id_text;
 use crate::audit::setting::AuditSetting;
 use crate::audit_record::AuditRecord;
@@ -89,10 +89,10 @@ pub async fn search(backend: &Backend, caller: &Caller, query: &AuditQuery) -> R
 /// Whoever may turn on the server access log of a bucket could learn the same from that.
 async fn own_bucket(backend: &Backend, caller: &Caller, name: &str) -> BackendResult<Arc<Bucket>> {
     let wanted = WantedAction::on_bucket(LOGGING.put_action);
-    let bucket = backend.bucket(caller, name, wanted).await?;
+    let bucket = access::open_bucket(backend, caller, name, wanted).await?;
     // In a user's bucket, a key without a user is a guest unless it needs no help from the bucket's policy.
     let is_guest = match (&caller.user, &bucket.access.ownership.user) {
-        (None, Some(_)) => backend.rule(caller, name, None, wanted)? != Ruling::Allowed,
+        (None, Some(_)) => access::rule(backend, caller, name, None, wanted)? != Ruling::Allowed,
         _ => caller.is_guest_in(&bucket),
     };
     if is_guest {

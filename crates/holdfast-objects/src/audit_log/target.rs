@@ -9,6 +9,7 @@ use holdfast_s3::model::names::check_bucket_name;
 
 use super::batch::{BatchName, QUEUE};
 use super::{cause_of, put_log_object, require_writable};
+use crate::access;
 use crate::audit::setting::{AuditSetting, AuditTarget};
 use crate::backend::Backend;
 use crate::buckets::versioning::require_versions_level;
@@ -33,7 +34,7 @@ impl AuditTarget {
         let bucket = backend.client.bucket(name).await?;
         let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
         require_writable(&bucket)?;
-        if backend.is_public(&bucket) {
+        if access::is_public(backend, &bucket) {
             let message = format!("the bucket {name} is public, and the audit log names all buckets and keys");
             return Err(RequestError::bad_request(message, "choose a private bucket"));
         }
@@ -220,7 +221,7 @@ async fn private_bucket(backend: &Backend, name: &str, id: u64) -> Result<Arc<Bu
         .ok_or("it was deleted")?;
     match &bucket.access.ownership.user {
         _ if bucket.settings.id.0 != id => Err("it was deleted and created again".to_owned()),
-        _ if backend.is_public(&bucket) => Err("it is public".to_owned()),
+        _ if access::is_public(backend, &bucket) => Err("it is public".to_owned()),
         Some(user) => Err(format!("it belongs to the user {user}")),
         None => Ok(bucket),
     }

@@ -18,8 +18,8 @@ use tracing::warn;
 
 use super::batch::SealedBatch;
 use super::bucket_logs::BucketLogLines;
-use super::{DROPPED_METRIC, FAILURES_METRIC, SKIPPED_METRIC, cause_of};
-use crate::audit::setting::AuditSetting;
+use super::{DROPPED_METRIC, FAILURES_METRIC, SKIPPED_METRIC, cause_of, set_audit_failure};
+use crate::audit::setting::{AuditSetting, audit_scope};
 use crate::audit_record::{AuditRecord, RECORDS_DROPPED};
 use crate::backend::{AuditCertainty, AuditIntake, Backend};
 use crate::error::BackendResult;
@@ -173,15 +173,15 @@ async fn retried<T, F: Future<Output = BackendResult<T>>>(backend: &Backend, att
     loop {
         match attempt().await {
             Ok(done) => {
-                backend.set_audit_failure(PART, None);
+                set_audit_failure(backend, PART, None);
                 return done;
             }
             // A gateway that is cut off from its cluster has no reason to believe that the log is on.
-            Err(_) if backend.audit_scope().is_unknown() => {}
+            Err(_) if audit_scope(backend).is_unknown() => {}
             Err(error) => {
                 counter!(FAILURES_METRIC).increment(1);
                 let why = cause_of(error);
-                if backend.set_audit_failure(PART, Some(format!("records cannot be stored: {why}"))) {
+                if set_audit_failure(backend, PART, Some(format!("records cannot be stored: {why}"))) {
                     warn!(why, "audit records cannot be stored, and wait in memory");
                 }
             }

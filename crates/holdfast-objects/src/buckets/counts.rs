@@ -8,7 +8,7 @@ use holdfast_core::types::bucket::Bucket;
 use holdfast_core::wire::request::ObjectCount;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 
-use crate::access::{Caller, WantedAction};
+use crate::access::{self, Caller, WantedAction};
 use crate::backend::Backend;
 use crate::error::BackendResult;
 use crate::hidden_buckets::is_hidden;
@@ -58,7 +58,7 @@ pub async fn counted_bucket(
     name: &str,
 ) -> BackendResult<(Arc<Bucket>, ObjectCount)> {
     let wanted = WantedAction::list("", "", PAGE_ENTRIES_MAX.into());
-    let bucket = backend.bucket_for_operator(caller, name, wanted).await?;
+    let bucket = access::open_bucket_for_operator(backend, caller, name, wanted).await?;
     let count = backend.client.count(bucket.settings).await?;
     Ok((bucket, count))
 }

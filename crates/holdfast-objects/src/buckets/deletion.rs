@@ -16,27 +16,25 @@ use crate::records::RecordRef;
 /// Concurrent aborts: enough to share disk syncs, but too few to crowd out other requests.
 const CONCURRENT_MAX: usize = 16;
 
-impl Backend {
-    /// Deletes a bucket that has no object, version or marker. Returns the node that coordinated the deletion.
-    pub async fn delete_bucket(&self, bucket: &Bucket) -> Result<NodeId, DeleteBucketFault> {
-        match self.client.delete_bucket(bucket).await {
-            Err(DeleteBucketFault::NotEmpty) if !bucket.settings.has_source() => {}
-            done => return done,
-        }
-        let page = page_of_versions(&self.client, bucket, VersionQuery::first_under("")).await;
-        if page.map_err(DeleteBucketFault::Read)?.versions().next().is_some() {
-            return Err(DeleteBucketFault::NotEmpty);
-        }
-        let uploads = open_uploads(&self.client, bucket);
-        match uploads
-            .try_for_each_concurrent(CONCURRENT_MAX, |upload| abort(self, bucket, upload))
-            .await
-        {
-            Ok(()) => self.client.delete_bucket(bucket).await,
-            Err(OperationError::Write(error)) => Err(DeleteBucketFault::Write(error)),
-            Err(OperationError::Read(fault)) => Err(DeleteBucketFault::Read(fault)),
-            Err(_) => Err(DeleteBucketFault::Read(ReadFault::Overloaded)),
-        }
+/// Deletes a bucket that has no object, version or marker. Returns the node that coordinated the deletion.
+pub async fn delete_bucket(backend: &Backend, bucket: &Bucket) -> Result<NodeId, DeleteBucketFault> {
+    match backend.client.delete_bucket(bucket).await {
+        Err(DeleteBucketFault::NotEmpty) if !bucket.settings.has_source() => {}
+        done => return done,
+    }
+    let page = page_of_versions(&backend.client, bucket, VersionQuery::first_under("")).await;
+    if page.map_err(DeleteBucketFault::Read)?.versions().next().is_some() {
+        return Err(DeleteBucketFault::NotEmpty);
+    }
+    let uploads = open_uploads(&backend.client, bucket);
+    match uploads
+        .try_for_each_concurrent(CONCURRENT_MAX, |upload| abort(backend, bucket, upload))
+        .await
+    {
+        Ok(()) => backend.client.delete_bucket(bucket).await,
+        Err(OperationError::Write(error)) => Err(DeleteBucketFault::Write(error)),
+        Err(OperationError::Read(fault)) => Err(DeleteBucketFault::Read(fault)),
+        Err(_) => Err(DeleteBucketFault::Read(ReadFault::Overloaded)),
     }
 }
 

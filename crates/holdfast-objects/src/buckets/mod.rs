@@ -6,3 +6,5 @@ mod deletion;
 pub mod ownership;
 pub mod policy;
 pub mod versioning;
+
+pub use deletion::delete_bucket;

@@ -19,7 +19,7 @@ use tracing::warn;
 use super::versioning::{check_existing_bucket, check_new_bucket};
 use crate::access::rights::{Ruling, acl_of, ownership_of};
 use crate::access::strangers::log_if_closed;
-use crate::access::{Caller, WantedAction, block_of};
+use crate::access::{self, Caller, WantedAction, block_of};
 use crate::audit::setting::{AuditSetting, AuditTarget};
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
@@ -99,13 +99,19 @@ pub async fn create_bucket(
     if caller.principal.is_empty() {
         return Err(denied());
     }
-    let may_create = backend.rule(caller, name, None, wanted)? == Ruling::Allowed;
+    let may_create = access::rule(backend, caller, name, None, wanted)? == Ruling::Allowed;
     let outcome = if may_create {
         if new.versioning.has_versions() {
-            backend.authorize(caller, name, None, wanted.also("PutBucketVersioning"))?;
+            access::authorize(backend, caller, name, None, wanted.also("PutBucketVersioning"))?;
         }
         if new.versioning == Versioning::Locked {
-            backend.authorize(caller, name, None, wanted.also("PutBucketObjectLockConfiguration"))?;
+            access::authorize(
+                backend,
+                caller,
+                name,
+                None,
+                wanted.also("PutBucketObjectLockConfiguration"),
+            )?;
         }
         check_new_bucket(backend, &new)?;
         new.ownership = first_ownership(backend, caller, name, wanted).await?;
@@ -125,10 +131,10 @@ pub async fn create_bucket(
             denied()
         });
     }
-    match backend.rule(caller, name, Some(bucket), wanted)? {
+    match access::rule(backend, caller, name, Some(bucket), wanted)? {
         Ruling::Allowed => {}
         // Tools such as rclone create their bucket before every upload.
-        Ruling::LeftToAcl | Ruling::OutOfScope if backend.is_in_scope(caller, name) => {}
+        Ruling::LeftToAcl | Ruling::OutOfScope if access::is_in_scope(backend, caller, name) => {}
         _ => return Err(denied()),
     }
     check_existing_bucket(bucket, &new)?;
@@ -176,7 +182,7 @@ pub async fn create_tagged_bucket(
     };
     // Both actions set the same tags, so one must be allowed, and neither denied.
     let require_tagging = |bucket: Option<&Bucket>| -> BackendResult<()> {
-        let rule = |wanted| backend.rule(caller, name, bucket, wanted);
+        let rule = |wanted| access::rule(backend, caller, name, bucket, wanted);
         match [rule(wanted)?, rule(wanted.also("PutBucketTagging"))?] {
             [_, Ruling::Denied] => Err(caller.denied(name, wanted.also("PutBucketTagging"))),
             [Ruling::Allowed, _] | [Ruling::LeftToAcl | Ruling::OutOfScope, Ruling::Allowed] => Ok(()),
@@ -214,7 +220,7 @@ async fn first_ownership(
     let named = named.map(|name| ObjectOwnership::from_name(&name)).transpose()?;
     if let Some(named) = named {
         let wanted = wanted.also("PutBucketOwnershipControls");
-        let ruling = backend.rule(caller, name, None, wanted)?;
+        let ruling = access::rule(backend, caller, name, None, wanted)?;
         // To name the default needs no further right, unless a policy denies it.
         if named.name() != by_default.name() || ruling == Ruling::Denied {
             ruling.or_refusal(caller, name, None, wanted)?;
@@ -234,7 +240,7 @@ async fn first_ownership(
     }
     access.ownership.of_objects = Some(of_objects as u8);
     if !acl.is_private() {
-        backend.authorize(caller, name, None, wanted.also("PutBucketAcl"))?;
+        access::authorize(backend, caller, name, None, wanted.also("PutBucketAcl"))?;
         check_acl(backend, &access, &acl).await?;
         access.ownership.acl = acl.stored_for_bucket().map(Arc::from);
     }

@@ -24,10 +24,11 @@ use holdfast_s3::model::tags::Tags;
 use tokio::sync::Semaphore;
 
 use super::body::{BodyCopy, FetchedObject};
+use super::held::held_versions;
 use super::source::{ImportError, ImportResult, Source};
 use super::source_object::{SourceObject, SourceVersion, id_at_source, unsupported};
 use super::state::Amount;
-use super::writes::{can_lock, is_locked};
+use super::writes::{amend_copy, can_lock, drop_copy, is_locked, put_copy};
 use crate::attributes::{Attribute, Attributes};
 use crate::encryption::object_key::WHOLE;
 use crate::records::RecordRef;
@@ -191,7 +192,7 @@ impl KeyCopy<'_> {
             let record = self.record(VersionId::NULL).await?;
             return Ok(Vec::from_iter(HeldVersion::of(&EncodedRecord::of(&record))));
         }
-        Ok(self.target.held_versions(HeldVersion::of).await?)
+        Ok(held_versions(self.target, HeldVersion::of).await?)
     }
 
     /// MinIO hides `a/b` from listings while `a` exists. Of such a key, only the current version can be found.
@@ -250,7 +251,7 @@ impl KeyCopy<'_> {
         outcome.is_conflict |= sibling.content.is_amended_by_client(AmendedHeader::Lock)
             && !sibling.content.lock().is_as_strong_as(&theirs.lock, unix_ms());
         for change in amendments(&theirs, &sibling.content, can_lock(self.target.bucket)) {
-            match self.target.amend_copy(version, sibling, change).await {
+            match amend_copy(self.target, version, sibling, change).await {
                 Err(error) if is_locked(&error) => {
                     outcome.problem = Some(format!("the source has shortened the retention of version {id}"));
                 }
@@ -290,10 +291,7 @@ impl KeyCopy<'_> {
             }
         };
         let value = self.fetch(theirs, outcome).await?;
-        let written = self
-            .target
-            .put_copy(summary.version, tick, summary.date_ms, value, None)
-            .await;
+        let written = put_copy(self.target, summary.version, tick, summary.date_ms, value, None).await;
         if written.as_ref().is_err_and(is_locked) {
             outcome.problem = Some(format!("the source has replaced version {id}, which is locked here"));
             return Ok(());
@@ -381,6 +379,6 @@ impl KeyCopy<'_> {
         }
         outcome.changes += 1;
         // If a client has locked the version meanwhile, the next pass reports that.
-        Ok(self.target.drop_copy(&read, tick).await?)
+        Ok(drop_copy(self.target, &read, tick).await?)
     }
 }

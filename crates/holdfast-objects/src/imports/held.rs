@@ -7,29 +7,27 @@ use holdfast_core::wire::request::ReadFault;
 use crate::listing::{SINGLE_KEY_ENTRIES, VersionPosition, VersionQuery, page_of_versions};
 use crate::records::RecordRef;
 
-impl RecordRef<'_> {
-    /// Lists all versions of the key from new to old, without asking the source. Keeps only what `select` returns.
-    pub(super) async fn held_versions<T>(
-        self,
-        select: impl Fn(&EncodedRecord) -> Option<T>,
-    ) -> Result<Vec<T>, ReadFault> {
-        let (mut held, mut listed, mut next) = (Vec::new(), 0, Some(VersionPosition::top_of(self.key)));
-        while let Some(after) = next {
-            let query = VersionQuery {
-                prefix: self.key,
-                delimiter: "",
-                after,
-                count_max: SINGLE_KEY_ENTRIES.max(listed),
-            };
-            let page = page_of_versions(&self.backend.client, self.bucket, query)
-                .await?
-                .of_key(self.key);
-            listed += page.encoded().count() as u32;
-            held.extend(page.encoded().filter_map(|(_, record)| select(record)));
-            next = page.next;
-        }
-        Ok(held)
+/// Lists all versions of the key from new to old, without asking the source. Keeps only what `select` returns.
+pub(super) async fn held_versions<T>(
+    target: RecordRef<'_>,
+    select: impl Fn(&EncodedRecord) -> Option<T>,
+) -> Result<Vec<T>, ReadFault> {
+    let (mut held, mut listed, mut next) = (Vec::new(), 0, Some(VersionPosition::top_of(target.key)));
+    while let Some(after) = next {
+        let query = VersionQuery {
+            prefix: target.key,
+            delimiter: "",
+            after,
+            count_max: SINGLE_KEY_ENTRIES.max(listed),
+        };
+        let page = page_of_versions(&target.backend.client, target.bucket, query)
+            .await?
+            .of_key(target.key);
+        listed += page.encoded().count() as u32;
+        held.extend(page.encoded().filter_map(|(_, record)| select(record)));
+        next = page.next;
     }
+    Ok(held)
 }
 
 /// Whether this imported version stays even if the source removes it (rule M7). Clients must then still see it.

@@ -19,7 +19,7 @@ use holdfast_core::wire::request::{List, ListOutcome, Listed, PageEntry, WantedB
 use holdfast_node::clock::unix_ms;
 use holdfast_s3::remote::RemoteWalk;
 
-use super::held::is_locked_copy;
+use super::held::{held_versions, is_locked_copy};
 use super::serve::{in_time, record_at_source};
 use super::source::{ImportResult, Source};
 use super::source_object::SourceVersion;
@@ -256,7 +256,7 @@ async fn locked_only_here(
         (is_due && is_locked_copy(&record.decode(), unix_ms())).then(|| record.clone())
     };
     if sides.has_more_copies {
-        return Ok(key.held_versions(select).await?);
+        return Ok(held_versions(key, select).await?);
     }
     Ok(sides.own.iter().filter_map(select).collect())
 }

@@ -17,10 +17,11 @@ use tracing::warn;
 
 use super::runner::Job;
 use super::{await_registry, is_mine};
+use crate::audit::audit_job;
 use crate::audit::setting::{AUDIT_SETTING, AuditSetting, AuditTarget};
 use crate::audit_log::batch::{BatchName, LOG_PREFIX, QUEUE};
 use crate::audit_log::target::{AuditReceiver, CachedSender, QueuedBatches};
-use crate::audit_log::{FAILURES_METRIC, cause_of};
+use crate::audit_log::{FAILURES_METRIC, cause_of, set_audit_failure};
 use crate::audit_record::AuditRecord;
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
@@ -52,7 +53,7 @@ async fn forget(backend: &Backend, key: &str) -> BackendResult<()> {
 
 /// Adds a record about the log itself.
 fn record(backend: &Backend, operation: &str, detail: String) {
-    backend.audit_job(None, None, || AuditRecord {
+    audit_job(backend, None, None, || AuditRecord {
         detail,
         ..AuditRecord::of_job("audit", operation)
     });
@@ -101,7 +102,7 @@ impl Job for AuditDelivery {
         };
         let failure = deliver(backend, &target, progress).await.err();
         let failure = failure.map(|why| format!("delivery to {} fails: {why}", target.describe()));
-        if backend.set_audit_failure(FAILING_PART, failure.clone()) {
+        if set_audit_failure(backend, FAILING_PART, failure.clone()) {
             if let Some(why) = &failure {
                 warn!(why, "audit records wait for their target; see `holdfast audit status`");
                 record(backend, "DeliveryFailed", why.clone());
@@ -127,7 +128,7 @@ impl Job for AuditDelivery {
     }
 
     async fn finish(&self, _: DeliveryProgress) -> u64 {
-        self.0.set_audit_failure(FAILING_PART, None);
+        set_audit_failure(&self.0, FAILING_PART, None);
         if setting_in(&self.0.client.registry()).enabled {
             return 0;
         }

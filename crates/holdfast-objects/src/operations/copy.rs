@@ -28,7 +28,7 @@ use http_body_util::BodyDataStream;
 
 use super::{CommittedObject, FoundObject, ObjectRef};
 use crate::access::audited::AuditedKey;
-use crate::access::{Caller, WantedAction};
+use crate::access::{self, Caller, WantedAction};
 use crate::attributes::{self, StoredHeaders};
 use crate::audit_record::COPY_SOURCE;
 use crate::backend::Backend;
@@ -64,7 +64,7 @@ impl ObjectRef<'_> {
         tags: &Tags,
         stored: &mut StoredHeaders,
     ) -> BackendResult<()> {
-        let facts = self.backend.write_facts(caller, Some(self.bucket), wanted).await?;
+        let facts = access::write_facts(self.backend, caller, Some(self.bucket), wanted).await?;
         let wanted = WantedAction {
             request_tags: Some(tags),
             ..wanted.knowing(facts.as_deref())
@@ -158,9 +158,7 @@ impl<'a> SourceObject<'a> {
         let opened = Self::open(backend, caller, &from.bucket, wanted, encryption, with_tags).await;
         if let Err(error) = &opened {
             // The owner of the source cannot search the records of the target's bucket.
-            backend
-                .audit_key(caller, COPY_SOURCE, (&from.bucket, &from.key), Some(error))
-                .await;
+            access::audit_key(backend, caller, COPY_SOURCE, (&from.bucket, &from.key), Some(error)).await;
         }
         let (source, tags) = opened?;
         let found = &source.found;
@@ -179,8 +177,8 @@ impl<'a> SourceObject<'a> {
         encryption: Option<&Encryption>,
         with_tags: bool,
     ) -> BackendResult<(Self, Option<Tags>)> {
-        let opened = backend.open_object(caller, name, wanted).await?;
-        let object = opened.object().by(caller).with_encryption(encryption);
+        let opened = access::open_object(backend, caller, name, wanted).await?;
+        let object = ObjectRef::of(&opened).by(caller).with_encryption(encryption);
         let changed = if with_tags {
             Some(object.changed_tags().await?)
         } else {
@@ -218,8 +216,7 @@ impl<'a> SourceObject<'a> {
             return Err(OperationError::SourceTooLarge);
         }
         let bytes = BodyDataStream::new(
-            self.backend
-                .object(&self.bucket, self.key)
+            ObjectRef::new(self.backend, &self.bucket, self.key)
                 .read(&self.found, range)
                 .await?,
         );

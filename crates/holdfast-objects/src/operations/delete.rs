@@ -122,29 +122,27 @@ impl ObjectRef<'_> {
     }
 }
 
-impl Backend {
-    /// Deletes each key or removes its version, and returns the results in the same order.
-    pub async fn delete_many(
-        &self,
-        caller: &Caller,
-        bucket: &Bucket,
-        keys: Vec<(String, Option<VersionName>, WriteOptions)>,
-    ) -> Vec<BackendResult<DeletedObject>> {
-        // An event adds two writes: it is queued, and deleted after its delivery.
-        let writes = if BucketFeature::Events.is_in(bucket) { 3 } else { 1 };
-        let delete = |(key, version, options): (String, Option<VersionName>, _)| async move {
-            self.fairness.costly.charge_writes(caller.tenant(), writes);
-            let object = self.object(bucket, &key).named(version.as_ref()).by(caller);
-            let audited = AuditedKey::deletion(bucket, &key, version.as_ref());
-            let deleted = object.delete(options).await;
-            deleted.inspect_err(|error| audited.record(self, caller, Err(error)))
-        };
-        let is_shared = self.fairness.costly.has_neighbour(caller.tenant());
-        let concurrent_max = if is_shared {
-            CONCURRENT_SHARED_MAX
-        } else {
-            CONCURRENT_MAX
-        };
-        stream::iter(keys).map(delete).buffered(concurrent_max).collect().await
-    }
+/// Deletes each key or removes its version, and returns the results in the same order.
+pub async fn delete_many(
+    backend: &Backend,
+    caller: &Caller,
+    bucket: &Bucket,
+    keys: Vec<(String, Option<VersionName>, WriteOptions)>,
+) -> Vec<BackendResult<DeletedObject>> {
+    // An event adds two writes: it is queued, and deleted after its delivery.
+    let writes = if BucketFeature::Events.is_in(bucket) { 3 } else { 1 };
+    let delete = |(key, version, options): (String, Option<VersionName>, _)| async move {
+        backend.fairness.costly.charge_writes(caller.tenant(), writes);
+        let object = ObjectRef::new(backend, bucket, &key).named(version.as_ref()).by(caller);
+        let audited = AuditedKey::deletion(bucket, &key, version.as_ref());
+        let deleted = object.delete(options).await;
+        deleted.inspect_err(|error| audited.record(backend, caller, Err(error)))
+    };
+    let is_shared = backend.fairness.costly.has_neighbour(caller.tenant());
+    let concurrent_max = if is_shared {
+        CONCURRENT_SHARED_MAX
+    } else {
+        CONCURRENT_MAX
+    };
+    stream::iter(keys).map(delete).buffered(concurrent_max).collect().await
 }

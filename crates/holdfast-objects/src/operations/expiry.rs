@@ -66,246 +66,268 @@ impl Successor {
     }
 }
 
-impl ListedVersion<'_> {
-    /// The version as lifecycle rules see it.
-    pub fn aging<'a>(&'a self, successor: Option<Successor>, tags: Option<&'a Tags>) -> AgingObject<'a> {
-        AgingObject {
-            key: self.key,
-            size: self.content.size,
-            modified_ms: self.modified_ms,
-            tags,
-            is_marker: self.is_marker,
-            noncurrent: successor.map(|successor| successor.noncurrent),
-        }
+/// The version as lifecycle rules see it.
+pub fn aging<'a>(
+    listed: &'a ListedVersion<'_>,
+    successor: Option<Successor>,
+    tags: Option<&'a Tags>,
+) -> AgingObject<'a> {
+    AgingObject {
+        key: listed.key,
+        size: listed.content.size,
+        modified_ms: listed.modified_ms,
+        tags,
+        is_marker: listed.is_marker,
+        noncurrent: successor.map(|successor| successor.noncurrent),
     }
 }
 
-impl Backend {
-    /// The earliest that a listed version can expire. That is exact unless it depends on tags, and
-    /// [`Self::lists_tags`] is false.
-    pub fn earliest_expiration<'r>(
-        &self,
-        bucket: &Bucket,
-        rules: &'r LifecycleRules,
-        listed: &ListedVersion<'_>,
-        successor: Option<Successor>,
-    ) -> Option<Expiration<'r>> {
-        let tags = Self::lists_tags(bucket).then(|| Attributes::listed(&listed.content).get::<Tags>());
-        rules.of_object(listed.aging(successor, tags.as_ref()), self.lifecycle_day_ms)
-    }
+/// The earliest that a listed version can expire. That is exact unless it depends on tags, and
+/// [`lists_tags`] is false.
+pub fn earliest_expiration<'r>(
+    backend: &Backend,
+    bucket: &Bucket,
+    rules: &'r LifecycleRules,
+    listed: &ListedVersion<'_>,
+    successor: Option<Successor>,
+) -> Option<Expiration<'r>> {
+    let tags = lists_tags(bucket).then(|| Attributes::listed(&listed.content).get::<Tags>());
+    rules.of_object(aging(listed, successor, tags.as_ref()), backend.lifecycle_day_ms)
+}
 
-    /// Whether a listing of the bucket shows the present tags of its objects.
-    pub fn lists_tags(bucket: &Bucket) -> bool {
-        !has_tag_lines(bucket)
+/// Whether a listing of the bucket shows the present tags of its objects.
+pub fn lists_tags(bucket: &Bucket) -> bool {
+    !has_tag_lines(bucket)
+}
+
+/// When the current version expires.
+pub fn expiration<'r>(
+    object: ObjectRef<'_>,
+    rules: &'r LifecycleRules,
+    size: u64,
+    modified_ms: u64,
+    tags: &Tags,
+) -> Option<Expiration<'r>> {
+    let aging = AgingObject {
+        key: object.key,
+        size,
+        modified_ms,
+        tags: Some(tags),
+        is_marker: false,
+        noncurrent: None,
+    };
+    rules.of_object(aging, object.backend.lifecycle_day_ms)
+}
+
+/// The expiration of a sibling, if its time has come.
+fn due<'r>(
+    object: ObjectRef<'_>,
+    rules: &'r LifecycleRules,
+    (sibling, tags): (&Sibling, &Tags),
+    noncurrent: Option<Noncurrent>,
+    now_ms: u64,
+) -> Option<Expiration<'r>> {
+    let (modified_ms, day_ms) = (sibling.modified_ms(), object.backend.lifecycle_day_ms);
+    let aging = AgingObject {
+        key: object.key,
+        size: sibling.content.size,
+        modified_ms,
+        tags: Some(tags),
+        is_marker: sibling.content.is_marker(),
+        noncurrent,
+    };
+    let expiration = rules.of_object(aging, day_ms)?;
+    (expiration.at_ms <= now_ms && modified_ms + day_ms / HOURS_OF_DAY <= now_ms).then_some(expiration)
+}
+
+/// Deletes or hides a listed version if it is still current, and has expired by this time. Returns whether it has.
+pub(crate) async fn expire(
+    object: ObjectRef<'_>,
+    rules: &LifecycleRules,
+    rank: VersionRank,
+    now_ms: u64,
+) -> BackendResult<bool> {
+    let began = Instant::now();
+    let changed = object.changed_tags().await?;
+    let read = object.unjudged().read_confirmed(WantedBodies::None).await?;
+    let has_expired = |sibling: &Sibling| due(object, rules, (sibling, &changed.of(sibling)), None, now_ms).is_some();
+    let expired = read.expired(object.bucket.conflict, has_expired);
+    let Some(sibling) = expired.filter(|_| read.has_rank(rank)) else {
+        return Ok(false);
+    };
+    let evidence = Evidence {
+        read: &read,
+        began,
+        depends_on_tags: due(object, rules, (sibling, &Tags::default()), None, now_ms).is_none(),
+    };
+    if sibling.content.is_marker() {
+        return Ok(is_only_version(object, rank).await? && remove_expired(object, evidence, sibling).await?);
+    }
+    if object.bucket.settings.versioning.has_versions() {
+        return hide_expired(object, evidence, rank, now_ms).await;
+    }
+    remove_expired(object, evidence, sibling).await
+}
+
+/// Removes a listed version if it is still noncurrent, and has expired by this time. Returns whether it has.
+pub(crate) async fn expire_noncurrent(
+    object: ObjectRef<'_>,
+    rules: &LifecycleRules,
+    (rank, successor): (VersionRank, Successor),
+    now_ms: u64,
+) -> BackendResult<bool> {
+    let began = Instant::now();
+    let confirm = |version| object.unjudged().at(Some(version)).read_confirmed(WantedBodies::None);
+    let changed = object.at(Some(rank.version)).changed_tags().await?;
+    let read = confirm(rank.version).await?;
+    let Some(sibling) = read.record.shown().filter(|_| read.has_rank(rank)) else {
+        return Ok(false);
+    };
+    let due = due(
+        object,
+        rules,
+        (sibling, &changed.of(sibling)),
+        Some(successor.noncurrent),
+        now_ms,
+    );
+    // The round would refuse to remove a locked version, too, but the expiry event would already be queued by then.
+    let Some(Expiration {
+        newer_kept,
+        depends_on_tags,
+        ..
+    }) = due.filter(|_| !sibling.content.lock().is_active(now_ms))
+    else {
+        return Ok(false);
+    };
+    // A client may have removed newer versions since the listing. The current one does not count as kept.
+    if newer_kept > 0 {
+        let newest = newest_versions(object.key, newer_kept.saturating_add(1));
+        let page = confirmed_page_of_versions(&object.backend.client, object.bucket, newest).await?;
+        let newer = page.versions().filter(|one| one.key == object.key && one.rank > rank);
+        if newer.count() as u64 <= newer_kept {
+            return Ok(false);
+        }
+    }
+    if !confirm(successor.rank.version).await?.has_rank(successor.rank) {
+        return Ok(false);
+    }
+    let evidence = Evidence {
+        read: &read,
+        began,
+        depends_on_tags,
+    };
+    remove_expired(object, evidence, sibling).await
+}
+
+/// Asks for a page that begins with the versions of this key. Longer keys may follow them.
+fn newest_versions(key: &str, count: u64) -> VersionQuery<'_> {
+    VersionQuery {
+        prefix: key,
+        delimiter: "",
+        after: VersionPosition::default(),
+        count_max: u32::try_from(count).unwrap_or(PAGE_ENTRIES_MAX),
     }
 }
 
-impl ObjectRef<'_> {
-    /// When the current version expires.
-    pub fn expiration<'r>(
-        self,
-        rules: &'r LifecycleRules,
-        size: u64,
-        modified_ms: u64,
-        tags: &Tags,
-    ) -> Option<Expiration<'r>> {
-        let object = AgingObject {
-            key: self.key,
-            size,
-            modified_ms,
-            tags: Some(tags),
-            is_marker: false,
-            noncurrent: None,
-        };
-        rules.of_object(object, self.backend.lifecycle_day_ms)
+/// Whether no node has another version of the key. A version that only one home or a stand-in has would
+/// become current without the marker, and the deleted object would return.
+async fn is_only_version(object: ObjectRef<'_>, marker: VersionRank) -> BackendResult<bool> {
+    // Hints are checked before the homes, so that a hint that is handed off meanwhile is found on its home.
+    let partition = object.backend.server.locate(object.bucket, object.key).await?.partition;
+    let view = object.backend.server.view();
+    let may_have_hints = view.members.iter().any(|member| {
+        // A member that is down may hold a hint that it has not gossiped yet.
+        let has_none = member.facts.as_ref().map(|facts| !facts.hinted.may_hold(partition));
+        !(member.up && has_none.unwrap_or(member.id == view.node))
+    });
+    if may_have_hints {
+        return Ok(false);
     }
+    let mut on_all_homes = object.bucket.clone();
+    on_all_homes.settings = object.bucket.settings.on_all_homes();
+    let shard = shard_of(object.key, object.bucket.settings.shards);
+    let page = page_of_shard(
+        &object.backend.client,
+        &on_all_homes,
+        shard,
+        newest_versions(object.key, 2),
+    )
+    .await?;
+    let ranks = page.versions().filter(|one| one.key == object.key).map(|one| one.rank);
+    Ok(ranks.eq([marker]))
+}
 
-    /// The expiration of a sibling, if its time has come.
-    fn due<'r>(
-        self,
-        rules: &'r LifecycleRules,
-        (sibling, tags): (&Sibling, &Tags),
-        noncurrent: Option<Noncurrent>,
-        now_ms: u64,
-    ) -> Option<Expiration<'r>> {
-        let (modified_ms, day_ms) = (sibling.modified_ms(), self.backend.lifecycle_day_ms);
-        let object = AgingObject {
-            key: self.key,
-            size: sibling.content.size,
-            modified_ms,
-            tags: Some(tags),
-            is_marker: sibling.content.is_marker(),
-            noncurrent,
-        };
-        let expiration = rules.of_object(object, day_ms)?;
-        (expiration.at_ms <= now_ms && modified_ms + day_ms / HOURS_OF_DAY <= now_ms).then_some(expiration)
+/// Only an expiry by tags pays for a round, whose register stays for ever (rule C7).
+async fn write_expiry(
+    object: ObjectRef<'_>,
+    evidence: Evidence<'_>,
+    mut write: Option<Destruction>,
+) -> BackendResult<bool> {
+    if evidence.began.elapsed() > EVIDENCE_AGE_MAX {
+        let why = "The cluster answers too slowly: the object may have changed since it was checked.";
+        return Err(ServiceUnavailable.because(why).into());
     }
+    if evidence.depends_on_tags
+        && !object.backend.server.view().has_member_below(EVIDENCE_LEVEL)
+        && !object.backend.client.is_planted(Planted::ExpiryIgnoresRetag)
+    {
+        write = write.map(|write| write.unless_amended_since(evidence.read));
+    }
+    object.unjudged().destroy(write).await
+}
 
-    /// Deletes or hides a listed version if it is still current, and has expired by this time. Returns whether it has.
-    pub(crate) async fn expire(self, rules: &LifecycleRules, rank: VersionRank, now_ms: u64) -> BackendResult<bool> {
-        let began = Instant::now();
-        let changed = self.changed_tags().await?;
-        let read = self.unjudged().read_confirmed(WantedBodies::None).await?;
-        let has_expired = |sibling: &Sibling| self.due(rules, (sibling, &changed.of(sibling)), None, now_ms).is_some();
-        let expired = read.expired(self.bucket.conflict, has_expired);
-        let Some(sibling) = expired.filter(|_| read.has_rank(rank)) else {
-            return Ok(false);
-        };
-        let evidence = Evidence {
-            read: &read,
-            began,
-            depends_on_tags: self.due(rules, (sibling, &Tags::default()), None, now_ms).is_none(),
-        };
-        if sibling.content.is_marker() {
-            return Ok(self.is_only_version(rank).await? && self.remove_expired(evidence, sibling).await?);
-        }
-        if self.bucket.settings.versioning.has_versions() {
-            return self.hide_expired(evidence, rank, now_ms).await;
-        }
-        self.remove_expired(evidence, sibling).await
+async fn hide_expired(
+    object: ObjectRef<'_>,
+    evidence: Evidence<'_>,
+    above: VersionRank,
+    judged_ms: u64,
+) -> BackendResult<bool> {
+    let marker = own_name(object.bucket.settings.expiry_marker_id(above));
+    announce_expiry(object, EventName::EXPIRE_MARK, above.dot.tick, &marker).await?;
+    let (settings, key) = (object.bucket.settings, object.unjudged().object_key());
+    // The hidden version's remaining days count from this date, and the clock may have jumped since the pass began.
+    let date_ms = object.backend.trusted_clock_ms().unwrap_or(judged_ms).max(judged_ms);
+    let hiding = evidence.read.hiding(settings, key, date_ms);
+    let is_written = write_expiry(object, evidence, hiding).await?;
+    if is_written {
+        log_expiry(object, Some(&marker), "S3.CREATE.DELETEMARKER");
     }
+    Ok(is_written)
+}
 
-    /// Removes a listed version if it is still noncurrent, and has expired by this time. Returns whether it has.
-    pub(crate) async fn expire_noncurrent(
-        self,
-        rules: &LifecycleRules,
-        (rank, successor): (VersionRank, Successor),
-        now_ms: u64,
-    ) -> BackendResult<bool> {
-        let began = Instant::now();
-        let confirm = |version| self.unjudged().at(Some(version)).read_confirmed(WantedBodies::None);
-        let changed = self.at(Some(rank.version)).changed_tags().await?;
-        let read = confirm(rank.version).await?;
-        let Some(sibling) = read.record.shown().filter(|_| read.has_rank(rank)) else {
-            return Ok(false);
-        };
-        let due = self.due(
-            rules,
-            (sibling, &changed.of(sibling)),
-            Some(successor.noncurrent),
-            now_ms,
-        );
-        // The round would refuse to remove a locked version, too, but the expiry event would already be queued by then.
-        let Some(Expiration {
-            newer_kept,
-            depends_on_tags,
-            ..
-        }) = due.filter(|_| !sibling.content.lock().is_active(now_ms))
-        else {
-            return Ok(false);
-        };
-        // A client may have removed newer versions since the listing. The current one does not count as kept.
-        if newer_kept > 0 {
-            let newest = self.newest_versions(newer_kept.saturating_add(1));
-            let page = confirmed_page_of_versions(&self.backend.client, self.bucket, newest).await?;
-            let newer = page.versions().filter(|one| one.key == self.key && one.rank > rank);
-            if newer.count() as u64 <= newer_kept {
-                return Ok(false);
-            }
-        }
-        if !confirm(successor.rank.version).await?.has_rank(successor.rank) {
-            return Ok(false);
-        }
-        let evidence = Evidence {
-            read: &read,
-            began,
-            depends_on_tags,
-        };
-        self.remove_expired(evidence, sibling).await
-    }
+/// `logged_as` is the operation in the bucket's server access log.
+fn log_expiry(object: ObjectRef<'_>, version: Option<&VersionName>, logged_as: &str) {
+    object.log_deletion();
+    AuditedKey::deletion(object.bucket, object.key, version).record_job(object.backend, "lifecycle", Some(logged_as));
+}
 
-    /// Asks for a page that begins with the versions of this key. Longer keys may follow them.
-    fn newest_versions(&self, count: u64) -> VersionQuery<'_> {
-        VersionQuery {
-            prefix: self.key,
-            delimiter: "",
-            after: VersionPosition::default(),
-            count_max: u32::try_from(count).unwrap_or(PAGE_ENTRIES_MAX),
-        }
-    }
+/// Queues the event before the write. In the other order a crash would lose the event, because no later pass would
+/// find the object again.
+async fn announce_expiry(
+    object: ObjectRef<'_>,
+    name: EventName,
+    read: Tick,
+    version: &VersionName,
+) -> BackendResult<()> {
+    object.events().require_room(name).await?;
+    object.events().announce(name, Tick(read.0 + 1), version, None).await
+}
 
-    /// Whether no node has another version of the key. A version that only one home or a stand-in has would
-    /// become current without the marker, and the deleted object would return.
-    async fn is_only_version(self, marker: VersionRank) -> BackendResult<bool> {
-        // Hints are checked before the homes, so that a hint that is handed off meanwhile is found on its home.
-        let partition = self.backend.server.locate(self.bucket, self.key).await?.partition;
-        let view = self.backend.server.view();
-        let may_have_hints = view.members.iter().any(|member| {
-            // A member that is down may hold a hint that it has not gossiped yet.
-            let has_none = member.facts.as_ref().map(|facts| !facts.hinted.may_hold(partition));
-            !(member.up && has_none.unwrap_or(member.id == view.node))
-        });
-        if may_have_hints {
-            return Ok(false);
-        }
-        let mut on_all_homes = self.bucket.clone();
-        on_all_homes.settings = self.bucket.settings.on_all_homes();
-        let shard = shard_of(self.key, self.bucket.settings.shards);
-        let page = page_of_shard(&self.backend.client, &on_all_homes, shard, self.newest_versions(2)).await?;
-        let ranks = page.versions().filter(|one| one.key == self.key).map(|one| one.rank);
-        Ok(ranks.eq([marker]))
+async fn remove_expired(object: ObjectRef<'_>, evidence: Evidence<'_>, sibling: &Sibling) -> BackendResult<bool> {
+    let read = evidence.read;
+    let (version, has_versions) = (
+        &sibling_name(read.record.version(), sibling),
+        object.bucket.settings.versioning.has_versions(),
+    );
+    announce_expiry(object, EventName::EXPIRE, read.record.tick_max(), version).await?;
+    let removal = read.removal(object.bucket.settings, object.unjudged().object_key());
+    let is_written = write_expiry(object, evidence, removal).await?;
+    if is_written {
+        let version = has_versions.then_some(version);
+        log_expiry(object.named(version), version, "S3.EXPIRE.OBJECT");
     }
-
-    /// Only an expiry by tags pays for a round, whose register stays for ever (rule C7).
-    async fn write_expiry(self, evidence: Evidence<'_>, mut write: Option<Destruction>) -> BackendResult<bool> {
-        if evidence.began.elapsed() > EVIDENCE_AGE_MAX {
-            let why = "The cluster answers too slowly: the object may have changed since it was checked.";
-            return Err(ServiceUnavailable.because(why).into());
-        }
-        if evidence.depends_on_tags
-            && !self.backend.server.view().has_member_below(EVIDENCE_LEVEL)
-            && !self.backend.client.is_planted(Planted::ExpiryIgnoresRetag)
-        {
-            write = write.map(|write| write.unless_amended_since(evidence.read));
-        }
-        self.unjudged().destroy(write).await
-    }
-
-    async fn hide_expired(self, evidence: Evidence<'_>, above: VersionRank, judged_ms: u64) -> BackendResult<bool> {
-        let marker = own_name(self.bucket.settings.expiry_marker_id(above));
-        self.announce_expiry(EventName::EXPIRE_MARK, above.dot.tick, &marker)
-            .await?;
-        let (settings, key) = (self.bucket.settings, self.unjudged().object_key());
-        // The hidden version's remaining days count from this date, and the clock may have jumped since the pass began.
-        let date_ms = self.backend.trusted_clock_ms().unwrap_or(judged_ms).max(judged_ms);
-        let hiding = evidence.read.hiding(settings, key, date_ms);
-        let is_written = self.write_expiry(evidence, hiding).await?;
-        if is_written {
-            self.log_expiry(Some(&marker), "S3.CREATE.DELETEMARKER");
-        }
-        Ok(is_written)
-    }
-
-    /// `logged_as` is the operation in the bucket's server access log.
-    fn log_expiry(self, version: Option<&VersionName>, logged_as: &str) {
-        self.log_deletion();
-        AuditedKey::deletion(self.bucket, self.key, version).record_job(self.backend, "lifecycle", Some(logged_as));
-    }
-
-    /// Queues the event before the write. In the other order a crash would lose the event, because no later pass would
-    /// find the object again.
-    async fn announce_expiry(self, name: EventName, read: Tick, version: &VersionName) -> BackendResult<()> {
-        self.events().require_room(name).await?;
-        self.events().announce(name, Tick(read.0 + 1), version, None).await
-    }
-
-    async fn remove_expired(self, evidence: Evidence<'_>, sibling: &Sibling) -> BackendResult<bool> {
-        let read = evidence.read;
-        let (version, has_versions) = (
-            &sibling_name(read.record.version(), sibling),
-            self.bucket.settings.versioning.has_versions(),
-        );
-        self.announce_expiry(EventName::EXPIRE, read.record.tick_max(), version)
-            .await?;
-        let removal = read.removal(self.bucket.settings, self.unjudged().object_key());
-        let is_written = self.write_expiry(evidence, removal).await?;
-        if is_written {
-            let version = has_versions.then_some(version);
-            self.named(version).log_expiry(version, "S3.EXPIRE.OBJECT");
-        }
-        self.unjudged().tidy_side_records().await;
-        Ok(is_written)
-    }
+    object.unjudged().tidy_side_records().await;
+    Ok(is_written)
 }
 
 #[cfg(test)]
@@ -330,7 +352,7 @@ mod tests {
             ..CreateBucket::default()
         };
         let bucket = backend.client.create_bucket("box", new).await.unwrap().bucket;
-        let object = backend.object(&bucket, "k");
+        let object = ObjectRef::new(&backend, &bucket, "k");
         let value = PutValue::Object {
             etag: "e".into(),
             headers: Vec::new(),
@@ -354,10 +376,8 @@ mod tests {
                 began,
                 depends_on_tags: true,
             };
-            let hidden = object
-                .hide_expired(evidence, read.record.rank().unwrap(), JUDGED_MS)
-                .await;
-            let removed = object.remove_expired(evidence, read.record.shown().unwrap()).await;
+            let hidden = hide_expired(object, evidence, read.record.rank().unwrap(), JUDGED_MS).await;
+            let removed = remove_expired(object, evidence, read.record.shown().unwrap()).await;
             assert_eq!([hidden.ok(), removed.ok()], [expected; 2]);
             assert_eq!(object.get(WantedBodies::None).await.is_err(), expected == Some(true));
         }

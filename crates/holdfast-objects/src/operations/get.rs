@@ -22,7 +22,7 @@ use crate::attributes::Attributes;
 use crate::encryption::blocks::BlockOpener;
 use crate::encryption::object_key::{BodyKey, WHOLE, key_id_of};
 use crate::error::BackendResult;
-use crate::imports::serve::is_at_source;
+use crate::imports::serve::{is_at_source, stream_from_source};
 use crate::version_names::sibling_name;
 
 /// One sibling of an object.
@@ -132,9 +132,7 @@ impl ObjectRef<'_> {
     pub async fn read(self, found: &FoundObject, range: Range<u64>) -> BackendResult<ResponseBody> {
         let length = range.end - range.start;
         if is_at_source(&found.sibling) {
-            let pieces = self
-                .unjudged()
-                .stream_from_source((found.version, &found.sibling), range);
+            let pieces = stream_from_source(self.unjudged(), (found.version, &found.sibling), range);
             return Ok(ResponseBody::streamed(Box::pin(pieces).await?, length));
         }
         let (opener, range) = if found.is_sealed() {

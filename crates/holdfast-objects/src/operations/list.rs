@@ -24,118 +24,120 @@ pub struct UploadPage {
     pub next: Option<String>,
 }
 
-impl Backend {
-    /// One page of at most 1,000 keys and common prefixes. It may be short or empty although `next` names another.
-    pub async fn list(&self, bucket: &Bucket, mut list: List) -> BackendResult<ListOutcome> {
-        if list.count_max == 0 {
-            return Ok(ListOutcome::default());
+/// One page of at most 1,000 keys and common prefixes. It may be short or empty although `next` names another.
+pub async fn list(backend: &Backend, bucket: &Bucket, mut list: List) -> BackendResult<ListOutcome> {
+    if list.count_max == 0 {
+        return Ok(ListOutcome::default());
+    }
+    list.count_max = list.count_max.min(PAGE_ENTRIES_MAX);
+    list.scope.allows_short_page = true;
+    list_for_client(backend, bucket, list).await
+}
+
+/// One page of versions for a client.
+pub async fn list_versions(backend: &Backend, bucket: &Bucket, query: VersionQuery<'_>) -> BackendResult<VersionPage> {
+    versions_page(backend, bucket, query, false).await
+}
+
+/// Like [`list_versions`], but a slow page may be short or empty although `next` names another.
+pub async fn list_versions_in_time(
+    backend: &Backend,
+    bucket: &Bucket,
+    query: VersionQuery<'_>,
+) -> BackendResult<VersionPage> {
+    versions_page(backend, bucket, query, true).await
+}
+
+async fn versions_page(
+    backend: &Backend,
+    bucket: &Bucket,
+    query: VersionQuery<'_>,
+    allows_short_page: bool,
+) -> BackendResult<VersionPage> {
+    let send = |mut list: List| {
+        list.scope.allows_short_page = allows_short_page;
+        list_for_client(backend, bucket, list)
+    };
+    let current = |key: String| async move {
+        RecordRef::new(backend, bucket, &key)
+            .read_for_client(None, WantedBodies::None)
+            .await
+    };
+    versions_listed_by(bucket, query, send, current).await
+}
+
+/// Finds the position that a client's key marker and version id marker name. A plain id is looked up. If that
+/// version is gone, the listing restarts its key, because duplicates are better than missing versions.
+pub async fn version_position(
+    backend: &Backend,
+    bucket: &Bucket,
+    key_marker: &str,
+    version_marker: Option<&str>,
+) -> BackendResult<VersionPosition> {
+    let key = key_marker.to_owned();
+    let Some(marker) = version_marker else {
+        return Ok(VersionPosition { key, below: None });
+    };
+    let invalid = |why| {
+        let error = InvalidArgument.because(why).with("ArgumentName", "version-id-marker");
+        Err(error.with("ArgumentValue", marker).into())
+    };
+    let name = VersionName::parse(marker).ok();
+    let name = name.filter(|name| is_possible(name, Some(bucket)));
+    let below = match (
+        parse_rank(marker),
+        name.as_ref().map(id_of).or(VersionId::parse(marker)),
+    ) {
+        _ if marker.is_empty() => return invalid("A version-id marker cannot be empty."),
+        _ if key.is_empty() => return invalid("A version-id marker cannot be specified without a key marker."),
+        (None, None) => return invalid("Invalid version id specified"),
+        _ if !bucket.settings.versioning.has_versions() || key.len() > KEY_BYTES_MAX => None,
+        (Some(rank), _) => Some(rank),
+        (None, version) => {
+            let record = RecordRef::new(backend, bucket, &key).at(version);
+            let got = record.read_for_client(None, WantedBodies::None).await?;
+            Some(got.record.rank().unwrap_or(TOP_RANK))
         }
-        list.count_max = list.count_max.min(PAGE_ENTRIES_MAX);
-        list.scope.allows_short_page = true;
-        list_for_client(self, bucket, list).await
-    }
+    };
+    Ok(VersionPosition { key, below })
+}
 
-    /// One page of versions for a client.
-    pub async fn list_versions(&self, bucket: &Bucket, query: VersionQuery<'_>) -> BackendResult<VersionPage> {
-        self.versions_page(bucket, query, false).await
-    }
-
-    /// Like [`Self::list_versions`], but a slow page may be short or empty although `next` names another.
-    pub async fn list_versions_in_time(&self, bucket: &Bucket, query: VersionQuery<'_>) -> BackendResult<VersionPage> {
-        self.versions_page(bucket, query, true).await
-    }
-
-    async fn versions_page(
-        &self,
-        bucket: &Bucket,
-        query: VersionQuery<'_>,
-        allows_short_page: bool,
-    ) -> BackendResult<VersionPage> {
-        let send = |mut list: List| {
-            list.scope.allows_short_page = allows_short_page;
-            list_for_client(self, bucket, list)
-        };
-        let current = |key: String| async move {
-            RecordRef::new(self, bucket, &key)
-                .read_for_client(None, WantedBodies::None)
-                .await
-        };
-        versions_listed_by(bucket, query, send, current).await
-    }
-
-    /// Finds the position that a client's key marker and version id marker name. A plain id is looked up. If that
-    /// version is gone, the listing restarts its key, because duplicates are better than missing versions.
-    pub async fn version_position(
-        &self,
-        bucket: &Bucket,
-        key_marker: &str,
-        version_marker: Option<&str>,
-    ) -> BackendResult<VersionPosition> {
-        let key = key_marker.to_owned();
-        let Some(marker) = version_marker else {
-            return Ok(VersionPosition { key, below: None });
-        };
-        let invalid = |why| {
-            let error = InvalidArgument.because(why).with("ArgumentName", "version-id-marker");
-            Err(error.with("ArgumentValue", marker).into())
-        };
-        let name = VersionName::parse(marker).ok();
-        let name = name.filter(|name| is_possible(name, Some(bucket)));
-        let below = match (
-            parse_rank(marker),
-            name.as_ref().map(id_of).or(VersionId::parse(marker)),
-        ) {
-            _ if marker.is_empty() => return invalid("A version-id marker cannot be empty."),
-            _ if key.is_empty() => return invalid("A version-id marker cannot be specified without a key marker."),
-            (None, None) => return invalid("Invalid version id specified"),
-            _ if !bucket.settings.versioning.has_versions() || key.len() > KEY_BYTES_MAX => None,
-            (Some(rank), _) => Some(rank),
-            (None, version) => {
-                let record = RecordRef::new(self, bucket, &key).at(version);
-                let got = record.read_for_client(None, WantedBodies::None).await?;
-                Some(got.record.rank().unwrap_or(TOP_RANK))
-            }
-        };
-        Ok(VersionPosition { key, below })
-    }
-
-    /// One page of at most 1,000 uploads and common prefixes. The core knows no delimiter for
-    /// uploads, so the groups are made here.
-    pub async fn list_uploads(&self, bucket: &Bucket, query: &UploadsQuery) -> BackendResult<UploadPage> {
-        let list = &query.page;
-        let (mut page, mut last) = (UploadPage::default(), None);
-        let mut after = (list.after.clone(), query.after_upload.map(|name| UploadId(name.id)));
-        let mut left = list.count_max;
-        loop {
-            let uploads = self
-                .client
-                .list_uploads(bucket.settings, list.prefix.clone(), after.clone(), left + 1);
-            let (uploads, more) = uploads.await?;
-            let is_last = !more || uploads.is_empty();
-            for info in uploads {
-                let group = group(list, &info.key).map(str::to_owned);
-                after = match &group {
-                    Some(group) => (past(group), None),
-                    None => (info.key.clone(), Some(info.id)),
-                };
-                let listed = page.prefixes.last().unwrap_or(&list.after);
-                match group {
-                    Some(group) if group <= *listed => continue,
-                    _ if left == 0 => return Ok(UploadPage { next: last, ..page }),
-                    Some(group) => {
-                        last = Some(group.clone());
-                        page.prefixes.push(group);
-                    }
-                    None => {
-                        last = Some(info.key.clone());
-                        page.uploads.push(info);
-                    }
+/// One page of at most 1,000 uploads and common prefixes. The core knows no delimiter for
+/// uploads, so the groups are made here.
+pub async fn list_uploads(backend: &Backend, bucket: &Bucket, query: &UploadsQuery) -> BackendResult<UploadPage> {
+    let list = &query.page;
+    let (mut page, mut last) = (UploadPage::default(), None);
+    let mut after = (list.after.clone(), query.after_upload.map(|name| UploadId(name.id)));
+    let mut left = list.count_max;
+    loop {
+        let uploads = backend
+            .client
+            .list_uploads(bucket.settings, list.prefix.clone(), after.clone(), left + 1);
+        let (uploads, more) = uploads.await?;
+        let is_last = !more || uploads.is_empty();
+        for info in uploads {
+            let group = group(list, &info.key).map(str::to_owned);
+            after = match &group {
+                Some(group) => (past(group), None),
+                None => (info.key.clone(), Some(info.id)),
+            };
+            let listed = page.prefixes.last().unwrap_or(&list.after);
+            match group {
+                Some(group) if group <= *listed => continue,
+                _ if left == 0 => return Ok(UploadPage { next: last, ..page }),
+                Some(group) => {
+                    last = Some(group.clone());
+                    page.prefixes.push(group);
                 }
-                left -= 1;
+                None => {
+                    last = Some(info.key.clone());
+                    page.uploads.push(info);
+                }
             }
-            if is_last {
-                return Ok(page);
-            }
+            left -= 1;
+        }
+        if is_last {
+            return Ok(page);
         }
     }
 }

@@ -9,7 +9,7 @@ use holdfast_s3::response::listings::ListedDetails;
 use http::StatusCode;
 
 use super::ObjectRef;
-use crate::access::{Caller, WantedAction};
+use crate::access::{self, Caller, WantedAction};
 use crate::attributes::{Attributes, KeySource};
 use crate::error::{BackendResult, OperationError};
 use crate::records::side_records::has_tag_lines;
@@ -19,14 +19,19 @@ impl ObjectRef<'_> {
     pub async fn listed_details(self, caller: &Caller, listed: &ContentView<'_>) -> BackendResult<ListedDetails> {
         let open = |action| {
             let wanted = WantedAction::on_object(action, self.key).at(self.name);
-            self.backend.open_object(caller, &self.bucket.name, wanted)
+            access::open_object(self.backend, caller, &self.bucket.name, wanted)
         };
         // The entries that an import lists from its source have no headers.
         let needs_read = |object: ObjectRef<'_>| object.pending.is_some() || self.bucket.settings.has_source();
         let headers = async {
             let opened = open("GetObject").await?;
-            if needs_read(opened.object()) {
-                return Ok(opened.object().get(WantedBodies::None).await?.sibling.content.headers);
+            if needs_read(ObjectRef::of(&opened)) {
+                return Ok(ObjectRef::of(&opened)
+                    .get(WantedBodies::None)
+                    .await?
+                    .sibling
+                    .content
+                    .headers);
             }
             Ok(listed
                 .headers()
@@ -35,8 +40,8 @@ impl ObjectRef<'_> {
         };
         let tags = async {
             let opened = open("GetObjectTagging").await?;
-            if needs_read(opened.object()) || has_tag_lines(self.bucket) {
-                return Ok(opened.object().tags().await?.1);
+            if needs_read(ObjectRef::of(&opened)) || has_tag_lines(self.bucket) {
+                return Ok(ObjectRef::of(&opened).tags().await?.1);
             }
             Ok(Attributes::listed(listed).get())
         };

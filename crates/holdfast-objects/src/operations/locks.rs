@@ -18,7 +18,7 @@ use holdfast_s3::model::versions::VersionName;
 
 use super::{FoundObject, ObjectRef};
 use crate::access::rights::Ruling;
-use crate::access::{Caller, WantedAction};
+use crate::access::{self, Caller, WantedAction};
 use crate::attributes::{self, Attributes, StoredHeaders, s3_lock};
 use crate::audit_record::WITH_BYPASS;
 use crate::buckets::versioning::mode_name;
@@ -39,7 +39,7 @@ impl ObjectRef<'_> {
             return Ok(());
         }
         self.require_lock_bucket()?;
-        let facts = self.backend.write_facts(caller, Some(self.bucket), wanted).await?;
+        let facts = access::write_facts(self.backend, caller, Some(self.bucket), wanted).await?;
         let wanted = WantedAction {
             lock: Some(&lock),
             ..wanted.knowing(facts.as_deref())
@@ -174,7 +174,7 @@ impl ObjectRef<'_> {
     fn allows(self, caller: &Caller, wanted: WantedAction<'_>) -> bool {
         let version = self.version_name();
         let (bucket, wanted) = (self.bucket, wanted.at(version.as_ref()));
-        self.backend.rule(caller, &bucket.name, Some(bucket), wanted) == Ok(Ruling::Allowed)
+        access::rule(self.backend, caller, &bucket.name, Some(bucket), wanted) == Ok(Ruling::Allowed)
     }
 
     fn require_lock_bucket(self) -> BackendResult<()> {

@@ -1,8 +1,8 @@
 //! The operations on objects, each written once. S3, REST and gRPC parse a request, call one of
 //! them, and print its result.
 //!
-//! Operations on one key are methods of [`ObjectRef`]. Those on a bucket are methods of
-//! [`Backend`]. All of them reach the cluster through its [`ClusterClient`], on a node as on a
+//! Operations on one key are methods of [`ObjectRef`]. Those on a bucket are functions.
+//! All of them reach the cluster through its [`ClusterClient`], on a node as on a
 //! gateway.
 //!
 //! An operation that takes a body returns the error type of the body's stream. So a front end gets
@@ -27,14 +27,16 @@ mod restore;
 mod tags;
 mod write;
 
-pub use delete::DeletedObject;
-pub use expiry::Successor;
+pub use delete::{DeletedObject, delete_many};
+pub use expiry::{Successor, aging, earliest_expiration, expiration, lists_tags};
+pub(crate) use expiry::{expire, expire_noncurrent};
 pub use get::{ChosenSibling, FoundObject};
-pub use list::UploadPage;
-pub use move_object::{MoveError, ObjectMove};
+pub use list::{UploadPage, list, list_uploads, list_versions, list_versions_in_time, version_position};
+pub use move_object::{MoveError, ObjectMove, move_object};
 pub use multipart::{CompletedObject, PartPage};
 pub use put::CommittedObject;
 pub use response_body::{BodyInterrupted, ResponseBody};
+pub use restore::open_bucket_for_restore;
 
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::context::Context;
@@ -53,32 +55,6 @@ use crate::events::ObjectEvents;
 use crate::quotas::WriteQuotas;
 use crate::records::{RecordRef, is_shown, named_version, shown_version};
 use crate::version_names::{own_name, record_name};
-
-impl Backend {
-    /// The object with this key, which the caller has validated. It need not exist.
-    #[must_use]
-    pub const fn object<'a>(&'a self, bucket: &'a Bucket, key: &'a str) -> ObjectRef<'a> {
-        ObjectRef {
-            backend: self,
-            bucket,
-            key,
-            version: None,
-            name: None,
-            pending: None,
-            caller: None,
-            encryption: None,
-        }
-    }
-}
-
-impl OpenObject<'_> {
-    pub fn object(&self) -> ObjectRef<'_> {
-        ObjectRef {
-            pending: self.pending.as_deref(),
-            ..self.backend.object(&self.bucket, self.key).named(self.version)
-        }
-    }
-}
 
 /// The object that a request is about.
 #[derive(Clone, Copy)]
@@ -99,6 +75,30 @@ pub struct ObjectRef<'a> {
 }
 
 impl<'a> ObjectRef<'a> {
+    /// The object with this key, which the caller has validated. It need not exist.
+    #[must_use]
+    pub const fn new(backend: &'a Backend, bucket: &'a Bucket, key: &'a str) -> Self {
+        Self {
+            backend,
+            bucket,
+            key,
+            version: None,
+            name: None,
+            pending: None,
+            caller: None,
+            encryption: None,
+        }
+    }
+
+    /// The object that a client has opened.
+    #[must_use]
+    pub fn of(opened: &'a OpenObject<'_>) -> Self {
+        Self {
+            pending: opened.pending.as_deref(),
+            ..Self::new(opened.backend, &opened.bucket, opened.key).named(opened.version)
+        }
+    }
+
     #[must_use]
     pub const fn by(self, caller: &'a Caller) -> Self {
         Self {

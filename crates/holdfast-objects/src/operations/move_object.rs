@@ -17,7 +17,7 @@ use holdfast_s3::model::write_conditions::{EtagList, WriteConditions};
 use super::ObjectRef;
 use super::copy::SourceObject;
 use super::restore::encryption_request;
-use crate::access::{Caller, WantedAction};
+use crate::access::{self, Caller, WantedAction};
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
 use crate::records::WriteOptions;
@@ -52,76 +52,85 @@ impl From<OperationError> for MoveError {
     }
 }
 
-impl Backend {
-    /// Needs the rights to read and delete the source and to write the target. All are checked before the copy begins.
-    pub async fn move_object(&self, caller: &Caller, wanted: ObjectMove<'_>) -> Result<(), MoveError> {
-        let (source, tags) = self.open_for_move(caller, wanted).await?;
-        let content = &source.found.sibling.content;
-        let unchanged = WriteConditions {
-            if_match: Some(EtagList::OneOf(vec![content.etag.clone()])),
-            ..WriteConditions::default()
-        };
-        let deletion = WantedAction::delete(wanted.key).with_conditions(&unchanged);
-        let from_bucket = self.bucket(caller, wanted.bucket, deletion).await?;
-        // This condition always holds, but makes the copy a round. A plain write could be concurrent with the deletion
-        // of an opposite move, which would hide it.
-        let always = (!self.client.is_planted(Planted::MoveCopiesWithoutRound)).then(|| EtagList::OneOf(Vec::new()));
-        let free = WriteConditions {
-            if_none_match: if wanted.replaces { always } else { Some(EtagList::Any) },
-            ..WriteConditions::default()
-        };
-        let request = encryption_request(&content.headers);
-        let put = WantedAction::put_with(wanted.to_key, &request).with_conditions(&free);
-        let to_bucket = self.bucket(caller, wanted.to_bucket, put).await?;
-        let target = self.object(&to_bucket, wanted.to_key).by(caller);
-        // This read only saves a useless copy. A move has no request id, so it is never the retry of rule C8.
-        if !wanted.replaces && target.has_value().await? {
-            return Err(MoveError::TargetExists);
-        }
-        self.fairness.costly.pace_write(caller.tenant()).await;
-        let options = target.conditional_options(caller, "CopyObject", free.clone());
-        match Box::pin(target.copy_faithfully(caller, put, &source, tags, options)).await {
-            Err(error) if unmet(&error) == Some(Unmet::OtherObject) => return Err(MoveError::TargetExists),
-            copied => copied?,
-        };
-        let moved = self.object(&from_bucket, wanted.key).by(caller);
-        let options = WriteOptions {
-            if_write: (!self.client.is_planted(Planted::MoveDeletesByEtag))
-                .then(|| write_name(source.found.sibling.request).into()),
-            ..moved.conditional_options(caller, "DeleteObject", unchanged)
-        };
-        let Err(error) = moved.delete(options).await else {
-            return Ok(());
-        };
-        match unmet(&error) {
-            Some(Unmet::NoObject) => Ok(()),
-            Some(Unmet::OtherObject) => Err(MoveError::SourceChanged),
-            _ => Err(MoveError::NotDeleted(error)),
-        }
+/// Needs the rights to read and delete the source and to write the target. All are checked before the copy begins.
+pub async fn move_object(backend: &Backend, caller: &Caller, wanted: ObjectMove<'_>) -> Result<(), MoveError> {
+    let (source, tags) = open_for_move(backend, caller, wanted).await?;
+    let content = &source.found.sibling.content;
+    let unchanged = WriteConditions {
+        if_match: Some(EtagList::OneOf(vec![content.etag.clone()])),
+        ..WriteConditions::default()
+    };
+    let deletion = WantedAction::delete(wanted.key).with_conditions(&unchanged);
+    let from_bucket = access::open_bucket(backend, caller, wanted.bucket, deletion).await?;
+    // This condition always holds, but makes the copy a round. A plain write could be concurrent with the deletion
+    // of an opposite move, which would hide it.
+    let always = (!backend.client.is_planted(Planted::MoveCopiesWithoutRound)).then(|| EtagList::OneOf(Vec::new()));
+    let free = WriteConditions {
+        if_none_match: if wanted.replaces { always } else { Some(EtagList::Any) },
+        ..WriteConditions::default()
+    };
+    let request = encryption_request(&content.headers);
+    let put = WantedAction::put_with(wanted.to_key, &request).with_conditions(&free);
+    let to_bucket = access::open_bucket(backend, caller, wanted.to_bucket, put).await?;
+    let target = ObjectRef::new(backend, &to_bucket, wanted.to_key).by(caller);
+    // This read only saves a useless copy. A move has no request id, so it is never the retry of rule C8.
+    if !wanted.replaces && target.has_value().await? {
+        return Err(MoveError::TargetExists);
     }
+    backend.fairness.costly.pace_write(caller.tenant()).await;
+    let options = target.conditional_options(caller, "CopyObject", free.clone());
+    match Box::pin(target.copy_faithfully(caller, put, &source, tags, options)).await {
+        Err(error) if unmet(&error) == Some(Unmet::OtherObject) => return Err(MoveError::TargetExists),
+        copied => copied?,
+    };
+    let moved = ObjectRef::new(backend, &from_bucket, wanted.key).by(caller);
+    let options = WriteOptions {
+        if_write: (!backend.client.is_planted(Planted::MoveDeletesByEtag))
+            .then(|| write_name(source.found.sibling.request).into()),
+        ..moved.conditional_options(caller, "DeleteObject", unchanged)
+    };
+    let Err(error) = moved.delete(options).await else {
+        return Ok(());
+    };
+    match unmet(&error) {
+        Some(Unmet::NoObject) => Ok(()),
+        Some(Unmet::OtherObject) => Err(MoveError::SourceChanged),
+        _ => Err(MoveError::NotDeleted(error)),
+    }
+}
 
-    async fn open_for_move<'a>(
-        &'a self,
-        caller: &Caller,
-        wanted: ObjectMove<'a>,
-    ) -> BackendResult<(SourceObject<'a>, Tags)> {
-        if (wanted.bucket, wanted.key) == (wanted.to_bucket, wanted.to_key) {
-            return Err(InvalidRequest.because("an object cannot be moved onto itself").into());
-        }
-        let open = || SourceObject::open(self, caller, wanted.bucket, WantedAction::get(wanted.key), None, true);
-        let (mut source, mut tags) = open().await?;
-        if source.bucket.settings.is_importing() {
-            // During an import, only a copy has the object's parts and its key.
-            self.object(&source.bucket, wanted.key).unjudged().copy_first().await?;
-            (source, tags) = open().await?;
-        }
-        if source.bucket.conflict == Conflict::Siblings && source.found.sibling_count > 1 {
-            let lossy =
-                "the key has concurrent versions, of which a move would keep only one; resolve the conflict first";
-            return Err(InvalidRequest.because(lossy).into());
-        }
-        Ok((source, tags.unwrap_or_default()))
+async fn open_for_move<'a>(
+    backend: &'a Backend,
+    caller: &Caller,
+    wanted: ObjectMove<'a>,
+) -> BackendResult<(SourceObject<'a>, Tags)> {
+    if (wanted.bucket, wanted.key) == (wanted.to_bucket, wanted.to_key) {
+        return Err(InvalidRequest.because("an object cannot be moved onto itself").into());
     }
+    let open = || {
+        SourceObject::open(
+            backend,
+            caller,
+            wanted.bucket,
+            WantedAction::get(wanted.key),
+            None,
+            true,
+        )
+    };
+    let (mut source, mut tags) = open().await?;
+    if source.bucket.settings.is_importing() {
+        // During an import, only a copy has the object's parts and its key.
+        ObjectRef::new(backend, &source.bucket, wanted.key)
+            .unjudged()
+            .copy_first()
+            .await?;
+        (source, tags) = open().await?;
+    }
+    if source.bucket.conflict == Conflict::Siblings && source.found.sibling_count > 1 {
+        let lossy = "the key has concurrent versions, of which a move would keep only one; resolve the conflict first";
+        return Err(InvalidRequest.because(lossy).into());
+    }
+    Ok((source, tags.unwrap_or_default()))
 }
 
 impl ObjectRef<'_> {
@@ -182,7 +191,7 @@ mod tests {
             };
             let name = format!("b-{}-{strict}", versioning as u8);
             let bucket = backend.client.create_bucket(&name, new).await.unwrap().bucket;
-            let (object, mut deletions) = (backend.object(&bucket, "k"), Vec::new());
+            let (object, mut deletions) = (ObjectRef::new(&backend, &bucket, "k"), Vec::new());
             for _ in 0..2 {
                 let value = PutValue::Object {
                     etag: "same".into(),

@@ -11,7 +11,7 @@ use holdfast_s3::model::versions::VersionName;
 use super::ObjectRef;
 use crate::access::open_object::ShownSiblings;
 use crate::access::rights::{Ruling, acl_of, ownership_of};
-use crate::access::{Caller, WantedAction};
+use crate::access::{self, Caller, WantedAction};
 use crate::attributes::{self, Attribute, Attributes, MutableAttribute};
 use crate::buckets::ownership::check_acl;
 use crate::error::{BackendResult, OperationError};
@@ -46,11 +46,11 @@ impl ObjectRef<'_> {
             return Ok(());
         }
         if acl.is_shared() && ownership.has_acls() {
-            let facts = backend.write_facts(caller, Some(bucket), wanted).await?;
+            let facts = access::write_facts(backend, caller, Some(bucket), wanted).await?;
             let wanted = wanted.knowing(facts.as_deref()).also("PutObjectAcl");
             let is_granted = caller.writer_id().is_some()
                 && acl_of(&bucket.access).allows(caller.as_grantee(bucket), AclPermission::Write);
-            match backend.rule(caller, &bucket.name, Some(bucket), wanted)? {
+            match access::rule(backend, caller, &bucket.name, Some(bucket), wanted)? {
                 Ruling::Allowed => {}
                 Ruling::LeftToAcl if is_granted => {}
                 _ => return Err(caller.denied(&bucket.name, wanted)),

@@ -11,9 +11,10 @@ use holdfast_s3::model::versions::VersionName;
 use holdfast_s3::model::write_conditions::WriteConditions;
 
 use super::ObjectRef;
-use crate::access::{Caller, WantedAction};
+use crate::access::{self, Caller, WantedAction};
 use crate::error::BackendResult;
 use crate::listing::{VersionPosition, VersionQuery};
+use crate::operations;
 use crate::records::WriteOptions;
 
 impl ObjectRef<'_> {
@@ -22,7 +23,7 @@ impl ObjectRef<'_> {
         let folder = format!("{}/", self.key.strip_suffix('/').unwrap_or(self.key));
         let mut query = VersionQuery::first_under(&folder);
         query.after.key = self.key.to_owned();
-        let page = self.backend.list_versions(self.bucket, query).await?;
+        let page = operations::list_versions(self.backend, self.bucket, query).await?;
         if page.versions().next().is_some() {
             let advice = "Use `mc rm --recursive --force --versions`.";
             return Err(S3Error::minio_extension("forced deletion of a folder", advice).into());
@@ -43,7 +44,9 @@ impl ObjectRef<'_> {
                 count_max: PAGE_ENTRIES_MAX,
                 ..VersionQuery::first_under(self.key)
             };
-            let page = self.backend.list_versions(self.bucket, query).await?.of_key(self.key);
+            let page = operations::list_versions(self.backend, self.bucket, query)
+                .await?
+                .of_key(self.key);
             let mut names: Vec<_> = page.versions().map(|listed| listed.version_name()).collect();
             if !names.is_empty() {
                 self.require_removals(caller, wanted, &names).await?;
@@ -63,16 +66,14 @@ impl ObjectRef<'_> {
     ) -> BackendResult<()> {
         let conditions = WriteConditions::default();
         let keys: Vec<_> = names.iter().map(|name| (self.key, Some(name), &conditions)).collect();
-        let judged = self
-            .backend
-            .bucket_for_deletions(caller, &self.bucket.name, wanted, &keys);
+        let judged = access::open_bucket_for_deletions(self.backend, caller, &self.bucket.name, wanted, &keys);
         judged.await?.1.into_iter().collect()
     }
 
     async fn remove_all(self, caller: &Caller, names: Vec<VersionName>) -> BackendResult<()> {
         let removal = |name| (self.key.to_owned(), Some(name), WriteOptions::default());
         let keys = names.into_iter().map(removal).collect();
-        let results = self.backend.delete_many(caller, self.bucket, keys).await;
+        let results = operations::delete_many(self.backend, caller, self.bucket, keys).await;
         results.into_iter().try_for_each(|result| result.map(drop))
     }
 }

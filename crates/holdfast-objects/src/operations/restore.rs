@@ -22,7 +22,7 @@ use http::HeaderMap;
 
 use super::copy::{SourceObject, blame_source};
 use super::{CommittedObject, ObjectRef};
-use crate::access::{Caller, WantedAction};
+use crate::access::{self, Caller, WantedAction};
 use crate::attributes::{self, Attributes, StoredHeaders, shown_encryption};
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
@@ -34,33 +34,28 @@ pub(super) fn encryption_request(stored: &[(String, String)]) -> HeaderMap {
     lines.collect()
 }
 
-impl Backend {
-    /// Authorizes the restore as a put, and returns the bucket. Policy conditions see the old version's encryption.
-    pub async fn bucket_for_restore(
-        &self,
-        caller: &Caller,
-        name: &str,
-        put: WantedAction<'_>,
-        version: &VersionName,
-    ) -> BackendResult<Arc<Bucket>> {
-        let as_encrypted = async || {
-            let opened = self
-                .open_object(caller, name, WantedAction::get(put.key).at(Some(version)))
-                .await?;
-            let found = opened.object().get(WantedBodies::None).await?;
-            let headers = encryption_request(&found.sibling.content.headers);
-            self.bucket(caller, name, WantedAction::put_with(put.key, &headers))
-                .await
-        };
-        match self.bucket(caller, name, put).await {
-            Err(denied @ OperationError::Denied(_)) => Box::pin(as_encrypted()).await.map_err(|_| denied),
-            judged => judged,
-        }
+/// Authorizes the restore as a put, and returns the bucket. Policy conditions see the old version's encryption.
+pub async fn open_bucket_for_restore(
+    backend: &Backend,
+    caller: &Caller,
+    name: &str,
+    put: WantedAction<'_>,
+    version: &VersionName,
+) -> BackendResult<Arc<Bucket>> {
+    let as_encrypted = async || {
+        let opened = access::open_object(backend, caller, name, WantedAction::get(put.key).at(Some(version))).await?;
+        let found = ObjectRef::of(&opened).get(WantedBodies::None).await?;
+        let headers = encryption_request(&found.sibling.content.headers);
+        access::open_bucket(backend, caller, name, WantedAction::put_with(put.key, &headers)).await
+    };
+    match access::open_bucket(backend, caller, name, put).await {
+        Err(denied @ OperationError::Denied(_)) => Box::pin(as_encrypted()).await.map_err(|_| denied),
+        judged => judged,
     }
 }
 
 impl ObjectRef<'_> {
-    /// The bucket must come from [`Backend::bucket_for_restore`]. This method authorizes the read of the old version.
+    /// The bucket must come from [`open_bucket_for_restore`]. This method authorizes the read of the old version.
     pub async fn restore(
         self,
         caller: &Caller,

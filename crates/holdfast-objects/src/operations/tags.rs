@@ -10,7 +10,7 @@ use holdfast_s3::model::versions::VersionName;
 use holdfast_s3::policy::ObjectTags;
 
 use super::{FoundObject, ObjectRef};
-use crate::access::{Caller, WantedAction};
+use crate::access::{self, Caller, WantedAction};
 use crate::attributes::{self, Attribute, Attributes, MutableAttribute};
 use crate::configurations::BucketFeature;
 use crate::error::BackendResult;
@@ -27,7 +27,7 @@ impl ObjectRef<'_> {
         stored: &mut Vec<(String, String)>,
     ) -> BackendResult<()> {
         if !tags.0.is_empty() {
-            let facts = self.backend.write_facts(caller, Some(self.bucket), wanted).await?;
+            let facts = access::write_facts(self.backend, caller, Some(self.bucket), wanted).await?;
             self.require(caller, wanted.knowing(facts.as_deref()).also("PutObjectTagging"))?;
             attributes::add(stored, tags)?;
         }
@@ -46,9 +46,7 @@ impl ObjectRef<'_> {
 
     /// Judges a further action of a request on this object.
     pub(crate) fn require(self, caller: &Caller, wanted: WantedAction<'_>) -> BackendResult<()> {
-        self.backend
-            .authorize(caller, &self.bucket.name, Some(self.bucket), wanted)
-            .map(drop)
+        access::authorize(self.backend, caller, &self.bucket.name, Some(self.bucket), wanted).map(drop)
     }
 
     pub async fn changed_tags(self) -> BackendResult<ChangedTags> {

@@ -29,7 +29,7 @@ use crate::backend::Backend;
 use crate::dots::dot_text;
 use crate::encryption::object_key::key_id_of;
 use crate::error::{BackendResult, OperationError};
-use crate::operations::{BodyInterrupted, FoundObject, ResponseBody};
+use crate::operations::{BodyInterrupted, FoundObject, ObjectRef, ResponseBody};
 use crate::records::RecordRef;
 use crate::records::side_records::{KeyLines, SideIndex};
 
@@ -135,7 +135,9 @@ impl BodyExport {
         let version = describe(source, &lines, &got.record, sibling).await?;
         let mut object = FoundObject::new(&got, sibling);
         if !is_sealed_in_transit(&version) {
-            object = self.backend.object(&self.bucket, &address.key).unlock(object).await?;
+            object = ObjectRef::new(&self.backend, &self.bucket, &address.key)
+                .unlock(object)
+                .await?;
         }
         let mut parts = parts_of(&version, &object)?;
         let held = position.map_or(0, |_| usize::from(address.parts_held));
@@ -174,7 +176,7 @@ impl BodyExport {
 
     /// Reads the first piece, so that a body that cannot be read at all is answered by `Failed` alone.
     async fn begin(self: Arc<Self>, found: FoundVersion) -> Frames {
-        let object = self.backend.object(&self.bucket, &found.version.key);
+        let object = ObjectRef::new(&self.backend, &self.bucket, &found.version.key);
         let body = if is_sealed_in_transit(&found.version) {
             object.read_sealed(&found.object, found.range).await
         } else {

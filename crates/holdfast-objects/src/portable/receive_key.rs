@@ -28,7 +28,7 @@ use super::receive_checks::{CheckedVersion, check_address, check_version};
 use crate::attributes::{Attribute, Attributes};
 use crate::buckets::ownership::refuse_public_acl;
 use crate::error::BackendResult;
-use crate::imports::writes::{can_lock, is_locked};
+use crate::imports::writes::{amend_copy, can_lock, is_locked, put_copy, remove_copy};
 use crate::quotas::{QuotaDemand, WriteQuotas};
 use crate::records::RecordRef;
 use crate::records::side_records::SideIndex;
@@ -153,9 +153,15 @@ impl<'a, 'q> KeyWriter<'a, 'q> {
         if version.facts.is_marker {
             let (facts, headers) = (&version.facts, version.headers.clone());
             let marker = ImportedValue::Marker { headers };
-            self.target
-                .put_copy(facts.version, tick, facts.date_ms, marker, client_writes(&record))
-                .await?;
+            put_copy(
+                self.target,
+                facts.version,
+                tick,
+                facts.date_ms,
+                marker,
+                client_writes(&record),
+            )
+            .await?;
             return Ok(VersionReceipt::Stored);
         }
         let body = self.store_body(version).await?;
@@ -191,7 +197,7 @@ impl<'a, 'q> KeyWriter<'a, 'q> {
         // The second pass of its put gives a version a later date at its origin (rule V3).
         let date_ms = own.modified_ms().max(version.facts.date_ms);
         let object = ImportedValue::Object { etag, headers, body };
-        self.target.put_copy(id, tick, date_ms, object, None).await?;
+        put_copy(self.target, id, tick, date_ms, object, None).await?;
         let record = self.record(id).await?;
         let moved = record.visible().filter(|moved| moved.dot.tick >= tick);
         self.amend(version, moved.ok_or_else(changed)?).await?;
@@ -232,9 +238,15 @@ impl<'a, 'q> KeyWriter<'a, 'q> {
         }
         let etag = facts.etag.clone();
         let object = ImportedValue::Object { etag, headers, body };
-        self.target
-            .put_copy(facts.version, tick, facts.date_ms, object, client_writes(held))
-            .await?;
+        put_copy(
+            self.target,
+            facts.version,
+            tick,
+            facts.date_ms,
+            object,
+            client_writes(held),
+        )
+        .await?;
         Ok(VersionReceipt::Stored)
     }
 
@@ -249,7 +261,7 @@ impl<'a, 'q> KeyWriter<'a, 'q> {
                 .apply(own, &mut held.headers);
         }
         for change in changes(&version.headers, &held, can_lock(self.target.bucket)) {
-            match Box::pin(self.target.amend_copy(id, own, change)).await {
+            match Box::pin(amend_copy(self.target, id, own, change)).await {
                 Ok(true) => {}
                 Ok(false) => return Err(failed("The version has changed while it was amended. Send it again.")),
                 Err(error) if is_locked(&error) => {
@@ -279,10 +291,16 @@ impl<'a, 'q> KeyWriter<'a, 'q> {
         }
         if id.is_null() {
             let tick = tick_of(self.chain.delete_null(&record))?;
-            self.target
-                .put_copy(id, tick, 0, ImportedValue::Deletion, client_writes(&record))
-                .await?;
-        } else if !record.is_tombstone() && !self.target.remove_copy(id).await? {
+            put_copy(
+                self.target,
+                id,
+                tick,
+                0,
+                ImportedValue::Deletion,
+                client_writes(&record),
+            )
+            .await?;
+        } else if !record.is_tombstone() && !remove_copy(self.target, id).await? {
             return Err(refused(
                 "The version is gone at the sender, but is locked here. It stays until its lock ends.",
             ));

@@ -5,6 +5,7 @@ use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::lock::{Retention, RetentionMode};
 use holdfast_node::clock::unix_ms;
 use holdfast_objects::attributes::Attribute;
+use holdfast_objects::operations::ObjectRef;
 use holdfast_objects::records::WriteOptions;
 use holdfast_s3::model::tags::Tags;
 use holdfast_sim::rng::Rng;
@@ -101,7 +102,13 @@ impl KeyClient {
         let put = self.site.call(node, |backend| async move {
             let bucket = objects::bucket(&backend, BUCKET).await?;
             let headers = vec![(Tags::HEADER.to_owned(), tags(tag).encode())];
-            objects::put(backend.object(&bucket, &key), sent, headers, WriteOptions::default()).await
+            objects::put(
+                ObjectRef::new(&backend, &bucket, &key),
+                sent,
+                headers,
+                WriteOptions::default(),
+            )
+            .await
         });
         let outcome = match put.await {
             Ok(Ok(committed)) => committed.outcome,
@@ -143,7 +150,7 @@ impl KeyClient {
         );
         let amending = self.site.call(node, |backend| async move {
             let bucket = objects::bucket(&backend, BUCKET).await?;
-            let object = backend.object(&bucket, &key).at(Some(id));
+            let object = ObjectRef::new(&backend, &bucket, &key).at(Some(id));
             match protection {
                 Protection::Tag => object.set_tags(Some(tags("keep"))).await,
                 Protection::LegalHold => object.set_legal_hold(true).await,
@@ -204,7 +211,7 @@ impl KeyClient {
         let read = self.site.call(self.site.random_node(), |backend| async move {
             let mut bucket = Bucket::clone(&*objects::bucket(&backend, BUCKET).await?);
             bucket.settings = bucket.settings.on_majority();
-            objects::read(backend.object(&bucket, &key).at(version)).await
+            objects::read(ObjectRef::new(&backend, &bucket, &key).at(version)).await
         });
         read.await.ok()?.ok()
     }

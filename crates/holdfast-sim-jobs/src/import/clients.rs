@@ -79,7 +79,7 @@ impl BucketImport {
         let answer = self.site.call(node, move |backend| async move {
             let bucket = bucket(&backend, name).await?;
             BackendResult::Ok(
-                read(backend.object(&bucket, key))
+                read(ObjectRef::new(&backend, &bucket, key))
                     .await?
                     .map(|object| etag_of(&object.body)),
             )
@@ -220,7 +220,7 @@ impl BucketImport {
         self.history(key, |history| history.writes.push(write));
         let answer = self.site.call(node, move |backend| async move {
             let bucket = bucket(&backend, name).await?;
-            request.send(backend.object(&bucket, key)).await
+            request.send(ObjectRef::new(&backend, &bucket, key)).await
         });
         let answer = answer.await;
         let (now_us, stage) = (self.sim.now_us(), self.stage_since(stage));
@@ -255,7 +255,7 @@ impl BucketImport {
         let name = self.name;
         let answer = self.site.call(self.site.random_node(), move |backend| async move {
             let bucket = bucket(&backend, name).await?;
-            backend.object(&bucket, key).at(Some(version)).lock().await
+            ObjectRef::new(&backend, &bucket, key).at(Some(version)).lock().await
         });
         let lock = match answer.await {
             Ok(Ok((_, lock))) => Some(lock),

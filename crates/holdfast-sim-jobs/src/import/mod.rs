@@ -25,6 +25,7 @@ use holdfast_core::types::storage::Space;
 use holdfast_core::wire::format::record::decode_row;
 use holdfast_core::wire::request::WantedBodies;
 use holdfast_objects::error::BackendResult;
+use holdfast_objects::operations::ObjectRef;
 use holdfast_objects::remotes;
 use holdfast_sim::observation::RowChange;
 use parking_lot::Mutex;
@@ -263,7 +264,7 @@ impl BucketImport {
         let (name, version) = (self.name, local_id(original));
         let copy = self.site.retry("read a copy", move |backend| async move {
             let bucket = bucket(&backend, name).await?;
-            let object = backend.object(&bucket, key).at(Some(version));
+            let object = ObjectRef::new(&backend, &bucket, key).at(Some(version));
             let lock = object.get(WantedBodies::None).await?.sibling.content.lock();
             BackendResult::Ok((read(object).await?, lock))
         });

@@ -7,6 +7,7 @@ use holdfast_core::types::ids::{ActorId, RequestId, VersionId};
 use holdfast_core::types::import::{imported_dot, tick_of_date};
 use holdfast_core::types::record::{Record, Sibling};
 use holdfast_core::wire::request::WantedBodies;
+use holdfast_objects::operations::ObjectRef;
 
 use super::bucket_import::BucketImport;
 use super::oracle::require;
@@ -45,7 +46,9 @@ impl BucketImport {
         let read = self.site.retry("read all homes", move |backend| async move {
             let mut bucket = bucket(&backend, name).await?.as_ref().clone();
             bucket.settings = bucket.settings.on_all_homes();
-            backend.object(&bucket, KEY).record(None, WantedBodies::None).await
+            ObjectRef::new(&backend, &bucket, KEY)
+                .record(None, WantedBodies::None)
+                .await
         });
         let is_gone = read.await.record.visible().is_none();
         self.check(KEY, |_| {

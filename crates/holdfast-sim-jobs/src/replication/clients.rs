@@ -10,6 +10,7 @@ use holdfast_core::types::lock::{Retention, RetentionMode};
 use holdfast_node::clock::unix_ms;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::error::BackendResult;
+use holdfast_objects::operations::ObjectRef;
 use holdfast_objects::records::WriteOptions;
 use holdfast_objects::version_names::own_name;
 use holdfast_s3::model::tags::Tags;
@@ -43,7 +44,7 @@ impl ClientRequest {
     /// Returns the version id, if the request created a version.
     async fn send(self, backend: Arc<Backend>) -> BackendResult<Option<VersionId>> {
         let (caller, bucket) = (root(), bucket(&backend, BUCKET).await?);
-        let object = backend.object(&bucket, self.key).at(self.version).by(&caller);
+        let object = ObjectRef::new(&backend, &bucket, self.key).at(self.version).by(&caller);
         let options = WriteOptions {
             asks_bypass: self.asks_bypass,
             ..WriteOptions::default()

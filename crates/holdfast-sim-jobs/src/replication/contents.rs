@@ -9,6 +9,7 @@ use bytes::Bytes;
 use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::lock::Lock;
 use holdfast_objects::attributes::{Attribute, Attributes};
+use holdfast_objects::operations::ObjectRef;
 use holdfast_objects::portable::export;
 use holdfast_s3::model::tags::Tags;
 use holdfast_s3::portable::PortableVersion;
@@ -94,7 +95,7 @@ impl TargetStore {
             Self::Replica(site) => {
                 let object = site.retry("read the replica", move |backend| async move {
                     let bucket = bucket(&backend, BUCKET).await?;
-                    read(backend.object(&bucket, key).at(Some(id))).await
+                    read(ObjectRef::new(&backend, &bucket, key).at(Some(id))).await
                 });
                 Some(object.await?.body)
             }

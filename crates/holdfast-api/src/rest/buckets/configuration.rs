@@ -7,7 +7,7 @@ use holdfast_client::types::buckets::{ConfigurationJson, NewConfiguration};
 use holdfast_client::types::status::Success;
 use holdfast_client::types::words::one_of;
 use holdfast_core::types::bucket::Bucket;
-use holdfast_objects::access::{Caller, WantedAction};
+use holdfast_objects::access::{self, Caller, WantedAction};
 use holdfast_objects::audit_log::bucket_logs::change_logging;
 use holdfast_objects::events::rules::prepare_event_rules;
 use holdfast_objects::replication::rules::change_replication;
@@ -93,7 +93,7 @@ fn answer(app: &RestState, bucket: &Bucket, kind: &ConfigurationKind, stored: Op
         status: Success::Success,
         configuration: stored.map(|stored| kind.json_of(stored)).transpose()?,
         url: website.and_then(|_| app.website_hosts.url(&bucket.name, &app.s3_advertise)),
-        public: app.backend.has_public_policy(bucket),
+        public: access::has_public_policy(&app.backend, bucket),
         warnings: stored.map(|stored| kind.warnings(stored)).unwrap_or_default(),
         backlog: None,
     }))
@@ -117,9 +117,9 @@ pub(crate) async fn read(
     let kind = kind.find()?;
     let wanted = WantedAction::on_bucket(kind.get_action);
     let bucket = if kind.name == QUOTA.name {
-        app.backend.bucket_for_operator(&caller, &bucket, wanted).await?
+        access::open_bucket_for_operator(&app.backend, &caller, &bucket, wanted).await?
     } else {
-        app.backend.bucket(&caller, &bucket, wanted).await?
+        access::open_bucket(&app.backend, &caller, &bucket, wanted).await?
     };
     let stored = app.backend.configuration_document(&bucket, kind).await?;
     let mut answer = answer(&app, &bucket, kind, stored.as_deref())?;
@@ -153,7 +153,7 @@ pub(crate) async fn replace(
 ) -> ConfigurationAnswer {
     let (kind, new) = (kind.to_change(&caller)?, document::<NewConfiguration>(body).await?);
     let wanted = WantedAction::on_bucket(kind.put_action);
-    let bucket = app.backend.bucket(&caller, &bucket, wanted).await?;
+    let bucket = access::open_bucket(&app.backend, &caller, &bucket, wanted).await?;
     let stored = document_of(kind, new.configuration)?;
     app.backend.check_named_key(kind, &stored).await?;
     prepare_event_rules(&app.backend, &bucket, kind, &stored, true).await?;
@@ -178,7 +178,7 @@ pub(crate) async fn remove(
 ) -> ConfigurationAnswer {
     let kind = kind.to_change(&caller)?;
     let wanted = WantedAction::on_bucket(kind.delete_action);
-    let bucket = app.backend.bucket(&caller, &bucket, wanted).await?;
+    let bucket = access::open_bucket(&app.backend, &caller, &bucket, wanted).await?;
     store(&app, &caller, &bucket, kind, None).await?;
     answer(&app, &bucket, kind, None)
 }

@@ -10,11 +10,11 @@ use holdfast_client::types::status::Success;
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::lock::{LOCK_HEADER, Lock};
 use holdfast_node::clock::unix_ms;
-use holdfast_objects::access::WantedAction;
+use holdfast_objects::access::{self, WantedAction};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::error::{BackendResult, OperationError};
 use holdfast_objects::listing::{ListedVersion, VersionPosition, VersionQuery, page_of_versions};
-use holdfast_objects::operations::Successor;
+use holdfast_objects::operations::{ObjectRef, Successor, aging, earliest_expiration, lists_tags};
 use holdfast_s3::configuration::lifecycle::{LIFECYCLE, LifecycleRules};
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 
@@ -90,15 +90,15 @@ impl Forecast {
         (listed, successor): (&ListedVersion<'_>, Option<Successor>),
     ) -> BackendResult<()> {
         let (noncurrent, size) = (successor.map(|_| listed.version), listed.content.size);
-        let mut expiration = backend.earliest_expiration(bucket, rules, listed, successor);
-        if expiration.is_some_and(|earliest| earliest.depends_on_tags) && !Backend::lists_tags(bucket) {
-            expiration = match backend.object(bucket, listed.key).at(noncurrent).tags().await {
+        let mut expiration = earliest_expiration(backend, bucket, rules, listed, successor);
+        if expiration.is_some_and(|earliest| earliest.depends_on_tags) && !lists_tags(bucket) {
+            expiration = match ObjectRef::new(backend, bucket, listed.key).at(noncurrent).tags().await {
                 Err(
                     OperationError::NoSuchKey(_)
                     | OperationError::NoSuchVersion { .. }
                     | OperationError::DeleteMarker { .. },
                 ) => None,
-                tags => rules.of_object(listed.aging(successor, Some(&tags?.1)), backend.lifecycle_day_ms),
+                tags => rules.of_object(aging(listed, successor, Some(&tags?.1)), backend.lifecycle_day_ms),
             };
         }
         let Some(expiration) = expiration else { return Ok(()) };
@@ -152,12 +152,8 @@ pub(crate) async fn preview(
     } else {
         LIFECYCLE.get_action
     };
-    backend
-        .bucket(&caller, &bucket, WantedAction::list("", "", 1_000))
-        .await?;
-    let bucket = backend
-        .bucket(&caller, &bucket, WantedAction::on_bucket(action))
-        .await?;
+    access::open_bucket(backend, &caller, &bucket, WantedAction::list("", "", 1_000)).await?;
+    let bucket = access::open_bucket(backend, &caller, &bucket, WantedAction::on_bucket(action)).await?;
     let rules = match query.configuration {
         Some(given) => Some(backend.parsed(document_of(LIFECYCLE, given)?.into())?),
         None => backend.rules_of::<LifecycleRules>(&bucket).await?,

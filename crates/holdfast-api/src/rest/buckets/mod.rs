@@ -24,8 +24,9 @@ use holdfast_client::types::status::Success;
 use holdfast_core::types::bucket::{self, Bucket};
 use holdfast_core::types::import::ImportState;
 use holdfast_node::cluster::CreateBucket;
-use holdfast_objects::access::{Caller, WantedAction};
+use holdfast_objects::access::{self, Caller, WantedAction};
 use holdfast_objects::backend::Backend;
+use holdfast_objects::buckets;
 use holdfast_objects::buckets::counts::counted_bucket;
 use holdfast_objects::buckets::ownership::create_bucket;
 use holdfast_objects::quotas::usage::uploads_in;
@@ -174,7 +175,7 @@ fn bucket_json(backend: &Backend, bucket: &Bucket) -> BucketJson {
         },
         mode: if bucket.settings.strict { "strict" } else { "available" }.into(),
         settings_version: quorums.version,
-        public: backend.is_public(bucket),
+        public: access::is_public(backend, bucket),
         importing: bucket.settings.import == ImportState::Running,
         restoring: bucket.settings.import == ImportState::Restoring,
         replica: bucket.settings.import == ImportState::Replica,
@@ -200,7 +201,7 @@ pub(crate) struct Buckets {
     responses((status = 200, description = "The buckets that the client may see, sorted by name", body = Buckets), ReadFaults)
 )]
 pub(crate) async fn list(State(app): App, caller: By) -> ApiResult<SortedJson<Buckets>> {
-    let buckets = app.backend.visible_buckets(&caller).await?;
+    let buckets = access::visible_buckets(&app.backend, &caller).await?;
     let layout = app.backend.server.node().map(NodeControl::layout);
     let following = buckets.iter().filter_map(|bucket| {
         let bucket::BucketSettings { n, r, w, .. } = bucket.settings;
@@ -328,12 +329,9 @@ pub(crate) async fn delete(
     caller: By,
     Path(InBucket { bucket: name }): Path<InBucket>,
 ) -> ApiResult<SortedJson<BucketDeleted>> {
-    let bucket = app
-        .backend
-        .bucket(&caller, &name, WantedAction::on_bucket("DeleteBucket"))
-        .await?;
+    let bucket = access::open_bucket(&app.backend, &caller, &name, WantedAction::on_bucket("DeleteBucket")).await?;
     require_deletable(&app.backend, &caller, &bucket).await?;
-    let coordinator = app.backend.delete_bucket(&bucket).await;
+    let coordinator = buckets::delete_bucket(&app.backend, &bucket).await;
     let coordinator = coordinator.map_err(|error| Problem::delete_bucket_failed(&error))?;
     Ok(SortedJson(BucketDeleted {
         status: Success::Success,

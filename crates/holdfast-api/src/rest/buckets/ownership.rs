@@ -8,7 +8,7 @@ use holdfast_client::types::buckets::{
 };
 use holdfast_client::types::status::Success;
 use holdfast_core::types::bucket::BucketAccess;
-use holdfast_objects::access::{WantedAction, acl_of, block_of, ownership_of, takes_unsigned_writes};
+use holdfast_objects::access::{self, WantedAction, acl_of, block_of, ownership_of, takes_unsigned_writes};
 use holdfast_objects::buckets::ownership::{
     default_ownership, give_bucket, set_bucket_acl, set_default_ownership, set_object_ownership,
     set_public_access_block,
@@ -63,7 +63,8 @@ pub(crate) async fn read(
     caller: By,
     Path(InBucket { bucket }): Path<InBucket>,
 ) -> ApiResult<SortedJson<OwnershipAnswer>> {
-    let open = |action| (app.backend).bucket_for_operator(&caller, &bucket, WantedAction::on_bucket(action));
+    let open =
+        |action| access::open_bucket_for_operator(&app.backend, &caller, &bucket, WantedAction::on_bucket(action));
     let mut answer = answer(&open("GetBucketOwnershipControls").await?.access);
     if let Ok(bucket) = open("GetBucketAcl").await {
         answer.0.acl = Some(acl_of(&bucket.access).named_grants());
@@ -92,7 +93,7 @@ pub(crate) async fn change(
     body: Body,
 ) -> ApiResult<SortedJson<OwnershipAnswer>> {
     let (backend, new) = (&app.backend, document::<OwnershipChange>(body).await?);
-    let open = |action| backend.bucket(&caller, &bucket, WantedAction::on_bucket(action));
+    let open = |action| access::open_bucket(backend, &caller, &bucket, WantedAction::on_bucket(action));
     let access = match (
         new.user,
         new.object_ownership,
@@ -114,7 +115,7 @@ pub(crate) async fn change(
                 .audit(|record| record.detail = format!("unsigned writes {state}"));
             caller.require_operator()?;
             let bucket = open("PutBucketPolicy").await?;
-            backend.set_unsigned_writes(&bucket, is_on).await?
+            access::set_unsigned_writes(backend, &bucket, is_on).await?
         }
         (None, Some(name), None, None, None) => {
             caller.source.audit_as("PutBucketOwnershipControls");

@@ -5,7 +5,7 @@ use axum::extract::{Path, State};
 use holdfast_client::types::buckets::{BucketPolicyJson, NewBucketPolicy};
 use holdfast_client::types::status::Success;
 use holdfast_objects::access::policy_review::bucket_policy_warnings;
-use holdfast_objects::access::{WantedAction, unsigned_writes_warning};
+use holdfast_objects::access::{self, WantedAction, unsigned_writes_warning};
 use holdfast_objects::buckets::policy::set_bucket_policy;
 use holdfast_s3::policy::ready_made::public_read;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
@@ -38,8 +38,8 @@ pub(crate) async fn read(
     Path(InBucket { bucket }): Path<InBucket>,
 ) -> ApiResult<SortedJson<BucketPolicyJson>> {
     let wanted = WantedAction::on_bucket("GetBucketPolicy");
-    let bucket = app.backend.bucket(&caller, &bucket, wanted).await?;
-    let is_public = app.backend.has_public_policy(&bucket);
+    let bucket = access::open_bucket(&app.backend, &caller, &bucket, wanted).await?;
+    let is_public = access::has_public_policy(&app.backend, &bucket);
     let warnings = bucket_policy_warnings(&app.backend, &bucket);
     Ok(policy_json(bucket.access.policy.as_deref(), is_public, warnings))
 }
@@ -65,7 +65,7 @@ pub(crate) async fn replace(
 ) -> ApiResult<SortedJson<BucketPolicyJson>> {
     let new: NewBucketPolicy = document(body).await?;
     let wanted = WantedAction::on_bucket("PutBucketPolicy");
-    let bucket = app.backend.bucket(&caller, &bucket, wanted).await?;
+    let bucket = access::open_bucket(&app.backend, &caller, &bucket, wanted).await?;
     let text = match (new.policy, new.public_prefix) {
         (Some(text), None) => text,
         (None, Some(prefix)) => public_read(&bucket.name, &prefix)?,
@@ -115,7 +115,7 @@ pub(crate) async fn remove(
     Path(InBucket { bucket }): Path<InBucket>,
 ) -> ApiResult<SortedJson<BucketPolicyJson>> {
     let wanted = WantedAction::on_bucket("DeleteBucketPolicy");
-    let bucket = app.backend.bucket(&caller, &bucket, wanted).await?;
+    let bucket = access::open_bucket(&app.backend, &caller, &bucket, wanted).await?;
     set_bucket_policy(&app.backend, &bucket, None).await?;
     Ok(policy_json(None, false, Vec::new()))
 }

@@ -4,7 +4,7 @@ use axum::extract::{Path, State};
 use holdfast_client::types::ring::KeyLocation;
 use holdfast_client::types::status::Success;
 use holdfast_core::types::ids::Position;
-use holdfast_objects::access::{Caller, WantedAction};
+use holdfast_objects::access::{self, Caller, WantedAction};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -85,7 +85,7 @@ pub(crate) async fn located(
     key: Option<&str>,
 ) -> ApiResult<(Position, KeyLocation)> {
     let key = key.ok_or_else(|| Problem::bad_request("key is missing", "use ?key="))?;
-    let opened = app.backend.open_object(caller, bucket, WantedAction::get(key)).await?;
+    let opened = access::open_object(&app.backend, caller, bucket, WantedAction::get(key)).await?;
     let bucket = opened.judge(None).await?;
     let location = app.backend.server.locate(&bucket, key).await?;
     let layout = app.backend.server.node().map(|node| node.layout());

@@ -14,9 +14,9 @@ use futures_util::future::BoxFuture;
 use futures_util::{FutureExt, StreamExt, stream};
 use holdfast_client::types::batches::{BatchFailure, BatchOutcome, DeletionBatch, MoveBatch};
 use holdfast_client::types::status::Success;
-use holdfast_objects::access::{Caller, RightsDependOn, WantedAction};
+use holdfast_objects::access::{self, Caller, RightsDependOn, WantedAction};
 use holdfast_objects::backend::Backend;
-use holdfast_objects::operations::{MoveError, ObjectMove};
+use holdfast_objects::operations::{self, MoveError, ObjectMove, ObjectRef};
 use holdfast_objects::version_names::is_possible;
 use holdfast_s3::model::names::check_bucket_name;
 use holdfast_s3::model::write_conditions::WriteConditions;
@@ -70,9 +70,8 @@ pub(crate) async fn delete(
     let keys: Vec<_> = named
         .map(|(object, version)| (object.key.as_str(), version.as_ref(), &unconditional))
         .collect();
-    let (bucket, judged) = backend
-        .bucket_for_deletions(&caller, &name, WantedAction::delete(""), &keys)
-        .await?;
+    let (bucket, judged) =
+        access::open_bucket_for_deletions(backend, &caller, &name, WantedAction::delete(""), &keys).await?;
     let mut results: Vec<ApiResult<()>> = Vec::with_capacity(keys.len());
     let (mut accepted, mut indexes) = (Vec::new(), Vec::new());
     for (index, (&(key, version, _), judged)) in keys.iter().zip(judged).enumerate() {
@@ -81,14 +80,14 @@ pub(crate) async fn delete(
         let result = judged.map_err(Problem::from);
         let result = result.and_then(|()| can_exist.then_some(()).ok_or_else(Problem::invalid_version));
         if result.is_ok() {
-            let object = backend.object(&bucket, key);
+            let object = ObjectRef::new(backend, &bucket, key);
             let options = object.write_options(&caller.principal, "delete", None);
             accepted.push((key.to_owned(), version.cloned(), options));
             indexes.push(index);
         }
         results.push(result);
     }
-    let deleted = backend.delete_many(&caller, &bucket, accepted).await;
+    let deleted = operations::delete_many(backend, &caller, &bucket, accepted).await;
     for (index, result) in indexes.into_iter().zip(deleted) {
         results[index] = result.map(drop).map_err(Problem::from);
     }
@@ -118,7 +117,7 @@ pub(crate) async fn move_objects(
     let batch: MoveBatch = document(body).await?;
     check_moves(&bucket, &batch)?;
     let deletion = WantedAction::delete("");
-    (app.backend.admit(&caller, &bucket, deletion, RightsDependOn::Body)).await?;
+    (access::admit(&app.backend, &caller, &bucket, deletion, RightsDependOn::Body)).await?;
     // A move may take hours, so it must not occupy its tenant's queue of costly requests. It reserves the memory for its
     // answer beforehand instead, while a refusal still loses no outcome.
     let share = app
@@ -154,10 +153,10 @@ async fn move_each(backend: &Backend, caller: &Caller, bucket: &str, batch: &Mov
             to_key: &batch.objects[index].to_key,
             replaces: batch.replace,
         };
-        let moved = backend.move_object(caller, wanted).await;
+        let moved = operations::move_object(backend, caller, wanted).await;
         // The copy and the deletion record themselves once they have happened.
         if let Err(MoveError::NotCopied(error) | MoveError::NotDeleted(error)) = &moved {
-            (backend.audit_key(caller, "MoveObject", (bucket, wanted.key), Some(error))).await;
+            (access::audit_key(backend, caller, "MoveObject", (bucket, wanted.key), Some(error))).await;
         }
         moved.map_err(|error| move_problem(error, wanted.to_key))
     };

@@ -15,8 +15,9 @@ use holdfast_core::types::content::{BodyForm, ManifestPart};
 use holdfast_core::types::erasure::BLOCK_BYTES;
 use holdfast_core::types::ids::ChunkId;
 use holdfast_core::wire::request::WantedBodies;
-use holdfast_objects::access::WantedAction;
+use holdfast_objects::access::{self, WantedAction};
 use holdfast_objects::lost_objects::{ChunkSpan, LostKey, LostObjects};
+use holdfast_objects::operations::ObjectRef;
 use serde::{Deserialize, Serialize};
 use utoipa::openapi::schema::Object;
 use utoipa::{IntoParams, ToSchema};
@@ -132,11 +133,14 @@ pub(crate) async fn read(
     Query(version): Query<VersionQuery>,
 ) -> ApiResult<SortedJson<Chunks>> {
     let version = version.id()?;
-    let opened = app
-        .backend
-        .open_object(&caller, &bucket, WantedAction::get(&key).at(version.as_ref()))
-        .await?;
-    let found = opened.object().get(WantedBodies::Newest).await?;
+    let opened = access::open_object(
+        &app.backend,
+        &caller,
+        &bucket,
+        WantedAction::get(&key).at(version.as_ref()),
+    )
+    .await?;
+    let found = ObjectRef::of(&opened).get(WantedBodies::Newest).await?;
     let bucket = opened.bucket;
     let (sibling, manifest) = (&found.sibling, found.manifest()?);
     let form = sibling.content.body;

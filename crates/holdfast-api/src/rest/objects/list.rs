@@ -5,9 +5,10 @@ use holdfast_client::types::objects::{ListedObjectJson, ObjectPage};
 use holdfast_client::types::status::Success;
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::wire::request::{List, Listed, PageEntry};
-use holdfast_objects::access::WantedAction;
+use holdfast_objects::access::{self, WantedAction};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::history::VersionHistory;
+use holdfast_objects::operations;
 use holdfast_objects::version_names::record_name;
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -92,7 +93,7 @@ pub(crate) async fn list(
         ));
     }
     let wanted = WantedAction::list(&options.prefix, &options.delimiter, options.count_max().into());
-    let bucket = app.backend.bucket(&caller, &bucket, wanted).await?;
+    let bucket = access::open_bucket(&app.backend, &caller, &bucket, wanted).await?;
     page_of(&app.backend, &bucket, options).await
 }
 
@@ -132,7 +133,7 @@ pub(crate) async fn page_of(
         what: Listed::Objects,
         scope: Default::default(),
     };
-    let page = backend.list(bucket, page).await?;
+    let page = operations::list(backend, bucket, page).await?;
     let has_versions = bucket.settings.versioning.has_versions();
     let (mut objects, mut prefixes) = (Vec::new(), Vec::new());
     for entry in page.entries {

@@ -6,8 +6,8 @@ use holdfast_client::types::objects::KeyInfo;
 use holdfast_client::types::status::ProblemJson;
 use holdfast_core::types::record::Sibling;
 use holdfast_core::wire::request::WantedBodies;
-use holdfast_objects::access::WantedAction;
-use holdfast_objects::operations::ObjectRef;
+use holdfast_objects::access::{self, WantedAction};
+use holdfast_objects::operations::{ObjectRef, expiration};
 use holdfast_s3::configuration::lifecycle::LifecycleRules;
 use http::StatusCode;
 use serde::Serialize;
@@ -57,11 +57,14 @@ pub(crate) async fn read(
     Query(version): Query<VersionQuery>,
 ) -> ApiResult {
     let version = version.id()?;
-    let opened = app
-        .backend
-        .open_object(&caller, &bucket, WantedAction::get(&key).at(version.as_ref()))
-        .await?;
-    let object = opened.object();
+    let opened = access::open_object(
+        &app.backend,
+        &caller,
+        &bucket,
+        WantedAction::get(&key).at(version.as_ref()),
+    )
+    .await?;
+    let object = ObjectRef::of(&opened);
     let got = object.record(options.r, WantedBodies::None).await?;
     let token = object.token(got.record.context());
     let status = if got.record.siblings().is_empty() {
@@ -80,6 +83,6 @@ pub(crate) async fn read(
 async fn expiry_ms(object: ObjectRef<'_>, sibling: &Sibling) -> Option<u64> {
     let rules = object.backend.rules_of::<LifecycleRules>(object.bucket).await.ok()??;
     let tags = object.changed_tags().await.ok()?.of(sibling);
-    let expiration = object.expiration(&rules, sibling.content.size, sibling.modified_ms(), &tags)?;
+    let expiration = expiration(object, &rules, sibling.content.size, sibling.modified_ms(), &tags)?;
     Some(expiration.at_ms)
 }

@@ -17,8 +17,9 @@ use holdfast_client::types::status::Success;
 use holdfast_client::types::words::one_of;
 use holdfast_core::types::ids::UploadId;
 use holdfast_core::wire::request::{UploadPart, UploadState};
-use holdfast_objects::access::{Caller, WantedAction};
+use holdfast_objects::access::{self, Caller, WantedAction};
 use holdfast_objects::error::OperationError;
+use holdfast_objects::operations::ObjectRef;
 use holdfast_s3::limits::{PART_BYTES_MIN, PART_NUMBER_MAX};
 use holdfast_s3::model::multipart::{CompletedPart, UploadName};
 use holdfast_s3::model::object_headers;
@@ -259,8 +260,8 @@ pub(crate) async fn begin_or_complete(
     }
     let mut headers = object_headers::from_request(&head.headers)?;
     let wanted = WantedAction::begin_upload(&target.key, &head.headers);
-    let bucket = app.backend.bucket(&caller, &target.bucket, wanted).await?;
-    let object = app.backend.object(&bucket, &target.key);
+    let bucket = access::open_bucket(&app.backend, &caller, &target.bucket, wanted).await?;
+    let object = ObjectRef::new(&app.backend, &bucket, &target.key);
     object.add_acl(&caller, wanted, &mut headers).await?;
     let id = object
         .create_upload(caller.initiator().to_owned(), headers, None)
@@ -300,11 +301,8 @@ pub(crate) async fn put_part(
     let number = which.part.filter(|number| (1..=PART_NUMBER_MAX).contains(number));
     let number = number
         .ok_or_else(|| Problem::bad_request("part must be a number from 1 to 10000", "use for example &part=1"))?;
-    let bucket = app
-        .backend
-        .bucket(&caller, &bucket, WantedAction::put_part(&key, upload))
-        .await?;
-    let object = app.backend.object(&bucket, &key).by(&caller);
+    let bucket = access::open_bucket(&app.backend, &caller, &bucket, WantedAction::put_part(&key, upload)).await?;
+    let object = ObjectRef::new(&app.backend, &bucket, &key).by(&caller);
     object
         .require_own_upload(&caller, WantedAction::put_part(&key, upload), upload)
         .await?;
@@ -344,9 +342,9 @@ pub(crate) async fn read(
     Query(which): Query<UploadQuery>,
 ) -> ApiResult<SortedJson<UploadStatus>> {
     let action = WantedAction::on_object("ListMultipartUploadParts", &target.key);
-    let bucket = app.backend.bucket(&caller, &target.bucket, action).await?;
+    let bucket = access::open_bucket(&app.backend, &caller, &target.bucket, action).await?;
     let (object, id) = (
-        app.backend.object(&bucket, &target.key),
+        ObjectRef::new(&app.backend, &bucket, &target.key),
         wanted(which.upload.as_deref())?,
     );
     object.require_own_upload(&caller, action, id).await?;
@@ -381,9 +379,9 @@ pub(crate) async fn give_up(
     Query(which): Query<UploadQuery>,
 ) -> ApiResult<SortedJson<UploadGivenUp>> {
     let action = WantedAction::on_object("AbortMultipartUpload", &target.key);
-    let bucket = app.backend.bucket(&caller, &target.bucket, action).await?;
+    let bucket = access::open_bucket(&app.backend, &caller, &target.bucket, action).await?;
     let (object, id) = (
-        app.backend.object(&bucket, &target.key),
+        ObjectRef::new(&app.backend, &bucket, &target.key),
         wanted(which.upload.as_deref())?,
     );
     object.require_own_upload(&caller, action, id).await?;
@@ -404,8 +402,8 @@ async fn complete(
     conditions: WriteConditions,
 ) -> ApiResult {
     let action = WantedAction::complete_upload(&target.key, id).with_conditions(&conditions);
-    let bucket = app.backend.bucket(caller, &target.bucket, action).await?;
-    let object = app.backend.object(&bucket, &target.key).by(caller);
+    let bucket = access::open_bucket(&app.backend, caller, &target.bucket, action).await?;
+    let object = ObjectRef::new(&app.backend, &bucket, &target.key).by(caller);
     object.require_own_upload(caller, action, id).await?;
     chosen.parts.sort_by_key(|part| part.number);
     let part = |ChosenPart { number, etag }| CompletedPart {

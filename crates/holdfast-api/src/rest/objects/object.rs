@@ -12,7 +12,7 @@ use axum::response::{IntoResponse, Response};
 use holdfast_client::types::objects::{KeyInfo, WriteResultJson};
 use holdfast_client::types::status::ProblemJson;
 use holdfast_core::wire::request::PutOutcome;
-use holdfast_objects::access::{Caller, WantedAction};
+use holdfast_objects::access::{self, Caller, WantedAction};
 use holdfast_objects::error::OperationError;
 use holdfast_objects::operations::{ChosenSibling, FoundObject, ObjectRef};
 use holdfast_s3::encoding::headers;
@@ -170,11 +170,14 @@ async fn look(
     with_body: bool,
 ) -> ApiResult {
     let version = version.id()?;
-    let opened = app
-        .backend
-        .open_object(&caller, &bucket, WantedAction::get(&key).at(version.as_ref()))
-        .await?;
-    let object = opened.object().by(&caller);
+    let opened = access::open_object(
+        &app.backend,
+        &caller,
+        &bucket,
+        WantedAction::get(&key).at(version.as_ref()),
+    )
+    .await?;
+    let object = ObjectRef::of(&opened).by(&caller);
     let sibling = sibling_of(options.sibling.as_deref())?;
     let with_body = with_body && options.meta.is_none();
     let (got, chosen) = object.get_sibling(sibling, options.r, with_body).await?;
@@ -301,8 +304,10 @@ pub(crate) async fn delete(
         headers: Some(&headers),
         ..WantedAction::delete(&key).at(version.as_ref())
     };
-    let bucket = app.backend.bucket(&caller, &bucket, wanted).await?;
-    let object = app.backend.object(&bucket, &key).named(wanted.version).by(&caller);
+    let bucket = access::open_bucket(&app.backend, &caller, &bucket, wanted).await?;
+    let object = ObjectRef::new(&app.backend, &bucket, &key)
+        .named(wanted.version)
+        .by(&caller);
     let mut options = options.of(object, &caller, "delete", &headers).await?;
     options.asks_bypass = bypass.bypass_governance;
     Ok(written(StatusCode::OK, object, &object.delete(options).await?.outcome))

@@ -7,10 +7,11 @@ use holdfast_client::types::status::{ProblemJson, Success};
 use holdfast_client::types::versions::VersionPageJson;
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::ids::BucketId;
-use holdfast_objects::access::{Caller, WantedAction};
-use holdfast_objects::admin::orphans::deleted_bucket;
+use holdfast_objects::access::{self, Caller, WantedAction};
+use holdfast_objects::admin::orphans::{deleted_bucket, discard_orphan, recover_orphan};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::history::VersionHistory;
+use holdfast_objects::operations::ObjectRef;
 use http::StatusCode;
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -149,8 +150,8 @@ pub(crate) async fn recover(
 ) -> ApiResult<SortedJson<OrphanRemoved>> {
     let deleted = path.open(&app.backend, &caller)?;
     validate_key(&key)?;
-    let into = app.backend.bucket(&caller, &bucket, WantedAction::put(&key)).await?;
-    let recovered = app.backend.object(&deleted, &key).recover_orphan(&into).await;
+    let into = access::open_bucket(&app.backend, &caller, &bucket, WantedAction::put(&key)).await?;
+    let recovered = recover_orphan(ObjectRef::new(&app.backend, &deleted, &key), &into).await;
     let outcome = recovered.map_err(|error| match Problem::from(error) {
         problem if problem.status == StatusCode::PRECONDITION_FAILED => Problem {
             message: format!("the bucket {bucket} has another object {key}"),
@@ -186,7 +187,9 @@ pub(crate) async fn discard(
 ) -> ApiResult<SortedJson<OrphanRemoved>> {
     let deleted = path.open(&app.backend, &caller)?;
     validate_key(&key)?;
-    let locked = app.backend.object(&deleted, &key).discard_orphan().await?.locked;
+    let locked = discard_orphan(ObjectRef::new(&app.backend, &deleted, &key))
+        .await?
+        .locked;
     if locked > 0 {
         return Err(Problem::new(
             StatusCode::FORBIDDEN,

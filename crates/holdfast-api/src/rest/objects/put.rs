@@ -6,7 +6,7 @@ use bytes::Bytes;
 use futures_core::Stream;
 use futures_util::TryStreamExt;
 use holdfast_client::types::objects::WriteResultJson;
-use holdfast_objects::access::{Caller, WantedAction};
+use holdfast_objects::access::{self, Caller, WantedAction};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::ingest::IncomingBody;
 use holdfast_objects::operations::ObjectRef;
@@ -181,12 +181,12 @@ pub(crate) async fn put(
 ) -> ApiResult {
     let (head, body) = request.into_parts();
     let wanted = WantedAction::put_with(&key, &head.headers);
-    let bucket = app.backend.bucket(&caller, &bucket, wanted).await?;
+    let bucket = access::open_bucket(&app.backend, &caller, &bucket, wanted).await?;
     if is_form(&head.headers) {
         let request = Request::from_parts(head, body);
         return put_form(&app.backend, &bucket.name, Some(key), &caller, &options, request).await;
     }
-    let object = app.backend.object(&bucket, &key).by(&caller);
+    let object = ObjectRef::new(&app.backend, &bucket, &key).by(&caller);
     let options = options.of(object, &caller, "put", &head.headers).await?;
     let mut kept = object_headers::from_request(&head.headers)?;
     object.add_acl(&caller, wanted, &mut kept).await?;
@@ -278,16 +278,14 @@ async fn put_form(
     info.set_target(bucket, &key);
     validate_key(&key)?;
     // The key may be the name of the file, so the request cannot be authorized sooner.
-    let bucket = backend
-        .bucket(caller, bucket, WantedAction::put_with(&key, &headers))
-        .await?;
+    let bucket = access::open_bucket(backend, caller, bucket, WantedAction::put_with(&key, &headers)).await?;
     refuse_unkept(field.headers(), |_| false)?;
     // The form's content type is not the file's.
     headers.remove(header::CONTENT_TYPE);
     if let Some(kind) = field.content_type().and_then(|kind| HeaderValue::from_str(kind).ok()) {
         headers.insert(header::CONTENT_TYPE, kind);
     }
-    let object = backend.object(&bucket, &key).by(caller);
+    let object = ObjectRef::new(backend, &bucket, &key).by(caller);
     let options = query.of(object, caller, "put", &headers).await?;
     let mut kept = object_headers::from_request(&headers)?;
     object

@@ -4,7 +4,7 @@ use axum::extract::State;
 use holdfast_client::types::objects::SharedLink;
 use holdfast_client::types::status::Success;
 use holdfast_node::clock::unix_ms;
-use holdfast_objects::access::{Caller, WantedAction};
+use holdfast_objects::access::{self, Caller, WantedAction};
 use holdfast_s3::limits::EXPIRES_S_MAX;
 use holdfast_s3::signature::sign::RequestSigner;
 use serde::Deserialize;
@@ -54,10 +54,13 @@ pub(crate) async fn share(
     }
     let version = version.id()?;
     let (key_id, secret) = signing_key(&app, &caller).await?;
-    let opened = app
-        .backend
-        .open_object(&caller, &bucket, WantedAction::get(&key).at(version.as_ref()))
-        .await?;
+    let opened = access::open_object(
+        &app.backend,
+        &caller,
+        &bucket,
+        WantedAction::get(&key).at(version.as_ref()),
+    )
+    .await?;
     let bucket = opened.judge(None).await?;
     let view = app.backend.server.view();
     let endpoint = view.members.iter().find(|member| member.id == view.node);

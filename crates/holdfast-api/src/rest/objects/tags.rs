@@ -4,7 +4,7 @@ use axum::body::Body;
 use axum::extract::State;
 use holdfast_client::types::objects::{NewObjectTags, ObjectTagsJson};
 use holdfast_client::types::status::Success;
-use holdfast_objects::access::WantedAction;
+use holdfast_objects::access::{self, WantedAction};
 use holdfast_objects::operations::ObjectRef;
 use holdfast_s3::model::tags::Tags;
 use holdfast_s3::model::versions::VersionName;
@@ -42,9 +42,9 @@ pub(crate) async fn read(
 ) -> ApiResult<SortedJson<ObjectTagsJson>> {
     let version = version.id()?;
     let wanted = WantedAction::on_object("GetObjectTagging", &key).at(version.as_ref());
-    let opened = app.backend.open_object(&caller, &bucket, wanted).await?;
-    let (version, tags) = opened.object().tags().await?;
-    Ok(answer(opened.object(), version, tags))
+    let opened = access::open_object(&app.backend, &caller, &bucket, wanted).await?;
+    let (version, tags) = ObjectRef::of(&opened).tags().await?;
+    Ok(answer(ObjectRef::of(&opened), version, tags))
 }
 
 /// Replace the tags of an object
@@ -74,7 +74,7 @@ pub(crate) async fn replace(
         request_tags: Some(&tags),
         ..WantedAction::on_object("PutObjectTagging", &key).at(version.as_ref())
     };
-    let opened = app.backend.open_object(&caller, &bucket, wanted).await?;
-    let version = opened.object().by(&caller).set_tags(Some(tags.clone())).await?;
-    Ok(answer(opened.object(), version, tags.clone()))
+    let opened = access::open_object(&app.backend, &caller, &bucket, wanted).await?;
+    let version = ObjectRef::of(&opened).by(&caller).set_tags(Some(tags.clone())).await?;
+    Ok(answer(ObjectRef::of(&opened), version, tags.clone()))
 }

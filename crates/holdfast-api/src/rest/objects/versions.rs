@@ -9,6 +9,7 @@ use holdfast_client::types::versions::{
 use holdfast_objects::access::WantedAction;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::history::{HistoryEntry, KeyStates, RewindStep, VersionHistory};
+use holdfast_objects::operations::{self, ObjectRef};
 use http::{HeaderMap, StatusCode};
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -148,11 +149,8 @@ pub(crate) async fn restore(
 ) -> ApiResult {
     let version = &named_version(&query.version_id)?;
     let wanted = WantedAction::put_with(&key, &headers);
-    let bucket = app
-        .backend
-        .bucket_for_restore(&caller, &bucket, wanted, version)
-        .await?;
-    let object = app.backend.object(&bucket, &key).by(&caller);
+    let bucket = operations::open_bucket_for_restore(&app.backend, &caller, &bucket, wanted, version).await?;
+    let object = ObjectRef::new(&app.backend, &bucket, &key).by(&caller);
     let options = WriteQuery::default().of(object, &caller, "restore", &headers).await?;
     let restored = object.restore(&caller, version, options).await?;
     Ok(written(StatusCode::CREATED, object, &restored.outcome))

@@ -33,7 +33,7 @@ use crate::access::audited::AuditedKey;
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
 use crate::listing::{ListedVersion, UploadPosition, VersionQuery, page_of_shard, page_of_uploads};
-use crate::operations::Successor;
+use crate::operations::{ObjectRef, Successor, earliest_expiration, expire, expire_noncurrent};
 use crate::replication::unsent::UnsentVersions;
 use checkpoints::{ExpiryCheckpoints, ShardCheckpoint, retry_ms};
 
@@ -348,7 +348,9 @@ impl Pass {
             // One outdated home may show an upload as open that a client has completed.
             let mut on_majority = Bucket::clone(&self.plan.bucket);
             on_majority.settings = on_majority.settings.on_majority();
-            let aborted = backend.object(&on_majority, &upload.key).abort_upload(upload.id).await;
+            let aborted = ObjectRef::new(backend, &on_majority, &upload.key)
+                .abort_upload(upload.id)
+                .await;
             if aborted.is_ok() {
                 let audited = AuditedKey {
                     operation: "AbortMultipartUpload",
@@ -396,7 +398,7 @@ impl Pass {
                 let version = &listed[index];
                 // A current marker must stay as long as an older version remains below it.
                 let is_needed = version.is_marker && successor.is_none() && versions.len() < older;
-                let earliest = backend.earliest_expiration(bucket, rules, version, successor);
+                let earliest = earliest_expiration(backend, bucket, rules, version, successor);
                 if !is_needed && earliest.is_some_and(|earliest| earliest.at_ms <= self.at_ms) {
                     let is_unsent = |unsent: &UnsentVersions| {
                         unsent.holds(version.key, version.modified_ms, version.is_marker, successor.is_none())
@@ -443,10 +445,10 @@ impl Pass {
     }
 
     async fn expire_oldest(&self, backend: &Backend, rules: &LifecycleRules, due: &DueKey) -> BackendResult<bool> {
-        let object = backend.object(&self.plan.bucket, &due.key);
+        let object = ObjectRef::new(backend, &self.plan.bucket, &due.key);
         match due.versions.front() {
-            Some(&(rank, Some(successor))) => object.expire_noncurrent(rules, (rank, successor), self.at_ms).await,
-            Some(&(rank, None)) => object.expire(rules, rank, self.at_ms).await,
+            Some(&(rank, Some(successor))) => expire_noncurrent(object, rules, (rank, successor), self.at_ms).await,
+            Some(&(rank, None)) => expire(object, rules, rank, self.at_ms).await,
             None => Ok(false),
         }
     }

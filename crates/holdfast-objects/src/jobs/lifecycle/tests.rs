@@ -13,6 +13,7 @@ use super::*;
 use crate::backend::BackendConfig;
 use crate::ingest::IncomingBody;
 use crate::jobs::runner::Runner;
+use crate::operations::ObjectRef;
 use crate::server::MemoryNode;
 
 fn new_backend() -> Arc<Backend> {
@@ -36,7 +37,7 @@ async fn bucket_with(backend: &Backend, name: &str, objects: usize) -> BucketSet
             None,
             DeclaredDigests::default(),
         );
-        let object = backend.object(&bucket, &key);
+        let object = ObjectRef::new(backend, &bucket, &key);
         let options = object.write_options("", "", None);
         object.put(body, Vec::new(), options).await.unwrap();
     }

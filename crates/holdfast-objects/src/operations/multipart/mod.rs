@@ -19,7 +19,7 @@ use holdfast_s3::model::object_headers::sort_and_check;
 use super::ObjectRef;
 use super::encryption::UnlockedUpload;
 use crate::access::rights::Ruling;
-use crate::access::{Caller, WantedAction};
+use crate::access::{self, Caller, WantedAction};
 use crate::error::{BackendResult, OperationError};
 use crate::ingest::{IncomingBody, ReceivedBody};
 use crate::quotas::QuotaDemand;
@@ -153,11 +153,11 @@ impl ObjectRef<'_> {
         id: UploadId,
     ) -> BackendResult<()> {
         let Self { backend, bucket, .. } = self;
-        let facts = backend.write_facts(caller, Some(bucket), wanted).await?;
+        let facts = access::write_facts(backend, caller, Some(bucket), wanted).await?;
         let wanted = wanted.knowing(facts.as_deref());
         let is_confined = caller.principal.is_empty()
             || (bucket.access.ownership.acl.is_some()
-                && backend.rule(caller, &bucket.name, Some(bucket), wanted)? == Ruling::OwnObjectsOnly);
+                && access::rule(backend, caller, &bucket.name, Some(bucket), wanted)? == Ruling::OwnObjectsOnly);
         if !is_confined {
             return Ok(());
         }

@@ -11,7 +11,8 @@ use axum::response::{IntoResponse, Response};
 use holdfast_client::types::status::{ProblemJson, Success};
 use holdfast_client::types::transfers::PartTaken;
 use holdfast_core::types::bucket::Bucket;
-use holdfast_objects::access::{Caller, WantedAction};
+use holdfast_objects::access::{self, Caller, WantedAction};
+use holdfast_objects::operations::ObjectRef;
 use holdfast_s3::model::multipart::UploadName;
 use http::header::{self, HeaderMap, HeaderValue};
 use http::{Request, StatusCode};
@@ -60,13 +61,13 @@ async fn bucket_of(app: &RestState, caller: &Caller, grant: &Grant) -> ApiResult
         GrantedOperation::Read { dot, .. } => (WantedAction::get(&grant.key).at(name.as_ref()), Some(dot)),
         GrantedOperation::Write { upload, .. } => (WantedAction::put_part(&grant.key, upload), None),
     };
-    let opened = app.backend.open_object(caller, &grant.bucket, wanted).await?;
+    let opened = access::open_object(&app.backend, caller, &grant.bucket, wanted).await?;
     let bucket = opened.judge(sibling).await?;
     if bucket.settings.id != grant.bucket_id {
         return Err(Problem::no_such_bucket(&grant.bucket));
     }
     if let GrantedOperation::Write { upload, .. } = grant.may {
-        let object = app.backend.object(&bucket, &grant.key);
+        let object = ObjectRef::new(&app.backend, &bucket, &grant.key);
         object.require_own_upload(caller, wanted, upload).await?;
     }
     Ok(bucket)
@@ -104,7 +105,9 @@ pub(in crate::rest) async fn read(
     let range = holdfast_s3::encoding::headers::value(&headers, header::RANGE)
         .filter(|_| !headers.contains_key(header::IF_RANGE));
     let (status, range) = cut(range.as_deref(), &mut response_headers, part.size)?;
-    let object = app.backend.object(&bucket, &grant.key).at(Some(version)).by(&caller);
+    let object = ObjectRef::new(&app.backend, &bucket, &grant.key)
+        .at(Some(version))
+        .by(&caller);
     let body = object.read_part(part, range).await?;
     Ok((status, response_headers, Body::new(body)).into_response())
 }
@@ -159,7 +162,7 @@ pub(in crate::rest) async fn write(
         id: upload.0,
         checksum: None,
     };
-    let object = app.backend.object(&bucket, &grant.key).by(&caller);
+    let object = ObjectRef::new(&app.backend, &bucket, &grant.key).by(&caller);
     let etag = object.put_part(upload, number, body).await?.etag;
     Ok(SortedJson(PartTaken {
         status: Success::Success,

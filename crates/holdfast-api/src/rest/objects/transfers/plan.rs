@@ -16,9 +16,9 @@ use holdfast_core::wire::request::WantedBodies;
 use holdfast_node::clock::unix_ms;
 use holdfast_node::random::random_u128;
 use holdfast_objects::access::tickets::GRANTS;
-use holdfast_objects::access::{Caller, WantedAction};
+use holdfast_objects::access::{self, Caller, WantedAction};
 use holdfast_objects::backend::Backend;
-use holdfast_objects::operations::FoundObject;
+use holdfast_objects::operations::{FoundObject, ObjectRef};
 use holdfast_objects::server::{ClusterView, NodeControl};
 use holdfast_s3::limits::{BODY_BYTES_MAX, PART_NUMBER_MAX};
 use holdfast_s3::model::checksum::Algorithm;
@@ -171,12 +171,15 @@ pub(in crate::rest) async fn read(
 ) -> ApiResult<SortedJson<ReadPlan>> {
     let version = version.id()?;
     let ticket = app.authenticator.verifier.ticket(caller.subject(), GRANTS).await?;
-    let opened = app
-        .backend
-        .open_object(&caller, &bucket, WantedAction::get(&key).at(version.as_ref()))
-        .await?;
-    let found = opened.object().get(WantedBodies::Newest).await?;
-    let shown_version = opened.object().shown_name(found.version_name());
+    let opened = access::open_object(
+        &app.backend,
+        &caller,
+        &bucket,
+        WantedAction::get(&key).at(version.as_ref()),
+    )
+    .await?;
+    let found = ObjectRef::of(&opened).get(WantedBodies::Newest).await?;
+    let shown_version = ObjectRef::of(&opened).shown_name(found.version_name());
     let bucket = opened.bucket;
     // A grant cannot decrypt chunks, so an encrypted object must be read through one node.
     let (sibling, manifest) = (&found.sibling, found.manifest()?.filter(|_| !found.is_sealed()));
@@ -309,10 +312,7 @@ pub(in crate::rest) async fn write(
         ));
     }
     let ticket = app.authenticator.verifier.ticket(caller.subject(), GRANTS).await?;
-    let bucket = app
-        .backend
-        .bucket(&caller, &bucket, WantedAction::put_part(&key, upload))
-        .await?;
+    let bucket = access::open_bucket(&app.backend, &caller, &bucket, WantedAction::put_part(&key, upload)).await?;
     let view = app.backend.server.view();
     let mut nodes = NodeTable::new(&view);
     let granting = GrantIssuer {

@@ -18,7 +18,7 @@ use holdfast_node::clock::unix_ms;
 use holdfast_node::escape::escape_control;
 use holdfast_objects::access::authentication::revocation;
 use holdfast_objects::access::tickets::LONG_REQUESTS;
-use holdfast_objects::access::{Caller, WantedAction};
+use holdfast_objects::access::{self, Caller, WantedAction};
 use holdfast_objects::error::BackendResult;
 use holdfast_objects::operations::{FoundObject, ObjectRef};
 use http::StatusCode;
@@ -56,8 +56,8 @@ pub(super) struct ZipSource {
 impl ZipSource {
     async fn open(&self, caller: &Caller, key: String) -> BackendResult<(Arc<Bucket>, FoundObject)> {
         let wanted = WantedAction::get(&key);
-        let opened = self.app.backend.open_object(caller, &self.bucket, wanted).await?;
-        let object = opened.object().by(caller);
+        let opened = access::open_object(&self.app.backend, caller, &self.bucket, wanted).await?;
+        let object = ObjectRef::of(&opened).by(caller);
         let found = object.unlock(object.get(WantedBodies::Newest).await?).await?;
         Ok((opened.bucket, found))
     }
@@ -155,11 +155,11 @@ impl<'a> ZipArchive<'a> {
                 paths = &paths[1..];
                 let (backend, key) = (&source.app.backend, source.key_of(path));
                 let error = opened.as_ref().err();
-                (backend.audit_key(&caller, "GetObject", (&source.bucket, &key), error)).await;
+                (access::audit_key(backend, &caller, "GetObject", (&source.bucket, &key), error)).await;
                 match opened {
                     Ok((bucket, found)) => {
                         if let Some(name) = names.name(path, found.sibling.content.size) {
-                            let object = backend.object(&bucket, &key).by(&caller);
+                            let object = ObjectRef::new(backend, &bucket, &key).by(&caller);
                             self.write_object(name, object, &found).await?;
                         }
                     }

@@ -5,8 +5,9 @@
 
 use holdfast_core::wire::request::{List, Listed, PageEntry};
 use holdfast_node::cluster::PoolShare;
-use holdfast_objects::access::{Caller, WantedAction};
+use holdfast_objects::access::{self, Caller, WantedAction};
 use holdfast_objects::backend::Backend;
+use holdfast_objects::operations;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use http::StatusCode;
 
@@ -66,7 +67,7 @@ impl ZipContents {
     ) -> ApiResult<()> {
         let prefix = [folder, subfolder].concat();
         let wanted = WantedAction::list(&prefix, "", PAGE_ENTRIES_MAX.into());
-        let bucket = backend.bucket(caller, name, wanted).await?;
+        let bucket = access::open_bucket(backend, caller, name, wanted).await?;
         let mut next = Some(String::new());
         while let Some(after) = next {
             let list = List {
@@ -79,7 +80,7 @@ impl ZipContents {
                 scope: Default::default(),
             };
             let add_page = async {
-                let page = backend.list(&bucket, list).await?;
+                let page = operations::list(backend, &bucket, list).await?;
                 for entry in &page.entries {
                     if let PageEntry::Object { key, record } = entry
                         && key != folder
