@@ -13,11 +13,11 @@ use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::record;
 use holdfast_objects::backend::Backend;
-use holdfast_objects::dots::actor_text;
+use holdfast_objects::names::dots::actor_text;
 use http::StatusCode;
 use serde::Serialize;
 
-pub(crate) use holdfast_objects::dots::dot_text;
+pub(crate) use holdfast_objects::names::dots::dot_text;
 pub(crate) use holdfast_s3::encoding::time::iso_date as time;
 
 /// Serializes with sorted field names at every depth. People compare responses as text, so the

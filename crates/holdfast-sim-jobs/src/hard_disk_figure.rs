@@ -11,8 +11,8 @@ use holdfast_core::wire::request::Request;
 use holdfast_node::cluster::CreateBucket;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::error::BackendResult;
-use holdfast_objects::listing::page_of_keys;
 use holdfast_objects::operations::ObjectRef;
+use holdfast_objects::storage::listing::page_of_keys;
 use holdfast_s3::configuration::quota::QUOTA;
 
 use crate::objects;

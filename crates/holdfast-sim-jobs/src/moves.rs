@@ -7,8 +7,8 @@ use bytes::Bytes;
 use futures_util::future::{join, join_all};
 use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::planted::Planted;
+use holdfast_objects::backend::records::WriteOptions;
 use holdfast_objects::operations::{self, MoveError, ObjectMove, ObjectRef};
-use holdfast_objects::records::WriteOptions;
 
 use crate::objects;
 use crate::simulation::Simulation;

@@ -14,10 +14,10 @@ use holdfast_core::types::ids::{NodeId, UploadId};
 use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::request::PutOutcome;
 use holdfast_objects::backend::Backend;
+use holdfast_objects::backend::records::WriteOptions;
 use holdfast_objects::error::BackendResult;
-use holdfast_objects::listing::{page_of_keys, visible_in};
 use holdfast_objects::operations::ObjectRef;
-use holdfast_objects::records::WriteOptions;
+use holdfast_objects::storage::listing::{page_of_keys, visible_in};
 use holdfast_s3::model::multipart::CompletedPart;
 use parking_lot::Mutex;
 

@@ -20,9 +20,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_objects::audit_log::AuditWriter;
 use holdfast_objects::backend::Backend;
-use holdfast_objects::jobs::Jobs;
+use holdfast_objects::features;
+use holdfast_objects::features::audit::AuditWriter;
 use holdfast_objects::server::Server;
 use tokio::task::JoinSet;
 
@@ -65,7 +65,7 @@ impl Frontends {
     /// When an address cannot be bound, or the certificate or key cannot be used.
     pub async fn bind(config: ApiConfig, server: impl Server) -> Result<Self, BindError> {
         prometheus::install();
-        let backend = Arc::new(Backend::new(server, &config.for_backend()));
+        let backend = Arc::new(features::new_backend(server, &config.for_backend()));
         let tls = config
             .tls
             .clone()
@@ -163,7 +163,7 @@ impl Frontends {
                 self.stopping.clone(),
             ));
         }
-        let jobs = Jobs::start(&self.backend);
+        let jobs = features::start_jobs(&self.backend);
         let audit = AuditWriter::start(&self.backend);
         shutdown.await;
         drop(jobs);

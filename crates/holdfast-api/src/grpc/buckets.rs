@@ -11,7 +11,7 @@ use holdfast_objects::backend::Backend;
 use holdfast_objects::buckets;
 use holdfast_objects::buckets::counts::counted_bucket;
 use holdfast_objects::buckets::ownership::create_bucket;
-use holdfast_objects::quotas::users::require_deletable;
+use holdfast_objects::features::quotas::users::require_deletable;
 use holdfast_proto::v1;
 use holdfast_proto::v1::buckets_server::Buckets;
 use tonic::{Request, Response, Status};

@@ -79,13 +79,14 @@ mod tests {
     use holdfast_core::types::ids::NodeId;
 
     use super::*;
+    use holdfast_objects::features;
     use holdfast_objects::server::MemoryNode;
 
     #[test]
     fn a_table_has_neighbours_and_fingers() {
         let members = [MemoryNode::ID, NodeId(2), NodeId(3)].map(ChordPeer::of);
         let table = ChordTable::with_members(members[0], &members, 8);
-        let backend = Backend::new(MemoryNode::start("key", "secret"), &Default::default());
+        let backend = features::new_backend(MemoryNode::start("key", "secret"), &Default::default());
         let message = table_message(&table, &NodeNames::of(&backend));
         assert_eq!(message.node.map(|node| node.name).as_deref(), Some("memory-1"));
         assert_eq!(message.position, members[0].at.to_string());

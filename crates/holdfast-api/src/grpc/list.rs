@@ -10,10 +10,10 @@ use holdfast_core::wire::request::{List, Listed, PageEntry};
 use holdfast_node::cluster::PoolShare;
 use holdfast_objects::access::{self, Caller, WantedAction};
 use holdfast_objects::backend::Backend;
-use holdfast_objects::dots::dot_text;
-use holdfast_objects::history::{KeyRange, VersionHistory};
+use holdfast_objects::names::dots::dot_text;
+use holdfast_objects::names::versions::record_name;
 use holdfast_objects::operations;
-use holdfast_objects::version_names::record_name;
+use holdfast_objects::operations::history::{KeyRange, VersionHistory};
 use holdfast_proto::v1;
 use tonic::Status;
 

@@ -8,7 +8,7 @@ use holdfast_core::types::record::Sibling;
 use holdfast_core::wire::request::{GetOutcome, PutOutcome};
 use holdfast_objects::access;
 use holdfast_objects::backend::Backend;
-use holdfast_objects::dots::{actor_text, dot_text};
+use holdfast_objects::names::dots::{actor_text, dot_text};
 use holdfast_objects::operations::ObjectRef;
 use holdfast_proto::v1;
 use prost_types::Timestamp;

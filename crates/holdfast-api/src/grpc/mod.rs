@@ -31,7 +31,7 @@ use std::time::Duration;
 use axum::body::Body;
 use holdfast_objects::access::{Authenticator, Caller};
 use holdfast_objects::backend::Backend;
-use holdfast_objects::request_id;
+use holdfast_objects::names::request_id;
 use holdfast_proto::v1::buckets_server::BucketsServer;
 use holdfast_proto::v1::cluster_server::ClusterServer;
 use holdfast_proto::v1::objects_server::ObjectsServer;

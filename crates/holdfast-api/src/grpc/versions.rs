@@ -6,7 +6,7 @@ use holdfast_client::types::versions::{DefaultRetentionJson, VersioningAnswer, V
 use holdfast_core::types::lock::{Lock, Retention, RetentionMode};
 use holdfast_objects::access::{Caller, WantedAction};
 use holdfast_objects::backend::Backend;
-use holdfast_objects::history::{HistoryEntry, KeyStates, RewindStep, VersionHistory};
+use holdfast_objects::operations::history::{HistoryEntry, KeyStates, RewindStep, VersionHistory};
 use holdfast_objects::operations::{self, ObjectRef};
 use holdfast_proto::v1;
 use holdfast_proto::v1::versions_server::Versions;

@@ -15,7 +15,7 @@ use bytes::{Buf, Bytes};
 use holdfast_core::types::ids::KEY_BYTES_MAX;
 use holdfast_node::cluster::PoolShare;
 use holdfast_objects::access::RequestSource;
-use holdfast_objects::audit_record::AuditRecord;
+use holdfast_objects::access::audit_record::AuditRecord;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::server::load::{LoadMeter, MeteredRequest, RequestKind, RequestOutcome};
 use http::{Extensions, HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri};
@@ -205,7 +205,7 @@ impl AccessLogEntry {
 
     /// Ties a source to this request, for events and the audit log.
     pub(crate) fn source(&self, source: RequestSource) -> RequestSource {
-        let trail = self.note.0.audit.get().map(|audit| Arc::clone(&audit.trail));
+        let trail = self.note.0.audit.get().map(|audit| Arc::clone(&audit.trail) as _);
         source.with_request_id(&self.request_id).with_trail(trail)
     }
 

@@ -8,7 +8,7 @@ use holdfast_core::wire::request::ReadFault;
 use holdfast_node::cluster::{PoolShare, Tenant};
 use holdfast_objects::access::Caller;
 use holdfast_objects::error::OperationError;
-use holdfast_objects::fairness::Fairness;
+use holdfast_objects::server::fairness::Fairness;
 use http::Response;
 use http_body::Body as _;
 

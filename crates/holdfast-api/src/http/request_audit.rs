@@ -4,10 +4,10 @@
 
 use std::sync::Arc;
 
-use holdfast_objects::audit::RequestTrail;
-use holdfast_objects::audit::setting::audit_scope;
-use holdfast_objects::audit_record::AuditRecord;
-use holdfast_objects::backend::{AccessDetails, Backend};
+use holdfast_objects::access::audit_record::AuditRecord;
+use holdfast_objects::backend::Backend;
+use holdfast_objects::features::audit::setting::audit_scope;
+use holdfast_objects::features::audit::{AccessDetails, RequestTrail};
 use holdfast_s3::server_access_log::{logged_operation, without_credentials};
 use http::header::{HOST, REFERER, USER_AGENT};
 use http::{HeaderMap, HeaderValue, Method, Uri, Version};

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use holdfast_node::text_file;
-use holdfast_objects::certificate::CertificateValidity;
+use holdfast_objects::server::certificate::CertificateValidity;
 use parking_lot::RwLock;
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::PemObject;

@@ -33,7 +33,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use holdfast_objects::access::Caller;
 use holdfast_objects::backend::Backend;
-use holdfast_objects::request_id;
+use holdfast_objects::names::request_id;
 use holdfast_s3::signature::SignedPayload;
 use holdfast_s3::website::WebsiteHosts;
 use http::{HeaderName, HeaderValue, Request, StatusCode};

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, ready};
 use bytes::Bytes;
 use futures_util::{Stream, TryStreamExt};
 use holdfast_node::cluster::Tenant;
-use holdfast_objects::ingest::IncomingBody;
+use holdfast_objects::operations::ingest::IncomingBody;
 use holdfast_s3::body::DeclaredBody;
 use holdfast_s3::error::ErrorCode::MaxMessageLengthExceeded;
 use holdfast_s3::error::S3Result;

@@ -1,8 +1,8 @@
 //! Reads and changes the configurations of a bucket, and finds the CORS rules for a request.
 
-use holdfast_objects::audit_log::bucket_logs::change_logging;
-use holdfast_objects::events::rules::prepare_event_rules;
-use holdfast_objects::replication::rules::change_replication;
+use holdfast_objects::features::audit::bucket_logs::change_logging;
+use holdfast_objects::features::events::rules::prepare_event_rules;
+use holdfast_objects::features::replication::rules::change_replication;
 use holdfast_s3::configuration::ConfigurationKind;
 use holdfast_s3::configuration::cors::CorsRules;
 use holdfast_s3::configuration::logging::LOGGING;

@@ -8,9 +8,10 @@ use std::time::Duration;
 
 use holdfast_core::types::content::BodyForm;
 use holdfast_objects::error::OperationError;
-use holdfast_objects::lost_objects::{CheckDepth, LostKey};
+use holdfast_objects::features::FeatureState;
+use holdfast_objects::features::lost_objects::{CheckDepth, LostKey};
+use holdfast_objects::names::request_id::write_name;
 use holdfast_objects::operations::{FoundObject, ObjectRef};
-use holdfast_objects::request_id::write_name;
 use holdfast_s3::encoding::headers;
 use holdfast_s3::model::evidence::{CHECK_ABSENCE, CHECK_HEADER, CHECK_WRITE, WRITE_HEADER};
 use http::request::Parts;
@@ -64,7 +65,7 @@ pub(super) async fn add_data_check_headers(
 
 async fn data_state(object: ObjectRef<'_>, found: &FoundObject) -> &'static str {
     let (lost, name) = (
-        &object.backend.lost,
+        &FeatureState::of(object.backend).lost,
         LostKey::of(object.bucket, object.key, found.version),
     );
     let suspect = lost.suspect_span(&name).await;

@@ -31,7 +31,7 @@ use std::sync::Arc;
 use axum::body::Body;
 use holdfast_objects::access::{Authenticator, RequestSource};
 use holdfast_objects::backend::Backend;
-use holdfast_objects::request_id;
+use holdfast_objects::names::request_id;
 use holdfast_s3::body::BodyKind;
 use holdfast_s3::configuration::cors;
 use holdfast_s3::encoding::headers;

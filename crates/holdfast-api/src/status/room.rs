@@ -13,8 +13,8 @@ use holdfast_client::types::usage::RoomForecast;
 use holdfast_core::layout::Layout;
 use holdfast_core::types::bucket::{BucketSettings, Copies};
 use holdfast_core::types::ids::{NodeId, Partition};
-use holdfast_objects::hidden_buckets::is_hidden;
-use holdfast_objects::usage_history::StoredGrowth;
+use holdfast_objects::features::usage_history::StoredGrowth;
+use holdfast_objects::storage::hidden_buckets::is_hidden;
 
 use super::health::MemberHealth;
 use super::layout_change::{NamedBucket, largest_n};

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use holdfast_api::frontends::rest_routes;
-use holdfast_objects::backend::Backend;
+use holdfast_objects::features;
 use holdfast_objects::server::MemoryNode;
 use http::StatusCode;
 use tower_service::Service;
@@ -23,7 +23,7 @@ fn paths_of(router: &axum::Router) -> BTreeSet<String> {
 }
 
 fn serving() -> axum::Router {
-    let backend = Backend::new(MemoryNode::start("key", "secret"), &Default::default());
+    let backend = features::new_backend(MemoryNode::start("key", "secret"), &Default::default());
     rest_routes(&Default::default(), Arc::new(backend))
 }
 

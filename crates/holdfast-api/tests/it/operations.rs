@@ -11,7 +11,8 @@ use holdfast_objects::access::{self, Caller, WantedAction};
 use holdfast_objects::backend::{Backend, BackendConfig};
 use holdfast_objects::buckets::ownership::set_object_ownership;
 use holdfast_objects::error::OperationError as E;
-use holdfast_objects::ingest::IncomingBody;
+use holdfast_objects::features;
+use holdfast_objects::operations::ingest::IncomingBody;
 use holdfast_objects::operations::{self, ObjectRef};
 use holdfast_objects::server::MemoryNode;
 use holdfast_s3::model::acl::{ObjectOwnership, RequestedAcl};
@@ -22,7 +23,7 @@ use holdfast_s3::operation::listings::{PageQuery, UploadsQuery};
 use holdfast_s3::operation::objects::{CopyChanges, CopyFrom};
 
 async fn start() -> (Backend, Arc<Bucket>) {
-    let backend = Backend::new(MemoryNode::start("key", "secret"), &BackendConfig::default());
+    let backend = features::new_backend(MemoryNode::start("key", "secret"), &BackendConfig::default());
     let created = backend.client.create_bucket("things", Default::default()).await;
     (backend, created.unwrap().bucket)
 }

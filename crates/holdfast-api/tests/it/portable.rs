@@ -6,8 +6,8 @@ use bytes::{Bytes, BytesMut};
 use holdfast_core::types::bucket::{Conflict, Versioning};
 use holdfast_core::types::import::ImportState;
 use holdfast_node::cluster::CreateBucket;
-use holdfast_objects::hidden_buckets::IMPORT_BUCKET;
 use holdfast_objects::server::Server as _;
+use holdfast_objects::storage::hidden_buckets::IMPORT_BUCKET;
 use holdfast_s3::model::checksum::Algorithm;
 use holdfast_s3::portable::{
     PortableEncryption, PortablePart, PortableVersion, StreamEnd, VersionFrame, VersionFrameReader, VersionReceipt,

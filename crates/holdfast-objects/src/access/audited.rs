@@ -2,16 +2,31 @@
 //!
 //! Each function does nothing if the request has no trail.
 
+use std::fmt::Debug;
+
 use holdfast_core::types::bucket::Bucket;
 use holdfast_s3::error::S3Error;
 use holdfast_s3::model::versions::VersionName;
+use holdfast_s3::signature::SignatureFacts;
+use parking_lot::MappedMutexGuard;
 
 use super::rights::unjudged_bucket;
 use super::{Caller, RequestSource};
-use crate::audit::audit_job;
-use crate::audit_record::{ADDED_MARKER, AuditRecord, DESTROYED_VERSION};
+use crate::access::audit_record::AuditRecord;
 use crate::backend::Backend;
 use crate::error::OperationError;
+
+/// Collects the audit record of one request. `features/audit` implements it, and decides which logs get the record.
+pub trait AuditTrail: Debug + Send + Sync {
+    /// The request's own record.
+    fn record(&self) -> MappedMutexGuard<'_, AuditRecord>;
+
+    fn set_signature(&self, signature: Option<SignatureFacts>);
+
+    /// Records what the request has done to a key. `outcome` has operation, key, version, size, detail, status and
+    /// error.
+    fn touch(&self, backend: &Backend, bucket: &Bucket, outcome: AuditRecord);
+}
 
 impl RequestSource {
     pub(crate) const fn is_audited(&self) -> bool {
@@ -21,7 +36,7 @@ impl RequestSource {
     /// Edits the request's audit record.
     pub fn audit(&self, change: impl FnOnce(&mut AuditRecord)) {
         if let Some(trail) = &self.trail {
-            trail.edit(change);
+            change(&mut trail.record());
         }
     }
 
@@ -44,7 +59,7 @@ impl RequestSource {
     pub fn audit_client(&self, caller: &Caller) {
         let Some(trail) = &self.trail else { return };
         trail.set_signature(caller.source.signature);
-        trail.edit(|record| {
+        self.audit(|record| {
             record.claimed_key.clear();
             record.principal.clone_from(&caller.principal);
             record.user = caller.user.as_deref().unwrap_or_default().to_owned();
@@ -120,20 +135,5 @@ impl<'a> AuditedKey<'a> {
             ..AuditRecord::default()
         };
         trail.touch(backend, self.bucket, record);
-    }
-
-    /// `logged_as` is the operation in the bucket's server access log, if the job appears there.
-    pub(crate) fn record_job(self, backend: &Backend, job: &str, logged_as: Option<&str>) {
-        let detail = match (logged_as, self.version) {
-            (Some("S3.CREATE.DELETEMARKER"), _) => ADDED_MARKER,
-            (_, Some(_)) if self.operation == "DeleteObject" => DESTROYED_VERSION,
-            _ => "",
-        };
-        audit_job(backend, Some(self.bucket), logged_as, || AuditRecord {
-            key: self.key.to_owned(),
-            version: self.version.map(ToString::to_string).unwrap_or_default(),
-            detail: detail.to_owned(),
-            ..AuditRecord::of_job(job, self.operation)
-        });
     }
 }

@@ -18,12 +18,14 @@ use holdfast_s3::signature::SignatureFacts;
 use http::header::{REFERER, USER_AGENT};
 use http::{HeaderMap, HeaderValue};
 
+use super::AuditTrail;
 use super::sts::rights::TemporaryKey;
 use super::write_facts::WriteFacts;
 use crate::attributes::{Attributes, s3_lock};
-use crate::audit::RequestTrail;
+use crate::backend::hooks::WritingClient;
 use crate::error::{BackendResult, OperationError};
-use crate::version_names::is_possible;
+use crate::names::request_id::log_id_text;
+use crate::names::versions::is_possible;
 
 /// No bucket has a longer name.
 const BUCKET_NAME_BYTES_MAX: usize = 63;
@@ -69,7 +71,7 @@ pub struct RequestSource {
     tls_version: Option<&'static str>,
     pub(super) signature: Option<SignatureFacts>,
     /// `None` unless the request may be recorded in the audit log.
-    pub(super) trail: Option<Arc<RequestTrail>>,
+    pub(super) trail: Option<Arc<dyn AuditTrail>>,
     content_sha256: Option<HeaderValue>,
     pub(crate) steps: RequestSteps,
 }
@@ -110,12 +112,12 @@ impl RequestSource {
         Self { request_id, ..self }
     }
 
-    pub fn with_trail(self, trail: Option<Arc<RequestTrail>>) -> Self {
+    pub fn with_trail(self, trail: Option<Arc<dyn AuditTrail>>) -> Self {
         Self { trail, ..self }
     }
 
     pub fn request_id(&self) -> Option<String> {
-        self.request_id.map(|id| format!("{id:016X}"))
+        self.request_id.map(log_id_text)
     }
 }
 
@@ -281,6 +283,14 @@ impl<'a> WantedAction<'a> {
 }
 
 impl Caller {
+    pub(crate) fn as_writing_client(&self) -> WritingClient<'_> {
+        WritingClient {
+            principal: &self.principal,
+            address: self.source.address,
+            request_id: self.source.request_id,
+        }
+    }
+
     /// The client that has proved to have this key.
     pub fn of_key(key: &AccessKey, is_root: bool, source: RequestSource) -> Self {
         Self {

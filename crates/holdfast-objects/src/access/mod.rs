@@ -2,17 +2,19 @@
 //!
 //! An [`Authenticator`] turns credentials into a [`Caller`]. `rights.rs` judges what a caller wants to do
 //! in a bucket, `open_object.rs` what depends on the object, and `admission.rs` the head of a request.
-//! `audited.rs` tells the audit log who the client is, and which keys it has touched.
+//! `audited.rs` tells the audit log who the client is, and which keys it has touched. [`keys`] stores access keys.
 //! `filled_buckets.rs` keeps clients out of replicas and of buckets that are being restored.
 
 mod admin_token;
 mod admission;
+pub mod audit_record;
 pub(crate) mod audited;
 pub mod authentication;
 mod caller;
 mod filled_buckets;
 pub(crate) mod key_makers;
 mod key_signatures;
+pub mod keys;
 pub(crate) mod link_keys;
 pub(crate) mod open_object;
 pub mod policy_review;
@@ -25,7 +27,7 @@ mod write_grants;
 
 pub use admin_token::admin_key_id;
 pub use admission::{RightsDependOn, admit, could_mean};
-pub use audited::audit_key;
+pub use audited::{AuditTrail, audit_key};
 pub use authentication::Authenticator;
 pub use caller::{Caller, RequestSource, WantedAction};
 pub(crate) use filled_buckets::require_replicator;

@@ -19,8 +19,8 @@ use super::rights::{self, Ruling, confine, ownership_of, unjudged_bucket};
 use super::write_facts::write_facts;
 use super::{Caller, WantedAction};
 use crate::backend::Backend;
+use crate::backend::records::{RecordRef, is_shown};
 use crate::error::{BackendResult, OperationError};
-use crate::records::{RecordRef, is_shown};
 
 /// The actions that read their object before they do anything. As in AWS, the object's existing tags do not count
 /// for a put or a deletion.

@@ -28,10 +28,10 @@ use super::write_facts::write_facts;
 use super::write_grants::require_own_siblings;
 use super::{Caller, WantedAction};
 use crate::backend::Backend;
+use crate::backend::records::RecordRef;
 use crate::error::{BackendResult, OperationError};
-use crate::hidden_buckets::is_hidden;
-use crate::records::RecordRef;
-use crate::version_names::is_possible;
+use crate::names::versions::is_possible;
+use crate::storage::hidden_buckets::is_hidden;
 
 /// Owners that one multi-delete reads at a time: enough to hide the latency of other members.
 const OWNER_READS_MAX: usize = 32;

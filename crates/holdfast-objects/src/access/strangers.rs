@@ -10,7 +10,7 @@ use tracing::warn;
 
 use super::{Caller, WantedAction};
 use crate::backend::Backend;
-use crate::configurations::BucketFeature;
+use crate::backend::configurations::BucketFeature;
 use crate::error::{BackendResult, OperationError};
 
 const READING_ACTIONS: [&str; 4] = ["GetObject", "ListBucket", "ListBucketVersions", "GetBucketLocation"];

@@ -14,9 +14,9 @@ use holdfast_s3::policy::PolicyHolder;
 use super::rights::authorize;
 use super::{Caller, WantedAction};
 use crate::backend::Backend;
-use crate::configurations::BucketFeature;
+use crate::backend::configurations::BucketFeature;
+use crate::backend::records::RecordRef;
 use crate::error::BackendResult;
-use crate::records::RecordRef;
 
 type SharedHeaders = Arc<[(String, String)]>;
 

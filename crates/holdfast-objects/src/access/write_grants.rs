@@ -12,8 +12,8 @@ use holdfast_s3::model::names::ANONYMOUS_ID;
 
 use super::{Caller, WantedAction};
 use crate::attributes::Attributes;
+use crate::backend::records::RecordRef;
 use crate::error::{BackendResult, OperationError};
-use crate::records::RecordRef;
 
 impl Caller {
     /// The owner of what it writes into a bucket with ACLs. `None`: the owner of the bucket.

@@ -1,11 +1,8 @@
-//! What only an operator does: replace secrets, change access keys, import and restore buckets, and recover the objects of deleted buckets.
-//! The exception is `own_keys`, by which users manage their own access keys.
+//! Administration that belongs to no single feature: replaces secrets, gives buckets to users, and recovers the objects
+//! of deleted buckets. Only operators do that, except for `own_keys`, by which users manage their own access keys.
 
-pub mod backups;
-pub mod imports;
-pub mod keys;
+pub mod bucket_owners;
 pub mod orphans;
 pub mod own_keys;
-pub mod replicas;
 pub mod secrets;
 mod shared_keys;

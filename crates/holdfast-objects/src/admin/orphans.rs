@@ -24,12 +24,12 @@ use holdfast_s3::operation::objects::CopyChanges;
 
 use crate::attributes::Attributes;
 use crate::backend::Backend;
-use crate::dots::dot_text;
+use crate::backend::records::WriteOptions;
 use crate::error::{BackendResult, OperationError};
-use crate::listing::{VersionPosition, VersionQuery, page_of_versions};
+use crate::names::dots::dot_text;
 use crate::operations::copy::SourceObject;
 use crate::operations::{FoundObject, ObjectRef};
-use crate::records::WriteOptions;
+use crate::storage::listing::{VersionPosition, VersionQuery, page_of_versions};
 
 /// The deleted bucket with this id. Its reads ask all homes, because the homes that the deletion asked did not have
 /// the orphans.

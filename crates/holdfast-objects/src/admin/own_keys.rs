@@ -15,14 +15,14 @@ use holdfast_s3::sts::denials_in;
 use http::StatusCode;
 use tracing::info;
 
-use super::keys::{create_key, edit_key};
 use crate::access::authentication::revocation;
+use crate::access::keys::{create_key, edit_key};
 use crate::access::policy_review::could_replicate;
 use crate::access::{Caller, key_makers};
 use crate::backend::Backend;
-use crate::buckets::versioning::require_versions_level;
 use crate::error::{BackendResult, RequestError, RequestResult};
-use crate::quotas::users::{UserQuota, change_user_quota, user_quota};
+use crate::features::FeatureState;
+use crate::features::quotas::users::{UserQuota, change_user_quota, user_quota};
 
 /// The row of a deleted key stays in the registry for ever. A user may leave this many for each key that it may have.
 const DELETED_PER_KEY_MAX: u64 = 50;
@@ -69,7 +69,10 @@ impl<'a> KeyOwner<'a> {
                 "ask the operator, or leave out that right",
             ));
         }
-        let turn = self.backend.usage_meters.new_keys.of(self.user.clone());
+        let turn = FeatureState::of(self.backend)
+            .usage_meters
+            .new_keys
+            .of(self.user.clone());
         let _turn = turn.lock().await;
         let keys_max = self.require_permitted().await?;
         self.require_not_singled_out().await?;
@@ -100,7 +103,7 @@ impl<'a> KeyOwner<'a> {
     }
 
     async fn store_makers(&self, key: &AccessKey, creator: &AccessKey) -> RequestResult<()> {
-        require_versions_level(self.backend)?;
+        self.backend.require_versions_level()?;
         let earlier = key_makers::makers_of(&self.backend.client, creator).await?;
         let makers = earlier.map_or_else(|| creator.id.clone(), |earlier| format!("{} {earlier}", creator.id));
         if !key_makers::can_store(&makers) {
@@ -117,7 +120,7 @@ impl<'a> KeyOwner<'a> {
     pub async fn delete(&self, id: &str) -> RequestResult<Option<AccessKey>> {
         self.require_permitted().await?;
         // Until all members are upgraded, the operator has no way to forbid this.
-        require_versions_level(self.backend)?;
+        self.backend.require_versions_level()?;
         if id == self.key_id {
             let message = "a user cannot delete the key with which it asks, because that could lock it out";
             return Err(RequestError::conflict(
@@ -184,7 +187,7 @@ impl<'a> KeyOwner<'a> {
 /// Replaces a user's limit of keys. The caller must have checked that the client is an operator.
 pub async fn set_keys_max(backend: &Backend, user: &str, keys: Option<u64>) -> BackendResult<()> {
     // An older member would drop the limit when it changes the quota.
-    require_versions_level(backend)?;
+    backend.require_versions_level()?;
     change_user_quota(backend, user, |old| UserQuota { keys, ..old }).await
 }
 

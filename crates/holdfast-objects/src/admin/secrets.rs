@@ -10,14 +10,15 @@ use holdfast_node::cluster::secrets::{ADMIN_TOKEN, CERTIFICATES, CLUSTER_SECRET,
 use http::StatusCode;
 use tracing::warn;
 
-use super::keys::{edit_key, new_secret};
 use super::shared_keys;
 use crate::access::authentication::key_secret_name;
+use crate::access::keys::{edit_key, new_secret};
 use crate::access::link_keys::SHARE_LINKS;
 use crate::backend::Backend;
 use crate::encryption::key_report::{KeyReplacement, MasterKeyReport};
 use crate::encryption::keyring::MASTER_KEY;
 use crate::error::{RequestError, RequestResult};
+use crate::features::FeatureState;
 use crate::server::MemberStatus;
 
 const KEEP_OLD_S_MAX: u64 = 7 * 24 * 3600;
@@ -191,7 +192,7 @@ async fn replace_master_key(backend: &Backend, replacement: KeyReplacement, memb
     if replacement.gives_up {
         warn!("the lost master key was given up: the objects that it protected can never be read");
         // The audit marks those objects, so that the status and `repair --lost` show them.
-        let lost = backend.lost.clone();
+        let lost = FeatureState::of(backend).lost.clone();
         tokio::spawn(async move { lost.audit(None, &[]).await });
     }
     Ok(())

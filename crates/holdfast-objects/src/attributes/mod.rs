@@ -1,6 +1,5 @@
-//! What Holdfast stores with an object besides the client's own headers: tags, ACL, lock and encryption, and the
-//! entries of the event queue. They are typed values everywhere else, and strings only here and in `encryption.rs`,
-//! `lock.rs`, `queue.rs` and `side_lines.rs`.
+//! What Holdfast stores with an object besides the client's own headers: tags, ACL, lock and encryption. They are typed
+//! values everywhere else, and strings only here and in `encryption.rs`, `lock.rs` and `side_lines.rs`.
 //!
 //! An attribute is encoded as one `holdfast-*` pair among the stored headers. A later value of a [`MutableAttribute`]
 //! is an amendment of that pair (rule V6), or a line in a side record while the bucket still has those.
@@ -11,7 +10,6 @@
 
 mod encryption;
 mod lock;
-mod queue;
 mod side_lines;
 #[cfg(test)]
 mod tests;
@@ -19,8 +17,6 @@ mod tests;
 pub use encryption::shown_encryption;
 pub(crate) use encryption::{KeyRecipe, KeySource, Seal, is_of_encryption};
 pub use lock::{lock_of, retention_of, s3_lock};
-pub use queue::{BucketBacklog, WebhookBacklog};
-pub(crate) use queue::{ChangeKind, EventMessage, QueuedKey};
 pub(crate) use side_lines::SideLines;
 
 use holdfast_core::types::amendment::AmendedHeader;

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use holdfast_core::types::record::{Record, Sibling};
 
 use super::{Attributes, MutableAttribute};
-use crate::dots::{dot_text, parse_dot};
+use crate::names::dots::{dot_text, parse_dot};
 
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub(crate) struct SideLines(String);

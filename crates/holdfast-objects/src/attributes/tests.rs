@@ -9,10 +9,7 @@ use holdfast_s3::model::acl::{Acl, Grantee};
 use holdfast_s3::model::encryption::Encryption;
 use holdfast_s3::model::tags::Tags;
 
-use super::{
-    Attributes, BucketBacklog, EventMessage, KeyRecipe, KeySource, MutableAttribute, SideLines, StoredHeaders,
-    WebhookBacklog, add, alone,
-};
+use super::{Attributes, KeyRecipe, KeySource, MutableAttribute, SideLines, StoredHeaders, add};
 
 fn pairs(pairs: &[(&str, &str)]) -> StoredHeaders {
     pairs
@@ -93,25 +90,6 @@ fn a_seal_holds_the_recipe_and_the_check() {
     assert_eq!(attributes.key_source(), KeySource::Named("k"));
     let of_later_release = pairs(&[("holdfast-sealed", "2 7 salt check")]);
     assert_eq!(Attributes::new(&of_later_release).seal(), Err(ReadFault::Damaged));
-}
-
-#[test]
-fn an_entry_of_the_event_queue_is_one_header() {
-    assert_eq!(alone(&EventMessage("{}".into())), pairs(&[("holdfast-event", "{}")]));
-    let photos = BucketBacklog {
-        waiting: 2,
-        oldest_ms: 5,
-        is_full: true,
-    };
-    let backlog = WebhookBacklog {
-        waiting: 2,
-        buckets: [("photos".to_owned(), photos)].into(),
-        failure: None,
-    };
-    let json = r#"{"waiting":2,"buckets":{"photos":{"waiting":2,"oldest_ms":5,"is_full":true}},"failure":null}"#;
-    let headers = alone(&backlog);
-    assert_eq!(headers, pairs(&[("holdfast-backlog", json)]));
-    assert_eq!(Attributes::new(&headers).get::<WebhookBacklog>(), backlog);
 }
 
 #[test]

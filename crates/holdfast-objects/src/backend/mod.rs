@@ -1,21 +1,19 @@
 //! The state that all requests and jobs of one server share: its client, its keys and its caches.
 //!
-//! This module only holds that state: `config.rs` the settings, `configuration_cache.rs`, `policy_cache.rs` and
-//! `upload_cache.rs` the caches, `remote_clients.rs` the connections to other stores, `import_activity.rs` the copies
-//! of imports, `replication_activity.rs` the figures of replication, and `usage_meters.rs` the meters of quotas.
-//! `audit_buffer.rs` has the audit records that are not stored yet. The modules above it have the logic.
+//! `config.rs` has the settings, and `configuration_cache.rs`, `policy_cache.rs` and `upload_cache.rs` the caches.
+//! [`records`] and [`configurations`] read and write what is stored of a key and of a bucket, without regard to the
+//! client. `hooks.rs` names the points at which a request meets the features, which keep their own state.
 
-mod audit_buffer;
 mod config;
 mod configuration_cache;
-mod import_activity;
+pub mod configurations;
+pub(crate) mod hooks;
+pub mod oidc;
 mod policy_cache;
-pub(crate) mod remote_clients;
-mod replication_activity;
+pub mod records;
+pub(crate) mod trusted_time;
 mod upload_cache;
-pub(crate) mod usage_meters;
 
-use std::collections::HashMap;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -26,32 +24,24 @@ use holdfast_core::wire::SHARING_LEVEL;
 use holdfast_core::wire::request::{StateChange, WriteError, WriteFault};
 use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::ClusterClient;
+use holdfast_node::runtime::OlderMember;
 use http::StatusCode;
-use parking_lot::Mutex;
 
 use crate::encryption::key_report::MasterKeyState;
 use crate::encryption::keyring::EncryptionKeys;
-use crate::error::{BackendResult, RequestError, RequestResult};
-use crate::fairness::Fairness;
-use crate::lost_objects::LostObjects;
-use crate::oidc::discovery::MetadataCache;
+use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
 use crate::server::conditions::MemberConditions;
+use crate::server::fairness::Fairness;
 use crate::server::load::LoadMeter;
 use crate::server::samples::RequestSamples;
 use crate::server::{NodeControl, NotReady, PreferenceLists, Server, SharedReadiness};
-use audit_buffer::AuditBuffer;
 use configuration_cache::ConfigurationCache;
+use hooks::Hooks;
+use oidc::discovery::MetadataCache;
 use policy_cache::PolicyCache;
-use remote_clients::RemoteClients;
 use upload_cache::{EncryptedUploads, UploadHeaders};
-use usage_meters::UsageMeters;
 
-pub use audit_buffer::AccessDetails;
-pub(crate) use audit_buffer::{AuditCertainty, AuditEntry, AuditIntake};
 pub use config::BackendConfig;
-pub use import_activity::{ImportActivity, RunningImport};
-pub(crate) use replication_activity::ReplicationCoverage;
-pub use replication_activity::{ReplicationActivity, ReplicationFigures};
 
 /// What the front ends of one server share.
 pub struct Backend {
@@ -64,41 +54,35 @@ pub struct Backend {
     pub load: Arc<LoadMeter>,
     /// What is wrong on this member, for the status of every node.
     pub conditions: MemberConditions,
-    pub(crate) audit_buffer: AuditBuffer,
     pub(crate) configurations: ConfigurationCache,
     pub providers: MetadataCache,
     readiness: SharedReadiness,
     pub(crate) policies: PolicyCache,
-    pub(crate) remote_clients: RemoteClients,
     pub(crate) upload_headers: UploadHeaders,
     cluster_id: OnceLock<String>,
     pub region: String,
     pub lifecycle_day_ms: u64,
     pub(crate) usage_day_ms: u64,
     pub keyring: Arc<EncryptionKeys>,
-    pub lost: LostObjects,
-    pub imports: ImportActivity<Self>,
-    pub replication: ReplicationActivity,
-    /// When this server last stored that the origin of a replica made contact, in Unix milliseconds.
-    pub(crate) replica_contacts: Mutex<HashMap<BucketId, u64>>,
+    pub(crate) hooks: Arc<dyn Hooks>,
     pub(crate) encrypted_uploads: EncryptedUploads,
-    pub(crate) usage_meters: UsageMeters,
 }
 
 impl Backend {
-    #[must_use]
-    pub fn new(server: impl Server, config: &BackendConfig) -> Self {
+    /// `features::new_backend` is the only caller, and supplies the hooks.
+    pub(crate) fn new(
+        server: impl Server,
+        config: &BackendConfig,
+        new_hooks: impl FnOnce(&ClusterClient, &Arc<EncryptionKeys>) -> Arc<dyn Hooks>,
+    ) -> Self {
         let keyring = Arc::new(EncryptionKeys::new(
             server.client().clone(),
             config.master_key_file.clone(),
         ));
         Self {
             client: server.client().clone(),
-            lost: LostObjects::new(server.client().clone(), Arc::clone(&keyring)),
+            hooks: new_hooks(server.client(), &keyring),
             keyring,
-            imports: ImportActivity::default(),
-            replication: ReplicationActivity::default(),
-            replica_contacts: Mutex::default(),
             load: Arc::new(LoadMeter::new(server.client().clone())),
             server: Box::new(server),
             body_idle_timeout: config.body_idle_timeout,
@@ -107,15 +91,12 @@ impl Backend {
             lifecycle_day_ms: config.lifecycle_day_ms,
             usage_day_ms: config.usage_day_ms,
             encrypted_uploads: EncryptedUploads::default(),
-            usage_meters: UsageMeters::default(),
             samples: RequestSamples::new(),
             conditions: MemberConditions::default(),
-            audit_buffer: AuditBuffer::default(),
             configurations: ConfigurationCache::default(),
             providers: MetadataCache::default(),
             readiness: SharedReadiness::default(),
             policies: PolicyCache::default(),
-            remote_clients: RemoteClients::default(),
             upload_headers: UploadHeaders::default(),
             cluster_id: OnceLock::new(),
         }
@@ -176,6 +157,24 @@ impl Backend {
             return Err(WriteError { state, fault }.into());
         }
         Ok(())
+    }
+
+    /// Refuses a change that needs every member to support versions (rule V12).
+    pub(crate) fn require_versions_level(&self) -> BackendResult<()> {
+        let older = self.server.members_without_versions();
+        if older.is_empty() {
+            return Ok(());
+        }
+        let describe = |OlderMember { name, is_seen }| {
+            if is_seen {
+                format!("{name} runs an older release")
+            } else {
+                format!("{name} is down, and its release is unknown")
+            }
+        };
+        let mut reasons: Vec<String> = older.into_iter().map(describe).collect();
+        reasons.sort();
+        Err(OperationError::OlderMembers(reasons.join("; ")))
     }
 
     /// The canonical id of the cluster, which owns the buckets without a user.

@@ -11,7 +11,7 @@ use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use crate::access::{self, Caller, WantedAction};
 use crate::backend::Backend;
 use crate::error::BackendResult;
-use crate::hidden_buckets::is_hidden;
+use crate::storage::hidden_buckets::is_hidden;
 
 const COUNTS_AT_ONCE: usize = 8;
 

@@ -9,9 +9,9 @@ use holdfast_core::wire::request::{ReadFault, UploadInfo, UploadStep, WriteFault
 use holdfast_node::cluster::DeleteBucketFault;
 
 use crate::backend::Backend;
+use crate::backend::records::RecordRef;
 use crate::error::{BackendResult, OperationError};
-use crate::listing::{VersionQuery, open_uploads, page_of_versions};
-use crate::records::RecordRef;
+use crate::storage::listing::{VersionQuery, open_uploads, page_of_versions};
 
 /// Concurrent aborts: enough to share disk syncs, but too few to crowd out other requests.
 const CONCURRENT_MAX: usize = 16;

@@ -1,4 +1,4 @@
-//! What clients do with a bucket as a whole: create it, hand it over, count it, say who may use it,
+//! What clients do with a bucket as a whole: create it, count it, say who may use it,
 //! let it keep versions, and delete it.
 
 pub mod counts;

@@ -1,4 +1,4 @@
-//! Users and their buckets: creates a bucket, hands it over, and sets its object ownership and ACL.
+//! Users and their buckets: creates a bucket, and sets its object ownership and ACL.
 //!
 //! A user is a name on access keys and buckets. It has no row of its own.
 
@@ -20,11 +20,9 @@ use super::versioning::{check_existing_bucket, check_new_bucket};
 use crate::access::rights::{Ruling, acl_of, ownership_of};
 use crate::access::strangers::log_if_closed;
 use crate::access::{self, Caller, WantedAction, block_of};
-use crate::audit::setting::{AuditSetting, AuditTarget};
 use crate::backend::Backend;
+use crate::backend::records::side_records::prepare_side_records;
 use crate::error::{BackendResult, OperationError};
-use crate::quotas::users::{create_within_limit, require_room_for_bucket};
-use crate::records::side_records::prepare_side_records;
 
 /// Holds the name of the object ownership of new buckets, unless that is `BucketOwnerEnforced`.
 pub(crate) const DEFAULT_OWNERSHIP_SETTING: &str = "buckets/object-ownership";
@@ -66,7 +64,7 @@ pub(crate) async fn unknown_user<'a>(backend: &Backend, mut names: Vec<&'a str>)
 }
 
 /// Refuses unknown users. Otherwise whoever later gets a mistyped name would get the rights granted to it.
-async fn require_users(backend: &Backend, names: Vec<&str>) -> BackendResult<()> {
+pub(crate) async fn require_users(backend: &Backend, names: Vec<&str>) -> BackendResult<()> {
     let Some(name) = unknown_user(backend, names).await? else {
         return Ok(());
     };
@@ -115,7 +113,10 @@ pub async fn create_bucket(
         }
         check_new_bucket(backend, &new)?;
         new.ownership = first_ownership(backend, caller, name, wanted).await?;
-        create_within_limit(backend, name, new.clone()).await?
+        match backend.hooks.on_new_bucket(backend, name, &new) {
+            Some(hook) => hook.await?,
+            None => backend.client.create_bucket(name, new.clone()).await?,
+        }
     } else {
         CreateBucketOutcome {
             bucket: backend.client.bucket(name).await?.ok_or_else(denied)?,
@@ -246,30 +247,6 @@ async fn first_ownership(
     }
     prepare_side_records(backend).await?;
     Ok(access.ownership)
-}
-
-/// Gives a bucket to a user, or to none. The caller must have checked that the client is an operator.
-pub async fn give_bucket(backend: &Backend, bucket: &Bucket, user: Option<&str>) -> BackendResult<BucketAccess> {
-    require_users(backend, user.into_iter().collect()).await?;
-    if let Some(user) = user {
-        require_no_audit_target(backend, bucket, user).await?;
-        require_room_for_bucket(backend, bucket, user).await?;
-    }
-    let change = |access: &mut BucketAccess| access.ownership.user = user.map(Arc::from);
-    Ok(backend.client.change_bucket_access(bucket, change).await?)
-}
-
-/// Each delivery checks the owner, too, because this change can race with one of the target.
-async fn require_no_audit_target(backend: &Backend, bucket: &Bucket, user: &str) -> BackendResult<()> {
-    let audit = AuditSetting::read(backend).await?;
-    if audit.enabled && matches!(audit.target, Some(AuditTarget::Bucket { id, .. }) if id == bucket.settings.id.0) {
-        let message = format!(
-            "The audit log goes to this bucket, so {user} could read and delete the whole cluster's log. First run \
-             `holdfast audit enable` with another target."
-        );
-        return Err(InvalidArgument.because(message).into());
-    }
-    Ok(())
 }
 
 /// Turns ACLs on or off. They stay on while the bucket's ACL grants something, unless `drops_acl`.

@@ -13,7 +13,6 @@ use holdfast_core::types::lock::{DefaultRetention, RetentionMode, RetentionPerio
 use holdfast_core::wire::request::{StateChange, WriteError, WriteFault};
 use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::{CreateBucket, LOCKED_COPIES_MIN};
-use holdfast_node::runtime::OlderMember;
 use holdfast_s3::error::ErrorCode::{InvalidArgument, InvalidBucketState};
 use holdfast_s3::error::S3Error;
 use parking_lot::Mutex;
@@ -60,7 +59,7 @@ pub async fn change_versioning(
         Ok(changed)
     };
     if !bucket.settings.versioning.has_versions() && apply(bucket)?.settings.versioning.has_versions() {
-        require_versions_level(backend)?;
+        backend.require_versions_level()?;
     }
     let refusal = Mutex::new(None);
     let edit = |row: &mut Bucket| *refusal.lock() = apply(row).map(|changed| *row = changed).err();
@@ -147,7 +146,7 @@ pub(crate) fn check_new_bucket(backend: &Backend, new: &CreateBucket) -> Backend
     // No bucket has the empty name. So the layout names no code for this id, as for that of a new bucket.
     check_code(layout.as_deref(), &new.settings(bucket_id("", 0), 1))?;
     if new.versioning.has_versions() || new.import != ImportState::Never {
-        require_versions_level(backend)?;
+        backend.require_versions_level()?;
     }
     Ok(())
 }
@@ -215,23 +214,6 @@ fn check_settings(
             ))
             .into()),
     }
-}
-
-pub(crate) fn require_versions_level(backend: &Backend) -> BackendResult<()> {
-    let older = backend.server.members_without_versions();
-    if older.is_empty() {
-        return Ok(());
-    }
-    let describe = |OlderMember { name, is_seen }| {
-        if is_seen {
-            format!("{name} runs an older release")
-        } else {
-            format!("{name} is down, and its release is unknown")
-        }
-    };
-    let mut reasons: Vec<String> = older.into_iter().map(describe).collect();
-    reasons.sort();
-    Err(OperationError::OlderMembers(reasons.join("; ")))
 }
 
 fn wrong_state(message: impl Into<String>) -> OperationError {

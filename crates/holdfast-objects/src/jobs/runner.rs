@@ -23,7 +23,7 @@ const TURN_MAX: Duration = Duration::from_secs(2);
 /// one unit in steps.
 ///
 /// A shutdown drops a step at any await, so each step must be safe to repeat.
-pub(super) trait Job: Send + Sync + 'static {
+pub(crate) trait Job: Send + Sync + 'static {
     const NAME: &'static str;
     /// After each step, a pass sleeps this multiple of its duration, so that a busy cluster slows the job
     /// down. With 0, passes neither sleep nor take turns.
@@ -60,10 +60,10 @@ pub(super) trait Job: Send + Sync + 'static {
 }
 
 /// Says whether the unit of this name is assigned to this node.
-pub(super) type Assignment = Arc<dyn Fn(&str) -> bool + Send + Sync>;
+pub(crate) type Assignment = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
 /// The running passes of all jobs, by job and unit, each with the steps that it has finished.
-pub(super) type RunningPasses = Arc<Mutex<BTreeMap<(&'static str, String), u64>>>;
+pub(crate) type RunningPasses = Arc<Mutex<BTreeMap<(&'static str, String), u64>>>;
 
 /// Shows a pass among the running ones until it is dropped.
 struct PassStatus {
@@ -84,12 +84,12 @@ impl Drop for PassStatus {
 }
 
 /// Dropping it ends all passes of its job.
-pub(super) struct Runner<J: Job> {
+pub(crate) struct Runner<J: Job> {
     job: Arc<J>,
     is_mine: Assignment,
     running: RunningPasses,
     /// Each task returns its plan, and when the next pass is due.
-    pub(super) passes: JoinSet<(J::Plan, u64)>,
+    pub(crate) passes: JoinSet<(J::Plan, u64)>,
     names: HashMap<task::Id, String>,
     ended: HashMap<String, (J::Plan, u64)>,
     /// Tokio's mutex is fair, so each pass gets one step before any gets its next.
@@ -97,7 +97,7 @@ pub(super) struct Runner<J: Job> {
 }
 
 impl<J: Job> Runner<J> {
-    pub(super) fn new(job: J, is_mine: Assignment, running: RunningPasses) -> Self {
+    pub(crate) fn new(job: J, is_mine: Assignment, running: RunningPasses) -> Self {
         Self {
             job: Arc::new(job),
             is_mine,
@@ -109,7 +109,7 @@ impl<J: Job> Runner<J> {
         }
     }
 
-    pub(super) async fn run(mut self) {
+    pub(crate) async fn run(mut self) {
         loop {
             self.job.await_units().await;
             // The clock is read before the wait, so that the other members have time to contradict it.
@@ -121,7 +121,7 @@ impl<J: Job> Runner<J> {
         }
     }
 
-    pub(super) fn start_due(&mut self, at_ms: u64) {
+    pub(crate) fn start_due(&mut self, at_ms: u64) {
         while let Some(ended) = self.passes.try_join_next_with_id() {
             // A pass that has panicked leaves no due time, so it begins again.
             let (task, next) = ended.map_or_else(|error| (error.id(), None), |(task, next)| (task, Some(next)));

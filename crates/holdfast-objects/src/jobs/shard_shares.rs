@@ -11,7 +11,7 @@ use super::is_mine;
 use crate::backend::Backend;
 
 /// The shards of a bucket that are assigned to this node.
-pub(super) fn own_shards(backend: &Backend, bucket: &Bucket) -> Vec<u16> {
+pub(crate) fn own_shards(backend: &Backend, bucket: &Bucket) -> Vec<u16> {
     let (mut view, shards) = (backend.server.view(), 0..bucket.settings.shards);
     // An older member would leave its shards undone, so all assign whole buckets as it does. A half gets none of those.
     if view.has_member_below(EVIDENCE_LEVEL) || view.half.is_some() || backend.client.is_planted(Planted::WorkNotShared)

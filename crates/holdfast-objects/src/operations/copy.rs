@@ -27,14 +27,14 @@ use holdfast_s3::operation::objects::{CopyChanges, CopyFrom};
 use http_body_util::BodyDataStream;
 
 use super::{CommittedObject, FoundObject, ObjectRef};
+use crate::access::audit_record::COPY_SOURCE;
 use crate::access::audited::AuditedKey;
 use crate::access::{self, Caller, WantedAction};
 use crate::attributes::{self, StoredHeaders};
-use crate::audit_record::COPY_SOURCE;
 use crate::backend::Backend;
+use crate::backend::records::{WriteOptions, is_shown};
 use crate::error::{BackendResult, OperationError};
-use crate::ingest::IncomingBody;
-use crate::records::{WriteOptions, is_shown};
+use crate::operations::ingest::IncomingBody;
 
 impl ObjectRef<'_> {
     /// Creates or replaces this object with a copy.

@@ -9,15 +9,16 @@ use holdfast_s3::model::versions::VersionName;
 
 use super::ObjectRef;
 use crate::access::Caller;
+use crate::access::audit_record::{ADDED_MARKER, DESTROYED_VERSION, WITH_BYPASS};
 use crate::access::audited::AuditedKey;
 use crate::access::open_object::checked_version;
-use crate::audit_record::{ADDED_MARKER, DESTROYED_VERSION, WITH_BYPASS};
 use crate::backend::Backend;
-use crate::configurations::BucketFeature;
+use crate::backend::configurations::BucketFeature;
+use crate::backend::hooks::WriteDemand;
+use crate::backend::records::WriteOptions;
 use crate::error::BackendResult;
-use crate::records::WriteOptions;
-use crate::request_id;
-use crate::version_names::own_name;
+use crate::names::request_id;
+use crate::names::versions::own_name;
 
 /// Concurrent deletions of one request: enough to share disk syncs, but too few to crowd out other requests.
 const CONCURRENT_MAX: usize = 64;
@@ -40,22 +41,19 @@ impl ObjectRef<'_> {
         }
         let event = |is_marker| if is_marker { EventName::MARK } else { EventName::DELETE };
         let has_versions = self.bucket.settings.versioning.has_versions();
-        self.events().require_room(event(has_versions)).await?;
-        if has_versions {
-            self.quotas().take_marker().await?;
-        }
+        let demand = has_versions.then_some(WriteDemand::DeleteMarker);
+        drop(self.before_write(Some(event(has_versions)), demand).await?);
         let outcome = self.write(PutValue::Deletion, options).await?;
         let version = self.written_name(&outcome);
         self.audit_deletion(version.as_ref(), version.as_ref().map_or("", |_| ADDED_MARKER));
         self.log_deletion();
-        self.events()
-            .announce(
-                event(version.is_some()),
-                outcome.dot.tick,
-                &own_name(outcome.version),
-                None,
-            )
-            .await?;
+        self.after_write(
+            event(version.is_some()),
+            outcome.dot.tick,
+            &own_name(outcome.version),
+            None,
+        )
+        .await?;
         self.unjudged().tidy_side_records().await;
         Ok(DeletedObject {
             outcome,
@@ -66,7 +64,7 @@ impl ObjectRef<'_> {
 
     async fn remove(self, name: &VersionName, mut options: WriteOptions) -> BackendResult<DeletedObject> {
         let version = self.version.unwrap_or_default();
-        self.events().require_room(EventName::DELETE).await?;
+        self.before_change(EventName::DELETE).await?;
         let read = self.unjudged().read_for_client(None, WantedBodies::None).await;
         let record = self.unjudged().or_any_copy(read).await?.record;
         options.request = request_id::for_removal(options.request, version);
@@ -86,8 +84,7 @@ impl ObjectRef<'_> {
         let how = if bypasses_governance { WITH_BYPASS } else { "" };
         self.audit_deletion(Some(name), &[what, how].concat());
         self.log_deletion();
-        self.events()
-            .announce(EventName::DELETE, outcome.dot.tick, name, None)
+        self.after_write(EventName::DELETE, outcome.dot.tick, name, None)
             .await?;
         Ok(DeletedObject {
             outcome,

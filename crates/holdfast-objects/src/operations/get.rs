@@ -22,8 +22,7 @@ use crate::attributes::Attributes;
 use crate::encryption::blocks::BlockOpener;
 use crate::encryption::object_key::{BodyKey, WHOLE, key_id_of};
 use crate::error::BackendResult;
-use crate::imports::serve::{is_at_source, stream_from_source};
-use crate::version_names::sibling_name;
+use crate::names::versions::sibling_name;
 
 /// One sibling of an object.
 #[derive(Clone, Debug)]
@@ -132,8 +131,11 @@ impl ObjectRef<'_> {
     pub async fn read(self, found: &FoundObject, range: Range<u64>) -> BackendResult<ResponseBody> {
         let length = range.end - range.start;
         if is_at_source(&found.sibling) {
-            let pieces = stream_from_source(self.unjudged(), (found.version, &found.sibling), range);
-            return Ok(ResponseBody::streamed(Box::pin(pieces).await?, length));
+            let pieces = self
+                .backend
+                .hooks
+                .stream_on_miss(self.unjudged(), (found.version, &found.sibling), range);
+            return Ok(ResponseBody::streamed(pieces.await?, length));
         }
         let (opener, range) = if found.is_sealed() {
             let (opener, sealed) = found.opener(&range)?;
@@ -154,7 +156,7 @@ impl ObjectRef<'_> {
         let form = found.sibling.content.body;
         let mut reader = BodyReader::new(&self.backend.client, self.bucket.settings, form, &found.row, stored);
         if matches!(form, BodyForm::Manifest { .. }) {
-            reader.on_loss(self.backend.lost.reporter(self.bucket, self.key, found.version));
+            reader.on_loss(self.on_loss(found.version));
         }
         reader.charged_to(self.tenant())
     }
@@ -164,7 +166,7 @@ impl ObjectRef<'_> {
         let length = range.end - range.start;
         let mut reader = BodyReader::part(&self.backend.client, self.bucket.settings, part, range);
         let version = self.version.unwrap_or_default();
-        reader.on_loss(self.backend.lost.reporter(self.bucket, self.key, version));
+        reader.on_loss(self.on_loss(version));
         Ok(ResponseBody::begin(reader.charged_to(self.tenant()), None, length).await?)
     }
 }
@@ -227,4 +229,9 @@ impl FoundObject {
             range,
         ))
     }
+}
+
+/// Whether the bytes of a sibling that a client has read are only at the source of an import.
+fn is_at_source(sibling: &Sibling) -> bool {
+    sibling.content.body == BodyForm::Empty && sibling.content.size > 0
 }

@@ -9,11 +9,10 @@ use holdfast_s3::model::versions::VersionName;
 use holdfast_s3::operation::listings::{PageQuery, UploadsQuery};
 
 use crate::backend::Backend;
+use crate::backend::records::RecordRef;
 use crate::error::BackendResult;
-use crate::imports::serve_listing::list_for_client;
-use crate::listing::{TOP_RANK, VersionPage, VersionPosition, VersionQuery, parse_rank, versions_listed_by};
-use crate::records::RecordRef;
-use crate::version_names::{id_of, is_possible};
+use crate::names::versions::{id_of, is_possible};
+use crate::storage::listing::{TOP_RANK, VersionPage, VersionPosition, VersionQuery, parse_rank, versions_listed_by};
 
 /// Open uploads in order of key and id.
 #[derive(Clone, Debug, Default)]
@@ -140,6 +139,18 @@ pub async fn list_uploads(backend: &Backend, bucket: &Bucket, query: &UploadsQue
             return Ok(page);
         }
     }
+}
+
+/// During an import, the page includes the keys of the source (rule M6).
+async fn list_for_client(backend: &Backend, bucket: &Bucket, list: List) -> BackendResult<ListOutcome> {
+    if bucket.settings.is_importing() {
+        return backend.hooks.list_on_miss(backend, bucket, list).await;
+    }
+    Ok(if list.scope.allows_short_page {
+        backend.client.list_in_time(list).await?
+    } else {
+        backend.client.list(list).await?
+    })
 }
 
 fn group<'k>(list: &PageQuery, key: &'k str) -> Option<&'k str> {

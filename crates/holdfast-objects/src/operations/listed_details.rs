@@ -11,8 +11,8 @@ use http::StatusCode;
 use super::ObjectRef;
 use crate::access::{self, Caller, WantedAction};
 use crate::attributes::{Attributes, KeySource};
+use crate::backend::records::side_records::has_tag_lines;
 use crate::error::{BackendResult, OperationError};
-use crate::records::side_records::has_tag_lines;
 
 impl ObjectRef<'_> {
     /// What the client may read of this object, which a listing has shown with this content.

@@ -17,14 +17,14 @@ use holdfast_s3::error::S3Error;
 use holdfast_s3::model::versions::VersionName;
 
 use super::{FoundObject, ObjectRef};
+use crate::access::audit_record::WITH_BYPASS;
 use crate::access::rights::Ruling;
 use crate::access::{self, Caller, WantedAction};
 use crate::attributes::{self, Attributes, StoredHeaders, s3_lock};
-use crate::audit_record::WITH_BYPASS;
+use crate::backend::records::side_records::CONTENDED;
 use crate::buckets::versioning::mode_name;
 use crate::error::{BackendResult, OperationError};
-use crate::records::side_records::CONTENDED;
-use crate::version_names::sibling_name;
+use crate::names::versions::sibling_name;
 
 impl ObjectRef<'_> {
     /// Adds the lock that a request gives a new object to the headers that are stored.
@@ -95,7 +95,7 @@ impl ObjectRef<'_> {
             ..Lock::default()
         };
         s3_lock(lock).require_future(unix_ms())?;
-        self.events().require_room(EventName::PUT_RETENTION).await?;
+        self.before_change(EventName::PUT_RETENTION).await?;
         let bypasses = asks_bypass && self.may_bypass_governance(Some(&lock));
         self.audit_lock(|| {
             let wanted = retention.map_or("no retention".to_owned(), |retention| {
@@ -104,10 +104,7 @@ impl ObjectRef<'_> {
             wanted + if bypasses { WITH_BYPASS } else { "" }
         });
         let FoundObject { version, sibling, .. } = self.change_lock(Change::Retention(retention), bypasses).await?;
-        let events = self.events();
-        events
-            .announce_sibling(EventName::PUT_RETENTION, version, &sibling)
-            .await?;
+        self.after_change(EventName::PUT_RETENTION, version, &sibling).await?;
         Ok(sibling_name(version, &sibling))
     }
 

@@ -12,8 +12,10 @@ mod conditions;
 pub mod copy;
 mod delete;
 mod encryption;
-mod expiry;
 mod get;
+pub mod history;
+mod hooks;
+pub mod ingest;
 mod list;
 mod listed_details;
 mod locks;
@@ -28,8 +30,6 @@ mod tags;
 mod write;
 
 pub use delete::{DeletedObject, delete_many};
-pub use expiry::{Successor, aging, earliest_expiration, expiration, lists_tags};
-pub(crate) use expiry::{expire, expire_noncurrent};
 pub use get::{ChosenSibling, FoundObject};
 pub use list::{UploadPage, list, list_uploads, list_versions, list_versions_in_time, version_position};
 pub use move_object::{MoveError, ObjectMove, move_object};
@@ -50,11 +50,9 @@ use holdfast_s3::model::versions::VersionName;
 use crate::access::open_object::PendingRuling;
 use crate::access::{Caller, OpenObject};
 use crate::backend::Backend;
+use crate::backend::records::{RecordRef, is_shown, named_version, shown_version};
 use crate::error::{BackendResult, OperationError};
-use crate::events::ObjectEvents;
-use crate::quotas::WriteQuotas;
-use crate::records::{RecordRef, is_shown, named_version, shown_version};
-use crate::version_names::{own_name, record_name};
+use crate::names::versions::{own_name, record_name};
 
 /// The object that a request is about.
 #[derive(Clone, Copy)]
@@ -192,19 +190,6 @@ impl<'a> ObjectRef<'a> {
             version: self.version,
             name: self.name,
             ..RecordRef::new(self.backend, self.bucket, self.key)
-        }
-    }
-
-    const fn quotas(self) -> WriteQuotas<'a> {
-        WriteQuotas(self.unjudged())
-    }
-
-    const fn events(self) -> ObjectEvents<'a> {
-        ObjectEvents {
-            backend: self.backend,
-            bucket: self.bucket,
-            key: self.key,
-            caller: self.caller,
         }
     }
 

@@ -19,9 +19,9 @@ use super::copy::SourceObject;
 use super::restore::encryption_request;
 use crate::access::{self, Caller, WantedAction};
 use crate::backend::Backend;
+use crate::backend::records::WriteOptions;
 use crate::error::{BackendResult, OperationError};
-use crate::records::WriteOptions;
-use crate::request_id::write_name;
+use crate::names::request_id::write_name;
 
 /// One object to move. The front end has validated the keys.
 #[derive(Clone, Copy, Debug)]
@@ -171,12 +171,13 @@ mod tests {
 
     use super::*;
     use crate::backend::BackendConfig;
+    use crate::features;
     use crate::server::MemoryNode;
 
     /// ETag and second did not tell the source from the copy that an opposite move had put in its place.
     #[tokio::test]
     async fn a_move_deletes_only_the_write_that_it_has_copied() {
-        let backend = Backend::new(MemoryNode::start("key", "secret"), &BackendConfig::default());
+        let backend = features::new_backend(MemoryNode::start("key", "secret"), &BackendConfig::default());
         let kinds = [
             Versioning::Off,
             Versioning::Enabled,

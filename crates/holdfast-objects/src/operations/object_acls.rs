@@ -13,10 +13,11 @@ use crate::access::open_object::ShownSiblings;
 use crate::access::rights::{Ruling, acl_of, ownership_of};
 use crate::access::{self, Caller, WantedAction};
 use crate::attributes::{self, Attribute, Attributes, MutableAttribute};
+use crate::backend::hooks::IndirectStore;
+use crate::backend::records::side_records::{CONTENDED, writes_lines};
 use crate::buckets::ownership::check_acl;
 use crate::error::{BackendResult, OperationError};
-use crate::records::side_records::{CONTENDED, writes_lines};
-use crate::version_names::sibling_name;
+use crate::names::versions::sibling_name;
 
 impl ObjectRef<'_> {
     /// Adds the owner and the ACL that a request gives a new object to the headers that are stored.
@@ -110,21 +111,23 @@ impl ObjectRef<'_> {
             // Only a side record is sure to be current. The sibling may come from homes that have missed an amendment.
             if side.as_ref().is_some_and(|side| side.value_of::<Acl>(sibling) == acl) {
                 // An earlier attempt may have failed before it queued the key.
-                self.unjudged().queue_side_change(sibling).await?;
+                self.unjudged()
+                    .after_indirect_store(IndirectStore::SideRecord, sibling)
+                    .await?;
                 return Ok(sibling_name(version, sibling));
             }
-            self.events().require_room(EventName::PUT_ACL).await?;
+            self.before_change(EventName::PUT_ACL).await?;
             let is_set = match side {
                 Some(side) => side.set(backend, &got.record, sibling, &acl).await?,
                 None => self.amend((version, sibling), Change::Acl(acl.encode()), false).await?,
             };
             if is_set {
                 if writes_lines(self.bucket) {
-                    self.unjudged().queue_side_change(sibling).await?;
+                    self.unjudged()
+                        .after_indirect_store(IndirectStore::SideRecord, sibling)
+                        .await?;
                 }
-                self.events()
-                    .announce_sibling(EventName::PUT_ACL, version, sibling)
-                    .await?;
+                self.after_change(EventName::PUT_ACL, version, sibling).await?;
                 return Ok(sibling_name(version, sibling));
             }
         }

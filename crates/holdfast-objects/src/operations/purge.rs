@@ -12,10 +12,10 @@ use holdfast_s3::model::write_conditions::WriteConditions;
 
 use super::ObjectRef;
 use crate::access::{self, Caller, WantedAction};
+use crate::backend::records::WriteOptions;
 use crate::error::BackendResult;
-use crate::listing::{VersionPosition, VersionQuery};
 use crate::operations;
-use crate::records::WriteOptions;
+use crate::storage::listing::{VersionPosition, VersionQuery};
 
 impl ObjectRef<'_> {
     /// MinIO also destroys the folder of the key's name, without a check of the rights on its keys.

@@ -15,13 +15,14 @@ use holdfast_s3::model::versions::VersionName;
 
 use super::ObjectRef;
 use crate::access::audited::AuditedKey;
+use crate::attributes;
+use crate::backend::hooks::WriteDemand;
+use crate::backend::records::WriteOptions;
 use crate::encryption::object_key::WHOLE;
 use crate::error::{BackendResult, OperationError};
-use crate::ingest::{IncomingBody, ReceivedBody};
-use crate::quotas::QuotaDemand;
-use crate::records::WriteOptions;
-use crate::version_names::own_name;
-use crate::{attributes, request_id};
+use crate::names::request_id;
+use crate::names::versions::own_name;
+use crate::operations::ingest::{IncomingBody, ReceivedBody};
 
 /// The result of a put or a copy.
 #[derive(Clone, Debug)]
@@ -59,7 +60,7 @@ impl ObjectRef<'_> {
 
     /// Refuses an object of this size if it cannot fit, before any of it is sent.
     pub async fn check_room_for(self, size: u64) -> BackendResult<()> {
-        self.quotas().check(QuotaDemand::Object(size, None)).await
+        self.before_body(WriteDemand::Object(size, None)).await
     }
 
     /// Creates or replaces the object. `headers` are stored with it.
@@ -93,7 +94,7 @@ impl ObjectRef<'_> {
         S: Stream<Item = Result<Bytes, E>> + Unpin,
         E: From<OperationError>,
     {
-        let fits = move |size| self.quotas().check(QuotaDemand::Object(size, options));
+        let fits = move |size| self.before_body(WriteDemand::Object(size, options));
         fits(body.length.unwrap_or(0)).await?;
         let key = self.unjudged().new_key(self.encryption).await?;
         let writer = ChunkedWriter::object(&self.backend.client, self.bucket.settings, self.unjudged().object_key());
@@ -139,8 +140,8 @@ impl ObjectRef<'_> {
         if let Some(sha256) = &sha256 {
             options.request = request_id::for_body(options.request, sha256);
         }
-        self.events().require_room(options.event).await?;
-        let admission = self.quotas().take(QuotaDemand::Object(size, Some(&options))).await?;
+        let demand = WriteDemand::Object(size, Some(&options));
+        let admission = self.before_write(Some(options.event), Some(demand)).await?;
         if let Some(checksum) = &checksum {
             checksum.store(&mut headers);
         }
@@ -156,14 +157,13 @@ impl ObjectRef<'_> {
         let outcome = self.write(PutValue::Object { etag, headers, body }, options).await?;
         drop(admission);
         self.audit_put(&outcome, size);
-        self.events()
-            .announce(
-                event,
-                outcome.dot.tick,
-                &own_name(outcome.version),
-                Some((size, &outcome.etag)),
-            )
-            .await?;
+        self.after_write(
+            event,
+            outcome.dot.tick,
+            &own_name(outcome.version),
+            Some((size, &outcome.etag)),
+        )
+        .await?;
         Ok(CommittedObject {
             headers: for_answer,
             version: self.shown_version(outcome.version),

@@ -25,8 +25,8 @@ use super::{CommittedObject, ObjectRef};
 use crate::access::{self, Caller, WantedAction};
 use crate::attributes::{self, Attributes, StoredHeaders, shown_encryption};
 use crate::backend::Backend;
+use crate::backend::records::WriteOptions;
 use crate::error::{BackendResult, OperationError};
-use crate::records::WriteOptions;
 
 /// The request headers that would select a stored version's encryption. Policies evaluate a restore against them.
 pub(super) fn encryption_request(stored: &[(String, String)]) -> HeaderMap {

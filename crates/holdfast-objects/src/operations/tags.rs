@@ -12,10 +12,11 @@ use holdfast_s3::policy::ObjectTags;
 use super::{FoundObject, ObjectRef};
 use crate::access::{self, Caller, WantedAction};
 use crate::attributes::{self, Attribute, Attributes, MutableAttribute};
-use crate::configurations::BucketFeature;
+use crate::backend::configurations::BucketFeature;
+use crate::backend::hooks::IndirectStore;
+use crate::backend::records::side_records::{CONTENDED, ChangedTags, prepare_side_records, writes_lines};
 use crate::error::BackendResult;
-use crate::records::side_records::{CONTENDED, ChangedTags, prepare_side_records, writes_lines};
-use crate::version_names::sibling_name;
+use crate::names::versions::sibling_name;
 
 impl ObjectRef<'_> {
     /// Adds the tags of a new object to the headers that are stored.
@@ -66,14 +67,14 @@ impl ObjectRef<'_> {
         } else {
             EventName::DELETE_TAGS
         };
-        self.events().require_room(event).await?;
+        self.before_change(event).await?;
         let tags = tags.unwrap_or_default();
         let FoundObject { version, sibling, .. } = if writes_lines(self.bucket) {
             self.write_tag_line(&tags).await?
         } else {
             self.amend_tags(&tags).await?
         };
-        self.events().announce_sibling(event, version, &sibling).await?;
+        self.after_change(event, version, &sibling).await?;
         Ok(sibling_name(version, &sibling))
     }
 
@@ -106,7 +107,9 @@ impl ObjectRef<'_> {
             let got = self.record(None, WantedBodies::None).await?;
             let sibling = got.record.visible().ok_or_else(|| self.absence(&got.record))?;
             if side.set(self.backend, &got.record, sibling, tags).await? {
-                self.unjudged().queue_side_change(sibling).await?;
+                self.unjudged()
+                    .after_indirect_store(IndirectStore::SideRecord, sibling)
+                    .await?;
                 return Ok(FoundObject::new(&got, sibling));
             }
         }

@@ -20,13 +20,13 @@ use holdfast_s3::model::tags::Tags;
 
 use super::ObjectRef;
 use crate::attributes::Attribute;
+use crate::backend::records::WriteOptions;
 use crate::error::{BackendResult, OperationError};
-use crate::records::WriteOptions;
-use crate::request_id::write_name;
-use crate::version_names::sibling_name;
+use crate::names::request_id::write_name;
+use crate::names::versions::sibling_name;
 
 impl ObjectRef<'_> {
-    pub(super) async fn write(self, value: PutValue, options: WriteOptions) -> BackendResult<PutOutcome> {
+    pub(crate) async fn write(self, value: PutValue, options: WriteOptions) -> BackendResult<PutOutcome> {
         match self.write_once(value.clone(), options.clone()).await {
             Err(OperationError::Write(refusal)) if refusal.fault == WriteFault::SettingsChanged => {
                 // The box keeps the second attempt from enlarging the future of every write.

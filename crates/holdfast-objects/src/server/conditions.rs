@@ -1,27 +1,15 @@
 //! Conditions: what a part of this member knows to be wrong, and the status of every node must show.
 //!
-//! A condition is raised under the name of its kind of finding. `status/health/conditions.rs` of
-//! `holdfast-api` says how to add one.
+//! A condition is raised under the name of its kind of finding, which its feature defines.
+//! `health/conditions.rs` of the status says how to add one.
 
 use std::collections::BTreeMap;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
-/// Audit records cannot be stored, or their target fails. The condition counts the causes.
-pub const AUDIT_FAILING: &str = "audit_failing";
-/// The condition counts the records that are missing in the audit log or in the access log of a bucket.
-pub const AUDIT_DROPPED: &str = "audit_dropped";
 /// The clock is far from the last stored time. The count is the distance in milliseconds, and the detail its direction.
 pub const CLOCK_JUMPED: &str = "clock_jumped";
-/// Events are late. The condition counts those events.
-pub const EVENTS_WAITING: &str = "events_waiting";
-/// Backlogs are full. The condition counts the buckets that refuse writes, once for each webhook.
-pub const EVENT_QUEUE_FULL: &str = "event_queue_full";
-/// Imports keep failing, or wait for an operator. The condition counts their buckets.
-pub const IMPORT_STALLED: &str = "import_stalled";
-/// Targets of replication lag, fail or refuse keys. The condition counts their buckets.
-pub const REPLICATION_BEHIND: &str = "replication_behind";
 
 /// A report is one datagram, so a detail is cut to this length, and further if the report is too long.
 const DETAIL_BYTES_MAX: usize = 160;

@@ -3,11 +3,14 @@
 //! Requests for objects work alike on both, because both have a [`ClusterClient`]. Questions about the server
 //! itself do. The program decides once, when it passes a [`NodeServer`] or a [`GatewayServer`] to the front ends.
 //! Tests pass a [`MemoryNode`]. `view.rs`, `readiness.rs`, [`conditions`], [`load`] and [`samples`] hold what
-//! a server reports.
+//! a server reports. [`fairness`] shares it between tenants, and [`http_client`] makes its own requests.
 
+pub mod certificate;
 pub mod conditions;
+pub mod fairness;
 mod gateway;
 mod host_clocks;
+pub mod http_client;
 pub mod load;
 mod memory;
 mod node;

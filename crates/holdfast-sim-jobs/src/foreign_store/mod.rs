@@ -13,7 +13,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_core::types::bucket::Versioning;
-use holdfast_objects::remotes::{Remote, RemoteAddress, RemoteOptions};
+use holdfast_objects::features::remotes::{Remote, RemoteAddress, RemoteOptions};
 use holdfast_remote::{BodyPieces, RemoteError, RemoteTransport};
 use holdfast_sim::rng::Rng;
 use http::header::CONTENT_LENGTH;

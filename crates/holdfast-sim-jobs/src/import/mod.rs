@@ -25,8 +25,8 @@ use holdfast_core::types::storage::Space;
 use holdfast_core::wire::format::record::decode_row;
 use holdfast_core::wire::request::WantedBodies;
 use holdfast_objects::error::BackendResult;
+use holdfast_objects::features::remotes;
 use holdfast_objects::operations::ObjectRef;
-use holdfast_objects::remotes;
 use holdfast_sim::observation::RowChange;
 use parking_lot::Mutex;
 

@@ -1,8 +1,8 @@
 //! The operator, who begins, verifies and finishes an import as `holdfast import` does.
 
 use holdfast_core::types::ids::BucketId;
-use holdfast_objects::admin::imports::{self, ImportChange, ImportPhase};
-use holdfast_objects::remotes::BucketSource;
+use holdfast_objects::features::imports::{self, ImportChange, ImportPhase};
+use holdfast_objects::features::remotes::BucketSource;
 
 use super::bucket_import::BucketImport;
 use super::history::local_id;

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::lock::Lock;
 use holdfast_objects::attributes::{Attribute, Attributes};
+use holdfast_objects::features::portable::export;
 use holdfast_objects::operations::ObjectRef;
-use holdfast_objects::portable::export;
 use holdfast_s3::model::tags::Tags;
 use holdfast_s3::portable::PortableVersion;
 

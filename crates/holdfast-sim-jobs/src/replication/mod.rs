@@ -18,9 +18,9 @@ use futures_util::future::join_all;
 use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::planted::Planted;
 use holdfast_node::cluster::CreateBucket;
-use holdfast_objects::admin::replicas;
 use holdfast_objects::buckets::ownership::create_bucket;
-use holdfast_objects::remotes;
+use holdfast_objects::features::remotes;
+use holdfast_objects::features::replication::replicas;
 use holdfast_remote::RemoteTransport;
 
 use crate::foreign_store::ForeignStore;

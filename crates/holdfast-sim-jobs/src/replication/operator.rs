@@ -6,8 +6,8 @@ use std::sync::atomic::Ordering;
 use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::lock::{DefaultRetention, RetentionMode, RetentionPeriod};
 use holdfast_objects::buckets::versioning::{VersioningChange, change_versioning};
-use holdfast_objects::replication::rules::{change_replication, order_pass};
-use holdfast_objects::replication::status::{self, ReplicationReport};
+use holdfast_objects::features::replication::rules::{change_replication, order_pass};
+use holdfast_objects::features::replication::status::{self, ReplicationReport};
 use holdfast_s3::configuration::replication::REPLICATION;
 
 use super::history::ReplicatedPair;

@@ -8,7 +8,7 @@ use holdfast_core::registry::Registry;
 use holdfast_node::cluster::{ClusterClient, ClusterClientConfig, RootKey};
 use holdfast_node::runtime::{BODY_BYTES_MAX, GcSettings};
 use holdfast_objects::backend::{Backend, BackendConfig};
-use holdfast_objects::jobs::Jobs;
+use holdfast_objects::features;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
@@ -110,7 +110,7 @@ impl SiteDriver {
             outage.end = system::now_us();
         }
         tasks.handle().spawn(async move {
-            let _jobs = Jobs::start(&backend);
+            let _jobs = features::start_jobs(&backend);
             std::future::pending::<()>().await;
         });
         self.processes[node] = Some(ServerProcess {
@@ -144,7 +144,7 @@ impl SiteDriver {
             lifecycle_day_ms: self.options.day_ms,
             ..BackendConfig::default()
         };
-        Backend::new(server, &config)
+        features::new_backend(server, &config)
     }
 
     fn end(&mut self, node: usize) {

@@ -9,7 +9,7 @@ use holdfast_client::field;
 use holdfast_client::rest::RestClient;
 use holdfast_client::s3::{Method, S3Client, S3Request, WRONG_REGION};
 use holdfast_client::types::remotes::RemoteDefinition;
-use holdfast_objects::remotes::{self, Remote, RemoteAddress, RemoteOptions};
+use holdfast_objects::features::remotes::{self, Remote, RemoteAddress, RemoteOptions};
 use holdfast_remote::RemoteClient;
 use serde_json::{Value, json};
 

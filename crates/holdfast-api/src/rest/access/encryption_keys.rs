@@ -3,7 +3,7 @@
 use axum::extract::{Path, State};
 use holdfast_client::types::secrets::EncryptionKeyList;
 use holdfast_client::types::status::Success;
-use holdfast_objects::configurations::BucketFeature;
+use holdfast_objects::backend::configurations::BucketFeature;
 use http::StatusCode;
 use tracing::warn;
 

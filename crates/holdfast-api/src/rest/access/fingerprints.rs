@@ -5,9 +5,9 @@
 use axum::extract::State;
 use holdfast_client::types::secrets::SecretFingerprints;
 use holdfast_node::random::random_u128;
-use holdfast_objects::events::webhooks;
-use holdfast_objects::oidc::providers;
-use holdfast_objects::remotes;
+use holdfast_objects::backend::oidc::providers;
+use holdfast_objects::features::events::webhooks;
+use holdfast_objects::features::remotes;
 
 use crate::json::SortedJson;
 use crate::problem::ApiResult;

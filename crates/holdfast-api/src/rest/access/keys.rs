@@ -11,9 +11,9 @@ use holdfast_node::cluster::ClusterClient;
 use holdfast_node::random::random_u128;
 use holdfast_objects::access::Caller;
 use holdfast_objects::access::authentication::revocation;
+use holdfast_objects::access::keys::{check_chosen_key, create_key, edit_key, is_user_name, new_secret};
 use holdfast_objects::access::policy_review::{key_policy_warnings, key_warnings, made_keys_warning};
 use holdfast_objects::access::tickets::LONG_REQUESTS;
-use holdfast_objects::admin::keys::{check_chosen_key, create_key, edit_key, is_user_name, new_secret};
 use holdfast_objects::admin::own_keys::KeyOwner;
 use holdfast_objects::backend::Backend;
 use holdfast_s3::model::names::check_user_name;
@@ -380,7 +380,7 @@ mod tests {
     use holdfast_core::types::bucket::{AccessKey, KeyState};
 
     use super::key_json;
-    use holdfast_objects::admin::keys::new_secret;
+    use holdfast_objects::access::keys::new_secret;
 
     /// The root key has no stored creation time, which must not be shown as 1970.
     #[test]

@@ -7,8 +7,8 @@ use axum::extract::{Path, State};
 use holdfast_client::types::access::{ProviderJson, ProviderList};
 use holdfast_client::types::status::Success;
 use holdfast_core::wire::SHARING_LEVEL;
-use holdfast_objects::oidc::discovery::ProviderMetadata;
-use holdfast_objects::oidc::providers;
+use holdfast_objects::backend::oidc::discovery::ProviderMetadata;
+use holdfast_objects::backend::oidc::providers;
 use http::StatusCode;
 
 use super::roles::NameInPath;

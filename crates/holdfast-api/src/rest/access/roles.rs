@@ -7,7 +7,7 @@ use holdfast_client::types::status::Success;
 use holdfast_node::cluster::ClusterClient;
 use holdfast_objects::access::policy_review::role_warnings;
 use holdfast_objects::access::sts::roles::{self, StoredRole};
-use holdfast_objects::oidc::providers;
+use holdfast_objects::backend::oidc::providers;
 use holdfast_s3::model::names::ACCOUNT;
 use holdfast_s3::sts::{DURATION_S_MAX, NAME_RULE, is_name};
 use http::StatusCode;

@@ -8,7 +8,9 @@ use holdfast_client::types::status::Success;
 use holdfast_objects::admin::own_keys::set_keys_max;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::error::BackendResult;
-use holdfast_objects::quotas::users::{UserBuckets, UserQuota, UserUsage, all_users, set_user_quota, user_usage};
+use holdfast_objects::features::quotas::users::{
+    UserBuckets, UserQuota, UserUsage, all_users, set_user_quota, user_usage,
+};
 use holdfast_s3::model::names::check_user_name;
 use http::StatusCode;
 use serde::Deserialize;

@@ -9,10 +9,10 @@ use holdfast_client::types::backups::{
 use holdfast_client::types::status::Success;
 use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::CreateBucket;
-use holdfast_objects::admin::backups::history::{BackupHistory, ReportedBackup};
-use holdfast_objects::admin::backups::restore_access::{self, AccessOptions};
-use holdfast_objects::admin::backups::restore_bucket::{self, BucketRestore, RestoreOutcome};
-use holdfast_objects::admin::backups::{BucketDefinition, export};
+use holdfast_objects::features::backup::history::{BackupHistory, ReportedBackup};
+use holdfast_objects::features::backup::restore_access::{self, AccessOptions};
+use holdfast_objects::features::backup::restore_bucket::{self, BucketRestore, RestoreOutcome};
+use holdfast_objects::features::backup::{BucketDefinition, export};
 use http::header::CACHE_CONTROL;
 use http::{HeaderName, HeaderValue};
 use tracing::info;

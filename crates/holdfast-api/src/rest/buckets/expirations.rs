@@ -13,8 +13,9 @@ use holdfast_node::clock::unix_ms;
 use holdfast_objects::access::{self, WantedAction};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::error::{BackendResult, OperationError};
-use holdfast_objects::listing::{ListedVersion, VersionPosition, VersionQuery, page_of_versions};
-use holdfast_objects::operations::{ObjectRef, Successor, aging, earliest_expiration, lists_tags};
+use holdfast_objects::features::expiry::{Successor, aging, earliest_expiration, lists_tags};
+use holdfast_objects::operations::ObjectRef;
+use holdfast_objects::storage::listing::{ListedVersion, VersionPosition, VersionQuery, page_of_versions};
 use holdfast_s3::configuration::lifecycle::{LIFECYCLE, LifecycleRules};
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 

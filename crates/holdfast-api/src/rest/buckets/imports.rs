@@ -8,8 +8,8 @@ use holdfast_client::types::imports::{
 };
 use holdfast_client::types::status::Success;
 use holdfast_node::cluster::CreateBucket;
-use holdfast_objects::admin::imports::{self, ImportChange, ImportPhase, ImportReport};
-use holdfast_objects::remotes::BucketSource;
+use holdfast_objects::features::imports::{self, ImportChange, ImportPhase, ImportReport};
+use holdfast_objects::features::remotes::BucketSource;
 
 use super::InBucket;
 use crate::http::document;

@@ -9,9 +9,9 @@ use holdfast_client::types::buckets::{
 use holdfast_client::types::status::Success;
 use holdfast_core::types::bucket::BucketAccess;
 use holdfast_objects::access::{self, WantedAction, acl_of, block_of, ownership_of, takes_unsigned_writes};
+use holdfast_objects::admin::bucket_owners::give_bucket;
 use holdfast_objects::buckets::ownership::{
-    default_ownership, give_bucket, set_bucket_acl, set_default_ownership, set_object_ownership,
-    set_public_access_block,
+    default_ownership, set_bucket_acl, set_default_ownership, set_object_ownership, set_public_access_block,
 };
 use holdfast_s3::model::acl::{Acl, ObjectOwnership, RequestedAcl};
 use holdfast_s3::policy::public_access::{PublicAccessBlock, SWITCHES};

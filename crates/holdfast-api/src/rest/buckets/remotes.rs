@@ -6,7 +6,7 @@ use axum::response::IntoResponse;
 use holdfast_client::connection::DEFAULT_REGION;
 use holdfast_client::types::remotes::{ListedRemote, ListedRemotes, RemoteDefinition, RemoteWithKey};
 use holdfast_client::types::status::Success;
-use holdfast_objects::remotes::{self, Remote, RemoteAddress, RemoteOptions};
+use holdfast_objects::features::remotes::{self, Remote, RemoteAddress, RemoteOptions};
 use http::header::CACHE_CONTROL;
 use serde::Deserialize;
 use utoipa::IntoParams;

@@ -5,9 +5,9 @@ use axum::extract::{Path, State};
 use holdfast_client::types::replication::{CopiedSettings, CopySettings, DemoteBucket, ReplicaBucket, ReplicationList};
 use holdfast_client::types::status::Success;
 use holdfast_node::cluster::CreateBucket;
-use holdfast_objects::admin::backups::BucketDefinition;
-use holdfast_objects::admin::backups::replica_settings::{self, SettingsCopy};
-use holdfast_objects::admin::replicas::{self, ReplicaReport};
+use holdfast_objects::features::backup::BucketDefinition;
+use holdfast_objects::features::backup::replica_settings::{self, SettingsCopy};
+use holdfast_objects::features::replication::replicas::{self, ReplicaReport};
 
 use super::backups::ACCESS_BYTES_MAX;
 use super::{InBucket, NewSettings};

@@ -12,12 +12,11 @@ use holdfast_client::types::status::Success;
 use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::import::ImportState;
 use holdfast_node::cluster::CreateBucket;
-use holdfast_objects::admin::replicas;
-use holdfast_objects::replication::ledger::{self, LedgerPage};
-use holdfast_objects::replication::state::PassProgress;
-use holdfast_objects::replication::status::ReplicationReport;
-use holdfast_objects::replication::target::origin_id;
-use holdfast_objects::replication::{rules, status};
+use holdfast_objects::features::replication::ledger::{self, LedgerPage};
+use holdfast_objects::features::replication::state::PassProgress;
+use holdfast_objects::features::replication::status::{self, ReplicationReport};
+use holdfast_objects::features::replication::target::origin_id;
+use holdfast_objects::features::replication::{replicas, rules};
 use serde::Deserialize;
 use utoipa::IntoParams;
 

@@ -9,11 +9,10 @@ use holdfast_client::types::webhooks::{EventBacklog, WebhookJson, WebhookList, W
 use holdfast_core::types::bucket::Bucket;
 use holdfast_node::clock::unix_ms;
 use holdfast_objects::access::Caller;
-use holdfast_objects::attributes::BucketBacklog;
-use holdfast_objects::audit_log::target::require_not_target;
 use holdfast_objects::backend::Backend;
-use holdfast_objects::events::backlog::published_backlog;
-use holdfast_objects::events::{queued_events, webhooks};
+use holdfast_objects::features::audit::target::require_not_target;
+use holdfast_objects::features::events::backlog::{BucketBacklog, published_backlog};
+use holdfast_objects::features::events::{queued_events, webhooks};
 use holdfast_s3::configuration::notification::NotificationRules;
 use http::StatusCode;
 use serde_json::json;

@@ -4,10 +4,10 @@ use axum::body::Body;
 use axum::extract::State;
 use holdfast_client::types::audit::{AuditOptions, AuditPageJson, AuditRecordJson, AuditSearch, AuditStatus};
 use holdfast_client::types::status::Success;
-use holdfast_objects::audit::setting::{AuditSetting, AuditTarget, KEEP_DAYS_DEFAULT};
-use holdfast_objects::audit_log::search::{self, AuditQuery};
-use holdfast_objects::audit_log::target::{self, QueuedBatches};
-use holdfast_objects::audit_record::AuditRecord;
+use holdfast_objects::access::audit_record::AuditRecord;
+use holdfast_objects::features::audit::search::{self, AuditQuery};
+use holdfast_objects::features::audit::setting::{AuditSetting, AuditTarget, KEEP_DAYS_DEFAULT};
+use holdfast_objects::features::audit::target::{self, QueuedBatches};
 use holdfast_s3::encoding::written_time::WrittenTime;
 
 use crate::http::document;

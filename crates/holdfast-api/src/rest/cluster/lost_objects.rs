@@ -5,8 +5,9 @@ use futures_util::{StreamExt, stream};
 use holdfast_client::types::repair::{LostKeyJson, LostPage};
 use holdfast_client::types::status::Success;
 use holdfast_objects::backend::Backend;
-use holdfast_objects::lost_objects::{self, MARK_PREFIX};
-use holdfast_objects::version_names::own_name;
+use holdfast_objects::features::FeatureState;
+use holdfast_objects::features::lost_objects::{self, MARK_PREFIX};
+use holdfast_objects::names::versions::own_name;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -46,7 +47,7 @@ pub(crate) async fn list(State(app): App, by: By, Query(query): Query<LostQuery>
         ));
     }
     // An operator may delete the listed objects, so the list must not contain one that was just restored.
-    let lost = &app.backend.lost;
+    let lost = &FeatureState::of(&app.backend).lost;
     lost.drop_outdated(&lost.marks_after(&query.after).await?.0).await;
     let (marks, next) = lost.marks_after(&query.after).await?;
     Ok(SortedJson(LostPage {

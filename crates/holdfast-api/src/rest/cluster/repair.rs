@@ -15,7 +15,8 @@ use holdfast_client::types::status::Success;
 use holdfast_core::types::ids::ObjectKey;
 use holdfast_core::types::repair::{self, RepairOfMember, RepairOfMemberState, RepairReport, RepairStage};
 use holdfast_objects::backend::Backend;
-use holdfast_objects::lost_objects::AuditReport;
+use holdfast_objects::features::FeatureState;
+use holdfast_objects::features::lost_objects::AuditReport;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -78,13 +79,13 @@ pub(crate) async fn begin(
     by.require_operator()?;
     let node = app.backend.require_node("data to repair")?;
     let before = node.repair_report();
-    let audit = app.backend.lost.audit_of(before.number);
+    let audit = FeatureState::of(&app.backend).lost.audit_of(before.number);
     let is_auditing = audit.is_some_and(|audit| audit.ended_ms.is_none());
     if !is_auditing {
         node.start_repair();
     }
     let now = node.repair_report();
-    if query.check_objects != Some(false) && app.backend.lost.plan_audit(now.number) {
+    if query.check_objects != Some(false) && FeatureState::of(&app.backend).lost.plan_audit(now.number) {
         tokio::spawn(audit_afterwards(app.backend.clone(), now.number));
     }
     let begun = RepairBegun {
@@ -98,7 +99,10 @@ pub(crate) async fn begin(
 async fn audit_afterwards(backend: Arc<Backend>, number: u64) {
     while let Some(report) = backend.server.node().map(|node| node.repair_report()) {
         if !report.is_running {
-            backend.lost.audit(Some(number), &report.unhealed_keys).await;
+            FeatureState::of(&backend)
+                .lost
+                .audit(Some(number), &report.unhealed_keys)
+                .await;
             return;
         }
         tokio::time::sleep(POLL).await;
@@ -146,7 +150,7 @@ async fn shape(app: &RestState, names: &NodeNames, report: &RepairReport) -> Rep
         parts: portion(member.parts),
     };
     let left_out: Vec<_> = report.left_out().collect();
-    let audit = app.backend.lost.audit_of(report.number);
+    let audit = FeatureState::of(&app.backend).lost.audit_of(report.number);
     let ended_ms = audit.as_ref().map_or(Some(report.ended_ms), |audit| audit.ended_ms);
     let ended_ms = ended_ms.filter(|_| !report.is_running);
     let (stage, permille) = match (report.stage, ended_ms) {

@@ -16,8 +16,8 @@ use holdfast_client::types::batches::{BatchFailure, BatchOutcome, DeletionBatch,
 use holdfast_client::types::status::Success;
 use holdfast_objects::access::{self, Caller, RightsDependOn, WantedAction};
 use holdfast_objects::backend::Backend;
+use holdfast_objects::names::versions::is_possible;
 use holdfast_objects::operations::{self, MoveError, ObjectMove, ObjectRef};
-use holdfast_objects::version_names::is_possible;
 use holdfast_s3::model::names::check_bucket_name;
 use holdfast_s3::model::write_conditions::WriteConditions;
 use http::{StatusCode, header};

@@ -16,7 +16,8 @@ use holdfast_core::types::erasure::BLOCK_BYTES;
 use holdfast_core::types::ids::ChunkId;
 use holdfast_core::wire::request::WantedBodies;
 use holdfast_objects::access::{self, WantedAction};
-use holdfast_objects::lost_objects::{ChunkSpan, LostKey, LostObjects};
+use holdfast_objects::features::FeatureState;
+use holdfast_objects::features::lost_objects::{ChunkSpan, LostKey, LostObjects};
 use holdfast_objects::operations::ObjectRef;
 use serde::{Deserialize, Serialize};
 use utoipa::openapi::schema::Object;
@@ -169,7 +170,11 @@ pub(crate) async fn read(
         number += count;
     }
     let object = LostKey::of(&bucket, &key, found.version);
-    let _ = tokio::time::timeout(PROBED_WITHIN, probe(&app.backend.lost, &bucket, object, &mut chunks)).await;
+    let _ = tokio::time::timeout(
+        PROBED_WITHIN,
+        probe(&FeatureState::of(&app.backend).lost, &bucket, object, &mut chunks),
+    )
+    .await;
     let end = query.from + chunks.len() as u64;
     Ok(SortedJson(Chunks {
         status: Success::Success,

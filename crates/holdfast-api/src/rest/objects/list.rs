@@ -7,9 +7,9 @@ use holdfast_core::types::bucket::Bucket;
 use holdfast_core::wire::request::{List, Listed, PageEntry};
 use holdfast_objects::access::{self, WantedAction};
 use holdfast_objects::backend::Backend;
-use holdfast_objects::history::VersionHistory;
+use holdfast_objects::names::versions::record_name;
 use holdfast_objects::operations;
-use holdfast_objects::version_names::record_name;
+use holdfast_objects::operations::history::VersionHistory;
 use serde::Deserialize;
 use utoipa::IntoParams;
 

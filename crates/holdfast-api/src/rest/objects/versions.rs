@@ -8,7 +8,7 @@ use holdfast_client::types::versions::{
 };
 use holdfast_objects::access::WantedAction;
 use holdfast_objects::backend::Backend;
-use holdfast_objects::history::{HistoryEntry, KeyStates, RewindStep, VersionHistory};
+use holdfast_objects::operations::history::{HistoryEntry, KeyStates, RewindStep, VersionHistory};
 use holdfast_objects::operations::{self, ObjectRef};
 use http::{HeaderMap, StatusCode};
 use serde::Deserialize;

@@ -1,7 +1,7 @@
 //! The findings about overdue backups and unfinished restores, and the line of status about the last backup.
 
 use holdfast_core::types::import::ImportState;
-use holdfast_objects::admin::backups::history::{BackupHistory, ReportedBackup};
+use holdfast_objects::features::backup::history::{BackupHistory, ReportedBackup};
 
 use super::{ClusterHealth, FindingKind, HealthFinding};
 use crate::status::wording::{duration_text, join_names};

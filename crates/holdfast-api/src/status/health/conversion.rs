@@ -6,8 +6,8 @@
 use holdfast_client::types::erasure::ConversionProgress;
 use holdfast_client::types::layout::{ChangePhase, ChangeProgress};
 use holdfast_core::layout::{Conversion, ConversionPause};
-use holdfast_objects::hidden_buckets::is_hidden;
 use holdfast_objects::server::MemberStatus;
+use holdfast_objects::storage::hidden_buckets::is_hidden;
 
 use super::moves::STUCK_AFTER_S;
 use super::{ClusterHealth, FindingKind, HealthFinding, MoveReport};

@@ -8,8 +8,10 @@ use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::ids::{NodeId, Partition};
 use holdfast_core::types::member::facts::{Hinted, Trust};
 use holdfast_core::types::quorum::majority;
-use holdfast_objects::hidden_buckets::{AUDIT_BUCKET, IMPORT_BUCKET, QUEUE_BUCKET, REPLICATION_BUCKET, SIDE_BUCKET};
 use holdfast_objects::server::MemberStatus;
+use holdfast_objects::storage::hidden_buckets::{
+    AUDIT_BUCKET, IMPORT_BUCKET, QUEUE_BUCKET, REPLICATION_BUCKET, SIDE_BUCKET,
+};
 
 use super::{ClusterHealth, FindingKind, HealthFinding};
 use crate::status::layout_change::settings_in;

@@ -1,9 +1,11 @@
 //! What can be wrong with a cluster, how much it matters, and what to do about it.
 
 use holdfast_client::types::cluster::HealthVerdict;
-use holdfast_objects::server::conditions::{
-    AUDIT_DROPPED, AUDIT_FAILING, CLOCK_JUMPED, EVENT_QUEUE_FULL, EVENTS_WAITING, IMPORT_STALLED, REPLICATION_BEHIND,
-};
+use holdfast_objects::features::audit::{AUDIT_DROPPED, AUDIT_FAILING};
+use holdfast_objects::features::events::{EVENT_QUEUE_FULL, EVENTS_WAITING};
+use holdfast_objects::features::imports::IMPORT_STALLED;
+use holdfast_objects::features::replication::REPLICATION_BEHIND;
+use holdfast_objects::server::conditions::CLOCK_JUMPED;
 
 /// The advice of every finding about dead members. Only `recovery.rs` chooses among the commands that remove them.
 pub(super) const RECOVER: &str = "run `holdfast recover`, which proposes the safest step";

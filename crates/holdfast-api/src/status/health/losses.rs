@@ -4,7 +4,7 @@ use holdfast_core::layout::Layout;
 use holdfast_core::node::AutopilotObstacle;
 use holdfast_core::types::ids::NodeId;
 use holdfast_objects::backend::Backend;
-use holdfast_objects::lost_objects::lost_count;
+use holdfast_objects::features::lost_objects::lost_count;
 use holdfast_objects::server::NodeControl;
 
 use super::{ClusterHealth, FindingKind, HealthFinding};

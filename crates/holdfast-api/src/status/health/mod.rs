@@ -49,9 +49,9 @@ use holdfast_core::layout::{Layout, Losses, MemberRole};
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::repair::RepairReport;
-use holdfast_objects::admin::backups::history::BackupHistory;
-use holdfast_objects::certificate::CertificateValidity;
 use holdfast_objects::encryption::key_report::MasterKeyState;
+use holdfast_objects::features::backup::history::BackupHistory;
+use holdfast_objects::server::certificate::CertificateValidity;
 use holdfast_objects::server::{ClusterView, MemberStatus};
 use holdfast_store::DiskBytes;
 

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use holdfast_client::types::drive::Drive;
 use holdfast_core::types::scrub::RegisterDamage;
-use holdfast_objects::certificate::CertificateValidity;
 use holdfast_objects::encryption::key_report::MasterKeyReport;
+use holdfast_objects::server::certificate::CertificateValidity;
 use holdfast_objects::server::conditions::RaisedCondition;
 use serde::{Deserialize, Serialize};
 

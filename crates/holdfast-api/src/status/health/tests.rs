@@ -18,8 +18,8 @@ use holdfast_core::types::invariant::{DeletionCheck, RefusedDeletions};
 use holdfast_core::types::member::facts::{Hinted, NodeFacts, Trust};
 use holdfast_core::types::member::state::MemberState;
 use holdfast_core::types::repair::RepairReport;
-use holdfast_objects::admin::backups::history::BackupHistory;
-use holdfast_objects::certificate::CertificateValidity;
+use holdfast_objects::features::backup::history::BackupHistory;
+use holdfast_objects::server::certificate::CertificateValidity;
 use holdfast_objects::server::conditions::MemberConditions;
 use holdfast_objects::server::{ClusterView, MemberStatus};
 

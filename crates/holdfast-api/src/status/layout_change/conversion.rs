@@ -11,7 +11,7 @@ use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{NodeId, Partition};
 use holdfast_core::wire::request::ObjectCount;
-use holdfast_objects::hidden_buckets::is_hidden;
+use holdfast_objects::storage::hidden_buckets::is_hidden;
 use holdfast_store::DiskBytes;
 
 use super::auto::{auto_advice, auto_code, unusable_space};

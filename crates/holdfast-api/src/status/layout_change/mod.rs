@@ -26,7 +26,7 @@ use holdfast_core::layout::{Layout, LayoutSettings, LayoutStamp, MemberRole};
 use holdfast_core::registry::{N_DEFAULT, Registry};
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::ids::NodeId;
-use holdfast_objects::hidden_buckets::USAGE_BUCKET;
+use holdfast_objects::storage::hidden_buckets::USAGE_BUCKET;
 
 use super::wording::{bytes_text, duration_text};
 

@@ -16,8 +16,8 @@ use holdfast_core::wire::request::ObjectCount;
 use holdfast_node::clock::unix_ms;
 use holdfast_objects::buckets::counts::{BucketCounts, count_buckets};
 use holdfast_objects::error::OperationError;
+use holdfast_objects::features::usage_history::{LastDay, StoredBytes, UnsavedLoad};
 use holdfast_objects::server::load::LoadCounts;
-use holdfast_objects::usage_history::{LastDay, StoredBytes, UnsavedLoad};
 use holdfast_s3::encoding::time::iso_date;
 use tokio::time::timeout;
 

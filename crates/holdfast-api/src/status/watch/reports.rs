@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_node::clock::unix_ms;
-use holdfast_objects::admin::backups::history::BackupHistory;
-use holdfast_objects::certificate::CertificateValidity;
+use holdfast_objects::features::backup::history::BackupHistory;
+use holdfast_objects::server::certificate::CertificateValidity;
 use holdfast_objects::server::{ClusterView, MemberStatus, NodeControl};
 
 use super::WatchState;

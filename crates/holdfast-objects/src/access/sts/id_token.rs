@@ -10,8 +10,8 @@ use tracing::warn;
 
 use super::token_purpose::{self, has_audience, is_event, quoted};
 use crate::backend::Backend;
-use crate::oidc::jwt::{Jwt, texts};
-use crate::oidc::providers::StoredProvider;
+use crate::backend::oidc::jwt::{Jwt, texts};
+use crate::backend::oidc::providers::StoredProvider;
 
 const CLOCK_SKEW_S: f64 = 30.0;
 /// OpenID Connect Core §2.

@@ -11,8 +11,8 @@ use super::rights::PARENT_TICKETS;
 use super::roles::{self, StoredRole};
 use super::token::{ID_PREFIX, KeyOrigin, SessionToken, TokenDetails};
 use crate::access::{Authenticator, Caller};
+use crate::backend::oidc::new_stamp;
 use crate::error::OperationError;
-use crate::oidc::new_stamp;
 
 /// With more roles, a console session would not fit into a cookie.
 const ROLES_MAX: usize = 10;

@@ -16,7 +16,7 @@ use super::roles;
 use super::token::{KeyOrigin, SessionToken, secret_of};
 use crate::access::authentication::SignerError;
 use crate::access::{Authenticator, Caller, RequestSource};
-use crate::oidc::providers;
+use crate::backend::oidc::providers;
 
 /// The subject of a temporary key is this prefix followed by its token.
 pub(crate) const SUBJECT_PREFIX: &str = "sts/";

@@ -9,8 +9,8 @@ use holdfast_node::cluster::ClusterClient;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use crate::backend::oidc::{new_stamp, parse_setting};
 use crate::error::{RequestError, RequestResult};
-use crate::oidc::{new_stamp, parse_setting};
 
 pub(crate) const PREFIX: &str = "role/";
 /// The tombstone of a deleted role. Without it, `issue.rs` could take the role's ARN for an invented one, and grant

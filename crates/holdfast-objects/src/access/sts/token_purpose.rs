@@ -4,8 +4,8 @@
 
 use serde_json::Value;
 
-use crate::oidc::jwt::texts;
-use crate::oidc::providers::ProviderConfig;
+use crate::backend::oidc::jwt::texts;
+use crate::backend::oidc::providers::ProviderConfig;
 
 /// Values of the header `typ`: plain tokens (RFC 7519 §5.1, RFC 7515 §4.1.9), access tokens (RFC 9068),
 /// and ID tokens with an explicit type.

@@ -14,15 +14,15 @@ use holdfast_s3::model::checksum::{Checksum, HEADER_PREFIX, UploadChecksum};
 use holdfast_s3::model::multipart::{CompletedPart, UploadCompletion, etag_of_parts};
 use holdfast_s3::model::object_headers;
 
-use crate::attributes::{Attributes, ChangeKind};
+use crate::attributes::Attributes;
+use crate::backend::hooks::{IndirectStore, WriteDemand};
 use crate::encryption::object_key::WHOLE;
 use crate::error::{BackendResult, OperationError};
+use crate::names::versions::own_name;
 use crate::operations::encryption::UnlockedUpload;
 use crate::operations::write::after_refusal;
 use crate::operations::{FoundObject, ObjectRef};
-use crate::quotas::QuotaDemand;
 use crate::server::samples::SampledOperation;
-use crate::version_names::own_name;
 
 /// The object that an upload has become.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -125,12 +125,12 @@ impl ObjectRef<'_> {
             parts.iter().map(|part| part.size).sum(),
             Attributes::new(&headers).is_sealed(),
         );
-        self.events().require_room(EventName::COMPLETE).await?;
-        // A repeated completion stores nothing.
-        let admission = match state {
-            UploadState::Open => Some(self.quotas().take(QuotaDemand::Completion(size)).await?),
+        let demand = match state {
+            UploadState::Open => Some(WriteDemand::Completion(size)),
+            // A repeated completion stores nothing.
             UploadState::Completed | UploadState::Aborted => None,
         };
+        let admission = self.before_write(Some(EventName::COMPLETE), demand).await?;
         let etag = etag_of_parts(parts.iter().map(|part| part.etag.as_str())).ok_or(ReadFault::Damaged)?;
         let parts = parts.into_iter().map(|part| ManifestPart {
             id: part.part,
@@ -162,14 +162,13 @@ impl ObjectRef<'_> {
         if let Some(started) = sample {
             samples.record_write(started, SampledOperation::Put, (self.bucket, self.key), &outcome);
         }
-        self.events()
-            .announce(
-                EventName::COMPLETE,
-                outcome.dot.tick,
-                &own_name(outcome.version),
-                Some((size, &outcome.etag)),
-            )
-            .await?;
+        self.after_write(
+            EventName::COMPLETE,
+            outcome.dot.tick,
+            &own_name(outcome.version),
+            Some((size, &outcome.etag)),
+        )
+        .await?;
         Ok(outcome)
     }
 
@@ -181,14 +180,9 @@ impl ObjectRef<'_> {
             self.finish_lock(headers).await?;
         }
         let record = self.unjudged();
-        let replicated =
-            (record.may_be_replicated()).then(|| record.unqueued_write(ChangeKind::Put, &own_name(VersionId::NULL)));
+        let pending = record.before_store(None).await?;
         let outcome = self.backend.client.complete_upload(id, record.upload(step)).await;
-        let outcome = outcome.map_err(|error| record.write_failed(error));
-        if let Some(replicated) = replicated {
-            Box::pin(replicated.end(record, &outcome)).await?;
-        }
-        outcome.and_then(|written| record.refuse_if_demoted().map(|()| written))
+        record.after_store(pending, outcome).await
     }
 
     /// Looks for the result of an earlier completion. That is a version with an id or the null version, depending on
@@ -208,13 +202,11 @@ impl ObjectRef<'_> {
             }
             let checksum = Checksum::stored(&found.sibling.content.headers);
             check_claims(completion, sibling.content.size, checksum.as_ref())?;
-            // The first attempt may have failed before it queued its key and its event.
+            // The first attempt may have failed before its hooks ran.
             self.unjudged()
-                .queue_stored(ChangeKind::Put, version, sibling.dot)
+                .after_indirect_store(IndirectStore::RepeatedCompletion(version), sibling)
                 .await?;
-            self.events()
-                .announce_sibling(EventName::COMPLETE, version, sibling)
-                .await?;
+            self.after_change(EventName::COMPLETE, version, sibling).await?;
             let version = self.shown_version(version);
             return Ok(CompletedObject {
                 etag,

@@ -20,9 +20,9 @@ use super::ObjectRef;
 use super::encryption::UnlockedUpload;
 use crate::access::rights::Ruling;
 use crate::access::{self, Caller, WantedAction};
+use crate::backend::hooks::WriteDemand;
 use crate::error::{BackendResult, OperationError};
-use crate::ingest::{IncomingBody, ReceivedBody};
-use crate::quotas::QuotaDemand;
+use crate::operations::ingest::{IncomingBody, ReceivedBody};
 
 /// Some parts of an open upload.
 #[derive(Clone, Debug)]
@@ -49,7 +49,7 @@ impl ObjectRef<'_> {
             // Each open upload makes every measurement of a quota longer, and costs its client nothing.
             Box::pin(self.backend.fairness.costly.pace_write(caller.tenant())).await;
         }
-        let _admission = self.quotas().take(QuotaDemand::Upload).await?;
+        let _admission = self.before_write(None, Some(WriteDemand::Upload)).await?;
         let id = self.new_upload_id(&mut headers).await?;
         let headers = sort_and_check(headers)?;
         self.unjudged()
@@ -77,7 +77,7 @@ impl ObjectRef<'_> {
         }
         let fits = move |size| {
             let upload = UploadId(upload.id);
-            self.quotas().check(QuotaDemand::Part { upload, number, size })
+            self.before_body(WriteDemand::Part { upload, number, size })
         };
         fits(body.length.unwrap_or(0)).await?;
         let key = self
@@ -93,7 +93,9 @@ impl ObjectRef<'_> {
 
     async fn commit_part(self, id: UploadId, number: u16, received: ReceivedBody) -> BackendResult<UploadPart> {
         let (upload, size) = (id, received.size);
-        let _admission = self.quotas().take(QuotaDemand::Part { upload, number, size }).await?;
+        let _admission = self
+            .before_write(None, Some(WriteDemand::Part { upload, number, size }))
+            .await?;
         let StoredBody::Chunked { manifest, .. } = received.writer.finish().await? else {
             unreachable!("the writer of a part stores chunks");
         };

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Notify;
 
-use crate::hidden_buckets::is_hidden;
+use crate::storage::hidden_buckets::is_hidden;
 use by_bucket::CountersByBucket;
 use hitters::HeavyHitters;
 

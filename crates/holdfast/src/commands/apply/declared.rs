@@ -3,7 +3,7 @@
 
 use std::path::Path;
 
-use holdfast_objects::remotes::is_remote_name;
+use holdfast_objects::features::remotes::is_remote_name;
 use holdfast_s3::model::names::{check_bucket_name, check_user_name};
 use holdfast_s3::sts::is_name;
 use serde_json::{Value, json};

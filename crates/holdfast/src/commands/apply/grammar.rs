@@ -2,7 +2,7 @@
 //!
 //! `deploy/declared.toml` shows every field, and a test holds it to these tables.
 
-use holdfast_objects::audit::setting::KEEP_DAYS_DEFAULT;
+use holdfast_objects::features::audit::setting::KEEP_DAYS_DEFAULT;
 use holdfast_s3::configuration::ConfigurationKind;
 use holdfast_s3::configuration::compatibility::COMPATIBILITY;
 use holdfast_s3::configuration::cors::CORS;

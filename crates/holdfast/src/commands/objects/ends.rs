@@ -10,7 +10,7 @@ use std::sync::Arc;
 use holdfast_client::s3::S3Client;
 use holdfast_client::transfer::{Progress, TransferClient, TransferStats};
 use holdfast_client::{Error, ErrorKind, HfUri};
-use holdfast_objects::remotes::is_remote_name;
+use holdfast_objects::features::remotes::is_remote_name;
 
 use crate::commands::arguments::PathOrUri;
 use crate::commands::connection::S3Args;

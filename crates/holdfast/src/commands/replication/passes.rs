@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use holdfast_client::ErrorKind;
 use holdfast_client::rest::RestClient;
 use holdfast_client::types::replication::{OrderPass, ReplicatedBucket, ReplicationPass};
-use holdfast_objects::replication::target::PROMOTED;
+use holdfast_objects::features::replication::target::PROMOTED;
 use serde_json::json;
 use tokio::time::sleep;
 

@@ -7,8 +7,8 @@ use holdfast_client::rest::RestClient;
 use holdfast_client::shell_quote::quote;
 use holdfast_client::types::replication::{ReplicaBucket, ReplicatedBucket};
 use holdfast_node::clock::unix_ms;
-use holdfast_objects::replication::differences::is_difference;
-use holdfast_objects::replication::target::{FAILING_BACK, PROMOTED, PROMOTED_ADVICE};
+use holdfast_objects::features::replication::differences::is_difference;
+use holdfast_objects::features::replication::target::{FAILING_BACK, PROMOTED, PROMOTED_ADVICE};
 use serde_json::Value;
 
 use crate::commands::wording::{amount, grouped, rough_duration};

@@ -1,12 +1,14 @@
 //! The figures of the imports that this node runs. They are sums, because anybody may read the metrics, but not the
 //! names of buckets.
 
-use holdfast_objects::backend::{Backend, RunningImport};
+use holdfast_objects::backend::Backend;
+use holdfast_objects::features::FeatureState;
+use holdfast_objects::features::imports::activity::RunningImport;
 
 use super::page::MetricsPage;
 
 pub(super) fn write(page: &mut MetricsPage, backend: &Backend) {
-    let running = backend.imports.running();
+    let running = FeatureState::of(backend).imports.running();
     let mut sum = |name, help, figure: fn(&RunningImport) -> u64| {
         page.single(name, help, running.values().map(figure).fold(0, u64::saturating_add));
     };

@@ -28,7 +28,7 @@ use holdfast_core::types::member::state::MemberState;
 use holdfast_core::types::repair::RepairReport;
 use holdfast_node::cluster::LeaseStats;
 use holdfast_objects::access::Caller;
-use holdfast_objects::admin::backups::history::BackupHistory;
+use holdfast_objects::features::backup::history::BackupHistory;
 use holdfast_objects::server::{ClusterView, MemberStatus};
 use http::header::CONTENT_TYPE;
 use serde::Deserialize;
@@ -178,7 +178,7 @@ async fn anonymous_page(app: &RestState) -> MetricsPage {
         page.single(
             "holdfast_lost_objects",
             "Objects of the whole cluster that are known to lack a chunk on every node.",
-            holdfast_objects::lost_objects::lost_count(&app.backend.client.registry()),
+            holdfast_objects::features::lost_objects::lost_count(&app.backend.client.registry()),
         );
     }
     process::write(&mut page);

@@ -1,12 +1,14 @@
 //! The figures of the replications that this node runs. They have no labels, because anybody may read the metrics, but
 //! not the names of buckets.
 
-use holdfast_objects::backend::{Backend, ReplicationFigures};
+use holdfast_objects::backend::Backend;
+use holdfast_objects::features::FeatureState;
+use holdfast_objects::features::replication::activity::ReplicationFigures;
 
 use super::page::MetricsPage;
 
 pub(super) fn write(page: &mut MetricsPage, backend: &Backend) {
-    let running = backend.replication.running();
+    let running = FeatureState::of(backend).replication.running();
     let sum = |figure: fn(&ReplicationFigures) -> u64| running.iter().map(figure).fold(0, u64::saturating_add);
     page.single(
         "holdfast_replications_running",

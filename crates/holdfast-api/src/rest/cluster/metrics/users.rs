@@ -3,7 +3,7 @@
 use futures_util::{FutureExt, StreamExt, stream};
 use holdfast_objects::access::Caller;
 use holdfast_objects::backend::Backend;
-use holdfast_objects::quotas::users::{UserUsage, by_user, user_usage};
+use holdfast_objects::features::quotas::users::{UserUsage, by_user, user_usage};
 
 use super::COUNTED_WITHIN;
 use super::page::MetricsPage;

@@ -8,9 +8,9 @@ mod buckets;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_objects::admin::keys::check_chosen_key;
-use holdfast_objects::audit_log::target::KEEP_DAYS_MAX;
-use holdfast_objects::events::webhooks::{Webhook, WebhookError};
+use holdfast_objects::access::keys::check_chosen_key;
+use holdfast_objects::features::audit::target::KEEP_DAYS_MAX;
+use holdfast_objects::features::events::webhooks::{Webhook, WebhookError};
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 use jiff::Timestamp;
 use serde_json::Value;

@@ -5,7 +5,7 @@
 use std::collections::BTreeSet;
 
 use holdfast_client::types::access::NewKey;
-use holdfast_objects::admin::keys::check_chosen_key;
+use holdfast_objects::access::keys::check_chosen_key;
 use jiff::Timestamp;
 use serde_json::json;
 

@@ -22,7 +22,7 @@ use std::time::Instant;
 use clap::Args;
 use holdfast_client::types::replication::{OrderPass, ReplicationEnd};
 use holdfast_core::types::amendment::AmendedHeader;
-use holdfast_objects::replication::target::PROMOTED;
+use holdfast_objects::features::replication::target::PROMOTED;
 use holdfast_s3::portable::{PortableVersion, ReplicaOrigin};
 use serde_json::json;
 use tokio::time::sleep;

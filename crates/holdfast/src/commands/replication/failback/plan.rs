@@ -11,7 +11,7 @@ use std::sync::Arc;
 use holdfast_client::types::replication::{ReplicationLedger, WaitingWrite};
 use holdfast_core::types::amendment::AmendedHeader;
 use holdfast_core::types::lock::{LOCK_HEADER, Lock};
-use holdfast_objects::dots::parse_dot;
+use holdfast_objects::names::dots::parse_dot;
 use holdfast_s3::configuration::replication::ReplicationRules;
 use holdfast_s3::model::object_headers;
 use holdfast_s3::portable::PortableVersion;

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use futures_util::stream;
 use holdfast_client::rest::VersionStream;
 use holdfast_client::shell_quote::quote;
-use holdfast_objects::portable::encode;
+use holdfast_objects::features::portable::encode;
 use holdfast_s3::portable::{
     PortableVersion, ReplicaOrigin, StreamEnd, VERSIONS_PER_REQUEST_MAX, VersionAddress, VersionFrame, VersionReceipt,
 };

@@ -1,0 +1,159 @@
+//! The points at which the path of a request meets the features. `features/hooks.rs` says what each feature does there.
+//!
+//! **Invariant**: a request to a bucket that uses no feature allocates nothing here. Its [`Hook`] is `None`, and the
+//! hooks of a miss are called only during an import.
+
+use std::any::Any;
+use std::net::IpAddr;
+use std::ops::Range;
+
+use bytes::Bytes;
+use futures_core::future::BoxFuture;
+use futures_core::stream::BoxStream;
+use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::ids::{Dot, Tick, UploadId, VersionId};
+use holdfast_core::types::record::Sibling;
+use holdfast_core::wire::request::{
+    GetOutcome, List, ListOutcome, PutOutcome, PutValue, ReadChunk, ReadFault, WantedBodies,
+};
+use holdfast_node::cluster::{CreateBucket, CreateBucketOutcome};
+use holdfast_s3::configuration::ConfigurationKind;
+use holdfast_s3::configuration::notification::EventName;
+use holdfast_s3::model::versions::VersionName;
+
+use super::Backend;
+use super::records::{RecordRef, WriteOptions};
+use crate::error::BackendResult;
+
+/// The work of the features at one point. The box keeps it from enlarging the future of every request.
+pub(crate) type HookFuture<'a, T> = BoxFuture<'a, BackendResult<T>>;
+/// `None`: no feature has work at this point.
+pub(crate) type Hook<'a, T> = Option<HookFuture<'a, T>>;
+
+/// A client's write passes `before_body`, `before_write`, `before_store`, `after_store` and `after_write`, in this
+/// order. The two hooks of the store also see the writes of jobs.
+pub(crate) trait Hooks: Any + Send + Sync {
+    /// May refuse a body before and while it arrives. It reserves nothing.
+    fn before_body<'a>(&self, record: RecordRef<'a>, demand: WriteDemand<'a>) -> Hook<'a, ()>;
+
+    /// May refuse a write that is about to be committed. `event` is the one that `after_write` will get.
+    fn before_write<'a>(
+        &self,
+        record: RecordRef<'a>,
+        event: Option<EventName>,
+        demand: Option<WriteDemand<'a>>,
+    ) -> Hook<'a, WriteAdmission>;
+
+    /// Runs before any value is sent to the homes. Without a value, the write is the completion of an upload.
+    fn before_store<'a>(&self, record: RecordRef<'a>, value: Option<&'a PutValue>) -> Hook<'a, Box<dyn PendingStore>>;
+
+    /// May fail a write that the homes have stored, and whose [`PendingStore`] has ended.
+    fn after_store(&self, record: RecordRef<'_>) -> BackendResult<()>;
+
+    /// Takes the place of the two hooks of the store for a change of this sibling that has not passed them.
+    fn after_indirect_store<'a>(&self, record: RecordRef<'a>, change: IndirectStore, sibling: Dot) -> Hook<'a, ()>;
+
+    /// Runs after a client's write is stored, and before it is acknowledged.
+    fn after_write<'a>(&self, record: RecordRef<'a>, write: FinishedWrite<'a>) -> Hook<'a, ()>;
+
+    /// Reads the record that a client must see, when the cluster may lack it.
+    fn read_on_miss<'a>(
+        &self,
+        record: RecordRef<'a>,
+        r: Option<u8>,
+        bodies: WantedBodies,
+    ) -> HookFuture<'a, GetOutcome>;
+
+    /// Lists the page that a client must see, when the cluster may lack some of its keys.
+    fn list_on_miss<'a>(&self, backend: &'a Backend, bucket: &'a Bucket, list: List) -> HookFuture<'a, ListOutcome>;
+
+    /// Brings the key into the cluster, for a request that the homes must judge by it.
+    fn fetch_on_miss<'a>(&self, record: RecordRef<'a>) -> HookFuture<'a, ()>;
+
+    /// Streams a range of a sibling that `read_on_miss` has returned without its body.
+    fn stream_on_miss<'a>(
+        &self,
+        record: RecordRef<'a>,
+        sibling: (VersionId, &'a Sibling),
+        range: Range<u64>,
+    ) -> HookFuture<'a, BoxStream<'static, Result<Bytes, ReadFault>>>;
+
+    /// A read has met a range of a body that no member has. It must not wait.
+    fn on_loss(&self, bucket: String, key: String, version: VersionId, range: ReadChunk);
+
+    /// Creates the bucket in place of the caller, if a limit must hold meanwhile.
+    fn on_new_bucket<'a>(
+        &self,
+        backend: &'a Backend,
+        name: &'a str,
+        new: &'a CreateBucket,
+    ) -> Hook<'a, CreateBucketOutcome>;
+
+    /// Runs before a configuration of this kind is stored for a bucket.
+    fn before_configuration<'a>(&self, backend: &'a Backend, kind: &ConfigurationKind) -> Hook<'a, ()>;
+}
+
+/// What a write adds to its bucket. Sizes are in bytes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum WriteDemand<'a> {
+    /// A new object. Without options, it is assumed to replace all siblings of its key.
+    Object(u64, Option<&'a WriteOptions>),
+    /// A new multipart upload.
+    Upload,
+    Part {
+        upload: UploadId,
+        number: u16,
+        size: u64,
+    },
+    Completion(u64),
+    DeleteMarker,
+}
+
+/// Keeps what the features have reserved for a write. The caller must hold it until the write has ended.
+#[derive(Default)]
+#[must_use]
+pub(crate) struct WriteAdmission {
+    _reserved: Option<Box<dyn Send + Sync>>,
+}
+
+impl WriteAdmission {
+    pub(crate) fn holding(reserved: impl Send + Sync + 'static) -> Self {
+        Self {
+            _reserved: Some(Box::new(reserved)),
+        }
+    }
+}
+
+/// A write that is on its way to the homes. If it is dropped before it has ended, its outcome is unknown.
+pub(crate) trait PendingStore: Send + Sync {
+    fn end<'a>(self: Box<Self>, record: RecordRef<'a>, outcome: &'a BackendResult<PutOutcome>) -> HookFuture<'a, ()>;
+}
+
+/// A change that is stored, although this request has not written the object's record.
+#[derive(Clone, Copy)]
+pub(crate) enum IndirectStore {
+    /// The tags or the ACL have changed in a side record. Only a null version has one.
+    SideRecord,
+    /// An earlier attempt has completed the upload as this version, and may have failed before its hooks ran.
+    RepeatedCompletion(VersionId),
+}
+
+/// What a write has done.
+#[derive(Clone, Copy)]
+pub(crate) struct FinishedWrite<'a> {
+    pub(crate) event: EventName,
+    pub(crate) tick: Tick,
+    pub(crate) version: &'a VersionName,
+    /// The size and the ETag of the object. `None` for a deletion.
+    pub(crate) content: Option<(u64, &'a str)>,
+    /// `None`: a job of the cluster.
+    pub(crate) client: Option<WritingClient<'a>>,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) struct WritingClient<'a> {
+    pub(crate) principal: &'a str,
+    pub(crate) address: Option<IpAddr>,
+    /// The id in the response and in the access log.
+    pub(crate) request_id: Option<u64>,
+}

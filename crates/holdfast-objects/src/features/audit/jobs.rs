@@ -1,0 +1,280 @@
+//! The two jobs of the audit log: one sends its batches to the target, and one deletes those that have expired.
+//!
+//! **Invariant**: a batch leaves the queue only when the target has confirmed it, or when it expires. So the target gets
+//! each batch at least once, unless it fails for as long as the cluster keeps records.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use holdfast_core::registry::Registry;
+use holdfast_core::wire::request::PutValue;
+use holdfast_node::clock::unix_ms;
+use metrics::counter;
+use tokio::time::sleep;
+use tracing::warn;
+
+use super::batch::{BatchName, LOG_PREFIX, QUEUE};
+use super::setting::{AUDIT_SETTING, AuditSetting, AuditTarget};
+use super::target::{AuditReceiver, CachedSender, QueuedBatches};
+use super::{FAILURES_METRIC, audit_job, cause_of, set_audit_failure};
+use crate::access::audit_record::AuditRecord;
+use crate::backend::Backend;
+use crate::error::{BackendResult, OperationError};
+use crate::jobs::{Job, await_registry, is_mine};
+use crate::storage::hidden_buckets::AUDIT_BUCKET;
+use crate::storage::listing::{page_of_keys, visible_in};
+use crate::storage::queue::{hidden_bucket, queue_position, write_queue};
+
+/// Webhooks cannot have this name, so the unit shares no assignment with one.
+const UNIT: &str = "(audit)";
+/// Writers do not notify this node, so it polls.
+const POLL_EVERY: Duration = Duration::from_secs(1);
+/// Polls overlap by this much, for batches that took a while to be stored.
+const OVERLAP_MS: u64 = 10_000;
+/// A scan of the whole queue finds batches that came later still. It also reads tombstones, so it is rare.
+const SCAN_EVERY: Duration = Duration::from_secs(60);
+/// The pause after a failure doubles up to this.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(8);
+const BATCHES_AT_ONCE: usize = 4;
+const HOURS_OF_DAY: u64 = 24;
+const FAILING_PART: &str = "target";
+
+pub(crate) fn setting_in(registry: &Registry) -> AuditSetting {
+    AuditSetting::parse(registry.setting(AUDIT_SETTING)).unwrap_or_default()
+}
+
+async fn forget(backend: &Backend, key: &str) -> BackendResult<()> {
+    write_queue(&backend.client, AUDIT_BUCKET, key, PutValue::Deletion).await
+}
+
+/// Adds a record about the log itself.
+fn record(backend: &Backend, operation: &str, detail: String) {
+    audit_job(backend, None, None, || AuditRecord {
+        detail,
+        ..AuditRecord::of_job("audit", operation)
+    });
+}
+
+/// A pass lasts while the log is on and the unit is assigned to this node.
+pub(crate) struct AuditDelivery(pub(crate) Arc<Backend>);
+
+#[derive(Default)]
+pub(crate) struct DeliveryProgress {
+    /// All batches that were queued before this time are delivered, apart from latecomers.
+    delivered_ms: u64,
+    scanned_at: Option<Instant>,
+    retry_after: Option<Duration>,
+    sender: CachedSender,
+}
+
+impl Job for AuditDelivery {
+    const NAME: &'static str = "audit";
+    const PAUSE_FACTOR: u32 = 0;
+
+    type Plan = AuditSetting;
+    type Checkpoint = DeliveryProgress;
+
+    fn units(&self) -> Vec<(String, AuditSetting)> {
+        let setting = setting_in(&self.0.client.registry());
+        Vec::from_iter(setting.target.is_some().then(|| (UNIT.to_owned(), setting)))
+    }
+
+    async fn await_units(&self) {
+        await_registry(&self.0, |registry| setting_in(registry).target.is_some()).await;
+    }
+
+    fn poll_interval(&self) -> Duration {
+        POLL_EVERY
+    }
+
+    fn begin(&self, _: &str, _: &AuditSetting, _: u64) -> DeliveryProgress {
+        DeliveryProgress::default()
+    }
+
+    async fn step(&self, progress: &mut DeliveryProgress) -> ControlFlow<()> {
+        let (backend, setting) = (&*self.0, setting_in(&self.0.client.registry()));
+        let Some(target) = setting.target.filter(|_| is_mine(backend, UNIT)) else {
+            return ControlFlow::Break(());
+        };
+        let failure = deliver(backend, &target, progress).await.err();
+        let failure = failure.map(|why| format!("delivery to {} fails: {why}", target.describe()));
+        if set_audit_failure(backend, FAILING_PART, failure.clone()) {
+            if let Some(why) = &failure {
+                warn!(why, "audit records wait for their target; see `holdfast audit status`");
+                record(backend, "DeliveryFailed", why.clone());
+            } else {
+                record(
+                    backend,
+                    "DeliveryResumed",
+                    format!("{} takes records again", target.describe()),
+                );
+            }
+        }
+        if failure.is_some() {
+            counter!(FAILURES_METRIC).increment(1);
+        } else if !setting.enabled && unix_ms() > setting.since_ms + OVERLAP_MS {
+            return ControlFlow::Break(());
+        }
+        let doubled = progress
+            .retry_after
+            .map_or(POLL_EVERY, |last| RETRY_AFTER_MAX.min(2 * last));
+        progress.retry_after = failure.map(|_| doubled);
+        sleep(progress.retry_after.unwrap_or(POLL_EVERY)).await;
+        ControlFlow::Continue(())
+    }
+
+    async fn finish(&self, _: DeliveryProgress) -> u64 {
+        set_audit_failure(&self.0, FAILING_PART, None);
+        if setting_in(&self.0.client.registry()).enabled {
+            return 0;
+        }
+        // While the log is off, only a server that was cut off can still add a batch.
+        unix_ms() + 10 * SCAN_EVERY.as_millis() as u64
+    }
+}
+
+/// Sends all batches that wait. The error is a cause for the status.
+async fn deliver(backend: &Backend, target: &AuditTarget, progress: &mut DeliveryProgress) -> Result<(), String> {
+    // Once the log is off and delivered, its former target may be deleted or given away.
+    if !setting_in(&backend.client.registry()).enabled
+        && QueuedBatches::oldest(backend)
+            .await
+            .map_err(cause_of)?
+            .batches
+            .is_empty()
+    {
+        return Ok(());
+    }
+    let receiver = &AuditReceiver::open(backend, target, &mut progress.sender).await?;
+    let store = &*hidden_bucket(&backend.client, AUDIT_BUCKET).await.map_err(cause_of)?;
+    if progress.scanned_at.is_none_or(|at| at.elapsed() >= SCAN_EVERY) {
+        (progress.delivered_ms, progress.scanned_at) = (0, Some(Instant::now()));
+    }
+    let send = |(key, name): (String, BatchName)| async move {
+        match name.read(backend, store).await {
+            // The homes that have it may be down. A later scan tries again.
+            Err(OperationError::NoSuchKey(_)) => return Ok(()),
+            lines => receiver.send(backend, name, lines.map_err(cause_of)?).await?,
+        }
+        forget(backend, &key).await.map_err(cause_of)
+    };
+    let begun_ms = unix_ms();
+    let mut next = Some(queue_position(QUEUE, progress.delivered_ms.saturating_sub(OVERLAP_MS)));
+    while let Some(after) = next {
+        let page = QueuedBatches::after(backend, &after).await.map_err(cause_of)?;
+        // A target that has just failed gets one batch at a time.
+        let at_once = progress.retry_after.map_or(BATCHES_AT_ONCE, |_| 1);
+        let batches = stream::iter(page.batches).map(Ok);
+        batches.try_for_each_concurrent(at_once, send).await?;
+        progress.retry_after = None;
+        next = page.next.filter(|next| *next < queue_position(QUEUE, begun_ms));
+    }
+    progress.delivered_ms = begun_ms;
+    Ok(())
+}
+
+/// A pass deletes the batches that are older than the log's retention.
+pub(crate) struct AuditExpiry(pub(crate) Arc<Backend>);
+
+pub(crate) struct ExpiryProgress {
+    keep_days: u32,
+    before_ms: u64,
+    /// The queue comes first, so that no entry outlives its batch.
+    is_in_queue: bool,
+    after: String,
+    undelivered: u64,
+}
+
+impl AuditExpiry {
+    fn hour_ms(&self) -> u64 {
+        (self.0.lifecycle_day_ms / HOURS_OF_DAY).max(POLL_EVERY.as_millis() as u64)
+    }
+
+    async fn expire_page(&self, progress: &mut ExpiryProgress) -> BackendResult<ControlFlow<()>> {
+        let backend = &*self.0;
+        // This node's copy of the registry may lack a longer retention that an operator has set since.
+        let confirmed = backend.client.confirmed_setting(AUDIT_SETTING).await?;
+        if AuditSetting::parse(confirmed.as_ref()).unwrap_or_default().keep_days != progress.keep_days {
+            return Ok(ControlFlow::Break(()));
+        }
+        let store = hidden_bucket(&backend.client, AUDIT_BUCKET).await?;
+        let queue = format!("{QUEUE}/");
+        let prefix = if progress.is_in_queue { &queue } else { LOG_PREFIX };
+        let page = page_of_keys(&backend.client, &store, prefix, &progress.after).await?;
+        let before_us = progress.before_ms * 1_000;
+        let has_expired = |key: &String| BatchName::parse(key).is_some_and(|name| name.newest_us < before_us);
+        let keys = visible_in(&page).map(|object| object.key.to_owned());
+        let keys: Vec<String> = keys.filter(has_expired).collect();
+        let count = keys.len() as u64;
+        let deletions = stream::iter(keys).map(Ok);
+        let delete = |key: String| async move { forget(backend, &key).await };
+        deletions.try_for_each_concurrent(BATCHES_AT_ONCE, delete).await?;
+        let queue_end = queue_position(QUEUE, progress.before_ms);
+        progress.undelivered += if progress.is_in_queue { count } else { 0 };
+        match page
+            .next
+            .clone()
+            .filter(|next| !progress.is_in_queue || *next < queue_end)
+        {
+            Some(next) => progress.after = next,
+            None if progress.is_in_queue => {
+                (progress.is_in_queue, progress.after) = (false, BatchName::position(before_us))
+            }
+            None => return Ok(ControlFlow::Break(())),
+        }
+        Ok(ControlFlow::Continue(()))
+    }
+}
+
+impl Job for AuditExpiry {
+    const NAME: &'static str = "audit-expiry";
+    const PAUSE_FACTOR: u32 = 3;
+
+    /// The days for which records are kept.
+    type Plan = u32;
+    type Checkpoint = ExpiryProgress;
+
+    fn units(&self) -> Vec<(String, u32)> {
+        let keep_days = setting_in(&self.0.client.registry()).keep_days;
+        Vec::from_iter((keep_days > 0).then(|| (UNIT.to_owned(), keep_days)))
+    }
+
+    async fn await_units(&self) {
+        await_registry(&self.0, |registry| setting_in(registry).keep_days > 0).await;
+    }
+
+    fn poll_interval(&self) -> Duration {
+        SCAN_EVERY.min(Duration::from_millis(self.hour_ms()))
+    }
+
+    fn clock_ms(&self) -> Option<u64> {
+        self.0.trusted_clock_ms()
+    }
+
+    fn begin(&self, _: &str, keep_days: &u32, at_ms: u64) -> ExpiryProgress {
+        ExpiryProgress {
+            keep_days: *keep_days,
+            before_ms: at_ms.saturating_sub(u64::from(*keep_days) * self.0.lifecycle_day_ms),
+            is_in_queue: true,
+            after: String::new(),
+            undelivered: 0,
+        }
+    }
+
+    /// After an error, the next pass does the rest.
+    async fn step(&self, progress: &mut ExpiryProgress) -> ControlFlow<()> {
+        self.expire_page(progress).await.unwrap_or(ControlFlow::Break(()))
+    }
+
+    async fn finish(&self, progress: ExpiryProgress) -> u64 {
+        if progress.undelivered > 0 {
+            let batches = progress.undelivered;
+            warn!(batches, "audit records have expired before their target took them");
+            let detail = format!("{batches} batches have expired before the target took them");
+            record(&self.0, "DeliveryAbandoned", detail);
+        }
+        unix_ms() + self.hour_ms()
+    }
+}

@@ -1,0 +1,227 @@
+//! Turns the audit log on and off, and sends its batches to a bucket or a webhook.
+
+use std::sync::Arc;
+
+use holdfast_core::types::bucket::Bucket;
+use holdfast_node::clock::unix_ms;
+use holdfast_node::cluster::CreateBucket;
+use holdfast_s3::model::names::check_bucket_name;
+
+use super::batch::{BatchName, QUEUE};
+use super::setting::{AuditSetting, AuditTarget};
+use super::{cause_of, put_log_object, require_writable};
+use crate::access;
+use crate::backend::Backend;
+use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
+use crate::features::events::webhooks::{self, WebhookSender};
+use crate::storage::hidden_buckets::AUDIT_BUCKET;
+use crate::storage::listing::{page_of_keys, visible_in};
+use crate::storage::queue::hidden_bucket;
+
+const JSON_LINES: &str = "application/x-ndjson";
+/// Leaves room in a key for the name of a batch.
+const PREFIX_BYTES_MAX: usize = 800;
+pub const KEEP_DAYS_MAX: u32 = 3_650;
+
+impl AuditTarget {
+    pub async fn bucket(backend: &Backend, name: &str, prefix: String) -> RequestResult<Self> {
+        check_bucket_name(name).map_err(OperationError::Invalid)?;
+        if prefix.len() > PREFIX_BYTES_MAX || prefix.contains(char::is_control) {
+            let message = format!("the prefix may have {PREFIX_BYTES_MAX} bytes, and no control characters");
+            return Err(RequestError::bad_request(message, "choose another prefix"));
+        }
+        let bucket = backend.client.bucket(name).await?;
+        let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
+        require_writable(&bucket)?;
+        if access::is_public(backend, &bucket) {
+            let message = format!("the bucket {name} is public, and the audit log names all buckets and keys");
+            return Err(RequestError::bad_request(message, "choose a private bucket"));
+        }
+        if let Some(user) = &bucket.access.ownership.user {
+            let message =
+                format!("the bucket {name} belongs to {user}, who could read and delete the whole cluster's log");
+            return Err(RequestError::bad_request(
+                message,
+                "choose a bucket that belongs to no user",
+            ));
+        }
+        Ok(Self::Bucket {
+            name: name.to_owned(),
+            id: bucket.settings.id.0,
+            prefix,
+        })
+    }
+
+    pub async fn webhook(backend: &Backend, name: String) -> RequestResult<Self> {
+        if !webhooks::exists(&backend.client, &name).await? {
+            let message = format!("there is no webhook {name:.64}");
+            let advice = "add it with `holdfast webhook set NAME URL`";
+            return Err(RequestError::bad_request(message, advice));
+        }
+        Ok(Self::Webhook { name })
+    }
+
+    /// Such as `the bucket logs`.
+    pub fn describe(&self) -> String {
+        match self {
+            Self::Bucket { name, .. } => format!("the bucket {name}"),
+            Self::Webhook { name } => format!("the webhook {name}"),
+        }
+    }
+}
+
+/// Turns the log on, or replaces all its options. Batches that wait go to the new target.
+pub async fn enable(
+    backend: &Backend,
+    target: Option<AuditTarget>,
+    reads: bool,
+    keep_days: u32,
+) -> RequestResult<AuditSetting> {
+    if !(1..=KEEP_DAYS_MAX).contains(&keep_days) {
+        let message = format!("the cluster keeps records for 1 to {KEEP_DAYS_MAX} days");
+        return Err(RequestError::bad_request(
+            message,
+            "send them to a bucket to keep them longer",
+        ));
+    }
+    // An older member would record nothing, and would show the hidden bucket to its clients.
+    backend.require_versions_level()?;
+    let created = backend.client.create_bucket(AUDIT_BUCKET, CreateBucket::default());
+    created.await.map_err(OperationError::Write)?;
+    let edit = |setting: &mut AuditSetting| {
+        switch(setting, true);
+        (setting.target, setting.reads, setting.keep_days) = (target.clone(), reads, keep_days);
+    };
+    Ok(AuditSetting::change(backend, edit).await?)
+}
+
+/// Stops recording. Stored records stay until they expire.
+pub async fn disable(backend: &Backend) -> BackendResult<AuditSetting> {
+    let setting = AuditSetting::read(backend).await?;
+    if !setting.enabled {
+        return Ok(setting);
+    }
+    AuditSetting::change(backend, |setting| switch(setting, false)).await
+}
+
+/// Refuses the deletion of a webhook to which the log goes.
+pub async fn require_not_target(backend: &Backend, webhook: &str) -> RequestResult<()> {
+    let setting = AuditSetting::read(backend).await?;
+    if setting.enabled && matches!(&setting.target, Some(AuditTarget::Webhook { name }) if name == webhook) {
+        let advice = "run `holdfast audit enable` with another target, or `holdfast audit disable`";
+        return Err(RequestError::bad_request(
+            format!("the audit log goes to the webhook {webhook}"),
+            advice,
+        ));
+    }
+    Ok(())
+}
+
+fn switch(setting: &mut AuditSetting, enabled: bool) {
+    if setting.enabled != enabled {
+        (setting.enabled, setting.since_ms) = (enabled, unix_ms());
+    }
+}
+
+/// A page of the batches that wait for the target, oldest first.
+#[derive(Default)]
+pub struct QueuedBatches {
+    /// Each with its key in the queue.
+    pub(crate) batches: Vec<(String, BatchName)>,
+    pub(crate) next: Option<String>,
+}
+
+impl QueuedBatches {
+    pub(crate) async fn after(backend: &Backend, after: &str) -> BackendResult<Self> {
+        let store = hidden_bucket(&backend.client, AUDIT_BUCKET).await?;
+        let page = page_of_keys(&backend.client, &store, &format!("{QUEUE}/"), after).await?;
+        let batches = visible_in(&page).filter_map(|entry| Some((entry.key.to_owned(), BatchName::parse(entry.key)?)));
+        Ok(Self {
+            batches: batches.collect(),
+            next: page.next.clone(),
+        })
+    }
+
+    /// The first page that is not empty. A page may have only the tombstones of delivered batches.
+    pub async fn oldest(backend: &Backend) -> BackendResult<Self> {
+        let mut page = Self::after(backend, "").await?;
+        while let Some(after) = page.next.as_ref().filter(|_| page.batches.is_empty()) {
+            page = Self::after(backend, after).await?;
+        }
+        Ok(page)
+    }
+
+    /// The time of the oldest record that waits, in Unix milliseconds.
+    pub fn since_ms(&self) -> Option<u64> {
+        self.batches.first().map(|(_, name)| name.oldest_us / 1_000)
+    }
+}
+
+/// A target that is ready to take batches. Its errors are texts for the status.
+pub(crate) enum AuditReceiver {
+    Bucket { name: String, id: u64, prefix: String },
+    Webhook(Arc<WebhookSender>),
+}
+
+/// The sender of the last delivery, which keeps its connection, and the webhook from which it was made.
+pub(crate) type CachedSender = Option<(webhooks::Webhook, Arc<WebhookSender>)>;
+
+impl AuditReceiver {
+    pub(crate) async fn open(
+        backend: &Backend,
+        target: &AuditTarget,
+        cached: &mut CachedSender,
+    ) -> Result<Self, String> {
+        match target {
+            AuditTarget::Bucket { name, id, prefix } => {
+                private_bucket(backend, name, *id).await?;
+                let (name, prefix) = (name.clone(), prefix.clone());
+                Ok(Self::Bucket { name, id: *id, prefix })
+            }
+            AuditTarget::Webhook { name } => {
+                let mut all = webhooks::all(&backend.client).await.map_err(cause_of)?;
+                let webhook = all.remove(name).flatten().ok_or("it was deleted")?;
+                let sender = match cached.take().filter(|(made_from, _)| *made_from == webhook) {
+                    Some((_, sender)) => sender,
+                    None => Arc::new(webhook.sender().map_err(|error| error.to_string())?),
+                };
+                *cached = Some((webhook, Arc::clone(&sender)));
+                Ok(Self::Webhook(sender))
+            }
+        }
+    }
+
+    pub(crate) async fn send(&self, backend: &Backend, name: BatchName, lines: String) -> Result<(), String> {
+        match self {
+            Self::Bucket {
+                name: bucket,
+                id,
+                prefix,
+            } => {
+                // A backlog takes long, and the bucket may change hands meanwhile.
+                let bucket = &private_bucket(backend, bucket, *id).await?;
+                let key = [prefix.as_str(), &name.delivered_key()].concat();
+                let put = put_log_object(backend, bucket, &key, ("content-type", JSON_LINES), lines.into());
+                put.await.map_err(cause_of)
+            }
+            Self::Webhook(sender) => sender
+                .send_as(JSON_LINES, lines)
+                .await
+                .map_err(|error| error.to_string()),
+        }
+    }
+}
+
+/// The target, if it still may hold the log of the whole cluster. The error is a text for the status.
+async fn private_bucket(backend: &Backend, name: &str, id: u64) -> Result<Arc<Bucket>, String> {
+    let bucket = backend.client.bucket(name).await;
+    let bucket = bucket
+        .map_err(|fault| cause_of(fault.into()))?
+        .ok_or("it was deleted")?;
+    match &bucket.access.ownership.user {
+        _ if bucket.settings.id.0 != id => Err("it was deleted and created again".to_owned()),
+        _ if access::is_public(backend, &bucket) => Err("it is public".to_owned()),
+        Some(user) => Err(format!("it belongs to the user {user}")),
+        None => Ok(bucket),
+    }
+}

@@ -1,0 +1,466 @@
+//! The document in which a backup keeps access keys, quotas, roles, providers, webhooks, remotes and the names of
+//! encryption keys. It has secrets, but none of the cluster's own.
+//!
+//! **Invariant**: archives store these types as JSON, so a change needs a new format number. The conversions name every
+//! field of what the cluster stores, so that a new one does not compile until somebody has decided about it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU64;
+use std::sync::Arc;
+
+use holdfast_core::types::bucket::{AccessKey, KeyState, is_valid_key_id};
+use holdfast_node::cluster::remotes::{REMOTE_SECRETS, Remote, RemoteAddress};
+use holdfast_node::cluster::{CLUSTER_KEYS, NAMED_KEYS, is_withheld};
+use holdfast_s3::model::acl::ObjectOwnership;
+use holdfast_s3::model::names::check_user_name;
+use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
+use holdfast_s3::sts::is_name;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use super::definition::SettingValues;
+use super::format::{ClusterIdentity, FORMAT, invalid_document, parse_document};
+use crate::access::key_makers;
+use crate::access::sts::roles::{self, StoredRole};
+use crate::backend::oidc::parse_setting;
+use crate::backend::oidc::providers::{self, ProviderConfig, StoredProvider};
+use crate::buckets::ownership::DEFAULT_OWNERSHIP_SETTING;
+use crate::encryption::keyring::{DEFAULT_KEY_SIGNED_ONLY, SIGNED_ONLY};
+use crate::error::{BackendResult, RequestResult};
+use crate::features::events::webhooks::{self, WEBHOOKS_SETTING, Webhook};
+use crate::features::quotas::users::{self, UserQuota};
+use crate::features::remotes::{RemoteOptions, is_remote_name};
+
+/// The longest name or secret of a key. A name may have 256 characters of four bytes.
+const KEY_TEXT_BYTES_MAX: usize = 1024;
+
+/// In the maps, `None` stands for what was deleted. A restore marks it as deleted, too, so that an older backup cannot
+/// bring it back (rule M9).
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct SavedAccess {
+    format: u64,
+    pub(super) origin: ClusterIdentity,
+    pub(super) keys: BTreeMap<String, Option<SavedKey>>,
+    pub(super) user_quotas: BTreeMap<String, SavedQuota>,
+    pub(super) roles: BTreeMap<String, Option<SavedRole>>,
+    pub(super) providers: BTreeMap<String, Option<SavedProvider>>,
+    pub(super) webhooks: BTreeMap<String, SavedWebhook>,
+    pub(super) remotes: BTreeMap<String, SavedRemote>,
+    pub(super) encryption_keys: BTreeMap<String, SavedEncryptionKey>,
+    pub(super) default_key_serves_unsigned: bool,
+    /// S3's name of the object ownership of new buckets.
+    pub(super) default_object_ownership: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct SavedKey {
+    pub(super) secret: String,
+    name: String,
+    created_ms: u64,
+    is_enabled: bool,
+    pub(super) policy: Option<String>,
+    pub(super) user: Option<String>,
+    pub(super) boundary: Option<String>,
+    expires_s: Option<u64>,
+    /// Release 0.3.0 refuses a document with this field, and so cannot restore the key without its limits.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) makers: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct SavedQuota {
+    bytes: Option<u64>,
+    objects: Option<u64>,
+    buckets: Option<u64>,
+    default_buckets: Option<u64>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    keys: Option<u64>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct SavedRole {
+    pub(super) policy: String,
+    /// Without their stamps, because a cluster accepts only the temporary keys that it has issued.
+    pub(super) trusts: BTreeSet<String>,
+    duration_s_max: u64,
+    until_s: Option<u64>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct SavedProvider {
+    pub(super) issuer: String,
+    pub(super) client_id: String,
+    client_secret: Option<String>,
+    groups_claim: Option<String>,
+    console: bool,
+    scopes: Vec<String>,
+    other_origins: Vec<String>,
+    ca: Option<String>,
+    trusted_clients: Vec<String>,
+    keys: Option<String>,
+    /// False for a provider that release 0.2.0 has set, which accepts other tokens.
+    pub(super) is_strict: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct SavedWebhook {
+    url: String,
+    token: Option<String>,
+    ca: Option<String>,
+    backlog_max: Option<NonZeroU64>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct SavedRemote {
+    url: String,
+    region: String,
+    key_id: String,
+    secret: String,
+    ca: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    session_token: Option<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    proxy: Option<String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    virtual_hosts: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    no_tags: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct SavedEncryptionKey {
+    pub(super) serves_unsigned: bool,
+}
+
+/// The settings with this prefix that have a value, by the rest of their names.
+fn under<'a>(values: &'a SettingValues, prefix: &'a str) -> impl Iterator<Item = (String, &'a Arc<str>)> {
+    values
+        .iter()
+        .filter_map(move |(name, value)| Some((name.strip_prefix(prefix)?.to_owned(), value.as_ref()?)))
+}
+
+impl SavedAccess {
+    pub(super) fn of(keys: Vec<AccessKey>, values: &SettingValues, origin: &ClusterIdentity) -> BackendResult<Self> {
+        let value = |name: &str| values.get(name).and_then(Option::as_ref);
+        let named_keys = under(values, NAMED_KEYS).map(|(name, salt)| {
+            let serves_unsigned = !salt.starts_with(SIGNED_ONLY);
+            (name, SavedEncryptionKey { serves_unsigned })
+        });
+        let all_webhooks = webhooks::parse(value(WEBHOOKS_SETTING))?.into_iter();
+        let mut saved = Self {
+            format: FORMAT,
+            origin: origin.clone(),
+            keys: keys.into_iter().map(|key| SavedKey::of(key, values)).collect(),
+            user_quotas: BTreeMap::new(),
+            roles: BTreeMap::new(),
+            providers: under(values, providers::DELETED_PREFIX)
+                .map(|(name, _)| (name, None))
+                .collect(),
+            webhooks: all_webhooks
+                .filter_map(|(name, webhook)| Some((name, SavedWebhook::of(webhook?))))
+                .collect(),
+            remotes: BTreeMap::new(),
+            encryption_keys: named_keys.collect(),
+            default_key_serves_unsigned: value(CLUSTER_KEYS).is_some() && value(DEFAULT_KEY_SIGNED_ONLY).is_none(),
+            default_object_ownership: value(DEFAULT_OWNERSHIP_SETTING).map(ToString::to_string),
+        };
+        for (user, text) in under(values, users::SETTING_PREFIX) {
+            saved.user_quotas.insert(user, SavedQuota::of(parse_setting(text)?));
+        }
+        for (name, text) in under(values, roles::PREFIX) {
+            let role: Option<StoredRole> = parse_setting(text)?;
+            saved.roles.insert(name, role.map(SavedRole::of));
+        }
+        // A provider that was set again after its deletion replaces the mark.
+        for (name, provider) in providers::parse(value(providers::SETTING))? {
+            saved.providers.insert(name, Some(SavedProvider::of(provider)));
+        }
+        for (name, text) in under(values, REMOTE_SECRETS) {
+            saved.remotes.insert(name, SavedRemote::of(Remote::decode(text)?));
+        }
+        Ok(saved)
+    }
+
+    pub(super) fn parse(document: Value) -> RequestResult<Self> {
+        let saved: Self = parse_document(document)?;
+        saved.check_names().map_err(invalid_document)?;
+        Ok(saved)
+    }
+
+    fn check_names(&self) -> Result<(), String> {
+        let keys = self.keys.iter();
+        let mut wrong_keys =
+            keys.filter(|(id, key)| !is_valid_key_id(id) || key.as_ref().is_some_and(SavedKey::is_wrong));
+        let names = (self.roles.keys().chain(self.providers.keys()))
+            .chain(self.webhooks.keys())
+            .chain(self.encryption_keys.keys());
+        let wrong = [
+            wrong_keys.next().map(|(id, _)| id),
+            names.into_iter().find(|name| !is_name(name)),
+            self.user_quotas.keys().find(|user| check_user_name(user).is_err()),
+            self.remotes.keys().find(|name| !is_remote_name(name)),
+            (self.default_object_ownership.as_ref()).filter(|name| ObjectOwnership::from_name(name).is_err()),
+        ];
+        let wrong = wrong.into_iter().flatten().next();
+        wrong.map_or(Ok(()), |name| Err(format!("no cluster can have stored {name:?} so")))
+    }
+
+    /// Refuses a policy that this release cannot parse, because every request of its holder would fail.
+    pub(super) fn check_policies(&self) -> RequestResult<()> {
+        let of_keys = self.keys.values().flatten();
+        let of_keys = of_keys.flat_map(|key| key.policy.iter().chain(&key.boundary));
+        for policy in of_keys.chain(self.roles.values().flatten().map(|role| &role.policy)) {
+            AccessPolicy::stored(policy, PolicyHolder::AccessKey).map_err(|error| invalid_document(error.message))?;
+        }
+        Ok(())
+    }
+}
+
+impl SavedKey {
+    fn of(key: AccessKey, values: &SettingValues) -> (String, Option<Self>) {
+        let AccessKey {
+            id,
+            secret,
+            name,
+            created_ms,
+            state,
+            policy,
+            user,
+            boundary,
+            expires_s,
+        } = key;
+        let is_enabled = match state {
+            KeyState::Enabled => true,
+            KeyState::Disabled => false,
+            KeyState::Deleted => return (id, None),
+        };
+        let makers = values.get(&[key_makers::SETTING_PREFIX, &id].concat());
+        let saved = Self {
+            secret,
+            name,
+            created_ms,
+            is_enabled,
+            policy: policy.as_deref().map(str::to_owned),
+            user: user.as_deref().map(str::to_owned),
+            boundary: boundary.as_deref().map(str::to_owned),
+            expires_s,
+            makers: makers.and_then(Option::as_deref).map(str::to_owned),
+        };
+        (id, Some(saved))
+    }
+
+    /// This accepts more than the creation of a key does, because earlier releases have accepted more.
+    pub(super) fn is_wrong(&self) -> bool {
+        !(1..=KEY_TEXT_BYTES_MAX).contains(&self.secret.len())
+            || is_withheld(&self.secret)
+            || !self.makers.as_deref().is_none_or(key_makers::can_store)
+            || self.name.len() > KEY_TEXT_BYTES_MAX
+            || self.user.as_ref().is_some_and(|user| check_user_name(user).is_err())
+    }
+
+    pub(super) fn restored(&self, id: &str) -> AccessKey {
+        AccessKey {
+            id: id.to_owned(),
+            secret: self.secret.clone(),
+            name: self.name.clone(),
+            created_ms: self.created_ms,
+            state: if self.is_enabled {
+                KeyState::Enabled
+            } else {
+                KeyState::Disabled
+            },
+            policy: self.policy.as_deref().map(Arc::from),
+            user: self.user.as_deref().map(Arc::from),
+            boundary: self.boundary.as_deref().map(Arc::from),
+            expires_s: self.expires_s,
+        }
+    }
+}
+
+impl SavedQuota {
+    const fn of(quota: UserQuota) -> Self {
+        let UserQuota {
+            bytes,
+            objects,
+            buckets,
+            default_buckets,
+            keys,
+        } = quota;
+        Self {
+            bytes,
+            objects,
+            buckets,
+            default_buckets,
+            keys,
+        }
+    }
+
+    pub(super) const fn restored(&self) -> UserQuota {
+        UserQuota {
+            bytes: self.bytes,
+            objects: self.objects,
+            buckets: self.buckets,
+            default_buckets: self.default_buckets,
+            keys: self.keys,
+        }
+    }
+}
+
+impl SavedRole {
+    fn of(role: StoredRole) -> Self {
+        let StoredRole {
+            policy,
+            trusted,
+            duration_s_max,
+            until_s,
+        } = role;
+        Self {
+            policy,
+            trusts: trusted.into_keys().collect(),
+            duration_s_max,
+            until_s,
+        }
+    }
+
+    pub(super) fn restored(&self) -> StoredRole {
+        StoredRole {
+            policy: self.policy.clone(),
+            trusted: self.trusts.iter().map(|who| (who.clone(), String::new())).collect(),
+            duration_s_max: self.duration_s_max,
+            until_s: self.until_s,
+        }
+    }
+}
+
+impl SavedProvider {
+    fn of(provider: StoredProvider) -> Self {
+        let is_strict = provider.is_strict();
+        let StoredProvider { config, stamp: _ } = provider;
+        let ProviderConfig {
+            issuer,
+            client_id,
+            client_secret,
+            groups_claim,
+            console,
+            scopes,
+            other_origins,
+            ca,
+            trusted_clients,
+            keys,
+        } = config;
+        Self {
+            issuer,
+            client_id,
+            client_secret,
+            groups_claim,
+            console,
+            scopes,
+            other_origins,
+            ca,
+            trusted_clients,
+            keys,
+            is_strict,
+        }
+    }
+
+    pub(super) fn restored(&self) -> ProviderConfig {
+        ProviderConfig {
+            issuer: self.issuer.clone(),
+            client_id: self.client_id.clone(),
+            client_secret: self.client_secret.clone(),
+            groups_claim: self.groups_claim.clone(),
+            console: self.console,
+            scopes: self.scopes.clone(),
+            other_origins: self.other_origins.clone(),
+            ca: self.ca.clone(),
+            trusted_clients: self.trusted_clients.clone(),
+            keys: self.keys.clone(),
+        }
+    }
+}
+
+impl SavedWebhook {
+    fn of(webhook: Webhook) -> Self {
+        let Webhook {
+            url,
+            token,
+            ca,
+            backlog_max,
+        } = webhook;
+        Self {
+            url,
+            token,
+            ca,
+            backlog_max,
+        }
+    }
+
+    pub(super) fn restored(&self) -> Webhook {
+        Webhook {
+            url: self.url.clone(),
+            token: self.token.clone(),
+            ca: self.ca.clone(),
+            backlog_max: self.backlog_max,
+        }
+    }
+}
+
+impl SavedRemote {
+    fn of(
+        Remote {
+            address,
+            secret,
+            session_token,
+        }: Remote,
+    ) -> Self {
+        let RemoteAddress {
+            url,
+            region,
+            key_id,
+            ca,
+            options:
+                RemoteOptions {
+                    virtual_hosts,
+                    no_tags,
+                    proxy,
+                },
+        } = address;
+        Self {
+            url,
+            region,
+            key_id,
+            secret,
+            ca,
+            session_token,
+            proxy,
+            virtual_hosts,
+            no_tags,
+        }
+    }
+
+    pub(super) fn restored(&self) -> Remote {
+        Remote {
+            address: RemoteAddress {
+                url: self.url.clone(),
+                region: self.region.clone(),
+                key_id: self.key_id.clone(),
+                ca: self.ca.clone(),
+                options: RemoteOptions {
+                    virtual_hosts: self.virtual_hosts,
+                    no_tags: self.no_tags,
+                    proxy: self.proxy.clone(),
+                },
+            },
+            secret: self.secret.clone(),
+            session_token: self.session_token.clone(),
+        }
+    }
+}

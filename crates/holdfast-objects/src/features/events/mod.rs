@@ -1,0 +1,185 @@
+//! The queue of events that wait for their webhooks. It is a bucket that no client can name, so it is copied,
+//! repaired and moved like any other. [`webhooks`] stores the receivers, [`rules`] checks a bucket's rules, and
+//! [`backlog`] counts what waits. `delivery.rs` is the job that sends events in the order that `lanes.rs` chooses, and
+//! `conditions.rs` reports those that are late.
+//!
+//! **Invariant**: a write is acknowledged only after its events are. A write without an answer may
+//! lack them until its client tries again.
+
+pub mod backlog;
+mod conditions;
+pub(super) mod delivery;
+mod lanes;
+pub mod rules;
+pub mod webhooks;
+
+use futures_util::future::try_join_all;
+use holdfast_core::types::bucket::Bucket;
+use holdfast_core::wire::request::PutValue;
+use holdfast_node::clock::unix_ms;
+use holdfast_node::cluster::CreateBucket;
+use holdfast_node::random::unique_id;
+use holdfast_s3::configuration::notification::{
+    EventName, NotificationRule, NotificationRules, ObjectEvent, bucket_of_message,
+};
+use holdfast_s3::error::ErrorCode::SlowDown;
+
+use crate::attributes::{Attribute, Attributes};
+use crate::backend::Backend;
+use crate::backend::configurations::BucketFeature;
+use crate::backend::hooks::FinishedWrite;
+use crate::backend::records::{RecordRef, is_shown};
+use crate::error::BackendResult;
+use crate::names::request_id::log_id_text;
+use crate::storage::hidden_buckets::QUEUE_BUCKET;
+use crate::storage::listing::{page_of_keys, visible_in};
+use crate::storage::queue::{hidden_bucket, queue_entry, queue_position, unqueued, write_queue};
+use rules::sends_minio_form;
+
+/// Events are late. The condition counts those events.
+pub const EVENTS_WAITING: &str = "events_waiting";
+/// Backlogs are full. The condition counts the buckets that refuse writes, once for each webhook.
+pub const EVENT_QUEUE_FULL: &str = "event_queue_full";
+
+/// The JSON document that a webhook receives.
+#[derive(PartialEq, Eq, Debug)]
+struct EventMessage(String);
+
+impl Attribute for EventMessage {
+    const HEADER: &'static str = "holdfast-event";
+
+    fn decode(text: Option<&str>) -> Self {
+        Self(text.unwrap_or_default().to_owned())
+    }
+
+    fn encode(&self) -> String {
+        self.0.clone()
+    }
+}
+
+pub struct QueuedEvent {
+    /// `WEBHOOK/MILLISECONDS-ID`.
+    pub key: String,
+    pub queued_ms: u64,
+    pub bucket: String,
+    pub message: String,
+}
+
+/// Must have succeeded before the first webhook is stored.
+pub(crate) async fn prepare_event_queue(backend: &Backend) -> BackendResult<()> {
+    backend
+        .client
+        .create_bucket(QUEUE_BUCKET, CreateBucket::default())
+        .await?;
+    Ok(())
+}
+
+/// A page of a webhook's events, and the key after which the next one begins.
+pub async fn queued_events(
+    backend: &Backend,
+    webhook: &str,
+    after: &str,
+) -> BackendResult<(Vec<QueuedEvent>, Option<String>)> {
+    let page = page_of_keys(
+        &backend.client,
+        &*hidden_bucket(&backend.client, QUEUE_BUCKET).await?,
+        &format!("{webhook}/"),
+        after,
+    )
+    .await?;
+    let events = visible_in(&page).map(|object| {
+        let EventMessage(message) = Attributes::listed(&object.content).get();
+        QueuedEvent {
+            key: object.key.to_owned(),
+            queued_ms: object.modified_ms,
+            bucket: bucket_of_message(&message).to_owned(),
+            message,
+        }
+    });
+    Ok((events.collect(), page.next.clone()))
+}
+
+pub(crate) async fn forget_event(backend: &Backend, event: &QueuedEvent) -> BackendResult<()> {
+    write_queue(&backend.client, QUEUE_BUCKET, &event.key, PutValue::Deletion).await
+}
+
+/// Whether the bucket may have notification rules.
+pub(crate) const fn may_apply(bucket: &Bucket) -> bool {
+    BucketFeature::Events.is_in(bucket)
+}
+
+/// Refuses a write before it happens, if its event would go to a backlog that has reached its limit.
+/// Dropping the event instead would break the promise that every write has one.
+pub(crate) async fn require_room(record: RecordRef<'_>, name: EventName) -> BackendResult<()> {
+    let RecordRef {
+        backend, bucket, key, ..
+    } = record;
+    let Some(rules) = backend.rules_of::<NotificationRules>(bucket).await? else {
+        return Ok(());
+    };
+    for NotificationRule { webhook, .. } in rules.matching(name, key) {
+        let full = webhooks::full_buckets(&backend.client, webhook).await?;
+        if full.is_some_and(|full| full.contains(&bucket.name)) {
+            let message = format!(
+                "Too many events of this bucket wait for the webhook {webhook}, so nothing was changed. \
+                 Repair its receiver, or remove the bucket's notification rule."
+            );
+            return Err(SlowDown.because(message).into());
+        }
+    }
+    Ok(())
+}
+
+/// Queues an event for each webhook that wants it.
+pub(crate) async fn announce(record: RecordRef<'_>, write: FinishedWrite<'_>) -> BackendResult<()> {
+    let rules = record.backend.rules_of::<NotificationRules>(record.bucket).await;
+    let Some(rules) = rules.map_err(unqueued)? else {
+        return Ok(());
+    };
+    let mut queued = Vec::new();
+    for rule in rules.matching(write.event, record.key) {
+        queued.push(queue_event(record, rule, write));
+    }
+    try_join_all(queued).await.map(drop).map_err(unqueued)
+}
+
+async fn queue_event(record: RecordRef<'_>, rule: &NotificationRule, write: FinishedWrite<'_>) -> BackendResult<()> {
+    let RecordRef {
+        backend, bucket, key, ..
+    } = record;
+    let FinishedWrite {
+        event,
+        tick,
+        version,
+        content,
+        client,
+    } = write;
+    if !webhooks::exists(&backend.client, &rule.webhook).await? {
+        return Ok(());
+    }
+    let (id, at_ms) = (format!("{:032X}", unique_id()), unix_ms());
+    let has_minio_form = sends_minio_form(backend, bucket, rule).await?;
+    let message = rule.message(&ObjectEvent {
+        has_minio_form,
+        request_id: &client
+            .and_then(|client| client.request_id)
+            .map_or_else(|| id.clone(), log_id_text),
+        name: event,
+        id: &id,
+        at_ms,
+        region: &backend.region,
+        principal: client.map_or("holdfast", |client| client.principal),
+        address: client
+            .and_then(|client| client.address)
+            .map(|address| address.to_canonical().to_string())
+            .unwrap_or_default(),
+        bucket: &bucket.name,
+        owner: backend.owner_id(&bucket.access.ownership),
+        key,
+        content,
+        version: is_shown(bucket, version).then_some(version),
+        sequence: tick.0,
+    });
+    let key = format!("{}-{id}", queue_position(&rule.webhook, at_ms));
+    write_queue(&backend.client, QUEUE_BUCKET, &key, queue_entry(&EventMessage(message))).await
+}

@@ -1,0 +1,231 @@
+//! The webhooks that receive the events of buckets.
+//!
+//! **Invariant**: only an operator names an address. The owner of a bucket names a webhook, and so
+//! cannot make a node call into its own network.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU64;
+use std::sync::Arc;
+use std::time::Duration;
+
+use holdfast_core::registry::SETTING_BYTES_MAX;
+use holdfast_core::wire::request::ReadFault;
+use holdfast_node::cluster::ClusterClient;
+use holdfast_s3::error::ErrorCode::InvalidRequest;
+use holdfast_s3::sts::is_name;
+use http::StatusCode;
+use http::header::CONTENT_TYPE;
+use reqwest::{Client, Url};
+use serde::{Deserialize, Serialize};
+
+use super::prepare_event_queue;
+use crate::backend::Backend;
+use crate::error::BackendResult;
+use crate::server::http_client::{self, HttpError};
+
+/// All webhooks by name. Only nodes can read it.
+pub(crate) const WEBHOOKS_SETTING: &str = "secret/webhooks";
+/// Gateways learn from a setting under this prefix that a webhook exists. Its value is [`EXISTS`], and
+/// after it the buckets whose backlog is full, with spaces between.
+pub(crate) const NAMES: &str = "webhook/";
+const EXISTS: &str = "set";
+/// About 100 MiB on each of three nodes.
+const BACKLOG_MAX_DEFAULT: u64 = 100_000;
+const ANSWER_WITHIN: Duration = Duration::from_secs(10);
+
+/// Where events are sent
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Webhook {
+    /// Gets one POST for each event. Any status from 200 to 299 confirms it
+    pub url: String,
+    /// Sent as `Authorization: Bearer`
+    pub token: Option<String>,
+    /// The authority of the receiver's certificate, in PEM. Default: those of each node's system
+    pub ca: Option<String>,
+    /// A bucket with this many waiting events refuses writes that would add one. Default: 100,000
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub backlog_max: Option<NonZeroU64>,
+}
+
+/// `None`: the webhook is deleted, and its events are being dropped.
+pub type Webhooks = BTreeMap<String, Option<Webhook>>;
+
+pub struct WebhookSender {
+    webhook: Webhook,
+    http: Client,
+}
+
+/// Why a webhook cannot be used. Each text continues a sentence about the webhook.
+#[derive(Debug, thiserror::Error)]
+pub enum WebhookError {
+    #[error(
+        "it has a token and a user or password in its URL, but a request can have only one Authorization header; \
+         leave one of them out"
+    )]
+    TwoAuthorizations,
+    #[error("its URL must begin with https:// or http://")]
+    BadUrl,
+    #[error("its token must be ASCII without spaces")]
+    BadToken,
+    #[error(transparent)]
+    Http(#[from] HttpError),
+    #[error("it answers {0}")]
+    Refused(StatusCode),
+}
+
+impl Webhook {
+    /// Paths and queries often hold a secret, so only this is shown.
+    pub fn origin(&self) -> String {
+        Url::parse(&self.url)
+            .map(|url| url.origin().ascii_serialization())
+            .unwrap_or_default()
+    }
+
+    pub fn backlog_max(&self) -> u64 {
+        self.backlog_max.map_or(BACKLOG_MAX_DEFAULT, NonZeroU64::get)
+    }
+
+    /// Checks a new webhook. A stored one may have both a password and a token, and is sent as before.
+    pub fn validate(&self) -> Result<(), WebhookError> {
+        let has_user = Url::parse(&self.url).is_ok_and(|url| !url.username().is_empty() || url.password().is_some());
+        if has_user && self.token.is_some() {
+            return Err(WebhookError::TwoAuthorizations);
+        }
+        self.sender().map(drop)
+    }
+
+    pub fn sender(&self) -> Result<WebhookSender, WebhookError> {
+        let url = Url::parse(&self.url)
+            .ok()
+            .filter(|url| matches!(url.scheme(), "http" | "https"));
+        let url = url.ok_or(WebhookError::BadUrl)?;
+        if self
+            .token
+            .as_ref()
+            .is_some_and(|token| !token.bytes().all(|byte| byte.is_ascii_graphic()))
+        {
+            return Err(WebhookError::BadToken);
+        }
+        let builder = http_client::builder(self.ca.as_deref(), url.scheme() == "https")?;
+        Ok(WebhookSender {
+            webhook: self.clone(),
+            http: builder.timeout(ANSWER_WITHIN).build().map_err(HttpError::Failed)?,
+        })
+    }
+}
+
+impl WebhookSender {
+    pub async fn send(&self, message: String) -> Result<(), WebhookError> {
+        self.send_as("application/json", message).await
+    }
+
+    pub(crate) async fn send_as(&self, content_type: &str, message: String) -> Result<(), WebhookError> {
+        let mut request = self
+            .http
+            .post(&self.webhook.url)
+            .header(CONTENT_TYPE, content_type)
+            .body(message);
+        if let Some(token) = &self.webhook.token {
+            request = request.bearer_auth(token);
+        }
+        let status = request
+            .send()
+            .await
+            .map_err(|error| HttpError::Failed(error.without_url()))?
+            .status();
+        if status.is_success() {
+            Ok(())
+        } else {
+            Err(WebhookError::Refused(status))
+        }
+    }
+}
+
+pub(crate) fn parse(stored: Option<&Arc<str>>) -> BackendResult<Webhooks> {
+    Ok(serde_json::from_str(stored.map_or("{}", |text| text)).map_err(|_| ReadFault::Damaged)?)
+}
+
+pub async fn all(client: &ClusterClient) -> BackendResult<Webhooks> {
+    parse(client.setting(WEBHOOKS_SETTING).await?.as_ref())
+}
+
+pub async fn exists(client: &ClusterClient, name: &str) -> BackendResult<bool> {
+    Ok(is_name(name) && client.setting(&[NAMES, name].concat()).await?.is_some())
+}
+
+/// The buckets whose backlog for this webhook is full. `None` if there is no such webhook.
+pub(crate) async fn full_buckets(client: &ClusterClient, name: &str) -> BackendResult<Option<BTreeSet<String>>> {
+    if !is_name(name) {
+        return Ok(None);
+    }
+    let value = client.setting(&[NAMES, name].concat()).await?;
+    Ok(value.map(|value| value.split(' ').skip(1).map(str::to_owned).collect()))
+}
+
+pub(crate) async fn set_full_buckets(client: &ClusterClient, name: &str, full: &BTreeSet<String>) -> BackendResult<()> {
+    let words: Vec<&str> = [EXISTS].into_iter().chain(full.iter().map(String::as_str)).collect();
+    let value: Arc<str> = words.join(" ").into();
+    // A webhook that was deleted meanwhile must not come back.
+    client
+        .change_setting(&[NAMES, name].concat(), |stored| stored.map(|_| Arc::clone(&value)))
+        .await?;
+    Ok(())
+}
+
+/// Creates or replaces a webhook. Queued events go to the new address.
+pub async fn set(backend: &Backend, name: &str, webhook: &Webhook) -> BackendResult<()> {
+    // All webhooks share one setting, so one with this field would keep an older member from parsing any.
+    if webhook.backlog_max.is_some() {
+        backend.require_sharing_level()?;
+    }
+    prepare_event_queue(backend).await?;
+    let stored = change(&backend.client, |all| {
+        drop(all.insert(name.to_owned(), Some(webhook.clone())))
+    })
+    .await?;
+    if stored.get(name).and_then(Option::as_ref) != Some(webhook) {
+        return Err(InvalidRequest
+            .because("All webhooks together may have 30 KiB, with their authorities.")
+            .into());
+    }
+    backend
+        .client
+        .change_setting(&[NAMES, name].concat(), |_| Some(EXISTS.into()))
+        .await?;
+    Ok(())
+}
+
+pub async fn delete(client: &ClusterClient, name: &str) -> BackendResult<()> {
+    client.change_setting(&[NAMES, name].concat(), |_| None).await?;
+    change(client, |all| drop(all.get_mut(name).map(Option::take)))
+        .await
+        .map(drop)
+}
+
+/// Forgets a deleted webhook whose events are all dropped.
+pub(crate) async fn forget(client: &ClusterClient, name: &str) -> BackendResult<()> {
+    change(client, |all| {
+        all.retain(|its, webhook| its != name || webhook.is_some())
+    })
+    .await
+    .map(drop)
+}
+
+/// Edits the stored webhooks, and returns them. An edit whose result does not fit into a setting is not applied.
+async fn change(client: &ClusterClient, edit: impl Fn(&mut Webhooks) + Sync) -> BackendResult<Webhooks> {
+    let edited = |stored: Option<&Arc<str>>| {
+        let mut all = parse(stored).ok()?;
+        edit(&mut all);
+        serde_json::to_string(&all)
+            .ok()
+            .filter(|text| text.len() <= SETTING_BYTES_MAX)
+            .map(Arc::from)
+    };
+    parse(
+        client
+            .change_setting(WEBHOOKS_SETTING, |stored| edited(stored).or(stored.cloned()))
+            .await?
+            .as_ref(),
+    )
+}

@@ -1,0 +1,522 @@
+//! Applies the lifecycle rules of each bucket: after every midnight UTC, and when they have changed.
+//!
+//! Each member passes through its own index shards (`jobs/shard_shares.rs`), from their checkpoints (`checkpoints.rs`).
+//! A step of a pass lists about a page, expires one version each of a batch of keys, or aborts an upload.
+//! `expiry/version_walk.rs` puts the versions of a key in order.
+//!
+//! **Invariant**: objects are deleted only by rules that a majority has confirmed within the last
+//! second, by a trusted time (rule J2), and once the bucket's target has them (rule J3). The listing only proposes
+//! versions; each is judged again by a confirmed read (rule J1).
+
+mod checkpoints;
+
+use std::collections::{BTreeSet, HashSet, VecDeque};
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use holdfast_core::registry::{Registry, bucket_setting_name};
+use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::version::VersionRank;
+use holdfast_core::wire::request::UploadInfo;
+use holdfast_s3::configuration::lifecycle::{LIFECYCLE, LifecycleRules};
+use holdfast_s3::limits::PAGE_ENTRIES_MAX;
+use metrics::{counter, describe_counter};
+use tracing::{info, warn};
+
+use super::expire::{expire, expire_noncurrent};
+use super::version_walk::VersionWalk;
+use super::{Successor, earliest_expiration};
+use crate::access::audited::AuditedKey;
+use crate::backend::Backend;
+use crate::error::{BackendResult, OperationError};
+use crate::features::audit::audit_job_on_key;
+use crate::features::replication::unsent::UnsentVersions;
+use crate::jobs::shard_shares::own_shards;
+use crate::jobs::{Job, await_registry};
+use crate::operations::ObjectRef;
+use crate::storage::listing::{ListedVersion, UploadPosition, VersionQuery, page_of_shard, page_of_uploads};
+use checkpoints::{ExpiryCheckpoints, ShardCheckpoint, retry_ms};
+
+/// How often we check which passes are due. Gossip notices a wrong clock sooner (rule S4).
+const POLL_MS: u64 = 30_000;
+/// How often a pass stores its checkpoints. A restart repeats this much work, and the page that was under way.
+const SAVE_EVERY_MS: u64 = 20_000;
+/// A pass that has examined fewer versions stores no checkpoint, however long it has waited for its turns.
+const SAVED_FROM_VERSIONS: usize = 100;
+/// A step begins no further listing after this time.
+const LISTINGS_FOR: Duration = Duration::from_secs(1);
+/// This many deletions run concurrently, so that they share disk syncs.
+const AT_ONCE: usize = 16;
+/// How often a pass reads its rules from a majority. A node that is cut off stops deleting within this time.
+const CONFIRMED_FOR: Duration = Duration::from_secs(1);
+
+const EXAMINED: &str = "holdfast_lifecycle_examined_total";
+const EXPIRED: &str = "holdfast_lifecycle_expired_total";
+const FAILURES: &str = "holdfast_lifecycle_failures_total";
+const UNSAVED: &str = "holdfast_lifecycle_checkpoint_failures_total";
+
+pub(crate) struct Lifecycle {
+    backend: Arc<Backend>,
+    checkpoints: ExpiryCheckpoints,
+}
+
+/// A bucket, the document of its rules, and this node's share of it.
+#[derive(Clone)]
+pub(crate) struct BucketRules {
+    bucket: Arc<Bucket>,
+    document: Arc<str>,
+    shards: Vec<u16>,
+}
+
+/// Other changes of the bucket's row are no reason for a new pass.
+impl PartialEq for BucketRules {
+    fn eq(&self, other: &Self) -> bool {
+        self.bucket.settings.id == other.bucket.settings.id
+            && self.document == other.document
+            && self.shards == other.shards
+    }
+}
+
+/// The versions of a key that a listing has shown to be due, from old to new.
+struct DueKey {
+    key: String,
+    /// The current version has no successor.
+    versions: VecDeque<(VersionRank, Option<Successor>)>,
+}
+
+/// One pass through this node's shards of one bucket.
+pub(crate) struct Pass {
+    plan: BucketRules,
+    /// What has expired by this time is removed.
+    at_ms: u64,
+    begun: Instant,
+    confirmed: Option<Instant>,
+    shards_left: VecDeque<u16>,
+    /// The shard that `checkpoint`, `walk` and the due keys belong to.
+    shard: Option<u16>,
+    checkpoint: ShardCheckpoint,
+    walk: VersionWalk,
+    /// `None` when all uploads are listed.
+    after_upload: Option<UploadPosition>,
+    /// What the last page has shown to be due.
+    due_keys: VecDeque<DueKey>,
+    due_uploads: VecDeque<UploadInfo>,
+    /// The shards whose checkpoints have changed since they were stored.
+    unsaved: BTreeSet<u16>,
+    /// When the pass last stored or continued a checkpoint. `None`: its end need not be stored.
+    saved: Option<Instant>,
+    /// When the first of the visited shards is due again.
+    next_ms: u64,
+    /// Whether no shard was left before its end.
+    is_whole: bool,
+    /// `None`: the bucket is not replicated.
+    unsent: Option<UnsentVersions>,
+    /// Versions that are due, but wait for their replication.
+    waiting: u64,
+    examined: usize,
+    expired: u64,
+    failure: Option<OperationError>,
+}
+
+impl Lifecycle {
+    pub(crate) fn new(backend: &Arc<Backend>) -> Self {
+        describe_counter!(
+            EXAMINED,
+            "Objects and versions that this node has compared with lifecycle rules."
+        );
+        describe_counter!(
+            EXPIRED,
+            "Objects, versions and uploads that this node has expired by lifecycle rules."
+        );
+        describe_counter!(FAILURES, "Steps of lifecycle passes that failed and will be repeated.");
+        counter!(FAILURES).absolute(0);
+        describe_counter!(UNSAVED, "Failed attempts to store the progress of a lifecycle pass.");
+        counter!(UNSAVED).absolute(0);
+        Self {
+            backend: Arc::clone(backend),
+            checkpoints: ExpiryCheckpoints::default(),
+        }
+    }
+
+    async fn save(&self, pass: &mut Pass) {
+        let saved = self
+            .checkpoints
+            .save(&self.backend, pass.plan.bucket.settings.id, &mut pass.unsaved)
+            .await;
+        counter!(UNSAVED).increment(saved.is_err().into());
+        pass.saved = Some(Instant::now());
+    }
+}
+
+impl Job for Lifecycle {
+    const NAME: &'static str = "lifecycle";
+    const PAUSE_FACTOR: u32 = 3;
+
+    type Plan = BucketRules;
+    type Checkpoint = Pass;
+
+    fn units(&self) -> Vec<(String, BucketRules)> {
+        let (registry, mut units, mut ids) = (self.backend.client.registry(), Vec::new(), HashSet::new());
+        for (bucket, document) in with_rules(&registry) {
+            ids.insert(bucket.settings.id);
+            let shards = own_shards(&self.backend, &bucket);
+            if !shards.is_empty() {
+                units.push((
+                    bucket.name.clone(),
+                    BucketRules {
+                        bucket,
+                        document,
+                        shards,
+                    },
+                ));
+            }
+        }
+        self.checkpoints.retain(|id| ids.contains(&id));
+        units
+    }
+
+    async fn await_units(&self) {
+        await_registry(&self.backend, |registry| with_rules(registry).next().is_some()).await;
+    }
+
+    fn poll_interval(&self) -> Duration {
+        Duration::from_millis(POLL_MS.min(self.backend.lifecycle_day_ms / 10))
+    }
+
+    fn clock_ms(&self) -> Option<u64> {
+        self.backend.trusted_clock_ms()
+    }
+
+    fn begin(&self, _: &str, plan: &BucketRules, at_ms: u64) -> Pass {
+        Pass {
+            plan: plan.clone(),
+            at_ms,
+            begun: Instant::now(),
+            confirmed: None,
+            shards_left: plan.shards.clone().into(),
+            shard: None,
+            checkpoint: ShardCheckpoint::default(),
+            walk: VersionWalk::default(),
+            after_upload: None,
+            due_keys: VecDeque::new(),
+            due_uploads: VecDeque::new(),
+            unsaved: BTreeSet::new(),
+            saved: None,
+            next_ms: u64::MAX,
+            is_whole: true,
+            unsent: None,
+            waiting: 0,
+            examined: 0,
+            expired: 0,
+            failure: None,
+        }
+    }
+
+    async fn step(&self, pass: &mut Pass) -> ControlFlow<()> {
+        let save_every = Duration::from_millis(SAVE_EVERY_MS.min(self.backend.lifecycle_day_ms));
+        if pass.examined >= SAVED_FROM_VERSIONS && pass.saved.unwrap_or(pass.begun).elapsed() >= save_every {
+            self.save(pass).await;
+        }
+        // The shards of a small bucket are listed in one turn, so that it does not wait for one turn for each.
+        let (begun, examined_max) = (Instant::now(), pass.examined + PAGE_ENTRIES_MAX as usize);
+        loop {
+            let has_deleted = pass.has_deletions();
+            pass.advance(self).await.unwrap_or_else(|error| {
+                pass.fail(error);
+                ControlFlow::Break(())
+            })?;
+            if has_deleted || pass.examined >= examined_max || begun.elapsed() >= LISTINGS_FOR {
+                return ControlFlow::Continue(());
+            }
+        }
+    }
+
+    async fn finish(&self, mut pass: Pass) -> u64 {
+        pass.is_whole &= pass.shard.is_none() && pass.shards_left.is_empty();
+        if pass.saved.is_some() {
+            self.save(&mut pass).await;
+        }
+        let Pass {
+            expired,
+            waiting,
+            is_whole,
+            ..
+        } = pass;
+        let (bucket, seconds) = (&pass.plan.bucket.name, pass.begun.elapsed().as_secs());
+        match &pass.failure {
+            Some(error) => warn!(
+                bucket,
+                expired, "lifecycle rules will be applied again within an hour: {error}"
+            ),
+            None => info!(
+                bucket,
+                expired, waiting, seconds, is_whole, "lifecycle rules were applied"
+            ),
+        }
+        if is_whole {
+            pass.next_ms
+        } else {
+            pass.next_ms.min(retry_ms(pass.at_ms, self.backend.lifecycle_day_ms))
+        }
+    }
+}
+
+pub(crate) fn setting_of(bucket: &Bucket) -> String {
+    bucket_setting_name(bucket.settings.id, LIFECYCLE.name)
+}
+
+/// Rules rest while a bucket has a source, until an operator has seen what they will expire (rule M9).
+fn with_rules(registry: &Registry) -> impl Iterator<Item = (Arc<Bucket>, Arc<str>)> {
+    registry
+        .buckets()
+        .filter(|bucket| !bucket.settings.has_source())
+        .filter_map(|bucket| Some((bucket.clone(), registry.setting(&setting_of(bucket))?.clone())))
+}
+
+impl Pass {
+    /// Returns `Break` when the pass has finished its last shard, or the bucket's lifecycle rules have changed.
+    async fn advance(&mut self, job: &Lifecycle) -> BackendResult<ControlFlow<()>> {
+        let (backend, day_ms) = (&*job.backend, job.backend.lifecycle_day_ms);
+        let Some(shard) = self.shard else {
+            return Ok(self.open_next_shard(job).await);
+        };
+        if !own_shards(backend, &self.plan.bucket).contains(&shard) {
+            // Its member has returned, and a late checkpoint from here would overwrite that member's.
+            self.unsaved.remove(&shard);
+            (self.shard, self.is_whole) = (None, false);
+            return Ok(ControlFlow::Continue(()));
+        }
+        let rules = backend.parsed::<LifecycleRules>(self.plan.document.clone())?;
+        if !self.confirm_rules(backend).await? || !self.follow_replication(backend).await? {
+            return Ok(ControlFlow::Break(()));
+        }
+        if let Err(error) = self.advance_shard(backend, &rules, shard).await {
+            self.fail(error);
+            (self.shard, self.is_whole) = (None, false);
+            // A page that keeps failing must not stop the expiry of the keys before it for longer than a day.
+            self.checkpoint.has_ended = self.at_ms >= self.checkpoint.began_ms + day_ms;
+        }
+        // The walk is ahead of the keys that are still due, and a checkpoint must not skip them.
+        if self.due_keys.is_empty() {
+            self.walk.after_key().clone_into(&mut self.checkpoint.after);
+            job.checkpoints
+                .note(self.plan.bucket.settings.id, shard, self.checkpoint.clone());
+            self.unsaved.insert(shard);
+        }
+        self.close_shard_if_ended(day_ms);
+        Ok(ControlFlow::Continue(()))
+    }
+
+    async fn open_next_shard(&mut self, job: &Lifecycle) -> ControlFlow<()> {
+        let Some(shard) = self.shards_left.pop_front() else {
+            return ControlFlow::Break(());
+        };
+        let BucketRules { bucket, document, .. } = &self.plan;
+        let new = ShardCheckpoint::new(bucket, document, self.at_ms);
+        self.checkpoint = job
+            .checkpoints
+            .resume(&job.backend, bucket.settings.id, shard, new.clone())
+            .await;
+        if self.checkpoint != new && !self.checkpoint.has_ended {
+            self.saved.get_or_insert(self.begun);
+        }
+        (self.shard, self.walk) = (Some(shard), VersionWalk::after(self.checkpoint.after.clone()));
+        // Uploads can only be listed for a whole bucket, so they go with its first shard.
+        self.after_upload = (shard == 0).then(UploadPosition::default);
+        (self.due_keys, self.due_uploads) = Default::default();
+        self.close_shard_if_ended(job.backend.lifecycle_day_ms);
+        ControlFlow::Continue(())
+    }
+
+    fn has_deletions(&self) -> bool {
+        !self.due_keys.is_empty() || !self.due_uploads.is_empty()
+    }
+
+    fn close_shard_if_ended(&mut self, day_ms: u64) {
+        if self.checkpoint.has_ended {
+            (self.shard, self.next_ms) = (None, self.next_ms.min(self.checkpoint.next_walk_ms(day_ms)));
+        }
+    }
+
+    async fn advance_shard(&mut self, backend: &Backend, rules: &LifecycleRules, shard: u16) -> BackendResult<()> {
+        let has_versions = self.plan.bucket.settings.versioning.has_versions();
+        if !self.due_keys.is_empty() {
+            self.expire_batch(backend, rules).await;
+        } else if let Some(prefix) = rules.prefixes(has_versions).get(self.checkpoint.prefixes_done) {
+            self.list_keys(backend, rules, shard, prefix).await?;
+        } else if let Some(upload) = self.due_uploads.pop_front() {
+            // One outdated home may show an upload as open that a client has completed.
+            let mut on_majority = Bucket::clone(&self.plan.bucket);
+            on_majority.settings = on_majority.settings.on_majority();
+            let aborted = ObjectRef::new(backend, &on_majority, &upload.key)
+                .abort_upload(upload.id)
+                .await;
+            if aborted.is_ok() {
+                let audited = AuditedKey {
+                    operation: "AbortMultipartUpload",
+                    bucket: &self.plan.bucket,
+                    key: &upload.key,
+                    version: None,
+                };
+                audit_job_on_key(backend, audited, "lifecycle", Some("S3.DELETE.UPLOAD"));
+            }
+            self.note(aborted.map(|()| true));
+        } else if let Some(after) = self.after_upload.take().filter(|_| rules.aborts_uploads()) {
+            self.list_uploads(backend, rules, after).await?;
+        } else {
+            self.checkpoint.has_ended = true;
+        }
+        Ok(())
+    }
+
+    /// Finds the versions of the next page that may have expired.
+    async fn list_keys(
+        &mut self,
+        backend: &Backend,
+        rules: &LifecycleRules,
+        shard: u16,
+        prefix: &str,
+    ) -> BackendResult<()> {
+        let bucket = &self.plan.bucket;
+        let query = VersionQuery {
+            prefix,
+            delimiter: "",
+            after: self.walk.position(),
+            count_max: PAGE_ENTRIES_MAX,
+        };
+        let page = page_of_shard(&backend.client, bucket, shard, query).await?;
+        let listed: Vec<ListedVersion<'_>> = page.versions().collect();
+        let entries: Vec<_> = listed.iter().map(|one| (one.key, one.rank, one.modified_ms)).collect();
+        let (visits, is_over) = self
+            .walk
+            .take(&entries, page.next.as_ref().map(|next| next.key.as_str()));
+        for visit in visits {
+            self.examined += visit.len();
+            counter!(EXAMINED).increment(visit.len() as u64);
+            let mut versions = VecDeque::new();
+            for (older, &(index, successor)) in visit.iter().enumerate() {
+                let version = &listed[index];
+                // A current marker must stay as long as an older version remains below it.
+                let is_needed = version.is_marker && successor.is_none() && versions.len() < older;
+                let earliest = earliest_expiration(backend, bucket, rules, version, successor);
+                if !is_needed && earliest.is_some_and(|earliest| earliest.at_ms <= self.at_ms) {
+                    let is_unsent = |unsent: &UnsentVersions| {
+                        unsent.holds(version.key, version.modified_ms, version.is_marker, successor.is_none())
+                    };
+                    if self.unsent.as_ref().is_some_and(is_unsent) {
+                        // Newer versions wait too, because removing this version's successor would reset its age.
+                        self.waiting += 1;
+                        self.checkpoint.needs_retry = true;
+                        break;
+                    }
+                    versions.push_back((version.rank, successor));
+                }
+            }
+            if !versions.is_empty() {
+                let key = listed[visit[0].0].key.to_owned();
+                self.due_keys.push_back(DueKey { key, versions });
+            }
+        }
+        if is_over {
+            self.checkpoint.prefixes_done += 1;
+            self.walk = VersionWalk::default();
+        }
+        Ok(())
+    }
+
+    /// Expires the oldest due version of each of the next keys.
+    async fn expire_batch(&mut self, backend: &Backend, rules: &LifecycleRules) {
+        let keys: Vec<DueKey> = self.due_keys.drain(..AT_ONCE.min(self.due_keys.len())).collect();
+        let mut expiries = Vec::new();
+        for due in &keys {
+            expiries.push(self.expire_oldest(backend, rules, due));
+        }
+        let results = join_all(expiries).await;
+        for (mut due, result) in keys.into_iter().zip(results) {
+            due.versions.pop_front();
+            if result.is_err() {
+                // Newer versions wait for the next pass, because removing this version's successor would reset its age.
+                self.walk.leave_long_key();
+            } else if !due.versions.is_empty() {
+                self.due_keys.push_back(due);
+            }
+            self.note(result);
+        }
+    }
+
+    async fn expire_oldest(&self, backend: &Backend, rules: &LifecycleRules, due: &DueKey) -> BackendResult<bool> {
+        let object = ObjectRef::new(backend, &self.plan.bucket, &due.key);
+        match due.versions.front() {
+            Some(&(rank, Some(successor))) => expire_noncurrent(object, rules, (rank, successor), self.at_ms).await,
+            Some(&(rank, None)) => expire(object, rules, rank, self.at_ms).await,
+            None => Ok(false),
+        }
+    }
+
+    async fn list_uploads(
+        &mut self,
+        backend: &Backend,
+        rules: &LifecycleRules,
+        after: UploadPosition,
+    ) -> BackendResult<()> {
+        let (mut uploads, next) = page_of_uploads(&backend.client, self.plan.bucket.settings, after).await?;
+        uploads.retain(|upload| {
+            let abort = rules.of_upload(&upload.key, upload.created_ms, backend.lifecycle_day_ms);
+            abort.is_some_and(|abort| abort.at_ms <= self.at_ms)
+        });
+        (self.due_uploads, self.after_upload) = (uploads.into(), next);
+        Ok(())
+    }
+
+    /// Returns whether the rules still hold.
+    async fn confirm_rules(&mut self, backend: &Backend) -> BackendResult<bool> {
+        let (client, BucketRules { bucket, document, .. }) = (&backend.client, &self.plan);
+        // Every step checks the leased rows, because a change may be answered at once. Only deletions need a majority.
+        let current = if !self.has_deletions() || self.confirmed.is_some_and(|at| at.elapsed() < CONFIRMED_FOR) {
+            client.setting(&setting_of(bucket)).await?
+        } else {
+            self.confirmed = Some(Instant::now());
+            client.confirmed_setting(&setting_of(bucket)).await?
+        };
+        // The pass has an old copy of the bucket's row. If tags were changed for the first time since, it would
+        // judge by stale tags. If versioning has changed, the homes would refuse its writes (rule V4).
+        let is_same =
+            |row: Arc<Bucket>| row.access.features == bucket.access.features && row.versions == bucket.versions;
+        Ok(current.as_ref() == Some(document) && client.bucket(&bucket.name).await?.is_some_and(is_same))
+    }
+
+    /// Reads what the bucket's target lacks, once in a pass. Returns false if the keys that are due were chosen by other
+    /// rules of replication than the present ones.
+    async fn follow_replication(&mut self, backend: &Backend) -> BackendResult<bool> {
+        let bucket = &self.plan.bucket;
+        let document = UnsentVersions::document_of(backend, bucket).await?;
+        if document.as_ref() == self.unsent.as_ref().map(|unsent| &unsent.document) {
+            return Ok(true);
+        }
+        self.unsent = match document {
+            Some(document) => Some(UnsentVersions::read(backend, bucket, document, self.at_ms).await?),
+            None => None,
+        };
+        Ok(self.due_keys.is_empty())
+    }
+
+    fn note(&mut self, is_removed: BackendResult<bool>) {
+        let removed = u64::from(is_removed == Ok(true));
+        counter!(EXPIRED).increment(removed);
+        self.expired += removed;
+        if let Err(error) = is_removed {
+            self.checkpoint.needs_retry = true;
+            self.fail(error);
+        }
+    }
+
+    fn fail(&mut self, error: OperationError) {
+        counter!(FAILURES).increment(1);
+        self.failure = Some(error);
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,148 @@
+//! Notes of the stored parts of a large object, so that any node can continue its copy at the next part.
+//!
+//! **Invariant**: the notes are deleted before the object is committed. A note that outlived its object could name
+//! chunks that garbage collection has removed (rule D10).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::content::{CHUNK_BYTES, Manifest, ManifestPart, StoredBody};
+use holdfast_core::types::ids::PartId;
+use holdfast_core::types::sealed::sealed_bytes;
+use holdfast_node::clock::unix_ms;
+use serde::{Deserialize, Serialize};
+
+use super::state::{delete_entry, entry_keys, import_bucket, read_entry, write_entry};
+use crate::attributes::StoredHeaders;
+use crate::backend::Backend;
+use crate::backend::records::RecordRef;
+use crate::backend::records::side_records::CONTENDED;
+use crate::encryption::object_key::BodyKey;
+use crate::error::BackendResult;
+
+/// An object with fewer parts is simply copied again.
+const NOTED_PARTS_MIN: u16 = 9;
+/// A noted part is used only if the rest of the object has this long to arrive.
+const TIME_LEFT_MIN_MS: u64 = 24 * 3_600 * 1_000;
+const ENTRIES_AT_ONCE: usize = 16;
+
+/// A part whose chunks are stored.
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct StoredPart {
+    pub(crate) id: u128,
+    pub(crate) number: u16,
+    /// Where it begins in the object.
+    pub(crate) offset: u64,
+    pub(crate) size: u64,
+    /// Empty if the copy has no need of it.
+    pub(crate) md5: String,
+    pub(crate) checksums: StoredHeaders,
+    pub(crate) commit_deadline_ms: u64,
+}
+
+/// The body that consists of these parts.
+pub(crate) fn body_of_parts(parts: Vec<StoredPart>, is_sealed: bool) -> StoredBody {
+    let commit_deadline_ms = parts.iter().map(|part| part.commit_deadline_ms).min().unwrap_or(0);
+    let parts = parts.into_iter().map(|part| ManifestPart {
+        id: PartId(part.id),
+        number: part.number,
+        size: if is_sealed { sealed_bytes(part.size) } else { part.size },
+        chunk_bytes: CHUNK_BYTES,
+        checksums: part.checksums,
+    });
+    StoredBody::Chunked {
+        manifest: Manifest { parts: parts.collect() },
+        commit_deadline_ms,
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+struct PartNote {
+    part: StoredPart,
+    /// The headers from which the object's key derives. Empty if it is not encrypted.
+    key_headers: StoredHeaders,
+}
+
+pub(crate) struct PartNotes<'a> {
+    backend: &'a Backend,
+    /// `None`: the object has too few parts for notes.
+    bucket: Option<Arc<Bucket>>,
+    prefix: String,
+    loaded: Vec<PartNote>,
+    /// How many notes this copy relies on.
+    count: AtomicUsize,
+}
+
+impl<'a> PartNotes<'a> {
+    /// `version` tells the object from the others of its key.
+    pub(crate) async fn load(target: RecordRef<'a>, version: &str, parts: u16) -> BackendResult<Self> {
+        let (backend, bucket_id) = (target.backend, target.bucket.settings.id);
+        let name = format!("{version} {}", target.key);
+        let mut notes = Self {
+            backend,
+            bucket: None,
+            prefix: format!("{bucket_id}/parts/{}/", blake3::hash(name.as_bytes())),
+            loaded: Vec::new(),
+            count: AtomicUsize::new(0),
+        };
+        if parts < NOTED_PARTS_MIN {
+            return Ok(notes);
+        }
+        let bucket = import_bucket(backend).await?;
+        for key in entry_keys(backend, &bucket, &notes.prefix).await? {
+            let note: Option<PartNote> = read_entry(backend, &bucket, &key).await?;
+            // Two nodes may have copied at once, each with a key of its own.
+            let is_usable = |note: &PartNote| {
+                note.part.commit_deadline_ms > unix_ms() + TIME_LEFT_MIN_MS
+                    && notes.key_headers().is_none_or(|first| first == note.key_headers)
+            };
+            let usable = note.filter(is_usable);
+            notes.loaded.extend(usable);
+        }
+        notes.bucket = Some(bucket);
+        Ok(notes)
+    }
+
+    /// `None`: no part is stored yet.
+    pub(crate) fn key_headers(&self) -> Option<&[(String, String)]> {
+        self.loaded.first().map(|note| &note.key_headers[..])
+    }
+
+    pub(crate) fn take_parts(&mut self) -> BTreeMap<u16, StoredPart> {
+        *self.count.get_mut() = self.loaded.len();
+        let parts = self.loaded.drain(..).map(|note| (note.part.number, note.part));
+        parts.collect()
+    }
+
+    pub(crate) async fn add(&self, part: &StoredPart, key: Option<&BodyKey>) -> BackendResult<()> {
+        let Some(bucket) = &self.bucket else { return Ok(()) };
+        // A key that hides digests must not have them beside its object (see `BodyKey`).
+        if key.is_some_and(BodyKey::hides_digests) && !part.md5.is_empty() {
+            return Ok(());
+        }
+        let note = PartNote {
+            part: part.clone(),
+            key_headers: key.map(|key| key.headers.clone()).unwrap_or_default(),
+        };
+        write_entry(self.backend, bucket, &format!("{}{}", self.prefix, part.number), &note).await?;
+        self.count.fetch_add(1, Ordering::Relaxed);
+        Ok(())
+    }
+
+    /// Deletes the notes. Fails if another copy has done so first, because that one may have committed these parts.
+    pub(crate) async fn claim(&self) -> BackendResult<()> {
+        let Some(bucket) = &self.bucket else { return Ok(()) };
+        let keys = entry_keys(self.backend, bucket, &self.prefix).await?;
+        let is_complete = keys.len() >= self.count.load(Ordering::Relaxed);
+        let delete = |key: String| async move { delete_entry(self.backend, bucket, &key).await };
+        let deleted = stream::iter(keys).map(delete).buffer_unordered(ENTRIES_AT_ONCE);
+        deleted.try_collect::<()>().await?;
+        if is_complete {
+            return Ok(());
+        }
+        Err(CONTENDED)
+    }
+}

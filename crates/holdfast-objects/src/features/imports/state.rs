@@ -1,0 +1,304 @@
+//! What is stored of an import: an operator's orders in a setting of the bucket, and the progress in a hidden bucket,
+//! which takes frequent writes without a round. Both are JSON, and are deleted when the import ends.
+
+use std::sync::Arc;
+
+use holdfast_core::registry::{SETTING_BYTES_MAX, bucket_setting_name};
+use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::content::StoredBody;
+use holdfast_core::types::ids::BucketId;
+use holdfast_core::wire::request::{GetOutcome, PutValue, WantedBodies};
+use holdfast_node::random::unique_id;
+use holdfast_s3::error::ErrorCode::InvalidRequest;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+use crate::backend::Backend;
+use crate::backend::records::{RecordRef, WriteOptions};
+use crate::error::{BackendResult, OperationError};
+use crate::storage::hidden_buckets::IMPORT_BUCKET;
+use crate::storage::listing::{page_of_keys, visible_in};
+
+pub(crate) const ORDERS_SETTING: &str = "import-orders";
+
+/// Fewer deletions never wait for an operator, even if they are half of a bucket.
+pub(crate) const HELD_DELETIONS_MIN: u64 = 10;
+
+/// The progress must fit an inline body with four lists of this length, and two keys.
+const LIST_BYTES_MAX: usize = 4_500;
+
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct ImportOrders {
+    pub(crate) paused: bool,
+    /// Keys that may stay behind. A final `*` matches any rest.
+    pub(crate) leave_out: Vec<String>,
+    /// How many held deletions an operator has allowed.
+    pub(crate) deletions_allowed: u64,
+    /// Rises with each such permission, which counts only once.
+    pub(crate) permission: u64,
+    /// Rises with each verification, at least to the version of the settings that fenced off earlier copies (rule M4).
+    /// 0: none was asked for.
+    pub(crate) fence: u64,
+}
+
+impl ImportOrders {
+    pub(crate) fn parse(stored: Option<&str>) -> Option<Self> {
+        serde_json::from_str(stored?).ok()
+    }
+
+    pub(crate) fn leaves_out(&self, key: &str) -> bool {
+        let matches =
+            |pattern: &String| pattern == key || pattern.strip_suffix('*').is_some_and(|it| key.starts_with(it));
+        self.leave_out.iter().any(matches)
+    }
+
+    /// `None`: the import has not been set up to its end.
+    pub(crate) async fn read(backend: &Backend, bucket: BucketId) -> BackendResult<Option<Self>> {
+        let name = bucket_setting_name(bucket, ORDERS_SETTING);
+        Ok(Self::parse(backend.client.setting(&name).await?.as_deref()))
+    }
+
+    pub(crate) async fn change(
+        backend: &Backend,
+        bucket: BucketId,
+        edit: impl Fn(&mut Self) + Sync,
+    ) -> BackendResult<()> {
+        let edited = |stored: Option<&Arc<str>>| {
+            let mut orders = Self::parse(stored.map(|text| &**text)).unwrap_or_default();
+            edit(&mut orders);
+            let text = serde_json::to_string(&orders).ok();
+            text.filter(|text| text.len() <= SETTING_BYTES_MAX).map(Arc::from)
+        };
+        let name = bucket_setting_name(bucket, ORDERS_SETTING);
+        if edited(backend.client.setting(&name).await?.as_ref()).is_none() {
+            let message = "The keys to leave out may have 30 KiB together. Name a prefix with a final *.";
+            return Err(InvalidRequest.because(message).into());
+        }
+        let change = |stored: Option<&Arc<str>>| edited(stored).or(stored.cloned());
+        backend.client.change_setting(&name, change).await?;
+        Ok(())
+    }
+}
+
+/// Versions and markers, and the bytes of their bodies.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct Amount {
+    pub versions: u64,
+    pub bytes: u64,
+}
+
+impl std::ops::AddAssign for Amount {
+    fn add_assign(&mut self, other: Self) {
+        self.versions += other.versions;
+        self.bytes = self.bytes.saturating_add(other.bytes);
+    }
+}
+
+/// How many keys something concerns, and the first of them, each with a reason.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct KeyList {
+    pub count: u64,
+    pub first: Vec<(String, String)>,
+}
+
+impl KeyList {
+    pub(crate) fn add(&mut self, key: &str, reason: &str) {
+        // Once an entry has not fitted, no later one is tried.
+        if self.count == self.first.len() as u64 {
+            self.first.push((key.to_owned(), reason.to_owned()));
+            if serde_json::to_vec(&self.first).is_ok_and(|json| json.len() > LIST_BYTES_MAX) {
+                self.first.pop();
+            }
+        }
+        self.count += 1;
+    }
+}
+
+/// What a pass has found so far.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PassFindings {
+    /// What the source has listed.
+    pub listed: Amount,
+    /// Versions that are here, and that only a get finds at the source.
+    pub unlisted: u64,
+    /// Imported versions that were here when the pass reached them.
+    pub(crate) held: u64,
+    /// Writes, removals and amendments, and versions on which the homes or the source's answers disagreed.
+    pub(crate) changes: u64,
+    /// Versions that the source no longer has, and that wait for a later pass (rule M7).
+    pub(crate) deferred_deletions: u64,
+    pub problems: KeyList,
+    pub left_out: u64,
+    /// Keys that changed at the source after a client wrote them here.
+    pub conflicts: KeyList,
+}
+
+/// The result of a verification (rule M4).
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub(crate) enum Verdict {
+    Equal,
+    StillChanging,
+}
+
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ImportProgress {
+    /// The name of the node to which the import job of this bucket is assigned.
+    pub node: String,
+    pub updated_ms: u64,
+    pub passes: u64,
+    /// The key up to which the running pass is done. `None`: no pass is running.
+    pub(crate) position: Option<String>,
+    pub(crate) running: PassFindings,
+    /// What the last whole pass has found.
+    pub last: PassFindings,
+    /// What the running pass has dealt with, the bodies under way included.
+    pub done: Amount,
+    pub total: Option<Amount>,
+    pub copied: Amount,
+    pub bytes_per_second: u64,
+    pub seconds_left: Option<u64>,
+    pub failure: Option<String>,
+    /// How many versions the next pass may remove.
+    pub(crate) deletion_budget: u64,
+    /// Versions that the source no longer has, and that stay until an operator allows their removal.
+    pub deletions_held: u64,
+    /// The last [`ImportOrders::permission`] that was used.
+    pub(crate) permission: u64,
+    /// The source has listed keys out of order, so a pass that continued at a key could skip some.
+    pub(crate) is_unsorted: bool,
+    /// The fence of the verification that the next two fields are about.
+    pub(crate) fence: u64,
+    pub(crate) unequal_passes: u32,
+    pub(crate) verdict: Option<Verdict>,
+    /// The fence behind which the last verifying pass began. Each needs its own, because an earlier one's writes may be late.
+    pub(crate) fence_used: u64,
+}
+
+impl ImportProgress {
+    pub(crate) async fn read(backend: &Backend, bucket: BucketId) -> BackendResult<Self> {
+        let stored = read_entry(backend, &*import_bucket(backend).await?, &progress_key(bucket)).await?;
+        Ok(stored.unwrap_or_default())
+    }
+
+    pub(crate) async fn write(&self, backend: &Backend, bucket: BucketId) -> BackendResult<()> {
+        write_entry(backend, &*import_bucket(backend).await?, &progress_key(bucket), self).await
+    }
+
+    /// The findings to show: those of the first pass while it runs.
+    pub const fn findings(&self) -> &PassFindings {
+        if self.passes == 0 { &self.running } else { &self.last }
+    }
+
+    /// Whether an operator waits for a verification.
+    pub(crate) const fn is_verifying(&self, orders: &ImportOrders) -> bool {
+        orders.fence > 0 && (self.fence != orders.fence || self.verdict.is_none())
+    }
+}
+
+/// The setting of a bucket that a restore has created.
+pub(crate) const RESTORE_SETTING: &str = "restore";
+/// The setting that names the origin of a bucket that is or was a replica.
+pub(crate) const ORIGIN_SETTING: &str = "replica-origin";
+
+fn progress_key(bucket: BucketId) -> String {
+    format!("{bucket}/progress")
+}
+
+/// Deletes the orders, the progress and any notes of parts.
+pub(crate) async fn forget_import(backend: &Backend, bucket: BucketId) -> BackendResult<()> {
+    let name = bucket_setting_name(bucket, ORDERS_SETTING);
+    backend.client.change_setting(&name, |_| None).await?;
+    let entries = import_bucket(backend).await?;
+    for key in entry_keys(backend, &entries, &format!("{bucket}/")).await? {
+        delete_entry(backend, &entries, &key).await?;
+    }
+    Ok(())
+}
+
+pub(crate) async fn import_bucket(backend: &Backend) -> BackendResult<Arc<Bucket>> {
+    let bucket = backend.client.bucket(IMPORT_BUCKET).await?;
+    bucket.ok_or(OperationError::NoHiddenBucket(IMPORT_BUCKET))
+}
+
+pub(super) async fn entry_keys(backend: &Backend, bucket: &Bucket, prefix: &str) -> BackendResult<Vec<String>> {
+    let (mut keys, mut next) = (Vec::new(), Some(String::new()));
+    while let Some(after) = next {
+        let page = page_of_keys(&backend.client, bucket, prefix, &after).await?;
+        keys.extend(visible_in(&page).map(|entry| entry.key.to_owned()));
+        next = page.next;
+    }
+    Ok(keys)
+}
+
+/// An entry that cannot be parsed counts as absent, which only repeats work.
+pub(crate) async fn read_entry<T: DeserializeOwned>(
+    backend: &Backend,
+    bucket: &Bucket,
+    key: &str,
+) -> BackendResult<Option<T>> {
+    let got = RecordRef::new(backend, bucket, key)
+        .read(None, WantedBodies::Newest)
+        .await?;
+    Ok(entry_in(&got))
+}
+
+pub(crate) fn entry_in<T: DeserializeOwned>(got: &GetOutcome) -> Option<T> {
+    let dot = got.record.visible().map(|entry| entry.dot);
+    let body = got.bodies.iter().find(|(its, _)| Some(*its) == dot);
+    body.and_then(|(_, json)| serde_json::from_slice(json).ok())
+}
+
+pub(crate) async fn write_entry(
+    backend: &Backend,
+    bucket: &Bucket,
+    key: &str,
+    value: &(impl Serialize + Sync),
+) -> BackendResult<()> {
+    let entry = PutValue::Object {
+        etag: format!("{:032x}", unique_id()),
+        headers: Vec::new(),
+        body: StoredBody::Inline(serde_json::to_vec(value).unwrap_or_default().into()),
+    };
+    let record = RecordRef::new(backend, bucket, key);
+    record.write(entry, WriteOptions::default()).await.map(drop)
+}
+
+pub(super) async fn delete_entry(backend: &Backend, bucket: &Bucket, key: &str) -> BackendResult<()> {
+    let record = RecordRef::new(backend, bucket, key);
+    record
+        .write(PutValue::Deletion, WriteOptions::default())
+        .await
+        .map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_core::types::content::INLINE_BYTES_MAX;
+
+    use super::*;
+
+    #[test]
+    fn the_progress_fits_an_inline_body_whatever_the_keys() {
+        let (mut list, longest) = (KeyList::default(), "\u{1}".repeat(1_024));
+        for key in [&longest[..700], "a"].into_iter().cycle().take(1_000) {
+            list.add(key, "why");
+        }
+        assert_eq!((list.count, list.first.len()), (1_000, 2));
+        let findings = PassFindings {
+            problems: list.clone(),
+            conflicts: list,
+            ..PassFindings::default()
+        };
+        let progress = ImportProgress {
+            position: Some(longest.clone()),
+            failure: Some(longest),
+            running: findings.clone(),
+            last: findings,
+            ..ImportProgress::default()
+        };
+        assert!(serde_json::to_vec(&progress).unwrap().len() <= INLINE_BYTES_MAX);
+    }
+}

@@ -1,0 +1,152 @@
+//! Keeps the list of lost objects current: drops objects that were restored or deleted, and audits all objects
+//! after the removal of a member has given up data.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use holdfast_core::layout::Layout;
+use holdfast_node::clock::unix_ms;
+use tokio::sync::watch;
+
+use super::lost_count;
+use crate::backend::Backend;
+use crate::features::FeatureState;
+use crate::jobs::{Job, await_registry, is_mine};
+
+/// The one unit of both jobs, so that they are assigned to the same node.
+const UNIT: &str = "_lost-objects";
+/// Writers do not notify us, so we poll, but only while objects are marked.
+const POLL: Duration = Duration::from_secs(2);
+/// The job resumes watching layouts up to this long after an audit, and would miss a removal that ends sooner.
+const AUDIT_POLL: Duration = Duration::from_secs(1);
+/// An audit that could not check everything is repeated after this long.
+const AUDIT_RETRY_MS: u64 = 600_000;
+
+fn unit_if(exists: bool) -> Vec<(String, ())> {
+    Vec::from_iter(exists.then(|| (UNIT.to_owned(), ())))
+}
+
+/// Drops the marks of objects that were restored or deleted, a page in each step.
+pub(crate) struct MarkReview(pub(crate) Arc<Backend>);
+
+impl Job for MarkReview {
+    const NAME: &'static str = "lost objects";
+    const PAUSE_FACTOR: u32 = 10;
+
+    type Plan = ();
+    /// The position after which the next page begins. `None`: all pages are done.
+    type Checkpoint = Option<String>;
+
+    fn units(&self) -> Vec<(String, ())> {
+        unit_if(lost_count(&self.0.client.registry()) > 0)
+    }
+
+    async fn await_units(&self) {
+        await_registry(&self.0, |registry| lost_count(registry) > 0).await;
+    }
+
+    fn poll_interval(&self) -> Duration {
+        POLL
+    }
+
+    fn begin(&self, _: &str, (): &(), _: u64) -> Option<String> {
+        Some(String::new())
+    }
+
+    async fn step(&self, after: &mut Option<String>) -> ControlFlow<()> {
+        // After a failure the marks stay, and the status names the members that keep them from being read.
+        let Ok((marks, next)) = FeatureState::of(&self.0)
+            .lost
+            .marks_after(after.as_deref().unwrap_or_default())
+            .await
+        else {
+            return ControlFlow::Break(());
+        };
+        FeatureState::of(&self.0).lost.drop_outdated(&marks).await;
+        *after = next;
+        if after.is_some() {
+            ControlFlow::Continue(())
+        } else {
+            ControlFlow::Break(())
+        }
+    }
+
+    async fn finish(&self, unread: Option<String>) -> u64 {
+        if unread.is_none() {
+            let _ = FeatureState::of(&self.0).lost.recount().await;
+        }
+        0
+    }
+}
+
+/// Checks all objects after the removal of a member has given up data.
+pub(crate) struct AuditAfterRemoval {
+    backend: Arc<Backend>,
+    layouts: watch::Receiver<Arc<Layout>>,
+    /// Set from the end of such a removal until an audit is complete, or is assigned to another node.
+    is_wanted: AtomicBool,
+}
+
+impl AuditAfterRemoval {
+    pub(crate) fn new(backend: &Arc<Backend>, layouts: watch::Receiver<Arc<Layout>>) -> Self {
+        Self {
+            backend: Arc::clone(backend),
+            layouts,
+            is_wanted: AtomicBool::new(false),
+        }
+    }
+}
+
+impl Job for AuditAfterRemoval {
+    const NAME: &'static str = "audit";
+    const PAUSE_FACTOR: u32 = 0;
+
+    type Plan = ();
+    /// Whether every object was checked.
+    type Checkpoint = bool;
+
+    fn units(&self) -> Vec<(String, ())> {
+        if !is_mine(&self.backend, UNIT) {
+            self.is_wanted.store(false, Ordering::Relaxed);
+        }
+        unit_if(self.is_wanted.load(Ordering::Relaxed))
+    }
+
+    async fn await_units(&self) {
+        if self.is_wanted.load(Ordering::Relaxed) {
+            return;
+        }
+        let mut layouts = self.layouts.clone();
+        // The removed members stay in a joint layout, and no chunk counts as lost while they do.
+        if layouts.wait_for(|layout| layout.gives_up()).await.is_err()
+            || layouts.wait_for(|layout| !layout.is_joint()).await.is_err()
+        {
+            // The node is stopping.
+            std::future::pending::<()>().await;
+        }
+        self.is_wanted.store(true, Ordering::Relaxed);
+    }
+
+    fn poll_interval(&self) -> Duration {
+        AUDIT_POLL
+    }
+
+    fn begin(&self, _: &str, (): &(), _: u64) -> bool {
+        false
+    }
+
+    async fn step(&self, is_complete: &mut bool) -> ControlFlow<()> {
+        *is_complete = FeatureState::of(&self.backend).lost.audit(None, &[]).await.unchecked == 0;
+        ControlFlow::Break(())
+    }
+
+    async fn finish(&self, is_complete: bool) -> u64 {
+        if is_complete {
+            self.is_wanted.store(false, Ordering::Relaxed);
+            return 0;
+        }
+        unix_ms() + AUDIT_RETRY_MS
+    }
+}

@@ -1,0 +1,249 @@
+//! Marks of lost objects. They are stored in the cluster, so they survive restarts and removals.
+//!
+//! A mark is an empty object in the hidden bucket of side records. The number of marks is a setting in
+//! the registry, which every member has in memory, so the status costs no request. A cluster without
+//! marks has no such setting, and runs no job for them.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::future::join_all;
+use holdfast_core::registry::Registry;
+use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::condition::WriteCondition;
+use holdfast_core::types::content::StoredBody;
+use holdfast_core::types::ids::{ChunkId, ObjectKey, PartId, VersionId};
+use holdfast_core::wire::request::{Get, Put, PutValue, ReadFault, WantedBodies};
+use holdfast_node::cluster::CreateBucket;
+use holdfast_node::random::random_u128;
+use tracing::error;
+
+use super::{CheckDepth, ChunkSpan, LostKey, LostObjects};
+use crate::error::BackendResult;
+use crate::names::request_id;
+use crate::storage::hidden_buckets::SIDE_BUCKET;
+use crate::storage::listing::{page_of_keys, visible_in};
+
+const COUNT_SETTING: &str = "lost-objects";
+pub const MARK_PREFIX: &str = "lost/";
+/// A mark's key holds this much of the object's key, so that marks sort like objects.
+const SORTED_BYTES_MAX: usize = 800;
+const MARKS_AT_ONCE: usize = 8;
+/// The marks are counted again after each change of the count, because other nodes may change marks meanwhile.
+const RECOUNTS_MAX: usize = 3;
+
+pub struct LossMark {
+    pub object: LostKey,
+    /// The range that was found lost.
+    span: Option<ChunkSpan>,
+    etag: String,
+}
+
+/// The number of marked objects, as this node knows it.
+pub fn lost_count(registry: &Registry) -> u64 {
+    let count = registry.setting(COUNT_SETTING).and_then(|count| count.parse().ok());
+    count.unwrap_or(0)
+}
+
+impl LostKey {
+    fn mark_key(&self, marks: &Bucket) -> ObjectKey {
+        let Self { bucket, key, version } = self;
+        // The mark of a null version has no suffix, so that marks written by older releases keep their keys.
+        let suffix = if version.is_null() {
+            String::new()
+        } else {
+            format!(" {version}")
+        };
+        let sorted = &key[..key.floor_char_boundary(SORTED_BYTES_MAX)];
+        ObjectKey {
+            bucket: marks.settings.id,
+            key: format!(
+                "{MARK_PREFIX}{bucket}/{sorted} {}{suffix}",
+                blake3::hash(key.as_bytes())
+            ),
+        }
+    }
+}
+
+fn span_text(span: ChunkSpan) -> String {
+    format!("{:x} {} {} {}", span.id.part.0, span.id.index, span.from, span.length)
+}
+
+fn parse_span(text: &str) -> Option<ChunkSpan> {
+    let mut fields = text.split(' ');
+    let part = PartId(u128::from_str_radix(fields.next()?, 16).ok()?);
+    let mut number = || fields.next()?.parse().ok();
+    Some(ChunkSpan {
+        id: ChunkId { part, index: number()? },
+        from: number()?,
+        length: number()?,
+    })
+}
+
+impl LostObjects {
+    pub(super) async fn confirm_and_mark(&self, object: &LostKey, span: ChunkSpan) -> BackendResult<()> {
+        let Some(span) = self.check_again(object, Some(span)).await? else {
+            return Ok(());
+        };
+        self.mark(object, span).await?;
+        // Once there is a count, the job keeps it current.
+        if self.client.confirmed_setting(COUNT_SETTING).await?.is_none() {
+            self.recount().await?;
+        }
+        Ok(())
+    }
+
+    async fn check_again(&self, object: &LostKey, span: Option<ChunkSpan>) -> Result<Option<ChunkSpan>, ReadFault> {
+        match self.client.bucket(&object.bucket).await? {
+            Some(bucket) => self.find_loss(&bucket, object, span, CheckDepth::Index).await,
+            None => Ok(None),
+        }
+    }
+
+    /// The range that an earlier check found lost. The object may have been replaced since.
+    pub(crate) async fn marked_span(&self, object: &LostKey) -> Result<Option<ChunkSpan>, ReadFault> {
+        let Some(marks) = self.client.bucket(SIDE_BUCKET).await? else {
+            return Ok(None);
+        };
+        let get = Get {
+            settings: marks.settings,
+            key: object.mark_key(&marks),
+            version: None,
+            r: None,
+            bodies: WantedBodies::None,
+        };
+        let got = self.client.get(get).await?;
+        let span = got.record.visible().and_then(|mark| mark.content.header("span"));
+        Ok(span.and_then(parse_span))
+    }
+
+    /// Like [`Self::marked_span`], but costs no request in a cluster without marks.
+    pub async fn suspect_span(&self, object: &LostKey) -> Option<ChunkSpan> {
+        self.client.setting(COUNT_SETTING).await.ok()??;
+        self.marked_span(object).await.ok()?
+    }
+
+    pub(super) async fn mark(&self, object: &LostKey, span: ChunkSpan) -> BackendResult<()> {
+        if self
+            .marked_span(object)
+            .await?
+            .is_some_and(|known| known.id.part == span.id.part)
+        {
+            return Ok(());
+        }
+        let LostKey { bucket, key, version } = object;
+        error!(
+            bucket,
+            key,
+            version = (!version.is_null()).then(|| version.to_string()),
+            "the data of an object are lost: no node has an intact copy. Bring back missing disks, or restore it from a backup"
+        );
+        let marks = if let Some(marks) = self.client.bucket(SIDE_BUCKET).await? {
+            marks
+        } else {
+            let new = CreateBucket {
+                strict: true,
+                ..CreateBucket::default()
+            };
+            self.client.create_bucket(SIDE_BUCKET, new).await?.bucket
+        };
+        let headers = [
+            ("bucket", bucket.clone()),
+            ("key", key.clone()),
+            ("span", span_text(span)),
+            ("version", version.to_string()),
+        ];
+        let value = PutValue::Object {
+            etag: format!("{:032x}", random_u128()),
+            headers: headers.map(|(name, value)| (name.to_owned(), value)).into(),
+            body: StoredBody::Inline(Bytes::new()),
+        };
+        self.write_mark(&marks, object, value, None).await
+    }
+
+    async fn write_mark(
+        &self,
+        marks: &Bucket,
+        object: &LostKey,
+        value: PutValue,
+        condition: Option<WriteCondition>,
+    ) -> BackendResult<()> {
+        let put = Put {
+            settings: marks.settings,
+            key: object.mark_key(marks),
+            context: None,
+            value,
+            w: None,
+            wait_all: false,
+            condition: condition.map(Box::new),
+        };
+        self.client.put(request_id::random(), put).await?;
+        Ok(())
+    }
+
+    /// A page of marks, and the position after which the next page begins.
+    pub async fn marks_after(&self, after: &str) -> Result<(Vec<LossMark>, Option<String>), ReadFault> {
+        let Some(marks) = self.client.bucket(SIDE_BUCKET).await? else {
+            return Ok((Vec::new(), None));
+        };
+        let page = page_of_keys(&self.client, &marks, MARK_PREFIX, after).await?;
+        let found = visible_in(&page).filter_map(|mark| {
+            let header = |wanted: &str| {
+                let mut headers = mark.content.headers();
+                headers.find_map(|(name, value)| (name == wanted).then(|| value.to_owned()))
+            };
+            Some(LossMark {
+                object: LostKey {
+                    bucket: header("bucket")?,
+                    key: header("key")?,
+                    version: header("version").map_or(Some(VersionId::NULL), |id| VersionId::parse(&id))?,
+                },
+                span: parse_span(&header("span")?),
+                etag: mark.content.etag.to_owned(),
+            })
+        });
+        Ok((found.collect(), page.next.clone()))
+    }
+
+    /// Drops the marks of objects that are readable again or gone. A mark stays if that is unknown.
+    pub async fn drop_outdated(&self, marks: &[LossMark]) {
+        for some in marks.chunks(MARKS_AT_ONCE) {
+            let mut drops = Vec::new();
+            for mark in some {
+                drops.push(self.drop_if_outdated(mark));
+            }
+            join_all(drops).await;
+        }
+    }
+
+    async fn drop_if_outdated(&self, mark: &LossMark) -> BackendResult<()> {
+        if self.check_again(&mark.object, mark.span).await?.is_none()
+            && let Some(marks) = self.client.bucket(SIDE_BUCKET).await?
+        {
+            // Another node may have marked a later sibling meanwhile.
+            let condition = Some(WriteCondition::matching(mark.etag.clone()));
+            self.write_mark(&marks, &mark.object, PutValue::Deletion, condition)
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Counts the marks, and publishes the number.
+    pub(crate) async fn recount(&self) -> BackendResult<u64> {
+        let mut count = 0;
+        for _ in 0..RECOUNTS_MAX {
+            count = 0;
+            let mut next = Some(String::new());
+            while let Some(after) = next {
+                let page = self.marks_after(&after).await?;
+                (count, next) = (count + page.0.len() as u64, page.1);
+            }
+            let value: Option<Arc<str>> = (count > 0).then(|| count.to_string().into());
+            if self.client.confirmed_setting(COUNT_SETTING).await? == value {
+                break;
+            }
+            self.client.change_setting(COUNT_SETTING, |_| value.clone()).await?;
+        }
+        Ok(count)
+    }
+}

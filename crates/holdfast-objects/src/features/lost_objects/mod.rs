@@ -1,0 +1,71 @@
+//! Finds and remembers objects whose record exists while a chunk of their body is on no member (rule D11),
+//! or while their master key was given up.
+//!
+//! `check.rs` examines one object, `audit.rs` all of them, and `marks.rs` stores the findings in the
+//! cluster. `jobs.rs` drops the marks of objects that were restored or deleted.
+//!
+//! Each version of a key is checked and marked on its own. Nothing here writes to the object, so a lost version
+//! stays listed, and stays marked while a lock forbids its removal.
+//!
+//! **Invariant**: an object counts as lost only if every member has answered for the chunk.
+//!
+//! **Weak**: a loss is unknown until a read, a sync, a repair or the audit after a removal meets it.
+
+mod audit;
+mod check;
+pub(super) mod jobs;
+mod marks;
+
+use std::sync::Arc;
+
+use holdfast_node::cluster::ClusterClient;
+use parking_lot::Mutex;
+use tokio::sync::Semaphore;
+use tracing::warn;
+
+use crate::encryption::keyring::EncryptionKeys;
+
+pub use audit::AuditReport;
+pub use check::{CheckDepth, ChunkSpan, LostKey};
+pub use marks::{MARK_PREFIX, lost_count};
+
+/// Limits the background tasks that mark losses found by reads. A loss beyond the limit is marked by a later read.
+const REPORTS_MAX: usize = 64;
+
+/// Clones share the state.
+#[derive(Clone)]
+pub struct LostObjects {
+    client: ClusterClient,
+    keyring: Arc<EncryptionKeys>,
+    reports: Arc<Semaphore>,
+    /// The audit of this node's latest repair, with the number of that repair.
+    of_repair: Arc<Mutex<Option<(u64, AuditReport)>>>,
+}
+
+impl LostObjects {
+    pub fn new(client: ClusterClient, keyring: Arc<EncryptionKeys>) -> Self {
+        Self {
+            client,
+            keyring,
+            reports: Arc::new(Semaphore::new(REPORTS_MAX)),
+            of_repair: Arc::default(),
+        }
+    }
+
+    /// Marks an object in the background, if it still has this chunk.
+    pub fn report(&self, object: LostKey, span: ChunkSpan) {
+        let (lost, Ok(permit)) = (self.clone(), self.reports.clone().try_acquire_owned()) else {
+            return;
+        };
+        tokio::spawn(async move {
+            if let Err(error) = lost.confirm_and_mark(&object, span).await {
+                let LostKey { bucket, key, .. } = object;
+                warn!(
+                    bucket,
+                    key, "an object that a read found lost could not be marked: {error}"
+                );
+            }
+            drop(permit);
+        });
+    }
+}

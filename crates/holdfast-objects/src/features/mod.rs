@@ -1,0 +1,118 @@
+//! One folder for each feature, with its state, its jobs, its administration and the conditions that it raises.
+//!
+//! This module connects them to the rest: [`FeatureState`] holds what they keep in memory, [`start_jobs`] lists their
+//! jobs, and `hooks.rs` calls them from the path of a request.
+//!
+//! A feature uses only the features in the groups above its own.
+
+// Features that use no other.
+mod attribute_move;
+pub mod events;
+pub mod lost_objects;
+pub mod quotas;
+pub mod remotes;
+pub mod usage_history;
+
+// The audit log goes to webhooks, and into buckets with quotas.
+pub mod audit;
+
+// Imports fill a bucket from a remote.
+pub mod imports;
+
+// Versions travel to and from backups and replicas in one form, and are written like imported ones.
+pub mod portable;
+
+// Replication sends that form to a remote.
+pub mod replication;
+
+// A backup keeps the settings of all features, and expiry waits for replication.
+pub mod backup;
+pub mod expiry;
+
+// The trusted time is guarded while expiry or the audit log delete by it.
+mod timekeeper;
+
+mod hooks;
+
+use std::any::Any;
+use std::sync::Arc;
+
+use crate::backend::{Backend, BackendConfig};
+use crate::jobs::Jobs;
+use crate::server::Server;
+use attribute_move::{AttributeMove, watch_gateways};
+use audit::buffer::AuditBuffer;
+use audit::jobs::{AuditDelivery, AuditExpiry};
+use events::delivery::EventDelivery;
+use expiry::job::Lifecycle;
+use imports::activity::ImportActivity;
+use imports::job::Imports;
+use lost_objects::LostObjects;
+use lost_objects::jobs::{AuditAfterRemoval, MarkReview};
+use quotas::meters::UsageMeters;
+use quotas::neighbours::receive_measurements;
+use remotes::clients::RemoteClients;
+use replication::activity::ReplicationActivity;
+use replication::job::Replications;
+
+/// What the features keep in the memory of one server.
+pub struct FeatureState {
+    pub lost: LostObjects,
+    pub imports: ImportActivity,
+    pub replication: ReplicationActivity,
+    pub(crate) usage_meters: UsageMeters,
+    audit_buffer: AuditBuffer,
+    remote_clients: RemoteClients,
+}
+
+impl FeatureState {
+    /// The backend lies below the features, so it holds their state as its hooks, without knowing the type.
+    pub fn of(backend: &Backend) -> &Self {
+        let hooks: &dyn Any = &*backend.hooks;
+        hooks.downcast_ref().expect("`new_backend` makes every backend")
+    }
+}
+
+/// The backend of a server, with all features.
+#[must_use]
+pub fn new_backend(server: impl Server, config: &BackendConfig) -> Backend {
+    Backend::new(server, config, |client, keyring| {
+        Arc::new(FeatureState {
+            lost: LostObjects::new(client.clone(), Arc::clone(keyring)),
+            imports: ImportActivity::default(),
+            replication: ReplicationActivity::default(),
+            usage_meters: UsageMeters::default(),
+            audit_buffer: AuditBuffer::default(),
+            remote_clients: RemoteClients::default(),
+        })
+    })
+}
+
+/// Starts all jobs of this server. A gateway has none.
+pub fn start_jobs(backend: &Arc<Backend>) -> Jobs {
+    let mut jobs = Jobs::default();
+    FeatureState::of(backend).imports.attach(backend);
+    let Some(node) = backend.server.node() else { return jobs };
+    if let Some(node) = node.running() {
+        jobs.spawn(backend, AuditAfterRemoval::new(backend, node.layouts()));
+    }
+    if let Some(message_life_ms) = node.message_life_ms() {
+        // Every node has a pass for each bucket, which takes only that node's shards.
+        jobs.spawn_on_every_node(Lifecycle::new(backend));
+        let attribute_move = AttributeMove {
+            backend: Arc::clone(backend),
+            message_life_ms,
+        };
+        jobs.spawn(backend, attribute_move);
+        jobs.spawn_task(timekeeper::keep_time(Arc::clone(backend)));
+        jobs.spawn_task(watch_gateways(Arc::clone(backend)));
+    }
+    jobs.spawn_task(receive_measurements(Arc::clone(backend), node.datagrams()));
+    jobs.spawn(backend, EventDelivery::new(backend));
+    jobs.spawn(backend, AuditDelivery(Arc::clone(backend)));
+    jobs.spawn(backend, AuditExpiry(Arc::clone(backend)));
+    jobs.spawn(backend, Imports(Arc::clone(backend)));
+    jobs.spawn(backend, Replications::new(backend));
+    jobs.spawn(backend, MarkReview(Arc::clone(backend)));
+    jobs
+}

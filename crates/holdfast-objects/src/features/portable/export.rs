@@ -1,0 +1,208 @@
+//! Lists the versions of a bucket or of one key in portable form. `export_bodies.rs` streams their bodies.
+//!
+//! **Invariant**: a page holds every write that was acknowledged before it was read, or it names a gap (rule M11).
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::ids::{KEY_BYTES_MAX, NodeId};
+use holdfast_core::types::record::Record;
+use holdfast_core::wire::request::WantedBodies;
+use holdfast_s3::error::ErrorCode::InvalidArgument;
+use holdfast_s3::limits::PAGE_ENTRIES_MAX;
+use holdfast_s3::portable::{PortableVersion, StreamEnd, VersionFrame};
+
+use super::describe::{describe, exported_siblings, gap_in_words};
+pub use super::export_bodies::{bodies, read_wanted};
+use super::receive_checks::check_address;
+use crate::backend::Backend;
+use crate::backend::records::RecordRef;
+use crate::backend::records::side_records::{KeyLines, SideIndex};
+use crate::error::BackendResult;
+use crate::storage::listing::{
+    SINGLE_KEY_ENTRIES, VersionPage, VersionPosition, VersionQuery, parse_rank, whole_page_of_versions,
+};
+
+/// How many keys read their side records at once.
+const KEYS_AT_ONCE: usize = 32;
+
+/// The reason why a page of an export may omit acknowledged writes.
+#[derive(PartialEq, Eq, Debug)]
+pub enum PageGap {
+    /// Members that may hold such writes have not answered. The text names them.
+    Silent(String),
+    /// The machine has started with only half of its disks, which cannot tell whether they are outdated (rule T5).
+    RestartedHalf,
+}
+
+impl PageGap {
+    pub(super) fn of_silent(backend: &Backend, silent: &[NodeId]) -> Option<Self> {
+        gap_in_words(backend, silent).map(Self::Silent)
+    }
+
+    fn into_words(self) -> String {
+        match self {
+            Self::Silent(words) => words,
+            Self::RestartedHalf => "half of the disks are missing since the start, and may have later writes".into(),
+        }
+    }
+}
+
+/// Versions by key, and newest first within a key. Hidden siblings follow their null version on the same page.
+#[derive(Default, Debug)]
+pub struct ExportedPage {
+    pub versions: Vec<PortableVersion>,
+    /// The `after` of the next page.
+    pub next: Option<String>,
+    pub gaps: Vec<PageGap>,
+}
+
+impl ExportedPage {
+    /// The page as the stream of a listing.
+    pub fn into_frames(self) -> impl Iterator<Item = VersionFrame> + Send {
+        let Self { versions, next, gaps } = self;
+        let gaps = gaps.into_iter().map(PageGap::into_words).collect();
+        let versions = versions
+            .into_iter()
+            .map(|version| VersionFrame::Version(Box::new(version)));
+        versions.chain([VersionFrame::End(StreamEnd { next, gaps })])
+    }
+}
+
+/// A page of the versions whose keys have this prefix. An empty `after` begins the listing.
+pub async fn page(backend: &Backend, bucket: &Bucket, prefix: &str, after: &str) -> BackendResult<ExportedPage> {
+    limited_page(backend, bucket, prefix, after, PAGE_ENTRIES_MAX).await
+}
+
+/// Like [`page`], but short, for whoever wants only the first key with the prefix.
+pub(crate) async fn short_page(
+    backend: &Backend,
+    bucket: &Bucket,
+    prefix: &str,
+    after: &str,
+) -> BackendResult<ExportedPage> {
+    check_address(prefix, "null", "")?;
+    limited_page(backend, bucket, prefix, after, SINGLE_KEY_ENTRIES).await
+}
+
+async fn limited_page(
+    backend: &Backend,
+    bucket: &Bucket,
+    prefix: &str,
+    after: &str,
+    count_max: u32,
+) -> BackendResult<ExportedPage> {
+    let query = VersionQuery {
+        prefix,
+        delimiter: "",
+        after: parse_position(after)?,
+        count_max,
+    };
+    let (page, silent) = whole_page_of_versions(&backend.client, bucket, query).await?;
+    let mut page = exported(backend, bucket, page, &silent).await?;
+    if backend.server.view().half.is_some_and(|half| half.has_restarted) {
+        page.gaps.push(PageGap::RestartedHalf);
+    }
+    Ok(page)
+}
+
+/// A page of the versions of one key. An empty `after` begins with the newest.
+pub async fn page_of_key(backend: &Backend, bucket: &Bucket, key: &str, after: &str) -> BackendResult<ExportedPage> {
+    check_address(key, "null", "")?;
+    if !bucket.settings.versioning.has_versions() {
+        let (got, gap) = RecordRef::new(backend, bucket, key)
+            .read_whole(WantedBodies::None)
+            .await?;
+        return Ok(ExportedPage {
+            versions: describe_all(backend, bucket, vec![(key.to_owned(), got.record)]).await?,
+            next: None,
+            gaps: Vec::from_iter(PageGap::of_silent(backend, &gap.silent)),
+        });
+    }
+    let (after, count_max) = match after {
+        "" => (VersionPosition::top_of(key), SINGLE_KEY_ENTRIES),
+        after => (parse_position(after)?, PAGE_ENTRIES_MAX),
+    };
+    let query = VersionQuery {
+        prefix: key,
+        delimiter: "",
+        after,
+        count_max,
+    };
+    let (page, silent) = whole_page_of_versions(&backend.client, bucket, query).await?;
+    exported(backend, bucket, page.of_key(key), &silent).await
+}
+
+async fn exported(
+    backend: &Backend,
+    bucket: &Bucket,
+    page: VersionPage,
+    silent: &[NodeId],
+) -> BackendResult<ExportedPage> {
+    let records = Vec::from_iter(page.records().map(|(key, record)| (key.to_owned(), record)));
+    Ok(ExportedPage {
+        versions: describe_all(backend, bucket, records).await?,
+        next: page.next.as_ref().map(position_text),
+        gaps: Vec::from_iter(PageGap::of_silent(backend, silent)),
+    })
+}
+
+/// The versions in these records, each followed by its hidden siblings.
+pub(crate) async fn describe_all(
+    backend: &Backend,
+    bucket: &Bucket,
+    records: Vec<(String, Record)>,
+) -> BackendResult<Vec<PortableVersion>> {
+    let null_versions = records.iter().filter(|(_, record)| record.version().is_null());
+    let index = &SideIndex::read(backend, bucket, null_versions.count()).await?;
+    describe_with(backend, bucket, records, index).await
+}
+
+pub(super) async fn describe_with(
+    backend: &Backend,
+    bucket: &Bucket,
+    records: Vec<(String, Record)>,
+    index: &SideIndex,
+) -> BackendResult<Vec<PortableVersion>> {
+    let of_record = |(key, record): (String, Record)| async move {
+        let source = RecordRef::new(backend, bucket, &key);
+        let lines = if record.version().is_null() {
+            index.lines_of(source).await?
+        } else {
+            KeyLines::default()
+        };
+        let mut versions = Vec::with_capacity(1);
+        for sibling in Vec::from_iter(exported_siblings(&record)) {
+            versions.push(describe(source, &lines, &record, sibling).await?);
+        }
+        BackendResult::Ok(versions)
+    };
+    let described = stream::iter(records).map(of_record).buffered(KEYS_AT_ONCE);
+    described.boxed().try_concat().await
+}
+
+/// The rank comes first, because only the key can contain a slash.
+pub(super) fn position_text(position: &VersionPosition) -> String {
+    format!("{}/{}", position.version_marker().unwrap_or_default(), position.key)
+}
+
+/// The `after` of the page that follows all versions of this key.
+pub(crate) fn position_after(key: &str) -> String {
+    position_text(&VersionPosition {
+        key: key.to_owned(),
+        below: None,
+    })
+}
+
+pub(super) fn parse_position(after: &str) -> BackendResult<VersionPosition> {
+    if after.is_empty() {
+        return Ok(VersionPosition::default());
+    }
+    let parse = || {
+        let (rank, key) = after.split_once('/').filter(|(_, key)| key.len() <= KEY_BYTES_MAX)?;
+        let below = if rank.is_empty() { None } else { Some(parse_rank(rank)?) };
+        let key = key.to_owned();
+        Some(VersionPosition { key, below })
+    };
+    let invalid = "The parameter after must be empty, or the position that the previous page has returned.";
+    parse().ok_or_else(|| InvalidArgument.because(invalid).into())
+}

@@ -1,0 +1,132 @@
+//! Writes a stream of versions into a bucket that is being restored, or is a replica.
+//!
+//! One loop reads the frames, and queues those of each key for a writer of its own (`receive_key.rs`). So the keys are
+//! committed concurrently, and the versions of a key in order.
+//!
+//! **Invariant**: the queues of one request together hold at most [`QUEUED_BYTES_MAX`].
+
+use futures_util::future::join;
+use futures_util::{StreamExt, stream};
+use holdfast_core::replication::ChainRanking;
+use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::import::ImportState;
+use holdfast_node::cluster::Tenant;
+use holdfast_s3::error::ErrorCode::InvalidBucketState;
+use holdfast_s3::portable::{StreamEnd, VERSIONS_PER_REQUEST_MAX, VersionFrame, VersionReceipt};
+use tokio::sync::{OnceCell, Semaphore, mpsc};
+
+use super::receive_body::{KeyFrames, QueuedFrame, Reception};
+use super::receive_key::{KeyWriter, WriteRights};
+use super::stream::{FrameSource, malformed};
+use crate::backend::Backend;
+use crate::backend::records::RecordRef;
+use crate::error::BackendResult;
+
+/// Enough writers to fill the batch of one sync.
+const KEYS_AT_ONCE: usize = 64;
+/// Lets the next parts and keys arrive while a writer waits for the disks.
+const QUEUED_BYTES_MAX: usize = 8 << 20;
+/// What a queued frame counts for at least, which limits the number of tiny ones.
+const FRAME_BYTES_MIN: usize = 256;
+
+/// What the caller knows of the sender. The default suits a restore.
+#[derive(Clone, Copy, Default)]
+pub struct ReceiveOptions<'a> {
+    /// The `read_ms` of a replica's origin.
+    pub read_ms: Option<u64>,
+    pub ranking: ChainRanking,
+    /// `None`: the sender is an operator.
+    pub rights: Option<WriteRights<'a>>,
+    /// Who is charged for the memory of bodies.
+    pub tenant: Tenant,
+}
+
+/// Takes the frames after `Origin` up to `End`, and returns one receipt for each version and deletion, in order. After
+/// an error, some of them may have been stored.
+pub async fn receive(
+    backend: &Backend,
+    bucket: &Bucket,
+    mut frames: FrameSource<'_>,
+    options: ReceiveOptions<'_>,
+) -> BackendResult<Vec<VersionReceipt>> {
+    if !matches!(bucket.settings.import, ImportState::Restoring | ImportState::Replica) {
+        let message = format!("The bucket {} is neither being restored nor a replica.", bucket.name);
+        return Err(InvalidBucketState.because(message).into());
+    }
+    let reception = &Reception {
+        is_replica: bucket.settings.import == ImportState::Replica,
+        read_ms: options.read_ms,
+        ranking: options.ranking,
+        tenant: options.tenant,
+        uses_encryption: OnceCell::new(),
+    };
+    let room = Semaphore::new(QUEUED_BYTES_MAX);
+    let (keys, mut begun) = mpsc::channel(1);
+    let write = |(key, queue): (String, _)| async move {
+        let target = RecordRef::new(backend, bucket, &key);
+        let writer = KeyWriter::new(target, reception, options.rights, KeyFrames::new(queue));
+        writer.run().await
+    };
+    let writers = stream::poll_fn(move |context| begun.poll_recv(context)).map(write);
+    let receipts = writers.buffered(KEYS_AT_ONCE).boxed().concat();
+    // The writers also finish after an error, so that the parts that have arrived need not be sent again.
+    let (distributed, receipts) = join(distribute(&mut frames, &room, keys), receipts).await;
+    distributed.map(|()| receipts)
+}
+
+/// The answer to a stream of writes.
+pub fn receipt_frames(receipts: Vec<VersionReceipt>) -> impl Iterator<Item = VersionFrame> + Send {
+    let receipts = receipts.into_iter().map(VersionFrame::Receipt);
+    receipts.chain([VersionFrame::End(StreamEnd::default())])
+}
+
+/// Opens a queue for each run of frames with one key, and fills it.
+async fn distribute<'a>(
+    frames: &mut FrameSource<'_>,
+    room: &'a Semaphore,
+    keys: mpsc::Sender<(String, mpsc::UnboundedReceiver<QueuedFrame<'a>>)>,
+) -> BackendResult<()> {
+    let (mut current, mut count) = (None::<(String, mpsc::UnboundedSender<_>)>, 0);
+    loop {
+        let frame = frames.next().await?;
+        let key = match &frame {
+            VersionFrame::End(_) => return Ok(()),
+            VersionFrame::Version(version) => Some(&version.key),
+            VersionFrame::Deletion(address) => Some(&address.key),
+            VersionFrame::Part(_) | VersionFrame::Data(_) | VersionFrame::PartEnd(_) | VersionFrame::Failed(_) => None,
+            _ => return Err(malformed("it may only have versions, their bodies, and deletions")),
+        };
+        count += usize::from(key.is_some());
+        if count > VERSIONS_PER_REQUEST_MAX {
+            return Err(malformed(format!(
+                "it has more than {VERSIONS_PER_REQUEST_MAX} versions"
+            )));
+        }
+        if let Some(key) = key.filter(|key| current.as_ref().is_none_or(|(current, _)| current != *key)) {
+            let (sender, queue) = mpsc::unbounded_channel();
+            // This closes the previous queue first, because the new writer may have to wait for that one.
+            current = Some((key.clone(), sender));
+            let _ = keys.send((key.clone(), queue)).await;
+        }
+        let (_, queue) = current
+            .as_ref()
+            .ok_or_else(|| malformed("a body precedes its version"))?;
+        let bytes = (FRAME_BYTES_MIN + bytes_of(&frame)).min(QUEUED_BYTES_MAX);
+        let share = room.acquire_many(bytes as u32).await.ok();
+        // A writer reads its queue to the end, so the channel is open.
+        let _ = queue.send((frame, share));
+    }
+}
+
+/// The memory that a frame holds, approximately.
+fn bytes_of(frame: &VersionFrame) -> usize {
+    match frame {
+        VersionFrame::Data(data) => data.len(),
+        VersionFrame::PartEnd(_) => 0,
+        VersionFrame::Failed(why) => why.len(),
+        VersionFrame::Version(version) => serde_json::to_vec(version).map_or(0, |json| json.len()),
+        VersionFrame::Part(part) => serde_json::to_vec(part).map_or(0, |json| json.len()),
+        VersionFrame::Deletion(address) => address.key.len() + address.id.len() + address.stamp.len(),
+        _ => 0,
+    }
+}

@@ -1,0 +1,479 @@
+//! Remotes, which are other S3 stores, and the requests that read from them.
+//!
+//! **Invariants.** Only an operator names an address. This module only reads; `replication/target.rs` alone writes
+//! to a remote. A gateway never has its secret, and asks a node to sign each read
+//! (`holdfast-node/src/cluster/remotes.rs`).
+//!
+//! **Weak:** a remote that is deleted while an import starts leaves that import without a source, until the remote
+//! is set again.
+
+pub(super) mod clients;
+
+use std::sync::Arc;
+
+use futures_core::future::BoxFuture;
+use holdfast_core::registry::SETTING_BYTES_MAX;
+use holdfast_core::types::ids::BucketId;
+use holdfast_core::wire::EVIDENCE_LEVEL;
+use holdfast_node::cluster::ClusterClient;
+use holdfast_node::cluster::remotes::{REMOTE_ADDRESSES, REMOTE_SECRETS};
+use holdfast_remote::{RemoteClient, RemoteConnection, RemoteError, RemoteRequest, RemoteSigner, StoreKey};
+use holdfast_s3::configuration::replication::ReplicationRules;
+use holdfast_s3::encoding::headers;
+use holdfast_s3::error::ErrorCode::{InvalidRequest, ServiceUnavailable};
+use holdfast_s3::signature::SECURITY_TOKEN;
+use http::header::AUTHORIZATION;
+use http::request::Parts;
+use http::{Method, StatusCode};
+use reqwest::Url;
+
+use crate::backend::Backend;
+use crate::error::{BackendResult, RequestError, RequestResult};
+use crate::features::FeatureState;
+use clients::RemoteClients;
+
+pub use holdfast_node::cluster::remotes::{BucketSource, Remote, RemoteAddress};
+pub use holdfast_s3::remote::RemoteOptions;
+
+const NAME_BYTES_MAX: usize = 64;
+
+/// A GET or HEAD of a source bucket, or of one of its keys.
+pub(crate) struct SourceCall<'a> {
+    pub method: Method,
+    pub key: Option<&'a str>,
+    pub query: Vec<(&'static str, String)>,
+    pub headers: Vec<(&'static str, String)>,
+}
+
+pub async fn source_of(client: &ClusterClient, bucket: BucketId) -> BackendResult<Option<BucketSource>> {
+    Ok(client.bucket_source(bucket).await?)
+}
+
+/// Only a node can do this.
+pub async fn set_source(client: &ClusterClient, bucket: BucketId, source: Option<&BucketSource>) -> BackendResult<()> {
+    let value = source.map(|source| Arc::from(source.encode()));
+    let name = BucketSource::setting_name(bucket);
+    client.change_setting(&name, |_| value.clone()).await?;
+    Ok(())
+}
+
+pub async fn exists(client: &ClusterClient, remote: &str) -> BackendResult<bool> {
+    Ok(is_remote_name(remote) && client.remote_address(remote).await?.is_some())
+}
+
+/// A read, and the client that sends it.
+pub(crate) type SourceRequest = (RemoteClient, RemoteRequest);
+
+/// A request to the source of a bucket. `None`: the bucket has no source, or its remote is gone.
+pub(crate) async fn source_request(
+    backend: &Backend,
+    bucket: BucketId,
+    call: &SourceCall<'_>,
+) -> BackendResult<Option<SourceRequest>> {
+    let Some(source) = source_of(&backend.client, bucket).await? else {
+        return Ok(None);
+    };
+    if backend.server.node().is_some() {
+        return remote_request(backend, &source, call).await;
+    }
+    let Some(address) = backend.client.remote_address(&source.remote).await? else {
+        return Ok(None);
+    };
+    let connection = connection(backend, &source.remote, &address)?;
+    let signer = SignedByNode {
+        cluster: backend.client.clone(),
+        bucket,
+        region: address.region,
+    };
+    let client = RemoteClient::new(connection, signer).over(backend.server.remote_transport());
+    Ok(Some((client, call.to_read(&source)?)))
+}
+
+/// Like [`source_request`], for a bucket that need not exist here. Only a node can do this.
+pub(crate) async fn remote_request(
+    backend: &Backend,
+    source: &BucketSource,
+    call: &SourceCall<'_>,
+) -> BackendResult<Option<SourceRequest>> {
+    let read = call.to_read(source)?;
+    Ok(client(backend, &source.remote).await?.map(|client| (client, read)))
+}
+
+/// The client of a node for the remote of this name.
+pub(crate) async fn client(backend: &Backend, name: &str) -> BackendResult<Option<RemoteClient>> {
+    if is_remote_name(name)
+        && let Some(remote) = backend.client.remote(name).await?
+    {
+        let client = RemoteClient::new(connection(backend, name, &remote.address)?, key_of(remote));
+        return Ok(Some(client.over(backend.server.remote_transport())));
+    }
+    Ok(None)
+}
+
+/// A client for a command. It is built like those of the nodes, so what works for the command works for them.
+pub fn connect(remote: Remote) -> Result<RemoteClient, RemoteProblem> {
+    let remote = validated(remote)?;
+    let connection = RemoteClients::build(&remote.address).map_err(|error| RemoteProblem {
+        what: format!("the remote is unusable: {error}"),
+        advice: "give the authority of the store's certificate in PEM",
+    })?;
+    Ok(RemoteClient::new(connection, key_of(remote)))
+}
+
+fn connection(backend: &Backend, name: &str, address: &RemoteAddress) -> BackendResult<Arc<RemoteConnection>> {
+    let unusable = |error| ServiceUnavailable.because(format!("The remote {name} is unusable: {error}."));
+    Ok(FeatureState::of(backend)
+        .remote_clients
+        .get(name, address)
+        .map_err(unusable)?)
+}
+
+fn key_of(
+    Remote {
+        address,
+        secret,
+        session_token,
+    }: Remote,
+) -> StoreKey {
+    StoreKey {
+        key_id: address.key_id,
+        secret,
+        session_token,
+        region: address.region,
+    }
+}
+
+impl SourceCall<'_> {
+    fn to_read(&self, source: &BucketSource) -> BackendResult<RemoteRequest> {
+        if !matches!(self.method, Method::GET | Method::HEAD) {
+            return Err(InvalidRequest.because("Holdfast never writes to a source.").into());
+        }
+        let owned = |(name, value): &(&str, String)| ((*name).to_owned(), value.clone());
+        Ok(RemoteRequest {
+            method: self.method.clone(),
+            bucket: source.bucket.clone(),
+            key: self.key.unwrap_or_default().to_owned(),
+            query: self.query.iter().map(owned).collect(),
+            headers: self.headers.iter().map(owned).collect(),
+            body: Vec::new(),
+        })
+    }
+}
+
+/// Signs the reads of a gateway from the source of one bucket.
+struct SignedByNode {
+    cluster: ClusterClient,
+    bucket: BucketId,
+    region: String,
+}
+
+impl RemoteSigner for SignedByNode {
+    fn region(&self) -> &str {
+        &self.region
+    }
+
+    fn sign<'a>(&'a self, request: &'a RemoteRequest, head: &'a mut Parts) -> BoxFuture<'a, Result<(), RemoteError>> {
+        Box::pin(async move {
+            let Ok(Some(signature)) = self.cluster.ask_for_signature(self.bucket, request.to_read()).await else {
+                return Err(RemoteError::no_answer(
+                    "no node has signed this gateway's request to it",
+                ));
+            };
+            headers::set(&mut head.headers, "x-amz-content-sha256", "UNSIGNED-PAYLOAD");
+            headers::set(&mut head.headers, "x-amz-date", signature.date);
+            headers::set(&mut head.headers, AUTHORIZATION, signature.authorization);
+            if let Some(token) = signature.session_token {
+                headers::set(&mut head.headers, SECURITY_TOKEN, token);
+            }
+            Ok(())
+        })
+    }
+}
+
+/// All remotes, sorted by name.
+pub async fn list(client: &ClusterClient) -> BackendResult<Vec<(String, RemoteAddress)>> {
+    let mut remotes = Vec::new();
+    for (setting, stored) in client.settings(REMOTE_ADDRESSES).await? {
+        let name = setting.strip_prefix(REMOTE_ADDRESSES).unwrap_or(&setting);
+        remotes.push((name.to_owned(), RemoteAddress::decode(&stored)?));
+    }
+    Ok(remotes)
+}
+
+/// A remote with its secret. The caller must have checked that the client is an operator.
+pub async fn get(backend: &Backend, name: &str) -> RequestResult<Remote> {
+    backend.require_node("keys of remotes")?;
+    check_name(name)?;
+    backend.client.remote(name).await?.ok_or_else(|| no_such_remote(name))
+}
+
+/// Creates or replaces a remote, and returns its address as it is stored. Running imports use it at once.
+pub async fn set(backend: &Backend, name: &str, remote: Remote) -> RequestResult<RemoteAddress> {
+    backend.require_node("keys of remotes")?;
+    check_name(name)?;
+    let remote = storable(remote).map_err(|problem| RequestError::bad_request(problem.what, problem.advice))?;
+    // An older node would let a gateway redirect a remote, or change the source of a bucket.
+    let older: Vec<String> = (backend.server.members_without_versions().into_iter())
+        .map(|member| member.name)
+        .collect();
+    if !older.is_empty() {
+        return Err(RequestError::refused(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "needs_upgrade",
+            format!(
+                "remotes need the new release on every node, but these are older or down: {}",
+                older.join(", ")
+            ),
+            "upgrade and start every node, then repeat this",
+        ));
+    }
+    let has_options = remote.session_token.is_some() || remote.address.options != RemoteOptions::default();
+    if has_options && backend.server.view().has_member_below(EVIDENCE_LEVEL) {
+        return Err(RequestError::refused(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "needs_upgrade",
+            "the options and the session token of a remote need release 0.4.0 on every node",
+            "upgrade every node and gateway, then repeat this",
+        ));
+    }
+    for (prefix, value) in [
+        (REMOTE_SECRETS, remote.encode()),
+        (REMOTE_ADDRESSES, remote.address.encode()),
+    ] {
+        let name = [prefix, name].concat();
+        let changed = backend
+            .client
+            .change_setting(&name, |_| Some(value.as_str().into()))
+            .await;
+        changed.map_err(|error| RequestError::from(error).unfinished("set the remote again"))?;
+    }
+    Ok(remote.address)
+}
+
+/// Deletes a remote that no import and no replication rule uses.
+pub async fn delete(backend: &Backend, name: &str) -> RequestResult<()> {
+    backend.require_node("keys of remotes")?;
+    check_name(name)?;
+    let client = &backend.client;
+    if !exists(client, name).await? && client.remote(name).await?.is_none() {
+        return Err(no_such_remote(name));
+    }
+    for bucket in client.buckets().await? {
+        if bucket.settings.is_importing()
+            && (source_of(client, bucket.settings.id).await?).is_some_and(|source| source.remote == name)
+        {
+            return Err(RequestError::refused(
+                StatusCode::CONFLICT,
+                "remote_in_use",
+                format!("the import into the bucket {} uses the remote {name}", bucket.name),
+                "end it first with `holdfast import finish`",
+            ));
+        }
+        if (backend.rules_of::<ReplicationRules>(&bucket).await?).is_some_and(|rules| rules.remote == name) {
+            return Err(RequestError::refused(
+                StatusCode::CONFLICT,
+                "remote_in_use",
+                format!("the bucket {} is replicated to the remote {name}", bucket.name),
+                "remove the bucket's replication rules first",
+            ));
+        }
+    }
+    // The secret goes first, so that a remote that is no longer listed has left none behind.
+    for prefix in [REMOTE_SECRETS, REMOTE_ADDRESSES] {
+        let changed = client.change_setting(&[prefix, name].concat(), |_| None).await;
+        changed.map_err(|error| RequestError::from(error).unfinished("delete the remote again"))?;
+    }
+    Ok(())
+}
+
+pub fn no_such_remote(name: &str) -> RequestError {
+    RequestError::refused(
+        StatusCode::NOT_FOUND,
+        "no_such_remote",
+        format!("there is no remote {name}"),
+        "see `holdfast remote list`, or add it with `holdfast remote set`",
+    )
+}
+
+/// Commands take `NAME:BUCKET/KEY`, so a name must not look like an option or a path.
+pub fn is_remote_name(name: &str) -> bool {
+    name.len() <= NAME_BYTES_MAX
+        && name.starts_with(|first: char| first.is_ascii_alphanumeric())
+        && name
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
+}
+
+fn check_name(name: &str) -> RequestResult<()> {
+    if is_remote_name(name) {
+        return Ok(());
+    }
+    Err(RequestError::bad_request(
+        format!("{name:?} is no valid name of a remote"),
+        "use up to 64 letters, digits and the characters - _ . and begin with a letter or digit",
+    ))
+}
+
+/// What is wrong with the settings of a remote.
+pub struct RemoteProblem {
+    pub what: String,
+    pub advice: &'static str,
+}
+
+fn refuse(what: &str, advice: &'static str) -> Result<Remote, RemoteProblem> {
+    Err(RemoteProblem {
+        what: what.to_owned(),
+        advice,
+    })
+}
+
+/// Reads an HTTP URL that has nothing after its port.
+fn server_url(text: &str) -> Option<Url> {
+    let url = Url::parse(text).ok()?;
+    let has_more = url.path() != "/" || url.query().is_some() || url.fragment().is_some();
+    (matches!(url.scheme(), "http" | "https") && !has_more).then_some(url)
+}
+
+/// Checks a remote, and brings its URL into the form that is signed.
+fn validated(mut remote: Remote) -> Result<Remote, RemoteProblem> {
+    let Some(url) = server_url(&remote.address.url).filter(|url| !url.authority().contains('@')) else {
+        return refuse(
+            "the URL of a remote has only http:// or https://, a host and a port",
+            "write it like https://minio.example.org:9000, without a bucket, a user or a password",
+        );
+    };
+    remote.address.url = url.origin().ascii_serialization();
+    if remote.address.options.virtual_hosts && url.domain().is_none() {
+        return refuse(
+            "a bucket's name cannot precede an IP address",
+            "use the store's host name, or turn virtual hosts off",
+        );
+    }
+    if let Some(proxy) = &mut remote.address.options.proxy {
+        let Some(url) = server_url(proxy) else {
+            return refuse(
+                "the proxy is no HTTP server's URL",
+                "write it like http://proxy.example.org:3128",
+            );
+        };
+        url.as_str().trim_end_matches('/').clone_into(proxy);
+    }
+    let is_token = |token: &str| !token.is_empty() && token.bytes().all(|byte| byte.is_ascii_graphic());
+    if !remote.session_token.as_deref().is_none_or(is_token) {
+        return refuse(
+            "the session token is empty, or is not ASCII without spaces",
+            "give the token alone",
+        );
+    }
+    Ok(remote)
+}
+
+/// Like [`validated`], for a remote that the cluster shall keep.
+fn storable(remote: Remote) -> Result<Remote, RemoteProblem> {
+    let remote = validated(remote)?;
+    if remote
+        .address
+        .options
+        .proxy
+        .as_ref()
+        .is_some_and(|url| url.contains('@'))
+    {
+        return refuse(
+            "the URL of the proxy must not hold a password, because listings and gateways show it",
+            "let the proxy admit the nodes by their addresses",
+        );
+    }
+    // These characters separate the fields of a signature.
+    let is_field = |text: &str| {
+        !text.is_empty()
+            && text
+                .bytes()
+                .all(|byte| byte.is_ascii_graphic() && !b"/,".contains(&byte))
+    };
+    if !is_field(&remote.address.region) || !is_field(&remote.address.key_id) {
+        return refuse(
+            "the region and the access key's id must be ASCII, without spaces, slashes or commas",
+            "check both for typing errors",
+        );
+    }
+    if remote.secret.is_empty() || remote.secret.contains(char::is_control) {
+        return refuse(
+            "the secret is empty, or contains a line break or another control character",
+            "give the secret alone",
+        );
+    }
+    if remote.encode().len() > SETTING_BYTES_MAX {
+        return refuse(
+            "a remote may have 30 KiB, with its CA",
+            "give only the authority that signed the store's certificate",
+        );
+    }
+    connect(remote.clone()).map(|_| remote)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn stored_url(url: &str, key_id: &str, secret: &str) -> Option<String> {
+        let address = RemoteAddress {
+            url: url.into(),
+            region: "us-east-1".into(),
+            key_id: key_id.into(),
+            ca: None,
+            options: RemoteOptions::default(),
+        };
+        let secret = secret.into();
+        Some(
+            storable(Remote {
+                address,
+                secret,
+                session_token: None,
+            })
+            .ok()?
+            .address
+            .url,
+        )
+    }
+
+    #[test]
+    fn a_url_is_stored_as_it_is_signed() {
+        assert_eq!(stored_url("http://Old:80/", "a@b", "a b").unwrap(), "http://old");
+        assert_eq!(stored_url("http://[::1]:9", "id", "s").unwrap(), "http://[::1]:9");
+    }
+
+    #[test]
+    fn options_are_stored_before_the_url_and_the_token_with_the_secret() {
+        let stored = "s\ttoken\nvirtual-hosts no-tags proxy=http://proxy:3128 http://old\nr\nid\n";
+        let check = |text: &str| storable(Remote::decode(text).ok()?).ok();
+        let remote = check(stored).unwrap();
+        assert_eq!((&*remote.secret, &*remote.address.url), ("s", "http://old"));
+        assert_eq!(remote.encode(), stored);
+        assert!(!remote.address.encode().contains("token"));
+        for (right, wrong) in [
+            ("//old", "//127.0.0.1"),
+            ("//proxy", "//u:p@proxy"),
+            ("=http", "=ftp"),
+            ("token", "a b"),
+            ("no-tags", "new"),
+        ] {
+            assert!(check(&stored.replace(right, wrong)).is_none(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn what_cannot_be_signed_or_stored_is_refused() {
+        for url in [
+            "old:9000",
+            "ftp://old",
+            "http://old/bucket",
+            "http://u:p@old",
+            "http://old?a",
+        ] {
+            assert_eq!(stored_url(url, "id", "secret"), None, "{url}");
+        }
+        for (key_id, secret) in [("", "s"), ("a/b", "s"), ("a\nb", "s"), ("id", ""), ("id", "s\n")] {
+            assert_eq!(stored_url("http://old", key_id, secret), None, "{key_id:?} {secret:?}");
+        }
+    }
+}

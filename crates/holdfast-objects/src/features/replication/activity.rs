@@ -1,0 +1,43 @@
+//! What a server keeps in memory about replicated buckets.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Instant;
+
+use holdfast_core::types::ids::BucketId;
+use parking_lot::Mutex;
+
+#[derive(Default)]
+pub struct ReplicationActivity {
+    /// The replications that this node runs, by the name of their bucket.
+    pub(crate) running: Mutex<BTreeMap<String, ReplicationFigures>>,
+    /// What was read of each bucket's progress, and when.
+    pub(crate) coverage: Mutex<HashMap<BucketId, (Instant, Arc<ReplicationCoverage>)>>,
+    /// When this server last stored that the origin of a replica made contact, in Unix milliseconds.
+    pub(super) replica_contacts: Mutex<HashMap<BucketId, u64>>,
+}
+
+#[derive(Clone, Default, Debug)]
+pub struct ReplicationFigures {
+    pub lag_ms: u64,
+    pub writes_waiting: u64,
+    pub problems: u64,
+    /// Why the status of the cluster must name this bucket.
+    pub(crate) trouble: Option<String>,
+}
+
+/// Which versions of a bucket the target has. The default says that it has none.
+#[derive(Default, Debug)]
+pub(crate) struct ReplicationCoverage {
+    /// The digest of the rules under which this holds.
+    pub(crate) rules: String,
+    /// The target has the versions with these dates, in Unix milliseconds, unless their key has failed.
+    pub(crate) dates: std::ops::Range<u64>,
+    pub(crate) failed_keys: Vec<String>,
+}
+
+impl ReplicationActivity {
+    pub fn running(&self) -> Vec<ReplicationFigures> {
+        self.running.lock().values().cloned().collect()
+    }
+}

@@ -1,0 +1,62 @@
+//! The gate for deletions at a target. Each needs a queued write or a confirmed read (rules J1, M12).
+
+use std::collections::BTreeSet;
+
+use holdfast_core::evidence::Confirmed;
+use holdfast_core::types::ids::VersionId;
+use holdfast_core::wire::request::GetOutcome;
+use holdfast_s3::model::versions::VersionName;
+
+use super::queue::QueueEntry;
+use crate::names::versions::id_of;
+
+/// The ids to delete of one key. Any id makes a store that is no replica delete the key.
+#[derive(Default, Debug)]
+pub(super) struct TargetDeletions {
+    ids: BTreeSet<String>,
+    in_order: Vec<String>,
+}
+
+pub(super) fn version_id(name: &str) -> VersionId {
+    VersionName::parse(name).map_or(VersionId::NULL, |name| id_of(&name))
+}
+
+impl TargetDeletions {
+    pub(super) const fn ids(&self) -> &BTreeSet<String> {
+        &self.ids
+    }
+
+    /// The ids in the order in which they were added, and in which the target must delete them.
+    pub(super) fn in_order(&self) -> &[String] {
+        &self.in_order
+    }
+
+    fn add(&mut self, id: String) {
+        if self.ids.insert(id.clone()) {
+            self.in_order.push(id);
+        }
+    }
+
+    pub(super) fn clear(&mut self) {
+        *self = Self::default();
+    }
+
+    pub(super) fn add_queued(&mut self, entry: &QueueEntry) {
+        self.add(entry.write.version.clone());
+    }
+
+    /// Adds a replica's version, if the read of that version does not show it.
+    pub(super) fn add_surplus_version(&mut self, id: &str, read: &Confirmed<GetOutcome>) {
+        // A bucket without versioning answers with its object for any id.
+        if read.record.shown().is_none() || read.record.version().is_null() && !version_id(id).is_null() {
+            self.add(id.to_owned());
+        }
+    }
+
+    /// Adds another store's object, if the read of the current version shows none.
+    pub(super) fn add_surplus_object(&mut self, read: &Confirmed<GetOutcome>) {
+        if read.record.visible().is_none() {
+            self.add(VersionName::NULL.to_string());
+        }
+    }
+}

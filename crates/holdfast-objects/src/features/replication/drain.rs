@@ -1,0 +1,241 @@
+//! Empties a bucket's queue. Three loops run, and none waits for another: one polls for new entries, one scans for older
+//! ones, and one sends what `backlog.rs` holds.
+//!
+//! **Invariant**: an entry leaves only when the target has confirmed its key's state, or when a pass is owed that will
+//! send its put (rule M12).
+
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt, StreamExt};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit};
+use tokio::time::sleep;
+use tracing::{debug, warn};
+
+use super::key_state::KeyWork;
+use super::queue::{DELETIONS_AT_ONCE, QueueEntry, lateness_ms};
+use super::queued_key::ChangeKind;
+use super::run::{FailedLoop, PAUSE_FACTOR, ReplicationRun};
+use super::sender::SendSlots;
+use super::target::{SendError, SendResult};
+use crate::error::BackendResult;
+
+/// Writers do not notify this node, so it polls. It does so less often when it has found nothing for a while.
+const POLL_EVERY: Duration = Duration::from_millis(300);
+const IDLE_POLL_EVERY: Duration = Duration::from_secs(1);
+const IDLE_AFTER_MS: u64 = 30_000;
+/// Polls overlap by this much, for entries that took a while to be written.
+const OVERLAP_MS: u64 = 1_500;
+const SCAN_EVERY: Duration = Duration::from_secs(1);
+/// A scan of the whole queue finds entries that a stand-in or a slow clock has placed far back.
+const WHOLE_SCAN_EVERY: Duration = Duration::from_secs(60);
+/// It walks the tombstones of the last hour, so the next one waits this multiple of its listings' duration.
+const WHOLE_SCAN_PAUSE_FACTOR: u32 = 20;
+const ROOM_POLL: Duration = Duration::from_millis(20);
+
+struct QueueDrain<'a> {
+    run: &'a ReplicationRun,
+    slots: SendSlots,
+    deletion_slots: Semaphore,
+    has_work: Notify,
+}
+
+impl ReplicationRun {
+    pub(crate) async fn drain_queue(&self) {
+        let drain = QueueDrain {
+            run: self,
+            slots: SendSlots::new(),
+            deletion_slots: Semaphore::new(DELETIONS_AT_ONCE),
+            has_work: Notify::new(),
+        };
+        tokio::join!(drain.poll_forever(), drain.scan_forever(), drain.send_forever());
+    }
+}
+
+impl QueueDrain<'_> {
+    fn offer(&self, entries: Vec<QueueEntry>) {
+        if !entries.is_empty() {
+            self.run
+                .active_ms
+                .fetch_max(self.run.backend.agreed_ms(), Ordering::Relaxed);
+            self.run.backlog.lock().offer(entries, Instant::now());
+            self.has_work.notify_one();
+        }
+    }
+
+    async fn poll_forever(&self) {
+        let (queue, mut from_ms) = (self.run.queue(), self.run.backend.agreed_ms());
+        loop {
+            self.run.await_connection().await;
+            let (begun, begun_ms) = (Instant::now(), self.run.backend.agreed_ms());
+            // The scan takes what was queued during an outage, because it waits for room.
+            from_ms = from_ms.max(begun_ms.saturating_sub(IDLE_AFTER_MS));
+            let mut next = Some(queue.position(from_ms.saturating_sub(OVERLAP_MS)));
+            // The count of the queue reports a listing that fails.
+            while let Some(after) = next
+                && let Ok((entries, last)) = queue.page(&after).await
+            {
+                self.offer(entries);
+                next = last.filter(|last| *last < queue.position(begun_ms));
+            }
+            from_ms = begun_ms;
+            let is_idle = self.run.active_ms.load(Ordering::Relaxed) + IDLE_AFTER_MS < begun_ms;
+            sleep(begun.elapsed().max(if is_idle { IDLE_POLL_EVERY } else { POLL_EVERY })).await;
+        }
+    }
+
+    async fn scan_forever(&self) {
+        let (run, mut next_whole) = (self.run, Instant::now());
+        loop {
+            let (is_whole, floor_ms) = (Instant::now() >= next_whole, run.progress.lock().floor_ms);
+            // The floor passes the time of the last entry only when the count has found the queue empty.
+            let may_have_entries = floor_ms <= run.active_ms.load(Ordering::Relaxed);
+            let mut listing = Duration::ZERO;
+            if is_whole || may_have_entries {
+                let from_ms = if is_whole {
+                    0
+                } else {
+                    floor_ms.saturating_sub(lateness_ms(&run.backend))
+                };
+                match self.scan(from_ms, &mut listing).await {
+                    Ok(()) if is_whole => {
+                        next_whole = Instant::now() + WHOLE_SCAN_EVERY.max(listing * WHOLE_SCAN_PAUSE_FACTOR)
+                    }
+                    Ok(()) => {}
+                    Err(error) => debug!(bucket = run.name, %error, "a scan of the replication queue will be repeated"),
+                }
+            }
+            sleep(SCAN_EVERY.max(listing * PAUSE_FACTOR).min(WHOLE_SCAN_EVERY)).await;
+        }
+    }
+
+    /// Offers the entries from this time on, and adds the duration of its listings to `listing`.
+    async fn scan(&self, from_ms: u64, listing: &mut Duration) -> BackendResult<()> {
+        let (run, queue, begun_ms) = (self.run, self.run.queue(), self.run.backend.agreed_ms());
+        let stale_before_ms = begun_ms.saturating_sub(run.backend.lifecycle_day_ms);
+        let is_away = || run.has_failure(FailedLoop::Contact);
+        let mut next = Some(queue.position(from_ms));
+        while let Some(after) = next {
+            while !is_away() && !run.backlog.lock().has_room_for_scan() {
+                sleep(ROOM_POLL).await;
+            }
+            let begun = Instant::now();
+            let (entries, last) = queue.page(&after).await?;
+            *listing += begun.elapsed();
+            let oldest_ms = entries.first().map_or(u64::MAX, |entry| entry.queued_ms);
+            run.scanned_ms.fetch_min(oldest_ms, Ordering::Relaxed);
+            let end_ms = if is_away() {
+                self.replace_by_pass(entries, stale_before_ms).await?;
+                stale_before_ms
+            } else {
+                self.offer(entries);
+                begun_ms
+            };
+            next = last.filter(|last| *last < queue.position(end_ms));
+        }
+        Ok(())
+    }
+
+    /// Bounds the queue of a target that is away. Other entries stay, because a pass never deletes, and does not
+    /// compare tags in every store.
+    async fn replace_by_pass(&self, mut entries: Vec<QueueEntry>, before_ms: u64) -> BackendResult<()> {
+        entries.retain(|entry| entry.write.kind == ChangeKind::Put && entry.queued_ms < before_ms);
+        if let Some(newest_ms) = entries.last().map(|entry| entry.queued_ms) {
+            // An entry may have appeared long after its time, and after the last pass.
+            let backend = &self.run.backend;
+            let until_ms = (newest_ms + lateness_ms(backend)).max(backend.agreed_ms());
+            self.run.progress.lock().replace_entries(entries[0].queued_ms, until_ms);
+            self.run.save().await?;
+            self.run.queue().delete_all(entries).await?;
+        }
+        Ok(())
+    }
+
+    async fn send_forever(&self) {
+        let mut sending = FuturesUnordered::new();
+        let mut next = self.next_batch().boxed();
+        loop {
+            tokio::select! {
+                (slot, batch) = &mut next => {
+                    sending.push(self.send(slot, batch).boxed());
+                    next = self.next_batch().boxed();
+                }
+                Some(()) = sending.next() => {}
+            }
+        }
+    }
+
+    async fn next_batch(&self) -> (Option<SemaphorePermit<'_>>, Vec<KeyWork>) {
+        loop {
+            let slot = self.run.sender.batch_slot(&self.slots).await;
+            self.run.await_connection().await;
+            let batch = self.run.backlog.lock().take_batch(self.run.sender.batch_keys());
+            if !batch.is_empty() {
+                return (slot, batch);
+            }
+            drop(slot);
+            self.has_work.notified().await;
+        }
+    }
+
+    async fn send<'a>(&'a self, slot: Option<SemaphorePermit<'a>>, batch: Vec<KeyWork>) {
+        let (mut keys, begun) = (Vec::new(), Instant::now());
+        for key in self.run.sender.send(&self.slots, slot, batch).await {
+            keys.push(async move {
+                let (work, outcome) = key.await;
+                match self.run.sender.undoable_until(&work, begun).filter(|_| outcome.is_ok()) {
+                    Some(until) => self.run.backlog.lock().repeat(work, until),
+                    None => self.finish(work, outcome.map(drop)).await,
+                }
+                self.has_work.notify_one();
+            });
+        }
+        join_all(keys).await;
+    }
+
+    /// Succeeds if the entries of a key that has been sent may be deleted.
+    async fn release(&self, work: &KeyWork) -> SendResult<()> {
+        // An entry that cannot be parsed may concern any key, so only a pass can take its place.
+        if work.key.is_empty() {
+            let newest_ms = work.entries.iter().map(|entry| entry.queued_ms).max().unwrap_or(0);
+            if !self
+                .run
+                .progress
+                .lock()
+                .cover_by_pass(newest_ms + lateness_ms(&self.run.backend))
+            {
+                let why = "an entry of the queue cannot be parsed; wait for the pass that compares all keys instead";
+                return Err(SendError::Retry(why.into()));
+            }
+            let (bucket, entries) = (&self.run.name, work.entries.len());
+            warn!(
+                bucket,
+                entries, "a pass has replaced replication entries that cannot be parsed"
+            );
+        }
+        Ok(self.run.save_differences().await?)
+    }
+
+    async fn finish(&self, work: KeyWork, mut outcome: SendResult<()>) {
+        if outcome.is_ok() {
+            outcome = self.release(&work).await;
+        }
+        if let Err(error) = &outcome {
+            self.run.note_error(error);
+        } else {
+            let mut deletions = Vec::new();
+            for entry in &work.entries {
+                deletions.push(self.delete(&entry.name));
+            }
+            outcome = join_all(deletions).await.into_iter().collect();
+        }
+        self.run.backlog.lock().finish(work, outcome.err(), Instant::now());
+    }
+
+    async fn delete(&self, name: &str) -> SendResult<()> {
+        let _slot = self.deletion_slots.acquire().await;
+        Ok(self.run.queue().delete(name).await?)
+    }
+}

@@ -1,0 +1,162 @@
+//! Runs the replication of each bucket on one node, and deletes the queue of rules that are gone (rule M12).
+//!
+//! The queue and the progress are stored, so the node that takes a bucket over continues from there.
+
+use std::ops::ControlFlow;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use holdfast_core::registry::{Registry, bucket_setting_name};
+use holdfast_core::types::bucket::{Bucket, BucketState};
+use holdfast_core::types::ids::BucketId;
+use holdfast_node::cluster::remotes::REPLICATION_ORDERS;
+use holdfast_s3::configuration::replication::REPLICATION;
+use tokio::time::sleep;
+use tracing::warn;
+
+use super::queue::ReplicationQueue;
+use super::run::{ReplicationRun, describe_metrics};
+use super::state::{ReplicationOrders, ReplicationProgress};
+use crate::backend::Backend;
+use crate::error::BackendResult;
+use crate::jobs::{Job, await_registry, is_mine};
+
+const POLL: Duration = Duration::from_millis(500);
+const RETRY_AFTER: Duration = Duration::from_secs(5);
+/// A queue is deleted this long after its rules, when the writes that began under them have been queued.
+const CLEAR_AFTER: Duration = Duration::from_secs(40);
+
+pub(crate) struct Replications(Arc<Backend>);
+
+impl Replications {
+    pub(crate) fn new(backend: &Arc<Backend>) -> Self {
+        describe_metrics();
+        Self(Arc::clone(backend))
+    }
+}
+
+/// When any of this changes, the work on the bucket begins again.
+#[derive(Clone, PartialEq)]
+pub(crate) struct ReplicationPlan {
+    id: BucketId,
+    since_ms: u64,
+    is_demoted: bool,
+    /// `None`: the rules or the bucket are gone.
+    rules: Option<Arc<str>>,
+}
+
+fn live_bucket(registry: &Registry, id: BucketId) -> Option<&Arc<Bucket>> {
+    registry
+        .bucket_by_id(id)
+        .filter(|bucket| bucket.state != BucketState::Deleted)
+}
+
+fn plan_of(registry: &Registry, id: BucketId) -> Option<ReplicationPlan> {
+    let orders = ReplicationOrders::parse(registry.setting(&ReplicationOrders::setting_name(id)))?;
+    let rules = registry.setting(&bucket_setting_name(id, REPLICATION.name));
+    Some(ReplicationPlan {
+        id,
+        since_ms: orders.since_ms,
+        is_demoted: live_bucket(registry, id).is_some_and(|bucket| bucket.settings.has_source()),
+        rules: rules.filter(|_| live_bucket(registry, id).is_some()).cloned(),
+    })
+}
+
+fn plans(registry: &Registry) -> impl Iterator<Item = ReplicationPlan> {
+    let ids = registry
+        .setting_names()
+        .filter_map(|name| name.strip_prefix(REPLICATION_ORDERS));
+    ids.filter_map(|id| plan_of(registry, BucketId(u64::from_str_radix(id, 16).ok()?)))
+}
+
+impl Job for Replications {
+    const NAME: &'static str = "replication";
+    const PAUSE_FACTOR: u32 = 0;
+
+    type Plan = ReplicationPlan;
+    type Checkpoint = ReplicationPlan;
+
+    fn units(&self) -> Vec<(String, ReplicationPlan)> {
+        let registry = self.0.client.registry();
+        let units = plans(&registry).map(|plan| (ReplicationOrders::setting_name(plan.id), plan));
+        units.collect()
+    }
+
+    async fn await_units(&self) {
+        await_registry(&self.0, |registry| plans(registry).next().is_some()).await;
+    }
+
+    fn poll_interval(&self) -> Duration {
+        POLL
+    }
+
+    fn begin(&self, _: &str, plan: &ReplicationPlan, _: u64) -> ReplicationPlan {
+        plan.clone()
+    }
+
+    async fn step(&self, plan: &mut ReplicationPlan) -> ControlFlow<()> {
+        let (plan, name) = (&*plan, ReplicationOrders::setting_name(plan.id));
+        let is_replaced = async {
+            while is_mine(&self.0, &name) && plan_of(&self.0.client.registry(), plan.id).as_ref() == Some(plan) {
+                sleep(POLL).await;
+            }
+        };
+        let work = match &plan.rules {
+            Some(rules) => self.replicate(plan, rules).boxed(),
+            None => self.clear(plan).boxed(),
+        };
+        let outcome = tokio::select! {
+            outcome = work => outcome,
+            () = is_replaced => Ok(()),
+        };
+        if let Err(error) = outcome {
+            warn!(bucket = self.0.bucket_name(plan.id), %error, "the job of a replication has failed, and will be retried");
+            sleep(RETRY_AFTER).await;
+        }
+        ControlFlow::Break(())
+    }
+
+    async fn finish(&self, _: ReplicationPlan) -> u64 {
+        0
+    }
+}
+
+impl Replications {
+    async fn replicate(&self, plan: &ReplicationPlan, rules: &Arc<str>) -> BackendResult<()> {
+        let Some(bucket) = live_bucket(&self.0.client.registry(), plan.id).cloned() else {
+            return Ok(());
+        };
+        let run = ReplicationRun::load(&self.0, &bucket, rules, plan.since_ms).await?;
+        if run.is_paused() {
+            run.report().await;
+        } else {
+            tokio::join!(run.report(), run.keep_contact(), run.drain_queue(), run.run_passes());
+        }
+        Ok(())
+    }
+
+    /// A node that is cut off may not know of new rules, so a majority must confirm that there are none.
+    async fn clear(&self, plan: &ReplicationPlan) -> BackendResult<()> {
+        let (backend, id) = (&*self.0, plan.id);
+        sleep(CLEAR_AFTER).await;
+        let (setting, confirmed_ms) = (bucket_setting_name(id, REPLICATION.name), backend.agreed_ms());
+        if backend.client.confirmed_setting(&setting).await?.is_some() {
+            if backend
+                .client
+                .buckets()
+                .await?
+                .iter()
+                .any(|bucket| bucket.settings.id == id)
+            {
+                return Ok(());
+            }
+            // A gateway that deletes a bucket may not remove this setting.
+            backend.client.change_setting(&setting, |_| None).await?;
+        }
+        ReplicationQueue { backend, bucket: id }.clear(confirmed_ms).await?;
+        ReplicationProgress::delete(backend, id).await?;
+        let unless_renewed = |orders: Option<ReplicationOrders>| orders.filter(|it| it.since_ms != plan.since_ms);
+        ReplicationOrders::change(backend, id, unless_renewed).await.map(drop)
+    }
+}

@@ -1,0 +1,131 @@
+//! Lists the writes that a bucket's target has not confirmed, for operators and for a failback (rule M14).
+//!
+//! **Invariant**: all reads are confirmed (rule J1), because a failback takes a write that is not listed here as sent,
+//! and may then delete it.
+
+use std::sync::Arc;
+
+use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::ids::{KEY_BYTES_MAX, Tick};
+use holdfast_core::wire::request::WantedBodies;
+use holdfast_s3::configuration::replication::REPLICATION;
+use holdfast_s3::error::ErrorCode::InvalidArgument;
+use holdfast_s3::limits::PAGE_ENTRIES_MAX;
+
+use super::enqueue::CLOCK_OFFSET_MAX_MS;
+use super::queue::lateness_ms;
+use super::queued_key::{ChangeKind, QueuedKey};
+use super::state::{ReplicationOrders, ReplicationProgress, rules_digest};
+use crate::attributes::Attributes;
+use crate::backend::Backend;
+use crate::backend::records::RecordRef;
+use crate::error::BackendResult;
+use crate::storage::hidden_buckets::REPLICATION_BUCKET;
+use crate::storage::listing::{VersionPosition, VersionQuery, confirmed_page_of_versions};
+use crate::storage::queue::hidden_bucket;
+
+pub struct LedgerEntry {
+    /// Empty if the entry cannot be parsed.
+    pub key: String,
+    pub kind: &'static str,
+    pub version: String,
+    /// The date of the write, or an earlier time if its outcome is unknown.
+    pub date_ms: u64,
+}
+
+/// A page of the queue, and what the job had achieved after that page was read.
+pub struct LedgerPage {
+    pub rules: Arc<str>,
+    pub since_ms: u64,
+    pub has_passed: bool,
+    pub unqueued_since_ms: Option<u64>,
+    pub failed_keys: Vec<String>,
+    pub entries: Vec<LedgerEntry>,
+    pub next: Option<String>,
+}
+
+/// `None`: the bucket is not replicated.
+pub async fn page(backend: &Backend, bucket: &Bucket, after: &str) -> BackendResult<Option<LedgerPage>> {
+    let Some(rules) = backend.configuration_document(bucket, REPLICATION).await? else {
+        return Ok(None);
+    };
+    if after.len() > KEY_BYTES_MAX {
+        let invalid = "The parameter after must be empty, or the position that the previous page has returned.";
+        return Err(InvalidArgument.because(invalid).into());
+    }
+    let (id, queues) = (
+        bucket.settings.id,
+        hidden_bucket(&backend.client, REPLICATION_BUCKET).await?,
+    );
+    let query = VersionQuery {
+        prefix: &format!("{id}/"),
+        delimiter: "",
+        after: VersionPosition {
+            key: after.to_owned(),
+            below: None,
+        },
+        count_max: PAGE_ENTRIES_MAX,
+    };
+    let listed = confirmed_page_of_versions(&backend.client, &queues, query).await?;
+    let entries = Vec::from_iter(listed.versions().map(|entry| {
+        let write: QueuedKey = Attributes::listed(&entry.content).get();
+        LedgerEntry {
+            key: write.key,
+            kind: write.kind.word(),
+            version: write.version,
+            date_ms: match write.kind {
+                // A removal takes no tick, so its queue entry has the only date.
+                ChangeKind::Removal => entry.modified_ms,
+                _ => Tick(write.tick).millis(),
+            },
+        }
+    }));
+    // The progress is read last, because the job notes that it owes a pass before it drops entries unsent.
+    let since_ms = ReplicationOrders::read(backend, id).await?.unwrap_or_default().since_ms;
+    let key = ReplicationProgress::key(id);
+    let read = RecordRef::new(backend, &queues, &key)
+        .read_confirmed(WantedBodies::All)
+        .await?;
+    let progress = ReplicationProgress::merged(&read, since_ms);
+    let is_current = progress.rules == rules_digest(&rules);
+    let unqueued_since_ms = if is_current {
+        progress.unqueued_since_ms()
+    } else {
+        Some(0)
+    };
+    // A version is older than its entry by the duration of its write, and by the offset between two clocks.
+    let margin_ms = lateness_ms(backend) + CLOCK_OFFSET_MAX_MS;
+    Ok(Some(LedgerPage {
+        rules,
+        since_ms,
+        has_passed: progress.last_pass.is_some(),
+        unqueued_since_ms: unqueued_since_ms.map(|ms| ms.saturating_sub(margin_ms)),
+        failed_keys: progress.problems().map(|(key, _)| key.clone()).collect(),
+        entries,
+        next: listed.next.map(|next| next.key),
+    }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::features::replication::state::PassProgress;
+
+    #[test]
+    fn a_long_outage_casts_doubt_only_on_the_writes_whose_entries_were_dropped() {
+        let mut progress = ReplicationProgress::default();
+        assert_eq!(progress.unqueued_since_ms(), Some(0));
+        progress.last_pass = Some(PassProgress::default());
+        assert_eq!(progress.unqueued_since_ms(), None);
+        progress.replace_entries(50, 100);
+        progress.replace_entries(40, 200);
+        assert_eq!(progress.unqueued_since_ms(), Some(40));
+        progress.cover_by_pass(300);
+        progress.replace_entries(60, 400);
+        assert_eq!(
+            progress.unqueued_since_ms(),
+            Some(0),
+            "the pass has another reason, too"
+        );
+    }
+}

@@ -1,0 +1,470 @@
+//! Creates, promotes and demotes replicas, and admits the cluster that fills one (rules M12, M14).
+//! Except for [`ReplicaAccess`], the caller must have checked that the client is an operator.
+//!
+//! **Invariants.** A replica belongs to the first origin that reaches it. Once it is promoted, homes refuse every write
+//! of that origin, including those of requests that began earlier (rule M4).
+
+use std::sync::Arc;
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use holdfast_core::registry::bucket_setting_name;
+use holdfast_core::replication::ChainRanking;
+use holdfast_core::types::bucket::{AttributeStore, Bucket, BucketState, Versioning};
+use holdfast_core::types::ids::BucketId;
+use holdfast_core::types::import::ImportState;
+use holdfast_core::wire::EVIDENCE_LEVEL;
+use holdfast_core::wire::request::ReadFault;
+use holdfast_node::clock::unix_ms;
+use holdfast_node::cluster::CreateBucket;
+use holdfast_s3::error::ErrorCode::{InvalidArgument, InvalidBucketState, InvalidRequest};
+use holdfast_s3::portable::{ReplicaOrigin, VersionFrame, VersionReceipt};
+use http::StatusCode;
+use serde::{Deserialize, Serialize};
+use tracing::{info, warn};
+
+use super::enqueue::CLOCK_OFFSET_MAX_MS;
+use crate::access::{self, Caller, WantedAction};
+use crate::backend::Backend;
+use crate::buckets::ownership::create_bucket;
+use crate::buckets::versioning::{VersioningChange, change_versioning};
+use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
+use crate::features::FeatureState;
+use crate::features::imports::fence;
+use crate::features::imports::state::{ORIGIN_SETTING, forget_import, import_bucket, read_entry, write_entry};
+use crate::features::portable::FrameSource;
+use crate::features::portable::copied_limits::without_copied_limits;
+use crate::features::portable::export::{self, ExportedPage};
+use crate::features::portable::receive::{ReceiveOptions, receive};
+use crate::storage::hidden_buckets::IMPORT_BUCKET;
+
+/// Each server stores the time of the last contact at most this often, so that a busy origin causes few extra writes.
+const CONTACT_INTERVAL_MS: u64 = 10_000;
+const READS_AT_ONCE: usize = 16;
+/// An origin's id and bucket name are stored in the registry, so their length is limited.
+const ORIGIN_TEXT_BYTES_MAX: usize = 255;
+
+#[derive(Debug)]
+pub struct ReplicaReport {
+    pub bucket: String,
+    /// The name of the bucket that fills it. `None` until that one has made contact.
+    pub origin: Option<String>,
+    pub last_contact_ms: Option<u64>,
+    pub is_promoted: bool,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub struct OriginBinding {
+    pub id: String,
+    bucket: String,
+    /// When the bucket was last demoted. `None`: it has been a replica since its creation.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub demoted_ms: Option<u64>,
+    /// The `demoted_ms` of the last finished failback. The origin has all that clients wrote here before that time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub returned_ms: Option<u64>,
+    /// The bucket was no replica before its demotion, so its promotion makes it an ordinary bucket again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    was_ordinary: bool,
+}
+
+impl OriginBinding {
+    fn new(id: &str, bucket: &str) -> BackendResult<Self> {
+        let is_plain = |text: &str| {
+            (1..=ORIGIN_TEXT_BYTES_MAX).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic())
+        };
+        if !is_plain(id) || !is_plain(bucket) {
+            let message =
+                format!("An origin's id and bucket must have 1 to {ORIGIN_TEXT_BYTES_MAX} visible ASCII characters.");
+            return Err(InvalidArgument.because(message).into());
+        }
+        Ok(Self {
+            id: id.to_owned(),
+            bucket: bucket.to_owned(),
+            ..Self::default()
+        })
+    }
+
+    fn text(&self) -> Arc<str> {
+        serde_json::to_string(self).unwrap_or_default().into()
+    }
+
+    /// Stores this binding if the bucket still has `former`, and returns the one that it has afterwards.
+    async fn replace(self, backend: &Backend, bucket: BucketId, former: Option<&Self>) -> BackendResult<Self> {
+        let (name, former, new) = (
+            bucket_setting_name(bucket, ORIGIN_SETTING),
+            former.map(Self::text),
+            self.text(),
+        );
+        let edit = |old: Option<&Arc<str>>| Some(Arc::clone(old.filter(|_| old != former.as_ref()).unwrap_or(&new)));
+        let stored = backend.client.change_setting(&name, edit).await?;
+        Self::parse(&stored.unwrap_or(new))
+    }
+
+    fn parse(stored: &str) -> BackendResult<Self> {
+        Ok(serde_json::from_str(stored).map_err(|_| ReadFault::Damaged)?)
+    }
+
+    async fn read(backend: &Backend, bucket: BucketId) -> BackendResult<Option<Self>> {
+        let name = bucket_setting_name(bucket, ORIGIN_SETTING);
+        let stored = backend.client.setting(&name).await?;
+        stored.as_deref().map(Self::parse).transpose()
+    }
+}
+
+fn contact_key(bucket: BucketId) -> String {
+    format!("{bucket}/contact")
+}
+
+/// Creates a bucket that only another cluster can write to. Repeating it changes nothing.
+pub async fn create(backend: &Backend, caller: &Caller, name: &str, new: CreateBucket) -> RequestResult<ReplicaReport> {
+    backend.require_node("replicas")?;
+    if new.strict {
+        return Err(RequestError::bad_request(
+            "a replica cannot be strict, because it lags behind its origin",
+            "choose the mode available",
+        ));
+    }
+    backend.require_versions_level()?;
+    let notes = backend.client.create_bucket(IMPORT_BUCKET, CreateBucket::default());
+    notes.await?;
+    let new = CreateBucket {
+        import: ImportState::Replica,
+        ..new
+    };
+    let outcome = create_bucket(backend, caller, name, new, None).await?;
+    if outcome.bucket.settings.import != ImportState::Replica {
+        return Err(RequestError::refused(
+            StatusCode::CONFLICT,
+            "bucket_exists",
+            format!("the bucket {name} exists, and only a new bucket can be a replica"),
+            "choose another name, or delete that bucket first",
+        ));
+    }
+    Ok(report(backend, &outcome.bucket).await?)
+}
+
+/// All replicas, promoted ones too, sorted by name.
+pub async fn all(backend: &Backend) -> RequestResult<Vec<ReplicaReport>> {
+    backend.require_node("replicas")?;
+    let registry = backend.client.registry();
+    let replicas = registry.buckets().filter(|bucket| is_or_was_replica(bucket));
+    let mut buckets: Vec<Arc<Bucket>> = replicas.cloned().collect();
+    buckets.sort_by(|one, other| one.name.cmp(&other.name));
+    let reports = stream::iter(buckets).map(|bucket| async move { report(backend, &bucket).await });
+    Ok(reports.buffered(READS_AT_ONCE).try_collect().await?)
+}
+
+/// Opens a replica to clients' writes, and closes it to its origin. Repeating it changes nothing.
+pub async fn promote(backend: &Backend, name: &str) -> RequestResult<ReplicaReport> {
+    backend.require_node("replicas")?;
+    let bucket = backend.client.read_bucket(name).await?;
+    let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
+    if !is_or_was_replica(&bucket) {
+        return Err(RequestError::refused(
+            StatusCode::CONFLICT,
+            "no_replica",
+            format!("the bucket {name} is not a replica"),
+            "run this on the cluster that has the replica; `holdfast replication status` lists them",
+        ));
+    }
+    let last = report(backend, &bucket).await?;
+    let was_ordinary =
+        (OriginBinding::read(backend, bucket.settings.id).await?).is_some_and(|bound| bound.was_ordinary);
+    let state = if was_ordinary {
+        ImportState::Finished
+    } else {
+        ImportState::Promoted
+    };
+    fence(backend, &bucket, state).await?;
+    if !last.is_promoted {
+        info!(bucket = name, origin = last.origin, "a replica has been promoted");
+    }
+    // The promotion holds without this cleanup, so a cluster that has just lost members must not report a failure.
+    if let Err(error) = forget_import(backend, bucket.settings.id).await {
+        warn!(bucket = name, %error, "notes of a replica's unfinished parts remain; promote it again to delete them");
+    }
+    Ok(ReplicaReport {
+        is_promoted: true,
+        ..last
+    })
+}
+
+/// One end of a replication.
+pub struct ReplicationSite {
+    pub bucket: Arc<Bucket>,
+    pub origin: Option<OriginBinding>,
+    pub now_ms: u64,
+    /// False while any server runs an older release, which would rank received versions below those of clients.
+    pub can_demote: bool,
+}
+
+pub async fn site(backend: &Backend, name: &str) -> RequestResult<ReplicationSite> {
+    backend.require_node("replicas")?;
+    let bucket = backend.client.read_bucket(name).await?;
+    let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
+    let node = backend.server.node().and_then(|node| node.running());
+    let has_older_gateway = node.is_some_and(|node| node.has_gateway_below(EVIDENCE_LEVEL));
+    Ok(ReplicationSite {
+        origin: OriginBinding::read(backend, bucket.settings.id).await?,
+        now_ms: backend.agreed_ms(),
+        can_demote: !has_older_gateway && !backend.server.view().has_member_below(EVIDENCE_LEVEL),
+        bucket,
+    })
+}
+
+/// Makes a bucket a replica of this origin. It keeps its objects and settings. Repeating it changes nothing.
+pub async fn demote(
+    backend: &Backend,
+    name: &str,
+    origin_id: &str,
+    origin_bucket: &str,
+) -> RequestResult<ReplicaReport> {
+    let new = OriginBinding::new(origin_id, origin_bucket)?;
+    let ReplicationSite {
+        bucket,
+        mut origin,
+        now_ms,
+        can_demote,
+    } = site(backend, name).await?;
+    let refusal = |why: &str, advice| RequestError::conflict("not_demoted", format!("the bucket {name} {why}"), advice);
+    if !can_demote {
+        return Err(refusal(
+            "is in a cluster with servers of an older release",
+            "upgrade all nodes and gateways first",
+        ));
+    }
+    if !bucket.settings.has_source() {
+        backend
+            .client
+            .create_bucket(IMPORT_BUCKET, CreateBucket::default())
+            .await?;
+        let new = OriginBinding {
+            demoted_ms: Some(now_ms),
+            returned_ms: origin.as_ref().and_then(|former| former.returned_ms),
+            was_ordinary: !is_or_was_replica(&bucket),
+            ..new
+        };
+        origin = Some(new.replace(backend, bucket.settings.id, origin.as_ref()).await?);
+    }
+    if origin.is_none_or(|origin| origin.id != origin_id) {
+        return Err(refusal(
+            "is filled from another source",
+            "finish its import or restore, or promote it",
+        ));
+    }
+    // Raising `changed_in` makes homes refuse the writes that clients began before the demotion (rule V4).
+    let close = |row: &mut Bucket| {
+        if !row.settings.has_source() && row.state == BucketState::Live {
+            (row.settings.import, row.versions.changed_in) = (ImportState::Replica, row.settings.version + 1);
+            if row.versions.attributes == AttributeStore::Beside {
+                row.versions.attributes = AttributeStore::Moving { since_ms: now_ms };
+            }
+        }
+    };
+    let closed = backend.client.change_bucket_everywhere(&bucket, close).await?;
+    if closed.settings.import != ImportState::Replica {
+        return Err(refusal("is being deleted", "try again in a minute"));
+    }
+    info!(
+        bucket = name,
+        origin = origin_bucket,
+        "a bucket has been demoted to a replica"
+    );
+    Ok(report(backend, &closed).await?)
+}
+
+const fn is_or_was_replica(bucket: &Bucket) -> bool {
+    matches!(bucket.settings.import, ImportState::Replica | ImportState::Promoted)
+}
+
+async fn report(backend: &Backend, bucket: &Bucket) -> BackendResult<ReplicaReport> {
+    let (id, is_promoted) = (bucket.settings.id, bucket.settings.import == ImportState::Promoted);
+    let origin = OriginBinding::read(backend, id).await?.map(|origin| origin.bucket);
+    let mut last_contact_ms = None;
+    if origin.is_some() && !is_promoted {
+        // An unreadable time must not keep an operator from promoting the replica.
+        let read = read_entry(backend, &*import_bucket(backend).await?, &contact_key(id)).await;
+        last_contact_ms = read.unwrap_or_default();
+    }
+    Ok(ReplicaReport {
+        bucket: bucket.name.clone(),
+        origin,
+        last_contact_ms,
+        is_promoted,
+    })
+}
+
+/// A replica, opened by a client that may replicate into it.
+pub struct ReplicaAccess<'a> {
+    backend: &'a Backend,
+    caller: &'a Caller,
+    bucket: Arc<Bucket>,
+    is_failback: bool,
+}
+
+impl<'a> ReplicaAccess<'a> {
+    /// The client needs `ReplicateObject` for `BUCKET/*`, so that it is judged before its request's body is read.
+    pub async fn open(backend: &'a Backend, caller: &'a Caller, name: &str) -> BackendResult<Self> {
+        let bucket = match access::unjudged_bucket(backend, caller, name).await? {
+            Some(bucket) if is_or_was_replica(&bucket) => {
+                Some(without_copied_limits(backend, bucket, caller.user.as_deref()).await?)
+            }
+            other => other,
+        };
+        let wanted = WantedAction::on_object("ReplicateObject", "*");
+        access::require_replicator(backend, caller, name, bucket.as_deref(), wanted)?;
+        let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
+        require_replica(&bucket)?;
+        Ok(Self {
+            backend,
+            caller,
+            bucket,
+            is_failback: false,
+        })
+    }
+
+    /// For an operator's failback, which writes in the name of the origin.
+    #[must_use]
+    pub fn for_failback(self) -> Self {
+        Self {
+            is_failback: true,
+            ..self
+        }
+    }
+
+    /// A page of the replica's versions, for a client that may list all of them.
+    pub async fn list(&self, prefix: &str, after: &str) -> BackendResult<ExportedPage> {
+        let (bucket, wanted) = (&*self.bucket, WantedAction::list_versions("", "", 1_000));
+        access::authorize(self.backend, self.caller, &bucket.name, Some(bucket), wanted)?;
+        match prefix {
+            "" => export::page(self.backend, bucket, "", after).await,
+            _ => export::short_page(self.backend, bucket, prefix, after).await,
+        }
+    }
+
+    /// Takes a whole stream of writes, and returns one receipt for each version and deletion.
+    pub async fn write(&mut self, mut frames: FrameSource<'_>) -> BackendResult<Vec<VersionReceipt>> {
+        let VersionFrame::Origin(origin) = frames.next().await? else {
+            return Err(InvalidRequest
+                .because("A stream to a replica must begin with its origin.")
+                .into());
+        };
+        let bound = self.admit_origin(&origin).await?;
+        let options = ReceiveOptions {
+            ranking: self.ranking(&bound, origin.read_ms).await?,
+            read_ms: Some(origin.read_ms),
+            rights: Some(&|key, deletes| self.require_write(key, deletes)),
+            tenant: self.caller.tenant(),
+        };
+        let receipts = receive(self.backend, &self.bucket, frames, options).await;
+        self.require_unpromoted().await?;
+        receipts
+    }
+
+    /// Decides where received versions rank. The origin's first contact after a demotion marks the failback as finished.
+    async fn ranking(&self, bound: &OriginBinding, read_ms: u64) -> BackendResult<ChainRanking> {
+        let Some(since_ms) = bound.demoted_ms else {
+            return Ok(ChainRanking::BelowClients);
+        };
+        if read_ms > self.backend.agreed_ms() + CLOCK_OFFSET_MAX_MS {
+            let message = "The clock of the origin is more than a minute ahead of this cluster's. Set both clocks.";
+            return Err(wrong_state(message.to_owned()));
+        }
+        if self.is_failback {
+            return Ok(ChainRanking::Returning { since_ms });
+        }
+        if bound.returned_ms != bound.demoted_ms {
+            let returned = OriginBinding {
+                returned_ms: bound.demoted_ms,
+                ..bound.clone()
+            };
+            returned
+                .replace(self.backend, self.bucket.settings.id, Some(bound))
+                .await?;
+        }
+        Ok(ChainRanking::Demoted { since_ms })
+    }
+
+    /// Refuses a write of this key that the client may not make. As in AWS, a delete marker counts as a deletion.
+    fn require_write(&self, key: &str, deletes: bool) -> BackendResult<()> {
+        let action = if deletes { "ReplicateDelete" } else { "ReplicateObject" };
+        let (bucket, wanted) = (&*self.bucket, WantedAction::on_object(action, key));
+        access::require_replicator(self.backend, self.caller, &bucket.name, Some(bucket), wanted)
+    }
+
+    /// Refuses a second origin, and gives the replica the versioning and the object lock that its origin has.
+    async fn admit_origin(&mut self, origin: &ReplicaOrigin) -> BackendResult<OriginBinding> {
+        let bound = self.bind(origin).await?;
+        if bound.id != origin.id {
+            return Err(wrong_state(format!(
+                "The replica {} belongs to another origin, a bucket named {}. Make a new replica with `holdfast mb \
+                 --replica`.",
+                self.bucket.name, bound.bucket
+            )));
+        }
+        let versioning = self.bucket.settings.versioning;
+        if (origin.has_versions && !versioning.has_versions()) || (origin.has_lock && versioning != Versioning::Locked)
+        {
+            let change = VersioningChange {
+                enabled: Some(true),
+                locks: origin.has_lock,
+                default_retention: None,
+            };
+            let changed = change_versioning(self.backend, &self.bucket, change).await?;
+            self.bucket = without_copied_limits(self.backend, changed, self.caller.user.as_deref()).await?;
+        }
+        self.note_contact().await;
+        Ok(bound)
+    }
+
+    /// Returns the origin that the replica belongs to, which is this one if it had none.
+    async fn bind(&self, origin: &ReplicaOrigin) -> BackendResult<OriginBinding> {
+        let id = self.bucket.settings.id;
+        if let Some(bound) = OriginBinding::read(self.backend, id).await? {
+            return Ok(bound);
+        }
+        OriginBinding::new(&origin.id, &origin.bucket)?
+            .replace(self.backend, id, None)
+            .await
+    }
+
+    /// Stores the time of this contact. A failure is ignored, because the time only informs operators.
+    async fn note_contact(&self) {
+        let (backend, id, now_ms) = (self.backend, self.bucket.settings.id, unix_ms());
+        {
+            let mut noted = FeatureState::of(backend).replication.replica_contacts.lock();
+            noted.retain(|_, at_ms| at_ms.abs_diff(now_ms) < CONTACT_INTERVAL_MS);
+            if noted.contains_key(&id) {
+                return;
+            }
+            noted.insert(id, now_ms);
+        }
+        if let Ok(entries) = import_bucket(backend).await {
+            let _ = write_entry(backend, &entries, &contact_key(id), &now_ms).await;
+        }
+    }
+
+    /// Refuses a request whose replica was promoted while it ran, so that the origin learns why its writes failed.
+    async fn require_unpromoted(&self) -> BackendResult<()> {
+        let now = self.backend.client.bucket(&self.bucket.name).await?;
+        now.map_or(Ok(()), |bucket| require_replica(&bucket))
+    }
+}
+
+fn require_replica(bucket: &Bucket) -> BackendResult<()> {
+    let name = &bucket.name;
+    match bucket.settings.import {
+        ImportState::Replica => Ok(()),
+        ImportState::Promoted => Err(wrong_state(format!(
+            "The replica {name} has been promoted, and refuses its former origin. Move the clients to it, or run \
+             `holdfast replication failback`."
+        ))),
+        _ => Err(wrong_state(format!(
+            "The bucket {name} is not a replica. Make one with `holdfast mb --replica`."
+        ))),
+    }
+}
+
+fn wrong_state(message: String) -> OperationError {
+    InvalidBucketState.because(message).into()
+}

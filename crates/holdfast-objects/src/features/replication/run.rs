@@ -1,0 +1,408 @@
+//! The state that the loops of one bucket's job share, and two of those loops: one keeps in contact with the target, and
+//! one counts the queue and publishes the progress. `drain.rs` and `pass.rs` have the others.
+//!
+//! **Invariant**: nothing is sent until the target has proved to be of the kind that it was at the first contact.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::ids::BucketId;
+use holdfast_node::cluster::remotes::{REMOTE_ADDRESSES, RemoteAddress};
+use holdfast_s3::configuration::replication::ReplicationRules;
+use metrics::{counter, describe_counter};
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+use tracing::{info, warn};
+
+use super::REPLICATION_BEHIND;
+use super::activity::ReplicationFigures;
+use super::backlog::ReplicationBacklog;
+use super::key_state::KeyReader;
+use super::queue::{QueueCount, ReplicationQueue, lateness_ms};
+use super::sender::{FAILURES, KeySender, SENT_BYTES, SENT_VERSIONS};
+use super::state::{ReplicationOrders, ReplicationProgress, rules_digest};
+use super::target::{
+    FAILING_BACK, PROMOTED, PROMOTED_ADVICE, ReplicationTarget, SendError, SendResult, TargetKind, target_kind,
+};
+use crate::backend::Backend;
+use crate::error::BackendResult;
+use crate::features::FeatureState;
+
+/// Servers may use the former rules for a lease of 2 s, and then queue nothing for the keys that a change adds.
+const RULES_SPREAD_MS: u64 = 3_000;
+/// An idle job checks its target this often, so that status shows a failure before a write meets it.
+const CONTACT_EVERY: Duration = Duration::from_secs(60);
+/// A target may answer the contact and still refuse all writes, so even the first pause lasts about half a second.
+const SKIPPED_BACKOFF_STEPS: u32 = 2;
+const REPORT_EVERY: Duration = Duration::from_secs(1);
+const IDLE_COUNT_EVERY: Duration = Duration::from_secs(15);
+/// Counts and scans walk tombstones, so the next one waits this multiple of their duration.
+pub(super) const PAUSE_FACTOR: u32 = 5;
+/// A failure that lasts this long, or a lag of this length, is shown in the status of the cluster.
+const FAILING_AFTER: Duration = Duration::from_secs(20);
+const BEHIND_AFTER_MS: u64 = 60_000;
+
+/// The loop that has failed. If several have, status shows the first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum FailedLoop {
+    Contact,
+    Count,
+    Pass,
+}
+
+/// The work on one bucket, for as long as its rules stay the same and it is assigned to this node.
+pub(crate) struct ReplicationRun {
+    pub(super) backend: Arc<Backend>,
+    pub(super) id: BucketId,
+    pub(super) name: String,
+    pub(super) sender: KeySender,
+    pub(super) backlog: Mutex<ReplicationBacklog>,
+    pub(super) progress: Arc<Mutex<ReplicationProgress>>,
+    /// Held while the progress is written, so that an older one cannot overwrite a newer one.
+    saved: tokio::sync::Mutex<ReplicationProgress>,
+    /// Whether requests may be sent. A request that blames the target clears it, and the next contact sets it.
+    pub(super) is_connected: watch::Sender<bool>,
+    failures: Mutex<BTreeMap<FailedLoop, (Instant, String)>>,
+    /// When a listing last returned an entry, in Unix milliseconds.
+    pub(super) active_ms: AtomicU64,
+    /// The time of the oldest entry that a scan has found since the last count.
+    pub(super) scanned_ms: AtomicU64,
+}
+
+pub(crate) fn describe_metrics() {
+    describe_counter!(SENT_VERSIONS, "Versions and deletions that this node has replicated.");
+    describe_counter!(SENT_BYTES, "Bytes of the versions that this node has replicated.");
+    describe_counter!(
+        FAILURES,
+        "Attempts to reach a target or to send a key that failed and will be repeated."
+    );
+    for name in [SENT_VERSIONS, SENT_BYTES, FAILURES] {
+        // An alert on the growth of a counter needs its first value.
+        counter!(name).increment(0);
+    }
+}
+
+impl ReplicationRun {
+    pub(crate) async fn load(
+        backend: &Arc<Backend>,
+        bucket: &Arc<Bucket>,
+        document: &Arc<str>,
+        since_ms: u64,
+    ) -> BackendResult<Self> {
+        let saved = ReplicationProgress::read(backend, bucket.settings.id, since_ms).await?;
+        let (mut progress, digest) = (saved.clone(), rules_digest(document));
+        if progress.rules != digest {
+            (progress.rules, progress.unqueued_until_ms) = (digest, backend.agreed_ms() + RULES_SPREAD_MS);
+        }
+        let target = ReplicationTarget {
+            backend: Arc::clone(backend),
+            rules: backend.parsed::<ReplicationRules>(Arc::clone(document))?,
+        };
+        let reader = KeyReader {
+            backend: Arc::clone(backend),
+            bucket: Arc::clone(bucket),
+            since_ms,
+        };
+        let progress = Arc::new(Mutex::new(progress));
+        let sender = KeySender::new(target, reader, Arc::clone(&progress));
+        if !saved.rules.is_empty() {
+            sender.late_requests.lock().note_takeover(Instant::now());
+        }
+        Ok(Self {
+            backend: Arc::clone(backend),
+            id: bucket.settings.id,
+            name: bucket.name.clone(),
+            sender,
+            backlog: Mutex::default(),
+            progress,
+            saved: tokio::sync::Mutex::new(saved),
+            is_connected: watch::Sender::new(false),
+            failures: Mutex::default(),
+            active_ms: AtomicU64::new(backend.agreed_ms()),
+            scanned_ms: AtomicU64::new(u64::MAX),
+        })
+    }
+
+    pub(crate) fn is_paused(&self) -> bool {
+        self.sender.target.rules.is_paused()
+    }
+
+    pub(super) fn queue(&self) -> ReplicationQueue<'_> {
+        ReplicationQueue {
+            backend: &self.backend,
+            bucket: self.id,
+        }
+    }
+
+    /// The orders as this node knows them.
+    pub(super) fn orders(&self) -> ReplicationOrders {
+        let registry = self.backend.client.registry();
+        ReplicationOrders::parse(registry.setting(&ReplicationOrders::setting_name(self.id))).unwrap_or_default()
+    }
+
+    pub(super) async fn await_connection(&self) {
+        let _ = self.is_connected.subscribe().wait_for(|is| *is).await.is_ok();
+    }
+
+    /// Stops all requests until the next contact, if this error blames the target.
+    pub(super) fn note_error(&self, error: &SendError) {
+        if error.blames_target() {
+            self.is_connected.send_replace(false);
+        }
+    }
+
+    pub(super) fn has_failure(&self, of: FailedLoop) -> bool {
+        self.failures.lock().contains_key(&of)
+    }
+
+    pub(super) fn set_failure(&self, of: FailedLoop, error: Option<SendError>) {
+        let mut failures = self.failures.lock();
+        let since = failures.remove(&of).map_or_else(Instant::now, |(since, _)| since);
+        if let Some(error) = error {
+            counter!(FAILURES).increment(1);
+            failures.insert(of, (since, error.to_string()));
+        }
+    }
+
+    /// Makes sure that a pass begins after this time.
+    pub(super) fn owe_pass(&self, after_ms: u64) {
+        let mut progress = self.progress.lock();
+        progress.unqueued_until_ms = progress.unqueued_until_ms.max(after_ms);
+    }
+
+    pub(super) async fn save(&self) -> BackendResult<()> {
+        self.merge_and_save(false).await
+    }
+
+    /// With `always_reads`, it notices the writes of another node even if nothing has changed here.
+    async fn merge_and_save(&self, always_reads: bool) -> BackendResult<()> {
+        let mut saved = self.saved.lock().await;
+        if !always_reads && *self.progress.lock() == *saved {
+            return Ok(());
+        }
+        let read = ReplicationProgress::read_record(&self.backend, self.id).await?;
+        let stored = ReplicationProgress::siblings_in(&read, saved.since_ms);
+        for other in stored.iter().filter(|other| **other != *saved) {
+            self.progress.lock().merge(other);
+        }
+        self.progress.lock().forget_future(self.backend.agreed_ms());
+        let progress = self.progress.lock().clone();
+        if progress != *saved || stored != std::slice::from_ref(&progress) {
+            progress
+                .write(&self.backend, self.id, read.record.context().clone())
+                .await?;
+            *saved = progress;
+        }
+        Ok(())
+    }
+
+    /// Must precede the deletion of entries, or a crash would leave no trace of the differences that they have caused.
+    pub(super) async fn save_differences(&self) -> BackendResult<()> {
+        let surplus = |progress: &ReplicationProgress| progress.last_pass.as_ref().map(|last| last.surplus);
+        let is_saved = {
+            let saved = self.saved.lock().await;
+            let progress = self.progress.lock();
+            saved.differing == progress.differing && surplus(&saved) == surplus(&progress)
+        };
+        if is_saved { Ok(()) } else { self.save().await }
+    }
+
+    pub(crate) async fn keep_contact(&self) {
+        let mut retries = SKIPPED_BACKOFF_STEPS;
+        loop {
+            let error = self.contact().await.err();
+            let is_connected = error.is_none();
+            if is_connected && self.has_failure(FailedLoop::Contact) {
+                self.backlog.lock().target_is_back();
+            }
+            self.set_failure(FailedLoop::Contact, error);
+            self.is_connected.send_replace(is_connected);
+            if is_connected {
+                retries = SKIPPED_BACKOFF_STEPS;
+                let mut changes = self.is_connected.subscribe();
+                let _ = timeout(CONTACT_EVERY, changes.wait_for(|is| !*is)).await.is_ok();
+            }
+            sleep(holdfast_remote::backoff(retries)).await;
+            retries = retries.saturating_add(1);
+        }
+    }
+
+    async fn contact(&self) -> SendResult<()> {
+        const SET_AGAIN: &str = "to use it as it is, remove the bucket's rules and set them again";
+        let fail = |why: &str| Err(SendError::Target(why.to_owned()));
+        let kind = target_kind(&self.backend, &self.sender.target.rules, self.id).await;
+        // Sending during a failback could overwrite writes at the target that have not been copied back yet (rule M14).
+        if self.sender.reader().bucket.settings.has_source() {
+            return fail(FAILING_BACK);
+        }
+        let keeps_versions = match kind? {
+            TargetKind::Plain => false,
+            TargetKind::Replica => true,
+            TargetKind::Missing => {
+                // A bucket that is made anew will be empty.
+                self.owe_pass(self.backend.agreed_ms());
+                return fail("the target bucket does not exist; create it, in Holdfast by `holdfast mb --replica`");
+            }
+            TargetKind::Promoted => return fail(PROMOTED),
+            TargetKind::Itself => return fail("the target is this bucket itself; correct the remote or the rules"),
+        };
+        let since_ms = self.progress.lock().since_ms;
+        let mut orders = Some(self.orders()).filter(|orders| orders.keeps_versions.is_some());
+        if orders.is_none() {
+            let pin = |orders: Option<ReplicationOrders>| {
+                let mut orders = orders?;
+                if orders.since_ms == since_ms {
+                    orders.keeps_versions.get_or_insert(keeps_versions);
+                }
+                Some(orders)
+            };
+            orders = ReplicationOrders::change(&self.backend, self.id, pin).await?;
+        }
+        match orders
+            .filter(|orders| orders.since_ms == since_ms)
+            .and_then(|orders| orders.keeps_versions)
+        {
+            Some(pinned) if pinned == keeps_versions => self.sender.connect(keeps_versions).await,
+            Some(true) => fail(&format!(
+                "the target was a replica, and is a plain bucket now; {SET_AGAIN}"
+            )),
+            Some(false) => fail(&format!(
+                "the target was a plain bucket, and is a replica now; {SET_AGAIN}"
+            )),
+            None => fail("the rules are being changed"),
+        }
+    }
+
+    pub(crate) async fn report(&self) {
+        let (mut count, mut counted_at) = (QueueCount::default(), None::<Instant>);
+        loop {
+            let begun = Instant::now();
+            let mut outcome = Ok(());
+            let now_ms = self.backend.agreed_ms();
+            self.active_ms.fetch_min(now_ms, Ordering::Relaxed);
+            self.follow_address();
+            let is_active =
+                count.oldest_ms.is_some() || count.has_gap || self.progress.lock().confirmed_ms < self.horizon_ms();
+            let counts = is_active || counted_at.is_none_or(|at| at.elapsed() >= IDLE_COUNT_EVERY);
+            if counts {
+                outcome = self.count().await.map(|new| count = new);
+                counted_at = Some(Instant::now());
+            }
+            self.publish(&count);
+            let saved = self.merge_and_save(counts).await;
+            self.set_failure(FailedLoop::Count, outcome.and(saved).err().map(SendError::from));
+            sleep(REPORT_EVERY.max(begun.elapsed() * PAUSE_FACTOR)).await;
+        }
+    }
+
+    /// A new address may lead to another store, which must prove its kind, and may lack what the former one has.
+    fn follow_address(&self) {
+        let name = [REMOTE_ADDRESSES, &self.sender.target.rules.remote].concat();
+        let registry = self.backend.client.registry();
+        let Some(Ok(RemoteAddress { url, .. })) = registry.setting(&name).map(|text| RemoteAddress::decode(text))
+        else {
+            return;
+        };
+        let former = std::mem::replace(&mut self.progress.lock().address, url.clone());
+        if former != url {
+            self.sender.probes.forget();
+            self.owe_pass(self.backend.agreed_ms() + RULES_SPREAD_MS);
+            self.is_connected.send_replace(false);
+        }
+    }
+
+    /// The stored times stop here, well after the last write, so that an idle job stores nothing.
+    fn horizon_ms(&self) -> u64 {
+        self.active_ms.load(Ordering::Relaxed) + 2 * lateness_ms(&self.backend)
+    }
+
+    async fn count(&self) -> BackendResult<QueueCount> {
+        let (begun_ms, problems) = (self.backend.agreed_ms(), self.backlog.lock().problems(Instant::now()));
+        let floor_ms = {
+            let mut progress = self.progress.lock();
+            progress.floor_ms = progress.floor_ms.min(self.scanned_ms.swap(u64::MAX, Ordering::Relaxed));
+            progress.floor_ms
+        };
+        let count = self.queue().count(floor_ms, &problems.first).await?;
+        if count.waiting > 0 {
+            self.active_ms.fetch_max(begun_ms, Ordering::Relaxed);
+        }
+        let latest_ms = begun_ms.min(self.horizon_ms());
+        let mut progress = self.progress.lock();
+        progress.floor_ms = count.oldest_ms.unwrap_or(latest_ms).min(latest_ms);
+        progress.confirmed_ms = count.oldest_other_ms.unwrap_or(latest_ms).min(latest_ms);
+        if count.has_gap {
+            progress.gap_since_ms.get_or_insert(floor_ms);
+        } else if let Some(since_ms) = progress.gap_since_ms.take() {
+            progress.floor_ms = progress.floor_ms.min(since_ms);
+            progress.confirmed_ms = progress.confirmed_ms.min(since_ms);
+        }
+        progress.problems = problems;
+        Ok(count)
+    }
+
+    fn publish(&self, count: &QueueCount) {
+        let failure = self.failures.lock().values().next().cloned();
+        let mut progress = self.progress.lock();
+        progress.failure = failure.clone().map(|(_, why)| why);
+        let of_pass = progress.last_pass.as_ref().or(progress.pass.as_ref());
+        let problems = progress
+            .problems
+            .count
+            .max(of_pass.map_or(0, |pass| pass.problems.count));
+        let lag_ms = progress.lag_ms(count);
+        let differing = progress.differences(count).count() as u64;
+        drop(progress);
+        let trouble = match failure {
+            Some((since, why)) if since.elapsed() >= FAILING_AFTER => Some(why.replace(PROMOTED, PROMOTED_ADVICE)),
+            _ if problems == 1 => Some("1 key cannot be sent".to_owned()),
+            _ if problems > 1 => Some(format!("{problems} keys cannot be sent")),
+            _ if differing > 0 => Some("some keys differ at the target".to_owned()),
+            _ => (lag_ms >= BEHIND_AFTER_MS).then(|| format!("the oldest write has waited for {} s", lag_ms / 1_000)),
+        };
+        let figures = ReplicationFigures {
+            lag_ms,
+            writes_waiting: count.waiting,
+            problems: problems.max(differing),
+            trouble,
+        };
+        self.show(Some(figures).filter(|_| !self.is_paused()));
+    }
+
+    /// Shows the bucket in this node's metrics and conditions, or no longer.
+    fn show(&self, figures: Option<ReplicationFigures>) {
+        let (bucket, mut running) = (&self.name, FeatureState::of(&self.backend).replication.running.lock());
+        let had_trouble = running.remove(bucket).is_some_and(|before| before.trouble.is_some());
+        match figures.as_ref().map(|now| &now.trouble) {
+            Some(Some(cause)) if !had_trouble => warn!(
+                bucket,
+                cause, "a replication is behind; see `holdfast replication status`"
+            ),
+            Some(None) if had_trouble => info!(bucket, "a replication has caught up"),
+            _ => {}
+        }
+        running.extend(figures.map(|figures| (bucket.clone(), figures)));
+        let mut troubled = running
+            .iter()
+            .filter_map(|(name, it)| Some((name, it.trouble.as_ref()?)));
+        let conditions = &self.backend.conditions;
+        match troubled.next() {
+            Some((name, why)) => conditions.raise(
+                REPLICATION_BEHIND,
+                1 + troubled.count() as u64,
+                format!("{name}: {why}"),
+            ),
+            None => conditions.clear(REPLICATION_BEHIND),
+        };
+    }
+}
+
+impl Drop for ReplicationRun {
+    fn drop(&mut self) {
+        self.show(None);
+    }
+}

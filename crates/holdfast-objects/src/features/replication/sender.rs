@@ -1,0 +1,365 @@
+//! Reads keys and sends them: small ones in batches, and large ones in slots of their own, so that they delay no others.
+//!
+//! **Invariant**: on one node, only one request at a time reads and sends a key. Otherwise a pass could put an older
+//! object after the queue has sent a newer one.
+
+use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::{Duration, Instant};
+
+use futures_core::future::BoxFuture;
+use futures_util::FutureExt;
+use futures_util::future::join_all;
+use metrics::counter;
+use parking_lot::Mutex;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::time::sleep;
+
+use super::differences::KeyDifference;
+use super::key_state::{KeyReader, KeyState, KeyWork};
+use super::late_requests::LateRequests;
+use super::queued_key::ChangeKind;
+use super::state::ReplicationProgress;
+use super::store_probes::StoreProbes;
+use super::surplus::SurplusVersions;
+use super::target::{ReplicationTarget, SendError, SendResult};
+use super::to_replica::{BATCH_KEYS, BATCHED_BYTES_MAX, ReplicaWrites};
+use super::to_store::StoreWrites;
+use crate::features::imports::state::Amount;
+
+pub(super) const SENT_VERSIONS: &str = "holdfast_replication_sent_versions_total";
+pub(super) const SENT_BYTES: &str = "holdfast_replication_sent_bytes_total";
+pub(super) const FAILURES: &str = "holdfast_replication_failures_total";
+
+/// Small objects on their way to a store that takes one in each request. A replica's batch counts as several.
+const SMALL_SLOTS: usize = 32;
+const SLOTS_OF_BATCH: u32 = 8;
+/// Each of these holds a part in memory, or the read-ahead of a body.
+const LARGE_SLOTS: usize = 6;
+/// Keys about which the target is asked at once. Each costs a replica a listing.
+const LOOKUP_SLOTS: usize = 16;
+/// A batch in which every key has failed keeps its slot this long, which limits the rate of hopeless requests.
+const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(250);
+/// A key that is being sent already is polled at this interval.
+const BUSY_POLL: Duration = Duration::from_millis(100);
+/// How often a key is read again at once, if it has changed while it was sent.
+const READS_MAX: usize = 3;
+
+/// The queue and the pass each have their own, so that neither waits for the other.
+pub(super) struct SendSlots {
+    small: Semaphore,
+    large: Semaphore,
+}
+
+impl SendSlots {
+    pub(super) const fn new() -> Self {
+        Self {
+            small: Semaphore::const_new(SMALL_SLOTS),
+            large: Semaphore::const_new(LARGE_SLOTS),
+        }
+    }
+}
+
+pub(super) struct KeySender {
+    pub(super) target: ReplicationTarget,
+    /// Its bucket is the one that the job began with.
+    reader: KeyReader,
+    keeps_versions: AtomicBool,
+    latest_read_ms: AtomicU64,
+    busy_keys: Mutex<HashSet<String>>,
+    pub(super) probes: StoreProbes,
+    pub(super) surplus: Mutex<SurplusVersions>,
+    pub(super) late_requests: Mutex<LateRequests>,
+    lookups: Semaphore,
+    progress: Arc<Mutex<ReplicationProgress>>,
+}
+
+/// What remains to be done once the target has confirmed a key's state.
+#[derive(Default)]
+struct SentState {
+    may_differ: bool,
+    deleted: BTreeSet<String>,
+}
+
+impl SentState {
+    fn of(state: &KeyState) -> Self {
+        Self {
+            may_differ: state.may_differ,
+            deleted: state.deletions.ids().clone(),
+        }
+    }
+}
+
+struct KeyClaim<'a>(&'a KeySender, &'a str);
+
+impl Drop for KeyClaim<'_> {
+    fn drop(&mut self) {
+        self.0.busy_keys.lock().remove(self.1);
+    }
+}
+
+impl KeySender {
+    pub(super) fn new(target: ReplicationTarget, reader: KeyReader, progress: Arc<Mutex<ReplicationProgress>>) -> Self {
+        Self {
+            target,
+            reader,
+            keeps_versions: AtomicBool::new(true),
+            latest_read_ms: AtomicU64::new(0),
+            busy_keys: Mutex::default(),
+            probes: StoreProbes::default(),
+            surplus: Mutex::default(),
+            late_requests: Mutex::default(),
+            lookups: Semaphore::new(LOOKUP_SLOTS),
+            progress,
+        }
+    }
+
+    pub(super) fn keeps_versions(&self) -> bool {
+        self.keeps_versions.load(Ordering::Relaxed)
+    }
+
+    /// Must succeed before anything is sent.
+    pub(super) async fn connect(&self, keeps_versions: bool) -> SendResult<()> {
+        self.keeps_versions.store(keeps_versions, Ordering::Relaxed);
+        if keeps_versions {
+            self.to_replica(&self.reader()).greet().await?;
+        }
+        Ok(())
+    }
+
+    /// A reader with the bucket's present settings.
+    pub(super) fn reader(&self) -> KeyReader {
+        let mut reader = self.reader.clone();
+        let registry = reader.backend.client.registry();
+        if let Some(bucket) = registry.bucket_by_id(reader.bucket.settings.id) {
+            reader.bucket = bucket.clone();
+        }
+        reader
+    }
+
+    /// Must be called before the keys are read. Each call gets a higher time, also after a clock has gone back.
+    fn to_replica<'a>(&'a self, reader: &'a KeyReader) -> ReplicaWrites<'a> {
+        self.latest_read_ms
+            .fetch_max(reader.backend.agreed_ms().saturating_sub(1), Ordering::Relaxed);
+        ReplicaWrites {
+            target: &self.target,
+            reader,
+            read_ms: self.latest_read_ms.fetch_add(1, Ordering::Relaxed) + 1,
+            latest_read_ms: &self.latest_read_ms,
+        }
+    }
+
+    pub(super) fn batch_keys(&self) -> usize {
+        if self.keeps_versions() { BATCH_KEYS } else { 1 }
+    }
+
+    pub(super) async fn batch_slot<'a>(&self, slots: &'a SendSlots) -> Option<SemaphorePermit<'a>> {
+        let count = if self.keeps_versions() { SLOTS_OF_BATCH } else { 1 };
+        slots.small.acquire_many(count).await.ok()
+    }
+
+    /// Sends a batch, and frees its slot. The future of a key that did not fit the batch then sends that key.
+    pub(super) async fn send<'a>(
+        &'a self,
+        slots: &'a SendSlots,
+        slot: Option<SemaphorePermit<'a>>,
+        batch: Vec<KeyWork>,
+    ) -> Vec<BoxFuture<'a, (KeyWork, SendResult<Amount>)>> {
+        let outcomes = self.send_batch(&batch).boxed().await;
+        if (outcomes.iter()).all(|outcome| !matches!(outcome, Ok(_) | Err(SendError::Alone))) {
+            sleep(PAUSE_AFTER_FAILURE).await;
+        }
+        drop(slot);
+        let finish = |(work, mut outcome): (KeyWork, SendResult<Amount>)| {
+            async move {
+                if outcome == Err(SendError::Alone) {
+                    outcome = self.send_alone(slots, &work).boxed().await;
+                }
+                match &outcome {
+                    Ok(sent) => {
+                        counter!(SENT_VERSIONS).increment(sent.versions);
+                        counter!(SENT_BYTES).increment(sent.bytes);
+                    }
+                    Err(_) => counter!(FAILURES).increment(1),
+                }
+                (work, outcome)
+            }
+            .boxed()
+        };
+        batch.into_iter().zip(outcomes).map(finish).collect()
+    }
+
+    fn claim<'a>(&'a self, key: &'a str) -> Option<KeyClaim<'a>> {
+        let is_free = self.busy_keys.lock().insert(key.to_owned());
+        is_free.then(|| KeyClaim(self, key))
+    }
+
+    /// Reads a key, and lifts the legal holds that would make a replica refuse its removals.
+    async fn prepare(&self, replica: &ReplicaWrites<'_>, work: &KeyWork, is_claimed: bool) -> SendResult<KeyState> {
+        let mut state = match self.target.rules.rule_for(&work.key).filter(|_| !work.key.is_empty()) {
+            _ if !is_claimed => return Err(SendError::Alone),
+            Some(rule) => replica.reader.state(work, rule, self.keeps_versions()).await?,
+            None => return Ok(KeyState::default()),
+        };
+        if self.keeps_versions() && !state.lifted_holds.is_empty() {
+            let _slot = self.lookups.acquire().await;
+            replica
+                .lift_holds(&work.key, std::mem::take(&mut state.lifted_holds))
+                .await?;
+        }
+        state.may_differ |= self.progress.lock().differing.names(&work.key);
+        Ok(state)
+    }
+
+    /// Until when a late request can undo what was sent for these entries from `begun` on. A replica orders objects and
+    /// their deletions itself, but neither amendments nor a marker that has been removed here.
+    pub(super) fn undoable_until(&self, work: &KeyWork, begun: Instant) -> Option<Instant> {
+        let mut kinds = work.entries.iter().map(|entry| entry.write.kind);
+        let is_unordered = kinds.any(|kind| matches!(kind, ChangeKind::Amendment | ChangeKind::Removal));
+        let until = self.late_requests.lock().possible_until(&work.key, begun);
+        until.filter(|_| is_unordered || !self.keeps_versions())
+    }
+
+    /// Must be called while the key is still claimed.
+    async fn conclude(
+        &self,
+        reader: &KeyReader,
+        work: &KeyWork,
+        sent: SentState,
+        mut outcome: SendResult<Amount>,
+    ) -> SendResult<Amount> {
+        // A pass counts what it prunes.
+        if outcome.is_ok() && work.surplus.is_empty() {
+            self.note_deleted(&work.key, &sent.deleted);
+        }
+        if outcome.is_ok() && sent.may_differ {
+            outcome = self.check(reader, work).boxed().await.and(outcome);
+        }
+        if matches!(outcome, Err(SendError::Unanswered(_))) {
+            self.late_requests.lock().note_unanswered(&work.key, Instant::now());
+        }
+        outcome
+    }
+
+    fn note_deleted(&self, key: &str, ids: &BTreeSet<String>) {
+        for id in ids {
+            let id = if self.keeps_versions() { id.as_str() } else { "null" };
+            let was_counted = self.surplus.lock().note_deleted(key, id);
+            if was_counted && let Some(last) = &mut self.progress.lock().last_pass {
+                last.surplus = last.surplus.saturating_sub(1).max(last.pruned);
+            }
+        }
+    }
+
+    /// Records whether the target serves something else for a key that has been sent, and is still claimed.
+    async fn check(&self, reader: &KeyReader, work: &KeyWork) -> SendResult<()> {
+        let (key, _slot) = (&work.key, self.lookups.acquire().await);
+        let follows_removal = work.entries.iter().any(|entry| entry.write.kind == ChangeKind::Removal);
+        if !follows_removal && !self.progress.lock().differing.is_worth_checking(key) {
+            return Ok(());
+        }
+        let difference = if self.keeps_versions() {
+            let mut removed = BTreeSet::new();
+            let difference = self
+                .to_replica(reader)
+                .reconcile(key, follows_removal, &mut removed)
+                .await?;
+            self.note_deleted(key, &removed);
+            difference
+        } else {
+            self.to_store(reader, key).difference().await?
+        };
+        // A rule without delete markers asks for a target that keeps deleted objects.
+        let sends_markers = self.target.rules.rule_for(key).is_some_and(|rule| rule.sends_markers);
+        let difference = difference.filter(|kind| sends_markers || *kind != KeyDifference::OnlyThere);
+        self.progress
+            .lock()
+            .differing
+            .record(key, difference, reader.backend.agreed_ms());
+        Ok(())
+    }
+
+    const fn to_store<'a>(&'a self, reader: &'a KeyReader, key: &'a str) -> StoreWrites<'a> {
+        StoreWrites {
+            target: &self.target,
+            probes: &self.probes,
+            reader,
+            key,
+        }
+    }
+
+    async fn send_batch(&self, batch: &[KeyWork]) -> Vec<SendResult<Amount>> {
+        let reader = self.reader();
+        let replica = self.to_replica(&reader);
+        let (mut claims, mut keys, mut reads) = (Vec::new(), Vec::new(), Vec::new());
+        for work in batch {
+            let claim = self.claim(&work.key);
+            reads.push(self.prepare(&replica, work, claim.is_some()).boxed());
+            keys.push(work.key.as_str());
+            claims.push(claim);
+        }
+        let states = Vec::from_iter(keys.into_iter().zip(join_all(reads).await));
+        let sent = Vec::from_iter(
+            states
+                .iter()
+                .map(|(_, state)| state.as_ref().map(SentState::of).unwrap_or_default()),
+        );
+        let outcomes = if self.keeps_versions() {
+            replica.send_batch(states).await
+        } else {
+            self.send_to_store(&reader, states).await
+        };
+        let (reader, mut checks) = (&reader, Vec::new());
+        for ((work, sent), outcome) in batch.iter().zip(sent).zip(outcomes) {
+            checks.push(self.conclude(reader, work, sent, outcome));
+        }
+        join_all(checks).await
+    }
+
+    async fn send_to_store(
+        &self,
+        reader: &KeyReader,
+        states: Vec<(&str, SendResult<KeyState>)>,
+    ) -> Vec<SendResult<Amount>> {
+        let mut outcomes = Vec::new();
+        for (key, state) in states {
+            outcomes.push(match state {
+                Ok(state) if state.versions.iter().any(|version| version.size > BATCHED_BYTES_MAX) => {
+                    Err(SendError::Alone)
+                }
+                Ok(state) => self.to_store(reader, key).send(state).await,
+                Err(error) => Err(error),
+            });
+        }
+        outcomes
+    }
+
+    async fn send_alone(&self, slots: &SendSlots, work: &KeyWork) -> SendResult<Amount> {
+        // The key is claimed after the slot, so that the queue never waits behind the large objects of a pass.
+        let _held = loop {
+            let slot = slots.large.acquire().await;
+            if let Some(claim) = self.claim(&work.key) {
+                break (slot, claim);
+            }
+            drop(slot);
+            sleep(BUSY_POLL).await;
+        };
+        for _ in 0..READS_MAX {
+            let reader = self.reader();
+            let replica = self.to_replica(&reader);
+            let state = self.prepare(&replica, work, true).await?;
+            let sent = SentState::of(&state);
+            let outcome = if self.keeps_versions() {
+                replica.send_alone(&work.key, state).await
+            } else {
+                self.to_store(&reader, &work.key).send(state).await
+            };
+            let outcome = self.conclude(&reader, work, sent, outcome).await;
+            if outcome != Err(SendError::Alone) {
+                return outcome;
+            }
+        }
+        Err(SendError::Alone)
+    }
+}

@@ -1,0 +1,284 @@
+//! What is stored of a replication besides its rules and its queue: the orders in a setting, and the progress in a hidden
+//! bucket, which takes frequent writes without a round. Both are JSON.
+//!
+//! **Invariant**: a write of the progress replaces only what its writer has read. Two nodes run the job while they
+//! disagree about who is up. Their versions stay as siblings, and every reader merges them (Dynamo §4.4).
+
+use std::sync::Arc;
+
+use holdfast_core::types::content::StoredBody;
+use holdfast_core::types::context::Context;
+use holdfast_core::types::ids::BucketId;
+use holdfast_core::wire::request::{GetOutcome, PutValue, WantedBodies};
+use holdfast_node::clock::unix_ms;
+use holdfast_node::cluster::remotes::REPLICATION_ORDERS;
+use holdfast_node::random::unique_id;
+use serde::{Deserialize, Serialize};
+
+use super::differences::DifferingKeys;
+use super::queue::QueueCount;
+use crate::backend::Backend;
+use crate::backend::records::{RecordRef, WriteOptions};
+use crate::error::BackendResult;
+use crate::features::imports::state::{Amount, KeyList};
+use crate::storage::hidden_buckets::REPLICATION_BUCKET;
+use crate::storage::queue::{hidden_bucket, write_queue};
+
+/// No pass is owed this far ahead, so a later time stems from a wrong clock.
+const AHEAD_MS_MAX: u64 = 240_000;
+
+/// The setting outlives the rules and the bucket, until the job has deleted their queue.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct ReplicationOrders {
+    /// When the bucket got its present target, in Unix milliseconds.
+    pub(crate) since_ms: u64,
+    /// Whether the target was a Holdfast replica at the first contact. A target of the other kind gets nothing later.
+    pub(crate) keeps_versions: Option<bool>,
+    /// The number of the last pass that an operator has ordered.
+    pub(crate) order: u64,
+    /// How many versions that pass may delete at the target.
+    pub(crate) prune_max: u64,
+    /// It deletes nothing after this time, because the operator has agreed only to the surplus of that day.
+    pub(crate) prune_until_ms: u64,
+}
+
+impl ReplicationOrders {
+    pub(crate) fn parse(stored: Option<&Arc<str>>) -> Option<Self> {
+        serde_json::from_str(stored?).ok()
+    }
+
+    pub(crate) fn setting_name(bucket: BucketId) -> String {
+        format!("{REPLICATION_ORDERS}{bucket}")
+    }
+
+    pub(crate) async fn read(backend: &Backend, bucket: BucketId) -> BackendResult<Option<Self>> {
+        let stored = backend.client.setting(&Self::setting_name(bucket)).await?;
+        Ok(Self::parse(stored.as_ref()))
+    }
+
+    /// Returns the orders as they are afterwards.
+    pub(crate) async fn change(
+        backend: &Backend,
+        bucket: BucketId,
+        edit: impl Fn(Option<Self>) -> Option<Self> + Sync,
+    ) -> BackendResult<Option<Self>> {
+        let edited = |stored: Option<&Arc<str>>| Some(serde_json::to_string(&edit(Self::parse(stored))?).ok()?.into());
+        let stored = backend
+            .client
+            .change_setting(&Self::setting_name(bucket), edited)
+            .await?;
+        Ok(Self::parse(stored.as_ref()))
+    }
+}
+
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReplicationProgress {
+    /// [`ReplicationOrders::since_ms`] of the target that this is about.
+    pub(crate) since_ms: u64,
+    /// The digest of the rules that the job has last seen.
+    pub(crate) rules: String,
+    /// The URL of the remote that the job has last seen.
+    pub(crate) address: String,
+    /// No entry of the queue was older than this at the last count. Listings begin here, which skips most tombstones.
+    pub(crate) floor_ms: u64,
+    /// The floor when counts began to have gaps. Silent members may hold entries from then on, so the floor returns here.
+    pub(crate) gap_since_ms: Option<u64>,
+    /// Like `floor_ms`, without the entries of the keys that `problems` names.
+    pub(crate) confirmed_ms: u64,
+    /// Writes before this time may be neither queued nor sent, so a pass must begin after it. 0: no pass is owed.
+    pub(crate) unqueued_until_ms: u64,
+    /// The time of the oldest entry that the owed pass has replaced. It still counts for the lag.
+    pub(crate) replaced_since_ms: Option<u64>,
+    /// Equals `unqueued_until_ms` while replaced entries are the only reason for the owed pass.
+    pub(crate) replaced_until_ms: u64,
+    /// Why the target gets nothing at the moment.
+    pub failure: Option<String>,
+    /// Queued keys that cannot be sent.
+    pub problems: KeyList,
+    /// Keys for which the target serves something else, although nothing is left to send.
+    pub(crate) differing: DifferingKeys,
+    pub pass: Option<PassProgress>,
+    pub last_pass: Option<PassProgress>,
+}
+
+/// One comparison of a bucket with its target. It counts versions, except for its problems.
+#[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct PassProgress {
+    pub order: u64,
+    pub began_ms: u64,
+    pub ended_ms: Option<u64>,
+    pub compared: u64,
+    pub expected: u64,
+    pub sent: Amount,
+    pub problems: KeyList,
+    pub surplus: u64,
+    pub pruned: u64,
+    pub(crate) prune_max: u64,
+    /// A listing may have lacked writes, because too many members were silent (rule M11).
+    pub has_gaps: bool,
+    /// The pass is done up to this key.
+    pub(crate) after: String,
+    /// The position in a replica's listing from which the later keys follow.
+    pub(crate) target_after: String,
+}
+
+impl ReplicationProgress {
+    pub(super) fn key(bucket: BucketId) -> String {
+        format!("/progress/{bucket}")
+    }
+
+    pub(super) async fn read_record(backend: &Backend, bucket: BucketId) -> BackendResult<GetOutcome> {
+        let (entries, key) = (
+            hidden_bucket(&backend.client, REPLICATION_BUCKET).await?,
+            Self::key(bucket),
+        );
+        Ok(RecordRef::new(backend, &entries, &key)
+            .read_whole(WantedBodies::All)
+            .await?
+            .0)
+    }
+
+    /// Oldest first. The progress that was stored for another target is ignored.
+    pub(super) fn siblings_in(got: &GetOutcome, since_ms: u64) -> Vec<Self> {
+        let siblings = got.record.siblings().iter();
+        let bodies = siblings.filter_map(|sibling| got.bodies.iter().find(|(dot, _)| *dot == sibling.dot));
+        let parsed = bodies.filter_map(|(_, json)| serde_json::from_slice::<Self>(json).ok());
+        parsed.filter(|stored| stored.since_ms == since_ms).collect()
+    }
+
+    pub(super) fn merged(got: &GetOutcome, since_ms: u64) -> Self {
+        let mut siblings = Self::siblings_in(got, since_ms);
+        let mut newest = siblings.pop().unwrap_or(Self {
+            since_ms,
+            ..Self::default()
+        });
+        for other in &siblings {
+            newest.merge(other);
+        }
+        newest
+    }
+
+    /// Adds what another node has found to differ, or to be owed.
+    pub(super) fn merge(&mut self, other: &Self) {
+        self.differing.merge(&other.differing);
+        self.gap_since_ms = self.gap_since_ms.into_iter().chain(other.gap_since_ms).min();
+        if other.unqueued_until_ms > 0 && !self.cover_by_pass(other.unqueued_until_ms) {
+            self.replaced_since_ms = self.replaced_since_ms.into_iter().chain(other.replaced_since_ms).min();
+            if other.replaced_until_ms != other.unqueued_until_ms {
+                self.replaced_until_ms = 0;
+            }
+        }
+    }
+
+    pub(crate) async fn read(backend: &Backend, bucket: BucketId, since_ms: u64) -> BackendResult<Self> {
+        Ok(Self::merged(&Self::read_record(backend, bucket).await?, since_ms))
+    }
+
+    pub(super) async fn write(&self, backend: &Backend, bucket: BucketId, read: Context) -> BackendResult<()> {
+        let entries = hidden_bucket(&backend.client, REPLICATION_BUCKET).await?;
+        let value = PutValue::Object {
+            etag: format!("{:032x}", unique_id()),
+            headers: Vec::new(),
+            body: StoredBody::Inline(serde_json::to_vec(self).unwrap_or_default().into()),
+        };
+        let (key, options) = (
+            Self::key(bucket),
+            WriteOptions {
+                context: Some(read),
+                ..WriteOptions::default()
+            },
+        );
+        RecordRef::new(backend, &entries, &key)
+            .write(value, options)
+            .await
+            .map(drop)
+    }
+
+    pub(crate) async fn delete(backend: &Backend, bucket: BucketId) -> BackendResult<()> {
+        write_queue(
+            &backend.client,
+            REPLICATION_BUCKET,
+            &Self::key(bucket),
+            PutValue::Deletion,
+        )
+        .await
+    }
+
+    /// Takes back the times that a wrong clock has stored, which would stop all passes until they come.
+    pub(super) fn forget_future(&mut self, now_ms: u64) {
+        let is_ahead = |ms: u64| ms > now_ms + AHEAD_MS_MAX;
+        let is_of_future = |pass: &PassProgress| is_ahead(pass.began_ms.max(pass.ended_ms.unwrap_or(0)));
+        for pass in self.pass.iter_mut().chain(&mut self.last_pass) {
+            if is_of_future(pass) {
+                (pass.began_ms, pass.ended_ms) = (now_ms, pass.ended_ms.map(|_| now_ms));
+                self.unqueued_until_ms = self.unqueued_until_ms.max(now_ms);
+            }
+        }
+        if is_ahead(self.unqueued_until_ms) {
+            self.unqueued_until_ms = now_ms;
+        }
+        if is_ahead(self.floor_ms.max(self.confirmed_ms)) {
+            (self.floor_ms, self.confirmed_ms) = (0, 0);
+        }
+    }
+
+    /// The age of the oldest write that the target has not confirmed, or of the need for a further pass.
+    pub fn lag_ms(&self, queue: &QueueCount) -> u64 {
+        let owed_ms = Some(self.unqueued_until_ms).filter(|ms| *ms > 0 && self.last_pass.is_some());
+        let times = [
+            queue.oldest_ms,
+            self.replaced_since_ms,
+            owed_ms,
+            self.differing.forgotten_since_ms(),
+        ];
+        let oldest_ms = times.into_iter().flatten().min();
+        oldest_ms.map_or(0, |oldest_ms| unix_ms().saturating_sub(oldest_ms).max(1))
+    }
+
+    /// The keys for which the target serves something else, each with an explanation.
+    pub fn differences(&self, queue: &QueueCount) -> impl Iterator<Item = (String, String)> {
+        self.differing.settled(queue.oldest_other_ms)
+    }
+
+    /// Whether a whole pass has sent, or named as differing, whatever was queued at this time. If not, one is now owed.
+    pub(super) fn cover_by_pass(&mut self, queued_ms: u64) -> bool {
+        let is_covered = (self.last_pass.as_ref()).is_some_and(|last| last.began_ms > queued_ms && !last.has_gaps);
+        if !is_covered {
+            self.unqueued_until_ms = self.unqueued_until_ms.max(queued_ms);
+        }
+        is_covered
+    }
+
+    /// Records that a pass must send the puts of this period, because their queue entries are about to be deleted.
+    pub(super) fn replace_entries(&mut self, since_ms: u64, until_ms: u64) {
+        let has_other_reason = ![0, self.replaced_until_ms].contains(&self.unqueued_until_ms);
+        self.unqueued_until_ms = self.unqueued_until_ms.max(until_ms);
+        self.replaced_until_ms = if has_other_reason { 0 } else { self.unqueued_until_ms };
+        self.replaced_since_ms = Some(self.replaced_since_ms.map_or(since_ms, |earlier| earlier.min(since_ms)));
+    }
+
+    /// The earliest date of a write that may be unsent without being queued or listed as a problem. `None`: there is none.
+    pub(super) fn unqueued_since_ms(&self) -> Option<u64> {
+        let is_complete =
+            |last: &PassProgress| !last.has_gaps && last.problems.count <= last.problems.first.len() as u64;
+        match self.unqueued_until_ms {
+            _ if !self.last_pass.as_ref().is_some_and(is_complete) => Some(0),
+            0 => None,
+            until_ms if until_ms == self.replaced_until_ms => self.replaced_since_ms.or(Some(0)),
+            _ => Some(0),
+        }
+    }
+
+    /// The keys that the queue or the passes could not send. A key may appear more than once.
+    pub fn problems(&self) -> impl Iterator<Item = &(String, String)> {
+        let passes = self.pass.iter().chain(&self.last_pass);
+        (self.problems.first.iter()).chain(passes.flat_map(|pass| &pass.problems.first))
+    }
+}
+
+pub(crate) fn rules_digest(document: &str) -> String {
+    blake3::hash(document.as_bytes()).to_hex()[..16].to_owned()
+}

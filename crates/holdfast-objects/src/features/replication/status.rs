@@ -1,0 +1,165 @@
+//! Tells operators how far each replication has come, and clients whether a version has reached the target.
+//!
+//! **Weak**: the status of a version derives from its date. It ignores changed tags that still wait, and a write that
+//! was never acknowledged or took more than ten seconds to be queued.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use futures_util::{StreamExt, TryStreamExt, stream};
+use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::import::ImportState;
+use holdfast_s3::configuration::replication::{REPLICATION, ReplicationRules};
+use tokio::time::timeout;
+
+use super::activity::ReplicationCoverage;
+use super::queue::{QueueCount, ReplicationQueue, lateness_ms};
+use super::state::{ReplicationOrders, ReplicationProgress, rules_digest};
+use crate::backend::Backend;
+use crate::backend::configurations::BucketFeature;
+use crate::error::{BackendResult, RequestResult};
+use crate::features::FeatureState;
+
+const READS_AT_ONCE: usize = 16;
+/// A server reads a bucket's progress at most this often for the headers of its objects.
+const COVERAGE_KEPT_FOR: Duration = Duration::from_secs(1);
+/// A get must not hang because of this header.
+const COVERAGE_WITHIN: Duration = Duration::from_millis(500);
+/// The cache is cleared when it has this many buckets, which bounds its memory.
+const COVERAGES_MAX: usize = 1_024;
+
+pub struct ReplicationReport {
+    pub bucket: String,
+    pub rules: Arc<ReplicationRules>,
+    pub keeps_versions: Option<bool>,
+    /// Counted for this report, so it is right even if the job's node has died.
+    pub queue: QueueCount,
+    pub progress: ReplicationProgress,
+}
+
+/// All replicated buckets, sorted by name. The caller must have checked that the client is an operator.
+pub async fn all(backend: &Backend) -> RequestResult<Vec<ReplicationReport>> {
+    backend.require_node("status of replication")?;
+    let registry = backend.client.registry();
+    let replicated = registry
+        .buckets()
+        .filter(|bucket| BucketFeature::Replication.is_in(bucket));
+    let mut buckets: Vec<Arc<Bucket>> = replicated.cloned().collect();
+    buckets.sort_by(|one, other| one.name.cmp(&other.name));
+    let reports = stream::iter(buckets).map(|bucket| async move { report(backend, &bucket).await });
+    let reports: Vec<_> = reports.buffered(READS_AT_ONCE).boxed().try_collect().await?;
+    Ok(reports.into_iter().flatten().collect())
+}
+
+async fn report(backend: &Backend, bucket: &Bucket) -> BackendResult<Option<ReplicationReport>> {
+    let Some(rules) = backend.rules_of::<ReplicationRules>(bucket).await? else {
+        return Ok(None);
+    };
+    let id = bucket.settings.id;
+    let orders = ReplicationOrders::read(backend, id).await?.unwrap_or_default();
+    let (mut progress, mut queue) = (ReplicationProgress::default(), QueueCount::default());
+    let read = async {
+        progress = ReplicationProgress::read(backend, id, orders.since_ms).await?;
+        progress.forget_future(backend.agreed_ms());
+        let had_gap = progress.gap_since_ms.is_some();
+        queue = ReplicationQueue { backend, bucket: id }
+            .count(progress.floor_ms, &progress.problems.first)
+            .await?;
+        // The job stores a difference before it deletes the entry, so only a read after the count is sure to show one of them.
+        progress = ReplicationProgress::read(backend, id, orders.since_ms).await?;
+        if let Some(last) = &mut progress.last_pass {
+            // Command lines of all releases withhold *up to date* for this flag.
+            last.has_gaps |= queue.has_gap || had_gap;
+        }
+        let document = backend.configuration_document(bucket, REPLICATION).await?;
+        if document.is_some_and(|document| rules_digest(&document) != progress.rules) {
+            // The job has not seen these rules yet, and will owe a pass for them.
+            progress.unqueued_until_ms = backend.agreed_ms();
+        }
+        BackendResult::Ok(())
+    };
+    // One unreadable queue must not hide the other buckets.
+    if let Err(error) = read.await {
+        progress.failure = Some(format!("its queue cannot be read: {error}"));
+        queue.has_more = true;
+    }
+    Ok(Some(ReplicationReport {
+        bucket: bucket.name.clone(),
+        rules,
+        keeps_versions: orders.keeps_versions,
+        queue,
+        progress,
+    }))
+}
+
+/// The value of `x-amz-replication-status`. `None`: the version is not replicated.
+pub async fn version_status(
+    backend: &Backend,
+    bucket: &Bucket,
+    key: &str,
+    date_ms: u64,
+    is_current: bool,
+) -> Option<&'static str> {
+    if bucket.settings.import == ImportState::Replica {
+        return Some("REPLICA");
+    }
+    let document = backend.configuration_document(bucket, REPLICATION).await.ok()??;
+    let rules = backend.parsed::<ReplicationRules>(Arc::clone(&document)).ok()?;
+    let rule = rules.rule_for(key)?;
+    let orders = ReplicationOrders::read(backend, bucket.settings.id).await.ok()??;
+    // Another store gets only current objects, and a request by id does not tell whether its version ever was sent.
+    if (!rule.sends_existing && date_ms < orders.since_ms) || (!is_current && orders.keeps_versions == Some(false)) {
+        return None;
+    }
+    let coverage = cached_coverage(backend, bucket, orders.since_ms).await;
+    Some(if coverage.failed_keys.iter().any(|failed| failed == key) {
+        "FAILED"
+    } else if coverage.dates.contains(&date_ms)
+        && date_ms.max(orders.since_ms) < coverage.dates.end
+        && coverage.rules == rules_digest(&document)
+    {
+        "COMPLETED"
+    } else {
+        "PENDING"
+    })
+}
+
+async fn cached_coverage(backend: &Backend, bucket: &Bucket, since_ms: u64) -> Arc<ReplicationCoverage> {
+    let (id, cache) = (bucket.settings.id, &FeatureState::of(backend).replication.coverage);
+    {
+        let mut cache = cache.lock();
+        if cache.len() >= COVERAGES_MAX && !cache.contains_key(&id) {
+            cache.clear();
+        }
+        match cache.get_mut(&id) {
+            Some((read_at, known)) if read_at.elapsed() < COVERAGE_KEPT_FOR => return Arc::clone(known),
+            // Concurrent requests use the former value, so that only this one reads.
+            Some((read_at, _)) => *read_at = Instant::now(),
+            None => {}
+        }
+    }
+    let coverage = match timeout(COVERAGE_WITHIN, ReplicationProgress::read(backend, id, since_ms)).await {
+        Ok(Ok(progress)) => Arc::new(coverage_of(&progress, lateness_ms(backend))),
+        _ => Arc::default(),
+    };
+    cache.lock().insert(id, (Instant::now(), Arc::clone(&coverage)));
+    coverage
+}
+
+pub(super) fn coverage_of(progress: &ReplicationProgress, lateness_ms: u64) -> ReplicationCoverage {
+    // If a pass could not name all keys that it left behind, any older version may be among them.
+    let incomplete = (progress.last_pass.iter()).find(|last| last.problems.count > last.problems.first.len() as u64);
+    let unsure_until_ms = progress
+        .unqueued_until_ms
+        .max(incomplete.map_or(0, |last| last.began_ms));
+    let from_ms = if unsure_until_ms == 0 {
+        0
+    } else {
+        unsure_until_ms + lateness_ms
+    };
+    ReplicationCoverage {
+        rules: progress.rules.clone(),
+        dates: from_ms..progress.confirmed_ms.saturating_sub(lateness_ms),
+        failed_keys: progress.problems().map(|(key, _)| key.clone()).collect(),
+    }
+}

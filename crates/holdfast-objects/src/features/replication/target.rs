@@ -1,0 +1,263 @@
+//! Requests to the target of a bucket, and what their failures mean. Only the parts and the completion of an upload are
+//! retried here, so that one failure does not restart it. The queue retries everything else.
+//!
+//! **Invariant**: only this module and its probes write to a remote, only on a node, and only within the bucket that the
+//! rules name.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_core::stream::BoxStream;
+use futures_util::{StreamExt, TryStreamExt};
+use holdfast_core::types::ids::BucketId;
+use holdfast_remote::{FailureClass, RemoteClient, RemoteError, RemoteRequest, StoreRefusal};
+use holdfast_s3::configuration::replication::ReplicationRules;
+use holdfast_s3::encoding::headers;
+use holdfast_s3::error::S3Error;
+use holdfast_s3::portable::REPLICA_PARAMETER;
+use http::{HeaderMap, Method, StatusCode};
+use parking_lot::Mutex;
+
+use crate::backend::Backend;
+use crate::error::OperationError;
+use crate::features::remotes;
+
+/// The header in which a sender names itself to `HeadBucket`. The bucket of that name answers with [`ITSELF`].
+pub const ORIGIN_HEADER: &str = "x-holdfast-origin";
+pub const ITSELF: &str = "itself";
+/// The failure that no retry ends. The command line recognizes it by these words.
+pub const PROMOTED: &str =
+    "the replica has been promoted, and takes nothing more; move the clients to it, and turn the replication off";
+/// What people read in place of [`PROMOTED`]. A failback needs the queue, which turning the replication off would delete.
+pub const PROMOTED_ADVICE: &str = "the replica has been promoted, and takes nothing more; move the clients to it, or run `holdfast replication failback`";
+pub const FAILING_BACK: &str =
+    "a failback keeps the bucket read-only; if `holdfast replication failback` has stopped, run it again";
+
+/// A message is cut to this length before it reaches logs and status.
+const MESSAGE_CHARS_MAX: usize = 300;
+
+pub(super) type SendResult<T> = Result<T, SendError>;
+
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+pub(crate) enum SendError {
+    /// The failure probably concerns all keys.
+    #[error("{0}")]
+    Target(String),
+    /// Like `Target`, for a write that may still take effect.
+    #[error("{0}")]
+    Unanswered(String),
+    #[error("{0}")]
+    Retry(String),
+    /// No retry of this key will succeed until somebody acts.
+    #[error("{0}")]
+    Refused(String),
+    /// The key is too large for a batch, or must be read again.
+    #[error("the key changes while it is sent")]
+    Alone,
+}
+
+impl SendError {
+    pub(super) const fn blames_target(&self) -> bool {
+        matches!(self, Self::Target(_) | Self::Unanswered(_))
+    }
+}
+
+impl From<OperationError> for SendError {
+    fn from(error: OperationError) -> Self {
+        Self::Retry(shortened(&format!(
+            "this cluster has failed: {}",
+            S3Error::from(error).message
+        )))
+    }
+}
+
+impl From<RemoteError> for SendError {
+    fn from(error: RemoteError) -> Self {
+        let refusal = match error {
+            RemoteError::Unsendable => return Self::Refused(error.to_string()),
+            RemoteError::NoAnswer { cause, .. } => {
+                return Self::Target(shortened(&format!("the target does not answer: {cause}")));
+            }
+            RemoteError::Refused(refusal) => refusal,
+        };
+        let (status, (code, message)) = (refusal.status.as_u16(), refusal.summary());
+        let answer = format!("the target answers {status} {code}");
+        let why = shortened(format!("{}: {message}", answer.trim_end()).trim_end_matches([':', ' ']));
+        match (refusal.class(), status) {
+            (FailureClass::Throttled | FailureClass::Unavailable | FailureClass::Misconfigured, _) | (_, 409) => {
+                Self::Target(why)
+            }
+            // The upload is gone if the answer to its completion was lost.
+            _ if code == "NoSuchUpload" => Self::Retry(why),
+            (FailureClass::Transient, _) | (_, 200) => Self::Retry(why),
+            _ => Self::Refused(why),
+        }
+    }
+}
+
+pub(super) fn shortened(message: &str) -> String {
+    message.trim_end_matches('.').chars().take(MESSAGE_CHARS_MAX).collect()
+}
+
+/// The name of a bucket among those of all clusters.
+pub fn origin_id(backend: &Backend, bucket: BucketId) -> String {
+    format!("{:.32}/{bucket}", backend.cluster_id())
+}
+
+/// What `HeadBucket` says of the target.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum TargetKind {
+    Missing,
+    Plain,
+    Replica,
+    Promoted,
+    Itself,
+}
+
+#[derive(Default)]
+pub(super) struct TargetCall<'a> {
+    pub(super) method: Method,
+    /// Empty for the bucket itself.
+    pub(super) key: &'a str,
+    pub(super) query: Vec<(&'static str, String)>,
+    pub(super) headers: Vec<(String, String)>,
+    pub(super) body: Option<BoxStream<'static, SendResult<Bytes>>>,
+    /// A body that is in memory, in place of `body`.
+    pub(super) pieces: Vec<Bytes>,
+}
+
+pub(super) struct TargetAnswer {
+    pub(super) status: StatusCode,
+    pub(super) headers: HeaderMap,
+    pub(super) body: Bytes,
+}
+
+impl TargetAnswer {
+    pub(super) fn successful(self) -> SendResult<Self> {
+        if self.status.is_success() {
+            Ok(self)
+        } else {
+            Err(self.error())
+        }
+    }
+
+    pub(super) fn error(&self) -> SendError {
+        let refusal = StoreRefusal::new(self.status, self.headers.clone(), self.body.clone());
+        RemoteError::Refused(Box::new(refusal)).into()
+    }
+}
+
+#[derive(Clone)]
+pub(super) struct ReplicationTarget {
+    pub(super) backend: Arc<Backend>,
+    pub(super) rules: Arc<ReplicationRules>,
+}
+
+impl ReplicationTarget {
+    /// Returns the answer whatever its status. If the body fails, the request is aborted and its error returned.
+    pub(super) async fn send(&self, call: TargetCall<'_>) -> SendResult<TargetAnswer> {
+        exchange(&self.backend, &self.rules, call).await
+    }
+
+    pub(super) async fn client(&self) -> SendResult<RemoteClient> {
+        client(&self.backend, &self.rules).await
+    }
+
+    pub(super) async fn stores_tags(&self) -> SendResult<bool> {
+        Ok(!self.client().await?.connection.options.no_tags)
+    }
+}
+
+pub(super) async fn target_kind(
+    backend: &Backend,
+    rules: &ReplicationRules,
+    bucket: BucketId,
+) -> SendResult<TargetKind> {
+    let call = TargetCall {
+        method: Method::HEAD,
+        headers: vec![(ORIGIN_HEADER.into(), origin_id(backend, bucket))],
+        ..TargetCall::default()
+    };
+    let answer = exchange(backend, rules, call).await?;
+    match answer.status {
+        StatusCode::NOT_FOUND => return Ok(TargetKind::Missing),
+        StatusCode::FORBIDDEN => {
+            let why = "the target answers 403: check the remote's key, which also needs s3:ListBucket";
+            return Err(SendError::Target(why.into()));
+        }
+        _ => {}
+    }
+    match headers::value(&answer.successful()?.headers, REPLICA_PARAMETER).as_deref() {
+        None => Ok(TargetKind::Plain),
+        Some("open") => Ok(TargetKind::Replica),
+        Some("promoted") => Ok(TargetKind::Promoted),
+        Some(ITSELF) => Ok(TargetKind::Itself),
+        Some(_) => Err(SendError::Target(
+            "the target is a replica of an unknown kind; upgrade this cluster".into(),
+        )),
+    }
+}
+
+async fn client(backend: &Backend, rules: &ReplicationRules) -> SendResult<RemoteClient> {
+    let client = remotes::client(backend, &rules.remote).await?;
+    client.ok_or_else(|| SendError::Target(format!("the remote {} is gone; set it again", rules.remote)))
+}
+
+/// A proxy answers 502 or 504 when it has lost the store's answer.
+fn may_take_effect(error: &RemoteError) -> bool {
+    match error {
+        RemoteError::Unsendable => false,
+        RemoteError::NoAnswer { may_have_arrived, .. } => *may_have_arrived,
+        RemoteError::Refused(refusal) => matches!(refusal.status.as_u16(), 502 | 504),
+    }
+}
+
+async fn exchange(backend: &Backend, rules: &ReplicationRules, call: TargetCall<'_>) -> SendResult<TargetAnswer> {
+    let client = client(backend, rules).await?;
+    let is_write = !call.method.is_safe();
+    let is_of_upload = !call.pieces.is_empty() && call.query.iter().any(|(name, _)| *name == "uploadId");
+    let request = RemoteRequest {
+        method: call.method,
+        bucket: rules.target_bucket.clone(),
+        key: call.key.to_owned(),
+        query: Vec::from_iter(call.query.into_iter().map(|(name, value)| (name.to_owned(), value))),
+        headers: call.headers,
+        body: call.pieces,
+    };
+    let body_error = Arc::new(Mutex::new(None));
+    let outcome = match call.body {
+        Some(body) => {
+            let body_error = Arc::clone(&body_error);
+            let body = body.map_err(move |error| std::io::Error::other(body_error.lock().insert(error).clone()));
+            client.send_stream(request, body.boxed()).await
+        }
+        None if is_of_upload => client.send(request).await,
+        None => client.without_retries().send(request).await,
+    };
+    body_error.lock().take().map_or(Ok(()), Err)?;
+    match outcome {
+        Ok(mut response) => Ok(TargetAnswer {
+            status: response.status(),
+            headers: std::mem::take(response.headers_mut()),
+            body: response.bytes().await.map_err(RemoteError::from)?,
+        }),
+        Err(error) if is_write && may_take_effect(&error) => {
+            Err(SendError::Unanswered(SendError::from(error).to_string()))
+        }
+        Err(RemoteError::Refused(refusal)) if !refusal.status.is_success() => {
+            let StoreRefusal {
+                status,
+                mut headers,
+                body,
+                region,
+                ..
+            } = *refusal;
+            // Only the client knows whether the region that the store names differs from ours.
+            if region.is_none() {
+                headers.remove("x-amz-bucket-region");
+            }
+            Ok(TargetAnswer { status, headers, body })
+        }
+        Err(error) => Err(error.into()),
+    }
+}

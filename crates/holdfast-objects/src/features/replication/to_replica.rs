@@ -1,0 +1,413 @@
+//! Sends versions and deletions to a Holdfast replica, as the frames of `holdfast_s3::portable`.
+//!
+//! A key is offered in rounds. The first has bodies only for the small versions that the replica probably lacks. Each
+//! later round repeats the chain from the first unconfirmed version on, with the bodies that the replica has asked for.
+
+use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::{Bytes, BytesMut};
+use futures_core::stream::BoxStream;
+use futures_util::future::{join_all, ready};
+use futures_util::{StreamExt, TryStreamExt, stream};
+use holdfast_core::types::bucket::Versioning;
+use holdfast_s3::portable::{
+    CONTENT_TYPE, PortableVersion, REPLICA_PARAMETER, ReplicaOrigin, StreamEnd, VERSIONS_PER_REQUEST_MAX,
+    VersionAddress, VersionFrame, VersionFrameReader, VersionReceipt,
+};
+use http::Method;
+
+use super::key_state::{KeyReader, KeyState, tick_of};
+use super::target::{ReplicationTarget, SendError, SendResult, TargetCall, origin_id, shortened};
+use crate::features::imports::state::Amount;
+
+pub(super) const BATCH_KEYS: usize = 64;
+/// A batch holds the bodies of its keys in memory. A key with more bytes is streamed in a request of its own.
+pub(super) const BATCHED_BYTES_MAX: u64 = 256 << 10;
+const BATCHED_OFFERS_MAX: usize = VERSIONS_PER_REQUEST_MAX / BATCH_KEYS;
+/// The offers in one request of a single key. It leaves room for a predecessor and for hidden siblings.
+const WINDOW_OFFERS: usize = VERSIONS_PER_REQUEST_MAX / 2;
+/// A key fails after this many rounds that confirm nothing.
+const IDLE_ROUNDS_MAX: u32 = 3;
+
+type FrameStream = BoxStream<'static, SendResult<VersionFrame>>;
+
+/// A version or a deletion on its way.
+#[derive(Debug)]
+struct Offer {
+    /// A deletion has only a key and an id.
+    version: PortableVersion,
+    is_deletion: bool,
+    /// The next round has the body, without this many parts.
+    body_from: Option<u16>,
+    is_answered: bool,
+}
+
+/// The offers of one key, oldest first, and what has become of them.
+#[derive(Default, Debug)]
+struct KeyOffers {
+    offers: Vec<Offer>,
+    sent: Amount,
+    idle_rounds: u32,
+    /// One refused version does not keep the others of its key from being sent.
+    refusal: Option<SendError>,
+    failure: Option<SendError>,
+}
+
+impl KeyOffers {
+    fn new(key: &str, state: KeyState) -> Self {
+        let offer = |version: PortableVersion, is_deletion: bool| {
+            let is_small = !is_deletion && !version.is_marker && version.size <= BATCHED_BYTES_MAX;
+            Offer {
+                body_from: (is_small && tick_of(&version) >= state.missing_from).then_some(0),
+                version,
+                is_deletion,
+                is_answered: false,
+            }
+        };
+        let deleted = |id| PortableVersion {
+            key: key.to_owned(),
+            id,
+            ..PortableVersion::default()
+        };
+        let deletions = state
+            .deletions
+            .in_order()
+            .iter()
+            .map(|id| offer(deleted(id.clone()), true));
+        let versions = state.versions.into_iter().map(|version| offer(version, false));
+        Self {
+            offers: deletions.chain(versions).collect(),
+            ..Self::default()
+        }
+    }
+
+    /// The offers of the next round. Hidden siblings stay together with their null version.
+    fn window(&self) -> Option<Range<usize>> {
+        let first = self.offers.iter().position(|offer| !offer.is_answered);
+        let first = first.filter(|_| self.failure.is_none())?;
+        let is_hidden = |index: usize| self.offers[index].version.is_hidden_sibling;
+        let with_siblings = |index: usize| index - (0..index).rev().take_while(|before| is_hidden(*before)).count();
+        let mut start = with_siblings(first);
+        if start > 0 && !self.offers[start - 1].is_deletion {
+            start = with_siblings(start - 1);
+        }
+        let mut end = (first + WINDOW_OFFERS).min(self.offers.len());
+        while end < self.offers.len() && is_hidden(end - 1) {
+            end += 1;
+        }
+        Some(start..end)
+    }
+
+    fn fits_batch(&self, window: Range<usize>) -> bool {
+        let bodies = self.offers[window.clone()]
+            .iter()
+            .filter(|offer| offer.body_from.is_some());
+        window.len() <= BATCHED_OFFERS_MAX && bodies.map(|offer| offer.version.size).sum::<u64>() <= BATCHED_BYTES_MAX
+    }
+
+    fn frames(&self, window: Range<usize>, reader: &KeyReader) -> FrameStream {
+        let of_offer = |offer: &Offer| {
+            let frame = match offer.body_from {
+                Some(parts_held) => return reader.body(offer.version.clone(), parts_held),
+                None if offer.is_deletion => VersionFrame::Deletion(VersionAddress {
+                    stamp: String::new(),
+                    ..offer.version.address()
+                }),
+                None => VersionFrame::Version(Box::new(offer.version.clone())),
+            };
+            stream::once(ready(Ok(frame))).boxed()
+        };
+        stream::iter(Vec::from_iter(self.offers[window].iter().map(of_offer)))
+            .flatten()
+            .boxed()
+    }
+
+    fn take_receipts(
+        &mut self,
+        window: Range<usize>,
+        receipts: impl Iterator<Item = VersionReceipt>,
+        read_ms: &AtomicU64,
+    ) {
+        let first_open = |offers: &[Offer]| offers.iter().position(|offer| !offer.is_answered);
+        let (before, mut is_chain_broken) = (first_open(&self.offers), false);
+        let mut follows_held_sibling = false;
+        for (offer, receipt) in self.offers[window].iter_mut().zip(receipts) {
+            if offer.version.is_hidden_sibling {
+                follows_held_sibling |= receipt == VersionReceipt::Present;
+            } else if std::mem::take(&mut follows_held_sibling) && receipt == VersionReceipt::Stored {
+                // The hidden siblings that the replica had may have given way to this version (rule M2).
+                self.failure = Some(SendError::Alone);
+            }
+            let had_body = offer.body_from.take().is_some();
+            // A version above a missing one is offered again, because it may have to move above that one.
+            offer.is_answered = !is_chain_broken;
+            match receipt {
+                VersionReceipt::Stored => {
+                    let bytes = if had_body { offer.version.size } else { 0 };
+                    self.sent += Amount { versions: 1, bytes };
+                }
+                VersionReceipt::Present => self.sent.versions += u64::from(offer.is_deletion),
+                VersionReceipt::NeedsBody { parts_held } => {
+                    (offer.body_from, offer.is_answered, is_chain_broken) = (Some(parts_held), false, true);
+                }
+                VersionReceipt::Outdated { read_ms: theirs } => {
+                    read_ms.fetch_max(theirs, Ordering::Relaxed);
+                    self.failure = Some(SendError::Alone);
+                }
+                VersionReceipt::Failed { why } => {
+                    self.failure = Some(SendError::Retry(shortened(&format!("the replica has failed: {why}"))));
+                }
+                VersionReceipt::Refused { why } => {
+                    let why = format!("the replica refuses version {:.64}: {why}", offer.version.id);
+                    self.refusal = Some(SendError::Refused(shortened(&why)));
+                }
+            }
+        }
+        let after = first_open(&self.offers);
+        self.idle_rounds = if after.is_some() && after <= before {
+            self.idle_rounds + 1
+        } else {
+            0
+        };
+        if self.idle_rounds >= IDLE_ROUNDS_MAX {
+            let stuck = SendError::Retry("the replica keeps asking for a body that it was sent".into());
+            self.failure.get_or_insert(stuck);
+        }
+    }
+
+    fn outcome(self) -> SendResult<Amount> {
+        self.failure.or(self.refusal).map_or(Ok(self.sent), Err)
+    }
+}
+
+/// The requests for keys that were read after one moment.
+pub(super) struct ReplicaWrites<'a> {
+    pub(super) target: &'a ReplicationTarget,
+    pub(super) reader: &'a KeyReader,
+    /// Taken before the keys were read.
+    pub(super) read_ms: u64,
+    /// The highest `read_ms` that this job has used, or that the replica has reported.
+    pub(super) latest_read_ms: &'a AtomicU64,
+}
+
+impl ReplicaWrites<'_> {
+    /// Sends no version. It proves that the replica accepts this origin and its key.
+    pub(super) async fn greet(&self) -> SendResult<()> {
+        self.post(stream::empty().boxed(), 0).await.map(drop)
+    }
+
+    /// Sends several keys in the same requests. A key that is too large for that ends in [`SendError::Alone`].
+    pub(super) async fn send_batch(&self, states: Vec<(&str, SendResult<KeyState>)>) -> Vec<SendResult<Amount>> {
+        let mut keys = Vec::new();
+        for (key, state) in states {
+            let mut offers = KeyOffers::default();
+            let is_large_and_missing = |state: &KeyState| {
+                let mut missing = state.versions.iter().filter(|it| tick_of(it) >= state.missing_from);
+                missing.any(|version| version.size > BATCHED_BYTES_MAX)
+            };
+            match state {
+                Ok(state) if is_large_and_missing(&state) => offers.failure = Some(SendError::Alone),
+                Ok(state) => offers = KeyOffers::new(key, state),
+                Err(error) => offers.failure = Some(error),
+            }
+            keys.push(offers);
+        }
+        while self.batch_round(&mut keys).await {}
+        keys.into_iter().map(KeyOffers::outcome).collect()
+    }
+
+    /// Returns false if there was nothing to send.
+    async fn batch_round(&self, keys: &mut [KeyOffers]) -> bool {
+        let (mut windows, mut reads) = (Vec::new(), Vec::new());
+        for (index, key) in keys.iter_mut().enumerate() {
+            match key.window() {
+                Some(window) if key.fits_batch(window.clone()) => {
+                    reads.push(
+                        key.frames(window.clone(), self.reader)
+                            .try_collect::<Vec<VersionFrame>>(),
+                    );
+                    windows.push((index, window));
+                }
+                Some(_) => key.failure = Some(SendError::Alone),
+                None => {}
+            }
+        }
+        let (mut frames, mut offered, mut count) = (Vec::new(), Vec::new(), 0);
+        for ((index, window), read) in windows.into_iter().zip(join_all(reads).await) {
+            match read {
+                Ok(own) => {
+                    frames.extend(own.into_iter().map(Ok));
+                    count += window.len();
+                    offered.push((index, window));
+                }
+                Err(error) => keys[index].failure = Some(error),
+            }
+        }
+        if offered.is_empty() {
+            return false;
+        }
+        let mut receipts = self.post(stream::iter(frames).boxed(), count).await.map(Vec::into_iter);
+        for (index, window) in offered {
+            match &mut receipts {
+                Ok(receipts) => {
+                    let own = receipts.by_ref().take(window.len());
+                    keys[index].take_receipts(window, own, self.latest_read_ms);
+                }
+                Err(error) => keys[index].failure = Some(error.clone()),
+            }
+        }
+        true
+    }
+
+    pub(super) async fn send_alone(&self, key: &str, state: KeyState) -> SendResult<Amount> {
+        let mut offers = KeyOffers::new(key, state);
+        while let Some(window) = offers.window() {
+            let receipts = self
+                .post(offers.frames(window.clone(), self.reader), window.len())
+                .await?;
+            offers.take_receipts(window, receipts.into_iter(), self.latest_read_ms);
+        }
+        offers.outcome()
+    }
+
+    async fn post(&self, frames: FrameStream, offer_count: usize) -> SendResult<Vec<VersionReceipt>> {
+        let bucket = &self.reader.bucket;
+        let origin = VersionFrame::Origin(ReplicaOrigin {
+            id: origin_id(&self.reader.backend, bucket.settings.id),
+            bucket: bucket.name.clone(),
+            has_versions: bucket.settings.versioning.has_versions(),
+            has_lock: bucket.settings.versioning == Versioning::Locked,
+            read_ms: self.read_ms,
+        });
+        let end = VersionFrame::End(StreamEnd::default());
+        let frames = stream::iter([Ok(origin)]).chain(frames).chain(stream::iter([Ok(end)]));
+        let pieces = frames.flat_map(|frame| stream::iter(frame.map_or_else(|error| vec![Err(error)], pieces_of)));
+        let call = TargetCall {
+            method: Method::POST,
+            query: vec![(REPLICA_PARAMETER, String::new())],
+            headers: vec![("content-type".into(), CONTENT_TYPE.into())],
+            body: Some(pieces.boxed()),
+            ..TargetCall::default()
+        };
+        let (frames, _) = read_frames(self.target.send(call).await?.successful()?.body)?;
+        let receipts = Vec::from_iter(frames.into_iter().filter_map(|frame| match frame {
+            VersionFrame::Receipt(receipt) => Some(receipt),
+            _ => None,
+        }));
+        if receipts.len() != offer_count {
+            return Err(SendError::Target("the replica's answer lacks receipts".into()));
+        }
+        Ok(receipts)
+    }
+}
+
+fn pieces_of(frame: VersionFrame) -> Vec<SendResult<Bytes>> {
+    let mut head = BytesMut::new();
+    let data = frame.encode(&mut head);
+    [head.freeze()].into_iter().chain(data).map(Ok).collect()
+}
+
+fn read_frames(mut answer: Bytes) -> SendResult<(Vec<VersionFrame>, StreamEnd)> {
+    let (mut reader, mut frames) = (VersionFrameReader::default(), Vec::new());
+    loop {
+        match reader.next(&mut answer) {
+            Ok(Some(VersionFrame::End(end))) => return Ok((frames, end)),
+            Ok(Some(VersionFrame::Failed(why))) => {
+                return Err(SendError::Target(shortened(&format!("the replica has failed: {why}"))));
+            }
+            Ok(Some(frame)) => frames.push(frame),
+            Ok(None) => return Err(SendError::Target("the replica's answer was cut off".into())),
+            Err(error) => {
+                return Err(SendError::Target(format!(
+                    "the replica's answer is unreadable: {error}"
+                )));
+            }
+        }
+    }
+}
+
+/// A page of the replica's versions, and the position of the next one.
+pub(super) async fn list_replica(
+    target: &ReplicationTarget,
+    prefix: &str,
+    after: &str,
+) -> SendResult<(Vec<PortableVersion>, Option<String>)> {
+    let call = TargetCall {
+        query: vec![
+            (REPLICA_PARAMETER, String::new()),
+            ("after", after.to_owned()),
+            ("prefix", prefix.to_owned()),
+        ],
+        ..TargetCall::default()
+    };
+    let (frames, end) = read_frames(target.send(call).await?.successful()?.body)?;
+    let versions = frames.into_iter().filter_map(|frame| match frame {
+        VersionFrame::Version(version) => Some(*version),
+        _ => None,
+    });
+    Ok((versions.collect(), end.next))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::VersionReceipt::{NeedsBody, Present, Refused, Stored};
+    use super::*;
+
+    fn offers(hidden: &[bool]) -> KeyOffers {
+        let version = |is_hidden: &bool| PortableVersion {
+            is_hidden_sibling: *is_hidden,
+            ..PortableVersion::default()
+        };
+        let state = KeyState {
+            versions: hidden.iter().map(version).collect(),
+            missing_from: u64::MAX,
+            ..KeyState::default()
+        };
+        KeyOffers::new("key", state)
+    }
+
+    fn answer(key: &mut KeyOffers, receipts: Vec<VersionReceipt>) {
+        key.take_receipts(key.window().unwrap(), receipts.into_iter(), &AtomicU64::new(0));
+    }
+
+    #[test]
+    fn a_chain_is_repeated_from_the_predecessor_of_a_missing_body() {
+        let mut key = offers(&[false, true, false, false, false]);
+        answer(
+            &mut key,
+            vec![Present, Present, Present, NeedsBody { parts_held: 2 }, Stored],
+        );
+        assert_eq!((key.window(), key.offers[3].body_from), (Some(1..5), Some(2)));
+        answer(&mut key, vec![Present, Present, Stored, Present]);
+        assert_eq!(key.window(), None);
+        assert_eq!(key.outcome().unwrap().versions, 2);
+    }
+
+    #[test]
+    fn a_key_is_offered_again_if_its_hidden_siblings_may_have_given_way() {
+        for (hidden, is_repeated) in [(Present, true), (Stored, false)] {
+            let mut key = offers(&[true, false]);
+            answer(&mut key, vec![hidden, Stored]);
+            assert_eq!(key.outcome() == Err(SendError::Alone), is_repeated);
+        }
+    }
+
+    #[test]
+    fn a_refused_version_fails_its_key_only_after_the_others_are_sent() {
+        let mut key = offers(&[false; WINDOW_OFFERS + 1]);
+        let mut receipts = vec![Stored; WINDOW_OFFERS];
+        receipts[0] = Refused { why: "locked".into() };
+        answer(&mut key, receipts);
+        assert_eq!(key.window(), Some(WINDOW_OFFERS - 1..WINDOW_OFFERS + 1));
+        answer(&mut key, vec![Present, Stored]);
+        assert!(matches!(key.outcome(), Err(SendError::Refused(_))));
+    }
+
+    #[test]
+    fn rounds_end_if_the_replica_never_takes_a_body() {
+        let mut key = offers(&[false]);
+        (0..IDLE_ROUNDS_MAX).for_each(|_| answer(&mut key, vec![NeedsBody { parts_held: 0 }]));
+        assert!(key.window().is_none() && key.outcome().is_err());
+    }
+}

@@ -1,0 +1,165 @@
+//! Tells lifecycle which versions the target may still lack. Those do not expire (rule J3).
+//!
+//! The job's progress covers what passes send. Its count of the queue comes from ordinary listings, which may miss an
+//! entry, so the queue is listed again by confirmed reads.
+//!
+//! **Invariant**: an error never means *sent*.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::ids::Tick;
+use holdfast_core::types::planted::Planted;
+use holdfast_core::wire::request::WantedBodies;
+use holdfast_s3::configuration::replication::{REPLICATION, ReplicationRules};
+use holdfast_s3::limits::PAGE_ENTRIES_MAX;
+
+use super::activity::ReplicationCoverage;
+use super::queue::lateness_ms;
+use super::queued_key::QueuedKey;
+use super::state::{ReplicationOrders, ReplicationProgress, rules_digest};
+use super::status::coverage_of;
+use crate::attributes::Attributes;
+use crate::backend::Backend;
+use crate::backend::configurations::BucketFeature;
+use crate::backend::records::RecordRef;
+use crate::error::BackendResult;
+use crate::storage::hidden_buckets::REPLICATION_BUCKET;
+use crate::storage::listing::{VersionPosition, VersionQuery, confirmed_page_of_versions};
+use crate::storage::queue::{hidden_bucket, queue_position};
+
+/// Bounds the memory. Behind so many keys, every later version counts as unsent.
+const QUEUED_KEYS_MAX: usize = 10_000;
+
+/// What the target of a bucket may have lacked when this was read.
+pub(crate) struct UnsentVersions {
+    pub(crate) document: Arc<str>,
+    rules: Arc<ReplicationRules>,
+    orders: ReplicationOrders,
+    coverage: ReplicationCoverage,
+    /// For each queued key, the earliest date of a version that may wait.
+    queued: HashMap<String, u64>,
+}
+
+impl UnsentVersions {
+    /// The bucket's rules of replication, if it has any.
+    pub(crate) async fn document_of(backend: &Backend, bucket: &Bucket) -> BackendResult<Option<Arc<str>>> {
+        if !BucketFeature::Replication.is_in(bucket) || backend.client.is_planted(Planted::UnsentVersionExpires) {
+            return Ok(None);
+        }
+        backend.configuration_document(bucket, REPLICATION).await
+    }
+
+    /// Versions from `until_ms` on count as unsent.
+    pub(crate) async fn read(
+        backend: &Backend,
+        bucket: &Bucket,
+        document: Arc<str>,
+        mut until_ms: u64,
+    ) -> BackendResult<Self> {
+        let (id, late_ms) = (bucket.settings.id, lateness_ms(backend));
+        let queues = hidden_bucket(&backend.client, REPLICATION_BUCKET).await?;
+        let (prefix, end) = (format!("{id}/"), queue_position(&id.to_string(), until_ms + late_ms));
+        let (mut queued, mut next) = (HashMap::new(), Some(VersionPosition::default()));
+        while let Some(after) = next {
+            let query = VersionQuery {
+                prefix: &prefix,
+                delimiter: "",
+                after,
+                count_max: PAGE_ENTRIES_MAX,
+            };
+            let page = confirmed_page_of_versions(&backend.client, &queues, query).await?;
+            for entry in page.versions() {
+                let write: QueuedKey = Attributes::listed(&entry.content).get();
+                let from_ms = Tick(write.tick).millis().min(entry.modified_ms).saturating_sub(late_ms);
+                // An entry that cannot be parsed has an empty key, and may be about any.
+                let is_unparsed = write.key.is_empty();
+                let earliest_ms = queued.entry(write.key).or_insert(from_ms);
+                *earliest_ms = from_ms.min(*earliest_ms);
+                if is_unparsed || queued.len() >= QUEUED_KEYS_MAX {
+                    until_ms = until_ms.min(from_ms);
+                }
+            }
+            next = page
+                .next
+                .filter(|next| next.key < end && queued.len() < QUEUED_KEYS_MAX);
+        }
+        // The progress is read last, because the job notes that it owes a pass before it drops entries unsent.
+        let orders = ReplicationOrders::read(backend, id).await?.unwrap_or_default();
+        let key = ReplicationProgress::key(id);
+        let read = RecordRef::new(backend, &queues, &key)
+            .read_confirmed(WantedBodies::All)
+            .await?;
+        let progress = Some(ReplicationProgress::merged(&read, orders.since_ms))
+            .filter(|progress| progress.rules == rules_digest(&document));
+        let mut coverage = coverage_of(&progress.unwrap_or_default(), late_ms);
+        coverage.dates.end = coverage.dates.end.min(until_ms);
+        Ok(Self {
+            rules: backend.parsed(Arc::clone(&document))?,
+            document,
+            orders,
+            coverage,
+            queued,
+        })
+    }
+
+    /// Whether the target is to get this version, and may not have it yet.
+    pub(crate) fn holds(&self, key: &str, date_ms: u64, is_marker: bool, is_current: bool) -> bool {
+        let Self { orders, coverage, .. } = self;
+        let is_wanted = self.rules.rule_for(key).is_some_and(|rule| {
+            (rule.sends_existing || date_ms >= orders.since_ms)
+                && (rule.sends_markers || !is_marker)
+                // Another store gets only current objects (rule M13).
+                && (is_current || orders.keeps_versions != Some(false))
+        });
+        let is_sent = coverage.dates.contains(&date_ms)
+            && orders.since_ms < coverage.dates.end
+            && coverage.failed_keys.iter().all(|failed| failed != key)
+            && self.queued.get(key).is_none_or(|from_ms| date_ms < *from_ms);
+        is_wanted && !is_sent
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::backend::BackendConfig;
+    use crate::features;
+    use crate::server::MemoryNode;
+
+    /// Lifecycle removed a version while the replica was away, and the replica never got it.
+    #[tokio::test]
+    async fn a_version_is_held_until_the_target_has_it() {
+        let backend = features::new_backend(MemoryNode::start("key", "secret"), &BackendConfig::default());
+        let rules = r#"{"Role": "arn:aws:iam::1:role/offsite", "Rules": [{"Status": "Enabled", "Priority": 1,
+            "Filter": {"Prefix": "r/"}, "DeleteMarkerReplication": {"Status": "Disabled"},
+            "Destination": {"Bucket": "arn:aws:s3:::copy"}}]}"#;
+        let document: Arc<str> = Arc::from(&*REPLICATION.document_of(rules).unwrap());
+        let mut unsent = UnsentVersions {
+            rules: backend.parsed(Arc::clone(&document)).unwrap(),
+            document,
+            orders: ReplicationOrders::default(),
+            coverage: ReplicationCoverage {
+                dates: 10..100,
+                failed_keys: vec!["r/failed".into()],
+                ..ReplicationCoverage::default()
+            },
+            queued: HashMap::from([("r/queued".into(), 50)]),
+        };
+        for (key, date_ms, is_held) in [
+            ("r/sent", 50, false),
+            ("r/pending", 100, true),
+            ("r/left-to-a-pass", 9, true),
+            ("r/failed", 50, true),
+            ("r/queued", 49, false),
+            ("r/queued", 50, true),
+            ("no-rule", 100, false),
+        ] {
+            assert_eq!(unsent.holds(key, date_ms, false, false), is_held, "{key} {date_ms}");
+        }
+        assert!(!unsent.holds("r/pending", 100, true, true), "the rule sends no markers");
+        unsent.orders.keeps_versions = Some(false);
+        assert!(unsent.holds("r/pending", 100, false, true) && !unsent.holds("r/pending", 100, false, false));
+    }
+}

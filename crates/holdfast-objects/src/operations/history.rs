@@ -1,0 +1,360 @@
+//! Reads the history of a versioned bucket: lists versions, finds the state of keys at a past time, and undeletes.
+//!
+//! The state of a key at a time is its highest-ranked version that is not dated later. Only stored versions and markers
+//! count, so removing one changes the history.
+//!
+//! **Weak**: dates come from the clocks of the nodes, so a time is only as exact as those agree.
+
+use std::sync::Arc;
+
+use holdfast_core::types::bucket::{Bucket, Versioning};
+use holdfast_core::types::ids::Dot;
+use holdfast_core::types::lock::{LOCK_HEADER, Lock};
+use holdfast_s3::limits::PAGE_ENTRIES_MAX;
+use holdfast_s3::model::object_headers::is_stored;
+use holdfast_s3::model::versions::VersionName;
+use http::StatusCode;
+
+use super::ObjectRef;
+use crate::access::{self, Caller, WantedAction};
+use crate::backend::Backend;
+use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
+use crate::names::versions::own_name;
+use crate::operations;
+use crate::storage::listing::{ListedVersion, SINGLE_KEY_ENTRIES, VersionPage, VersionPosition, VersionQuery};
+
+/// The keys that a request is about.
+#[derive(Clone, Copy, Debug)]
+pub enum KeyRange<'a> {
+    Key(&'a str),
+    Prefix { prefix: &'a str, delimiter: &'a str },
+}
+
+impl<'a> KeyRange<'a> {
+    const fn prefix_and_delimiter(self) -> (&'a str, &'a str) {
+        match self {
+            Self::Key(key) => (key, ""),
+            Self::Prefix { prefix, delimiter } => (prefix, delimiter),
+        }
+    }
+
+    fn contains(self, listed_key: &str) -> bool {
+        !matches!(self, Self::Key(key) if key != listed_key)
+    }
+}
+
+/// A version or a delete marker.
+#[derive(Clone, Debug)]
+pub struct HistoryEntry {
+    pub key: String,
+    pub version: VersionName,
+    pub dot: Dot,
+    pub is_latest: bool,
+    pub is_marker: bool,
+    pub modified_ms: u64,
+    pub size: u64,
+    pub etag: String,
+    /// The parts of its lock that the client may read.
+    pub lock: Lock,
+    /// A hash of its content type and other metadata.
+    metadata: blake3::Hash,
+}
+
+#[derive(Debug)]
+pub struct HistoryPage {
+    pub entries: Vec<HistoryEntry>,
+    pub prefixes: Vec<String>,
+    pub next: Option<VersionPosition>,
+    pub by_stand_ins: bool,
+}
+
+/// The current and the past state of a key. `None`: the key has, or had, no object.
+#[derive(Debug)]
+pub struct KeyStates {
+    pub now: Option<HistoryEntry>,
+    pub then: Option<HistoryEntry>,
+}
+
+#[derive(Default, Debug)]
+pub struct PastPage {
+    pub keys: Vec<KeyStates>,
+    pub prefixes: Vec<String>,
+    pub next: Option<String>,
+    pub by_stand_ins: bool,
+}
+
+/// The change that returns a key to its past state.
+#[derive(Debug)]
+pub enum RewindStep {
+    /// Copy this version over the object.
+    Restore(HistoryEntry),
+    /// Copy this version over the marker.
+    Undelete(HistoryEntry),
+    /// Hide this object behind a marker.
+    Delete(HistoryEntry),
+}
+
+impl KeyStates {
+    /// Versions are compared by size, ETag and metadata, not by id, so a repeated rewind copies nothing twice.
+    pub fn rewind_step(self) -> Option<RewindStep> {
+        match (self.then, self.now) {
+            (Some(then), Some(now)) => {
+                let is_same = (then.size, &then.etag, then.metadata) == (now.size, &now.etag, now.metadata);
+                (!is_same).then_some(RewindStep::Restore(then))
+            }
+            (Some(then), None) => Some(RewindStep::Undelete(then)),
+            (None, now) => now.map(RewindStep::Delete),
+        }
+    }
+}
+
+/// An object that exists after an undelete.
+#[derive(Debug)]
+pub struct UndeletedObject {
+    pub version: VersionName,
+    pub markers_removed: u64,
+    /// The client may not remove markers, so the version was copied over them.
+    pub is_copy: bool,
+}
+
+/// The versions of some keys, for a client that may list them.
+pub struct VersionHistory<'a> {
+    backend: &'a Backend,
+    caller: &'a Caller,
+    pub bucket: Arc<Bucket>,
+    keys: KeyRange<'a>,
+}
+
+impl<'a> VersionHistory<'a> {
+    pub async fn open(
+        backend: &'a Backend,
+        caller: &'a Caller,
+        bucket: &str,
+        keys: KeyRange<'a>,
+        count_max: u32,
+    ) -> BackendResult<Self> {
+        let (prefix, delimiter) = keys.prefix_and_delimiter();
+        let wanted = WantedAction::list_versions(prefix, delimiter, count_max.into());
+        Ok(Self {
+            backend,
+            caller,
+            bucket: access::open_bucket(backend, caller, bucket, wanted).await?,
+            keys,
+        })
+    }
+
+    /// The versions of a deleted bucket. The caller must have checked that the client is an operator.
+    pub fn of_orphans(backend: &'a Backend, caller: &'a Caller, deleted: Bucket, keys: KeyRange<'a>) -> Self {
+        Self {
+            backend,
+            caller,
+            bucket: Arc::new(deleted),
+            keys,
+        }
+    }
+
+    pub async fn page(&self, after: VersionPosition, count_max: u32) -> BackendResult<HistoryPage> {
+        let page = self.read(self.keys, after, count_max).await?;
+        let versions = page.versions().filter(|listed| self.keys.contains(listed.key));
+        let entries = versions.map(|listed| self.entry(&listed)).collect();
+        Ok(HistoryPage {
+            entries,
+            prefixes: page.prefixes().map(str::to_owned).collect(),
+            by_stand_ins: page.by_stand_ins,
+            next: page.next.filter(|next| self.keys.contains(&next.key)),
+        })
+    }
+
+    /// Compares at most `count_max` keys and folders with what they were. A page never ends inside a key.
+    pub async fn page_at(&self, at_ms: u64, after: &str, count_max: u32) -> RequestResult<PastPage> {
+        self.require_versions()?;
+        let count_max = match self.keys {
+            KeyRange::Key(_) => SINGLE_KEY_ENTRIES,
+            KeyRange::Prefix { .. } => count_max,
+        };
+        let mut past = self.states(self.keys, at_ms, after, count_max).await?;
+        let mut folders = Vec::new();
+        for prefix in std::mem::take(&mut past.prefixes) {
+            if self.had_objects(&prefix, at_ms).await? {
+                folders.push(prefix);
+            }
+        }
+        past.prefixes = folders;
+        Ok(past)
+    }
+
+    /// Like [`Self::page_at`], but fails if versioning is suspended, because a rewind would then overwrite objects.
+    pub async fn page_to_rewind(&self, to_ms: u64, after: &str, count_max: u32) -> RequestResult<PastPage> {
+        if self.bucket.settings.versioning == Versioning::Suspended {
+            return Err(RequestError::refused(
+                StatusCode::CONFLICT,
+                "not_versioned",
+                "versioning is suspended, so a rewind would replace objects for good",
+                "enable it first with `holdfast bucket set BUCKET --versioning`",
+            ));
+        }
+        self.page_at(to_ms, after, count_max).await
+    }
+
+    async fn states(&self, keys: KeyRange<'_>, at_ms: u64, after: &str, count_max: u32) -> BackendResult<PastPage> {
+        let after = VersionPosition {
+            key: after.to_owned(),
+            below: None,
+        };
+        let page = self.page_of(keys, after, count_max).await?;
+        let mut past = PastPage {
+            prefixes: page.prefixes,
+            by_stand_ins: page.by_stand_ins,
+            ..PastPage::default()
+        };
+        for versions in page.entries.chunk_by(|one, other| one.key == other.key) {
+            let Some(latest) = versions.first() else { continue };
+            let mut then = versions.iter().find(|entry| entry.modified_ms <= at_ms).cloned();
+            let mut rest = page.next.clone().filter(|next| next.key == latest.key);
+            while let Some(after) = rest.take().filter(|after| then.is_none() && after.below.is_some()) {
+                let older = self
+                    .page_of(KeyRange::Key(&latest.key), after, PAGE_ENTRIES_MAX)
+                    .await?;
+                then = older.entries.into_iter().find(|entry| entry.modified_ms <= at_ms);
+                rest = older.next;
+            }
+            past.keys.push(KeyStates {
+                now: (!latest.is_marker).then(|| latest.clone()),
+                then: then.filter(|entry| !entry.is_marker),
+            });
+        }
+        past.next = match keys {
+            KeyRange::Key(_) if !past.keys.is_empty() => None,
+            _ => page.next.map(|next| next.key),
+        };
+        Ok(past)
+    }
+
+    /// Whether a folder had objects at a time. Only its first page is read, and a larger folder is assumed to have had
+    /// some.
+    async fn had_objects(&self, prefix: &str, at_ms: u64) -> BackendResult<bool> {
+        let keys = KeyRange::Prefix { prefix, delimiter: "" };
+        let past = self.states(keys, at_ms, "", SINGLE_KEY_ENTRIES).await?;
+        Ok(past.next.is_some() || past.keys.iter().any(|key| key.then.is_some()))
+    }
+
+    /// Removes the markers above the newest version of a key. For a client that may write but not remove, it
+    /// copies that version over them.
+    ///
+    /// **Weak**: while versioning is suspended, a put replaces a marker that has the null id. An undelete that races
+    /// with such a put may remove the new object instead of the marker.
+    pub async fn undelete(
+        backend: &Backend,
+        caller: &Caller,
+        bucket: &str,
+        key: &str,
+    ) -> RequestResult<UndeletedObject> {
+        let history = VersionHistory::open(backend, caller, bucket, KeyRange::Key(key), PAGE_ENTRIES_MAX).await?;
+        history.require_versions()?;
+        let (mut markers, mut next) = (Vec::new(), Some(VersionPosition::default()));
+        let version = loop {
+            let after = next.ok_or_else(|| OperationError::NoSuchKey(key.to_owned()))?;
+            let page = history.page(after, SINGLE_KEY_ENTRIES).await?;
+            let above = page.entries.iter().take_while(|entry| entry.is_marker);
+            markers.extend(above.map(|marker| marker.version.clone()));
+            if let Some(entry) = page.entries.iter().find(|entry| !entry.is_marker) {
+                break entry.version.clone();
+            }
+            next = page.next;
+        };
+        let mut undeleted = UndeletedObject {
+            version: version.clone(),
+            markers_removed: 0,
+            is_copy: false,
+        };
+        // The top marker goes last, so the object stays deleted if a removal fails.
+        for marker in markers.iter().rev().map(Some) {
+            let bucket = match access::open_bucket(backend, caller, bucket, WantedAction::delete(key).at(marker)).await
+            {
+                Err(OperationError::Denied(_)) if history.bucket.settings.versioning.is_enabled() => {
+                    let bucket =
+                        operations::open_bucket_for_restore(backend, caller, bucket, WantedAction::put(key), &version)
+                            .await?;
+                    let object = ObjectRef::new(backend, &bucket, key).by(caller);
+                    let options = object.write_options(&caller.principal, "restore", None);
+                    undeleted.version = own_name(object.restore(caller, &version, options).await?.outcome.version);
+                    undeleted.is_copy = true;
+                    break;
+                }
+                judged => judged?,
+            };
+            let object = ObjectRef::new(backend, &bucket, key).named(marker).by(caller);
+            object
+                .delete(object.write_options(&caller.principal, "delete", None))
+                .await?;
+            undeleted.markers_removed += 1;
+        }
+        Ok(undeleted)
+    }
+
+    fn require_versions(&self) -> RequestResult<()> {
+        if self.bucket.settings.versioning.has_versions() {
+            return Ok(());
+        }
+        Err(RequestError::refused(
+            StatusCode::CONFLICT,
+            "not_versioned",
+            format!(
+                "the bucket {} has no versioning, so it has kept no past",
+                self.bucket.name
+            ),
+            "keep versions from now on with `holdfast bucket set BUCKET --versioning`",
+        ))
+    }
+
+    /// A page of `keys`, which must lie within the range for which the client was authorized.
+    async fn page_of(&self, keys: KeyRange<'_>, after: VersionPosition, count_max: u32) -> BackendResult<HistoryPage> {
+        let within = VersionHistory {
+            bucket: Arc::clone(&self.bucket),
+            keys,
+            ..*self
+        };
+        within.page(after, count_max).await
+    }
+
+    async fn read(&self, keys: KeyRange<'_>, after: VersionPosition, count_max: u32) -> BackendResult<VersionPage> {
+        let (prefix, delimiter) = keys.prefix_and_delimiter();
+        let query = VersionQuery {
+            prefix,
+            delimiter,
+            after,
+            count_max,
+        };
+        operations::list_versions(self.backend, &self.bucket, query).await
+    }
+
+    fn entry(&self, listed: &ListedVersion<'_>) -> HistoryEntry {
+        let (mut metadata, mut lock) = (blake3::Hasher::new(), Lock::default());
+        for (name, value) in listed.content.headers() {
+            if name == LOCK_HEADER {
+                lock = Lock::decode(Some(value));
+            } else if is_stored(name) {
+                metadata
+                    .update(name.as_bytes())
+                    .update(b":")
+                    .update(value.as_bytes())
+                    .update(b"\n");
+            }
+        }
+        let version = listed.version_name();
+        let object = ObjectRef::new(self.backend, &self.bucket, listed.key).named(Some(&version));
+        let lock = object.readable_part(self.caller, lock);
+        HistoryEntry {
+            key: listed.key.to_owned(),
+            version,
+            dot: listed.rank.dot,
+            is_latest: listed.is_latest,
+            is_marker: listed.is_marker,
+            modified_ms: listed.modified_ms,
+            size: listed.content.size,
+            etag: listed.content.etag.to_owned(),
+            lock,
+            metadata: metadata.finalize(),
+        }
+    }
+}

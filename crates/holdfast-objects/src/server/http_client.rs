@@ -1,0 +1,166 @@
+//! HTTP requests that a server makes itself. They go only to addresses that an operator has configured, so they use
+//! no proxy of the environment and follow no redirect.
+
+use std::error::Error;
+use std::sync::Arc;
+
+use reqwest::redirect::Policy;
+use reqwest::{Client, ClientBuilder};
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{WebPkiServerVerifier, verify_server_name};
+use rustls::crypto::aws_lc_rs;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
+
+use super::certificate::CertificateValidity;
+
+/// Why a request could not be made, or got no answer.
+#[derive(Debug, thiserror::Error)]
+pub enum HttpError {
+    #[error("its CA is no certificate in PEM")]
+    BadAuthority,
+    #[error("{}", with_cause(.0))]
+    Failed(reqwest::Error),
+}
+
+/// `ca` is the only authority to trust, in PEM.
+pub fn builder(ca: Option<&str>, needs_tls: bool) -> Result<ClientBuilder, HttpError> {
+    let builder = Client::builder()
+        .no_proxy()
+        .redirect(Policy::none())
+        .user_agent(concat!("holdfast/", env!("CARGO_PKG_VERSION")));
+    match ca.map(trusting_only) {
+        Some(Some(tls)) => Ok(builder.tls_backend_preconfigured(tls)),
+        Some(None) => Err(HttpError::BadAuthority),
+        None if needs_tls => Ok(builder),
+        // Plain HTTP works without the system's certificates.
+        None => Ok(builder.tls_certs_only([])),
+    }
+}
+
+fn trusting_only(pem: &str) -> Option<ClientConfig> {
+    let builder = ClientConfig::builder_with_provider(Arc::new(aws_lc_rs::default_provider()));
+    let builder = builder.with_safe_default_protocol_versions().ok()?.dangerous();
+    let verifier = Arc::new(GivenAuthorities::from_pem(pem)?);
+    Some(builder.with_custom_certificate_verifier(verifier).with_no_client_auth())
+}
+
+/// Trusts certificates that the given ones have signed, and the given ones themselves.
+///
+/// `openssl req -x509` marks a self-signed certificate as an authority, and WebPKI refuses an authority
+/// as a server's certificate. Its name and dates are still checked here, and the handshake proves
+/// that the server has its key.
+#[derive(Debug)]
+struct GivenAuthorities {
+    certificates: Vec<CertificateDer<'static>>,
+    chains: Arc<WebPkiServerVerifier>,
+}
+
+impl GivenAuthorities {
+    fn from_pem(pem: &str) -> Option<Self> {
+        let certificates: Vec<_> = CertificateDer::pem_slice_iter(pem.as_bytes())
+            .collect::<Result<_, _>>()
+            .ok()?;
+        let mut roots = RootCertStore::empty();
+        for certificate in &certificates {
+            roots.add(certificate.clone()).ok()?;
+        }
+        let provider = Arc::new(aws_lc_rs::default_provider());
+        let chains = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), provider)
+            .build()
+            .ok()?;
+        Some(Self { certificates, chains })
+    }
+}
+
+impl ServerCertVerifier for GivenAuthorities {
+    fn verify_server_cert(
+        &self,
+        end_entity: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        server_name: &ServerName<'_>,
+        ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, rustls::Error> {
+        if !self.certificates.iter().any(|given| given[..] == end_entity[..]) {
+            return self
+                .chains
+                .verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);
+        }
+        let validity = CertificateValidity::of(end_entity).ok_or(CertificateError::BadEncoding)?;
+        if now.as_secs() < validity.not_before_s {
+            return Err(CertificateError::NotValidYet.into());
+        }
+        if now.as_secs() > validity.not_after_s {
+            return Err(CertificateError::Expired.into());
+        }
+        verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.chains.verify_tls12_signature(message, certificate, signed)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, rustls::Error> {
+        self.chains.verify_tls13_signature(message, certificate, signed)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.chains.supported_verify_schemes()
+    }
+}
+
+fn with_cause(error: &reqwest::Error) -> String {
+    let cause = std::iter::successors(error.source(), |cause| (*cause).source()).last();
+    cause.map_or_else(|| error.to_string(), |cause| format!("{error}: {cause}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use rcgen::{BasicConstraints, CertificateParams, IsCa, KeyPair, date_time_ymd};
+
+    use super::*;
+
+    /// As `openssl req -x509` makes it, valid during 2030.
+    fn self_signed() -> rcgen::Certificate {
+        let mut params = CertificateParams::new(["localhost".to_owned()]).unwrap();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        (params.not_before, params.not_after) = (date_time_ymd(2030, 1, 1), date_time_ymd(2031, 1, 1));
+        params.self_signed(&KeyPair::generate().unwrap()).unwrap()
+    }
+
+    #[test]
+    fn a_certificate_may_be_its_own_authority() {
+        let (given, other) = (self_signed(), self_signed());
+        let verifier = GivenAuthorities::from_pem(&given.pem()).unwrap();
+        for (shown, name, year, is_trusted) in [
+            (&given, "localhost", 2030, true),
+            (&given, "another.localhost", 2030, false),
+            (&given, "localhost", 2029, false),
+            (&given, "localhost", 2031, false),
+            (&other, "localhost", 2030, false),
+        ] {
+            let now_s = date_time_ymd(year, 6, 1).unix_timestamp().unsigned_abs();
+            let now = UnixTime::since_unix_epoch(Duration::from_secs(now_s));
+            let verdict = verifier.verify_server_cert(shown.der(), &[], &name.try_into().unwrap(), &[], now);
+            assert_eq!(verdict.is_ok(), is_trusted, "{name} in {year}: {verdict:?}");
+        }
+        assert!(builder(Some(&given.pem()), true).unwrap().build().is_ok());
+        assert!(builder(Some("no PEM"), true).is_err());
+    }
+}
