@@ -7,7 +7,7 @@ use holdfast_core::types::bucket::{Conflict, Versioning};
 use holdfast_core::types::import::ImportState;
 use holdfast_node::cluster::CreateBucket;
 use holdfast_objects::server::Server as _;
-use holdfast_objects::storage::hidden_buckets::IMPORT_BUCKET;
+use holdfast_objects::storage::hidden_buckets::HiddenBucket;
 use holdfast_s3::model::checksum::Algorithm;
 use holdfast_s3::portable::{
     PortableEncryption, PortablePart, PortableVersion, StreamEnd, VersionFrame, VersionFrameReader, VersionReceipt,
@@ -39,7 +39,7 @@ fn cluster(versioning: Versioning, import: ImportState) -> Server {
         },
         ..CreateBucket::default()
     };
-    for (name, new) in [(BUCKET, new), (IMPORT_BUCKET, CreateBucket::default())] {
+    for (name, new) in [(BUCKET, new), (HiddenBucket::Imports.name(), CreateBucket::default())] {
         block_on(server.memory.client().create_bucket(name, new)).unwrap();
     }
     assert_eq!(request(&server, "PUT", "/v1/encryption-keys/k", &[], b"").status, 200);

@@ -21,8 +21,8 @@ use crate::access::rights::{Ruling, acl_of, ownership_of};
 use crate::access::strangers::log_if_closed;
 use crate::access::{self, Caller, WantedAction, block_of};
 use crate::backend::Backend;
-use crate::backend::records::side_records::prepare_side_records;
 use crate::error::{BackendResult, OperationError};
+use crate::storage::hidden_buckets::HiddenBucket;
 
 /// Holds the name of the object ownership of new buckets, unless that is `BucketOwnerEnforced`.
 pub(crate) const DEFAULT_OWNERSHIP_SETTING: &str = "buckets/object-ownership";
@@ -245,7 +245,7 @@ async fn first_ownership(
         check_acl(backend, &access, &acl).await?;
         access.ownership.acl = acl.stored_for_bucket().map(Arc::from);
     }
-    prepare_side_records(backend).await?;
+    HiddenBucket::Side.create(&backend.client).await?;
     Ok(access.ownership)
 }
 
@@ -257,7 +257,7 @@ pub async fn set_object_ownership(
     drops_acl: bool,
 ) -> BackendResult<BucketAccess> {
     if new.has_acls() {
-        prepare_side_records(backend).await?;
+        HiddenBucket::Side.create(&backend.client).await?;
     }
     let change = |access: &mut BucketAccess| {
         if new.has_acls() {

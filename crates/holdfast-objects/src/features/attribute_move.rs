@@ -34,7 +34,7 @@ use crate::backend::configurations::BucketFeature;
 use crate::backend::records::RecordRef;
 use crate::error::{BackendResult, OperationError};
 use crate::jobs::{Job, await_registry};
-use crate::storage::hidden_buckets::SIDE_BUCKET;
+use crate::storage::hidden_buckets::HiddenBucket;
 use crate::storage::listing::{
     VersionPosition, VersionQuery, confirmed_page_of_keys, confirmed_page_of_versions, visible_in,
 };
@@ -128,7 +128,8 @@ impl Job for AttributeMove {
         if let Some(error) = pass.failure {
             warn!(
                 bucket = pass.name,
-                "changed tags and ACLs stay in the internal bucket {SIDE_BUCKET} until a retry within an hour: {error}"
+                "changed tags and ACLs stay in the internal bucket {} until a retry within an hour: {error}",
+                HiddenBucket::Side.name()
             );
         }
         pass.due_ms
@@ -145,7 +146,7 @@ impl AttributeMove {
         if matches!(pass.stage, Stage::Begin) {
             return self.begin_if_due(pass, &bucket).await;
         }
-        let Some(side) = backend.client.bucket(SIDE_BUCKET).await? else {
+        let Some(side) = HiddenBucket::Side.find(&backend.client).await? else {
             return pass.enter(backend, &bucket, DONE).await;
         };
         // We read from all N homes, so that we also find a sibling that only one of them has.
@@ -237,7 +238,8 @@ impl Pass {
     fn postpone(&self) -> ControlFlow<()> {
         info!(
             bucket = self.name,
-            "changed tags and ACLs will leave the internal bucket {SIDE_BUCKET} once all members are up and hold no hints"
+            "changed tags and ACLs will leave the internal bucket {} once all members are up and hold no hints",
+            HiddenBucket::Side.name()
         );
         ControlFlow::Break(())
     }

@@ -14,9 +14,10 @@ use crate::access::{self, Caller, WantedAction};
 use crate::attributes::{self, Attribute, Attributes, MutableAttribute};
 use crate::backend::configurations::BucketFeature;
 use crate::backend::hooks::IndirectStore;
-use crate::backend::records::side_records::{CONTENDED, ChangedTags, prepare_side_records, writes_lines};
+use crate::backend::records::side_records::{CONTENDED, ChangedTags, writes_lines};
 use crate::error::BackendResult;
 use crate::names::versions::sibling_name;
+use crate::storage::hidden_buckets::HiddenBucket;
 
 impl ObjectRef<'_> {
     /// Adds the tags of a new object to the headers that are stored.
@@ -97,7 +98,7 @@ impl ObjectRef<'_> {
             if Attributes::of(&found.sibling).get::<Tags>() == *tags {
                 return Ok(found);
             }
-            prepare_side_records(self.backend).await?;
+            HiddenBucket::Side.create(&self.backend.client).await?;
             self.backend
                 .use_feature(self.bucket, BucketFeature::ChangedTags)
                 .await?;

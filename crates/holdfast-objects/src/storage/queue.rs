@@ -1,29 +1,171 @@
-//! Queues that are stored in hidden buckets, so that they are copied, repaired and moved like any object. An entry is
-//! an empty object with one header, and its key is `QUEUE/MILLISECONDS-ID`.
+//! The durable queue of events, of replication and of the audit log. It is stored in a hidden bucket, so it is copied,
+//! repaired and moved like any object. An entry is an empty object whose key is `QUEUE/MILLISECONDS-ID`. Its item is in
+//! that key or in one header, so that one listing reads many.
+//!
+//! Each consumer decides when it reads, and in which order it works. All read by a [`QueueReader`].
+//!
+//! **Invariant**: a reader returns every entry, also one that it cannot parse. Its consumer must keep or report it.
 //!
 //! **Weak**: a deleted entry is a tombstone, which listings walk until it is collected. So readers begin at a position.
+//! Releases up to 0.3.0 ignore the number of an entry's format.
 
-use std::sync::Arc;
+use std::fmt::Display;
+use std::marker::PhantomData;
 
 use bytes::Bytes;
-use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::content::StoredBody;
-use holdfast_core::types::ids::ObjectKey;
-use holdfast_core::wire::request::{Put, PutValue, ReadFault, StateChange, WriteError, WriteFault};
+use holdfast_core::wire::format::content::ContentView;
+use holdfast_core::wire::request::{ListOutcome, PutValue, ReadFault, StateChange, WriteError, WriteFault};
 use holdfast_node::cluster::ClusterClient;
 use holdfast_node::random::unique_id;
 
-use crate::attributes::{self, Attribute};
+use super::hidden_buckets::HiddenBucket;
+use super::listing::{page_of_keys, visible_in};
+use crate::attributes::{self, Attribute, Attributes};
 use crate::error::{BackendResult, OperationError};
-use crate::names::request_id;
 
-/// A key that sorts before the keys of all entries that were added to the queue from `at_ms` on.
-pub(crate) fn queue_position(queue: &str, at_ms: u64) -> String {
-    format!("{queue}/{at_ms:015}")
+/// What the entries of one kind of queue say.
+pub(crate) trait QueueItem: Sized {
+    const BUCKET: HiddenBucket;
+
+    /// Reads an entry of the first format. `None` if it is malformed.
+    fn parse(key: &str, attributes: &Attributes<'_>) -> Option<Self>;
 }
 
-pub(crate) async fn hidden_bucket(client: &ClusterClient, name: &'static str) -> BackendResult<Arc<Bucket>> {
-    client.bucket(name).await?.ok_or(OperationError::NoHiddenBucket(name))
+/// The number of an entry's format. Entries of the first format, which is the only one, lack the header.
+#[derive(PartialEq, Eq)]
+struct EntryFormat(u32);
+
+impl EntryFormat {
+    const FIRST: Self = Self(1);
+    const UNKNOWN: Self = Self(u32::MAX);
+}
+
+impl Attribute for EntryFormat {
+    const HEADER: &'static str = "holdfast-entry-format";
+
+    fn decode(text: Option<&str>) -> Self {
+        text.map_or(Self::FIRST, |number| number.parse().map_or(Self::UNKNOWN, Self))
+    }
+
+    fn encode(&self) -> String {
+        self.0.to_string()
+    }
+}
+
+fn parse_item<T: QueueItem>(key: &str, attributes: &Attributes<'_>) -> Option<T> {
+    if attributes.get::<EntryFormat>() == EntryFormat::FIRST {
+        T::parse(key, attributes)
+    } else {
+        None
+    }
+}
+
+/// The item of a listed entry. `None` if it is malformed, or in the format of a newer release.
+pub(crate) fn item_of<T: QueueItem>(key: &str, content: &ContentView<'_>) -> Option<T> {
+    parse_item(key, &Attributes::listed(content))
+}
+
+pub(crate) struct StoredEntry<T> {
+    pub(crate) key: String,
+    pub(crate) modified_ms: u64,
+    /// `None`: the entry cannot be parsed.
+    pub(crate) item: Option<T>,
+}
+
+pub(crate) fn entries_in<T: QueueItem>(page: &ListOutcome) -> Vec<StoredEntry<T>> {
+    let entries = visible_in(page).map(|object| StoredEntry {
+        key: object.key.to_owned(),
+        modified_ms: object.modified_ms,
+        item: item_of(object.key, &object.content),
+    });
+    entries.collect()
+}
+
+/// One queue, such as that of a webhook or of a replicated bucket.
+pub(crate) struct DurableQueue<'a, T> {
+    client: &'a ClusterClient,
+    prefix: String,
+    item: PhantomData<fn() -> T>,
+}
+
+impl<'a, T: QueueItem> DurableQueue<'a, T> {
+    pub(crate) fn new(client: &'a ClusterClient, name: impl Display) -> Self {
+        Self {
+            client,
+            prefix: format!("{name}/"),
+            item: PhantomData,
+        }
+    }
+
+    /// The keys of all entries begin with this.
+    pub(crate) fn prefix(&self) -> &str {
+        &self.prefix
+    }
+
+    /// A key that sorts before the keys of all entries that were added from `at_ms` on.
+    pub(crate) fn position(&self, at_ms: u64) -> String {
+        format!("{}{at_ms:015}", self.prefix)
+    }
+
+    /// Adds an entry. `id` distinguishes it from the others of this millisecond.
+    pub(crate) async fn push(&self, at_ms: u64, id: &str, entry: PutValue) -> BackendResult<()> {
+        let key = format!("{}-{id}", self.position(at_ms));
+        T::BUCKET.write(self.client, &key, entry).await
+    }
+
+    pub(crate) async fn remove(&self, key: &str) -> BackendResult<()> {
+        T::BUCKET.delete(self.client, key).await
+    }
+
+    /// A page of entries, and the key after which the next one begins.
+    pub(crate) async fn page(&self, after: &str) -> BackendResult<(Vec<StoredEntry<T>>, Option<String>)> {
+        let bucket = T::BUCKET.open(self.client).await?;
+        let page = page_of_keys(self.client, &bucket, &self.prefix, after).await?;
+        Ok((entries_in(&page), page.next))
+    }
+
+    /// Reads from this key to the page that reaches `end_ms`. Entries that keep coming must not keep a reader from ending.
+    pub(crate) fn read(self, after: String, end_ms: u64) -> QueueReader<'a, T> {
+        QueueReader {
+            queue: self,
+            next: Some(after),
+            end_ms,
+        }
+    }
+
+    /// Like [`Self::read`], from the position of a time.
+    pub(crate) fn read_from(self, from_ms: u64, end_ms: u64) -> QueueReader<'a, T> {
+        let after = self.position(from_ms);
+        self.read(after, end_ms)
+    }
+}
+
+/// Reads a part of a queue, a page at a time and oldest first.
+pub(crate) struct QueueReader<'a, T> {
+    queue: DurableQueue<'a, T>,
+    next: Option<String>,
+    end_ms: u64,
+}
+
+impl<T: QueueItem> QueueReader<'_, T> {
+    /// `None`: the reader has ended. A page may be empty, and the last one may have entries from after the end.
+    pub(crate) async fn next_page(&mut self) -> BackendResult<Option<Vec<StoredEntry<T>>>> {
+        let Some(after) = &self.next else { return Ok(None) };
+        let (entries, last) = self.queue.page(after).await?;
+        self.next = last;
+        self.stop_if_past(self.end_ms);
+        Ok(Some(entries))
+    }
+
+    pub(crate) const fn has_ended(&self) -> bool {
+        self.next.is_none()
+    }
+
+    /// Ends the reader if its last page has reached this time.
+    pub(crate) fn stop_if_past(&mut self, at_ms: u64) {
+        self.next.take_if(|last| *last >= self.queue.position(at_ms));
+    }
 }
 
 /// An empty object that has only this attribute.
@@ -33,29 +175,6 @@ pub(crate) fn queue_entry(value: &impl Attribute) -> PutValue {
         headers: attributes::alone(value),
         body: StoredBody::Inline(Bytes::new()),
     }
-}
-
-pub(crate) async fn write_queue(
-    client: &ClusterClient,
-    bucket: &'static str,
-    key: &str,
-    value: PutValue,
-) -> BackendResult<()> {
-    let settings = hidden_bucket(client, bucket).await?.settings;
-    let put = Put {
-        settings,
-        key: ObjectKey {
-            bucket: settings.id,
-            key: key.to_owned(),
-        },
-        context: None,
-        value,
-        w: None,
-        wait_all: false,
-        condition: None,
-    };
-    client.put(request_id::random(), put).await?;
-    Ok(())
 }
 
 /// The error for a write that is stored but could not be queued. Its outcome is reported as unknown, so that the
@@ -76,4 +195,28 @@ pub(crate) fn unqueued(error: OperationError) -> OperationError {
     };
     let state = StateChange::Unknown;
     WriteError { state, fault }.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    struct Anything;
+
+    impl QueueItem for Anything {
+        const BUCKET: HiddenBucket = HiddenBucket::Events;
+
+        fn parse(_: &str, _: &Attributes<'_>) -> Option<Self> {
+            Some(Self)
+        }
+    }
+
+    #[test]
+    fn only_an_entry_of_the_first_format_is_parsed() {
+        for (format, is_parsed) in [(None, true), (Some("1"), true), (Some("2"), false), (Some("x"), false)] {
+            let headers = Vec::from_iter(format.map(|text| ("holdfast-entry-format".to_owned(), text.to_owned())));
+            let item = parse_item::<Anything>("queue/1-a", &Attributes::new(&headers));
+            assert_eq!(item.is_some(), is_parsed, "{format:?}");
+        }
+    }
 }

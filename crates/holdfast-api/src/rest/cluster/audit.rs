@@ -7,7 +7,7 @@ use holdfast_client::types::status::Success;
 use holdfast_objects::access::audit_record::AuditRecord;
 use holdfast_objects::features::audit::search::{self, AuditQuery};
 use holdfast_objects::features::audit::setting::{AuditSetting, AuditTarget, KEEP_DAYS_DEFAULT};
-use holdfast_objects::features::audit::target::{self, QueuedBatches};
+use holdfast_objects::features::audit::target;
 use holdfast_s3::encoding::written_time::WrittenTime;
 
 use crate::http::document;
@@ -26,7 +26,7 @@ type StatusAnswer = ApiResult<SortedJson<AuditStatus>>;
 async fn answer(app: &RestState, setting: AuditSetting) -> StatusAnswer {
     let (mut options, mut waiting_since) = (AuditOptions::default(), None);
     if setting.target.is_some() {
-        waiting_since = QueuedBatches::oldest(&app.backend).await?.since_ms().map(time);
+        waiting_since = target::waiting_since_ms(&app.backend).await?.map(time);
     }
     options.keep_days = Some(kept_days(&setting));
     match setting.target {

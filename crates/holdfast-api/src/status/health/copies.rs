@@ -9,9 +9,7 @@ use holdfast_core::types::ids::{NodeId, Partition};
 use holdfast_core::types::member::facts::{Hinted, Trust};
 use holdfast_core::types::quorum::majority;
 use holdfast_objects::server::MemberStatus;
-use holdfast_objects::storage::hidden_buckets::{
-    AUDIT_BUCKET, IMPORT_BUCKET, QUEUE_BUCKET, REPLICATION_BUCKET, SIDE_BUCKET,
-};
+use holdfast_objects::storage::hidden_buckets::HiddenBucket;
 
 use super::{ClusterHealth, FindingKind, HealthFinding};
 use crate::status::layout_change::settings_in;
@@ -60,11 +58,11 @@ pub(crate) fn all_nodes_needed(settings: BucketSettings, members: usize) -> Opti
 /// named by what they hold, because an operator sees their names nowhere.
 fn buckets_text(names: &[&str], [one, several]: [&str; 2]) -> String {
     const HIDDEN: [(&str, &str); 5] = [
-        (AUDIT_BUCKET, "the audit log"),
-        (IMPORT_BUCKET, "the progress of imports"),
-        (SIDE_BUCKET, "tags and ACLs"),
-        (QUEUE_BUCKET, "queued events"),
-        (REPLICATION_BUCKET, "the queues of replication"),
+        (HiddenBucket::Audit.name(), "the audit log"),
+        (HiddenBucket::Imports.name(), "the progress of imports"),
+        (HiddenBucket::Side.name(), "tags and ACLs"),
+        (HiddenBucket::Events.name(), "queued events"),
+        (HiddenBucket::Replication.name(), "the queues of replication"),
     ];
     let mut visible = names.to_vec();
     visible.retain(|name| HIDDEN.iter().all(|(hidden, _)| hidden != name));

@@ -26,7 +26,7 @@ use holdfast_core::layout::{Layout, LayoutSettings, LayoutStamp, MemberRole};
 use holdfast_core::registry::{N_DEFAULT, Registry};
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::ids::NodeId;
-use holdfast_objects::storage::hidden_buckets::USAGE_BUCKET;
+use holdfast_objects::storage::hidden_buckets::HiddenBucket;
 
 use super::wording::{bytes_text, duration_text};
 
@@ -95,7 +95,7 @@ const fn throttled_unit(settings: LayoutSettings) -> &'static str {
 pub(crate) fn named_buckets(registry: &Registry) -> Vec<NamedBucket<'_>> {
     registry
         .buckets()
-        .filter(|bucket| bucket.name != USAGE_BUCKET)
+        .filter(|bucket| bucket.name != HiddenBucket::Usage.name())
         .map(|bucket| (bucket.name.as_str(), bucket.settings))
         .collect()
 }

@@ -12,7 +12,7 @@ use holdfast_objects::features::usage_history::UnsavedLoad;
 use holdfast_objects::server::PreferenceLists;
 use holdfast_objects::server::load::LoadEntry;
 use holdfast_objects::server::samples::{RequestSample, SampledOperation};
-use holdfast_objects::storage::hidden_buckets::USAGE_BUCKET;
+use holdfast_objects::storage::hidden_buckets::HiddenBucket;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use utoipa::ToSchema;
@@ -218,7 +218,7 @@ fn verbs() -> Object {
 
 /// A [`SampledRequest`]. `None` if bucket and key are too long, and for the usage history, which the console itself reads.
 pub(super) fn request(sample: &RequestSample, via: NodeId, ring: &PreferenceLists) -> Option<Value> {
-    if sample.bucket.len() + sample.key.len() > NAME_BYTES_MAX || sample.bucket == USAGE_BUCKET {
+    if sample.bucket.len() + sample.key.len() > NAME_BYTES_MAX || sample.bucket == HiddenBucket::Usage.name() {
         return None;
     }
     let index = |id: &NodeId| ring.members.binary_search(id).ok();

@@ -6,6 +6,7 @@
 
 mod body_key;
 mod destruction;
+pub(crate) mod documents;
 pub(crate) mod side_records;
 
 use futures_util::FutureExt;

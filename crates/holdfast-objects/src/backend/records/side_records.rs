@@ -3,7 +3,7 @@
 //!
 //! A side record holds one attribute of one key. It is a small object in a strict hidden bucket, with a
 //! line for each sibling whose attribute was changed. So a change never writes the object, and a later
-//! write inherits nothing.
+//! write inherits nothing. That bucket must have been created before a side record is read.
 //!
 //! **Invariant**: the side record is read before the object. Otherwise the line of the sibling that
 //! was read could be gone, and the sibling would seem to have the value that it was written with.
@@ -22,7 +22,6 @@ use holdfast_core::types::condition::WriteCondition;
 use holdfast_core::types::content::{INLINE_BYTES_MAX, StoredBody};
 use holdfast_core::types::record::{Record, Sibling};
 use holdfast_core::wire::request::{PutValue, ReadFault, StateChange, WantedBodies, WriteError, WriteFault};
-use holdfast_node::cluster::CreateBucket;
 use holdfast_node::random::random_u128;
 use holdfast_s3::error::ErrorCode::InvalidRequest;
 use holdfast_s3::model::acl::Acl;
@@ -34,7 +33,7 @@ use crate::attributes::{Attributes, MutableAttribute, SideLines, StoredHeaders};
 use crate::backend::Backend;
 use crate::backend::configurations::BucketFeature;
 use crate::error::{BackendResult, OperationError};
-use crate::storage::hidden_buckets::SIDE_BUCKET;
+use crate::storage::hidden_buckets::HiddenBucket;
 use crate::storage::listing::{page_of_keys, visible_in};
 
 /// How long the answer to a deletion waits for the removal of a side record.
@@ -170,7 +169,7 @@ impl SideIndex {
         if key_count < LISTED_KEYS_MIN || side_fields(bucket).next().is_none() {
             return Ok(Self::Unknown);
         }
-        let Some(side) = backend.client.bucket(SIDE_BUCKET).await? else {
+        let Some(side) = HiddenBucket::Side.find(&backend.client).await? else {
             return Ok(Self::Listed(BTreeSet::new()));
         };
         let page = page_of_keys(&backend.client, &side, &format!("{}/", bucket.settings.id), "").await?;
@@ -208,16 +207,6 @@ impl KeyLines {
     }
 }
 
-/// Must have succeeded once before a side record is read.
-pub(crate) async fn prepare_side_records(backend: &Backend) -> BackendResult<()> {
-    let new = CreateBucket {
-        strict: true,
-        ..CreateBucket::default()
-    };
-    backend.client.create_bucket(SIDE_BUCKET, new).await?;
-    Ok(())
-}
-
 impl RecordRef<'_> {
     pub(crate) async fn changed_tags(self) -> BackendResult<ChangedTags> {
         self.changed_values(has_tag_lines(self.bucket)).await
@@ -252,11 +241,11 @@ impl RecordRef<'_> {
 
     async fn read_side_record(self, field: &str, is_salvage: bool) -> BackendResult<SideRecord> {
         let bucket = if is_salvage {
-            self.backend.client.registry().bucket(SIDE_BUCKET).cloned()
+            HiddenBucket::Side.cached(&self.backend.client)
         } else {
-            self.backend.client.bucket(SIDE_BUCKET).await?
+            HiddenBucket::Side.find(&self.backend.client).await?
         };
-        let bucket = bucket.ok_or(OperationError::NoHiddenBucket(SIDE_BUCKET))?;
+        let bucket = bucket.ok_or(OperationError::NoHiddenBucket(HiddenBucket::Side.name()))?;
         let key = self.side_key(field);
         let record = RecordRef::new(self.backend, &bucket, &key);
         let got = if is_salvage {

@@ -22,14 +22,14 @@ use http_body_util::BodyExt;
 use super::name_filter::{NameFilter, SearchTerm};
 use super::put_log_object;
 use crate::access::audit_record::{AuditRecord, RECORDS_DROPPED};
+use crate::attributes::Attributes;
 use crate::backend::Backend;
 use crate::error::BackendResult;
 use crate::operations::ObjectRef;
-use crate::storage::hidden_buckets::AUDIT_BUCKET;
-use crate::storage::queue::{hidden_bucket, queue_position, write_queue};
+use crate::storage::hidden_buckets::HiddenBucket;
+use crate::storage::queue::{DurableQueue, QueueItem};
 
 pub(crate) const LOG_PREFIX: &str = "log/";
-pub(crate) const QUEUE: &str = "queue";
 pub(super) const SPAN_US_MAX: u64 = 5_000_000;
 /// The header with the batch's [`NameFilter`]. It begins with [`HAS_DROPS`] if the batch reports dropped records.
 pub(super) const NAMES_HEADER: &str = "holdfast-audit-names";
@@ -44,6 +44,19 @@ pub(crate) struct BatchName {
     pub(crate) oldest_us: u64,
     pub(crate) newest_us: u64,
     id: u64,
+}
+
+/// The batches that wait for the target.
+pub(super) fn batch_queue(backend: &Backend) -> DurableQueue<'_, BatchName> {
+    DurableQueue::new(&backend.client, "queue")
+}
+
+impl QueueItem for BatchName {
+    const BUCKET: HiddenBucket = HiddenBucket::Audit;
+
+    fn parse(key: &str, _: &Attributes<'_>) -> Option<Self> {
+        Self::parse(key)
+    }
 }
 
 impl BatchName {
@@ -66,14 +79,19 @@ impl BatchName {
         })
     }
 
+    /// The time in the key of its entry in the queue.
+    const fn queued_ms(self) -> u64 {
+        self.newest_us / 1_000
+    }
+
+    /// What follows the time in the key of its entry in the queue.
+    fn queue_id(self) -> String {
+        self.key().split_off(LOG_PREFIX.len())
+    }
+
     pub(crate) fn key(self) -> String {
         let (position, span_us) = (Self::position(self.newest_us), self.newest_us - self.oldest_us);
         format!("{position}-{span_us}-{:016x}", self.id)
-    }
-
-    fn queue_key(self) -> String {
-        let position = queue_position(QUEUE, self.newest_us / 1_000);
-        format!("{position}-{}", &self.key()[LOG_PREFIX.len()..])
     }
 
     /// The key in a target bucket, such as `2026/01/02/030405.678901-ID.jsonl`. Such keys sort by time.
@@ -163,7 +181,7 @@ impl SealedBatch {
 
     /// It may be repeated after an error.
     pub(super) async fn store(&self, backend: &Backend, is_queued: bool) -> BackendResult<()> {
-        let store = hidden_bucket(&backend.client, AUDIT_BUCKET).await?;
+        let store = HiddenBucket::Audit.open(&backend.client).await?;
         let header = (NAMES_HEADER, self.names.as_str());
         put_log_object(backend, &store, &self.name.key(), header, self.body.clone()).await?;
         if is_queued {
@@ -172,7 +190,9 @@ impl SealedBatch {
                 headers: Vec::new(),
                 body: StoredBody::Inline(Bytes::new()),
             };
-            write_queue(&backend.client, AUDIT_BUCKET, &self.name.queue_key(), entry).await?;
+            batch_queue(backend)
+                .push(self.name.queued_ms(), &self.name.queue_id(), entry)
+                .await?;
         }
         Ok(())
     }
@@ -189,10 +209,11 @@ mod tests {
         let batches = SealedBatch::all_of(times.map(|at_us| (at_us, AuditRecord::default())).into(), "n");
         assert_eq!(batches.iter().map(|batch| batch.count).collect::<Vec<_>>(), [2, 1, 1]);
         assert!(batches.is_sorted_by(|older, newer| older.name.key() > newer.name.key()));
-        assert!(batches.is_sorted_by_key(|batch| batch.name.queue_key()));
+        let queue_key = |name: BatchName| format!("queue/{:015}-{}", name.queued_ms(), name.queue_id());
+        assert!(batches.is_sorted_by_key(|batch| queue_key(batch.name)));
         for SealedBatch { name, .. } in batches {
             assert_eq!(BatchName::parse(&name.key()), Some(name));
-            assert_eq!(BatchName::parse(&name.queue_key()), Some(name));
+            assert_eq!(BatchName::parse(&queue_key(name)), Some(name));
             assert!(BatchName::position(name.newest_us) < name.key());
             assert!(BatchName::position(name.newest_us - 1) > name.key());
         }

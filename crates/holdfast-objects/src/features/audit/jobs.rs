@@ -9,23 +9,22 @@ use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_core::registry::Registry;
-use holdfast_core::wire::request::PutValue;
 use holdfast_node::clock::unix_ms;
 use metrics::counter;
 use tokio::time::sleep;
 use tracing::warn;
 
-use super::batch::{BatchName, LOG_PREFIX, QUEUE};
+use super::batch::{BatchName, LOG_PREFIX, batch_queue};
 use super::setting::{AUDIT_SETTING, AuditSetting, AuditTarget};
-use super::target::{AuditReceiver, CachedSender, QueuedBatches};
+use super::target::{AuditReceiver, CachedSender, waiting_since_ms};
 use super::{FAILURES_METRIC, audit_job, cause_of, set_audit_failure};
 use crate::access::audit_record::AuditRecord;
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
 use crate::jobs::{Job, await_registry, is_mine};
-use crate::storage::hidden_buckets::AUDIT_BUCKET;
+use crate::storage::hidden_buckets::HiddenBucket;
 use crate::storage::listing::{page_of_keys, visible_in};
-use crate::storage::queue::{hidden_bucket, queue_position, write_queue};
+use crate::storage::queue::StoredEntry;
 
 /// Webhooks cannot have this name, so the unit shares no assignment with one.
 const UNIT: &str = "(audit)";
@@ -43,10 +42,6 @@ const FAILING_PART: &str = "target";
 
 pub(crate) fn setting_in(registry: &Registry) -> AuditSetting {
     AuditSetting::parse(registry.setting(AUDIT_SETTING)).unwrap_or_default()
-}
-
-async fn forget(backend: &Backend, key: &str) -> BackendResult<()> {
-    write_queue(&backend.client, AUDIT_BUCKET, key, PutValue::Deletion).await
 }
 
 /// Adds a record about the log itself.
@@ -138,38 +133,40 @@ impl Job for AuditDelivery {
 /// Sends all batches that wait. The error is a cause for the status.
 async fn deliver(backend: &Backend, target: &AuditTarget, progress: &mut DeliveryProgress) -> Result<(), String> {
     // Once the log is off and delivered, its former target may be deleted or given away.
-    if !setting_in(&backend.client.registry()).enabled
-        && QueuedBatches::oldest(backend)
-            .await
-            .map_err(cause_of)?
-            .batches
-            .is_empty()
-    {
+    if !setting_in(&backend.client.registry()).enabled && waiting_since_ms(backend).await.map_err(cause_of)?.is_none() {
         return Ok(());
     }
     let receiver = &AuditReceiver::open(backend, target, &mut progress.sender).await?;
-    let store = &*hidden_bucket(&backend.client, AUDIT_BUCKET).await.map_err(cause_of)?;
-    if progress.scanned_at.is_none_or(|at| at.elapsed() >= SCAN_EVERY) {
+    let store = &*HiddenBucket::Audit.open(&backend.client).await.map_err(cause_of)?;
+    let is_scan = progress.scanned_at.is_none_or(|at| at.elapsed() >= SCAN_EVERY);
+    if is_scan {
         (progress.delivered_ms, progress.scanned_at) = (0, Some(Instant::now()));
     }
-    let send = |(key, name): (String, BatchName)| async move {
+    let send = |StoredEntry { key, item, .. }: StoredEntry<BatchName>| async move {
+        let Some(name) = item else {
+            if is_scan {
+                warn!(
+                    key,
+                    "an entry of the audit log's queue cannot be parsed, and is not delivered"
+                );
+            }
+            return Ok(());
+        };
         match name.read(backend, store).await {
             // The homes that have it may be down. A later scan tries again.
             Err(OperationError::NoSuchKey(_)) => return Ok(()),
             lines => receiver.send(backend, name, lines.map_err(cause_of)?).await?,
         }
-        forget(backend, &key).await.map_err(cause_of)
+        batch_queue(backend).remove(&key).await.map_err(cause_of)
     };
     let begun_ms = unix_ms();
-    let mut next = Some(queue_position(QUEUE, progress.delivered_ms.saturating_sub(OVERLAP_MS)));
-    while let Some(after) = next {
-        let page = QueuedBatches::after(backend, &after).await.map_err(cause_of)?;
+    let mut reader = batch_queue(backend).read_from(progress.delivered_ms.saturating_sub(OVERLAP_MS), begun_ms);
+    while let Some(page) = reader.next_page().await.map_err(cause_of)? {
         // A target that has just failed gets one batch at a time.
         let at_once = progress.retry_after.map_or(BATCHES_AT_ONCE, |_| 1);
-        let batches = stream::iter(page.batches).map(Ok);
+        let batches = stream::iter(page).map(Ok);
         batches.try_for_each_concurrent(at_once, send).await?;
         progress.retry_after = None;
-        next = page.next.filter(|next| *next < queue_position(QUEUE, begun_ms));
     }
     progress.delivered_ms = begun_ms;
     Ok(())
@@ -199,9 +196,13 @@ impl AuditExpiry {
         if AuditSetting::parse(confirmed.as_ref()).unwrap_or_default().keep_days != progress.keep_days {
             return Ok(ControlFlow::Break(()));
         }
-        let store = hidden_bucket(&backend.client, AUDIT_BUCKET).await?;
-        let queue = format!("{QUEUE}/");
-        let prefix = if progress.is_in_queue { &queue } else { LOG_PREFIX };
+        let store = HiddenBucket::Audit.open(&backend.client).await?;
+        let queue = batch_queue(backend);
+        let prefix = if progress.is_in_queue {
+            queue.prefix()
+        } else {
+            LOG_PREFIX
+        };
         let page = page_of_keys(&backend.client, &store, prefix, &progress.after).await?;
         let before_us = progress.before_ms * 1_000;
         let has_expired = |key: &String| BatchName::parse(key).is_some_and(|name| name.newest_us < before_us);
@@ -209,9 +210,9 @@ impl AuditExpiry {
         let keys: Vec<String> = keys.filter(has_expired).collect();
         let count = keys.len() as u64;
         let deletions = stream::iter(keys).map(Ok);
-        let delete = |key: String| async move { forget(backend, &key).await };
+        let delete = |key: String| async move { HiddenBucket::Audit.delete(&backend.client, &key).await };
         deletions.try_for_each_concurrent(BATCHES_AT_ONCE, delete).await?;
-        let queue_end = queue_position(QUEUE, progress.before_ms);
+        let queue_end = queue.position(progress.before_ms);
         progress.undelivered += if progress.is_in_queue { count } else { 0 };
         match page
             .next

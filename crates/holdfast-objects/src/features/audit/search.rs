@@ -26,9 +26,8 @@ use crate::access::rights::Ruling;
 use crate::access::{self, Caller, WantedAction};
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError, RequestResult};
-use crate::storage::hidden_buckets::AUDIT_BUCKET;
+use crate::storage::hidden_buckets::HiddenBucket;
 use crate::storage::listing::{page_of_keys, visible_in};
-use crate::storage::queue::hidden_bucket;
 
 /// What one call may spend. A listed batch costs 1, and a batch that is read [`READ_COST`] and 1 for each KiB of its lines.
 const COST_MAX: usize = 30_000;
@@ -75,7 +74,7 @@ pub async fn search(backend: &Backend, caller: &Caller, query: &AuditQuery) -> R
     let setting = AuditSetting::read(backend).await?;
     let mut page = AuditPage::default();
     if setting.keep_days > 0 {
-        let store = hidden_bucket(&backend.client, AUDIT_BUCKET).await?;
+        let store = HiddenBucket::Audit.open(&backend.client).await?;
         page = AuditScan::new(query, bucket_id).run(backend, &store).await?;
     }
     if caller.is_limited() {

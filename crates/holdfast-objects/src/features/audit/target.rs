@@ -4,19 +4,16 @@ use std::sync::Arc;
 
 use holdfast_core::types::bucket::Bucket;
 use holdfast_node::clock::unix_ms;
-use holdfast_node::cluster::CreateBucket;
 use holdfast_s3::model::names::check_bucket_name;
 
-use super::batch::{BatchName, QUEUE};
+use super::batch::{BatchName, batch_queue};
 use super::setting::{AuditSetting, AuditTarget};
 use super::{cause_of, put_log_object, require_writable};
 use crate::access;
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
 use crate::features::events::webhooks::{self, WebhookSender};
-use crate::storage::hidden_buckets::AUDIT_BUCKET;
-use crate::storage::listing::{page_of_keys, visible_in};
-use crate::storage::queue::hidden_bucket;
+use crate::storage::hidden_buckets::HiddenBucket;
 
 const JSON_LINES: &str = "application/x-ndjson";
 /// Leaves room in a key for the name of a batch.
@@ -86,7 +83,7 @@ pub async fn enable(
     }
     // An older member would record nothing, and would show the hidden bucket to its clients.
     backend.require_versions_level()?;
-    let created = backend.client.create_bucket(AUDIT_BUCKET, CreateBucket::default());
+    let created = HiddenBucket::Audit.create(&backend.client);
     created.await.map_err(OperationError::Write)?;
     let edit = |setting: &mut AuditSetting| {
         switch(setting, true);
@@ -123,38 +120,18 @@ fn switch(setting: &mut AuditSetting, enabled: bool) {
     }
 }
 
-/// A page of the batches that wait for the target, oldest first.
-#[derive(Default)]
-pub struct QueuedBatches {
-    /// Each with its key in the queue.
-    pub(crate) batches: Vec<(String, BatchName)>,
-    pub(crate) next: Option<String>,
-}
-
-impl QueuedBatches {
-    pub(crate) async fn after(backend: &Backend, after: &str) -> BackendResult<Self> {
-        let store = hidden_bucket(&backend.client, AUDIT_BUCKET).await?;
-        let page = page_of_keys(&backend.client, &store, &format!("{QUEUE}/"), after).await?;
-        let batches = visible_in(&page).filter_map(|entry| Some((entry.key.to_owned(), BatchName::parse(entry.key)?)));
-        Ok(Self {
-            batches: batches.collect(),
-            next: page.next.clone(),
-        })
-    }
-
-    /// The first page that is not empty. A page may have only the tombstones of delivered batches.
-    pub async fn oldest(backend: &Backend) -> BackendResult<Self> {
-        let mut page = Self::after(backend, "").await?;
-        while let Some(after) = page.next.as_ref().filter(|_| page.batches.is_empty()) {
-            page = Self::after(backend, after).await?;
+/// When the oldest record that waits for the target was taken, in Unix milliseconds. `None` if no batch waits.
+pub async fn waiting_since_ms(backend: &Backend) -> BackendResult<Option<u64>> {
+    let (queue, mut next) = (batch_queue(backend), Some(String::new()));
+    // A page may have only the tombstones of delivered batches.
+    while let Some(after) = next {
+        let (entries, last) = queue.page(&after).await?;
+        if let Some(name) = entries.into_iter().find_map(|entry| entry.item) {
+            return Ok(Some(name.oldest_us / 1_000));
         }
-        Ok(page)
+        next = last;
     }
-
-    /// The time of the oldest record that waits, in Unix milliseconds.
-    pub fn since_ms(&self) -> Option<u64> {
-        self.batches.first().map(|(_, name)| name.oldest_us / 1_000)
-    }
+    Ok(None)
 }
 
 /// A target that is ready to take batches. Its errors are texts for the status.

@@ -26,11 +26,11 @@ use super::restore_bucket::{review_access, translate};
 use super::translation::Translation;
 use crate::backend::Backend;
 use crate::backend::configurations::BucketFeature;
-use crate::backend::records::side_records::prepare_side_records;
 use crate::buckets::versioning::{VersioningChange, change_versioning};
 use crate::error::{RequestError, RequestResult};
 use crate::features::portable::copied_limits::{LimitHashes, limit_hashes, mark_as_copied, overwritten_limits};
 use crate::features::replication::replicas::{self, ReplicationSite};
+use crate::storage::hidden_buckets::HiddenBucket;
 
 /// These name a webhook, a bucket or a remote of the origin's cluster. Here, that name may belong to somebody else.
 const NOT_COPIED: [&str; 3] = [NOTIFICATION.name, LOGGING.name, REPLICATION.name];
@@ -199,7 +199,7 @@ async fn store(
         change_versioning(backend, bucket, change).await?;
     }
     if access.ownership.of_objects.is_some() {
-        prepare_side_records(backend).await?;
+        HiddenBucket::Side.create(&backend.client).await?;
     }
     let apply = |row: &mut Bucket| {
         let features = (row.access.features & !UNSIGNED_WRITES) | (access.features & UNSIGNED_WRITES);

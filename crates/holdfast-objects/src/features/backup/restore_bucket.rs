@@ -27,7 +27,6 @@ use super::translation::Translation;
 use crate::access::Caller;
 use crate::backend::Backend;
 use crate::backend::oidc::parse_setting;
-use crate::backend::records::side_records::prepare_side_records;
 use crate::buckets::versioning::check_new_bucket;
 use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
 use crate::features::events::rules::AWS_FORM_SETTING;
@@ -35,7 +34,7 @@ use crate::features::events::webhooks;
 use crate::features::imports::fence;
 use crate::features::imports::state::{RESTORE_SETTING, forget_import};
 use crate::features::replication::rules::change_replication;
-use crate::storage::hidden_buckets::IMPORT_BUCKET;
+use crate::storage::hidden_buckets::HiddenBucket;
 
 /// The kinds of configuration that delete objects or send them elsewhere (rule M9).
 const SELF_ACTING: [&str; 3] = [LIFECYCLE.name, NOTIFICATION.name, REPLICATION.name];
@@ -243,7 +242,7 @@ fn require_own(
 /// Creates and claims the bucket. A user's limit of buckets does not apply, because the user had this one.
 async fn create(backend: &Backend, name: &str, new: &CreateBucket, claim: &RestoreClaim) -> RequestResult<Arc<Bucket>> {
     let client = &backend.client;
-    client.create_bucket(IMPORT_BUCKET, CreateBucket::default()).await?;
+    HiddenBucket::Imports.create(client).await?;
     let bucket = client.create_bucket(name, new.clone()).await?.bucket;
     // Another client may have taken the name since it was read.
     require_own(&bucket, RestoreClaim::read(backend, &bucket).await?, claim, new)?;
@@ -256,7 +255,7 @@ async fn create(backend: &Backend, name: &str, new: &CreateBucket, claim: &Resto
 async fn configure(backend: &Backend, bucket: &Bucket, definition: &BucketDefinition) -> BackendResult<()> {
     let access = definition.access();
     if access.ownership.of_objects.is_some() {
-        prepare_side_records(backend).await?;
+        HiddenBucket::Side.create(&backend.client).await?;
     }
     let apply = |row: &mut Bucket| {
         if row.settings.import == ImportState::Restoring {

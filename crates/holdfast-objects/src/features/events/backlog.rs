@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_core::wire::request::{PutValue, WantedBodies};
+use holdfast_core::wire::request::WantedBodies;
 use serde::{Deserialize, Serialize};
 
 use super::QueuedEvent;
@@ -13,8 +13,8 @@ use crate::attributes::{Attribute, Attributes};
 use crate::backend::Backend;
 use crate::backend::records::RecordRef;
 use crate::error::BackendResult;
-use crate::storage::hidden_buckets::QUEUE_BUCKET;
-use crate::storage::queue::{hidden_bucket, queue_entry, write_queue};
+use crate::storage::hidden_buckets::HiddenBucket;
+use crate::storage::queue::queue_entry;
 
 /// With these two bounds the result fits the 16 KiB of an object's headers.
 const BUCKETS_STORED_MAX: usize = 80;
@@ -100,7 +100,7 @@ fn backlog_key(webhook: &str) -> String {
 pub(crate) async fn publish_backlog(backend: &Backend, webhook: &str, backlog: &WebhookBacklog) -> BackendResult<()> {
     let key = backlog_key(webhook);
     if backlog.buckets.is_empty() {
-        return write_queue(&backend.client, QUEUE_BUCKET, &key, PutValue::Deletion).await;
+        return HiddenBucket::Events.delete(&backend.client, &key).await;
     }
     let mut largest = Vec::from_iter(backlog.buckets.clone());
     largest.sort_by_key(|(_, bucket)| std::cmp::Reverse(bucket.waiting));
@@ -110,15 +110,14 @@ pub(crate) async fn publish_backlog(backend: &Backend, webhook: &str, backlog: &
         failure: backlog.failure.clone(),
     };
 
-    write_queue(&backend.client, QUEUE_BUCKET, &key, queue_entry(&stored)).await
+    HiddenBucket::Events
+        .write(&backend.client, &key, queue_entry(&stored))
+        .await
 }
 
 /// The late events of a webhook, as last counted.
 pub async fn published_backlog(backend: &Backend, webhook: &str) -> BackendResult<WebhookBacklog> {
-    let (queue, key) = (
-        hidden_bucket(&backend.client, QUEUE_BUCKET).await?,
-        backlog_key(webhook),
-    );
+    let (queue, key) = (HiddenBucket::Events.open(&backend.client).await?, backlog_key(webhook));
     let got = RecordRef::new(backend, &queue, &key)
         .read(None, WantedBodies::None)
         .await?;

@@ -25,11 +25,10 @@ use super::backlog::{WebhookBacklog, publish_backlog};
 use super::conditions::EventConditions;
 use super::lanes::{Attempt, EventLanes, QueueScan};
 use super::webhooks::{self, WEBHOOKS_SETTING, WebhookError, WebhookSender};
-use super::{QueuedEvent, forget_event, queued_events};
+use super::{QueuedEvent, queue_of};
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
 use crate::jobs::{Job, await_registry, is_mine};
-use crate::storage::queue::queue_position;
 
 /// Writers do not notify this node, so it polls.
 const POLL_EVERY: Duration = Duration::from_millis(500);
@@ -138,6 +137,8 @@ enum DeliveryError {
     Unread(ReadFault),
     #[error("the nodes do not agree yet whether the webhook exists")]
     Undecided,
+    #[error("an entry of the queue cannot be parsed; a newer release may have written it")]
+    Unparsed,
 }
 
 struct Delivery<'a> {
@@ -162,14 +163,13 @@ struct DeliveryState {
 impl Delivery<'_> {
     /// Hands each page of events after this key to `take`, until that returns false.
     async fn list_from(&self, after: String, mut take: impl FnMut(Vec<QueuedEvent>) -> bool) -> BackendResult<()> {
-        // Events that keep coming must not keep the listing from ending.
-        let end = queue_position(self.name, unix_ms() + 1);
-        let mut next = Some(after);
-        while let Some(after) = next {
-            let (events, last) = queued_events(self.backend, self.name, &after).await?;
-            let goes_on = take(events);
+        let mut reader = queue_of(self.backend, self.name).read(after, unix_ms() + 1);
+        while let Some(entries) = reader.next_page().await? {
+            let goes_on = take(QueuedEvent::all_of(entries));
             self.events_offered.notify_one();
-            next = last.filter(|last| goes_on && *last < end);
+            if !goes_on {
+                break;
+            }
         }
         Ok(())
     }
@@ -188,7 +188,7 @@ impl Delivery<'_> {
                 self.state.lock().lanes.offer_recent(events, Instant::now());
                 true
             };
-            let after = queue_position(self.name, from_ms.saturating_sub(OVERLAP_MS));
+            let after = queue_of(self.backend, self.name).position(from_ms.saturating_sub(OVERLAP_MS));
             if let Err(error) = self.list_from(after, offer).await {
                 self.failed(error.to_string());
             }
@@ -314,12 +314,14 @@ impl Delivery<'_> {
 
     async fn send_and_forget(&self, event: &QueuedEvent) -> Result<(), DeliveryError> {
         if let Some(sender) = self.sender().await? {
-            sender.send(event.message.clone()).await?;
+            sender
+                .send(event.message.clone().ok_or(DeliveryError::Unparsed)?)
+                .await?;
             counter!(DELIVERED).increment(1);
         } else if !self.is_deleted().await? {
             return Err(DeliveryError::Undecided);
         }
-        let forgotten = forget_event(self.backend, event).await;
+        let forgotten = queue_of(self.backend, self.name).remove(&event.key).await;
         Ok(forgotten?)
     }
 

@@ -216,7 +216,7 @@ mod tests {
             key: format!("hook/{number:09}"),
             queued_ms: 0,
             bucket: bucket.to_owned(),
-            message: String::new(),
+            message: None,
         };
         numbers.map(event).collect()
     }

@@ -15,9 +15,7 @@ pub mod webhooks;
 
 use futures_util::future::try_join_all;
 use holdfast_core::types::bucket::Bucket;
-use holdfast_core::wire::request::PutValue;
 use holdfast_node::clock::unix_ms;
-use holdfast_node::cluster::CreateBucket;
 use holdfast_node::random::unique_id;
 use holdfast_s3::configuration::notification::{
     EventName, NotificationRule, NotificationRules, ObjectEvent, bucket_of_message,
@@ -31,9 +29,8 @@ use crate::backend::hooks::FinishedWrite;
 use crate::backend::records::{RecordRef, is_shown};
 use crate::error::BackendResult;
 use crate::names::request_id::log_id_text;
-use crate::storage::hidden_buckets::QUEUE_BUCKET;
-use crate::storage::listing::{page_of_keys, visible_in};
-use crate::storage::queue::{hidden_bucket, queue_entry, queue_position, unqueued, write_queue};
+use crate::storage::hidden_buckets::HiddenBucket;
+use crate::storage::queue::{DurableQueue, QueueItem, StoredEntry, queue_entry, unqueued};
 use rules::sends_minio_form;
 
 /// Events are late. The condition counts those events.
@@ -57,21 +54,41 @@ impl Attribute for EventMessage {
     }
 }
 
+impl QueueItem for EventMessage {
+    const BUCKET: HiddenBucket = HiddenBucket::Events;
+
+    fn parse(_: &str, attributes: &Attributes<'_>) -> Option<Self> {
+        attributes.has::<Self>().then(|| attributes.get())
+    }
+}
+
 pub struct QueuedEvent {
     /// `WEBHOOK/MILLISECONDS-ID`.
     pub key: String,
     pub queued_ms: u64,
+    /// Empty if the entry cannot be parsed.
     pub bucket: String,
-    pub message: String,
+    /// `None`: the entry cannot be parsed.
+    pub message: Option<String>,
 }
 
-/// Must have succeeded before the first webhook is stored.
-pub(crate) async fn prepare_event_queue(backend: &Backend) -> BackendResult<()> {
-    backend
-        .client
-        .create_bucket(QUEUE_BUCKET, CreateBucket::default())
-        .await?;
-    Ok(())
+impl QueuedEvent {
+    fn all_of(entries: Vec<StoredEntry<EventMessage>>) -> Vec<Self> {
+        let events = entries.into_iter().map(|entry| {
+            let message = entry.item.map(|EventMessage(message)| message);
+            Self {
+                key: entry.key,
+                queued_ms: entry.modified_ms,
+                bucket: message.as_deref().map_or("", bucket_of_message).to_owned(),
+                message,
+            }
+        });
+        events.collect()
+    }
+}
+
+fn queue_of<'a>(backend: &'a Backend, webhook: &str) -> DurableQueue<'a, EventMessage> {
+    DurableQueue::new(&backend.client, webhook)
 }
 
 /// A page of a webhook's events, and the key after which the next one begins.
@@ -80,27 +97,8 @@ pub async fn queued_events(
     webhook: &str,
     after: &str,
 ) -> BackendResult<(Vec<QueuedEvent>, Option<String>)> {
-    let page = page_of_keys(
-        &backend.client,
-        &*hidden_bucket(&backend.client, QUEUE_BUCKET).await?,
-        &format!("{webhook}/"),
-        after,
-    )
-    .await?;
-    let events = visible_in(&page).map(|object| {
-        let EventMessage(message) = Attributes::listed(&object.content).get();
-        QueuedEvent {
-            key: object.key.to_owned(),
-            queued_ms: object.modified_ms,
-            bucket: bucket_of_message(&message).to_owned(),
-            message,
-        }
-    });
-    Ok((events.collect(), page.next.clone()))
-}
-
-pub(crate) async fn forget_event(backend: &Backend, event: &QueuedEvent) -> BackendResult<()> {
-    write_queue(&backend.client, QUEUE_BUCKET, &event.key, PutValue::Deletion).await
+    let (entries, next) = queue_of(backend, webhook).page(after).await?;
+    Ok((QueuedEvent::all_of(entries), next))
 }
 
 /// Whether the bucket may have notification rules.
@@ -180,6 +178,6 @@ async fn queue_event(record: RecordRef<'_>, rule: &NotificationRule, write: Fini
         version: is_shown(bucket, version).then_some(version),
         sequence: tick.0,
     });
-    let key = format!("{}-{id}", queue_position(&rule.webhook, at_ms));
-    write_queue(&backend.client, QUEUE_BUCKET, &key, queue_entry(&EventMessage(message))).await
+    let entry = queue_entry(&EventMessage(message));
+    queue_of(backend, &rule.webhook).push(at_ms, &id, entry).await
 }

@@ -18,10 +18,10 @@ use http::header::CONTENT_TYPE;
 use reqwest::{Client, Url};
 use serde::{Deserialize, Serialize};
 
-use super::prepare_event_queue;
 use crate::backend::Backend;
 use crate::error::BackendResult;
 use crate::server::http_client::{self, HttpError};
+use crate::storage::hidden_buckets::HiddenBucket;
 
 /// All webhooks by name. Only nodes can read it.
 pub(crate) const WEBHOOKS_SETTING: &str = "secret/webhooks";
@@ -179,7 +179,7 @@ pub async fn set(backend: &Backend, name: &str, webhook: &Webhook) -> BackendRes
     if webhook.backlog_max.is_some() {
         backend.require_sharing_level()?;
     }
-    prepare_event_queue(backend).await?;
+    HiddenBucket::Events.create(&backend.client).await?;
     let stored = change(&backend.client, |all| {
         drop(all.insert(name.to_owned(), Some(webhook.clone())))
     })

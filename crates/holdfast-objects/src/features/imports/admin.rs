@@ -24,7 +24,7 @@ use crate::backend::records::RecordRef;
 use crate::buckets::ownership::create_bucket;
 use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
 use crate::features::remotes::{self, BucketSource};
-use crate::storage::hidden_buckets::IMPORT_BUCKET;
+use crate::storage::hidden_buckets::HiddenBucket;
 
 const KEYS_MAX: usize = 1_000;
 const READS_AT_ONCE: usize = 16;
@@ -78,10 +78,7 @@ pub async fn start(
         ));
     }
     let versioning = examine(backend, source).await.map_err(source_failed)?;
-    backend
-        .client
-        .create_bucket(IMPORT_BUCKET, CreateBucket::default())
-        .await?;
+    HiddenBucket::Imports.create(&backend.client).await?;
     let bucket = match backend.client.read_bucket(name).await? {
         Some(bucket) => bucket,
         None => {

@@ -15,13 +15,14 @@ use holdfast_core::types::sealed::sealed_bytes;
 use holdfast_node::clock::unix_ms;
 use serde::{Deserialize, Serialize};
 
-use super::state::{delete_entry, entry_keys, import_bucket, read_entry, write_entry};
 use crate::attributes::StoredHeaders;
 use crate::backend::Backend;
 use crate::backend::records::RecordRef;
+use crate::backend::records::documents::{delete_document, document_keys, read_document, write_document};
 use crate::backend::records::side_records::CONTENDED;
 use crate::encryption::object_key::BodyKey;
 use crate::error::BackendResult;
+use crate::storage::hidden_buckets::HiddenBucket;
 
 /// An object with fewer parts is simply copied again.
 const NOTED_PARTS_MIN: u16 = 9;
@@ -91,9 +92,9 @@ impl<'a> PartNotes<'a> {
         if parts < NOTED_PARTS_MIN {
             return Ok(notes);
         }
-        let bucket = import_bucket(backend).await?;
-        for key in entry_keys(backend, &bucket, &notes.prefix).await? {
-            let note: Option<PartNote> = read_entry(backend, &bucket, &key).await?;
+        let bucket = HiddenBucket::Imports.open(&backend.client).await?;
+        for key in document_keys(backend, &bucket, &notes.prefix).await? {
+            let note: Option<PartNote> = read_document(backend, &bucket, &key).await?;
             // Two nodes may have copied at once, each with a key of its own.
             let is_usable = |note: &PartNote| {
                 note.part.commit_deadline_ms > unix_ms() + TIME_LEFT_MIN_MS
@@ -127,7 +128,7 @@ impl<'a> PartNotes<'a> {
             part: part.clone(),
             key_headers: key.map(|key| key.headers.clone()).unwrap_or_default(),
         };
-        write_entry(self.backend, bucket, &format!("{}{}", self.prefix, part.number), &note).await?;
+        write_document(self.backend, bucket, &format!("{}{}", self.prefix, part.number), &note).await?;
         self.count.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
@@ -135,9 +136,9 @@ impl<'a> PartNotes<'a> {
     /// Deletes the notes. Fails if another copy has done so first, because that one may have committed these parts.
     pub(crate) async fn claim(&self) -> BackendResult<()> {
         let Some(bucket) = &self.bucket else { return Ok(()) };
-        let keys = entry_keys(self.backend, bucket, &self.prefix).await?;
+        let keys = document_keys(self.backend, bucket, &self.prefix).await?;
         let is_complete = keys.len() >= self.count.load(Ordering::Relaxed);
-        let delete = |key: String| async move { delete_entry(self.backend, bucket, &key).await };
+        let delete = |key: String| async move { delete_document(self.backend, bucket, &key).await };
         let deleted = stream::iter(keys).map(delete).buffer_unordered(ENTRIES_AT_ONCE);
         deleted.try_collect::<()>().await?;
         if is_complete {

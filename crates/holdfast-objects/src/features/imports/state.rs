@@ -4,20 +4,14 @@
 use std::sync::Arc;
 
 use holdfast_core::registry::{SETTING_BYTES_MAX, bucket_setting_name};
-use holdfast_core::types::bucket::Bucket;
-use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::ids::BucketId;
-use holdfast_core::wire::request::{GetOutcome, PutValue, WantedBodies};
-use holdfast_node::random::unique_id;
 use holdfast_s3::error::ErrorCode::InvalidRequest;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::backend::Backend;
-use crate::backend::records::{RecordRef, WriteOptions};
-use crate::error::{BackendResult, OperationError};
-use crate::storage::hidden_buckets::IMPORT_BUCKET;
-use crate::storage::listing::{page_of_keys, visible_in};
+use crate::backend::records::documents::{delete_document, document_keys, read_document, write_document};
+use crate::error::BackendResult;
+use crate::storage::hidden_buckets::HiddenBucket;
 
 pub(crate) const ORDERS_SETTING: &str = "import-orders";
 
@@ -179,12 +173,23 @@ pub struct ImportProgress {
 
 impl ImportProgress {
     pub(crate) async fn read(backend: &Backend, bucket: BucketId) -> BackendResult<Self> {
-        let stored = read_entry(backend, &*import_bucket(backend).await?, &progress_key(bucket)).await?;
+        let stored = read_document(
+            backend,
+            &*HiddenBucket::Imports.open(&backend.client).await?,
+            &progress_key(bucket),
+        )
+        .await?;
         Ok(stored.unwrap_or_default())
     }
 
     pub(crate) async fn write(&self, backend: &Backend, bucket: BucketId) -> BackendResult<()> {
-        write_entry(backend, &*import_bucket(backend).await?, &progress_key(bucket), self).await
+        write_document(
+            backend,
+            &*HiddenBucket::Imports.open(&backend.client).await?,
+            &progress_key(bucket),
+            self,
+        )
+        .await
     }
 
     /// The findings to show: those of the first pass while it runs.
@@ -211,67 +216,11 @@ fn progress_key(bucket: BucketId) -> String {
 pub(crate) async fn forget_import(backend: &Backend, bucket: BucketId) -> BackendResult<()> {
     let name = bucket_setting_name(bucket, ORDERS_SETTING);
     backend.client.change_setting(&name, |_| None).await?;
-    let entries = import_bucket(backend).await?;
-    for key in entry_keys(backend, &entries, &format!("{bucket}/")).await? {
-        delete_entry(backend, &entries, &key).await?;
+    let entries = HiddenBucket::Imports.open(&backend.client).await?;
+    for key in document_keys(backend, &entries, &format!("{bucket}/")).await? {
+        delete_document(backend, &entries, &key).await?;
     }
     Ok(())
-}
-
-pub(crate) async fn import_bucket(backend: &Backend) -> BackendResult<Arc<Bucket>> {
-    let bucket = backend.client.bucket(IMPORT_BUCKET).await?;
-    bucket.ok_or(OperationError::NoHiddenBucket(IMPORT_BUCKET))
-}
-
-pub(super) async fn entry_keys(backend: &Backend, bucket: &Bucket, prefix: &str) -> BackendResult<Vec<String>> {
-    let (mut keys, mut next) = (Vec::new(), Some(String::new()));
-    while let Some(after) = next {
-        let page = page_of_keys(&backend.client, bucket, prefix, &after).await?;
-        keys.extend(visible_in(&page).map(|entry| entry.key.to_owned()));
-        next = page.next;
-    }
-    Ok(keys)
-}
-
-/// An entry that cannot be parsed counts as absent, which only repeats work.
-pub(crate) async fn read_entry<T: DeserializeOwned>(
-    backend: &Backend,
-    bucket: &Bucket,
-    key: &str,
-) -> BackendResult<Option<T>> {
-    let got = RecordRef::new(backend, bucket, key)
-        .read(None, WantedBodies::Newest)
-        .await?;
-    Ok(entry_in(&got))
-}
-
-pub(crate) fn entry_in<T: DeserializeOwned>(got: &GetOutcome) -> Option<T> {
-    let dot = got.record.visible().map(|entry| entry.dot);
-    let body = got.bodies.iter().find(|(its, _)| Some(*its) == dot);
-    body.and_then(|(_, json)| serde_json::from_slice(json).ok())
-}
-
-pub(crate) async fn write_entry(
-    backend: &Backend,
-    bucket: &Bucket,
-    key: &str,
-    value: &(impl Serialize + Sync),
-) -> BackendResult<()> {
-    let entry = PutValue::Object {
-        etag: format!("{:032x}", unique_id()),
-        headers: Vec::new(),
-        body: StoredBody::Inline(serde_json::to_vec(value).unwrap_or_default().into()),
-    };
-    let record = RecordRef::new(backend, bucket, key);
-    record.write(entry, WriteOptions::default()).await.map(drop)
-}
-
-pub(super) async fn delete_entry(backend: &Backend, bucket: &Bucket, key: &str) -> BackendResult<()> {
-    let record = RecordRef::new(backend, bucket, key);
-    record
-        .write(PutValue::Deletion, WriteOptions::default())
-        .await
-        .map(drop)
 }
 
 #[cfg(test)]

@@ -14,14 +14,13 @@ use holdfast_core::types::condition::WriteCondition;
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::ids::{ChunkId, ObjectKey, PartId, VersionId};
 use holdfast_core::wire::request::{Get, Put, PutValue, ReadFault, WantedBodies};
-use holdfast_node::cluster::CreateBucket;
 use holdfast_node::random::random_u128;
 use tracing::error;
 
 use super::{CheckDepth, ChunkSpan, LostKey, LostObjects};
 use crate::error::BackendResult;
 use crate::names::request_id;
-use crate::storage::hidden_buckets::SIDE_BUCKET;
+use crate::storage::hidden_buckets::HiddenBucket;
 use crate::storage::listing::{page_of_keys, visible_in};
 
 const COUNT_SETTING: &str = "lost-objects";
@@ -102,7 +101,7 @@ impl LostObjects {
 
     /// The range that an earlier check found lost. The object may have been replaced since.
     pub(crate) async fn marked_span(&self, object: &LostKey) -> Result<Option<ChunkSpan>, ReadFault> {
-        let Some(marks) = self.client.bucket(SIDE_BUCKET).await? else {
+        let Some(marks) = HiddenBucket::Side.find(&self.client).await? else {
             return Ok(None);
         };
         let get = Get {
@@ -138,14 +137,9 @@ impl LostObjects {
             version = (!version.is_null()).then(|| version.to_string()),
             "the data of an object are lost: no node has an intact copy. Bring back missing disks, or restore it from a backup"
         );
-        let marks = if let Some(marks) = self.client.bucket(SIDE_BUCKET).await? {
-            marks
-        } else {
-            let new = CreateBucket {
-                strict: true,
-                ..CreateBucket::default()
-            };
-            self.client.create_bucket(SIDE_BUCKET, new).await?.bucket
+        let marks = match HiddenBucket::Side.find(&self.client).await? {
+            Some(marks) => marks,
+            None => HiddenBucket::Side.create(&self.client).await?,
         };
         let headers = [
             ("bucket", bucket.clone()),
@@ -183,7 +177,7 @@ impl LostObjects {
 
     /// A page of marks, and the position after which the next page begins.
     pub async fn marks_after(&self, after: &str) -> Result<(Vec<LossMark>, Option<String>), ReadFault> {
-        let Some(marks) = self.client.bucket(SIDE_BUCKET).await? else {
+        let Some(marks) = HiddenBucket::Side.find(&self.client).await? else {
             return Ok((Vec::new(), None));
         };
         let page = page_of_keys(&self.client, &marks, MARK_PREFIX, after).await?;
@@ -218,7 +212,7 @@ impl LostObjects {
 
     async fn drop_if_outdated(&self, mark: &LossMark) -> BackendResult<()> {
         if self.check_again(&mark.object, mark.span).await?.is_none()
-            && let Some(marks) = self.client.bucket(SIDE_BUCKET).await?
+            && let Some(marks) = HiddenBucket::Side.find(&self.client).await?
         {
             // Another node may have marked a later sibling meanwhile.
             let condition = Some(WriteCondition::matching(mark.etag.clone()));

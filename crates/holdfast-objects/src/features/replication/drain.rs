@@ -72,13 +72,10 @@ impl QueueDrain<'_> {
             let (begun, begun_ms) = (Instant::now(), self.run.backend.agreed_ms());
             // The scan takes what was queued during an outage, because it waits for room.
             from_ms = from_ms.max(begun_ms.saturating_sub(IDLE_AFTER_MS));
-            let mut next = Some(queue.position(from_ms.saturating_sub(OVERLAP_MS)));
+            let mut reader = queue.stored().read_from(from_ms.saturating_sub(OVERLAP_MS), begun_ms);
             // The count of the queue reports a listing that fails.
-            while let Some(after) = next
-                && let Ok((entries, last)) = queue.page(&after).await
-            {
-                self.offer(entries);
-                next = last.filter(|last| *last < queue.position(begun_ms));
+            while let Ok(Some(page)) = reader.next_page().await {
+                self.offer(QueueEntry::all_of(page));
             }
             from_ms = begun_ms;
             let is_idle = self.run.active_ms.load(Ordering::Relaxed) + IDLE_AFTER_MS < begun_ms;
@@ -116,24 +113,22 @@ impl QueueDrain<'_> {
         let (run, queue, begun_ms) = (self.run, self.run.queue(), self.run.backend.agreed_ms());
         let stale_before_ms = begun_ms.saturating_sub(run.backend.lifecycle_day_ms);
         let is_away = || run.has_failure(FailedLoop::Contact);
-        let mut next = Some(queue.position(from_ms));
-        while let Some(after) = next {
+        let mut reader = queue.stored().read_from(from_ms, begun_ms);
+        while !reader.has_ended() {
             while !is_away() && !run.backlog.lock().has_room_for_scan() {
                 sleep(ROOM_POLL).await;
             }
             let begun = Instant::now();
-            let (entries, last) = queue.page(&after).await?;
+            let entries = QueueEntry::all_of(reader.next_page().await?.unwrap_or_default());
             *listing += begun.elapsed();
             let oldest_ms = entries.first().map_or(u64::MAX, |entry| entry.queued_ms);
             run.scanned_ms.fetch_min(oldest_ms, Ordering::Relaxed);
-            let end_ms = if is_away() {
+            if is_away() {
                 self.replace_by_pass(entries, stale_before_ms).await?;
-                stale_before_ms
+                reader.stop_if_past(stale_before_ms);
             } else {
                 self.offer(entries);
-                begun_ms
-            };
-            next = last.filter(|last| *last < queue.position(end_ms));
+            }
         }
         Ok(())
     }

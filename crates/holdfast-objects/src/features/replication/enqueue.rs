@@ -25,8 +25,7 @@ use crate::backend::records::RecordRef;
 use crate::error::{BackendResult, OperationError};
 use crate::names::dots::dot_text;
 use crate::names::versions::{own_name, record_name};
-use crate::storage::hidden_buckets::REPLICATION_BUCKET;
-use crate::storage::queue::{queue_entry, queue_position, unqueued, write_queue};
+use crate::storage::queue::{DurableQueue, queue_entry, unqueued};
 
 /// A write with an unknown outcome is queued after each of these pauses. The second one outlasts the write's deadline.
 const UNKNOWN_OUTCOME_PAUSES: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(35)];
@@ -91,9 +90,11 @@ impl Drop for UnqueuedWrite {
 }
 
 async fn enqueue(client: &ClusterClient, bucket: BucketId, change: &QueuedKey, now_ms: u64) -> BackendResult<()> {
-    let position = queue_position(&bucket.to_string(), now_ms);
-    let key = format!("{position}-{:032X}", unique_id());
-    write_queue(client, REPLICATION_BUCKET, &key, queue_entry(change)).await
+    let (queue, id) = (
+        DurableQueue::<QueuedKey>::new(client, bucket),
+        format!("{:032X}", unique_id()),
+    );
+    queue.push(now_ms, &id, queue_entry(change)).await
 }
 
 /// Whether the bucket may have replication rules that apply.

@@ -16,13 +16,12 @@ use super::enqueue::CLOCK_OFFSET_MAX_MS;
 use super::queue::lateness_ms;
 use super::queued_key::{ChangeKind, QueuedKey};
 use super::state::{ReplicationOrders, ReplicationProgress, rules_digest};
-use crate::attributes::Attributes;
 use crate::backend::Backend;
 use crate::backend::records::RecordRef;
 use crate::error::BackendResult;
-use crate::storage::hidden_buckets::REPLICATION_BUCKET;
+use crate::storage::hidden_buckets::HiddenBucket;
 use crate::storage::listing::{VersionPosition, VersionQuery, confirmed_page_of_versions};
-use crate::storage::queue::hidden_bucket;
+use crate::storage::queue::item_of;
 
 pub struct LedgerEntry {
     /// Empty if the entry cannot be parsed.
@@ -55,7 +54,7 @@ pub async fn page(backend: &Backend, bucket: &Bucket, after: &str) -> BackendRes
     }
     let (id, queues) = (
         bucket.settings.id,
-        hidden_bucket(&backend.client, REPLICATION_BUCKET).await?,
+        HiddenBucket::Replication.open(&backend.client).await?,
     );
     let query = VersionQuery {
         prefix: &format!("{id}/"),
@@ -68,7 +67,7 @@ pub async fn page(backend: &Backend, bucket: &Bucket, after: &str) -> BackendRes
     };
     let listed = confirmed_page_of_versions(&backend.client, &queues, query).await?;
     let entries = Vec::from_iter(listed.versions().map(|entry| {
-        let write: QueuedKey = Attributes::listed(&entry.content).get();
+        let write: QueuedKey = item_of(entry.key, &entry.content).unwrap_or_default();
         LedgerEntry {
             key: write.key,
             kind: write.kind.word(),

@@ -2,16 +2,14 @@
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_core::types::ids::BucketId;
-use holdfast_core::wire::request::{ListOutcome, PutValue};
 
 use super::enqueue::{CLOCK_OFFSET_MAX_MS, QUEUED_WITHIN_MS};
 use super::queued_key::QueuedKey;
-use crate::attributes::Attributes;
 use crate::backend::Backend;
 use crate::error::BackendResult;
-use crate::storage::hidden_buckets::REPLICATION_BUCKET;
-use crate::storage::listing::{key_listing, page_of_keys, visible_in};
-use crate::storage::queue::{hidden_bucket, queue_position, write_queue};
+use crate::storage::hidden_buckets::HiddenBucket;
+use crate::storage::listing::key_listing;
+use crate::storage::queue::{DurableQueue, StoredEntry, entries_in};
 
 /// A count lists at most this many pages, so that it stays quick behind a backlog of any size.
 const COUNTED_PAGES_MAX: usize = 10;
@@ -63,37 +61,32 @@ fn time_of(name: &str) -> Option<u64> {
     name.split(['/', '-']).nth(1)?.parse().ok()
 }
 
-fn entries_of(page: &ListOutcome) -> Vec<QueueEntry> {
-    let entries = visible_in(page).map(|object| QueueEntry {
-        name: object.key.to_owned(),
-        queued_ms: time_of(object.key).unwrap_or(object.modified_ms),
-        write: Attributes::listed(&object.content).get(),
-    });
-    entries.collect()
+impl QueueEntry {
+    /// An entry that cannot be parsed gets an empty key. `drain.rs` keeps it until a pass has taken its place.
+    pub(super) fn all_of(stored: Vec<StoredEntry<QueuedKey>>) -> Vec<Self> {
+        let entries = stored.into_iter().map(|entry| Self {
+            queued_ms: time_of(&entry.key).unwrap_or(entry.modified_ms),
+            name: entry.key,
+            write: entry.item.unwrap_or_default(),
+        });
+        entries.collect()
+    }
 }
 
-impl ReplicationQueue<'_> {
-    pub(super) fn position(self, at_ms: u64) -> String {
-        queue_position(&self.bucket.to_string(), at_ms)
-    }
-
-    /// A page of entries, and the position after which the next one begins.
-    pub(super) async fn page(self, after: &str) -> BackendResult<(Vec<QueueEntry>, Option<String>)> {
-        let client = &self.backend.client;
-        let queues = hidden_bucket(client, REPLICATION_BUCKET).await?;
-        let page = page_of_keys(client, &queues, &format!("{}/", self.bucket), after).await?;
-        Ok((entries_of(&page), page.next))
+impl<'a> ReplicationQueue<'a> {
+    pub(super) fn stored(self) -> DurableQueue<'a, QueuedKey> {
+        DurableQueue::new(&self.backend.client, self.bucket)
     }
 
     /// Counts the entries, of which none was older than `floor_ms` at an earlier count.
     pub(super) async fn count(self, floor_ms: u64, excepted: &[(String, String)]) -> BackendResult<QueueCount> {
-        let mut after = self.position(floor_ms.saturating_sub(lateness_ms(self.backend)));
+        let (client, queue) = (&self.backend.client, self.stored());
+        let mut after = queue.position(floor_ms.saturating_sub(lateness_ms(self.backend)));
         let mut count = QueueCount::default();
-        let (client, prefix) = (&self.backend.client, format!("{}/", self.bucket));
-        let queues = hidden_bucket(client, REPLICATION_BUCKET).await?;
+        let queues = HiddenBucket::Replication.open(client).await?;
         for _ in 0..COUNTED_PAGES_MAX {
-            let (page, gap) = client.whole_list(key_listing(&queues, &prefix, &after)).await?;
-            let (entries, next) = (entries_of(&page), page.next);
+            let (page, gap) = client.whole_list(key_listing(&queues, queue.prefix(), &after)).await?;
+            let (entries, next) = (QueueEntry::all_of(entries_in(&page)), page.next);
             count.has_gap |= !gap.is_empty();
             let other = (entries.iter()).find(|entry| excepted.iter().all(|(key, _)| *key != entry.write.key));
             count.oldest_ms = count.oldest_ms.or(entries.first().map(|entry| entry.queued_ms));
@@ -103,7 +96,7 @@ impl ReplicationQueue<'_> {
             after = next;
             if count.oldest_ms.is_none() && time_of(&after) < Some(floor_ms) {
                 // Under load, the tombstones before the floor could use up all pages of every count.
-                after = self.position(floor_ms);
+                after = queue.position(floor_ms);
             }
         }
         let reached_ms = time_of(&after).unwrap_or(floor_ms);
@@ -114,7 +107,7 @@ impl ReplicationQueue<'_> {
     }
 
     pub(super) async fn delete(self, name: &str) -> BackendResult<()> {
-        write_queue(&self.backend.client, REPLICATION_BUCKET, name, PutValue::Deletion).await
+        self.stored().remove(name).await
     }
 
     pub(super) async fn delete_all(self, entries: Vec<QueueEntry>) -> BackendResult<()> {
@@ -128,12 +121,11 @@ impl ReplicationQueue<'_> {
 
     /// Deletes the entries that were queued before this time.
     pub(crate) async fn clear(self, before_ms: u64) -> BackendResult<()> {
-        let mut next = Some(String::new());
-        while let Some(after) = next {
-            let (mut entries, last) = self.page(&after).await?;
+        let mut reader = self.stored().read(String::new(), before_ms);
+        while let Some(page) = reader.next_page().await? {
+            let mut entries = QueueEntry::all_of(page);
             entries.retain(|entry| entry.queued_ms < before_ms);
             self.delete_all(entries).await?;
-            next = last.filter(|last| *last < self.position(before_ms));
         }
         Ok(())
     }

@@ -3,7 +3,9 @@
 use holdfast_s3::model::versions::VersionName;
 use serde::{Deserialize, Serialize};
 
-use crate::attributes::Attribute;
+use crate::attributes::{Attribute, Attributes};
+use crate::storage::hidden_buckets::HiddenBucket;
+use crate::storage::queue::QueueItem;
 
 /// A write that waits to be replicated.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -45,6 +47,14 @@ impl ChangeKind {
             Self::Removal => "removal",
             Self::Amendment => "amendment",
         }
+    }
+}
+
+impl QueueItem for QueuedKey {
+    const BUCKET: HiddenBucket = HiddenBucket::Replication;
+
+    fn parse(_: &str, attributes: &Attributes<'_>) -> Option<Self> {
+        Some(attributes.get::<Self>()).filter(|write| !write.key.is_empty())
     }
 }
 

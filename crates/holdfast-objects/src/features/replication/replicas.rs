@@ -25,17 +25,18 @@ use tracing::{info, warn};
 use super::enqueue::CLOCK_OFFSET_MAX_MS;
 use crate::access::{self, Caller, WantedAction};
 use crate::backend::Backend;
+use crate::backend::records::documents::{read_document, write_document};
 use crate::buckets::ownership::create_bucket;
 use crate::buckets::versioning::{VersioningChange, change_versioning};
 use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
 use crate::features::FeatureState;
 use crate::features::imports::fence;
-use crate::features::imports::state::{ORIGIN_SETTING, forget_import, import_bucket, read_entry, write_entry};
+use crate::features::imports::state::{ORIGIN_SETTING, forget_import};
 use crate::features::portable::FrameSource;
 use crate::features::portable::copied_limits::without_copied_limits;
 use crate::features::portable::export::{self, ExportedPage};
 use crate::features::portable::receive::{ReceiveOptions, receive};
-use crate::storage::hidden_buckets::IMPORT_BUCKET;
+use crate::storage::hidden_buckets::HiddenBucket;
 
 /// Each server stores the time of the last contact at most this often, so that a busy origin causes few extra writes.
 const CONTACT_INTERVAL_MS: u64 = 10_000;
@@ -125,8 +126,7 @@ pub async fn create(backend: &Backend, caller: &Caller, name: &str, new: CreateB
         ));
     }
     backend.require_versions_level()?;
-    let notes = backend.client.create_bucket(IMPORT_BUCKET, CreateBucket::default());
-    notes.await?;
+    HiddenBucket::Imports.create(&backend.client).await?;
     let new = CreateBucket {
         import: ImportState::Replica,
         ..new
@@ -234,10 +234,7 @@ pub async fn demote(
         ));
     }
     if !bucket.settings.has_source() {
-        backend
-            .client
-            .create_bucket(IMPORT_BUCKET, CreateBucket::default())
-            .await?;
+        HiddenBucket::Imports.create(&backend.client).await?;
         let new = OriginBinding {
             demoted_ms: Some(now_ms),
             returned_ms: origin.as_ref().and_then(|former| former.returned_ms),
@@ -283,7 +280,12 @@ async fn report(backend: &Backend, bucket: &Bucket) -> BackendResult<ReplicaRepo
     let mut last_contact_ms = None;
     if origin.is_some() && !is_promoted {
         // An unreadable time must not keep an operator from promoting the replica.
-        let read = read_entry(backend, &*import_bucket(backend).await?, &contact_key(id)).await;
+        let read = read_document(
+            backend,
+            &*HiddenBucket::Imports.open(&backend.client).await?,
+            &contact_key(id),
+        )
+        .await;
         last_contact_ms = read.unwrap_or_default();
     }
     Ok(ReplicaReport {
@@ -439,8 +441,8 @@ impl<'a> ReplicaAccess<'a> {
             }
             noted.insert(id, now_ms);
         }
-        if let Ok(entries) = import_bucket(backend).await {
-            let _ = write_entry(backend, &entries, &contact_key(id), &now_ms).await;
+        if let Ok(entries) = HiddenBucket::Imports.open(&backend.client).await {
+            let _ = write_document(backend, &entries, &contact_key(id), &now_ms).await;
         }
     }
 

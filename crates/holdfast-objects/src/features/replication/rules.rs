@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use holdfast_core::types::bucket::{Bucket, BucketState};
 use holdfast_core::wire::request::{StateChange, WriteError, WriteFault};
-use holdfast_node::cluster::CreateBucket;
 use holdfast_s3::configuration::replication::{REPLICATION, ReplicationRules};
 use holdfast_s3::error::ErrorCode::{InvalidArgument, InvalidBucketState, NotImplemented};
 use http::StatusCode;
@@ -21,7 +20,7 @@ use crate::backend::Backend;
 use crate::backend::configurations::BucketFeature;
 use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
 use crate::features::remotes;
-use crate::storage::hidden_buckets::REPLICATION_BUCKET;
+use crate::storage::hidden_buckets::HiddenBucket;
 
 /// How long a change of the rules waits for the target to say what it is.
 const PROBE_WITHIN: Duration = Duration::from_secs(2);
@@ -55,10 +54,7 @@ pub async fn change_replication(
     };
     let rules = backend.parsed::<ReplicationRules>(document.into())?;
     Box::pin(check_target(backend, bucket, &rules)).await?;
-    let queues = backend
-        .client
-        .create_bucket(REPLICATION_BUCKET, CreateBucket::default());
-    queues.await?;
+    HiddenBucket::Replication.create(&backend.client).await?;
     fence(backend, bucket).await?;
 
     let same_target = stored.is_some_and(|old| old.remote == rules.remote && old.target_bucket == rules.target_bucket);

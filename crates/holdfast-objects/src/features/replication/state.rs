@@ -21,8 +21,7 @@ use crate::backend::Backend;
 use crate::backend::records::{RecordRef, WriteOptions};
 use crate::error::BackendResult;
 use crate::features::imports::state::{Amount, KeyList};
-use crate::storage::hidden_buckets::REPLICATION_BUCKET;
-use crate::storage::queue::{hidden_bucket, write_queue};
+use crate::storage::hidden_buckets::HiddenBucket;
 
 /// No pass is owed this far ahead, so a later time stems from a wrong clock.
 const AHEAD_MS_MAX: u64 = 240_000;
@@ -132,7 +131,7 @@ impl ReplicationProgress {
 
     pub(super) async fn read_record(backend: &Backend, bucket: BucketId) -> BackendResult<GetOutcome> {
         let (entries, key) = (
-            hidden_bucket(&backend.client, REPLICATION_BUCKET).await?,
+            HiddenBucket::Replication.open(&backend.client).await?,
             Self::key(bucket),
         );
         Ok(RecordRef::new(backend, &entries, &key)
@@ -178,7 +177,7 @@ impl ReplicationProgress {
     }
 
     pub(super) async fn write(&self, backend: &Backend, bucket: BucketId, read: Context) -> BackendResult<()> {
-        let entries = hidden_bucket(&backend.client, REPLICATION_BUCKET).await?;
+        let entries = HiddenBucket::Replication.open(&backend.client).await?;
         let value = PutValue::Object {
             etag: format!("{:032x}", unique_id()),
             headers: Vec::new(),
@@ -198,13 +197,9 @@ impl ReplicationProgress {
     }
 
     pub(crate) async fn delete(backend: &Backend, bucket: BucketId) -> BackendResult<()> {
-        write_queue(
-            &backend.client,
-            REPLICATION_BUCKET,
-            &Self::key(bucket),
-            PutValue::Deletion,
-        )
-        .await
+        HiddenBucket::Replication
+            .delete(&backend.client, &Self::key(bucket))
+            .await
     }
 
     /// Takes back the times that a wrong clock has stored, which would stop all passes until they come.

@@ -20,14 +20,13 @@ use super::queue::lateness_ms;
 use super::queued_key::QueuedKey;
 use super::state::{ReplicationOrders, ReplicationProgress, rules_digest};
 use super::status::coverage_of;
-use crate::attributes::Attributes;
 use crate::backend::Backend;
 use crate::backend::configurations::BucketFeature;
 use crate::backend::records::RecordRef;
 use crate::error::BackendResult;
-use crate::storage::hidden_buckets::REPLICATION_BUCKET;
+use crate::storage::hidden_buckets::HiddenBucket;
 use crate::storage::listing::{VersionPosition, VersionQuery, confirmed_page_of_versions};
-use crate::storage::queue::{hidden_bucket, queue_position};
+use crate::storage::queue::{DurableQueue, item_of};
 
 /// Bounds the memory. Behind so many keys, every later version counts as unsent.
 const QUEUED_KEYS_MAX: usize = 10_000;
@@ -59,19 +58,20 @@ impl UnsentVersions {
         mut until_ms: u64,
     ) -> BackendResult<Self> {
         let (id, late_ms) = (bucket.settings.id, lateness_ms(backend));
-        let queues = hidden_bucket(&backend.client, REPLICATION_BUCKET).await?;
-        let (prefix, end) = (format!("{id}/"), queue_position(&id.to_string(), until_ms + late_ms));
+        let queues = HiddenBucket::Replication.open(&backend.client).await?;
+        let queue = DurableQueue::<QueuedKey>::new(&backend.client, id);
+        let end = queue.position(until_ms + late_ms);
         let (mut queued, mut next) = (HashMap::new(), Some(VersionPosition::default()));
         while let Some(after) = next {
             let query = VersionQuery {
-                prefix: &prefix,
+                prefix: queue.prefix(),
                 delimiter: "",
                 after,
                 count_max: PAGE_ENTRIES_MAX,
             };
             let page = confirmed_page_of_versions(&backend.client, &queues, query).await?;
             for entry in page.versions() {
-                let write: QueuedKey = Attributes::listed(&entry.content).get();
+                let write: QueuedKey = item_of(entry.key, &entry.content).unwrap_or_default();
                 let from_ms = Tick(write.tick).millis().min(entry.modified_ms).saturating_sub(late_ms);
                 // An entry that cannot be parsed has an empty key, and may be about any.
                 let is_unparsed = write.key.is_empty();

@@ -17,22 +17,19 @@ use std::time::{Duration, Instant};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_core::types::bucket::Bucket;
-use holdfast_core::wire::request::PutValue;
 use holdfast_node::clock::unix_ms;
-use holdfast_node::cluster::CreateBucket;
 use holdfast_node::random::unique_id;
 use serde::{Deserialize, Serialize};
 use tokio::sync::Mutex;
 use tracing::debug;
 
 use crate::backend::Backend;
+use crate::backend::records::documents::{read_document, write_document};
 use crate::buckets::counts::count_buckets;
 use crate::error::BackendResult;
-use crate::features::imports::state::{read_entry, write_entry};
 use crate::server::load::LoadCounts;
-use crate::storage::hidden_buckets::USAGE_BUCKET;
+use crate::storage::hidden_buckets::HiddenBucket;
 use crate::storage::listing::{page_of_keys, visible_in};
-use crate::storage::queue::write_queue;
 use day_record::{DayRecord, STEPS_PER_DAY, STEPS_PER_HOUR};
 
 pub use day_record::LastDay;
@@ -69,18 +66,9 @@ pub struct UsageHistory {
 
 pub(crate) fn awaits_upgrade(backend: &Backend) -> bool {
     let node = backend.server.node().and_then(|node| node.running());
-    backend.client.registry().bucket(USAGE_BUCKET).is_none()
+    HiddenBucket::Usage.cached(&backend.client).is_none()
         && (!backend.server.members_without_versions().is_empty()
             || node.is_some_and(|node| node.has_gateway_without_versions()))
-}
-
-pub(crate) async fn create_bucket(backend: &Backend) -> BackendResult<Arc<Bucket>> {
-    // Without stand-ins there are no hints, which the status would report as writes that wait for a node.
-    let new = CreateBucket {
-        sloppy: Some(false),
-        ..CreateBucket::default()
-    };
-    Ok(backend.client.create_bucket(USAGE_BUCKET, new).await?.bucket)
 }
 
 impl UsageHistory {
@@ -178,12 +166,12 @@ impl UsageHistory {
     ) -> BackendResult<Option<Arc<Bucket>>> {
         let bucket = match self.bucket().await? {
             Some(bucket) => bucket,
-            None if may_create && !self.awaits_upgrade() => create_bucket(&self.backend).await?,
+            None if may_create && !self.awaits_upgrade() => HiddenBucket::Usage.create(&self.backend.client).await?,
             None => return Ok(None),
         };
         for (day, (record, has_changed)) in days.iter_mut().filter(|(_, (_, has_changed))| *has_changed) {
             let key = format!("{}{:032x}", self.prefix_of(*day), self.writer);
-            write_entry(&self.backend, &bucket, &key, &*record).await?;
+            write_document(&self.backend, &bucket, &key, &*record).await?;
             *has_changed = false;
         }
         Ok(Some(bucket))
@@ -192,8 +180,8 @@ impl UsageHistory {
     async fn bucket(&self) -> BackendResult<Option<Arc<Bucket>>> {
         // A node knows all buckets, so it need not ask a majority whether this one exists.
         Ok(match self.backend.server.node() {
-            Some(_) => self.backend.client.registry().bucket(USAGE_BUCKET).cloned(),
-            None => self.backend.client.bucket(USAGE_BUCKET).await?,
+            Some(_) => HiddenBucket::Usage.cached(&self.backend.client),
+            None => HiddenBucket::Usage.find(&self.backend.client).await?,
         })
     }
 
@@ -210,7 +198,9 @@ impl UsageHistory {
     /// has done so within the last hour.
     async fn sample_and_expire(&self, bucket: &Bucket) -> BackendResult<()> {
         let (client, now_ms) = (&self.backend.client, unix_ms());
-        let mut stored: StoredBytes = read_entry(&self.backend, bucket, STORED_KEY).await?.unwrap_or_default();
+        let mut stored: StoredBytes = read_document(&self.backend, bucket, STORED_KEY)
+            .await?
+            .unwrap_or_default();
         let is_recent = |(at_ms, _): &(u64, u64)| at_ms.abs_diff(now_ms) < self.step_ms() * STEPS_PER_HOUR;
         if stored.samples.last().is_some_and(is_recent) || self.backend.time_before_jump().await?.is_some() {
             return Ok(());
@@ -222,7 +212,7 @@ impl UsageHistory {
             .iter()
             .filter(|key| **key < yesterday)
         {
-            write_queue(client, USAGE_BUCKET, key, PutValue::Deletion).await?;
+            HiddenBucket::Usage.delete(client, key).await?;
         }
         let buckets = client.buckets().await?;
         let hour = Duration::from_secs(3_600);
@@ -230,12 +220,12 @@ impl UsageHistory {
         // A sum that lacks a bucket would look like shrinking.
         if sizes.uncounted == 0 {
             stored.add(now_ms, sizes.total().bytes, self.day_ms());
-            write_entry(&self.backend, bucket, STORED_KEY, &stored).await?;
+            write_document(&self.backend, bucket, STORED_KEY, &stored).await?;
         }
         let ids = BTreeSet::from_iter(buckets.iter().map(|bucket| bucket.settings.id.to_string()));
         for key in self.keys(bucket, CHECKPOINT_PREFIX).await? {
             if key.split('/').nth(1).is_some_and(|id| !ids.contains(id)) {
-                write_queue(client, USAGE_BUCKET, &key, PutValue::Deletion).await?;
+                HiddenBucket::Usage.delete(client, &key).await?;
             }
         }
         Ok(())
@@ -278,12 +268,12 @@ impl UsageHistory {
                 record.steps.insert(*step, *counts);
             }
         }
-        if let Some(bucket) = self.backend.client.bucket(USAGE_BUCKET).await? {
+        if let Some(bucket) = HiddenBucket::Usage.find(&self.backend.client).await? {
             let (backend, bucket) = (&*self.backend, &*bucket);
             for day in last_day.first_step / STEPS_PER_DAY..=step / STEPS_PER_DAY {
                 let keys = stream::iter(self.keys(bucket, &self.prefix_of(day)).await?);
                 let reads = keys.map(|key| async move {
-                    BackendResult::Ok((read_entry::<DayRecord>(backend, bucket, &key).await?, key))
+                    BackendResult::Ok((read_document::<DayRecord>(backend, bucket, &key).await?, key))
                 });
                 let mut records = reads.buffer_unordered(READS_AT_ONCE).boxed();
                 while let Some((record, key)) = records.try_next().await? {
@@ -295,7 +285,7 @@ impl UsageHistory {
                     last_day.add(day, record);
                 }
             }
-            stored = read_entry(backend, bucket, STORED_KEY).await?;
+            stored = read_document(backend, bucket, STORED_KEY).await?;
         }
         for ((day, _), record) in reported {
             last_day.add(day, record);

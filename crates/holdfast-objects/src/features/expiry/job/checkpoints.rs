@@ -12,10 +12,10 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 
 use crate::backend::Backend;
+use crate::backend::records::documents::{read_document, write_document};
 use crate::error::BackendResult;
-use crate::features::imports::state::{read_entry, write_entry};
 use crate::features::usage_history::{self, CHECKPOINT_PREFIX};
-use crate::storage::hidden_buckets::USAGE_BUCKET;
+use crate::storage::hidden_buckets::HiddenBucket;
 
 /// A walk with failures, or with versions that wait, is retried this many times a day, so hourly.
 const RETRIES_PER_DAY: u64 = 24;
@@ -88,10 +88,13 @@ impl ExpiryCheckpoints {
         shard: u16,
         new: ShardCheckpoint,
     ) -> ShardCheckpoint {
-        let store = backend.client.registry().bucket(USAGE_BUCKET).cloned();
+        let store = HiddenBucket::Usage.cached(&backend.client);
         let stored: Option<ShardCheckpoint> = match store.filter(|_| !backend.client.is_planted(Planted::WorkNotShared))
         {
-            Some(store) => read_entry(backend, &store, &key_of(bucket, shard)).await.ok().flatten(),
+            Some(store) => read_document(backend, &store, &key_of(bucket, shard))
+                .await
+                .ok()
+                .flatten(),
             None => None,
         };
         let own = self.0.lock().get(&(bucket, shard)).cloned();
@@ -116,14 +119,14 @@ impl ExpiryCheckpoints {
         if shards.is_empty() || usage_history::awaits_upgrade(backend) {
             return Ok(());
         }
-        let store = match backend.client.registry().bucket(USAGE_BUCKET).cloned() {
+        let store = match HiddenBucket::Usage.cached(&backend.client) {
             Some(store) => store,
-            None => usage_history::create_bucket(backend).await?,
+            None => HiddenBucket::Usage.create(&backend.client).await?,
         };
         while let Some(&shard) = shards.first() {
             let checkpoint = self.0.lock().get(&(bucket, shard)).cloned();
             if let Some(checkpoint) = checkpoint {
-                write_entry(backend, &store, &key_of(bucket, shard), &checkpoint).await?;
+                write_document(backend, &store, &key_of(bucket, shard), &checkpoint).await?;
             }
             shards.remove(&shard);
         }
