@@ -2,7 +2,8 @@
 //!
 //! Requests for objects work alike on both, because both have a [`ClusterClient`]. Questions about the server
 //! itself do. The program decides once, when it passes a [`NodeServer`] or a [`GatewayServer`] to the front ends.
-//! Tests pass a [`MemoryNode`]. `view.rs`, `readiness.rs`, [`conditions`], [`load`] and [`samples`] hold what
+//! Tests pass a `MemoryNode`, which needs the Cargo feature `memory-node`.
+//! `view.rs`, `readiness.rs`, [`conditions`], [`load`] and [`samples`] hold what
 //! a server reports. [`fairness`] shares it between tenants, and [`http_client`] makes its own requests.
 
 pub mod certificate;
@@ -12,6 +13,7 @@ mod gateway;
 mod host_clocks;
 pub mod http_client;
 pub mod load;
+#[cfg(any(test, feature = "memory-node"))]
 mod memory;
 mod node;
 mod readiness;
@@ -45,6 +47,7 @@ use tokio::sync::broadcast::error::RecvError;
 
 pub use gateway::GatewayServer;
 pub(crate) use host_clocks::HostClocks;
+#[cfg(any(test, feature = "memory-node"))]
 pub use memory::MemoryNode;
 pub use node::NodeServer;
 pub use readiness::NotReady;
