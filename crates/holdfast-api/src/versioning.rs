@@ -110,7 +110,11 @@ pub(crate) async fn change_settings(
         (asked.keep_versions_days.is_some(), LIFECYCLE.put_action),
     ] {
         if is_needed {
-            judged = Some(access::open_bucket(backend, caller, name, WantedAction::on_bucket(action)).await?);
+            judged = Some(
+                access::open_bucket(backend, caller, name, WantedAction::on_bucket(action))
+                    .await?
+                    .into_row(),
+            );
         }
     }
     let mut bucket: Arc<Bucket> = judged.ok_or_else(|| {
@@ -267,7 +271,7 @@ impl LockTarget<'_> {
             Some(is_on) => object.set_legal_hold(is_on).await?,
             None => object.set_retention(asked.retention, asked.asks_bypass).await?,
         };
-        let changed = ObjectRef::new(self.backend, object.bucket, self.key).named(Some(&version));
+        let changed = ObjectRef::new(self.backend, &opened.bucket, self.key).named(Some(&version));
         let stored = changed
             .lock()
             .await

@@ -1,19 +1,18 @@
 //! Helpers with which workloads call a backend, as the S3 front end would. They must run inside `Site::call`.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use futures_util::stream;
-use holdfast_core::types::bucket::{Bucket, Versioning};
+use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::ids::VersionId;
 use holdfast_core::wire::request::{StateChange, WantedBodies};
 use holdfast_node::cluster::CreateBucket;
-use holdfast_objects::access::Caller;
+use holdfast_objects::access::{Caller, OpenBucket};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::backend::records::WriteOptions;
 use holdfast_objects::error::{BackendResult, OperationError};
 use holdfast_objects::operations::ingest::IncomingBody;
 use holdfast_objects::operations::{self, CommittedObject, ObjectRef};
+use holdfast_objects::server::Operator;
 use holdfast_objects::storage::listing::{VersionPosition, VersionQuery};
 use holdfast_s3::configuration::lifecycle::LIFECYCLE;
 use holdfast_s3::error::ErrorCode::ServiceUnavailable;
@@ -50,9 +49,14 @@ pub fn root() -> Caller {
     }
 }
 
-pub async fn bucket(backend: &Backend, name: &str) -> BackendResult<Arc<Bucket>> {
+pub fn operator() -> Operator {
+    root().require_operator().expect("the root key is an operator")
+}
+
+pub async fn bucket(backend: &Backend, name: &str) -> BackendResult<OpenBucket> {
     let bucket = backend.client.bucket(name).await?;
-    bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))
+    let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
+    Ok(OpenBucket::for_operator(operator(), bucket))
 }
 
 /// Draws the settings of a bucket. Most buckets use sloppy quorums, which are the default.
@@ -124,7 +128,7 @@ pub async fn read(object: ObjectRef<'_>) -> BackendResult<Option<ReadObject>> {
 }
 
 /// Lists all versions and delete markers, ordered by key and then newest first.
-pub async fn versions(backend: &Backend, bucket: &Bucket) -> BackendResult<Vec<StoredVersion>> {
+pub async fn versions(backend: &Backend, bucket: &OpenBucket) -> BackendResult<Vec<StoredVersion>> {
     let (mut all, mut next) = (Vec::new(), Some(VersionPosition::default()));
     while let Some(after) = next {
         let query = VersionQuery {

@@ -5,10 +5,9 @@ use std::sync::Arc;
 
 use futures_core::stream::BoxStream;
 use futures_util::{StreamExt, stream};
-use holdfast_core::types::bucket::Bucket;
 use holdfast_core::wire::request::{List, Listed, PageEntry};
 use holdfast_node::cluster::PoolShare;
-use holdfast_objects::access::{self, Caller, WantedAction};
+use holdfast_objects::access::{self, Caller, OpenBucket, WantedAction};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::names::dots::dot_text;
 use holdfast_objects::names::versions::record_name;
@@ -29,7 +28,7 @@ const ENTRY_OVERHEAD_BYTES: usize = 200;
 /// The state of a listing.
 struct ListPager {
     backend: Arc<Backend>,
-    bucket: Arc<Bucket>,
+    bucket: OpenBucket,
     request: v1::ListObjectsRequest,
     /// Set for a point-in-time listing: the time, and the client, who is authorized again for each page.
     past: Option<(u64, Caller)>,

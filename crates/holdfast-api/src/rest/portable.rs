@@ -9,10 +9,9 @@ use axum::extract::{Path, State};
 use axum::response::{IntoResponse, Response};
 use futures_core::Stream;
 use futures_util::{StreamExt, stream};
-use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::import::ImportState;
 use holdfast_node::cluster::CreateBucket;
-use holdfast_objects::access::Caller;
+use holdfast_objects::access::{Caller, OpenBucket};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::features::portable::receive::{ReceiveOptions, receipt_frames, receive};
 use holdfast_objects::features::portable::{FrameSource, encode, export, salvage};
@@ -41,12 +40,13 @@ pub(crate) struct ExportQuery {
 }
 
 /// The name must be one that clients can use, so that no request reaches a hidden bucket.
-async fn open_bucket(backend: &Backend, caller: &Caller, name: &str) -> ApiResult<Arc<Bucket>> {
-    caller.require_operator()?;
+async fn open_bucket(backend: &Backend, caller: &Caller, name: &str) -> ApiResult<OpenBucket> {
+    let operator = caller.require_operator()?;
     backend.require_node("backups")?;
     create_bucket_request::validate(name, &CreateBucket::default())?;
     let bucket = backend.client.bucket(name).await?;
-    bucket.ok_or_else(|| Problem::no_such_bucket(name))
+    let bucket = bucket.ok_or_else(|| Problem::no_such_bucket(name))?;
+    Ok(OpenBucket::for_operator(operator, bucket))
 }
 
 fn streamed(frames: impl Stream<Item = VersionFrame> + Send + 'static) -> Response {
@@ -159,7 +159,7 @@ pub(crate) async fn return_versions(
     open_bucket(&app.backend, &caller, &bucket).await?;
     let mut replica = ReplicaAccess::open(&app.backend, &caller, &bucket)
         .await?
-        .for_failback();
+        .for_failback(caller.require_operator()?);
     let receipts = replica.write(FrameSource::new(body.into_data_stream())).await;
     let receipts = receipts.map_err(|error| Problem::from(error).with_unknown_state())?;
     Ok(streamed(stream::iter(receipt_frames(receipts))))

@@ -5,7 +5,7 @@ use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::ids::UploadId;
 use holdfast_core::wire::format::content::ContentView;
 use holdfast_core::wire::request::{List, Listed, PageEntry, UploadInfo};
-use holdfast_objects::access::{OpenObject, WantedAction, ownership_of};
+use holdfast_objects::access::{OpenBucket, OpenObject, WantedAction, ownership_of};
 use holdfast_objects::attributes::Attributes;
 use holdfast_objects::operations::{self, ObjectRef};
 use holdfast_objects::storage::listing::{VersionPosition, VersionQuery, visible_in};
@@ -31,7 +31,7 @@ impl Call {
     /// Adds metadata and tags, as MinIO does. `contents` are those of the entries, in their order.
     async fn add_details(
         &self,
-        bucket: &Bucket,
+        bucket: &OpenBucket,
         entries: &mut [ObjectSummary<'_>],
         contents: Vec<ContentView<'_>>,
     ) -> S3Result<()> {
@@ -107,7 +107,7 @@ impl Call {
         ))
     }
 
-    async fn list_versions(&self, bucket: &Bucket, query: &ObjectsQuery, marker: &str) -> S3Result<S3Response> {
+    async fn list_versions(&self, bucket: &OpenBucket, query: &ObjectsQuery, marker: &str) -> S3Result<S3Response> {
         let (backend, asked) = (&self.app.backend, &query.page);
         // Without versioning the key marker alone is the position, and earlier releases took any text beside it.
         let has_versions = bucket.settings.versioning.has_versions();

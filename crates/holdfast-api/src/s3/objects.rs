@@ -1,7 +1,7 @@
 //! The handlers of the operations on single objects, and of the deletion of many.
 
 use axum::body::Body;
-use holdfast_core::types::bucket::{Bucket, Versioning};
+use holdfast_core::types::bucket::Versioning;
 use holdfast_core::wire::request::WantedBodies;
 use holdfast_objects::access::{self, WantedAction};
 use holdfast_objects::attributes::{StoredHeaders, s3_lock};
@@ -190,7 +190,7 @@ impl Call {
         let (bucket, judged) =
             access::open_bucket_for_deletions(backend, &self.caller, &self.request.bucket, self.wanted(), &keys)
                 .await?;
-        let bucket: &Bucket = &bucket;
+        let bucket = &bucket;
         let asks_bypass = self.deletion_asks_bypass(bucket)?;
         for (entry, judged) in list.entries.iter_mut().zip(judged) {
             let has_versions = bucket.settings.versioning.has_versions();

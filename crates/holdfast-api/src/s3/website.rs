@@ -3,11 +3,8 @@
 //! **Invariant**: every object is read as an unsigned GetObject, also an index or an error page. So a
 //! website shows nothing that S3 would refuse to an anonymous client.
 
-use std::sync::Arc;
-
 use axum::body::Body;
-use holdfast_core::types::bucket::Bucket;
-use holdfast_objects::access::{self, Caller, RequestSource, WantedAction};
+use holdfast_objects::access::{self, Caller, OpenBucket, RequestSource, WantedAction};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::error::OperationError;
 use holdfast_objects::operations::{FoundObject, ObjectRef};
@@ -94,7 +91,7 @@ struct SiteVisitor<'a> {
 }
 
 impl SiteVisitor<'_> {
-    async fn find(&self, key: &str, with_body: bool) -> S3Result<(Arc<Bucket>, FoundObject)> {
+    async fn find(&self, key: &str, with_body: bool) -> S3Result<(OpenBucket, FoundObject)> {
         check_key(key)?;
         let opened = access::open_object(self.backend, &self.caller, self.bucket, WantedAction::get(key)).await?;
         let found = ObjectRef::of(&opened).get(objects::wanted(with_body)).await?;

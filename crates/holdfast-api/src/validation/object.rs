@@ -1,8 +1,8 @@
 //! Checks what REST and gRPC clients say about an object: its key, version, context, sibling, headers and digests.
 
-use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::{Dot, KEY_BYTES_MAX};
+use holdfast_objects::access::OpenBucket;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::names::dots::parse_dot;
 use holdfast_objects::operations::history::KeyRange;
@@ -123,7 +123,7 @@ pub(crate) fn page_entries(limit: Option<u32>) -> u32 {
 /// Where a listing of versions continues.
 pub(crate) async fn position_of(
     backend: &Backend,
-    bucket: &Bucket,
+    bucket: &OpenBucket,
     after: &str,
     after_version: Option<&str>,
 ) -> Result<VersionPosition, Problem> {

@@ -1,13 +1,10 @@
 //! The rules of uploads and copies, without a protocol.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use futures_util::{Stream, stream};
-use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::ids::{ObjectKey, PartId, UploadId};
 use holdfast_core::wire::request::{Upload, UploadPart, UploadStep, WantedBodies};
-use holdfast_objects::access::{self, Caller, WantedAction};
+use holdfast_objects::access::{self, Caller, OpenBucket, WantedAction};
 use holdfast_objects::backend::{Backend, BackendConfig};
 use holdfast_objects::buckets::ownership::set_object_ownership;
 use holdfast_objects::error::OperationError as E;
@@ -22,10 +19,11 @@ use holdfast_s3::model::multipart::{CompletedPart, UploadCompletion, UploadName}
 use holdfast_s3::operation::listings::{PageQuery, UploadsQuery};
 use holdfast_s3::operation::objects::{CopyChanges, CopyFrom};
 
-async fn start() -> (Backend, Arc<Bucket>) {
+async fn start() -> (Backend, OpenBucket) {
     let backend = features::new_backend(MemoryNode::start("key", "secret"), &BackendConfig::default());
     let created = backend.client.create_bucket("things", Default::default()).await;
-    (backend, created.unwrap().bucket)
+    let operator = Caller::admin(Default::default()).require_operator().unwrap();
+    (backend, OpenBucket::for_operator(operator, created.unwrap().bucket))
 }
 
 fn body(text: &'static str) -> IncomingBody<impl Stream<Item = Result<Bytes, E>>> {

@@ -20,6 +20,7 @@ use super::tickets::LONG_REQUESTS;
 use super::{Caller, RequestSource, key_signatures, link_keys, sts};
 use crate::backend::{Backend, BackendConfig};
 use crate::error::{OperationError, RequestError, RequestResult};
+use crate::server::Operator;
 
 /// The principal of a request that carries the admin token.
 pub(crate) const ADMIN: &str = "admin";
@@ -217,18 +218,18 @@ impl Caller {
     }
 
     /// Refuses a client that may not operate the cluster.
-    pub fn require_operator(&self) -> RequestResult<()> {
+    pub fn require_operator(&self) -> RequestResult<Operator> {
         self.must_be_admin("only the admin token and the root key may do this")
     }
 
     /// Refuses a client that may not manage access keys.
-    pub fn require_key_manager(&self) -> RequestResult<()> {
+    pub fn require_key_manager(&self) -> RequestResult<Operator> {
         self.must_be_admin("only the admin token and the root key may manage access keys")
     }
 
-    fn must_be_admin(&self, refusal: &'static str) -> RequestResult<()> {
+    fn must_be_admin(&self, refusal: &'static str) -> RequestResult<Operator> {
         if self.manages_keys {
-            return Ok(());
+            return Ok(Operator::CHECKED);
         }
         Err(RequestError::refused(
             StatusCode::FORBIDDEN,

@@ -12,6 +12,7 @@ use super::authentication::ADMIN;
 use super::sts::token::is_temporary_id;
 use crate::backend::Backend;
 use crate::error::BackendResult;
+use crate::server::Operator;
 
 /// The shortest secret that MinIO accepts.
 const SECRET_BYTES_MIN: usize = 8;
@@ -52,7 +53,12 @@ pub async fn is_user_name(backend: &Backend, name: &str) -> BackendResult<bool> 
 
 /// Stores a key that has a chosen id, a boundary or an expiry. It works on all nodes and gateways when this returns.
 /// `false`: the cluster has or had a key with this id, which stays as it is.
-pub async fn create_key(backend: &Backend, key: &AccessKey) -> BackendResult<bool> {
+pub async fn create_key(backend: &Backend, _: Operator, key: &AccessKey) -> BackendResult<bool> {
+    store_new_key(backend, key).await
+}
+
+/// Like [`create_key`], for code that has judged its client itself.
+pub(crate) async fn store_new_key(backend: &Backend, key: &AccessKey) -> BackendResult<bool> {
     backend.require_versions_level()?;
     if backend.client.root_key().await?.id == key.id {
         return Ok(false);
@@ -65,6 +71,16 @@ pub async fn create_key(backend: &Backend, key: &AccessKey) -> BackendResult<boo
 
 /// `None`: the key does not exist. A deleted key never returns, whichever change races with this one.
 pub async fn edit_key(
+    client: &ClusterClient,
+    _: Operator,
+    id: &str,
+    edit: impl Fn(&mut AccessKey) + Send + Sync,
+) -> BackendResult<Option<AccessKey>> {
+    edit_stored_key(client, id, edit).await
+}
+
+/// Like [`edit_key`], for code that has judged its client itself.
+pub(crate) async fn edit_stored_key(
     client: &ClusterClient,
     id: &str,
     edit: impl Fn(&mut AccessKey) + Send + Sync,

@@ -2,6 +2,7 @@
 //!
 //! An [`Authenticator`] turns credentials into a [`Caller`]. `rights.rs` judges what a caller wants to do
 //! in a bucket, `open_object.rs` what depends on the object, and `admission.rs` the head of a request.
+//! The operations demand the result of such a check: an [`OpenBucket`] or an [`Operator`](crate::server::Operator).
 //! `audited.rs` tells the audit log who the client is, and which keys it has touched. [`keys`] stores access keys.
 //! `filled_buckets.rs` keeps clients out of replicas and of buckets that are being restored.
 
@@ -16,6 +17,7 @@ pub(crate) mod key_makers;
 mod key_signatures;
 pub mod keys;
 pub(crate) mod link_keys;
+mod open_bucket;
 pub(crate) mod open_object;
 pub mod policy_review;
 pub(crate) mod rights;
@@ -31,6 +33,7 @@ pub use audited::{AuditTrail, audit_key};
 pub use authentication::Authenticator;
 pub use caller::{Caller, RequestSource, WantedAction};
 pub(crate) use filled_buckets::require_replicator;
+pub use open_bucket::OpenBucket;
 pub use open_object::{OpenObject, open_object};
 pub use rights::{
     acl_of, block_of, has_public_policy, is_public, open_bucket, open_bucket_for_deletions, open_bucket_for_operator,

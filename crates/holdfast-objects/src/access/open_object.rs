@@ -3,8 +3,6 @@
 //! **Invariant**: such a request is judged in the read that returns its sibling. A judgement before that
 //! read would let a stranger have the private object that has replaced a public one in between.
 
-use std::sync::Arc;
-
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::ids::Dot;
 use holdfast_core::types::record::Sibling;
@@ -17,7 +15,7 @@ use holdfast_s3::policy::ObjectTags;
 
 use super::rights::{self, Ruling, confine, ownership_of, unjudged_bucket};
 use super::write_facts::write_facts;
-use super::{Caller, WantedAction};
+use super::{Caller, OpenBucket, WantedAction};
 use crate::backend::Backend;
 use crate::backend::records::{RecordRef, is_shown};
 use crate::error::{BackendResult, OperationError};
@@ -35,7 +33,7 @@ const READING_ACTIONS: [&str; 6] = [
 
 /// An object that a client may use, or whose ACL and tags will decide that when its record is read.
 pub struct OpenObject<'a> {
-    pub bucket: Arc<Bucket>,
+    pub bucket: OpenBucket,
     pub(crate) backend: &'a Backend,
     pub(crate) key: &'a str,
     pub(crate) version: Option<&'a VersionName>,
@@ -60,7 +58,7 @@ pub(crate) enum ShownSiblings {
 
 impl OpenObject<'_> {
     /// Judges this sibling, or the newest, for a request that does not read the record.
-    pub async fn judge(self, sibling: Option<Dot>) -> BackendResult<Arc<Bucket>> {
+    pub async fn judge(self, sibling: Option<Dot>) -> BackendResult<OpenBucket> {
         if let Some(pending) = &self.pending {
             let shown = sibling.map_or(ShownSiblings::Newest, ShownSiblings::One);
             let record = RecordRef::new(self.backend, &self.bucket, self.key).named(self.version);
@@ -118,7 +116,7 @@ pub async fn open_object<'a>(
     confine(backend, ruling, caller, &bucket, wanted).await?;
     Ok(OpenObject {
         version: checked_version(&bucket, version)?,
-        bucket,
+        bucket: OpenBucket::unchecked(bucket),
         backend,
         key: wanted.key,
         pending,

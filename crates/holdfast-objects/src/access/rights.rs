@@ -26,7 +26,7 @@ use super::filled_buckets::require_open;
 use super::strangers::is_for_strangers;
 use super::write_facts::write_facts;
 use super::write_grants::require_own_siblings;
-use super::{Caller, WantedAction};
+use super::{Caller, OpenBucket, WantedAction};
 use crate::backend::Backend;
 use crate::backend::records::RecordRef;
 use crate::error::{BackendResult, OperationError};
@@ -124,7 +124,7 @@ pub async fn open_bucket(
     caller: &Caller,
     name: &str,
     wanted: WantedAction<'_>,
-) -> BackendResult<Arc<Bucket>> {
+) -> BackendResult<OpenBucket> {
     let bucket = unjudged_bucket(backend, caller, name).await?;
     wanted.check_version(bucket.as_deref())?;
     caller.source.audit_version(name, wanted.key, wanted.version);
@@ -138,7 +138,7 @@ pub async fn open_bucket(
     )?;
     let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
     confine(backend, ruling, caller, &bucket, wanted).await?;
-    Ok(bucket)
+    Ok(OpenBucket::unchecked(bucket))
 }
 
 /// Like [`open_bucket`], for facts that an operator needs to run the cluster, such as a bucket's size. No
@@ -148,12 +148,14 @@ pub async fn open_bucket_for_operator(
     caller: &Caller,
     name: &str,
     wanted: WantedAction<'_>,
-) -> BackendResult<Arc<Bucket>> {
+) -> BackendResult<OpenBucket> {
     if !caller.manages_keys {
         return open_bucket(backend, caller, name, wanted).await;
     }
     let bucket = unjudged_bucket(backend, caller, name).await?;
-    bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))
+    bucket
+        .map(OpenBucket::unchecked)
+        .ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))
 }
 
 /// Completes the judgement of a request that [`authorize`] has passed.
@@ -197,7 +199,7 @@ pub async fn open_bucket_for_deletions(
     name: &str,
     wanted: WantedAction<'_>,
     keys: &[(&str, Option<&VersionName>, &WriteConditions)],
-) -> BackendResult<(Arc<Bucket>, Vec<BackendResult<()>>)> {
+) -> BackendResult<(OpenBucket, Vec<BackendResult<()>>)> {
     let bucket = unjudged_bucket(backend, caller, name).await?;
     let audit_refusal = |bucket: Option<&Bucket>, (key, version): (&str, Option<&VersionName>), error: &_| {
         if let Some(bucket) = bucket {
@@ -237,7 +239,7 @@ pub async fn open_bucket_for_deletions(
         });
     }
     let judged = stream::iter(confined).buffered(OWNER_READS_MAX).collect().await;
-    Ok((bucket, judged))
+    Ok((OpenBucket::unchecked(bucket), judged))
 }
 
 /// Refuses what is not allowed. Before a put or a deletion, the ruling must pass [`confine`].

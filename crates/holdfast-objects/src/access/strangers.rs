@@ -12,6 +12,7 @@ use super::{Caller, WantedAction};
 use crate::backend::Backend;
 use crate::backend::configurations::BucketFeature;
 use crate::error::{BackendResult, OperationError};
+use crate::server::Operator;
 
 const READING_ACTIONS: [&str; 4] = ["GetObject", "ListBucket", "ListBucketVersions", "GetBucketLocation"];
 /// Tools such as `mc` list uploads and parts in order to resume them.
@@ -98,8 +99,13 @@ impl Caller {
     }
 }
 
-/// Turns unsigned writes on or off. The caller must have checked that the client is an operator.
-pub async fn set_unsigned_writes(backend: &Backend, bucket: &Bucket, is_on: bool) -> BackendResult<BucketAccess> {
+/// Turns unsigned writes on or off.
+pub async fn set_unsigned_writes(
+    backend: &Backend,
+    _: Operator,
+    bucket: &Bucket,
+    is_on: bool,
+) -> BackendResult<BucketAccess> {
     if is_on {
         backend.require_sharing_level()?;
     }

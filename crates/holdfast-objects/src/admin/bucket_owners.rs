@@ -10,9 +10,15 @@ use crate::buckets::ownership::require_users;
 use crate::error::BackendResult;
 use crate::features::audit::setting::{AuditSetting, AuditTarget};
 use crate::features::quotas::users::require_room_for_bucket;
+use crate::server::Operator;
 
-/// Gives a bucket to a user, or to none. The caller must have checked that the client is an operator.
-pub async fn give_bucket(backend: &Backend, bucket: &Bucket, user: Option<&str>) -> BackendResult<BucketAccess> {
+/// Gives a bucket to a user, or to none.
+pub async fn give_bucket(
+    backend: &Backend,
+    _: Operator,
+    bucket: &Bucket,
+    user: Option<&str>,
+) -> BackendResult<BucketAccess> {
     require_users(backend, user.into_iter().collect()).await?;
     if let Some(user) = user {
         require_no_audit_target(backend, bucket, user).await?;

@@ -22,6 +22,7 @@ use holdfast_s3::model::names::check_key;
 use holdfast_s3::model::tags::Tags;
 use holdfast_s3::operation::objects::CopyChanges;
 
+use crate::access::OpenBucket;
 use crate::attributes::Attributes;
 use crate::backend::Backend;
 use crate::backend::records::WriteOptions;
@@ -29,11 +30,12 @@ use crate::error::{BackendResult, OperationError};
 use crate::names::dots::dot_text;
 use crate::operations::copy::SourceObject;
 use crate::operations::{FoundObject, ObjectRef};
+use crate::server::Operator;
 use crate::storage::listing::{VersionPosition, VersionQuery, page_of_versions};
 
 /// The deleted bucket with this id. Its reads ask all homes, because the homes that the deletion asked did not have
 /// the orphans.
-pub fn deleted_bucket(backend: &Backend, id: BucketId) -> Option<Bucket> {
+pub fn deleted_bucket(backend: &Backend, operator: Operator, id: BucketId) -> Option<OpenBucket> {
     let registry = backend.client.registry();
     let mut bucket = match registry.bucket_by_id(id) {
         Some(bucket) if bucket.state == BucketState::Deleted => Bucket::clone(bucket),
@@ -50,7 +52,7 @@ pub fn deleted_bucket(backend: &Backend, id: BucketId) -> Option<Bucket> {
         _ => return None,
     };
     bucket.settings = bucket.settings.on_all_homes();
-    Some(bucket)
+    Some(OpenBucket::for_operator(operator, Arc::new(bucket)))
 }
 
 /// A deleted bucket whose row was replaced by a new bucket of the same name.
@@ -88,7 +90,7 @@ struct HistoryEntry {
 }
 
 /// Moves the orphans of this key into a bucket.
-pub async fn recover_orphan(object: ObjectRef<'_>, into: &Bucket) -> BackendResult<OrphanOutcome> {
+pub async fn recover_orphan(object: ObjectRef<'_>, into: &OpenBucket) -> BackendResult<OrphanOutcome> {
     let Some(history) = orphaned_history(object).await? else {
         let recovered_as = recover_siblings(object, into).await?;
         return Ok(OrphanOutcome {
@@ -96,7 +98,7 @@ pub async fn recover_orphan(object: ObjectRef<'_>, into: &Bucket) -> BackendResu
             locked: 0,
         });
     };
-    let target = ObjectRef::new(object.backend, into, object.key);
+    let target = ObjectRef::unchecked(object.backend, into, object.key);
     check_target(object, &history, into).await?;
     for entry in &history[count_recovered(object, &history, target).await?..] {
         if entry.is_marker {
@@ -263,7 +265,7 @@ async fn recover_siblings(object: ObjectRef<'_>, into: &Bucket) -> BackendResult
             key: object.key,
             found: object.unlock(FoundObject::new(&got, sibling)).await?,
         };
-        copy_unless_taken(ObjectRef::new(object.backend, into, &key), &source).await?;
+        copy_unless_taken(ObjectRef::unchecked(object.backend, into, &key), &source).await?;
         keys.push(key);
     }
     delete_seen(object, &got).await?;
@@ -308,7 +310,7 @@ async fn has_body_of(object: ObjectRef<'_>, source: &SourceObject<'_>) -> Backen
     if copy.etag == original.etag || copy.size != original.size {
         return Ok(copy.etag == original.etag);
     }
-    let original = ObjectRef::new(object.backend, &source.bucket, source.key);
+    let original = ObjectRef::unchecked(object.backend, &source.bucket, source.key);
     Ok(object.body_hash(&object.unlock(there).await?).await? == original.body_hash(&source.found).await?)
 }
 

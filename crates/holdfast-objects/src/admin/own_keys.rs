@@ -16,13 +16,14 @@ use http::StatusCode;
 use tracing::info;
 
 use crate::access::authentication::revocation;
-use crate::access::keys::{create_key, edit_key};
+use crate::access::keys::{edit_stored_key, store_new_key};
 use crate::access::policy_review::could_replicate;
 use crate::access::{Caller, key_makers};
 use crate::backend::Backend;
 use crate::error::{BackendResult, RequestError, RequestResult};
 use crate::features::FeatureState;
 use crate::features::quotas::users::{UserQuota, change_user_quota, user_quota};
+use crate::server::Operator;
 
 /// The row of a deleted key stays in the registry for ever. A user may leave this many for each key that it may have.
 const DELETED_PER_KEY_MAX: u64 = 50;
@@ -86,7 +87,7 @@ impl<'a> KeyOwner<'a> {
         key.expires_s = key.expires_s.into_iter().chain(creator.expires_s).min();
         key.user = Some(self.user.clone());
         self.store_makers(&key, creator).await?;
-        if !create_key(self.backend, &key).await? {
+        if !store_new_key(self.backend, &key).await? {
             return Err(RequestError::conflict(
                 "key_exists",
                 "the new id is taken".to_owned(),
@@ -139,7 +140,7 @@ impl<'a> KeyOwner<'a> {
                 key.state = KeyState::Deleted;
             }
         };
-        let changed = edit_key(&self.backend.client, id, delete).await?;
+        let changed = edit_stored_key(&self.backend.client, id, delete).await?;
         Ok(changed.filter(|key| self.owns(key)))
     }
 
@@ -184,8 +185,8 @@ impl<'a> KeyOwner<'a> {
     }
 }
 
-/// Replaces a user's limit of keys. The caller must have checked that the client is an operator.
-pub async fn set_keys_max(backend: &Backend, user: &str, keys: Option<u64>) -> BackendResult<()> {
+/// Replaces a user's limit of keys.
+pub async fn set_keys_max(backend: &Backend, _: Operator, user: &str, keys: Option<u64>) -> BackendResult<()> {
     // An older member would drop the limit when it changes the quota.
     backend.require_versions_level()?;
     change_user_quota(backend, user, |old| UserQuota { keys, ..old }).await

@@ -12,14 +12,14 @@ use tracing::warn;
 
 use super::shared_keys;
 use crate::access::authentication::key_secret_name;
-use crate::access::keys::{edit_key, new_secret};
+use crate::access::keys::{edit_stored_key, new_secret};
 use crate::access::link_keys::SHARE_LINKS;
 use crate::backend::Backend;
 use crate::encryption::key_report::{KeyReplacement, MasterKeyReport};
 use crate::encryption::keyring::MASTER_KEY;
 use crate::error::{RequestError, RequestResult};
 use crate::features::FeatureState;
-use crate::server::MemberStatus;
+use crate::server::{MemberStatus, Operator};
 
 const KEEP_OLD_S_MAX: u64 = 7 * 24 * 3600;
 
@@ -67,7 +67,7 @@ pub struct ReplacedSecret {
 pub type MemberKeys = BoxFuture<'static, Vec<(MemberStatus, Option<MasterKeyReport>)>>;
 
 /// The secrets of the cluster, and the access keys whose secret was replaced.
-pub async fn list(backend: &Backend) -> RequestResult<Vec<SecretInfo>> {
+pub async fn list(backend: &Backend, _: Operator) -> RequestResult<Vec<SecretInfo>> {
     let node = backend.require_node("secrets")?.running();
     let keyring = node.map(|node| node.keyring().borrow().clone());
     let replaced = BTreeMap::from_iter(backend.client.replacements().await?);
@@ -100,9 +100,10 @@ pub async fn list(backend: &Backend) -> RequestResult<Vec<SecretInfo>> {
     Ok(of_cluster.chain(of_keys).collect())
 }
 
-/// Replaces a secret. The caller must have checked that the client `by` is an operator.
+/// Replaces a secret. `by` names the client.
 pub async fn replace(
     backend: &Arc<Backend>,
+    _: Operator,
     change: SecretChange,
     by: String,
     members: MemberKeys,
@@ -167,7 +168,7 @@ async fn replace_named(backend: &Backend, change: SecretChange, members: MemberK
             shared_keys::replace(node, key).await.map(|()| None)?
         }
         id => {
-            let key = edit_key(client, id, |key| key.secret.clone_from(&secret)).await?;
+            let key = edit_stored_key(client, id, |key| key.secret.clone_from(&secret)).await?;
             access_key_id = Some(key.ok_or_else(|| no_such_secret(id))?.id);
             client.note_replaced(&key_secret_name(id)).await.map_err(unfinished)?;
             Some(secret)

@@ -15,8 +15,8 @@ use http::StatusCode;
 
 use super::Backend;
 use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
-use crate::server::HostClocks;
 use crate::server::conditions::CLOCK_JUMPED;
+use crate::server::{HostClocks, Operator};
 
 pub(crate) fn stored_ms(setting: Option<&Arc<str>>) -> Option<u64> {
     TrustedTime::parse(setting).map(|time| time.stored_ms)
@@ -54,8 +54,8 @@ impl Backend {
         Ok(stored.filter(|_| TimeVerdict::of(stored, unix_ms()) == TimeVerdict::Ahead))
     }
 
-    /// Stores the present time as trusted, and returns it. The caller must have checked that the client is an operator.
-    pub async fn accept_clock(&self) -> RequestResult<u64> {
+    /// Stores the present time as trusted, and returns it.
+    pub async fn accept_clock(&self, _: Operator) -> RequestResult<u64> {
         self.require_node("clock that the cluster goes by")?;
         if !self.is_clock_agreed() {
             return Err(RequestError::refused(

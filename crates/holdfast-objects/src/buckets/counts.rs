@@ -8,7 +8,7 @@ use holdfast_core::types::bucket::Bucket;
 use holdfast_core::wire::request::ObjectCount;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 
-use crate::access::{self, Caller, WantedAction};
+use crate::access::{self, Caller, OpenBucket, WantedAction};
 use crate::backend::Backend;
 use crate::error::BackendResult;
 use crate::storage::hidden_buckets::is_hidden;
@@ -56,7 +56,7 @@ pub async fn counted_bucket(
     backend: &Backend,
     caller: &Caller,
     name: &str,
-) -> BackendResult<(Arc<Bucket>, ObjectCount)> {
+) -> BackendResult<(OpenBucket, ObjectCount)> {
     let wanted = WantedAction::list("", "", PAGE_ENTRIES_MAX.into());
     let bucket = access::open_bucket_for_operator(backend, caller, name, wanted).await?;
     let count = backend.client.count(bucket.settings).await?;

@@ -8,6 +8,7 @@ use holdfast_core::types::ids::NodeId;
 use holdfast_core::wire::request::{ReadFault, UploadInfo, UploadStep, WriteFault};
 use holdfast_node::cluster::DeleteBucketFault;
 
+use crate::access::OpenBucket;
 use crate::backend::Backend;
 use crate::backend::records::RecordRef;
 use crate::error::{BackendResult, OperationError};
@@ -17,7 +18,7 @@ use crate::storage::listing::{VersionQuery, open_uploads, page_of_versions};
 const CONCURRENT_MAX: usize = 16;
 
 /// Deletes a bucket that has no object, version or marker. Returns the node that coordinated the deletion.
-pub async fn delete_bucket(backend: &Backend, bucket: &Bucket) -> Result<NodeId, DeleteBucketFault> {
+pub async fn delete_bucket(backend: &Backend, bucket: &OpenBucket) -> Result<NodeId, DeleteBucketFault> {
     match backend.client.delete_bucket(bucket).await {
         Err(DeleteBucketFault::NotEmpty) if !bucket.settings.has_source() => {}
         done => return done,

@@ -22,6 +22,7 @@ use crate::access::strangers::log_if_closed;
 use crate::access::{self, Caller, WantedAction, block_of};
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
+use crate::server::Operator;
 use crate::storage::hidden_buckets::HiddenBucket;
 
 /// Holds the name of the object ownership of new buckets, unless that is `BucketOwnerEnforced`.
@@ -38,8 +39,7 @@ pub async fn default_ownership(backend: &Backend) -> BackendResult<ObjectOwnersh
     })
 }
 
-/// The caller must have checked that the client is an operator.
-pub async fn set_default_ownership(backend: &Backend, new: ObjectOwnership) -> BackendResult<()> {
+pub async fn set_default_ownership(backend: &Backend, _: Operator, new: ObjectOwnership) -> BackendResult<()> {
     if new.has_acls() {
         backend.require_sharing_level()?;
     }

@@ -28,6 +28,7 @@ use tracing::warn;
 use super::key_report::{MasterKeyReport, MasterKeyState};
 use super::{MasterKey, SecretKey};
 use crate::error::BackendResult;
+use crate::server::Operator;
 
 /// The name of the master key among the secrets.
 pub(crate) const MASTER_KEY: &str = "master-key";
@@ -302,7 +303,7 @@ impl EncryptionKeys {
     }
 
     /// Creates a named key. An existing key is left unchanged.
-    pub async fn create(&self, name: &str) -> BackendResult<()> {
+    pub async fn create(&self, _: Operator, name: &str) -> BackendResult<()> {
         self.create_with(name, false).await
     }
 
@@ -333,7 +334,7 @@ impl EncryptionKeys {
     }
 
     /// Deletes a named key, unless a lock bucket has used it.
-    pub async fn delete(&self, name: &str) -> BackendResult<()> {
+    pub async fn delete(&self, _: Operator, name: &str) -> BackendResult<()> {
         let pinning = self.client.remove_unless_pinned(&[NAMED_KEYS, name].concat()).await?;
         if pinning.is_empty() {
             return Ok(());

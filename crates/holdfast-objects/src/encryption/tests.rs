@@ -8,7 +8,7 @@ use holdfast_s3::error::ErrorCode::{self, KmsNotFound, ServiceUnavailable};
 use super::key_report::MasterKeyState::{FileChanged, Missing, Usable};
 use super::keyring::EncryptionKeys;
 use crate::error::{BackendResult, OperationError};
-use crate::server::{MemoryNode, Server};
+use crate::server::{MemoryNode, Operator, Server};
 
 /// A node and its key file.
 struct Machine(MemoryNode, PathBuf);
@@ -119,8 +119,8 @@ async fn only_keys_of_the_last_release_serve_unsigned_reads() {
             }
         }
         keyring.newest().await.unwrap();
-        keyring.create("k").await.unwrap();
-        keyring.create("new").await.unwrap();
+        keyring.create(Operator::CHECKED, "k").await.unwrap();
+        keyring.create(Operator::CHECKED, "new").await.unwrap();
         for (id, is_served) in [("alias/aws/s3", was_in_use), ("k", was_in_use), ("new", false)] {
             assert_eq!(keyring.serves_unsigned(id).await, Ok(is_served), "{id}");
         }

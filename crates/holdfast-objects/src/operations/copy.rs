@@ -198,7 +198,7 @@ impl<'a> SourceObject<'a> {
         audited.record(backend, caller, Ok(None));
         let source = Self {
             backend,
-            bucket: opened.bucket,
+            bucket: opened.bucket.into_row(),
             key: wanted.key,
             found,
         };
@@ -216,7 +216,7 @@ impl<'a> SourceObject<'a> {
             return Err(OperationError::SourceTooLarge);
         }
         let bytes = BodyDataStream::new(
-            ObjectRef::new(self.backend, &self.bucket, self.key)
+            ObjectRef::unchecked(self.backend, &self.bucket, self.key)
                 .read(&self.found, range)
                 .await?,
         );

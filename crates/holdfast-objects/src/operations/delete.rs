@@ -8,10 +8,10 @@ use holdfast_s3::configuration::notification::EventName;
 use holdfast_s3::model::versions::VersionName;
 
 use super::ObjectRef;
-use crate::access::Caller;
 use crate::access::audit_record::{ADDED_MARKER, DESTROYED_VERSION, WITH_BYPASS};
 use crate::access::audited::AuditedKey;
 use crate::access::open_object::checked_version;
+use crate::access::{Caller, OpenBucket};
 use crate::backend::Backend;
 use crate::backend::configurations::BucketFeature;
 use crate::backend::hooks::WriteDemand;
@@ -120,7 +120,16 @@ impl ObjectRef<'_> {
 }
 
 /// Deletes each key or removes its version, and returns the results in the same order.
-pub async fn delete_many(
+pub fn delete_many(
+    backend: &Backend,
+    caller: &Caller,
+    bucket: &OpenBucket,
+    keys: Vec<(String, Option<VersionName>, WriteOptions)>,
+) -> impl Future<Output = Vec<BackendResult<DeletedObject>>> {
+    delete_each(backend, caller, bucket, keys)
+}
+
+pub(super) async fn delete_each(
     backend: &Backend,
     caller: &Caller,
     bucket: &Bucket,
@@ -130,7 +139,9 @@ pub async fn delete_many(
     let writes = if BucketFeature::Events.is_in(bucket) { 3 } else { 1 };
     let delete = |(key, version, options): (String, Option<VersionName>, _)| async move {
         backend.fairness.costly.charge_writes(caller.tenant(), writes);
-        let object = ObjectRef::new(backend, bucket, &key).named(version.as_ref()).by(caller);
+        let object = ObjectRef::unchecked(backend, bucket, &key)
+            .named(version.as_ref())
+            .by(caller);
         let audited = AuditedKey::deletion(bucket, &key, version.as_ref());
         let deleted = object.delete(options).await;
         deleted.inspect_err(|error| audited.record(backend, caller, Err(error)))

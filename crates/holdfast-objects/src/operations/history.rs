@@ -5,9 +5,7 @@
 //!
 //! **Weak**: dates come from the clocks of the nodes, so a time is only as exact as those agree.
 
-use std::sync::Arc;
-
-use holdfast_core::types::bucket::{Bucket, Versioning};
+use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::ids::Dot;
 use holdfast_core::types::lock::{LOCK_HEADER, Lock};
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
@@ -16,7 +14,7 @@ use holdfast_s3::model::versions::VersionName;
 use http::StatusCode;
 
 use super::ObjectRef;
-use crate::access::{self, Caller, WantedAction};
+use crate::access::{self, Caller, OpenBucket, WantedAction};
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
 use crate::names::versions::own_name;
@@ -121,7 +119,7 @@ pub struct UndeletedObject {
 pub struct VersionHistory<'a> {
     backend: &'a Backend,
     caller: &'a Caller,
-    pub bucket: Arc<Bucket>,
+    pub bucket: OpenBucket,
     keys: KeyRange<'a>,
 }
 
@@ -143,12 +141,12 @@ impl<'a> VersionHistory<'a> {
         })
     }
 
-    /// The versions of a deleted bucket. The caller must have checked that the client is an operator.
-    pub fn of_orphans(backend: &'a Backend, caller: &'a Caller, deleted: Bucket, keys: KeyRange<'a>) -> Self {
+    /// The versions of a deleted bucket.
+    pub fn of_orphans(backend: &'a Backend, caller: &'a Caller, deleted: OpenBucket, keys: KeyRange<'a>) -> Self {
         Self {
             backend,
             caller,
-            bucket: Arc::new(deleted),
+            bucket: deleted,
             keys,
         }
     }
@@ -310,7 +308,7 @@ impl<'a> VersionHistory<'a> {
     /// A page of `keys`, which must lie within the range for which the client was authorized.
     async fn page_of(&self, keys: KeyRange<'_>, after: VersionPosition, count_max: u32) -> BackendResult<HistoryPage> {
         let within = VersionHistory {
-            bucket: Arc::clone(&self.bucket),
+            bucket: self.bucket.clone(),
             keys,
             ..*self
         };

@@ -8,6 +8,7 @@ use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use holdfast_s3::model::versions::VersionName;
 use holdfast_s3::operation::listings::{PageQuery, UploadsQuery};
 
+use crate::access::OpenBucket;
 use crate::backend::Backend;
 use crate::backend::records::RecordRef;
 use crate::error::BackendResult;
@@ -24,7 +25,7 @@ pub struct UploadPage {
 }
 
 /// One page of at most 1,000 keys and common prefixes. It may be short or empty although `next` names another.
-pub async fn list(backend: &Backend, bucket: &Bucket, mut list: List) -> BackendResult<ListOutcome> {
+pub async fn list(backend: &Backend, bucket: &OpenBucket, mut list: List) -> BackendResult<ListOutcome> {
     if list.count_max == 0 {
         return Ok(ListOutcome::default());
     }
@@ -34,20 +35,24 @@ pub async fn list(backend: &Backend, bucket: &Bucket, mut list: List) -> Backend
 }
 
 /// One page of versions for a client.
-pub async fn list_versions(backend: &Backend, bucket: &Bucket, query: VersionQuery<'_>) -> BackendResult<VersionPage> {
+pub async fn list_versions(
+    backend: &Backend,
+    bucket: &OpenBucket,
+    query: VersionQuery<'_>,
+) -> BackendResult<VersionPage> {
     versions_page(backend, bucket, query, false).await
 }
 
 /// Like [`list_versions`], but a slow page may be short or empty although `next` names another.
 pub async fn list_versions_in_time(
     backend: &Backend,
-    bucket: &Bucket,
+    bucket: &OpenBucket,
     query: VersionQuery<'_>,
 ) -> BackendResult<VersionPage> {
     versions_page(backend, bucket, query, true).await
 }
 
-async fn versions_page(
+pub(super) async fn versions_page(
     backend: &Backend,
     bucket: &Bucket,
     query: VersionQuery<'_>,
@@ -69,7 +74,7 @@ async fn versions_page(
 /// version is gone, the listing restarts its key, because duplicates are better than missing versions.
 pub async fn version_position(
     backend: &Backend,
-    bucket: &Bucket,
+    bucket: &OpenBucket,
     key_marker: &str,
     version_marker: Option<&str>,
 ) -> BackendResult<VersionPosition> {
@@ -103,7 +108,7 @@ pub async fn version_position(
 
 /// One page of at most 1,000 uploads and common prefixes. The core knows no delimiter for
 /// uploads, so the groups are made here.
-pub async fn list_uploads(backend: &Backend, bucket: &Bucket, query: &UploadsQuery) -> BackendResult<UploadPage> {
+pub async fn list_uploads(backend: &Backend, bucket: &OpenBucket, query: &UploadsQuery) -> BackendResult<UploadPage> {
     let list = &query.page;
     let (mut page, mut last) = (UploadPage::default(), None);
     let mut after = (list.after.clone(), query.after_upload.map(|name| UploadId(name.id)));

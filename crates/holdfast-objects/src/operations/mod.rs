@@ -48,7 +48,7 @@ use holdfast_s3::model::encryption::Encryption;
 use holdfast_s3::model::versions::VersionName;
 
 use crate::access::open_object::PendingRuling;
-use crate::access::{Caller, OpenObject};
+use crate::access::{Caller, OpenBucket, OpenObject};
 use crate::backend::Backend;
 use crate::backend::records::{RecordRef, is_shown, named_version, shown_version};
 use crate::error::{BackendResult, OperationError};
@@ -75,7 +75,12 @@ pub struct ObjectRef<'a> {
 impl<'a> ObjectRef<'a> {
     /// The object with this key, which the caller has validated. It need not exist.
     #[must_use]
-    pub const fn new(backend: &'a Backend, bucket: &'a Bucket, key: &'a str) -> Self {
+    pub fn new(backend: &'a Backend, bucket: &'a OpenBucket, key: &'a str) -> Self {
+        Self::unchecked(backend, bucket, key)
+    }
+
+    /// Like [`Self::new`], for code that has judged its client itself, or works for no client.
+    pub(crate) const fn unchecked(backend: &'a Backend, bucket: &'a Bucket, key: &'a str) -> Self {
         Self {
             backend,
             bucket,

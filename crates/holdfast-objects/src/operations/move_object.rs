@@ -120,7 +120,7 @@ async fn open_for_move<'a>(
     let (mut source, mut tags) = open().await?;
     if source.bucket.settings.is_importing() {
         // During an import, only a copy has the object's parts and its key.
-        ObjectRef::new(backend, &source.bucket, wanted.key)
+        ObjectRef::unchecked(backend, &source.bucket, wanted.key)
             .unjudged()
             .copy_first()
             .await?;
@@ -192,7 +192,7 @@ mod tests {
             };
             let name = format!("b-{}-{strict}", versioning as u8);
             let bucket = backend.client.create_bucket(&name, new).await.unwrap().bucket;
-            let (object, mut deletions) = (ObjectRef::new(&backend, &bucket, "k"), Vec::new());
+            let (object, mut deletions) = (ObjectRef::unchecked(&backend, &bucket, "k"), Vec::new());
             for _ in 0..2 {
                 let value = PutValue::Object {
                     etag: "same".into(),

@@ -11,10 +11,11 @@ use holdfast_s3::model::versions::VersionName;
 use holdfast_s3::model::write_conditions::WriteConditions;
 
 use super::ObjectRef;
+use super::delete::delete_each;
+use super::list::versions_page;
 use crate::access::{self, Caller, WantedAction};
 use crate::backend::records::WriteOptions;
 use crate::error::BackendResult;
-use crate::operations;
 use crate::storage::listing::{VersionPosition, VersionQuery};
 
 impl ObjectRef<'_> {
@@ -23,7 +24,7 @@ impl ObjectRef<'_> {
         let folder = format!("{}/", self.key.strip_suffix('/').unwrap_or(self.key));
         let mut query = VersionQuery::first_under(&folder);
         query.after.key = self.key.to_owned();
-        let page = operations::list_versions(self.backend, self.bucket, query).await?;
+        let page = versions_page(self.backend, self.bucket, query, false).await?;
         if page.versions().next().is_some() {
             let advice = "Use `mc rm --recursive --force --versions`.";
             return Err(S3Error::minio_extension("forced deletion of a folder", advice).into());
@@ -44,7 +45,7 @@ impl ObjectRef<'_> {
                 count_max: PAGE_ENTRIES_MAX,
                 ..VersionQuery::first_under(self.key)
             };
-            let page = operations::list_versions(self.backend, self.bucket, query)
+            let page = versions_page(self.backend, self.bucket, query, false)
                 .await?
                 .of_key(self.key);
             let mut names: Vec<_> = page.versions().map(|listed| listed.version_name()).collect();
@@ -73,7 +74,7 @@ impl ObjectRef<'_> {
     async fn remove_all(self, caller: &Caller, names: Vec<VersionName>) -> BackendResult<()> {
         let removal = |name| (self.key.to_owned(), Some(name), WriteOptions::default());
         let keys = names.into_iter().map(removal).collect();
-        let results = operations::delete_many(self.backend, caller, self.bucket, keys).await;
+        let results = delete_each(self.backend, caller, self.bucket, keys).await;
         results.into_iter().try_for_each(|result| result.map(drop))
     }
 }

@@ -5,9 +5,6 @@
 //!
 //! **Invariant**: a restore removes and replaces nothing, so it needs a bucket whose versioning is enabled.
 
-use std::sync::Arc;
-
-use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::content::ManifestPart;
 use holdfast_core::types::ids::UploadId;
 use holdfast_core::wire::request::WantedBodies;
@@ -22,7 +19,7 @@ use http::HeaderMap;
 
 use super::copy::{SourceObject, blame_source};
 use super::{CommittedObject, ObjectRef};
-use crate::access::{self, Caller, WantedAction};
+use crate::access::{self, Caller, OpenBucket, WantedAction};
 use crate::attributes::{self, Attributes, StoredHeaders, shown_encryption};
 use crate::backend::Backend;
 use crate::backend::records::WriteOptions;
@@ -41,7 +38,7 @@ pub async fn open_bucket_for_restore(
     name: &str,
     put: WantedAction<'_>,
     version: &VersionName,
-) -> BackendResult<Arc<Bucket>> {
+) -> BackendResult<OpenBucket> {
     let as_encrypted = async || {
         let opened = access::open_object(backend, caller, name, WantedAction::get(put.key).at(Some(version))).await?;
         let found = ObjectRef::of(&opened).get(WantedBodies::None).await?;

@@ -16,6 +16,7 @@ pub mod load;
 #[cfg(any(test, feature = "memory-node"))]
 mod memory;
 mod node;
+mod operator;
 mod readiness;
 pub mod samples;
 mod view;
@@ -50,6 +51,7 @@ pub(crate) use host_clocks::HostClocks;
 #[cfg(any(test, feature = "memory-node"))]
 pub use memory::MemoryNode;
 pub use node::NodeServer;
+pub use operator::Operator;
 pub use readiness::NotReady;
 pub(crate) use readiness::SharedReadiness;
 pub use view::{ClusterView, MemberStatus, PreferenceLists};

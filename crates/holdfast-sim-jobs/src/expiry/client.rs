@@ -4,6 +4,7 @@ use holdfast_core::types::bucket::{Bucket, Versioning};
 use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::lock::{Retention, RetentionMode};
 use holdfast_node::clock::unix_ms;
+use holdfast_objects::access::OpenBucket;
 use holdfast_objects::attributes::Attribute;
 use holdfast_objects::backend::records::WriteOptions;
 use holdfast_objects::operations::ObjectRef;
@@ -12,7 +13,7 @@ use holdfast_sim::rng::Rng;
 use holdfast_sim::world::Disconnect;
 
 use super::oracle::{Folder, KeyHistory, NEVER, Rules, Version};
-use crate::objects::{self, ReadObject};
+use crate::objects::{self, ReadObject, operator};
 use crate::simulation::Simulation;
 use crate::site::{DAY_MS, Site};
 
@@ -211,6 +212,7 @@ impl KeyClient {
         let read = self.site.call(self.site.random_node(), |backend| async move {
             let mut bucket = Bucket::clone(&*objects::bucket(&backend, BUCKET).await?);
             bucket.settings = bucket.settings.on_majority();
+            let bucket = OpenBucket::for_operator(operator(), bucket.into());
             objects::read(ObjectRef::new(&backend, &bucket, &key).at(version)).await
         });
         read.await.ok()?.ok()

@@ -120,7 +120,7 @@ async fn await_expiries(sim: &Simulation, site: &Site, clients: &[KeyClient]) {
     for day in 0.. {
         sim.sleep_ms(DAY_MS).await;
         let listing = site.retry("list the versions", |backend| async move {
-            objects::versions(&backend, &*objects::bucket(&backend, BUCKET).await?).await
+            objects::versions(&backend, &objects::bucket(&backend, BUCKET).await?).await
         });
         let left = listing.await.into_iter().find(|listed| {
             let history = clients

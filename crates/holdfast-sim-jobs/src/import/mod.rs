@@ -31,7 +31,7 @@ use holdfast_sim::observation::RowChange;
 use parking_lot::Mutex;
 
 use crate::foreign_store::{ForeignStore, ForeignVersion, STALL_MS_MAX};
-use crate::objects::{bucket, read};
+use crate::objects::{bucket, operator, read};
 use crate::simulation::Simulation;
 use crate::site::{Site, SiteOptions, WriteStalls};
 use crate::wan::WanLink;
@@ -96,7 +96,7 @@ pub async fn run(sim: Simulation) {
     };
     let site = Site::start(&sim, options).await;
     site.retry("set the remote", |backend| async move {
-        remotes::set(&backend, REMOTE, ForeignStore::remote()).await
+        remotes::set(&backend, operator(), REMOTE, ForeignStore::remote()).await
     })
     .await;
     site.take_row_changes();

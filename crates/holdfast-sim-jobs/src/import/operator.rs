@@ -7,7 +7,7 @@ use holdfast_objects::features::remotes::BucketSource;
 use super::bucket_import::BucketImport;
 use super::history::local_id;
 use super::oracle::Stage;
-use crate::objects::{bucket, root};
+use crate::objects::{bucket, operator, root};
 
 pub(super) const REMOTE: &str = "source";
 
@@ -19,7 +19,9 @@ impl BucketImport {
                 remote: REMOTE.to_owned(),
                 bucket: name.to_owned(),
             };
-            imports::start(&backend, &root(), name, &source, false).await.map(drop)
+            imports::start(&backend, operator(), &root(), name, &source, false)
+                .await
+                .map(drop)
         });
         started.await;
         self.site
@@ -48,7 +50,7 @@ impl BucketImport {
             paused: None,
         };
         let ordered = self.site.call(self.site.random_node(), move |backend| async move {
-            imports::change(&backend, name, &change).await.map(drop)
+            imports::change(&backend, operator(), name, &change).await.map(drop)
         });
         let ordered = ordered.await;
         self.trace("", format_args!("a verification is ordered: {ordered:?}"));
@@ -65,7 +67,7 @@ impl BucketImport {
             is_ordered = is_ordered || self.order_verification().await;
             self.sim.sleep_ms(if is_ordered { 500 } else { 2_000 }).await;
             let all = self.site.call(self.site.random_node(), |backend| async move {
-                imports::all(&backend).await
+                imports::all(&backend, operator()).await
             });
             let Ok(Ok(all)) = all.await else { continue };
             let Some(report) = all.into_iter().find(|report| report.bucket == name) else {
@@ -91,7 +93,7 @@ impl BucketImport {
                 ImportPhase::Verified | ImportPhase::Finished => {
                     *self.stage.lock() = Stage::Ending;
                     let finished = self.site.call(self.site.random_node(), move |backend| async move {
-                        imports::finish(&backend, name, true, false).await.is_ok()
+                        imports::finish(&backend, operator(), name, true, false).await.is_ok()
                     });
                     if matches!(finished.await, Ok(true)) {
                         if report.stage == ImportPhase::Verified && progress.last.left_out == 0 {

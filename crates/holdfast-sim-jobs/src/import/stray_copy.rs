@@ -7,12 +7,13 @@ use holdfast_core::types::ids::{ActorId, RequestId, VersionId};
 use holdfast_core::types::import::{imported_dot, tick_of_date};
 use holdfast_core::types::record::{Record, Sibling};
 use holdfast_core::wire::request::WantedBodies;
+use holdfast_objects::access::OpenBucket;
 use holdfast_objects::operations::ObjectRef;
 
 use super::bucket_import::BucketImport;
 use super::oracle::require;
 use crate::foreign_store::etag_of;
-use crate::objects::bucket;
+use crate::objects::{bucket, operator};
 
 const KEY: &str = "stray";
 
@@ -44,8 +45,9 @@ impl BucketImport {
     pub(super) async fn check_stray_copy(&self) {
         let name = self.name;
         let read = self.site.retry("read all homes", move |backend| async move {
-            let mut bucket = bucket(&backend, name).await?.as_ref().clone();
+            let mut bucket = bucket(&backend, name).await?.into_row().as_ref().clone();
             bucket.settings = bucket.settings.on_all_homes();
+            let bucket = OpenBucket::for_operator(operator(), bucket.into());
             ObjectRef::new(&backend, &bucket, KEY)
                 .record(None, WantedBodies::None)
                 .await

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::lock::Lock;
+use holdfast_objects::access::OpenBucket;
 use holdfast_objects::attributes::{Attribute, Attributes};
 use holdfast_objects::features::portable::export;
 use holdfast_objects::operations::ObjectRef;
@@ -16,7 +17,7 @@ use holdfast_s3::portable::PortableVersion;
 
 use super::plan::{BUCKET, KEYS};
 use crate::foreign_store::{ForeignStore, NULL_ID};
-use crate::objects::{bucket, read};
+use crate::objects::{bucket, operator, read};
 use crate::site::Site;
 
 /// The versions of each of [`KEYS`], newest first.
@@ -60,6 +61,7 @@ pub(super) fn describe_version(version: &PortableVersion) -> String {
 pub(super) async fn contents_of(site: &Site) -> Option<BucketContents> {
     let listed = site.call(site.random_node(), |backend| async move {
         let bucket = backend.client.read_bucket(BUCKET).await.ok()??;
+        let bucket = OpenBucket::for_operator(operator(), bucket);
         export::page(&backend, &bucket, "", "").await.ok()
     });
     let page = listed.await.ok()?.filter(|page| page.gaps.is_empty())?;

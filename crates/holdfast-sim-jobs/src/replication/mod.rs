@@ -24,7 +24,7 @@ use holdfast_objects::features::replication::replicas;
 use holdfast_remote::RemoteTransport;
 
 use crate::foreign_store::ForeignStore;
-use crate::objects::root;
+use crate::objects::{operator, root};
 use crate::simulation::Simulation;
 use crate::site::{Site, SiteOptions};
 use crate::wan::{DELAY_MS_MAX, WanLink};
@@ -102,7 +102,7 @@ async fn set_up(sim: Simulation) -> ReplicatedPair {
     let (target, port): (_, Arc<dyn RemoteTransport>) = if plan.has_replica {
         let site = Site::start(&sim, site_options("replica", plan.has_target_faults)).await;
         let created = site.retry("create the replica", |backend| async move {
-            replicas::create(&backend, &root(), BUCKET, CreateBucket::default()).await
+            replicas::create(&backend, operator(), &root(), BUCKET, CreateBucket::default()).await
         });
         created.await;
         (
@@ -133,7 +133,7 @@ async fn set_up(sim: Simulation) -> ReplicatedPair {
     };
     let created = origin.retry("create the bucket and the remote", move |backend| async move {
         create_bucket(&backend, &root(), BUCKET, new, None).await?;
-        remotes::set(&backend, REMOTE, ForeignStore::remote()).await
+        remotes::set(&backend, operator(), REMOTE, ForeignStore::remote()).await
     });
     created.await;
     ReplicatedPair {

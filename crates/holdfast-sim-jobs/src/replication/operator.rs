@@ -12,7 +12,7 @@ use holdfast_s3::configuration::replication::REPLICATION;
 
 use super::history::ReplicatedPair;
 use super::plan::BUCKET;
-use crate::objects::{bucket, root, set_lifecycle};
+use crate::objects::{bucket, operator, root, set_lifecycle};
 
 pub(super) const REMOTE: &str = "offsite";
 const KEEP_VERSIONS: &str = "<Rule><ID>keep</ID><Status>Enabled</Status><Filter></Filter>\
@@ -101,7 +101,10 @@ impl ReplicatedPair {
 
     pub(super) async fn await_first_pass(&self) {
         let ended = self.origin.retry("finish its first pass", |backend| async move {
-            let report = status::all(&backend).await.ok().and_then(|mut reports| reports.pop());
+            let report = status::all(&backend, operator())
+                .await
+                .ok()
+                .and_then(|mut reports| reports.pop());
             report
                 .and_then(|report| report.progress.last_pass)
                 .ok_or("the pass is still running")
@@ -118,7 +121,7 @@ impl ReplicatedPair {
         self.has_prune_order.fetch_or(prunes, Ordering::Relaxed);
         let prune_max = if prunes { 1_000 } else { 0 };
         let ordered = self.origin.retry("order a pass", move |backend| async move {
-            order_pass(&backend, BUCKET, prune_max).await
+            order_pass(&backend, operator(), BUCKET, prune_max).await
         });
         ordered.await
     }
@@ -127,7 +130,10 @@ impl ReplicatedPair {
     pub(super) async fn settled_status(&self) -> Result<SettledStatus, String> {
         let node = self.origin.random_node();
         let asked = self.origin.call(node, |backend| async move {
-            let report = status::all(&backend).await.map_err(|error| format!("{error:?}"))?.pop();
+            let report = status::all(&backend, operator())
+                .await
+                .map_err(|error| format!("{error:?}"))?
+                .pop();
             let report = report.ok_or_else(|| "the bucket is not replicated".to_owned())?;
             SettledStatus::of(&report).ok_or_else(|| format!("{:?} {:?}", report.queue, report.progress))
         });

@@ -41,8 +41,8 @@ pub(crate) async fn list(State(app): App, caller: By) -> KeyAnswer {
     responses((status = 200, description = "All names", body = EncryptionKeyList), BadRequest, AnyConflict, WriteFaults)
 )]
 pub(crate) async fn create(app: App, caller: By, Path(name): Path<NameInPath>) -> KeyAnswer {
-    caller.require_operator()?;
-    app.backend.keyring.create(&name.checked()?).await?;
+    let operator = caller.require_operator()?;
+    app.backend.keyring.create(operator, &name.checked()?).await?;
     list(app, caller).await
 }
 
@@ -59,7 +59,7 @@ pub(crate) async fn create(app: App, caller: By, Path(name): Path<NameInPath>) -
     )
 )]
 pub(crate) async fn delete(app: App, caller: By, Path(name): Path<NameInPath>) -> KeyAnswer {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     let name = name.checked()?;
     if !app.backend.keyring.names().await?.contains(&name) {
         return Err(Problem::new(
@@ -69,7 +69,7 @@ pub(crate) async fn delete(app: App, caller: By, Path(name): Path<NameInPath>) -
             "see `holdfast encryption-key list`",
         ));
     }
-    app.backend.keyring.delete(&name).await?;
+    app.backend.keyring.delete(operator, &name).await?;
     warn!(name, by = caller.principal, "an encryption key was deleted");
     list(app, caller).await
 }

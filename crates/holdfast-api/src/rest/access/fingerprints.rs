@@ -23,7 +23,7 @@ use crate::rest::{App, By};
     responses((status = 200, description = "The fingerprints", body = SecretFingerprints), NotThisNode, ReadFaults)
 )]
 pub(crate) async fn list(State(app): App, caller: By) -> ApiResult<SortedJson<SecretFingerprints>> {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     app.backend.require_node("secrets")?;
     let client = &app.backend.client;
     let mut all = SecretFingerprints::new(format!("{:032x}", random_u128()));
@@ -41,8 +41,8 @@ pub(crate) async fn list(State(app): App, caller: By) -> ApiResult<SortedJson<Se
         let secret = provider.config.client_secret.as_deref();
         all.add(format!("oidc/{name}/client_secret"), secret);
     }
-    for (name, _) in remotes::list(client).await? {
-        let remote = remotes::get(&app.backend, &name).await?;
+    for (name, _) in remotes::list(client, operator).await? {
+        let remote = remotes::get(&app.backend, operator, &name).await?;
         all.add(format!("remotes/{name}/secret"), Some(&remote.secret));
         all.add(format!("remotes/{name}/session_token"), remote.session_token.as_deref());
     }

@@ -72,9 +72,9 @@ pub(crate) async fn list(State(app): App, axum::Extension(caller): By) -> ApiRes
     )
 )]
 pub(crate) async fn create(State(app): App, axum::Extension(caller): By, body: Body) -> ApiResult {
-    if !caller.manages_keys {
+    let Ok(operator) = caller.require_key_manager() else {
         return created(&app.backend, &caller, create_own(&app, &caller, body).await?).await;
-    }
+    };
     let new: NewKey = document(body).await?;
     let has_chosen_id = new.access_key_id.is_some();
     let mut key = key_of(new, &app.backend)?;
@@ -93,7 +93,7 @@ pub(crate) async fn create(State(app): App, axum::Extension(caller): By, body: B
     }
     if !has_chosen_id && !key.needs_versions_level() {
         key = app.backend.client.create_access_key_once(key).await?;
-    } else if !create_key(&app.backend, &key).await? {
+    } else if !create_key(&app.backend, operator, &key).await? {
         let message = format!("the cluster has or had an access key with the id {id}");
         return Err(Problem::new(
             StatusCode::CONFLICT,
@@ -277,7 +277,7 @@ async fn change(
     Path(AccessKeyPath { id }): Path<AccessKeyPath>,
     edit: impl Fn(&mut AccessKey) + Send + Sync,
 ) -> ApiResult<SortedJson<KeyChanged>> {
-    caller.require_key_manager()?;
+    let operator = caller.require_key_manager()?;
     if app.root_key_id.as_deref() == Some(id.as_str()) {
         return Err(Problem::new(
             StatusCode::CONFLICT,
@@ -286,7 +286,12 @@ async fn change(
             "use another access key for this client",
         ));
     }
-    changed(&app.backend, &id, edit_key(&app.backend.client, &id, edit).await?).await
+    changed(
+        &app.backend,
+        &id,
+        edit_key(&app.backend.client, operator, &id, edit).await?,
+    )
+    .await
 }
 
 async fn changed(backend: &Backend, id: &str, key: Option<AccessKey>) -> ApiResult<SortedJson<KeyChanged>> {

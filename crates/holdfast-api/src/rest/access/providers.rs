@@ -98,7 +98,7 @@ pub(crate) async fn set(
     Path(name): Path<NameInPath>,
     body: Body,
 ) -> ApiResult<SortedJson<ProviderList>> {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     let (name, mut config) = (name.checked()?, stored_provider(document(body).await?));
     let unusable = |why: &str| {
         Problem::bad_request(
@@ -135,7 +135,7 @@ pub(crate) async fn set(
     {
         return Err(unusable("it has no public keys for signatures"));
     }
-    providers::set(&app.backend.client, &name, Some(&config)).await?;
+    providers::set(&app.backend.client, operator, &name, Some(&config)).await?;
     Ok(provider_list([(name, config)]))
 }
 
@@ -154,7 +154,7 @@ pub(crate) async fn delete(
     caller: By,
     Path(name): Path<NameInPath>,
 ) -> ApiResult<SortedJson<ProviderList>> {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     let name = name.checked()?;
     if !providers::all(&app.backend.client).await?.contains_key(&name) {
         return Err(Problem::new(
@@ -164,6 +164,6 @@ pub(crate) async fn delete(
             "see `holdfast oidc list`",
         ));
     }
-    providers::set(&app.backend.client, &name, None).await?;
+    providers::set(&app.backend.client, operator, &name, None).await?;
     Ok(provider_list([]))
 }

@@ -79,7 +79,7 @@ pub(crate) async fn set(
     Path(name): Path<NameInPath>,
     body: Body,
 ) -> ApiResult<SortedJson<RoleList>> {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     let (name, mut new) = (name.checked()?, document::<NewRole>(body).await?);
     let until_s = new.allows.until.take().as_deref().map(until_s).transpose()?;
     let Some(policy) = policy_of(new.allows, &app.backend)? else {
@@ -102,7 +102,7 @@ pub(crate) async fn set(
         duration_s_max,
         until_s,
     };
-    roles::set(&app.backend.client, &name, role.clone()).await?;
+    roles::set(&app.backend.client, operator, &name, role.clone()).await?;
     Ok(role_list([(name, role)]))
 }
 
@@ -139,8 +139,8 @@ pub(crate) async fn delete(
     caller: By,
     Path(name): Path<NameInPath>,
 ) -> ApiResult<SortedJson<RoleList>> {
-    caller.require_operator()?;
-    if !roles::delete(&app.backend.client, &name.checked()?).await? {
+    let operator = caller.require_operator()?;
+    if !roles::delete(&app.backend.client, operator, &name.checked()?).await? {
         return Err(Problem::new(
             StatusCode::NOT_FOUND,
             "no_such_role",

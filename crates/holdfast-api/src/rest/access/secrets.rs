@@ -37,8 +37,8 @@ pub(crate) struct SecretPath {
     responses((status = 200, description = "All secrets", body = SecretList), NotThisNode, ReadFaults)
 )]
 pub(crate) async fn list(State(app): App, caller: By) -> ApiResult<SortedJson<SecretList>> {
-    caller.require_operator()?;
-    let all = secrets::list(&app.backend)
+    let operator = caller.require_operator()?;
+    let all = secrets::list(&app.backend, operator)
         .await?
         .into_iter()
         .map(|secret| SecretSummary {
@@ -71,7 +71,7 @@ pub(crate) async fn replace(
     Path(SecretPath { name }): Path<SecretPath>,
     body: Body,
 ) -> ApiResult<SortedJson<SecretReplaced>> {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     app.backend.require_node("secrets")?;
     let verifier = &app.authenticator.verifier;
     verifier.require_private(&caller.source)?;
@@ -95,7 +95,7 @@ pub(crate) async fn replace(
     };
     let (name, watch) = (change.name.clone(), Arc::clone(app.watch.state()));
     let reports = async move { watch.fresh_master_keys().await };
-    let replaced = secrets::replace(&app.backend, change, by, Box::pin(reports)).await?;
+    let replaced = secrets::replace(&app.backend, operator, change, by, Box::pin(reports)).await?;
     Ok(SortedJson(SecretReplaced {
         status: Success::Success,
         access_key_id: if name == ROOT_KEY {

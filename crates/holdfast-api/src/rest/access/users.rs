@@ -126,7 +126,7 @@ pub(crate) async fn set_quota(
     Path(UserInPath { name }): Path<UserInPath>,
     body: Body,
 ) -> ApiResult<SortedJson<UserList>> {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     // A forgotten body must not remove the quota.
     let new = document::<Option<UserQuotaJson>>(body).await?;
     let new =
@@ -138,7 +138,7 @@ pub(crate) async fn set_quota(
         buckets: new.buckets,
         ..UserQuota::default()
     };
-    set_user_quota(&app.backend, &name, quota).await?;
+    set_user_quota(&app.backend, operator, &name, quota).await?;
     let answer = user_list(&app.backend, user).await;
     answer.map_err(|error| Problem::from(error).with_unknown_state())
 }
@@ -160,12 +160,12 @@ pub(crate) async fn set_key_limit(
     Path(UserInPath { name }): Path<UserInPath>,
     body: Body,
 ) -> ApiResult<SortedJson<UserList>> {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     // A forgotten body must not lift the limit.
     let new = document::<Option<KeyLimit>>(body).await?;
     let new = new.ok_or_else(|| Problem::bad_request("the body has no limit", "send it, or {} for the default"))?;
     let user = only(&app.backend, &name).await?;
-    set_keys_max(&app.backend, &name, new.keys_max).await?;
+    set_keys_max(&app.backend, operator, &name, new.keys_max).await?;
     let answer = user_list(&app.backend, user).await;
     answer.map_err(|error| Problem::from(error).with_unknown_state())
 }

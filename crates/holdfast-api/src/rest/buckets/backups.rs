@@ -62,9 +62,9 @@ pub(crate) async fn settings(
     State(app): App,
     caller: By,
 ) -> ApiResult<([(HeaderName, HeaderValue); 1], SortedJson<BackupSettings>)> {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     let now_ms = unix_ms();
-    let exported = export::read_settings(&app.backend).await?;
+    let exported = export::read_settings(&app.backend, operator).await?;
     info!(by = caller.principal, "the keys and settings were read for a backup");
     let buckets = exported.buckets.into_iter().map(|bucket| BackupBucket {
         name: bucket.name,
@@ -106,7 +106,7 @@ pub(crate) async fn last(State(app): App, caller: By) -> ApiResult<SortedJson<Ba
     )
 )]
 pub(crate) async fn report(State(app): App, caller: By, body: Body) -> ApiResult<SortedJson<BackupStatus>> {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     let report: BackupReport = document(body).await?;
     if report.archive.is_empty() || report.began_ms == 0 {
         return Err(Problem::bad_request(
@@ -121,7 +121,7 @@ pub(crate) async fn report(State(app): App, caller: By, body: Body) -> ApiResult
         versions: report.versions,
         bytes: report.bytes,
     };
-    let history = BackupHistory::report(&app.backend, backup, report.age_s_max).await?;
+    let history = BackupHistory::report(&app.backend, operator, backup, report.age_s_max).await?;
     Ok(backup_status(&history))
 }
 
@@ -141,14 +141,14 @@ pub(crate) async fn remember_archive(
     caller: By,
     body: Body,
 ) -> ApiResult<SortedJson<RememberedArchive>> {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     let asked: RememberArchive = document(body).await?;
     if asked.archive.is_empty() {
         return Err(Problem::bad_request("`archive` is empty", "name a directory or a URL"));
     }
     let was_known = BackupHistory::best_known(&app.backend).await?.knows(&asked.archive);
     if !asked.dry_run {
-        BackupHistory::remember(&app.backend, &asked.archive).await?;
+        BackupHistory::remember(&app.backend, operator, &asked.archive).await?;
     }
     Ok(SortedJson(RememberedArchive {
         status: Success::Success,
@@ -167,14 +167,14 @@ pub(crate) async fn remember_archive(
     )
 )]
 pub(crate) async fn restore_access(State(app): App, caller: By, body: Body) -> ApiResult<SortedJson<RestoredAccess>> {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     app.backend.require_node("backups")?;
     let asked: RestoreAccess = large_document(body, ACCESS_BYTES_MAX).await?;
     let options = AccessOptions {
         only_encryption_keys: asked.only_encryption_keys,
         dry_run: asked.dry_run,
     };
-    let outcome = restore_access::restore(&app.backend, asked.access, options).await?;
+    let outcome = restore_access::restore(&app.backend, operator, asked.access, options).await?;
     Ok(SortedJson(RestoredAccess {
         status: Success::Success,
         added: outcome.added,
@@ -201,7 +201,7 @@ pub(crate) async fn start_restore(
     Path(InBucket { bucket }): Path<InBucket>,
     body: Body,
 ) -> ApiResult<SortedJson<RestoredBucket>> {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     app.backend.require_node("backups")?;
     let asked: StartRestore = large_document(body, DEFINITION_BYTES_MAX).await?;
     let definition = BucketDefinition::parse(asked.definition)?;
@@ -212,7 +212,7 @@ pub(crate) async fn start_restore(
         activate: asked.activate,
         dry_run: asked.dry_run,
     };
-    let outcome = restore_bucket::start(&app.backend, &caller, &bucket, restore).await?;
+    let outcome = restore_bucket::start(&app.backend, operator, &caller, &bucket, restore).await?;
     Ok(restored_bucket(outcome))
 }
 
@@ -233,9 +233,9 @@ pub(crate) async fn finish_restore(
     Path(InBucket { bucket }): Path<InBucket>,
     body: Body,
 ) -> ApiResult<SortedJson<RestoredBucket>> {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     let asked: FinishRestore = document(body).await?;
     create_bucket_request::validate(&bucket, &CreateBucket::default())?;
-    let outcome = restore_bucket::finish(&app.backend, &bucket, asked.abandon).await?;
+    let outcome = restore_bucket::finish(&app.backend, operator, &bucket, asked.abandon).await?;
     Ok(restored_bucket(outcome))
 }

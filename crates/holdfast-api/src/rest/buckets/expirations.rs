@@ -7,10 +7,9 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use holdfast_client::types::buckets::{ExpirationQuery, Expirations, ExpiringDay, ExpiringObject};
 use holdfast_client::types::status::Success;
-use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::lock::{LOCK_HEADER, Lock};
 use holdfast_node::clock::unix_ms;
-use holdfast_objects::access::{self, WantedAction};
+use holdfast_objects::access::{self, OpenBucket, WantedAction};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::error::{BackendResult, OperationError};
 use holdfast_objects::features::expiry::{Successor, aging, earliest_expiration, lists_tags};
@@ -44,7 +43,7 @@ impl Forecast {
     async fn add(
         &mut self,
         backend: &Backend,
-        bucket: &Bucket,
+        bucket: &OpenBucket,
         rules: &LifecycleRules,
         from: &str,
     ) -> BackendResult<Option<String>> {
@@ -86,7 +85,7 @@ impl Forecast {
     async fn add_version(
         &mut self,
         backend: &Backend,
-        bucket: &Bucket,
+        bucket: &OpenBucket,
         rules: &LifecycleRules,
         (listed, successor): (&ListedVersion<'_>, Option<Successor>),
     ) -> BackendResult<()> {

@@ -86,8 +86,8 @@ fn check_name(bucket: &str) -> ApiResult<()> {
     responses((status = 200, description = "All imports, finished ones too, sorted by bucket", body = ImportList), NotThisNode, ReadFaults)
 )]
 pub(crate) async fn list(State(app): App, caller: By) -> ImportAnswer {
-    caller.require_operator()?;
-    Ok(import_list(imports::all(&app.backend).await?))
+    let operator = caller.require_operator()?;
+    Ok(import_list(imports::all(&app.backend, operator).await?))
 }
 
 /// Begin an import
@@ -108,7 +108,7 @@ pub(crate) async fn start(
     Path(InBucket { bucket }): Path<InBucket>,
     body: Body,
 ) -> ImportAnswer {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     let asked: StartImport = document(body).await?;
     check_name(&bucket)?;
     let source = BucketSource {
@@ -129,7 +129,7 @@ pub(crate) async fn start(
             "use 3 to 255 letters, digits, dots, hyphens and underscores",
         ));
     }
-    let report = imports::start(&app.backend, &caller, &bucket, &source, asked.paused).await?;
+    let report = imports::start(&app.backend, operator, &caller, &bucket, &source, asked.paused).await?;
     Ok(import_list([report]))
 }
 
@@ -148,7 +148,7 @@ pub(crate) async fn change(
     Path(InBucket { bucket }): Path<InBucket>,
     body: Body,
 ) -> ImportAnswer {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     let asked: ChangeImport = document(body).await?;
     check_name(&bucket)?;
     let change = ImportChange {
@@ -157,7 +157,9 @@ pub(crate) async fn change(
         allow_deletions: asked.allow_deletions,
         verify: asked.verify,
     };
-    Ok(import_list([imports::change(&app.backend, &bucket, &change).await?]))
+    Ok(import_list([
+        imports::change(&app.backend, operator, &bucket, &change).await?
+    ]))
 }
 
 /// Import some keys now
@@ -177,11 +179,11 @@ pub(crate) async fn copy_keys(
     Path(InBucket { bucket }): Path<InBucket>,
     body: Body,
 ) -> ApiResult<SortedJson<ImportedKeys>> {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     let ImportKeys { keys } = document(body).await?;
     check_name(&bucket)?;
     keys.iter().try_for_each(|key| validate_key(key))?;
-    let problems = imports::copy_keys(&app.backend, &bucket, keys).await?;
+    let problems = imports::copy_keys(&app.backend, operator, &bucket, keys).await?;
     Ok(SortedJson(ImportedKeys {
         status: Success::Success,
         problems: problems.into_iter().map(problem_json).collect(),
@@ -206,9 +208,9 @@ pub(crate) async fn finish(
     Path(InBucket { bucket }): Path<InBucket>,
     body: Body,
 ) -> ImportAnswer {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     let asked: FinishImport = document(body).await?;
     check_name(&bucket)?;
-    let report = imports::finish(&app.backend, &bucket, asked.accept_conflicts, asked.abandon).await?;
+    let report = imports::finish(&app.backend, operator, &bucket, asked.accept_conflicts, asked.abandon).await?;
     Ok(import_list([report]))
 }

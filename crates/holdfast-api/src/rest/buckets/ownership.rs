@@ -102,20 +102,20 @@ pub(crate) async fn change(
         new.public_access_block,
     ) {
         (Some(user), None, None, None, None) => {
-            caller.require_operator()?;
+            let operator = caller.require_operator()?;
             caller.source.audit(|record| record.subject = format!("{user:.64}"));
             // The present owner cannot deny this action to the operator.
             let bucket = open("PutBucketPolicy").await?;
-            give_bucket(backend, &bucket, (!user.is_empty()).then_some(&user)).await?
+            give_bucket(backend, operator, &bucket, (!user.is_empty()).then_some(&user)).await?
         }
         (None, None, Some(is_on), None, None) => {
             let state = if is_on { "on" } else { "off" };
             caller
                 .source
                 .audit(|record| record.detail = format!("unsigned writes {state}"));
-            caller.require_operator()?;
+            let operator = caller.require_operator()?;
             let bucket = open("PutBucketPolicy").await?;
-            access::set_unsigned_writes(backend, &bucket, is_on).await?
+            access::set_unsigned_writes(backend, operator, &bucket, is_on).await?
         }
         (None, Some(name), None, None, None) => {
             caller.source.audit_as("PutBucketOwnershipControls");
@@ -170,8 +170,8 @@ pub(crate) async fn read_defaults(State(app): App) -> ApiResult<SortedJson<Bucke
     responses((status = 200, description = "Changed", body = BucketDefaults), BadRequest, AnyConflict, WriteFaults)
 )]
 pub(crate) async fn change_defaults(State(app): App, caller: By, body: Body) -> ApiResult<SortedJson<BucketDefaults>> {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     let new = ObjectOwnership::from_name(&document::<NewBucketDefaults>(body).await?.object_ownership)?;
-    set_default_ownership(&app.backend, new).await?;
+    set_default_ownership(&app.backend, operator, new).await?;
     Ok(defaults(new))
 }

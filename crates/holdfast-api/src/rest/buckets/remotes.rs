@@ -49,8 +49,8 @@ fn remote_list(remotes: Vec<(String, RemoteAddress)>) -> SortedJson<ListedRemote
     responses((status = 200, description = "All remotes, without their secrets", body = ListedRemotes), ReadFaults)
 )]
 pub(crate) async fn list(State(app): App, caller: By) -> RemoteAnswer {
-    caller.require_operator()?;
-    Ok(remote_list(remotes::list(&app.backend.client).await?))
+    let operator = caller.require_operator()?;
+    Ok(remote_list(remotes::list(&app.backend.client, operator).await?))
 }
 
 /// Add or replace a remote
@@ -65,7 +65,7 @@ pub(crate) async fn list(State(app): App, caller: By) -> RemoteAnswer {
     )
 )]
 pub(crate) async fn set(State(app): App, caller: By, Path(path): Path<RemoteInPath>, body: Body) -> RemoteAnswer {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     let given: RemoteDefinition = document(body).await?;
     let remote = Remote {
         address: RemoteAddress {
@@ -82,7 +82,7 @@ pub(crate) async fn set(State(app): App, caller: By, Path(path): Path<RemoteInPa
         secret: given.secret_access_key,
         session_token: given.session_token,
     };
-    let address = remotes::set(&app.backend, &path.name, remote).await?;
+    let address = remotes::set(&app.backend, operator, &path.name, remote).await?;
     Ok(remote_list(vec![(path.name, address)]))
 }
 
@@ -97,8 +97,8 @@ pub(crate) async fn set(State(app): App, caller: By, Path(path): Path<RemoteInPa
     )
 )]
 pub(crate) async fn delete(State(app): App, caller: By, Path(path): Path<RemoteInPath>) -> RemoteAnswer {
-    caller.require_operator()?;
-    remotes::delete(&app.backend, &path.name).await?;
+    let operator = caller.require_operator()?;
+    remotes::delete(&app.backend, operator, &path.name).await?;
     Ok(remote_list(Vec::new()))
 }
 
@@ -113,12 +113,12 @@ pub(crate) async fn delete(State(app): App, caller: By, Path(path): Path<RemoteI
     )
 )]
 pub(crate) async fn key(State(app): App, caller: By, Path(path): Path<RemoteInPath>) -> ApiResult<impl IntoResponse> {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     let Remote {
         address,
         secret,
         session_token,
-    } = remotes::get(&app.backend, &path.name).await?;
+    } = remotes::get(&app.backend, operator, &path.name).await?;
     let answer = RemoteWithKey {
         status: Success::Success,
         remote: RemoteDefinition {

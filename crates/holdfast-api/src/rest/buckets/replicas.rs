@@ -53,11 +53,13 @@ pub(crate) async fn create(
     Path(InBucket { bucket }): Path<InBucket>,
     body: Body,
 ) -> ApiResult<SortedJson<ReplicationList>> {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     let settings: NewSettings = document(body).await?;
     settings.require_name(&bucket)?;
     let new = settings.validated(&bucket, &caller)?;
-    Ok(list_of(replicas::create(&app.backend, &caller, &bucket, new).await?))
+    Ok(list_of(
+        replicas::create(&app.backend, operator, &caller, &bucket, new).await?,
+    ))
 }
 
 /// Copy settings and keys to a replica
@@ -78,7 +80,7 @@ pub(crate) async fn copy_settings(
     Path(InBucket { bucket }): Path<InBucket>,
     body: Body,
 ) -> ApiResult<SortedJson<CopiedSettings>> {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     app.backend.require_node("replicas")?;
     let asked: CopySettings = large_document(body, ACCESS_BYTES_MAX).await?;
     create_bucket_request::validate(&bucket, &CreateBucket::default())?;
@@ -88,7 +90,7 @@ pub(crate) async fn copy_settings(
         keys: asked.keys,
         dry_run: asked.dry_run,
     };
-    let outcome = Box::pin(replica_settings::copy(&app.backend, &bucket, copy)).await?;
+    let outcome = Box::pin(replica_settings::copy(&app.backend, operator, &bucket, copy)).await?;
     Ok(SortedJson(CopiedSettings {
         status: Success::Success,
         changes: outcome.changes,
@@ -112,9 +114,9 @@ pub(crate) async fn promote(
     caller: By,
     Path(InBucket { bucket }): Path<InBucket>,
 ) -> ApiResult<SortedJson<ReplicationList>> {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     create_bucket_request::validate(&bucket, &CreateBucket::default())?;
-    Ok(list_of(replicas::promote(&app.backend, &bucket).await?))
+    Ok(list_of(replicas::promote(&app.backend, operator, &bucket).await?))
 }
 
 /// Demote a bucket to a replica
@@ -135,10 +137,10 @@ pub(crate) async fn demote(
     Path(InBucket { bucket }): Path<InBucket>,
     body: Body,
 ) -> ApiResult<SortedJson<ReplicationList>> {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     let to: DemoteBucket = document(body).await?;
     create_bucket_request::validate(&bucket, &CreateBucket::default())?;
     Ok(list_of(
-        replicas::demote(&app.backend, &bucket, &to.origin_id, &to.origin_bucket).await?,
+        replicas::demote(&app.backend, operator, &bucket, &to.origin_id, &to.origin_bucket).await?,
     ))
 }

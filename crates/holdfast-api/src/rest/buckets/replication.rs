@@ -71,11 +71,15 @@ fn bucket_json(report: ReplicationReport) -> ReplicatedBucket {
     responses((status = 200, description = "Both lists, sorted by bucket", body = ReplicationList), NotThisNode, ReadFaults)
 )]
 pub(crate) async fn list(State(app): App, caller: By) -> ApiResult<SortedJson<ReplicationList>> {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     Ok(SortedJson(ReplicationList {
         status: Success::Success,
-        buckets: status::all(&app.backend).await?.into_iter().map(bucket_json).collect(),
-        replicas: replicas::all(&app.backend)
+        buckets: status::all(&app.backend, operator)
+            .await?
+            .into_iter()
+            .map(bucket_json)
+            .collect(),
+        replicas: replicas::all(&app.backend, operator)
             .await?
             .into_iter()
             .map(replica_json)
@@ -126,10 +130,10 @@ pub(crate) async fn read(
     Path(InBucket { bucket }): Path<InBucket>,
     Query(LedgerQuery { after }): Query<LedgerQuery>,
 ) -> ApiResult<SortedJson<ReplicationEnd>> {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     create_bucket_request::validate(&bucket, &CreateBucket::default())?;
-    let site = replicas::site(&app.backend, &bucket).await?;
-    let page = ledger::page(&app.backend, &site.bucket, &after.unwrap_or_default()).await?;
+    let site = replicas::site(&app.backend, operator, &bucket).await?;
+    let page = ledger::page(&app.backend, operator, &site.bucket, &after.unwrap_or_default()).await?;
     let settings = site.bucket.settings;
     Ok(SortedJson(ReplicationEnd {
         status: Success::Success,
@@ -164,11 +168,11 @@ pub(crate) async fn order_pass(
     Path(InBucket { bucket }): Path<InBucket>,
     body: Body,
 ) -> ApiResult<SortedJson<OrderedPass>> {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     let asked: OrderPass = document(body).await?;
     create_bucket_request::validate(&bucket, &CreateBucket::default())?;
     Ok(SortedJson(OrderedPass {
         status: Success::Success,
-        order: rules::order_pass(&app.backend, &bucket, asked.prune_max).await?,
+        order: rules::order_pass(&app.backend, operator, &bucket, asked.prune_max).await?,
     }))
 }

@@ -144,11 +144,11 @@ pub(crate) async fn list(State(app): App, caller: By) -> WebhookAnswer {
     )
 )]
 pub(crate) async fn set(State(app): App, caller: By, Path(name): Path<NameInPath>, body: Body) -> WebhookAnswer {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     app.backend.require_node("webhooks")?;
     let (name, webhook) = (name.checked()?, stored_webhook(document(body).await?));
     webhook.validate().map_err(unusable)?;
-    webhooks::set(&app.backend, &name, &webhook).await?;
+    webhooks::set(&app.backend, operator, &name, &webhook).await?;
     answer(&app.backend, vec![(name, webhook)]).await
 }
 
@@ -185,8 +185,9 @@ pub(crate) async fn test(State(app): App, caller: By, Path(name): Path<NameInPat
     )
 )]
 pub(crate) async fn delete(State(app): App, caller: By, Path(name): Path<NameInPath>) -> WebhookAnswer {
+    let operator = caller.require_operator()?;
     let (name, _) = find(&app.backend, &caller, name).await?;
     require_not_target(&app.backend, &name).await?;
-    webhooks::delete(&app.backend.client, &name).await?;
+    webhooks::delete(&app.backend.client, operator, &name).await?;
     answer(&app.backend, Vec::new()).await
 }

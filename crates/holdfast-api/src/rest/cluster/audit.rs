@@ -78,7 +78,7 @@ pub(crate) async fn status(State(app): App, caller: By) -> StatusAnswer {
     )
 )]
 pub(crate) async fn enable(State(app): App, caller: By, body: Body) -> StatusAnswer {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     let (backend, options) = (&app.backend, document::<AuditOptions>(body).await?);
     let target = match (options.bucket, options.prefix, options.webhook) {
         (Some(bucket), prefix, None) => Some(AuditTarget::bucket(backend, &bucket, prefix.unwrap_or_default()).await?),
@@ -102,7 +102,7 @@ pub(crate) async fn enable(State(app): App, caller: By, body: Body) -> StatusAns
             if reads { "with" } else { "without" }
         );
     });
-    answer(&app, target::enable(backend, target, reads, keep_days).await?).await
+    answer(&app, target::enable(backend, operator, target, reads, keep_days).await?).await
 }
 
 /// Turn the audit log off
@@ -113,8 +113,8 @@ pub(crate) async fn enable(State(app): App, caller: By, body: Body) -> StatusAns
     responses((status = 200, description = "The log is off", body = AuditStatus), AnyConflict, WriteFaults)
 )]
 pub(crate) async fn disable(State(app): App, caller: By) -> StatusAnswer {
-    caller.require_operator()?;
-    answer(&app, target::disable(&app.backend).await?).await
+    let operator = caller.require_operator()?;
+    answer(&app, target::disable(&app.backend, operator).await?).await
 }
 
 /// Search the audit log of the whole cluster

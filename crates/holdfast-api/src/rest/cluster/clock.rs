@@ -20,9 +20,9 @@ use crate::rest::App;
     responses((status = 200, description = "The cluster trusts its clock", body = AcceptedClock))
 )]
 pub(crate) async fn accept(State(app): App, by: Extension<Caller>) -> ApiResult<SortedJson<AcceptedClock>> {
-    by.require_operator()?;
+    let operator = by.require_operator()?;
     Ok(SortedJson(AcceptedClock {
         status: Success::Success,
-        time: iso_date(app.backend.accept_clock().await?),
+        time: iso_date(app.backend.accept_clock(operator).await?),
     }))
 }

@@ -3,9 +3,8 @@
 use axum::extract::{Path, State};
 use holdfast_client::types::objects::{ListedObjectJson, ObjectPage};
 use holdfast_client::types::status::Success;
-use holdfast_core::types::bucket::Bucket;
 use holdfast_core::wire::request::{List, Listed, PageEntry};
-use holdfast_objects::access::{self, WantedAction};
+use holdfast_objects::access::{self, OpenBucket, WantedAction};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::names::versions::record_name;
 use holdfast_objects::operations;
@@ -121,7 +120,7 @@ async fn page_at(history: &VersionHistory<'_>, at_ms: u64, options: &ListOptions
 
 pub(crate) async fn page_of(
     backend: &Backend,
-    bucket: &Bucket,
+    bucket: &OpenBucket,
     options: ListOptions,
 ) -> ApiResult<SortedJson<ObjectPage>> {
     let page = List {

@@ -5,9 +5,8 @@ use holdfast_client::types::objects::ObjectPage;
 use holdfast_client::types::repair::{OrphanCount, OrphanCounts, OrphanRemoved};
 use holdfast_client::types::status::{ProblemJson, Success};
 use holdfast_client::types::versions::VersionPageJson;
-use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::ids::BucketId;
-use holdfast_objects::access::{self, Caller, WantedAction};
+use holdfast_objects::access::{self, Caller, OpenBucket, WantedAction};
 use holdfast_objects::admin::orphans::{deleted_bucket, discard_orphan, recover_orphan};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::operations::ObjectRef;
@@ -66,15 +65,15 @@ pub(crate) struct RecoveryQuery {
     responses((status = 200, description = "The orphans on this node", body = OrphanCounts), NotThisNode, ReadFaults)
 )]
 pub(crate) async fn count(State(app): App, caller: By) -> ApiResult<SortedJson<OrphanCounts>> {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     let backend = &app.backend;
     backend.require_node("orphans")?;
     let mut buckets = Vec::new();
     for (id, count) in app.orphans.count(backend).await? {
-        let bucket = deleted_bucket(backend, id);
+        let bucket = deleted_bucket(backend, operator, id);
         buckets.push(OrphanCount {
             id: id.to_string(),
-            name: bucket.map(|bucket| bucket.name).unwrap_or_default(),
+            name: bucket.map(|bucket| bucket.name.clone()).unwrap_or_default(),
             objects: count.objects,
             bytes: count.bytes,
         });
@@ -207,8 +206,8 @@ pub(crate) async fn discard(
 }
 
 impl DeletedBucketPath {
-    fn open(&self, backend: &Backend, caller: &Caller) -> ApiResult<Bucket> {
-        caller.require_operator()?;
+    fn open(&self, backend: &Backend, caller: &Caller) -> ApiResult<OpenBucket> {
+        let operator = caller.require_operator()?;
         backend.require_node("orphans")?;
         let unknown = || {
             Problem::new(
@@ -219,6 +218,6 @@ impl DeletedBucketPath {
             )
         };
         let id = u64::from_str_radix(&self.id, 16).map_err(|_| unknown())?;
-        deleted_bucket(backend, BucketId(id)).ok_or_else(unknown)
+        deleted_bucket(backend, operator, BucketId(id)).ok_or_else(unknown)
     }
 }

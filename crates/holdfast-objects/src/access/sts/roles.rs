@@ -11,6 +11,7 @@ use serde_json::json;
 
 use crate::backend::oidc::{new_stamp, parse_setting};
 use crate::error::{RequestError, RequestResult};
+use crate::server::Operator;
 
 pub(crate) const PREFIX: &str = "role/";
 /// The tombstone of a deleted role. Without it, `issue.rs` could take the role's ARN for an invented one, and grant
@@ -55,7 +56,7 @@ pub async fn list(client: &ClusterClient, start: &str) -> Result<Vec<(String, Op
 }
 
 /// Creates or replaces a role. Clients that it still trusts keep their stamps, and so their keys.
-pub async fn set(client: &ClusterClient, name: &str, role: StoredRole) -> RequestResult<()> {
+pub async fn set(client: &ClusterClient, _: Operator, name: &str, role: StoredRole) -> RequestResult<()> {
     let role = with_new_stamps(role)?;
     let change = |stored: Option<&Arc<str>>| {
         let mut role = role.clone();
@@ -89,7 +90,7 @@ fn with_new_stamps(mut role: StoredRole) -> RequestResult<StoredRole> {
 }
 
 /// Returns whether the role has ever existed.
-pub async fn delete(client: &ClusterClient, name: &str) -> RequestResult<bool> {
+pub async fn delete(client: &ClusterClient, _: Operator, name: &str) -> RequestResult<bool> {
     let left = client
         .change_setting(&[PREFIX, name].concat(), |stored| stored.map(|_| DELETED.into()))
         .await?;

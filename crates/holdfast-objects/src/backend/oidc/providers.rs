@@ -12,6 +12,7 @@ use serde_json::json;
 
 use super::{new_stamp, parse_setting};
 use crate::error::{RequestError, RequestResult};
+use crate::server::Operator;
 
 pub(crate) const SETTING: &str = "oidc/providers";
 /// Begins the setting that marks a provider as once deleted, so that no restore brings it back (rule M9).
@@ -72,7 +73,12 @@ pub async fn all(client: &ClusterClient) -> Result<ProvidersByName, ReadFault> {
 }
 
 /// Creates, replaces or deletes a provider.
-pub async fn set(client: &ClusterClient, name: &str, config: Option<&ProviderConfig>) -> RequestResult<()> {
+pub async fn set(
+    client: &ClusterClient,
+    _: Operator,
+    name: &str,
+    config: Option<&ProviderConfig>,
+) -> RequestResult<()> {
     if config.is_none() {
         mark_deleted(client, name).await?;
     }

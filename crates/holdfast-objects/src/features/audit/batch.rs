@@ -103,7 +103,7 @@ impl BatchName {
     /// The batch's lines.
     pub(crate) async fn read(self, backend: &Backend, store: &Bucket) -> BackendResult<String> {
         let key = self.key();
-        let object = ObjectRef::new(backend, store, &key);
+        let object = ObjectRef::unchecked(backend, store, &key);
         let found = object.get(WantedBodies::Newest).await?;
         let body = object.read(&found, 0..found.sibling.content.size).await?;
         let compressed = body.collect().await.map_err(|interrupted| interrupted.0)?.to_bytes();

@@ -59,7 +59,7 @@ async fn put_log_object(
     body: Bytes,
 ) -> BackendResult<()> {
     require_writable(bucket)?;
-    let (object, length) = (ObjectRef::new(backend, bucket, key), body.len() as u64);
+    let (object, length) = (ObjectRef::unchecked(backend, bucket, key), body.len() as u64);
     let source = stream::iter([Ok::<_, OperationError>(body)]);
     let body = IncomingBody::new(source, Some(length), DeclaredDigests::default());
     // A repeated delivery is the same write, so it adds no second version.

@@ -88,7 +88,7 @@ pub async fn search(backend: &Backend, caller: &Caller, query: &AuditQuery) -> R
 /// Whoever may turn on the server access log of a bucket could learn the same from that.
 async fn own_bucket(backend: &Backend, caller: &Caller, name: &str) -> BackendResult<Arc<Bucket>> {
     let wanted = WantedAction::on_bucket(LOGGING.put_action);
-    let bucket = access::open_bucket(backend, caller, name, wanted).await?;
+    let bucket = access::open_bucket(backend, caller, name, wanted).await?.into_row();
     // In a user's bucket, a key without a user is a guest unless it needs no help from the bucket's policy.
     let is_guest = match (&caller.user, &bucket.access.ownership.user) {
         (None, Some(_)) => access::rule(backend, caller, name, None, wanted)? != Ruling::Allowed,

@@ -13,6 +13,7 @@ use crate::access;
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
 use crate::features::events::webhooks::{self, WebhookSender};
+use crate::server::Operator;
 use crate::storage::hidden_buckets::HiddenBucket;
 
 const JSON_LINES: &str = "application/x-ndjson";
@@ -70,6 +71,7 @@ impl AuditTarget {
 /// Turns the log on, or replaces all its options. Batches that wait go to the new target.
 pub async fn enable(
     backend: &Backend,
+    _: Operator,
     target: Option<AuditTarget>,
     reads: bool,
     keep_days: u32,
@@ -93,7 +95,7 @@ pub async fn enable(
 }
 
 /// Stops recording. Stored records stay until they expire.
-pub async fn disable(backend: &Backend) -> BackendResult<AuditSetting> {
+pub async fn disable(backend: &Backend, _: Operator) -> BackendResult<AuditSetting> {
     let setting = AuditSetting::read(backend).await?;
     if !setting.enabled {
         return Ok(setting);

@@ -15,6 +15,7 @@ use super::definition::{BucketDefinition, SettingValues};
 use super::format::ClusterIdentity;
 use crate::backend::Backend;
 use crate::error::{BackendResult, RequestResult};
+use crate::server::Operator;
 use crate::storage::hidden_buckets::is_hidden;
 
 /// Each count asks a home of every shard, so only a few run at once.
@@ -76,7 +77,7 @@ impl RegistryContents {
     }
 }
 
-pub async fn read_settings(backend: &Backend) -> RequestResult<ExportedSettings> {
+pub async fn read_settings(backend: &Backend, _: Operator) -> RequestResult<ExportedSettings> {
     let layout = backend.require_node("backups")?.layout();
     let origin = &ClusterIdentity::of(backend).await?;
     let (RegistryContents { buckets, keys, values }, outdated) = RegistryContents::read_or_salvage(backend).await?;

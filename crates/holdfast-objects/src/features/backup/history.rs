@@ -9,6 +9,7 @@ use serde_json::json;
 
 use crate::backend::Backend;
 use crate::error::RequestResult;
+use crate::server::Operator;
 
 const SETTING: &str = "backup/last";
 /// Status shows the archive's name in one line.
@@ -62,7 +63,12 @@ impl BackupHistory {
     }
 
     /// Adds a backup that has ended, and returns the history afterwards.
-    pub async fn report(backend: &Backend, mut backup: ReportedBackup, age_s_max: Option<u64>) -> RequestResult<Self> {
+    pub async fn report(
+        backend: &Backend,
+        _: Operator,
+        mut backup: ReportedBackup,
+        age_s_max: Option<u64>,
+    ) -> RequestResult<Self> {
         backend.require_node("backups")?;
         let full_name = backup.archive.clone();
         let kept_bytes = backup.archive.floor_char_boundary(ARCHIVE_BYTES_MAX);
@@ -76,7 +82,7 @@ impl BackupHistory {
         Self::change(backend, edit).await
     }
 
-    pub async fn remember(backend: &Backend, archive: &str) -> RequestResult<Self> {
+    pub async fn remember(backend: &Backend, _: Operator, archive: &str) -> RequestResult<Self> {
         Self::change(backend, |history| history.add_archive(archive)).await
     }
 

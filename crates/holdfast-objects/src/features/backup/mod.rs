@@ -1,5 +1,5 @@
 //! All of a backup that is not an object: reads the registry for a backup, restores buckets and access from one, and
-//! remembers the last backups. The caller must have checked that the client is an operator.
+//! remembers the last backups.
 //!
 //! `definition.rs` and `access.rs` are the two documents that archives store, and `format.rs` has what they share.
 //! `catalog.rs` decides for each setting whether a backup keeps it. `translation.rs` adapts policies to another cluster

@@ -30,6 +30,7 @@ use crate::buckets::versioning::{VersioningChange, change_versioning};
 use crate::error::{RequestError, RequestResult};
 use crate::features::portable::copied_limits::{LimitHashes, limit_hashes, mark_as_copied, overwritten_limits};
 use crate::features::replication::replicas::{self, ReplicationSite};
+use crate::server::Operator;
 use crate::storage::hidden_buckets::HiddenBucket;
 
 /// These name a webhook, a bucket or a remote of the origin's cluster. Here, that name may belong to somebody else.
@@ -52,9 +53,14 @@ pub struct SettingsOutcome {
     pub warnings: Vec<String>,
 }
 
-pub async fn copy(backend: &Backend, name: &str, mut asked: SettingsCopy) -> RequestResult<SettingsOutcome> {
+pub async fn copy(
+    backend: &Backend,
+    operator: Operator,
+    name: &str,
+    mut asked: SettingsCopy,
+) -> RequestResult<SettingsOutcome> {
     let offered = serde_json::from_value(asked.keys).map_err(invalid_document)?;
-    let site = replicas::site(backend, name).await?;
+    let site = replicas::site(backend, operator, name).await?;
     require_replica_of(&site, &asked.origin_id)?;
     let mut warnings = translate(backend, name, &mut asked.definition).await?;
     let (bucket, definition) = (&*site.bucket, &asked.definition);

@@ -20,7 +20,7 @@ use super::export::RegistryContents;
 use super::format::ClusterIdentity;
 use super::translation::Translation;
 use crate::access::key_makers;
-use crate::access::keys::{create_key, new_secret};
+use crate::access::keys::{new_secret, store_new_key};
 use crate::access::sts::roles;
 use crate::backend::Backend;
 use crate::backend::oidc::providers;
@@ -29,6 +29,7 @@ use crate::error::{OperationError, RequestError, RequestResult};
 use crate::features::events::webhooks;
 use crate::features::quotas::users;
 use crate::features::remotes;
+use crate::server::Operator;
 
 /// Each addition waits for all members, so several run at once.
 const WRITES_AT_ONCE: usize = 8;
@@ -52,6 +53,7 @@ type Addition<'a> = (Option<String>, BoxFuture<'a, RequestResult<()>>);
 
 struct AccessRestore<'a> {
     backend: &'a Backend,
+    operator: Operator,
     saved: &'a SavedAccess,
     here: &'a RegistryContents,
     is_dry_run: bool,
@@ -59,7 +61,12 @@ struct AccessRestore<'a> {
     planned: Vec<Addition<'a>>,
 }
 
-pub async fn restore(backend: &Backend, document: Value, options: AccessOptions) -> RequestResult<AccessOutcome> {
+pub async fn restore(
+    backend: &Backend,
+    operator: Operator,
+    document: Value,
+    options: AccessOptions,
+) -> RequestResult<AccessOutcome> {
     backend.require_node("backups")?;
     let mut saved = SavedAccess::parse(document)?;
     backend.require_versions_level()?;
@@ -73,6 +80,7 @@ pub async fn restore(backend: &Backend, document: Value, options: AccessOptions)
     }
     let mut restore = AccessRestore {
         backend,
+        operator,
         saved: &saved,
         here: &here,
         is_dry_run: options.dry_run,
@@ -239,7 +247,7 @@ impl<'a> AccessRestore<'a> {
             let is_known = known.is_some() || *id == identity.root_key_id;
             let Some(saved) = saved else {
                 let mark = deleted_key(id);
-                let create = async move { create_key(backend, &mark).await };
+                let create = async move { store_new_key(backend, &mark).await };
                 self.plan(None, is_known || users.contains(id.as_str()), create);
                 continue;
             };
@@ -259,7 +267,7 @@ impl<'a> AccessRestore<'a> {
                 if let Some(makers) = &saved.makers {
                     key_makers::store(&backend.client, id, makers).await?;
                 }
-                create_key(backend, &saved.restored(id)).await
+                store_new_key(backend, &saved.restored(id)).await
             };
             self.plan(Some(format!("key {id}")), is_known, create);
         }
@@ -282,17 +290,17 @@ impl<'a> AccessRestore<'a> {
     }
 
     fn plan_destinations(&mut self) {
-        let (backend, saved) = (self.backend, self.saved);
+        let (backend, operator, saved) = (self.backend, self.operator, self.saved);
         for (name, webhook) in &saved.webhooks {
             let (webhook, is_known) = (webhook.restored(), self.knows(webhooks::NAMES, name));
             if !is_known && let Err(why) = webhook.sender() {
                 (self.outcome.warnings).push(format!("this node cannot use the webhook {name}: {why}"));
             }
-            let set = async move { webhooks::set(backend, name, &webhook).await };
+            let set = async move { webhooks::set(backend, operator, name, &webhook).await };
             self.plan(Some(format!("webhook {name}")), is_known, set);
         }
         for (name, remote) in &saved.remotes {
-            let set = remotes::set(backend, name, remote.restored());
+            let set = remotes::set(backend, operator, name, remote.restored());
             self.plan(Some(format!("remote {name}")), self.knows(REMOTE_ADDRESSES, name), set);
         }
     }

@@ -34,6 +34,7 @@ use crate::features::events::webhooks;
 use crate::features::imports::fence;
 use crate::features::imports::state::{RESTORE_SETTING, forget_import};
 use crate::features::replication::rules::change_replication;
+use crate::server::Operator;
 use crate::storage::hidden_buckets::HiddenBucket;
 
 /// The kinds of configuration that delete objects or send them elsewhere (rule M9).
@@ -93,6 +94,7 @@ impl RestoreClaim {
 /// Begins or continues the restore of a bucket, or activates configurations after its end.
 pub async fn start(
     backend: &Backend,
+    _: Operator,
     caller: &Caller,
     name: &str,
     mut asked: BucketRestore,
@@ -140,7 +142,7 @@ pub async fn start(
 }
 
 /// Lets clients use the bucket, and makes every home refuse the restore's late writes (rule M4).
-pub async fn finish(backend: &Backend, name: &str, abandons: bool) -> RequestResult<RestoreOutcome> {
+pub async fn finish(backend: &Backend, _: Operator, name: &str, abandons: bool) -> RequestResult<RestoreOutcome> {
     backend.require_node("backups")?;
     let bucket = backend.client.read_bucket(name).await?;
     let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;

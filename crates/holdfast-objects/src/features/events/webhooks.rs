@@ -20,6 +20,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::backend::Backend;
 use crate::error::BackendResult;
+use crate::server::Operator;
 use crate::server::http_client::{self, HttpError};
 use crate::storage::hidden_buckets::HiddenBucket;
 
@@ -174,7 +175,7 @@ pub(crate) async fn set_full_buckets(client: &ClusterClient, name: &str, full: &
 }
 
 /// Creates or replaces a webhook. Queued events go to the new address.
-pub async fn set(backend: &Backend, name: &str, webhook: &Webhook) -> BackendResult<()> {
+pub async fn set(backend: &Backend, _: Operator, name: &str, webhook: &Webhook) -> BackendResult<()> {
     // All webhooks share one setting, so one with this field would keep an older member from parsing any.
     if webhook.backlog_max.is_some() {
         backend.require_sharing_level()?;
@@ -196,7 +197,7 @@ pub async fn set(backend: &Backend, name: &str, webhook: &Webhook) -> BackendRes
     Ok(())
 }
 
-pub async fn delete(client: &ClusterClient, name: &str) -> BackendResult<()> {
+pub async fn delete(client: &ClusterClient, _: Operator, name: &str) -> BackendResult<()> {
     client.change_setting(&[NAMES, name].concat(), |_| None).await?;
     change(client, |all| drop(all.get_mut(name).map(Option::take)))
         .await

@@ -361,7 +361,7 @@ mod tests {
             ..CreateBucket::default()
         };
         let bucket = backend.client.create_bucket("box", new).await.unwrap().bucket;
-        let object = ObjectRef::new(&backend, &bucket, "k");
+        let object = ObjectRef::unchecked(&backend, &bucket, "k");
         let value = PutValue::Object {
             etag: "e".into(),
             headers: Vec::new(),

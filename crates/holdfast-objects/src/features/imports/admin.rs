@@ -1,4 +1,4 @@
-//! Begins, steers and finishes imports (rules M4, M9). The caller must have checked that the client is an operator.
+//! Begins, steers and finishes imports (rules M4, M9).
 
 use std::sync::Arc;
 
@@ -24,6 +24,7 @@ use crate::backend::records::RecordRef;
 use crate::buckets::ownership::create_bucket;
 use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
 use crate::features::remotes::{self, BucketSource};
+use crate::server::Operator;
 use crate::storage::hidden_buckets::HiddenBucket;
 
 const KEYS_MAX: usize = 1_000;
@@ -62,6 +63,7 @@ pub struct ImportChange {
 /// Creates a bucket with the versioning and object lock of its source. A repetition completes what a failure has left.
 pub async fn start(
     backend: &Backend,
+    _: Operator,
     caller: &Caller,
     name: &str,
     source: &BucketSource,
@@ -126,7 +128,7 @@ async fn examine(backend: &Backend, source: &BucketSource) -> Result<Versioning,
 }
 
 /// The imports of all buckets that have or had one.
-pub async fn all(backend: &Backend) -> RequestResult<Vec<ImportReport>> {
+pub async fn all(backend: &Backend, _: Operator) -> RequestResult<Vec<ImportReport>> {
     backend.require_node("imports")?;
     let registry = backend.client.registry();
     let has = |bucket: &Bucket, setting| {
@@ -143,7 +145,7 @@ pub async fn all(backend: &Backend) -> RequestResult<Vec<ImportReport>> {
     Ok(reports.buffered(READS_AT_ONCE).try_collect().await?)
 }
 
-pub async fn change(backend: &Backend, name: &str, change: &ImportChange) -> RequestResult<ImportReport> {
+pub async fn change(backend: &Backend, _: Operator, name: &str, change: &ImportChange) -> RequestResult<ImportReport> {
     let mut bucket = importing(backend, name).await?;
     let held = ImportProgress::read(backend, bucket.settings.id).await?.deletions_held;
     if change.verify {
@@ -171,7 +173,12 @@ pub async fn change(backend: &Backend, name: &str, change: &ImportChange) -> Req
 
 /// Copies these keys now. Later passes keep them current, although the source does not list them. Returns those that
 /// were not copied, each with the reason.
-pub async fn copy_keys(backend: &Backend, name: &str, keys: Vec<String>) -> RequestResult<Vec<(String, String)>> {
+pub async fn copy_keys(
+    backend: &Backend,
+    _: Operator,
+    name: &str,
+    keys: Vec<String>,
+) -> RequestResult<Vec<(String, String)>> {
     if keys.len() > KEYS_MAX {
         return Err(RequestError::bad_request(
             format!("at most {KEYS_MAX} keys can be named at once"),
@@ -197,6 +204,7 @@ pub async fn copy_keys(backend: &Backend, name: &str, keys: Vec<String>) -> Requ
 /// Takes the source from a verified bucket. `abandons` skips the verification.
 pub async fn finish(
     backend: &Backend,
+    _: Operator,
     name: &str,
     accepts_conflicts: bool,
     abandons: bool,

@@ -12,8 +12,10 @@ use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use holdfast_s3::portable::{PortableVersion, StreamEnd, VersionFrame};
 
 use super::describe::{describe, exported_siblings, gap_in_words};
-pub use super::export_bodies::{bodies, read_wanted};
+pub(crate) use super::export_bodies::bodies;
+pub use super::export_bodies::read_wanted;
 use super::receive_checks::check_address;
+use crate::access::OpenBucket;
 use crate::backend::Backend;
 use crate::backend::records::RecordRef;
 use crate::backend::records::side_records::{KeyLines, SideIndex};
@@ -69,7 +71,7 @@ impl ExportedPage {
 }
 
 /// A page of the versions whose keys have this prefix. An empty `after` begins the listing.
-pub async fn page(backend: &Backend, bucket: &Bucket, prefix: &str, after: &str) -> BackendResult<ExportedPage> {
+pub async fn page(backend: &Backend, bucket: &OpenBucket, prefix: &str, after: &str) -> BackendResult<ExportedPage> {
     limited_page(backend, bucket, prefix, after, PAGE_ENTRIES_MAX).await
 }
 
@@ -106,7 +108,12 @@ async fn limited_page(
 }
 
 /// A page of the versions of one key. An empty `after` begins with the newest.
-pub async fn page_of_key(backend: &Backend, bucket: &Bucket, key: &str, after: &str) -> BackendResult<ExportedPage> {
+pub(crate) async fn page_of_key(
+    backend: &Backend,
+    bucket: &Bucket,
+    key: &str,
+    after: &str,
+) -> BackendResult<ExportedPage> {
     check_address(key, "null", "")?;
     if !bucket.settings.versioning.has_versions() {
         let (got, gap) = RecordRef::new(backend, bucket, key)

@@ -62,7 +62,7 @@ pub async fn read_wanted(mut frames: FrameSource<'_>) -> BackendResult<Vec<Versi
 
 /// For each address in order: `Version` and its body, `Gone` or `Failed`. A marker has no body, and `Failed` may replace
 /// the rest of one. The caller adds `End`.
-pub fn bodies(
+pub(crate) fn bodies(
     backend: Arc<Backend>,
     bucket: Arc<Bucket>,
     wanted: Vec<VersionAddress>,
@@ -135,7 +135,7 @@ impl BodyExport {
         let version = describe(source, &lines, &got.record, sibling).await?;
         let mut object = FoundObject::new(&got, sibling);
         if !is_sealed_in_transit(&version) {
-            object = ObjectRef::new(&self.backend, &self.bucket, &address.key)
+            object = ObjectRef::unchecked(&self.backend, &self.bucket, &address.key)
                 .unlock(object)
                 .await?;
         }
@@ -176,7 +176,7 @@ impl BodyExport {
 
     /// Reads the first piece, so that a body that cannot be read at all is answered by `Failed` alone.
     async fn begin(self: Arc<Self>, found: FoundVersion) -> Frames {
-        let object = ObjectRef::new(&self.backend, &self.bucket, &found.version.key);
+        let object = ObjectRef::unchecked(&self.backend, &self.bucket, &found.version.key);
         let body = if is_sealed_in_transit(&found.version) {
             object.read_sealed(&found.object, found.range).await
         } else {

@@ -1,5 +1,5 @@
 //! Moves versions out of a bucket and into one, as the frames of [`holdfast_s3::portable`]. Backups, restores and
-//! replicas all use this path. Callers must authorize the client.
+//! replicas all use this path.
 //!
 //! | file | does |
 //! |---|---|

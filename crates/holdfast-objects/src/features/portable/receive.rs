@@ -8,7 +8,6 @@
 use futures_util::future::join;
 use futures_util::{StreamExt, stream};
 use holdfast_core::replication::ChainRanking;
-use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::import::ImportState;
 use holdfast_node::cluster::Tenant;
 use holdfast_s3::error::ErrorCode::InvalidBucketState;
@@ -18,6 +17,7 @@ use tokio::sync::{OnceCell, Semaphore, mpsc};
 use super::receive_body::{KeyFrames, QueuedFrame, Reception};
 use super::receive_key::{KeyWriter, WriteRights};
 use super::stream::{FrameSource, malformed};
+use crate::access::OpenBucket;
 use crate::backend::Backend;
 use crate::backend::records::RecordRef;
 use crate::error::BackendResult;
@@ -45,7 +45,7 @@ pub struct ReceiveOptions<'a> {
 /// an error, some of them may have been stored.
 pub async fn receive(
     backend: &Backend,
-    bucket: &Bucket,
+    bucket: &OpenBucket,
     mut frames: FrameSource<'_>,
     options: ReceiveOptions<'_>,
 ) -> BackendResult<Vec<VersionReceipt>> {

@@ -16,13 +16,19 @@ use holdfast_s3::portable::{VersionAddress, VersionFrame};
 
 use super::export::{self, ExportedPage, PageGap, describe_with, parse_position, position_text};
 use super::export_bodies::stream_bodies;
+use crate::access::OpenBucket;
 use crate::backend::Backend;
 use crate::backend::records::side_records::SideIndex;
 use crate::error::{BackendResult, OperationError};
 use crate::storage::listing::{VersionQuery, salvaged_page_of_versions};
 
 /// A page of a bucket or of one key. It is salvaged if a whole read fails, or has left out a running member.
-pub async fn page(backend: &Backend, bucket: &Bucket, key: Option<&str>, after: &str) -> BackendResult<ExportedPage> {
+pub async fn page(
+    backend: &Backend,
+    bucket: &OpenBucket,
+    key: Option<&str>,
+    after: &str,
+) -> BackendResult<ExportedPage> {
     let whole = match key {
         Some(key) => export::page_of_key(backend, bucket, key, after).await,
         None => export::page(backend, bucket, "", after).await,
@@ -77,8 +83,8 @@ async fn salvaged_page(
 /// because the body of a version never changes.
 pub fn bodies(
     backend: Arc<Backend>,
-    bucket: Arc<Bucket>,
+    bucket: OpenBucket,
     wanted: Vec<VersionAddress>,
 ) -> BoxStream<'static, VersionFrame> {
-    stream_bodies(backend, bucket, wanted, true)
+    stream_bodies(backend, bucket.into_row(), wanted, true)
 }

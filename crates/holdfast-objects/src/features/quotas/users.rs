@@ -23,6 +23,7 @@ use crate::access::Caller;
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
 use crate::features::FeatureState;
+use crate::server::Operator;
 use crate::storage::listing::page_of_keys;
 
 pub(crate) const SETTING_PREFIX: &str = "user-quota/";
@@ -128,8 +129,8 @@ pub(crate) async fn change_user_quota(
     Ok(())
 }
 
-/// Replaces the limits on data and buckets. The caller must have checked that the client is an operator.
-pub async fn set_user_quota(backend: &Backend, user: &str, new: UserQuota) -> BackendResult<()> {
+/// Replaces the limits on data and buckets.
+pub async fn set_user_quota(backend: &Backend, _: Operator, user: &str, new: UserQuota) -> BackendResult<()> {
     if new != UserQuota::default() {
         backend.require_sharing_level()?;
     }
@@ -320,7 +321,7 @@ mod tests {
                 buckets,
                 ..UserQuota::default()
             };
-            set_user_quota(&backend, "new", quota).await.unwrap();
+            set_user_quota(&backend, Operator::CHECKED, "new", quota).await.unwrap();
             assert_eq!(fix_buckets_max(&backend, "new", 1_000).await, Ok(buckets_max));
         }
     }

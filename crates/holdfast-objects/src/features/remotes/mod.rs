@@ -30,6 +30,7 @@ use reqwest::Url;
 use crate::backend::Backend;
 use crate::error::{BackendResult, RequestError, RequestResult};
 use crate::features::FeatureState;
+use crate::server::Operator;
 use clients::RemoteClients;
 
 pub use holdfast_node::cluster::remotes::{BucketSource, Remote, RemoteAddress};
@@ -50,7 +51,11 @@ pub async fn source_of(client: &ClusterClient, bucket: BucketId) -> BackendResul
 }
 
 /// Only a node can do this.
-pub async fn set_source(client: &ClusterClient, bucket: BucketId, source: Option<&BucketSource>) -> BackendResult<()> {
+pub(crate) async fn set_source(
+    client: &ClusterClient,
+    bucket: BucketId,
+    source: Option<&BucketSource>,
+) -> BackendResult<()> {
     let value = source.map(|source| Arc::from(source.encode()));
     let name = BucketSource::setting_name(bucket);
     client.change_setting(&name, |_| value.clone()).await?;
@@ -191,7 +196,7 @@ impl RemoteSigner for SignedByNode {
 }
 
 /// All remotes, sorted by name.
-pub async fn list(client: &ClusterClient) -> BackendResult<Vec<(String, RemoteAddress)>> {
+pub async fn list(client: &ClusterClient, _: Operator) -> BackendResult<Vec<(String, RemoteAddress)>> {
     let mut remotes = Vec::new();
     for (setting, stored) in client.settings(REMOTE_ADDRESSES).await? {
         let name = setting.strip_prefix(REMOTE_ADDRESSES).unwrap_or(&setting);
@@ -200,15 +205,15 @@ pub async fn list(client: &ClusterClient) -> BackendResult<Vec<(String, RemoteAd
     Ok(remotes)
 }
 
-/// A remote with its secret. The caller must have checked that the client is an operator.
-pub async fn get(backend: &Backend, name: &str) -> RequestResult<Remote> {
+/// A remote with its secret.
+pub async fn get(backend: &Backend, _: Operator, name: &str) -> RequestResult<Remote> {
     backend.require_node("keys of remotes")?;
     check_name(name)?;
     backend.client.remote(name).await?.ok_or_else(|| no_such_remote(name))
 }
 
 /// Creates or replaces a remote, and returns its address as it is stored. Running imports use it at once.
-pub async fn set(backend: &Backend, name: &str, remote: Remote) -> RequestResult<RemoteAddress> {
+pub async fn set(backend: &Backend, _: Operator, name: &str, remote: Remote) -> RequestResult<RemoteAddress> {
     backend.require_node("keys of remotes")?;
     check_name(name)?;
     let remote = storable(remote).map_err(|problem| RequestError::bad_request(problem.what, problem.advice))?;
@@ -251,7 +256,7 @@ pub async fn set(backend: &Backend, name: &str, remote: Remote) -> RequestResult
 }
 
 /// Deletes a remote that no import and no replication rule uses.
-pub async fn delete(backend: &Backend, name: &str) -> RequestResult<()> {
+pub async fn delete(backend: &Backend, _: Operator, name: &str) -> RequestResult<()> {
     backend.require_node("keys of remotes")?;
     check_name(name)?;
     let client = &backend.client;

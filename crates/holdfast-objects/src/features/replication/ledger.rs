@@ -19,6 +19,7 @@ use super::state::{ReplicationOrders, ReplicationProgress, rules_digest};
 use crate::backend::Backend;
 use crate::backend::records::RecordRef;
 use crate::error::BackendResult;
+use crate::server::Operator;
 use crate::storage::hidden_buckets::HiddenBucket;
 use crate::storage::listing::{VersionPosition, VersionQuery, confirmed_page_of_versions};
 use crate::storage::queue::item_of;
@@ -44,7 +45,7 @@ pub struct LedgerPage {
 }
 
 /// `None`: the bucket is not replicated.
-pub async fn page(backend: &Backend, bucket: &Bucket, after: &str) -> BackendResult<Option<LedgerPage>> {
+pub async fn page(backend: &Backend, _: Operator, bucket: &Bucket, after: &str) -> BackendResult<Option<LedgerPage>> {
     let Some(rules) = backend.configuration_document(bucket, REPLICATION).await? else {
         return Ok(None);
     };

@@ -7,6 +7,7 @@
 //! are not counted as surplus.
 
 use std::collections::{HashSet, VecDeque};
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
@@ -26,6 +27,7 @@ use super::sender::SendSlots;
 use super::state::{PassProgress, ReplicationOrders, ReplicationProgress};
 use super::target::{SendError, SendResult, TargetCall, shortened};
 use super::to_replica::list_replica;
+use crate::access::OpenBucket;
 use crate::features::imports::state::{Amount, KeyList};
 use crate::features::portable::export;
 
@@ -311,7 +313,8 @@ impl<'a> Comparison<'a> {
             self.theirs.add_page(versions, next, &self.pass.after);
         }
         if let Some(after) = self.ours.wanted_page() {
-            let page = export::page(&self.run.backend, &sender.reader().bucket, "", &after).await?;
+            let bucket = OpenBucket::unchecked(Arc::clone(&sender.reader().bucket));
+            let page = export::page(&self.run.backend, &bucket, "", &after).await?;
             self.pass.has_gaps |= !page.gaps.is_empty();
             self.ours.add_page(page.versions, page.next, &self.pass.after);
         }

@@ -1,5 +1,4 @@
 //! Creates, promotes and demotes replicas, and admits the cluster that fills one (rules M12, M14).
-//! Except for [`ReplicaAccess`], the caller must have checked that the client is an operator.
 //!
 //! **Invariants.** A replica belongs to the first origin that reaches it. Once it is promoted, homes refuse every write
 //! of that origin, including those of requests that began earlier (rule M4).
@@ -23,7 +22,7 @@ use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 
 use super::enqueue::CLOCK_OFFSET_MAX_MS;
-use crate::access::{self, Caller, WantedAction};
+use crate::access::{self, Caller, OpenBucket, WantedAction};
 use crate::backend::Backend;
 use crate::backend::records::documents::{read_document, write_document};
 use crate::buckets::ownership::create_bucket;
@@ -36,6 +35,7 @@ use crate::features::portable::FrameSource;
 use crate::features::portable::copied_limits::without_copied_limits;
 use crate::features::portable::export::{self, ExportedPage};
 use crate::features::portable::receive::{ReceiveOptions, receive};
+use crate::server::Operator;
 use crate::storage::hidden_buckets::HiddenBucket;
 
 /// Each server stores the time of the last contact at most this often, so that a busy origin causes few extra writes.
@@ -117,7 +117,13 @@ fn contact_key(bucket: BucketId) -> String {
 }
 
 /// Creates a bucket that only another cluster can write to. Repeating it changes nothing.
-pub async fn create(backend: &Backend, caller: &Caller, name: &str, new: CreateBucket) -> RequestResult<ReplicaReport> {
+pub async fn create(
+    backend: &Backend,
+    _: Operator,
+    caller: &Caller,
+    name: &str,
+    new: CreateBucket,
+) -> RequestResult<ReplicaReport> {
     backend.require_node("replicas")?;
     if new.strict {
         return Err(RequestError::bad_request(
@@ -144,7 +150,7 @@ pub async fn create(backend: &Backend, caller: &Caller, name: &str, new: CreateB
 }
 
 /// All replicas, promoted ones too, sorted by name.
-pub async fn all(backend: &Backend) -> RequestResult<Vec<ReplicaReport>> {
+pub async fn all(backend: &Backend, _: Operator) -> RequestResult<Vec<ReplicaReport>> {
     backend.require_node("replicas")?;
     let registry = backend.client.registry();
     let replicas = registry.buckets().filter(|bucket| is_or_was_replica(bucket));
@@ -155,7 +161,7 @@ pub async fn all(backend: &Backend) -> RequestResult<Vec<ReplicaReport>> {
 }
 
 /// Opens a replica to clients' writes, and closes it to its origin. Repeating it changes nothing.
-pub async fn promote(backend: &Backend, name: &str) -> RequestResult<ReplicaReport> {
+pub async fn promote(backend: &Backend, _: Operator, name: &str) -> RequestResult<ReplicaReport> {
     backend.require_node("replicas")?;
     let bucket = backend.client.read_bucket(name).await?;
     let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
@@ -198,7 +204,7 @@ pub struct ReplicationSite {
     pub can_demote: bool,
 }
 
-pub async fn site(backend: &Backend, name: &str) -> RequestResult<ReplicationSite> {
+pub async fn site(backend: &Backend, _: Operator, name: &str) -> RequestResult<ReplicationSite> {
     backend.require_node("replicas")?;
     let bucket = backend.client.read_bucket(name).await?;
     let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
@@ -215,6 +221,7 @@ pub async fn site(backend: &Backend, name: &str) -> RequestResult<ReplicationSit
 /// Makes a bucket a replica of this origin. It keeps its objects and settings. Repeating it changes nothing.
 pub async fn demote(
     backend: &Backend,
+    operator: Operator,
     name: &str,
     origin_id: &str,
     origin_bucket: &str,
@@ -225,7 +232,7 @@ pub async fn demote(
         mut origin,
         now_ms,
         can_demote,
-    } = site(backend, name).await?;
+    } = site(backend, operator, name).await?;
     let refusal = |why: &str, advice| RequestError::conflict("not_demoted", format!("the bucket {name} {why}"), advice);
     if !can_demote {
         return Err(refusal(
@@ -300,7 +307,7 @@ async fn report(backend: &Backend, bucket: &Bucket) -> BackendResult<ReplicaRepo
 pub struct ReplicaAccess<'a> {
     backend: &'a Backend,
     caller: &'a Caller,
-    bucket: Arc<Bucket>,
+    bucket: OpenBucket,
     is_failback: bool,
 }
 
@@ -320,14 +327,14 @@ impl<'a> ReplicaAccess<'a> {
         Ok(Self {
             backend,
             caller,
-            bucket,
+            bucket: OpenBucket::unchecked(bucket),
             is_failback: false,
         })
     }
 
     /// For an operator's failback, which writes in the name of the origin.
     #[must_use]
-    pub fn for_failback(self) -> Self {
+    pub fn for_failback(self, _: Operator) -> Self {
         Self {
             is_failback: true,
             ..self
@@ -336,7 +343,7 @@ impl<'a> ReplicaAccess<'a> {
 
     /// A page of the replica's versions, for a client that may list all of them.
     pub async fn list(&self, prefix: &str, after: &str) -> BackendResult<ExportedPage> {
-        let (bucket, wanted) = (&*self.bucket, WantedAction::list_versions("", "", 1_000));
+        let (bucket, wanted) = (&self.bucket, WantedAction::list_versions("", "", 1_000));
         access::authorize(self.backend, self.caller, &bucket.name, Some(bucket), wanted)?;
         match prefix {
             "" => export::page(self.backend, bucket, "", after).await,
@@ -413,7 +420,8 @@ impl<'a> ReplicaAccess<'a> {
                 default_retention: None,
             };
             let changed = change_versioning(self.backend, &self.bucket, change).await?;
-            self.bucket = without_copied_limits(self.backend, changed, self.caller.user.as_deref()).await?;
+            let changed = without_copied_limits(self.backend, changed, self.caller.user.as_deref()).await?;
+            self.bucket = OpenBucket::unchecked(changed);
         }
         self.note_contact().await;
         Ok(bound)

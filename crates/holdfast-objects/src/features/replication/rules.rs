@@ -20,6 +20,7 @@ use crate::backend::Backend;
 use crate::backend::configurations::BucketFeature;
 use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
 use crate::features::remotes;
+use crate::server::Operator;
 use crate::storage::hidden_buckets::HiddenBucket;
 
 /// How long a change of the rules waits for the target to say what it is.
@@ -99,8 +100,8 @@ async fn check_target(backend: &Backend, bucket: &Bucket, rules: &ReplicationRul
     Ok(())
 }
 
-/// Makes the job begin a pass, and returns the order's number. The caller must have checked that the client is an operator.
-pub async fn order_pass(backend: &Backend, name: &str, prune_max: u64) -> RequestResult<u64> {
+/// Makes the job begin a pass, and returns the order's number.
+pub async fn order_pass(backend: &Backend, _: Operator, name: &str, prune_max: u64) -> RequestResult<u64> {
     backend.require_node("passes of replication")?;
     let bucket = backend.client.bucket(name).await?;
     let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;

@@ -19,6 +19,7 @@ use crate::backend::Backend;
 use crate::backend::configurations::BucketFeature;
 use crate::error::{BackendResult, RequestResult};
 use crate::features::FeatureState;
+use crate::server::Operator;
 
 const READS_AT_ONCE: usize = 16;
 /// A server reads a bucket's progress at most this often for the headers of its objects.
@@ -37,8 +38,8 @@ pub struct ReplicationReport {
     pub progress: ReplicationProgress,
 }
 
-/// All replicated buckets, sorted by name. The caller must have checked that the client is an operator.
-pub async fn all(backend: &Backend) -> RequestResult<Vec<ReplicationReport>> {
+/// All replicated buckets, sorted by name.
+pub async fn all(backend: &Backend, _: Operator) -> RequestResult<Vec<ReplicationReport>> {
     backend.require_node("status of replication")?;
     let registry = backend.client.registry();
     let replicated = registry

@@ -3,15 +3,12 @@
 //! A node that does not store the part reads it from other nodes, so a client can ask any node. A
 //! part that is sent needs a checksum, and is added to its upload before the response.
 
-use std::sync::Arc;
-
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use holdfast_client::types::status::{ProblemJson, Success};
 use holdfast_client::types::transfers::PartTaken;
-use holdfast_core::types::bucket::Bucket;
-use holdfast_objects::access::{self, Caller, WantedAction};
+use holdfast_objects::access::{self, Caller, OpenBucket, WantedAction};
 use holdfast_objects::operations::ObjectRef;
 use holdfast_s3::model::multipart::UploadName;
 use http::header::{self, HeaderMap, HeaderValue};
@@ -45,7 +42,7 @@ pub(in crate::rest) struct PartHeaders {
     content_md5: Option<String>,
 }
 
-async fn bucket_of(app: &RestState, caller: &Caller, grant: &Grant) -> ApiResult<Arc<Bucket>> {
+async fn bucket_of(app: &RestState, caller: &Caller, grant: &Grant) -> ApiResult<OpenBucket> {
     let name = match grant.may {
         GrantedOperation::Read {
             version,

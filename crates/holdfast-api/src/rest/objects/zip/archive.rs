@@ -12,13 +12,12 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 use crc_fast::{CrcAlgorithm, Digest};
 use futures_util::future::join_all;
-use holdfast_core::types::bucket::Bucket;
 use holdfast_core::wire::request::WantedBodies;
 use holdfast_node::clock::unix_ms;
 use holdfast_node::escape::escape_control;
 use holdfast_objects::access::authentication::revocation;
 use holdfast_objects::access::tickets::LONG_REQUESTS;
-use holdfast_objects::access::{self, Caller, WantedAction};
+use holdfast_objects::access::{self, Caller, OpenBucket, WantedAction};
 use holdfast_objects::error::BackendResult;
 use holdfast_objects::operations::{FoundObject, ObjectRef};
 use http::StatusCode;
@@ -54,7 +53,7 @@ pub(super) struct ZipSource {
 }
 
 impl ZipSource {
-    async fn open(&self, caller: &Caller, key: String) -> BackendResult<(Arc<Bucket>, FoundObject)> {
+    async fn open(&self, caller: &Caller, key: String) -> BackendResult<(OpenBucket, FoundObject)> {
         let wanted = WantedAction::get(&key);
         let opened = access::open_object(&self.app.backend, caller, &self.bucket, wanted).await?;
         let object = ObjectRef::of(&opened).by(caller);

@@ -350,7 +350,7 @@ impl Pass {
             // One outdated home may show an upload as open that a client has completed.
             let mut on_majority = Bucket::clone(&self.plan.bucket);
             on_majority.settings = on_majority.settings.on_majority();
-            let aborted = ObjectRef::new(backend, &on_majority, &upload.key)
+            let aborted = ObjectRef::unchecked(backend, &on_majority, &upload.key)
                 .abort_upload(upload.id)
                 .await;
             if aborted.is_ok() {
@@ -447,7 +447,7 @@ impl Pass {
     }
 
     async fn expire_oldest(&self, backend: &Backend, rules: &LifecycleRules, due: &DueKey) -> BackendResult<bool> {
-        let object = ObjectRef::new(backend, &self.plan.bucket, &due.key);
+        let object = ObjectRef::unchecked(backend, &self.plan.bucket, &due.key);
         match due.versions.front() {
             Some(&(rank, Some(successor))) => expire_noncurrent(object, rules, (rank, successor), self.at_ms).await,
             Some(&(rank, None)) => expire(object, rules, rank, self.at_ms).await,

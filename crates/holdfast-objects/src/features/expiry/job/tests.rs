@@ -38,7 +38,7 @@ async fn bucket_with(backend: &Backend, name: &str, objects: usize) -> BucketSet
             None,
             DeclaredDigests::default(),
         );
-        let object = ObjectRef::new(backend, &bucket, &key);
+        let object = ObjectRef::unchecked(backend, &bucket, &key);
         let options = object.write_options("", "", None);
         object.put(body, Vec::new(), options).await.unwrap();
     }
