@@ -6,11 +6,11 @@ use axum::response::{IntoResponse, Response};
 use holdfast_client::types::objects::{ClockEntry, SiblingJson};
 use holdfast_core::types::context::Context;
 use holdfast_core::types::record;
-use holdfast_objects::dots::actor_text;
+use holdfast_objects::names::dots::actor_text;
 use http::StatusCode;
 use serde::Serialize;
 
-pub(crate) use holdfast_objects::dots::dot_text;
+pub(crate) use holdfast_objects::names::dots::dot_text;
 pub(crate) use holdfast_s3::encoding::time::iso_date as time;
 pub(crate) use holdfast_status::json::NodeNames;
 

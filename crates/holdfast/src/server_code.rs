@@ -6,9 +6,9 @@ use holdfast_cli::server::code::ServerCode;
 use holdfast_client::connection::DEFAULT_REGION;
 use holdfast_client::types::remotes::RemoteDefinition;
 use holdfast_client::types::webhooks::WebhookJson;
-use holdfast_objects::events::webhooks::{Webhook, WebhookError};
-use holdfast_objects::portable::encode;
-use holdfast_objects::remotes::{self, Remote, RemoteAddress, RemoteOptions};
+use holdfast_objects::features::events::webhooks::{Webhook, WebhookError};
+use holdfast_objects::features::portable::encode;
+use holdfast_objects::features::remotes::{self, Remote, RemoteAddress, RemoteOptions};
 use holdfast_remote::RemoteClient;
 
 use crate::local_node;
@@ -56,13 +56,13 @@ fn webhook_problem(given: WebhookJson) -> Option<String> {
 mod tests {
     use holdfast_cli::server::rules;
     use holdfast_node::cluster::{LOCKED_COPIES_MIN, secrets};
-    use holdfast_objects::admin::keys::check_chosen_key;
-    use holdfast_objects::audit::setting::KEEP_DAYS_DEFAULT;
-    use holdfast_objects::audit_log::target::KEEP_DAYS_MAX;
-    use holdfast_objects::dots::parse_dot;
-    use holdfast_objects::remotes::is_remote_name;
-    use holdfast_objects::replication::differences::is_difference;
-    use holdfast_objects::replication::target::{FAILING_BACK, PROMOTED, PROMOTED_ADVICE};
+    use holdfast_objects::access::keys::check_chosen_key;
+    use holdfast_objects::features::audit::setting::KEEP_DAYS_DEFAULT;
+    use holdfast_objects::features::audit::target::KEEP_DAYS_MAX;
+    use holdfast_objects::features::remotes::is_remote_name;
+    use holdfast_objects::features::replication::differences::is_difference;
+    use holdfast_objects::features::replication::target::{FAILING_BACK, PROMOTED, PROMOTED_ADVICE};
+    use holdfast_objects::names::dots::parse_dot;
     use holdfast_s3::model::names::ANONYMOUS_ID;
 
     use super::*;

@@ -5,14 +5,14 @@ use std::sync::Arc;
 
 use futures_core::stream::BoxStream;
 use futures_util::{StreamExt, stream};
-use holdfast_core::types::bucket::Bucket;
 use holdfast_core::wire::request::{List, Listed, PageEntry};
 use holdfast_node::cluster::PoolShare;
-use holdfast_objects::access::{Caller, WantedAction};
+use holdfast_objects::access::{self, Caller, OpenBucket, WantedAction};
 use holdfast_objects::backend::Backend;
-use holdfast_objects::dots::dot_text;
-use holdfast_objects::history::{KeyRange, VersionHistory};
-use holdfast_objects::version_names::record_name;
+use holdfast_objects::names::dots::dot_text;
+use holdfast_objects::names::versions::record_name;
+use holdfast_objects::operations;
+use holdfast_objects::operations::history::{KeyRange, VersionHistory};
 use holdfast_proto::v1;
 use tonic::Status;
 
@@ -28,7 +28,7 @@ const ENTRY_OVERHEAD_BYTES: usize = 200;
 /// The state of a listing.
 struct ListPager {
     backend: Arc<Backend>,
-    bucket: Arc<Bucket>,
+    bucket: OpenBucket,
     request: v1::ListObjectsRequest,
     /// Set for a point-in-time listing: the time, and the client, who is authorized again for each page.
     past: Option<(u64, Caller)>,
@@ -47,7 +47,7 @@ pub(super) async fn list(
         None => WantedAction::list(&request.prefix, &request.delimiter, left),
         Some(_) => WantedAction::list_versions(&request.prefix, &request.delimiter, left),
     };
-    let bucket = backend.bucket(caller, &request.bucket, wanted).await?;
+    let bucket = access::open_bucket(&backend, caller, &request.bucket, wanted).await?;
     let walk = ListPager {
         backend,
         bucket,
@@ -111,7 +111,7 @@ impl ListPager {
             count_max,
             scope: Default::default(),
         };
-        let page = self.backend.list(&self.bucket, page).await?;
+        let page = operations::list(&self.backend, &self.bucket, page).await?;
         let has_versions = self.bucket.settings.versioning.has_versions();
         let mut response = v1::ListObjectsResponse {
             next: page.next,

@@ -3,14 +3,11 @@
 //! **Invariant**: every object is read as an unsigned GetObject, also an index or an error page. So a
 //! website shows nothing that S3 would refuse to an anonymous client.
 
-use std::sync::Arc;
-
 use axum::body::Body;
-use holdfast_core::types::bucket::Bucket;
-use holdfast_objects::access::{Caller, RequestSource, WantedAction};
+use holdfast_objects::access::{self, Caller, OpenBucket, RequestSource, WantedAction};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::error::OperationError;
-use holdfast_objects::operations::FoundObject;
+use holdfast_objects::operations::{FoundObject, ObjectRef};
 use holdfast_s3::configuration::website::{WEBSITE, Website};
 use holdfast_s3::error::ErrorCode::{AccessDenied, KeyTooLongError, NoSuchKey};
 use holdfast_s3::error::{S3Error, S3Result};
@@ -94,14 +91,11 @@ struct SiteVisitor<'a> {
 }
 
 impl SiteVisitor<'_> {
-    async fn find(&self, key: &str, with_body: bool) -> S3Result<(Arc<Bucket>, FoundObject)> {
+    async fn find(&self, key: &str, with_body: bool) -> S3Result<(OpenBucket, FoundObject)> {
         check_key(key)?;
-        let opened = self
-            .backend
-            .open_object(&self.caller, self.bucket, WantedAction::get(key))
-            .await?;
-        let found = opened.object().get(objects::wanted(with_body)).await?;
-        let found = opened.object().by(&self.caller).unlock(found).await?;
+        let opened = access::open_object(self.backend, &self.caller, self.bucket, WantedAction::get(key)).await?;
+        let found = ObjectRef::of(&opened).get(objects::wanted(with_body)).await?;
+        let found = ObjectRef::of(&opened).by(&self.caller).unlock(found).await?;
         Ok((opened.bucket, found))
     }
 
@@ -109,7 +103,14 @@ impl SiteVisitor<'_> {
         let (bucket, found) = self.find(key, options.with_body).await?;
         match website::object_redirect(&found.sibling.content.headers) {
             Some(redirect) => Ok(redirect.map(Body::from)),
-            None => objects::send(self.backend.object(&bucket, key).by(&self.caller), &found, options).await,
+            None => {
+                objects::send(
+                    ObjectRef::new(self.backend, &bucket, key).by(&self.caller),
+                    &found,
+                    options,
+                )
+                .await
+            }
         }
     }
 }

@@ -1,13 +1,13 @@
 //! Checks what REST and gRPC clients say about an object: its key, version, context, sibling, headers and digests.
 
-use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::{Dot, KEY_BYTES_MAX};
+use holdfast_objects::access::OpenBucket;
 use holdfast_objects::backend::Backend;
-use holdfast_objects::dots::parse_dot;
-use holdfast_objects::history::KeyRange;
-use holdfast_objects::listing::VersionPosition;
-use holdfast_objects::operations::ObjectRef;
+use holdfast_objects::names::dots::parse_dot;
+use holdfast_objects::operations::history::KeyRange;
+use holdfast_objects::operations::{self, ObjectRef};
+use holdfast_objects::storage::listing::VersionPosition;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use holdfast_s3::model::digests::{DeclaredDigests, declared_checksum};
 use holdfast_s3::model::versions::VersionName;
@@ -123,11 +123,11 @@ pub(crate) fn page_entries(limit: Option<u32>) -> u32 {
 /// Where a listing of versions continues.
 pub(crate) async fn position_of(
     backend: &Backend,
-    bucket: &Bucket,
+    bucket: &OpenBucket,
     after: &str,
     after_version: Option<&str>,
 ) -> Result<VersionPosition, Problem> {
-    let position = backend.version_position(bucket, after, after_version).await;
+    let position = operations::version_position(backend, bucket, after, after_version).await;
     position.map_err(|error| match Problem::from(error) {
         problem if problem.error == "bad_request" => Problem::bad_request(
             "after_version names no version of the key `after`",

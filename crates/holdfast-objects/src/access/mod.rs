@@ -2,18 +2,22 @@
 //!
 //! An [`Authenticator`] turns credentials into a [`Caller`]. `rights.rs` judges what a caller wants to do
 //! in a bucket, `open_object.rs` what depends on the object, and `admission.rs` the head of a request.
-//! `audited.rs` tells the audit log who the client is, and which keys it has touched.
+//! The operations demand the result of such a check: an [`OpenBucket`] or an [`Operator`](crate::server::Operator).
+//! `audited.rs` tells the audit log who the client is, and which keys it has touched. [`keys`] stores access keys.
 //! `filled_buckets.rs` keeps clients out of replicas and of buckets that are being restored.
 
 mod admin_token;
 mod admission;
+pub mod audit_record;
 pub(crate) mod audited;
 pub mod authentication;
 mod caller;
 mod filled_buckets;
 pub(crate) mod key_makers;
 mod key_signatures;
+pub mod keys;
 pub(crate) mod link_keys;
+mod open_bucket;
 pub(crate) mod open_object;
 pub mod policy_review;
 pub(crate) mod rights;
@@ -24,9 +28,17 @@ mod write_facts;
 mod write_grants;
 
 pub use admin_token::admin_key_id;
-pub use admission::RightsDependOn;
+pub use admission::{RightsDependOn, admit, could_mean};
+pub use audited::{AuditTrail, audit_key};
 pub use authentication::Authenticator;
 pub use caller::{Caller, RequestSource, WantedAction};
-pub use open_object::OpenObject;
-pub use rights::{acl_of, block_of, ownership_of};
-pub use strangers::{takes_unsigned_writes, unsigned_writes_warning};
+pub(crate) use filled_buckets::require_replicator;
+pub use open_bucket::OpenBucket;
+pub use open_object::{OpenObject, open_object};
+pub use rights::{
+    acl_of, block_of, has_public_policy, is_public, open_bucket, open_bucket_for_deletions, open_bucket_for_operator,
+    ownership_of, visible_buckets,
+};
+pub(crate) use rights::{authorize, is_in_scope, rule, unjudged_bucket};
+pub use strangers::{set_unsigned_writes, takes_unsigned_writes, unsigned_writes_warning};
+pub(crate) use write_facts::write_facts;

@@ -10,8 +10,9 @@ use tracing::warn;
 
 use super::{Caller, WantedAction};
 use crate::backend::Backend;
-use crate::configurations::BucketFeature;
+use crate::backend::configurations::BucketFeature;
 use crate::error::{BackendResult, OperationError};
+use crate::server::Operator;
 
 const READING_ACTIONS: [&str; 4] = ["GetObject", "ListBucket", "ListBucketVersions", "GetBucketLocation"];
 /// Tools such as `mc` list uploads and parts in order to resume them.
@@ -98,27 +99,30 @@ impl Caller {
     }
 }
 
-impl Backend {
-    /// Turns unsigned writes on or off. The caller must have checked that the client is an operator.
-    pub async fn set_unsigned_writes(&self, bucket: &Bucket, is_on: bool) -> BackendResult<BucketAccess> {
-        if is_on {
-            self.require_sharing_level()?;
-        }
-        let bit = BucketFeature::UnsignedWrites as u8;
-        let change = |access: &mut BucketAccess| {
-            access.features = if is_on {
-                access.features | bit
-            } else {
-                access.features & !bit
-            };
-        };
-        let access = self.client.change_bucket_access(bucket, change).await?;
-        if is_on {
-            warn!(
-                bucket = bucket.name,
-                "this bucket takes unsigned writes now; give it a quota, or turn them off if that is not meant"
-            );
-        }
-        Ok(access)
+/// Turns unsigned writes on or off.
+pub async fn set_unsigned_writes(
+    backend: &Backend,
+    _: Operator,
+    bucket: &Bucket,
+    is_on: bool,
+) -> BackendResult<BucketAccess> {
+    if is_on {
+        backend.require_sharing_level()?;
     }
+    let bit = BucketFeature::UnsignedWrites as u8;
+    let change = |access: &mut BucketAccess| {
+        access.features = if is_on {
+            access.features | bit
+        } else {
+            access.features & !bit
+        };
+    };
+    let access = backend.client.change_bucket_access(bucket, change).await?;
+    if is_on {
+        warn!(
+            bucket = bucket.name,
+            "this bucket takes unsigned writes now; give it a quota, or turn them off if that is not meant"
+        );
+    }
+    Ok(access)
 }

@@ -8,10 +8,10 @@ use holdfast_core::types::bucket::Bucket;
 use holdfast_core::wire::request::ObjectCount;
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 
-use crate::access::{Caller, WantedAction};
+use crate::access::{self, Caller, OpenBucket, WantedAction};
 use crate::backend::Backend;
 use crate::error::BackendResult;
-use crate::hidden_buckets::is_hidden;
+use crate::storage::hidden_buckets::is_hidden;
 
 const COUNTS_AT_ONCE: usize = 8;
 
@@ -56,9 +56,9 @@ pub async fn counted_bucket(
     backend: &Backend,
     caller: &Caller,
     name: &str,
-) -> BackendResult<(Arc<Bucket>, ObjectCount)> {
+) -> BackendResult<(OpenBucket, ObjectCount)> {
     let wanted = WantedAction::list("", "", PAGE_ENTRIES_MAX.into());
-    let bucket = backend.bucket_for_operator(caller, name, wanted).await?;
+    let bucket = access::open_bucket_for_operator(backend, caller, name, wanted).await?;
     let count = backend.client.count(bucket.settings).await?;
     Ok((bucket, count))
 }

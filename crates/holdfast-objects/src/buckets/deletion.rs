@@ -8,35 +8,34 @@ use holdfast_core::types::ids::NodeId;
 use holdfast_core::wire::request::{ReadFault, UploadInfo, UploadStep, WriteFault};
 use holdfast_node::cluster::DeleteBucketFault;
 
+use crate::access::OpenBucket;
 use crate::backend::Backend;
+use crate::backend::records::RecordRef;
 use crate::error::{BackendResult, OperationError};
-use crate::listing::{VersionQuery, open_uploads, page_of_versions};
-use crate::records::RecordRef;
+use crate::storage::listing::{VersionQuery, open_uploads, page_of_versions};
 
 /// Concurrent aborts: enough to share disk syncs, but too few to crowd out other requests.
 const CONCURRENT_MAX: usize = 16;
 
-impl Backend {
-    /// Deletes a bucket that has no object, version or marker. Returns the node that coordinated the deletion.
-    pub async fn delete_bucket(&self, bucket: &Bucket) -> Result<NodeId, DeleteBucketFault> {
-        match self.client.delete_bucket(bucket).await {
-            Err(DeleteBucketFault::NotEmpty) if !bucket.settings.has_source() => {}
-            done => return done,
-        }
-        let page = page_of_versions(&self.client, bucket, VersionQuery::first_under("")).await;
-        if page.map_err(DeleteBucketFault::Read)?.versions().next().is_some() {
-            return Err(DeleteBucketFault::NotEmpty);
-        }
-        let uploads = open_uploads(&self.client, bucket);
-        match uploads
-            .try_for_each_concurrent(CONCURRENT_MAX, |upload| abort(self, bucket, upload))
-            .await
-        {
-            Ok(()) => self.client.delete_bucket(bucket).await,
-            Err(OperationError::Write(error)) => Err(DeleteBucketFault::Write(error)),
-            Err(OperationError::Read(fault)) => Err(DeleteBucketFault::Read(fault)),
-            Err(_) => Err(DeleteBucketFault::Read(ReadFault::Overloaded)),
-        }
+/// Deletes a bucket that has no object, version or marker. Returns the node that coordinated the deletion.
+pub async fn delete_bucket(backend: &Backend, bucket: &OpenBucket) -> Result<NodeId, DeleteBucketFault> {
+    match backend.client.delete_bucket(bucket).await {
+        Err(DeleteBucketFault::NotEmpty) if !bucket.settings.has_source() => {}
+        done => return done,
+    }
+    let page = page_of_versions(&backend.client, bucket, VersionQuery::first_under("")).await;
+    if page.map_err(DeleteBucketFault::Read)?.versions().next().is_some() {
+        return Err(DeleteBucketFault::NotEmpty);
+    }
+    let uploads = open_uploads(&backend.client, bucket);
+    match uploads
+        .try_for_each_concurrent(CONCURRENT_MAX, |upload| abort(backend, bucket, upload))
+        .await
+    {
+        Ok(()) => backend.client.delete_bucket(bucket).await,
+        Err(OperationError::Write(error)) => Err(DeleteBucketFault::Write(error)),
+        Err(OperationError::Read(fault)) => Err(DeleteBucketFault::Read(fault)),
+        Err(_) => Err(DeleteBucketFault::Read(ReadFault::Overloaded)),
     }
 }
 

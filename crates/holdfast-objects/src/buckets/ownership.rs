@@ -1,4 +1,4 @@
-//! Users and their buckets: creates a bucket, hands it over, and sets its object ownership and ACL.
+//! Users and their buckets: creates a bucket, and sets its object ownership and ACL.
 //!
 //! A user is a name on access keys and buckets. It has no row of its own.
 
@@ -19,12 +19,11 @@ use tracing::warn;
 use super::versioning::{check_existing_bucket, check_new_bucket};
 use crate::access::rights::{Ruling, acl_of, ownership_of};
 use crate::access::strangers::log_if_closed;
-use crate::access::{Caller, WantedAction, block_of};
-use crate::audit::setting::{AuditSetting, AuditTarget};
+use crate::access::{self, Caller, WantedAction, block_of};
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
-use crate::quotas::users::{create_within_limit, require_room_for_bucket};
-use crate::records::side_records::prepare_side_records;
+use crate::server::Operator;
+use crate::storage::hidden_buckets::HiddenBucket;
 
 /// Holds the name of the object ownership of new buckets, unless that is `BucketOwnerEnforced`.
 pub(crate) const DEFAULT_OWNERSHIP_SETTING: &str = "buckets/object-ownership";
@@ -40,8 +39,7 @@ pub async fn default_ownership(backend: &Backend) -> BackendResult<ObjectOwnersh
     })
 }
 
-/// The caller must have checked that the client is an operator.
-pub async fn set_default_ownership(backend: &Backend, new: ObjectOwnership) -> BackendResult<()> {
+pub async fn set_default_ownership(backend: &Backend, _: Operator, new: ObjectOwnership) -> BackendResult<()> {
     if new.has_acls() {
         backend.require_sharing_level()?;
     }
@@ -66,7 +64,7 @@ pub(crate) async fn unknown_user<'a>(backend: &Backend, mut names: Vec<&'a str>)
 }
 
 /// Refuses unknown users. Otherwise whoever later gets a mistyped name would get the rights granted to it.
-async fn require_users(backend: &Backend, names: Vec<&str>) -> BackendResult<()> {
+pub(crate) async fn require_users(backend: &Backend, names: Vec<&str>) -> BackendResult<()> {
     let Some(name) = unknown_user(backend, names).await? else {
         return Ok(());
     };
@@ -99,17 +97,26 @@ pub async fn create_bucket(
     if caller.principal.is_empty() {
         return Err(denied());
     }
-    let may_create = backend.rule(caller, name, None, wanted)? == Ruling::Allowed;
+    let may_create = access::rule(backend, caller, name, None, wanted)? == Ruling::Allowed;
     let outcome = if may_create {
         if new.versioning.has_versions() {
-            backend.authorize(caller, name, None, wanted.also("PutBucketVersioning"))?;
+            access::authorize(backend, caller, name, None, wanted.also("PutBucketVersioning"))?;
         }
         if new.versioning == Versioning::Locked {
-            backend.authorize(caller, name, None, wanted.also("PutBucketObjectLockConfiguration"))?;
+            access::authorize(
+                backend,
+                caller,
+                name,
+                None,
+                wanted.also("PutBucketObjectLockConfiguration"),
+            )?;
         }
         check_new_bucket(backend, &new)?;
         new.ownership = first_ownership(backend, caller, name, wanted).await?;
-        create_within_limit(backend, name, new.clone()).await?
+        match backend.hooks.on_new_bucket(backend, name, &new) {
+            Some(hook) => hook.await?,
+            None => backend.client.create_bucket(name, new.clone()).await?,
+        }
     } else {
         CreateBucketOutcome {
             bucket: backend.client.bucket(name).await?.ok_or_else(denied)?,
@@ -125,10 +132,10 @@ pub async fn create_bucket(
             denied()
         });
     }
-    match backend.rule(caller, name, Some(bucket), wanted)? {
+    match access::rule(backend, caller, name, Some(bucket), wanted)? {
         Ruling::Allowed => {}
         // Tools such as rclone create their bucket before every upload.
-        Ruling::LeftToAcl | Ruling::OutOfScope if backend.is_in_scope(caller, name) => {}
+        Ruling::LeftToAcl | Ruling::OutOfScope if access::is_in_scope(backend, caller, name) => {}
         _ => return Err(denied()),
     }
     check_existing_bucket(bucket, &new)?;
@@ -176,7 +183,7 @@ pub async fn create_tagged_bucket(
     };
     // Both actions set the same tags, so one must be allowed, and neither denied.
     let require_tagging = |bucket: Option<&Bucket>| -> BackendResult<()> {
-        let rule = |wanted| backend.rule(caller, name, bucket, wanted);
+        let rule = |wanted| access::rule(backend, caller, name, bucket, wanted);
         match [rule(wanted)?, rule(wanted.also("PutBucketTagging"))?] {
             [_, Ruling::Denied] => Err(caller.denied(name, wanted.also("PutBucketTagging"))),
             [Ruling::Allowed, _] | [Ruling::LeftToAcl | Ruling::OutOfScope, Ruling::Allowed] => Ok(()),
@@ -214,7 +221,7 @@ async fn first_ownership(
     let named = named.map(|name| ObjectOwnership::from_name(&name)).transpose()?;
     if let Some(named) = named {
         let wanted = wanted.also("PutBucketOwnershipControls");
-        let ruling = backend.rule(caller, name, None, wanted)?;
+        let ruling = access::rule(backend, caller, name, None, wanted)?;
         // To name the default needs no further right, unless a policy denies it.
         if named.name() != by_default.name() || ruling == Ruling::Denied {
             ruling.or_refusal(caller, name, None, wanted)?;
@@ -234,36 +241,12 @@ async fn first_ownership(
     }
     access.ownership.of_objects = Some(of_objects as u8);
     if !acl.is_private() {
-        backend.authorize(caller, name, None, wanted.also("PutBucketAcl"))?;
+        access::authorize(backend, caller, name, None, wanted.also("PutBucketAcl"))?;
         check_acl(backend, &access, &acl).await?;
         access.ownership.acl = acl.stored_for_bucket().map(Arc::from);
     }
-    prepare_side_records(backend).await?;
+    HiddenBucket::Side.create(&backend.client).await?;
     Ok(access.ownership)
-}
-
-/// Gives a bucket to a user, or to none. The caller must have checked that the client is an operator.
-pub async fn give_bucket(backend: &Backend, bucket: &Bucket, user: Option<&str>) -> BackendResult<BucketAccess> {
-    require_users(backend, user.into_iter().collect()).await?;
-    if let Some(user) = user {
-        require_no_audit_target(backend, bucket, user).await?;
-        require_room_for_bucket(backend, bucket, user).await?;
-    }
-    let change = |access: &mut BucketAccess| access.ownership.user = user.map(Arc::from);
-    Ok(backend.client.change_bucket_access(bucket, change).await?)
-}
-
-/// Each delivery checks the owner, too, because this change can race with one of the target.
-async fn require_no_audit_target(backend: &Backend, bucket: &Bucket, user: &str) -> BackendResult<()> {
-    let audit = AuditSetting::read(backend).await?;
-    if audit.enabled && matches!(audit.target, Some(AuditTarget::Bucket { id, .. }) if id == bucket.settings.id.0) {
-        let message = format!(
-            "The audit log goes to this bucket, so {user} could read and delete the whole cluster's log. First run \
-             `holdfast audit enable` with another target."
-        );
-        return Err(InvalidArgument.because(message).into());
-    }
-    Ok(())
 }
 
 /// Turns ACLs on or off. They stay on while the bucket's ACL grants something, unless `drops_acl`.
@@ -274,7 +257,7 @@ pub async fn set_object_ownership(
     drops_acl: bool,
 ) -> BackendResult<BucketAccess> {
     if new.has_acls() {
-        prepare_side_records(backend).await?;
+        HiddenBucket::Side.create(&backend.client).await?;
     }
     let change = |access: &mut BucketAccess| {
         if new.has_acls() {

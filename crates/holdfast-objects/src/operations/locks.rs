@@ -17,14 +17,14 @@ use holdfast_s3::error::S3Error;
 use holdfast_s3::model::versions::VersionName;
 
 use super::{FoundObject, ObjectRef};
+use crate::access::audit_record::WITH_BYPASS;
 use crate::access::rights::Ruling;
-use crate::access::{Caller, WantedAction};
+use crate::access::{self, Caller, WantedAction};
 use crate::attributes::{self, Attributes, StoredHeaders, s3_lock};
-use crate::audit_record::WITH_BYPASS;
+use crate::backend::records::side_records::CONTENDED;
 use crate::buckets::versioning::mode_name;
 use crate::error::{BackendResult, OperationError};
-use crate::records::side_records::CONTENDED;
-use crate::version_names::sibling_name;
+use crate::names::versions::sibling_name;
 
 impl ObjectRef<'_> {
     /// Adds the lock that a request gives a new object to the headers that are stored.
@@ -39,7 +39,7 @@ impl ObjectRef<'_> {
             return Ok(());
         }
         self.require_lock_bucket()?;
-        let facts = self.backend.write_facts(caller, Some(self.bucket), wanted).await?;
+        let facts = access::write_facts(self.backend, caller, Some(self.bucket), wanted).await?;
         let wanted = WantedAction {
             lock: Some(&lock),
             ..wanted.knowing(facts.as_deref())
@@ -95,7 +95,7 @@ impl ObjectRef<'_> {
             ..Lock::default()
         };
         s3_lock(lock).require_future(unix_ms())?;
-        self.events().require_room(EventName::PUT_RETENTION).await?;
+        self.before_change(EventName::PUT_RETENTION).await?;
         let bypasses = asks_bypass && self.may_bypass_governance(Some(&lock));
         self.audit_lock(|| {
             let wanted = retention.map_or("no retention".to_owned(), |retention| {
@@ -104,10 +104,7 @@ impl ObjectRef<'_> {
             wanted + if bypasses { WITH_BYPASS } else { "" }
         });
         let FoundObject { version, sibling, .. } = self.change_lock(Change::Retention(retention), bypasses).await?;
-        let events = self.events();
-        events
-            .announce_sibling(EventName::PUT_RETENTION, version, &sibling)
-            .await?;
+        self.after_change(EventName::PUT_RETENTION, version, &sibling).await?;
         Ok(sibling_name(version, &sibling))
     }
 
@@ -174,7 +171,7 @@ impl ObjectRef<'_> {
     fn allows(self, caller: &Caller, wanted: WantedAction<'_>) -> bool {
         let version = self.version_name();
         let (bucket, wanted) = (self.bucket, wanted.at(version.as_ref()));
-        self.backend.rule(caller, &bucket.name, Some(bucket), wanted) == Ok(Ruling::Allowed)
+        access::rule(self.backend, caller, &bucket.name, Some(bucket), wanted) == Ok(Ruling::Allowed)
     }
 
     fn require_lock_bucket(self) -> BackendResult<()> {

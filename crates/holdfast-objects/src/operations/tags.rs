@@ -10,12 +10,14 @@ use holdfast_s3::model::versions::VersionName;
 use holdfast_s3::policy::ObjectTags;
 
 use super::{FoundObject, ObjectRef};
-use crate::access::{Caller, WantedAction};
+use crate::access::{self, Caller, WantedAction};
 use crate::attributes::{self, Attribute, Attributes, MutableAttribute};
-use crate::configurations::BucketFeature;
+use crate::backend::configurations::BucketFeature;
+use crate::backend::hooks::IndirectStore;
+use crate::backend::records::side_records::{CONTENDED, ChangedTags, writes_lines};
 use crate::error::BackendResult;
-use crate::records::side_records::{CONTENDED, ChangedTags, prepare_side_records, writes_lines};
-use crate::version_names::sibling_name;
+use crate::names::versions::sibling_name;
+use crate::storage::hidden_buckets::HiddenBucket;
 
 impl ObjectRef<'_> {
     /// Adds the tags of a new object to the headers that are stored.
@@ -27,7 +29,7 @@ impl ObjectRef<'_> {
         stored: &mut Vec<(String, String)>,
     ) -> BackendResult<()> {
         if !tags.0.is_empty() {
-            let facts = self.backend.write_facts(caller, Some(self.bucket), wanted).await?;
+            let facts = access::write_facts(self.backend, caller, Some(self.bucket), wanted).await?;
             self.require(caller, wanted.knowing(facts.as_deref()).also("PutObjectTagging"))?;
             attributes::add(stored, tags)?;
         }
@@ -46,9 +48,7 @@ impl ObjectRef<'_> {
 
     /// Judges a further action of a request on this object.
     pub(crate) fn require(self, caller: &Caller, wanted: WantedAction<'_>) -> BackendResult<()> {
-        self.backend
-            .authorize(caller, &self.bucket.name, Some(self.bucket), wanted)
-            .map(drop)
+        access::authorize(self.backend, caller, &self.bucket.name, Some(self.bucket), wanted).map(drop)
     }
 
     pub async fn changed_tags(self) -> BackendResult<ChangedTags> {
@@ -68,14 +68,14 @@ impl ObjectRef<'_> {
         } else {
             EventName::DELETE_TAGS
         };
-        self.events().require_room(event).await?;
+        self.before_change(event).await?;
         let tags = tags.unwrap_or_default();
         let FoundObject { version, sibling, .. } = if writes_lines(self.bucket) {
             self.write_tag_line(&tags).await?
         } else {
             self.amend_tags(&tags).await?
         };
-        self.events().announce_sibling(event, version, &sibling).await?;
+        self.after_change(event, version, &sibling).await?;
         Ok(sibling_name(version, &sibling))
     }
 
@@ -98,7 +98,7 @@ impl ObjectRef<'_> {
             if Attributes::of(&found.sibling).get::<Tags>() == *tags {
                 return Ok(found);
             }
-            prepare_side_records(self.backend).await?;
+            HiddenBucket::Side.create(&self.backend.client).await?;
             self.backend
                 .use_feature(self.bucket, BucketFeature::ChangedTags)
                 .await?;
@@ -108,7 +108,9 @@ impl ObjectRef<'_> {
             let got = self.record(None, WantedBodies::None).await?;
             let sibling = got.record.visible().ok_or_else(|| self.absence(&got.record))?;
             if side.set(self.backend, &got.record, sibling, tags).await? {
-                self.unjudged().queue_side_change(sibling).await?;
+                self.unjudged()
+                    .after_indirect_store(IndirectStore::SideRecord, sibling)
+                    .await?;
                 return Ok(FoundObject::new(&got, sibling));
             }
         }

@@ -25,12 +25,13 @@ use holdfast_core::types::storage::Space;
 use holdfast_core::wire::format::record::decode_row;
 use holdfast_core::wire::request::WantedBodies;
 use holdfast_objects::error::BackendResult;
-use holdfast_objects::remotes;
+use holdfast_objects::features::remotes;
+use holdfast_objects::operations::ObjectRef;
 use holdfast_sim::observation::RowChange;
 use parking_lot::Mutex;
 
 use crate::foreign_store::{ForeignStore, ForeignVersion, STALL_MS_MAX};
-use crate::objects::{bucket, read};
+use crate::objects::{bucket, operator, read};
 use crate::simulation::Simulation;
 use crate::site::{Site, SiteOptions, WriteStalls};
 use crate::wan::WanLink;
@@ -95,7 +96,7 @@ pub async fn run(sim: Simulation) {
     };
     let site = Site::start(&sim, options).await;
     site.retry("set the remote", |backend| async move {
-        remotes::set(&backend, REMOTE, ForeignStore::remote()).await
+        remotes::set(&backend, operator(), REMOTE, ForeignStore::remote()).await
     })
     .await;
     site.take_row_changes();
@@ -263,7 +264,7 @@ impl BucketImport {
         let (name, version) = (self.name, local_id(original));
         let copy = self.site.retry("read a copy", move |backend| async move {
             let bucket = bucket(&backend, name).await?;
-            let object = backend.object(&bucket, key).at(Some(version));
+            let object = ObjectRef::new(&backend, &bucket, key).at(Some(version));
             let lock = object.get(WantedBodies::None).await?.sibling.content.lock();
             BackendResult::Ok((read(object).await?, lock))
         });

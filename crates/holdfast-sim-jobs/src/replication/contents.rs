@@ -8,14 +8,16 @@ use std::sync::Arc;
 use bytes::Bytes;
 use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::lock::Lock;
+use holdfast_objects::access::OpenBucket;
 use holdfast_objects::attributes::{Attribute, Attributes};
-use holdfast_objects::portable::export;
+use holdfast_objects::features::portable::export;
+use holdfast_objects::operations::ObjectRef;
 use holdfast_s3::model::tags::Tags;
 use holdfast_s3::portable::PortableVersion;
 
 use super::plan::{BUCKET, KEYS};
 use crate::foreign_store::{ForeignStore, NULL_ID};
-use crate::objects::{bucket, read};
+use crate::objects::{bucket, operator, read};
 use crate::site::Site;
 
 /// The versions of each of [`KEYS`], newest first.
@@ -59,6 +61,7 @@ pub(super) fn describe_version(version: &PortableVersion) -> String {
 pub(super) async fn contents_of(site: &Site) -> Option<BucketContents> {
     let listed = site.call(site.random_node(), |backend| async move {
         let bucket = backend.client.read_bucket(BUCKET).await.ok()??;
+        let bucket = OpenBucket::for_operator(operator(), bucket);
         export::page(&backend, &bucket, "", "").await.ok()
     });
     let page = listed.await.ok()?.filter(|page| page.gaps.is_empty())?;
@@ -94,7 +97,7 @@ impl TargetStore {
             Self::Replica(site) => {
                 let object = site.retry("read the replica", move |backend| async move {
                     let bucket = bucket(&backend, BUCKET).await?;
-                    read(backend.object(&bucket, key).at(Some(id))).await
+                    read(ObjectRef::new(&backend, &bucket, key).at(Some(id))).await
                 });
                 Some(object.await?.body)
             }

@@ -11,9 +11,9 @@ use holdfast_node::cluster::ClusterClient;
 use holdfast_node::random::random_u128;
 use holdfast_objects::access::Caller;
 use holdfast_objects::access::authentication::revocation;
+use holdfast_objects::access::keys::{check_chosen_key, create_key, edit_key, is_user_name, new_secret};
 use holdfast_objects::access::policy_review::{key_policy_warnings, key_warnings, made_keys_warning};
 use holdfast_objects::access::tickets::LONG_REQUESTS;
-use holdfast_objects::admin::keys::{check_chosen_key, create_key, edit_key, is_user_name, new_secret};
 use holdfast_objects::admin::own_keys::KeyOwner;
 use holdfast_objects::backend::Backend;
 use holdfast_s3::model::names::check_user_name;
@@ -72,9 +72,9 @@ pub(crate) async fn list(State(app): App, axum::Extension(caller): By) -> ApiRes
     )
 )]
 pub(crate) async fn create(State(app): App, axum::Extension(caller): By, body: Body) -> ApiResult {
-    if !caller.manages_keys {
+    let Ok(operator) = caller.require_key_manager() else {
         return created(&app.backend, &caller, create_own(&app, &caller, body).await?).await;
-    }
+    };
     let new: NewKey = document(body).await?;
     let has_chosen_id = new.access_key_id.is_some();
     let mut key = key_of(new, &app.backend)?;
@@ -93,7 +93,7 @@ pub(crate) async fn create(State(app): App, axum::Extension(caller): By, body: B
     }
     if !has_chosen_id && !key.needs_versions_level() {
         key = app.backend.client.create_access_key_once(key).await?;
-    } else if !create_key(&app.backend, &key).await? {
+    } else if !create_key(&app.backend, operator, &key).await? {
         let message = format!("the cluster has or had an access key with the id {id}");
         return Err(Problem::new(
             StatusCode::CONFLICT,
@@ -277,7 +277,7 @@ async fn change(
     Path(AccessKeyPath { id }): Path<AccessKeyPath>,
     edit: impl Fn(&mut AccessKey) + Send + Sync,
 ) -> ApiResult<SortedJson<KeyChanged>> {
-    caller.require_key_manager()?;
+    let operator = caller.require_key_manager()?;
     if app.root_key_id.as_deref() == Some(id.as_str()) {
         return Err(Problem::new(
             StatusCode::CONFLICT,
@@ -286,7 +286,12 @@ async fn change(
             "use another access key for this client",
         ));
     }
-    changed(&app.backend, &id, edit_key(&app.backend.client, &id, edit).await?).await
+    changed(
+        &app.backend,
+        &id,
+        edit_key(&app.backend.client, operator, &id, edit).await?,
+    )
+    .await
 }
 
 async fn changed(backend: &Backend, id: &str, key: Option<AccessKey>) -> ApiResult<SortedJson<KeyChanged>> {
@@ -380,7 +385,7 @@ mod tests {
     use holdfast_core::types::bucket::{AccessKey, KeyState};
 
     use super::key_json;
-    use holdfast_objects::admin::keys::new_secret;
+    use holdfast_objects::access::keys::new_secret;
 
     /// The root key has no stored creation time, which must not be shown as 1970.
     #[test]

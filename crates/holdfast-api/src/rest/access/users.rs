@@ -8,7 +8,9 @@ use holdfast_client::types::status::Success;
 use holdfast_objects::admin::own_keys::set_keys_max;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::error::BackendResult;
-use holdfast_objects::quotas::users::{UserBuckets, UserQuota, UserUsage, all_users, set_user_quota, user_usage};
+use holdfast_objects::features::quotas::users::{
+    UserBuckets, UserQuota, UserUsage, all_users, set_user_quota, user_usage,
+};
 use holdfast_s3::model::names::check_user_name;
 use http::StatusCode;
 use serde::Deserialize;
@@ -124,7 +126,7 @@ pub(crate) async fn set_quota(
     Path(UserInPath { name }): Path<UserInPath>,
     body: Body,
 ) -> ApiResult<SortedJson<UserList>> {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     // A forgotten body must not remove the quota.
     let new = document::<Option<UserQuotaJson>>(body).await?;
     let new =
@@ -136,7 +138,7 @@ pub(crate) async fn set_quota(
         buckets: new.buckets,
         ..UserQuota::default()
     };
-    set_user_quota(&app.backend, &name, quota).await?;
+    set_user_quota(&app.backend, operator, &name, quota).await?;
     let answer = user_list(&app.backend, user).await;
     answer.map_err(|error| Problem::from(error).with_unknown_state())
 }
@@ -158,12 +160,12 @@ pub(crate) async fn set_key_limit(
     Path(UserInPath { name }): Path<UserInPath>,
     body: Body,
 ) -> ApiResult<SortedJson<UserList>> {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     // A forgotten body must not lift the limit.
     let new = document::<Option<KeyLimit>>(body).await?;
     let new = new.ok_or_else(|| Problem::bad_request("the body has no limit", "send it, or {} for the default"))?;
     let user = only(&app.backend, &name).await?;
-    set_keys_max(&app.backend, &name, new.keys_max).await?;
+    set_keys_max(&app.backend, operator, &name, new.keys_max).await?;
     let answer = user_list(&app.backend, user).await;
     answer.map_err(|error| Problem::from(error).with_unknown_state())
 }

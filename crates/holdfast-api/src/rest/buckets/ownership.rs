@@ -8,10 +8,10 @@ use holdfast_client::types::buckets::{
 };
 use holdfast_client::types::status::Success;
 use holdfast_core::types::bucket::BucketAccess;
-use holdfast_objects::access::{WantedAction, acl_of, block_of, ownership_of, takes_unsigned_writes};
+use holdfast_objects::access::{self, WantedAction, acl_of, block_of, ownership_of, takes_unsigned_writes};
+use holdfast_objects::admin::bucket_owners::give_bucket;
 use holdfast_objects::buckets::ownership::{
-    default_ownership, give_bucket, set_bucket_acl, set_default_ownership, set_object_ownership,
-    set_public_access_block,
+    default_ownership, set_bucket_acl, set_default_ownership, set_object_ownership, set_public_access_block,
 };
 use holdfast_s3::model::acl::{Acl, ObjectOwnership, RequestedAcl};
 use holdfast_s3::policy::public_access::{PublicAccessBlock, SWITCHES};
@@ -63,7 +63,8 @@ pub(crate) async fn read(
     caller: By,
     Path(InBucket { bucket }): Path<InBucket>,
 ) -> ApiResult<SortedJson<OwnershipAnswer>> {
-    let open = |action| (app.backend).bucket_for_operator(&caller, &bucket, WantedAction::on_bucket(action));
+    let open =
+        |action| access::open_bucket_for_operator(&app.backend, &caller, &bucket, WantedAction::on_bucket(action));
     let mut answer = answer(&open("GetBucketOwnershipControls").await?.access);
     if let Ok(bucket) = open("GetBucketAcl").await {
         answer.0.acl = Some(acl_of(&bucket.access).named_grants());
@@ -92,7 +93,7 @@ pub(crate) async fn change(
     body: Body,
 ) -> ApiResult<SortedJson<OwnershipAnswer>> {
     let (backend, new) = (&app.backend, document::<OwnershipChange>(body).await?);
-    let open = |action| backend.bucket(&caller, &bucket, WantedAction::on_bucket(action));
+    let open = |action| access::open_bucket(backend, &caller, &bucket, WantedAction::on_bucket(action));
     let access = match (
         new.user,
         new.object_ownership,
@@ -101,20 +102,20 @@ pub(crate) async fn change(
         new.public_access_block,
     ) {
         (Some(user), None, None, None, None) => {
-            caller.require_operator()?;
+            let operator = caller.require_operator()?;
             caller.source.audit(|record| record.subject = format!("{user:.64}"));
             // The present owner cannot deny this action to the operator.
             let bucket = open("PutBucketPolicy").await?;
-            give_bucket(backend, &bucket, (!user.is_empty()).then_some(&user)).await?
+            give_bucket(backend, operator, &bucket, (!user.is_empty()).then_some(&user)).await?
         }
         (None, None, Some(is_on), None, None) => {
             let state = if is_on { "on" } else { "off" };
             caller
                 .source
                 .audit(|record| record.detail = format!("unsigned writes {state}"));
-            caller.require_operator()?;
+            let operator = caller.require_operator()?;
             let bucket = open("PutBucketPolicy").await?;
-            backend.set_unsigned_writes(&bucket, is_on).await?
+            access::set_unsigned_writes(backend, operator, &bucket, is_on).await?
         }
         (None, Some(name), None, None, None) => {
             caller.source.audit_as("PutBucketOwnershipControls");
@@ -169,8 +170,8 @@ pub(crate) async fn read_defaults(State(app): App) -> ApiResult<SortedJson<Bucke
     responses((status = 200, description = "Changed", body = BucketDefaults), BadRequest, AnyConflict, WriteFaults)
 )]
 pub(crate) async fn change_defaults(State(app): App, caller: By, body: Body) -> ApiResult<SortedJson<BucketDefaults>> {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     let new = ObjectOwnership::from_name(&document::<NewBucketDefaults>(body).await?.object_ownership)?;
-    set_default_ownership(&app.backend, new).await?;
+    set_default_ownership(&app.backend, operator, new).await?;
     Ok(defaults(new))
 }

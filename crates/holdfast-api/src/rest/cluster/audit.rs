@@ -4,10 +4,10 @@ use axum::body::Body;
 use axum::extract::State;
 use holdfast_client::types::audit::{AuditOptions, AuditPageJson, AuditRecordJson, AuditSearch, AuditStatus};
 use holdfast_client::types::status::Success;
-use holdfast_objects::audit::setting::{AuditSetting, AuditTarget, KEEP_DAYS_DEFAULT};
-use holdfast_objects::audit_log::search::{self, AuditQuery};
-use holdfast_objects::audit_log::target::{self, QueuedBatches};
-use holdfast_objects::audit_record::AuditRecord;
+use holdfast_objects::access::audit_record::AuditRecord;
+use holdfast_objects::features::audit::search::{self, AuditQuery};
+use holdfast_objects::features::audit::setting::{AuditSetting, AuditTarget, KEEP_DAYS_DEFAULT};
+use holdfast_objects::features::audit::target;
 use holdfast_s3::encoding::written_time::WrittenTime;
 use holdfast_status::health::FindingKind;
 
@@ -26,7 +26,7 @@ type StatusAnswer = ApiResult<SortedJson<AuditStatus>>;
 async fn answer(app: &RestState, setting: AuditSetting) -> StatusAnswer {
     let (mut options, mut waiting_since) = (AuditOptions::default(), None);
     if setting.target.is_some() {
-        waiting_since = QueuedBatches::oldest(&app.backend).await?.since_ms().map(time);
+        waiting_since = target::waiting_since_ms(&app.backend).await?.map(time);
     }
     options.keep_days = Some(kept_days(&setting));
     match setting.target {
@@ -78,7 +78,7 @@ pub(crate) async fn status(State(app): App, caller: By) -> StatusAnswer {
     )
 )]
 pub(crate) async fn enable(State(app): App, caller: By, body: Body) -> StatusAnswer {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     let (backend, options) = (&app.backend, document::<AuditOptions>(body).await?);
     let target = match (options.bucket, options.prefix, options.webhook) {
         (Some(bucket), prefix, None) => Some(AuditTarget::bucket(backend, &bucket, prefix.unwrap_or_default()).await?),
@@ -102,7 +102,7 @@ pub(crate) async fn enable(State(app): App, caller: By, body: Body) -> StatusAns
             if reads { "with" } else { "without" }
         );
     });
-    answer(&app, target::enable(backend, target, reads, keep_days).await?).await
+    answer(&app, target::enable(backend, operator, target, reads, keep_days).await?).await
 }
 
 /// Turn the audit log off
@@ -113,8 +113,8 @@ pub(crate) async fn enable(State(app): App, caller: By, body: Body) -> StatusAns
     responses((status = 200, description = "The log is off", body = AuditStatus), AnyConflict, WriteFaults)
 )]
 pub(crate) async fn disable(State(app): App, caller: By) -> StatusAnswer {
-    caller.require_operator()?;
-    answer(&app, target::disable(&app.backend).await?).await
+    let operator = caller.require_operator()?;
+    answer(&app, target::disable(&app.backend, operator).await?).await
 }
 
 /// Search the audit log of the whole cluster

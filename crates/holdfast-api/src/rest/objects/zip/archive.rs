@@ -12,12 +12,11 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 use crc_fast::{CrcAlgorithm, Digest};
 use futures_util::future::join_all;
-use holdfast_core::types::bucket::Bucket;
 use holdfast_core::wire::request::WantedBodies;
 use holdfast_node::clock::unix_ms;
 use holdfast_objects::access::authentication::revocation;
 use holdfast_objects::access::tickets::LONG_REQUESTS;
-use holdfast_objects::access::{Caller, WantedAction};
+use holdfast_objects::access::{self, Caller, OpenBucket, WantedAction};
 use holdfast_objects::error::BackendResult;
 use holdfast_objects::operations::{FoundObject, ObjectRef};
 use holdfast_text::escape::escape_control;
@@ -54,10 +53,10 @@ pub(super) struct ZipSource {
 }
 
 impl ZipSource {
-    async fn open(&self, caller: &Caller, key: String) -> BackendResult<(Arc<Bucket>, FoundObject)> {
+    async fn open(&self, caller: &Caller, key: String) -> BackendResult<(OpenBucket, FoundObject)> {
         let wanted = WantedAction::get(&key);
-        let opened = self.app.backend.open_object(caller, &self.bucket, wanted).await?;
-        let object = opened.object().by(caller);
+        let opened = access::open_object(&self.app.backend, caller, &self.bucket, wanted).await?;
+        let object = ObjectRef::of(&opened).by(caller);
         let found = object.unlock(object.get(WantedBodies::Newest).await?).await?;
         Ok((opened.bucket, found))
     }
@@ -155,11 +154,11 @@ impl<'a> ZipArchive<'a> {
                 paths = &paths[1..];
                 let (backend, key) = (&source.app.backend, source.key_of(path));
                 let error = opened.as_ref().err();
-                (backend.audit_key(&caller, "GetObject", (&source.bucket, &key), error)).await;
+                (access::audit_key(backend, &caller, "GetObject", (&source.bucket, &key), error)).await;
                 match opened {
                     Ok((bucket, found)) => {
                         if let Some(name) = names.name(path, found.sibling.content.size) {
-                            let object = backend.object(&bucket, &key).by(&caller);
+                            let object = ObjectRef::new(backend, &bucket, &key).by(&caller);
                             self.write_object(name, object, &found).await?;
                         }
                     }
