@@ -3,11 +3,12 @@
 
 use std::sync::Arc;
 
-use crate::configuration::{BucketConfiguration, ConfigurationKind, JsonForm};
+use crate::configuration::{BucketConfiguration, BucketProperty, ConfigurationKind, JsonForm};
 
 /// It changes which object a request names, so only those who may change the bucket's policy may change it.
 pub const COMPATIBILITY: &ConfigurationKind = &ConfigurationKind {
     name: "compatibility",
+    property: BucketProperty::Compatibility,
     get_action: "ListBucket",
     put_action: "PutBucketPolicy",
     delete_action: "PutBucketPolicy",

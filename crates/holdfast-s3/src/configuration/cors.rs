@@ -9,7 +9,7 @@ use http::header::{self, ORIGIN};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, Method};
 
-use crate::configuration::{BucketConfiguration, ConfigurationKind, JsonForm};
+use crate::configuration::{BucketConfiguration, BucketProperty, ConfigurationKind, JsonForm};
 use crate::encoding::headers;
 use crate::encoding::xml::{Element, malformed};
 use crate::error::ErrorCode::{AccessForbidden, BadRequest, InvalidRequest, NoSuchCORSConfiguration};
@@ -25,6 +25,7 @@ const REQUESTED_HEADERS_MAX: usize = 100;
 
 pub const CORS: &ConfigurationKind = &ConfigurationKind {
     name: "cors",
+    property: BucketProperty::Cors,
     get_action: "GetBucketCORS",
     put_action: "PutBucketCORS",
     delete_action: "PutBucketCORS",

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{BucketConfiguration, ConfigurationKind, JsonForm};
+use super::{BucketConfiguration, BucketProperty, ConfigurationKind, JsonForm};
 use crate::encoding::xml::{Element, malformed};
 use crate::error::ErrorCode::ServerSideEncryptionConfigurationNotFoundError;
 use crate::error::S3Result;
@@ -10,6 +10,7 @@ use crate::model::encryption::Encryption;
 
 pub const ENCRYPTION: &ConfigurationKind = &ConfigurationKind {
     name: "encryption",
+    property: BucketProperty::Encryption,
     get_action: "GetEncryptionConfiguration",
     put_action: "PutEncryptionConfiguration",
     delete_action: "PutEncryptionConfiguration",

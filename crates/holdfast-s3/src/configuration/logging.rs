@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use super::{BucketConfiguration, ConfigurationKind, JsonForm};
+use super::{BucketConfiguration, BucketProperty, ConfigurationKind, JsonForm};
 use crate::encoding::time::iso_date;
 use crate::encoding::xml::{Element, malformed};
 use crate::error::ErrorCode::InvalidArgument;
@@ -16,6 +16,7 @@ const PREFIX_BYTES_MAX: usize = 800;
 
 pub const LOGGING: &ConfigurationKind = &ConfigurationKind {
     name: "logging",
+    property: BucketProperty::Logging,
     get_action: "GetBucketLogging",
     put_action: "PutBucketLogging",
     delete_action: "PutBucketLogging",

@@ -1,7 +1,7 @@
 //! The XML documents that configure a bucket, such as its CORS rules.
 //!
-//! A new kind needs a parser, a [`ConfigurationKind`] in [`KINDS`], and three rows in the table of
-//! operations. Storing, caching, JSON and REST are the same for all kinds.
+//! A new kind needs a parser, a [`ConfigurationKind`] in [`KINDS`], a [`BucketProperty`], and three rows in the table
+//! of operations. Storing, caching, JSON and REST are the same for all kinds.
 
 pub mod compatibility;
 pub mod cors;
@@ -11,6 +11,7 @@ pub mod lifecycle;
 pub mod logging;
 mod mistakes;
 pub mod notification;
+mod property;
 pub mod quota;
 pub mod replication;
 pub mod tags;
@@ -25,6 +26,7 @@ use crate::encoding::xml::{self, Element, XmlWriter};
 use crate::error::{ErrorCode, S3Error, S3Result};
 use crate::limits::CONFIGURATION_BYTES_MAX;
 pub(crate) use json::JsonForm;
+pub use property::BucketProperty;
 
 pub const KINDS: [&ConfigurationKind; 10] = [
     cors::CORS,
@@ -51,6 +53,7 @@ pub type AnyConfiguration = Arc<dyn Any + Send + Sync>;
 pub struct ConfigurationKind {
     /// S3's sub-resource. It also names the stored setting and the REST route.
     pub name: &'static str,
+    pub property: BucketProperty,
     pub get_action: &'static str,
     pub put_action: &'static str,
     pub delete_action: &'static str,

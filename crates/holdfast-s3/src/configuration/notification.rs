@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use serde_json::json;
 
-use crate::configuration::{BucketConfiguration, ConfigurationKind, JsonForm};
+use crate::configuration::{BucketConfiguration, BucketProperty, ConfigurationKind, JsonForm};
 use crate::encoding::time::iso_date;
 use crate::encoding::url::encode_path;
 use crate::encoding::xml::{Element, malformed};
@@ -21,6 +21,7 @@ const EMPTY_ETAG: &str = "d41d8cd98f00b204e9800998ecf8427e";
 
 pub const NOTIFICATION: &ConfigurationKind = &ConfigurationKind {
     name: "notification",
+    property: BucketProperty::Notification,
     get_action: "GetBucketNotification",
     put_action: "PutBucketNotification",
     delete_action: "PutBucketNotification",

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use http::HeaderMap;
 
-use crate::configuration::{BucketConfiguration, ConfigurationKind, JsonForm};
+use crate::configuration::{BucketConfiguration, BucketProperty, ConfigurationKind, JsonForm};
 use crate::encoding::headers;
 use crate::error::ErrorCode::{InvalidArgument, QuotaExceeded};
 use crate::error::S3Result;
@@ -12,6 +12,7 @@ use crate::error::S3Result;
 /// Only operators may change it, whatever else policies allow.
 pub const QUOTA: &ConfigurationKind = &ConfigurationKind {
     name: "quota",
+    property: BucketProperty::Quota,
     get_action: "ListBucket",
     put_action: "PutBucketPolicy",
     delete_action: "PutBucketPolicy",

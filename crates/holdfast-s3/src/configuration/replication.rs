@@ -8,7 +8,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use super::{BucketConfiguration, ConfigurationKind, JsonForm};
+use super::{BucketConfiguration, BucketProperty, ConfigurationKind, JsonForm};
 use crate::encoding::xml::{Element, malformed};
 use crate::error::ErrorCode::{InvalidRequest, NotImplemented, ReplicationConfigurationNotFoundError};
 use crate::error::{S3Error, S3Result};
@@ -16,6 +16,7 @@ use crate::error::{S3Error, S3Result};
 /// Only operators may change it, whatever else policies allow.
 pub const REPLICATION: &ConfigurationKind = &ConfigurationKind {
     name: "replication",
+    property: BucketProperty::Replication,
     get_action: "GetReplicationConfiguration",
     put_action: "PutReplicationConfiguration",
     delete_action: "PutReplicationConfiguration",

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::{ConfigurationKind, JsonForm};
+use super::{BucketProperty, ConfigurationKind, JsonForm};
 use crate::encoding::xml::{Element, XmlWriter};
 use crate::error::ErrorCode::NoSuchTagSet;
 use crate::error::S3Result;
@@ -12,6 +12,7 @@ const OF_BUCKET_MAX: usize = 50;
 
 pub const BUCKET_TAGS: &ConfigurationKind = &ConfigurationKind {
     name: "tagging",
+    property: BucketProperty::Tags,
     get_action: "GetBucketTagging",
     put_action: "PutBucketTagging",
     delete_action: "PutBucketTagging",

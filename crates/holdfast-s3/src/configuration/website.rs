@@ -7,7 +7,7 @@ use std::sync::Arc;
 use http::StatusCode;
 use http::uri::Authority;
 
-use super::{BucketConfiguration, ConfigurationKind, JsonForm};
+use super::{BucketConfiguration, BucketProperty, ConfigurationKind, JsonForm};
 use crate::encoding::xml::{Element, malformed};
 use crate::error::ErrorCode::{InvalidRequest, NoSuchWebsiteConfiguration};
 use crate::error::{S3Error, S3Result};
@@ -17,6 +17,7 @@ const RULES_MAX: usize = 50;
 
 pub const WEBSITE: &ConfigurationKind = &ConfigurationKind {
     name: "website",
+    property: BucketProperty::Website,
     get_action: "GetBucketWebsite",
     put_action: "PutBucketWebsite",
     delete_action: "DeleteBucketWebsite",

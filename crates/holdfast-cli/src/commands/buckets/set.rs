@@ -14,7 +14,6 @@ use holdfast_client::rest::RestClient;
 use holdfast_client::types::buckets::{NewConfiguration, OwnershipChange};
 use holdfast_client::types::versions::{VersioningJson, VersioningState, VersioningUpdate};
 use holdfast_client::{ErrorKind, field};
-use holdfast_s3::configuration::ConfigurationKind;
 use holdfast_s3::configuration::compatibility::{COMPATIBILITY, DROP_LEADING_SLASHES};
 use holdfast_s3::configuration::encryption::ENCRYPTION;
 use holdfast_s3::configuration::lifecycle::{LIFECYCLE, keep_versions};
@@ -22,6 +21,7 @@ use holdfast_s3::configuration::notification::NOTIFICATION;
 use holdfast_s3::configuration::quota::QUOTA;
 use holdfast_s3::configuration::replication::REPLICATION;
 use holdfast_s3::configuration::tags::BUCKET_TAGS;
+use holdfast_s3::configuration::{BucketProperty, ConfigurationKind};
 use serde_json::{Value, json};
 
 use crate::commands::buckets::configuration::{checked_document, list};
@@ -146,7 +146,7 @@ pub async fn run(args: BucketSetArgs, json: bool) -> Result<(), Failure> {
     if !args.prefix.is_empty()
         && ![LIFECYCLE, NOTIFICATION, REPLICATION]
             .iter()
-            .any(|kind| args.is_about(kind))
+            .any(|kind| args.is_about(kind.property))
     {
         return Err(Failure::usage(
             "--prefix limits only --keep-versions, --expire, --abort-uploads, --notify and --replicate-to",
@@ -162,7 +162,8 @@ pub async fn run(args: BucketSetArgs, json: bool) -> Result<(), Failure> {
 /// A conversion has a preview of its own and may take weeks, so a command that also set something else could end
 /// half done.
 async fn convert(args: BucketSetArgs, code: String, json: bool) -> Result<(), Failure> {
-    if KINDS.iter().any(|kind| args.is_about(kind)) || args.versions.is_given() || args.unsigned_writes.is_some() {
+    let is_other = |property| property != BucketProperty::Erasure && args.is_about(property);
+    if BucketProperty::ALL.into_iter().any(is_other) {
         return Err(Failure::usage(
             "--erasure changes the cluster's layout, and cannot be combined with other settings",
             "run `holdfast bucket set` twice: first with the other flags, then with --erasure",
@@ -192,13 +193,17 @@ async fn configure(args: BucketSetArgs, json: bool) -> Result<(), Failure> {
         let answer = match rest.configuration(&args.bucket, kind.name).await {
             // A policy that denies reading one configuration must not block changes to the others.
             Err(failure)
-                if failure.kind == ErrorKind::Denied && !args.is_about(kind) && denied.len() + 1 < KINDS.len() =>
+                if failure.kind == ErrorKind::Denied
+                    && !args.is_about(kind.property)
+                    && denied.len() + 1 < KINDS.len() =>
             {
                 denied.push(kind.name);
                 continue;
             }
             // An earlier release lacks these kinds.
-            Err(_) if [REPLICATION.name, COMPATIBILITY.name].contains(&kind.name) && !args.is_about(kind) => continue,
+            Err(_) if [REPLICATION.name, COMPATIBILITY.name].contains(&kind.name) && !args.is_about(kind.property) => {
+                continue;
+            }
             answer => answer?,
         };
         let before = answer.configuration.as_ref().unwrap_or(&Value::Null);
@@ -341,38 +346,48 @@ async fn store(rest: &RestClient, bucket: &str, changes: Vec<BucketChange>) -> R
 }
 
 impl BucketSetArgs {
-    /// Whether a flag changes this configuration.
-    fn is_about(&self, kind: &ConfigurationKind) -> bool {
-        match kind.name {
-            name if name == LIFECYCLE.name => self.expire.or(self.abort_uploads).or(self.keep_versions).is_some(),
-            name if name == NOTIFICATION.name => self.notify.is_some(),
-            name if name == REPLICATION.name => self.replicate_to.is_some(),
-            name if name == ENCRYPTION.name => self.encrypt.is_some(),
-            name if name == QUOTA.name => self.quota.or(self.quota_objects).is_some(),
-            name if name == COMPATIBILITY.name => self.drop_leading_slashes.is_some(),
-            _ => !self.tag.is_empty() || !self.untag.is_empty(),
+    /// Whether a flag changes this property.
+    fn is_about(&self, property: BucketProperty) -> bool {
+        use BucketProperty as P;
+        match property {
+            P::Erasure => self.erasure.is_some(),
+            P::Versioning => self.versions.is_given(),
+            P::UnsignedWrites => self.unsigned_writes.is_some(),
+            P::Lifecycle => self.expire.or(self.abort_uploads).or(self.keep_versions).is_some(),
+            P::Notification => self.notify.is_some(),
+            P::Replication => self.replicate_to.is_some(),
+            P::Encryption => self.encrypt.is_some(),
+            P::Quota => self.quota.or(self.quota_objects).is_some(),
+            P::Compatibility => self.drop_leading_slashes.is_some(),
+            P::Tags => !self.tag.is_empty() || !self.untag.is_empty(),
+            // A bucket gets these at its creation.
+            P::Consistency | P::Replica => false,
+            // Other commands or `apply` change these.
+            P::Copies | P::Cors | P::Website | P::Logging => false,
+            P::Owner | P::ObjectOwnership | P::Acl | P::PublicAccessBlock | P::Policy => false,
         }
     }
 
     /// The configuration after the flags. Null: the bucket has none.
     fn applied_to(&self, kind: &ConfigurationKind, before: &Value) -> Value {
         let mut after = before.clone();
-        match kind.name {
-            name if name == LIFECYCLE.name => self.change_lifecycle(&mut after),
-            name if name == NOTIFICATION.name => self.change_events(&mut after),
-            name if name == REPLICATION.name => self.change_replication(&mut after),
-            name if name == ENCRYPTION.name => self.change_encryption(&mut after),
-            name if name == QUOTA.name => {
+        match kind.property {
+            BucketProperty::Lifecycle => self.change_lifecycle(&mut after),
+            BucketProperty::Notification => self.change_events(&mut after),
+            BucketProperty::Replication => self.change_replication(&mut after),
+            BucketProperty::Encryption => self.change_encryption(&mut after),
+            BucketProperty::Quota => {
                 for (field, limit) in [("Bytes", self.quota), ("Objects", self.quota_objects)] {
                     limit.inspect(|limit| set(&mut after, field, json!(limit.0)));
                 }
             }
-            name if name == COMPATIBILITY.name => {
+            BucketProperty::Compatibility => {
                 if let Some(is_on) = self.drop_leading_slashes {
                     set(&mut after, DROP_LEADING_SLASHES, json!(is_on.then_some(true)));
                 }
             }
-            _ => self.change_tags(&mut after),
+            BucketProperty::Tags => self.change_tags(&mut after),
+            other => unreachable!("no flag edits a document of {other:?}"),
         }
         after
     }

@@ -1,10 +1,10 @@
-//! Decides for each setting of the registry whether a backup keeps it.
+//! Decides for each property of a bucket and each setting of the registry whether a backup keeps it.
 //!
 //! **Invariant**: a setting that is not listed here is a gap in every backup, so none is left out silently (rule M11).
 
 use holdfast_node::cluster::NAMED_KEYS;
 use holdfast_node::cluster::remotes::{REMOTE_ADDRESSES, REMOTE_SECRETS, REPLICATION_ORDERS};
-use holdfast_s3::configuration::KINDS;
+use holdfast_s3::configuration::{BucketProperty, ConfigurationKind, KINDS};
 
 use crate::access::key_makers;
 use crate::access::sts::roles;
@@ -62,6 +62,65 @@ const LEFT_OUT_OF_BUCKETS: &[&str] = &[
     "source",
     "source-has-versions",
 ];
+
+/// Where a backup keeps a property of a bucket.
+enum Saved {
+    /// In fields of the definition.
+    Fields,
+    /// Among the definition's configurations.
+    Document {
+        is_self_acting: bool,
+        is_local: bool,
+    },
+    /// In the receipt, which the client writes from the layout.
+    Receipt,
+    Nowhere,
+}
+
+const fn saved(property: BucketProperty) -> Saved {
+    use BucketProperty as P;
+    match property {
+        P::Copies | P::Consistency | P::Versioning | P::Owner | P::UnsignedWrites => Saved::Fields,
+        P::Acl | P::ObjectOwnership | P::PublicAccessBlock | P::Policy => Saved::Fields,
+        P::Erasure => Saved::Receipt,
+        // A restored bucket takes writes, and no other cluster fills it.
+        P::Replica => Saved::Nowhere,
+        P::Encryption | P::Cors | P::Website | P::Tags | P::Quota | P::Compatibility => Saved::Document {
+            is_self_acting: false,
+            is_local: false,
+        },
+        P::Lifecycle => Saved::Document {
+            is_self_acting: true,
+            is_local: false,
+        },
+        P::Logging => Saved::Document {
+            is_self_acting: false,
+            is_local: true,
+        },
+        P::Notification | P::Replication => Saved::Document {
+            is_self_acting: true,
+            is_local: true,
+        },
+    }
+}
+
+/// Whether this kind of configuration deletes objects or sends them elsewhere, so that a restore applies it only on
+/// request (rule M9).
+pub(super) const fn is_self_acting(kind: &ConfigurationKind) -> bool {
+    matches!(
+        saved(kind.property),
+        Saved::Document {
+            is_self_acting: true,
+            ..
+        }
+    )
+}
+
+/// Whether this kind of configuration names a webhook, a bucket or a remote of its own cluster. A replica does not get
+/// it, because that name may belong to somebody else there.
+pub(super) const fn is_local(kind: &ConfigurationKind) -> bool {
+    matches!(saved(kind.property), Saved::Document { is_local: true, .. })
+}
 
 /// Whether a backup keeps this setting, or leaves it out on purpose.
 pub(super) fn is_catalogued(name: &str) -> bool {

@@ -10,14 +10,13 @@ use std::collections::BTreeSet;
 use holdfast_core::types::bucket::{Bucket, BucketAccess, KeyState};
 use holdfast_core::types::import::ImportState;
 use holdfast_s3::configuration::encryption::ENCRYPTION;
-use holdfast_s3::configuration::logging::LOGGING;
-use holdfast_s3::configuration::notification::NOTIFICATION;
 use holdfast_s3::configuration::quota::QUOTA;
 use holdfast_s3::configuration::replication::REPLICATION;
 use holdfast_s3::configuration::{ConfigurationKind, KINDS};
 use serde_json::Value;
 use tracing::info;
 
+use super::catalog::is_local;
 use super::definition::BucketDefinition;
 use super::export::RegistryContents;
 use super::format::{ClusterIdentity, invalid_document};
@@ -33,8 +32,6 @@ use crate::features::replication::replicas::{self, ReplicationSite};
 use crate::server::Operator;
 use crate::storage::hidden_buckets::HiddenBucket;
 
-/// These name a webhook, a bucket or a remote of the origin's cluster. Here, that name may belong to somebody else.
-const NOT_COPIED: [&str; 3] = [NOTIFICATION.name, LOGGING.name, REPLICATION.name];
 const UNSIGNED_WRITES: u8 = BucketFeature::UnsignedWrites as u8;
 
 pub struct SettingsCopy {
@@ -95,7 +92,7 @@ pub async fn copy(
             backend.configuration_document(bucket, kind).await?,
             definition.configuration(kind),
         );
-        if NOT_COPIED.contains(&kind.name) {
+        if is_local(kind) {
             if old.is_none() && new.is_some() && kind.name != REPLICATION.name {
                 warnings.push(format!(
                     "the {} configuration is not copied; set it at the replica",

@@ -10,7 +10,6 @@ use holdfast_core::types::bucket::{Bucket, BucketAccess, Versioning};
 use holdfast_core::types::import::ImportState;
 use holdfast_node::cluster::CreateBucket;
 use holdfast_s3::configuration::encryption::ENCRYPTION;
-use holdfast_s3::configuration::lifecycle::LIFECYCLE;
 use holdfast_s3::configuration::notification::{NOTIFICATION, NotificationRules};
 use holdfast_s3::configuration::replication::REPLICATION;
 use holdfast_s3::configuration::{ConfigurationKind, KINDS};
@@ -21,6 +20,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tracing::info;
 
+use super::catalog::is_self_acting;
 use super::definition::BucketDefinition;
 use super::format::{ClusterIdentity, invalid_document};
 use super::translation::Translation;
@@ -37,8 +37,6 @@ use crate::features::replication::rules::change_replication;
 use crate::server::Operator;
 use crate::storage::hidden_buckets::HiddenBucket;
 
-/// The kinds of configuration that delete objects or send them elsewhere (rule M9).
-const SELF_ACTING: [&str; 3] = [LIFECYCLE.name, NOTIFICATION.name, REPLICATION.name];
 const SOURCE_BYTES_MAX: usize = 1024;
 
 pub struct BucketRestore {
@@ -105,10 +103,10 @@ pub async fn start(
     check_new_bucket(backend, &new)?;
     let mut warnings = translate(backend, name, &mut asked.definition).await?;
     let definition = &asked.definition;
-    let kinds = definition.configurations().map(|(kind, _)| kind.name.to_owned());
+    let kinds = definition.configurations().filter(|(kind, _)| is_self_acting(kind));
     let claim = RestoreClaim {
         source: asked.source.clone(),
-        withheld: kinds.filter(|kind| SELF_ACTING.contains(&kind.as_str())).collect(),
+        withheld: kinds.map(|(kind, _)| kind.name.to_owned()).collect(),
         is_abandoned: false,
     };
     let existing = backend.client.read_bucket(name).await?;
@@ -194,7 +192,8 @@ impl BucketRestore {
                 "name the backup and its bucket in it",
             ));
         }
-        match self.activate.iter().find(|kind| !SELF_ACTING.contains(&kind.as_str())) {
+        let is_withheld = |name: &str| KINDS.iter().any(|kind| kind.name == name && is_self_acting(kind));
+        match self.activate.iter().find(|name| !is_withheld(name)) {
             Some(kind) => Err(RequestError::bad_request(
                 format!("{kind:.64} is no configuration that a restore leaves inactive"),
                 "activate lifecycle, notification or replication",
@@ -270,7 +269,7 @@ async fn configure(backend: &Backend, bucket: &Bucket, definition: &BucketDefini
     };
     backend.client.change_bucket_everywhere(bucket, apply).await?;
     for (kind, document) in definition.configurations() {
-        if !SELF_ACTING.contains(&kind.name) {
+        if !is_self_acting(kind) {
             backend.store_configuration(bucket, kind, Some(document)).await?;
         }
     }

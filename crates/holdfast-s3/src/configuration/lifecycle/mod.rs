@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use http::HeaderMap;
 
-use crate::configuration::{BucketConfiguration, ConfigurationKind, JsonForm};
+use crate::configuration::{BucketConfiguration, BucketProperty, ConfigurationKind, JsonForm};
 use crate::encoding::headers;
 use crate::encoding::time::http_date;
 use crate::encoding::url::encode_component;
@@ -25,6 +25,7 @@ const LAST_DAY_MS: u64 = 2_932_890 * DAY_MS;
 
 pub const LIFECYCLE: &ConfigurationKind = &ConfigurationKind {
     name: "lifecycle",
+    property: BucketProperty::Lifecycle,
     get_action: "GetLifecycleConfiguration",
     put_action: "PutLifecycleConfiguration",
     delete_action: "PutLifecycleConfiguration",

@@ -9,6 +9,7 @@ use holdfast_s3::configuration::notification::NOTIFICATION;
 use holdfast_s3::configuration::quota::QUOTA;
 use holdfast_s3::configuration::tags::BUCKET_TAGS;
 use holdfast_s3::configuration::website::WEBSITE;
+use holdfast_s3::configuration::{BucketProperty, ConfigurationKind};
 use holdfast_s3::encoding::xml::Element;
 use holdfast_s3::model::encryption::{KMS_KEY_DEFAULT, key_name};
 use holdfast_s3::model::names::check_bucket_name;
@@ -48,14 +49,81 @@ impl Planner<'_> {
             }
         }
         if plan.action == BucketAction::Start {
-            self.read_versioning(&mut plan).await?;
-            self.read_configurations(&mut plan).await;
-            self.read_access(&mut plan).await;
-            self.read_quota(&mut plan).await;
-            self.read_unsupported(&mut plan).await;
+            for property in BucketProperty::ALL {
+                self.read_property(&mut plan, property).await?;
+            }
+            self.note_open_uploads(&mut plan).await;
             self.probe_keys(&mut plan).await;
         }
         Ok(plan)
+    }
+
+    async fn read_property(&self, plan: &mut BucketImport, property: BucketProperty) -> Result<(), Failure> {
+        use BucketProperty as P;
+        match property {
+            // S3 does not tell these, so the bucket gets this cluster's defaults.
+            P::Copies | P::Erasure | P::Consistency | P::Replica | P::Owner | P::UnsignedWrites => {}
+            P::Versioning => self.read_versioning(plan).await?,
+            P::Encryption => {
+                if let Some(document) = self.read(plan, ENCRYPTION.name, ENCRYPTION.root).await {
+                    plan.add_encryption(document, self.cluster);
+                }
+            }
+            P::Cors => {
+                if !self.copy(plan, CORS).await {
+                    self.probe_cors(plan).await;
+                }
+            }
+            P::Website => _ = self.copy(plan, WEBSITE).await,
+            P::Tags => _ = self.copy(plan, BUCKET_TAGS).await,
+            P::Lifecycle => {
+                if let Some(document) = self.read(plan, LIFECYCLE.name, LIFECYCLE.root).await {
+                    plan.add_lifecycle(document);
+                }
+            }
+            P::Notification => {
+                if let Some(document) = self.read(plan, NOTIFICATION.name, NOTIFICATION.root).await {
+                    plan.add_notifications(document, &self.cluster.webhooks);
+                }
+            }
+            P::Acl => {
+                if let Some(acl) = self.read(plan, "acl", "AccessControlPolicy").await {
+                    plan.add_acl(&acl, self.key_id);
+                }
+            }
+            P::ObjectOwnership => {
+                if let Some(controls) = self.read(plan, "ownershipControls", "OwnershipControls").await {
+                    plan.add_ownership(&controls);
+                }
+            }
+            // The block decides what a policy allows, so `read_policy` reads both.
+            P::PublicAccessBlock => {}
+            P::Policy => self.read_policy(plan).await,
+            P::Quota => self.read_quota(plan).await,
+            P::Replication => {
+                if self
+                    .read(plan, "replication", "ReplicationConfiguration")
+                    .await
+                    .is_some()
+                {
+                    plan.omit(
+                        "replication",
+                        "its replication rules: after the import, set them with `holdfast bucket set --replicate-to`",
+                    );
+                }
+            }
+            P::Logging => {
+                if self.read(plan, "logging", "BucketLoggingStatus").await.is_some() {
+                    plan.omit(
+                        "logging",
+                        "its access logging: turn it on here with PutBucketLogging, once its target exists",
+                    );
+                }
+            }
+            // No document shows it, so `probe_keys` finds it out.
+            P::Compatibility => {}
+        }
+        Ok(())
     }
 
     /// No import can start without these two, so they cannot be left out.
@@ -79,33 +147,17 @@ impl Planner<'_> {
         plan.unless_unreadable(name, document)
     }
 
-    async fn read_configurations(&self, plan: &mut BucketImport) {
-        if let Some(document) = self.read(plan, ENCRYPTION.name, ENCRYPTION.root).await {
-            plan.add_encryption(document, self.cluster);
-        }
-        for kind in [CORS, WEBSITE, BUCKET_TAGS] {
-            let document = self.read(plan, kind.name, kind.root).await;
-            if let Some(document) = document.filter(|document| !document.children.iter().all(Element::is_empty)) {
-                plan.configure(kind, document);
-            } else if kind.name == CORS.name {
-                self.probe_cors(plan).await;
-            }
-        }
-        if let Some(document) = self.read(plan, LIFECYCLE.name, LIFECYCLE.root).await {
-            plan.add_lifecycle(document);
-        }
-        if let Some(document) = self.read(plan, NOTIFICATION.name, NOTIFICATION.root).await {
-            plan.add_notifications(document, &self.cluster.webhooks);
-        }
+    /// Takes a configuration as it is. Returns whether the source has shown one that is not empty.
+    async fn copy(&self, plan: &mut BucketImport, kind: &'static ConfigurationKind) -> bool {
+        let document = self.read(plan, kind.name, kind.root).await;
+        let Some(document) = document.filter(|document| !document.children.iter().all(Element::is_empty)) else {
+            return false;
+        };
+        plan.configure(kind, document);
+        true
     }
 
-    async fn read_access(&self, plan: &mut BucketImport) {
-        if let Some(acl) = self.read(plan, "acl", "AccessControlPolicy").await {
-            plan.add_acl(&acl, self.key_id);
-        }
-        if let Some(controls) = self.read(plan, "ownershipControls", "OwnershipControls").await {
-            plan.add_ownership(&controls);
-        }
+    async fn read_policy(&self, plan: &mut BucketImport) {
         let name = "publicAccessBlock";
         let block = self
             .source
@@ -131,23 +183,7 @@ impl Planner<'_> {
         }
     }
 
-    async fn read_unsupported(&self, plan: &mut BucketImport) {
-        if self
-            .read(plan, "replication", "ReplicationConfiguration")
-            .await
-            .is_some()
-        {
-            plan.omit(
-                "replication",
-                "its replication rules: after the import, set them with `holdfast bucket set --replicate-to`",
-            );
-        }
-        if self.read(plan, "logging", "BucketLoggingStatus").await.is_some() {
-            plan.omit(
-                "logging",
-                "its access logging: turn it on here with PutBucketLogging, once its target exists",
-            );
-        }
+    async fn note_open_uploads(&self, plan: &mut BucketImport) {
         let uploads = self
             .source
             .configuration(&plan.source_bucket, "uploads", "ListMultipartUploadsResult");
