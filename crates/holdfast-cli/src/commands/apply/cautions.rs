@@ -2,8 +2,10 @@
 //!
 //! **Invariant**: a change of rights is marked unless it can be shown to be narrower.
 
+use holdfast_client::types::versions::{RetentionModeJson, VersioningState};
 use serde_json::Value;
 
+use super::description::BucketDescription;
 use super::difference::{EntryAction, EntryDifference, allowed_buckets, is_public_acl, is_public_policy, statements};
 use super::grammar::{DEFAULT_COPIES, NO_ACLS};
 use super::short_forms::scope_of;
@@ -34,7 +36,15 @@ pub fn cautions(entry: &EntryDifference) -> Vec<String> {
             [vec![autopilot], entry.of_code()].concat()
         }
         (Section::Audit, _) => entry.of_audit(),
-        (Section::Buckets, _) => [entry.of_bucket_data(), entry.of_bucket_access(), entry.of_code()].concat(),
+        (Section::Buckets, _) => {
+            let (old, new) = &entry.bucket();
+            [
+                of_bucket_data(old, new),
+                entry.of_bucket_access(old, new),
+                entry.of_code(),
+            ]
+            .concat()
+        }
         (Section::Keys, _) => entry.of_key(),
         (Section::Users, _) => vec![(entry.drops("quota") || entry.drops("quota_objects"), NO_QUOTA)],
         (Section::Roles, _) => entry.of_role(),
@@ -174,9 +184,12 @@ impl EntryDifference {
     }
 
     fn of_code(&self) -> Candidates {
-        let losses_survived = |fields: &Value| match named_code(&fields["erasure"]) {
+        let losses_survived = |fields: &Value| match fields["erasure"].as_str().and_then(named_code) {
             Some(code) => u64::from(code.m()),
-            None => fields["copies"].as_u64().unwrap_or(DEFAULT_COPIES).saturating_sub(1),
+            None => fields["copies"]
+                .as_u64()
+                .unwrap_or(DEFAULT_COPIES.into())
+                .saturating_sub(1),
         };
         vec![
             (
@@ -190,78 +203,20 @@ impl EntryDifference {
         ]
     }
 
-    fn of_bucket_data(&self) -> Candidates {
-        let (old, new) = (&self.old, &self.new);
-        let rules = new["lifecycle"]["Rules"].as_array().into_iter().flatten();
-        let mut rules = rules.filter(|rule| rule["Status"] == "Enabled");
-        let expires =
-            rules.any(|rule| rule["Expiration"].is_object() || rule["NoncurrentVersionExpiration"].is_object());
-        let is_compliance = |fields: &Value| fields["retention"]["mode"] == "compliance";
-        let is_weaker = retention_days(&new["retention"]) < retention_days(&old["retention"])
-            || (is_compliance(old) && !is_compliance(new));
-        vec![
-            (
-                self.sets("object_lock"),
-                "IRREVERSIBLE: object lock can never be turned off",
-            ),
-            (
-                self.sets("retention") && is_compliance(new),
-                "IRREVERSIBLE: nobody can remove a new version during its retention, not even the root key",
-            ),
-            (
-                self.sets("expire") || self.sets("keep_versions") || (self.sets("lifecycle") && expires),
-                "DELETES DATA: what is older than the rules allow is deleted, also if it exists already",
-            ),
-            (
-                self.sets("versioning") && old["versioning"] == true,
-                "DELETES DATA: from now on, new writes replace each other",
-            ),
-            (
-                self.drops("retention"),
-                "LESS PROTECTION: new versions are no longer locked",
-            ),
-            (
-                self.sets("retention") && is_weaker,
-                "LESS PROTECTION: new versions get a shorter or weaker lock",
-            ),
-            (
-                self.drops("encryption"),
-                "LESS PROTECTION: new objects are no longer encrypted by default",
-            ),
-            (
-                self.sets("encryption") && self.replaces("encryption"),
-                "LESS PROTECTION: the old default key may no longer protect new objects",
-            ),
-            (
-                self.drops("replication"),
-                "LESS PROTECTION: writes are no longer replicated",
-            ),
-            (
-                self.sets("replication") && self.replaces("replication"),
-                "LESS PROTECTION: what the old rules covered may no longer be replicated",
-            ),
-            (self.replaces("logging"), "LESS PROTECTION: the present access log ends"),
-            (self.drops("quota") || self.drops("quota_objects"), NO_QUOTA),
-            (
-                self.sets("copies") && new["copies"].as_u64() < old["copies"].as_u64(),
-                "DELETES DATA: surplus copies are removed, so the bucket survives fewer failures",
-            ),
-        ]
-    }
-
-    fn of_bucket_access(&self) -> Candidates {
-        let (old, new) = (&self.old, &self.new);
-        let publishes_policy = self.sets("policy") && is_public_policy(&self.name, &new["policy"]);
-        let publishes_acl = self.sets("acl") && is_public_acl(&new["acl"]);
-        let with_effect = |fields: &Value, effect: &str| {
+    fn of_bucket_access(&self, old: &BucketDescription, new: &BucketDescription) -> Candidates {
+        let exists = self.action == EntryAction::Change;
+        let publishes_policy = is_set(&old.policy, &new.policy) && is_public_policy(&self.name, &new.policy);
+        let publishes_acl = is_set(&old.acl, &new.acl) && is_public_acl(&new.acl);
+        let with_effect = |bucket: &BucketDescription, effect: &str| {
             Value::from_iter(
-                statements(&fields["policy"])
+                statements(&bucket.policy)
                     .into_iter()
                     .filter(|one| one["Effect"] == effect),
             )
         };
-        let mut grants = new["acl"].as_object().into_iter().flatten();
-        let grants_more = grants.any(|(permission, grantees)| has_more(grantees, &old["acl"][permission]));
+        let was_granted = |permission, grantee| old.acl.get(permission).is_some_and(|all| all.contains(grantee));
+        let mut grants = new.acl.iter();
+        let grants_more = grants.any(|(permission, all)| !all.iter().all(|grantee| was_granted(permission, grantee)));
         vec![
             (publishes_policy || publishes_acl, "OPENS ACCESS: the bucket is public"),
             (
@@ -274,35 +229,122 @@ impl EntryDifference {
             ),
             (!publishes_acl && grants_more, "OPENS ACCESS: the ACL has a new grant"),
             (
-                self.edits("object_ownership") && old["object_ownership"] == NO_ACLS,
+                exists
+                    && old.object_ownership != new.object_ownership
+                    && old.object_ownership.as_deref() == Some(NO_ACLS),
                 "OPENS ACCESS: the ACLs of objects take effect",
             ),
             (
-                self.edits("owner"),
+                exists && old.owner != new.owner,
                 "OPENS ACCESS: the bucket and all its objects pass to another owner",
             ),
             (
-                self.sets("unsigned_writes"),
+                is_set(&old.unsigned_writes, &new.unsigned_writes),
                 "OPENS ACCESS: requests without a key may write",
             ),
             (
-                has_more(&old["block_public_access"], &new["block_public_access"]),
+                old.block_public_access
+                    .iter()
+                    .any(|switch| !new.block_public_access.contains(switch)),
                 "OPENS ACCESS: public access is no longer blocked",
             ),
             (
-                self.edits("replication") && self.sets("replication"),
+                exists && is_set(&old.replication, &new.replication),
                 "OPENS ACCESS: objects are copied to another store",
             ),
             (
-                self.edits("notification") && self.sets("notification"),
+                exists && is_set(&old.notification, &new.notification),
                 "OPENS ACCESS: a webhook learns the names of objects",
             ),
             (
-                self.edits("cors") && has_more(&new["cors"]["CORSRules"], &old["cors"]["CORSRules"]),
+                exists && old.cors != new.cors && has_more(&new.cors["CORSRules"], &old.cors["CORSRules"]),
                 "OPENS ACCESS: pages of other origins may read the answers",
             ),
         ]
     }
+}
+
+fn of_bucket_data(old: &BucketDescription, new: &BucketDescription) -> Candidates {
+    let rules = new.lifecycle["Rules"].as_array().into_iter().flatten();
+    let mut rules = rules.filter(|rule| rule["Status"] == "Enabled");
+    let expires = rules.any(|rule| rule["Expiration"].is_object() || rule["NoncurrentVersionExpiration"].is_object());
+    let is_compliance = |bucket: &BucketDescription| {
+        bucket
+            .retention
+            .is_some_and(|retention| retention.mode == RetentionModeJson::Compliance)
+    };
+    let is_weaker = new.retention.map_or(0, retention_days) < old.retention.map_or(0, retention_days)
+        || (is_compliance(old) && !is_compliance(new));
+    vec![
+        (
+            is_set(&old.object_lock, &new.object_lock),
+            "IRREVERSIBLE: object lock can never be turned off",
+        ),
+        (
+            is_set(&old.retention, &new.retention) && is_compliance(new),
+            "IRREVERSIBLE: nobody can remove a new version during its retention, not even the root key",
+        ),
+        (
+            is_set(&old.expire, &new.expire)
+                || is_set(&old.keep_versions, &new.keep_versions)
+                || (is_set(&old.lifecycle, &new.lifecycle) && expires),
+            "DELETES DATA: what is older than the rules allow is deleted, also if it exists already",
+        ),
+        (
+            is_set(&old.versioning, &new.versioning) && old.versioning == VersioningState::Enabled,
+            "DELETES DATA: from now on, new writes replace each other",
+        ),
+        (
+            is_dropped(&old.retention, &new.retention),
+            "LESS PROTECTION: new versions are no longer locked",
+        ),
+        (
+            is_set(&old.retention, &new.retention) && is_weaker,
+            "LESS PROTECTION: new versions get a shorter or weaker lock",
+        ),
+        (
+            is_dropped(&old.encryption, &new.encryption),
+            "LESS PROTECTION: new objects are no longer encrypted by default",
+        ),
+        (
+            is_set(&old.encryption, &new.encryption) && is_replaced(&old.encryption, &new.encryption),
+            "LESS PROTECTION: the old default key may no longer protect new objects",
+        ),
+        (
+            is_dropped(&old.replication, &new.replication),
+            "LESS PROTECTION: writes are no longer replicated",
+        ),
+        (
+            is_set(&old.replication, &new.replication) && is_replaced(&old.replication, &new.replication),
+            "LESS PROTECTION: what the old rules covered may no longer be replicated",
+        ),
+        (
+            is_replaced(&old.logging, &new.logging),
+            "LESS PROTECTION: the present access log ends",
+        ),
+        (
+            is_dropped(&old.quota, &new.quota) || is_dropped(&old.quota_objects, &new.quota_objects),
+            NO_QUOTA,
+        ),
+        (
+            is_set(&old.copies, &new.copies) && new.copies < old.copies,
+            "DELETES DATA: surplus copies are removed, so the bucket survives fewer failures",
+        ),
+    ]
+}
+
+/// Whether a setting gets a new value. The default of its type means that it is off.
+fn is_set<T: Default + PartialEq>(old: &T, new: &T) -> bool {
+    old != new && *new != T::default()
+}
+
+fn is_dropped<T: Default + PartialEq>(old: &T, new: &T) -> bool {
+    old != new && *new == T::default()
+}
+
+/// Whether a setting had a value, and gets another or none.
+fn is_replaced<T: Default + PartialEq>(old: &T, new: &T) -> bool {
+    old != new && *old != T::default()
 }
 
 /// Whether a list has an item that the other lacks. Null is an empty list.

@@ -5,12 +5,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use holdfast_client::types::versions::VersioningState;
+use holdfast_s3::model::acl::NamedGrants;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 use serde_json::{Value, json};
 
-use super::grammar::{FieldLife, FieldSpec, NO_ACLS, OPERATOR_FIELDS, default_of, defaults, fields_of, majority};
+use super::description::BucketDescription;
+use super::grammar::{FieldLife, FieldSpec, NO_ACLS, OPERATOR_FIELDS, default_of, defaults, fields_of};
 use super::short_forms::{ARN, take};
-use super::state::{Entries, Entry, LiveState, Mistake, Section, Sections, strings};
+use super::state::{Entries, Entry, LiveState, Mistake, Section, Sections};
 use super::values::list;
 use crate::commands::objects::sync::path_filter::matches;
 
@@ -53,6 +56,11 @@ impl EntryDifference {
             self.action,
             EntryAction::Create | EntryAction::Change | EntryAction::Delete
         )
+    }
+
+    /// The bucket before and afterwards. The entry must be one of [`Section::Buckets`].
+    pub fn bucket(&self) -> (BucketDescription, BucketDescription) {
+        (BucketDescription::of(&self.old), BucketDescription::of(&self.new))
     }
 
     pub fn changes(&self, field: &str) -> bool {
@@ -191,7 +199,7 @@ fn compare_entry(
     let mut wanted = declared.fields.clone();
     let old = live.map_or_else(|| defaults(section, &declared.fields), |live| live.fields.clone());
     match section {
-        Section::Buckets => add_implied_fields(name, &mut wanted, &old),
+        Section::Buckets => add_implied_fields(name, &mut wanted, &BucketDescription::of(&old)),
         Section::Audit => add_implied_audit_fields(&mut wanted),
         // No route renames a key, and its name means nothing to the cluster.
         Section::Keys if live.is_some() => drop(take(&mut wanted, "name")),
@@ -257,31 +265,32 @@ fn add_implied_audit_fields(wanted: &mut Value) {
     }
 }
 
-/// Adds what follows from the declared fields of a bucket, so that the preview shows it.
-fn add_implied_fields(name: &str, wanted: &mut Value, old: &Value) {
-    if !wanted["retention"].is_null() {
+/// Adds what follows from the declared fields of a bucket, so that the preview shows it. `wanted` stays JSON, because a
+/// field that the file leaves out differs from one that is off.
+fn add_implied_fields(name: &str, wanted: &mut Value, old: &BucketDescription) {
+    let declared = BucketDescription::of(wanted);
+    if declared.retention.is_some() {
         imply(wanted, "object_lock", json!(true));
     }
     if wanted["object_lock"] == true {
         imply(wanted, "versioning", json!(true));
     }
     // Versioning never returns to off.
-    if wanted.get("versioning") == Some(&Value::Null) && !old["versioning"].is_null() {
+    if wanted.get("versioning") == Some(&Value::Null) && old.versioning != VersioningState::Off {
         wanted["versioning"] = json!("suspended");
     }
-    if wanted.get("copies").is_some_and(|copies| *copies != old["copies"]) {
-        let quorum = json!(majority(&wanted["copies"]));
-        imply(wanted, "read_quorum", quorum.clone());
-        imply(wanted, "write_quorum", quorum);
+    if declared.copies.is_some() && declared.copies != old.copies {
+        imply(wanted, "read_quorum", json!(declared.majority()));
+        imply(wanted, "write_quorum", json!(declared.majority()));
     }
-    if wanted["object_ownership"] == NO_ACLS {
+    if declared.object_ownership.as_deref() == Some(NO_ACLS) {
         imply(wanted, "acl", Value::Null);
     }
     if wanted["public"] == false {
-        if is_public_policy(name, &old["policy"]) {
+        if is_public_policy(name, &old.policy) {
             imply(wanted, "policy", Value::Null);
         }
-        if is_public_acl(&old["acl"]) {
+        if is_public_acl(&old.acl) {
             imply(wanted, "acl", Value::Null);
         }
         take(wanted, "public");
@@ -317,13 +326,7 @@ pub fn is_public_policy(bucket: &str, policy: &Value) -> bool {
             .is_ok_and(|policy| policy.is_public())
 }
 
-pub fn grantees(acl: &Value) -> impl Iterator<Item = String> {
-    acl.as_object()
-        .into_iter()
-        .flatten()
-        .flat_map(|(_, names)| strings(names))
-}
-
-pub fn is_public_acl(acl: &Value) -> bool {
-    grantees(acl).any(|grantee| grantee == "group:AllUsers" || grantee == "group:AuthenticatedUsers")
+pub fn is_public_acl(acl: &NamedGrants) -> bool {
+    let mut grantees = acl.values().flatten();
+    grantees.any(|grantee| grantee == "group:AllUsers" || grantee == "group:AuthenticatedUsers")
 }

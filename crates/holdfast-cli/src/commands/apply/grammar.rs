@@ -257,10 +257,10 @@ pub const fn required_fields(section: Section) -> &'static [&'static str] {
 }
 
 pub fn majority(copies: &Value) -> u64 {
-    copies.as_u64().unwrap_or(DEFAULT_COPIES) / 2 + 1
+    copies.as_u64().unwrap_or(DEFAULT_COPIES.into()) / 2 + 1
 }
 
-pub const DEFAULT_COPIES: u64 = 3;
+pub const DEFAULT_COPIES: u8 = 3;
 
 /// What the cluster gives a field that nobody has set. Some defaults depend on the other `fields`.
 pub fn default_of(field: &str, fields: &Value) -> Value {

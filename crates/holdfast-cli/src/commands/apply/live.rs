@@ -7,13 +7,24 @@ use std::collections::BTreeMap;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_client::rest::{KeySelection, RestClient};
 use holdfast_client::types::buckets::{BucketJson, DeclaredQuorums};
-use holdfast_client::types::versions::VersioningState;
+use holdfast_client::types::versions::{VersioningJson, VersioningState};
 use holdfast_client::{Error, ErrorKind};
-use holdfast_s3::configuration::KINDS;
+use holdfast_s3::configuration::compatibility::COMPATIBILITY;
+use holdfast_s3::configuration::cors::CORS;
+use holdfast_s3::configuration::encryption::ENCRYPTION;
+use holdfast_s3::configuration::lifecycle::LIFECYCLE;
+use holdfast_s3::configuration::logging::LOGGING;
+use holdfast_s3::configuration::notification::NOTIFICATION;
+use holdfast_s3::configuration::quota::QUOTA;
+use holdfast_s3::configuration::replication::REPLICATION;
+use holdfast_s3::configuration::tags::BUCKET_TAGS;
+use holdfast_s3::configuration::website::WEBSITE;
+use holdfast_s3::configuration::{BucketProperty, ConfigurationKind, KINDS};
 use serde_json::{Value, json};
 
+use super::description::{BucketDescription, field_names};
 use super::difference::name_and_user;
-use super::grammar::{FieldKind, defaults, fields_of, majority};
+use super::grammar::{defaults, fields_of};
 use super::progress::CountProgress;
 use super::short_forms::split_lifecycle;
 use super::state::{Entries, Entry, LiveState, OTHER_SECRET, Section, Sections, or_null};
@@ -68,13 +79,14 @@ impl LiveReader<'_> {
             }
         }
         if self.wants(Section::Buckets) {
-            let mut entries = self.buckets(buckets, &mut live).await?;
-            self.use_declared_quorums(&mut entries, following);
-            live.sections.insert(Section::Buckets, entries);
+            let mut read = self.buckets(buckets, &mut live).await?;
+            self.use_declared_quorums(&mut read, following);
+            let entries = read.into_iter().map(|(name, bucket)| (name, bucket.into_entry()));
+            live.sections.insert(Section::Buckets, entries.collect());
         } else {
             let names = buckets
                 .iter()
-                .map(|bucket| (bucket.name.clone(), undeclared_bucket(bucket)));
+                .map(|bucket| (bucket.name.clone(), LiveBucket::undeclared(bucket).into_entry()));
             live.sections.insert(Section::Buckets, names.collect());
         }
         if !self.wants(Section::Audit) {
@@ -192,13 +204,13 @@ impl LiveReader<'_> {
         }))
     }
 
-    async fn buckets(&self, buckets: Vec<BucketJson>, live: &mut LiveState) -> Result<Entries, Failure> {
+    async fn buckets(&self, buckets: Vec<BucketJson>, live: &mut LiveState) -> Result<LiveBuckets, Failure> {
         let progress = CountProgress::new("reading buckets", buckets.len(), self.json);
         let read = stream::iter(buckets).map(async |bucket| {
             let is_declared = self
                 .declared
                 .is_none_or(|file| file[&Section::Buckets].contains_key(&bucket.name));
-            let mut entry = undeclared_bucket(&bucket);
+            let mut entry = LiveBucket::undeclared(&bucket);
             if is_declared {
                 entry = self.bucket(&bucket).await?;
             } else if self.prunes {
@@ -207,7 +219,7 @@ impl LiveReader<'_> {
             progress.advance();
             Ok::<_, Error>((bucket.name, entry))
         });
-        let mut entries: Entries = read.buffer_unordered(BUCKETS_AT_ONCE).try_collect().await?;
+        let mut entries: LiveBuckets = read.buffer_unordered(BUCKETS_AT_ONCE).try_collect().await?;
         // While copies are made, a bucket still shows its old number. A gateway does not know the layout.
         if live.is_operator
             && let Ok(layout) = self.rest.layout_status().await
@@ -215,14 +227,14 @@ impl LiveReader<'_> {
             live.default_erasure = json!(layout.default_erasure);
             live.serving_members = Some(layout.members.iter().filter(|member| member.role == "serving").count());
             for bucket in &layout.buckets {
-                let Some(Entry { fields, .. }) = entries.get_mut(&bucket.name) else {
+                let Some(LiveBucket { description, .. }) = entries.get_mut(&bucket.name) else {
                     continue;
                 };
-                fields["erasure"] = json!((!bucket.erasure_is_default).then_some(&bucket.erasure));
-                if fields["copies"] != bucket.copies {
-                    fields["copies"] = json!(bucket.copies);
-                    fields["read_quorum"] = json!(majority(&fields["copies"]));
-                    fields["write_quorum"] = json!(majority(&fields["copies"]));
+                description.erasure = (!bucket.erasure_is_default).then(|| bucket.erasure.clone());
+                if description.copies != Some(bucket.copies) {
+                    description.copies = Some(bucket.copies);
+                    description.read_quorum = Some(description.majority());
+                    description.write_quorum = Some(description.majority());
                 }
             }
         }
@@ -231,76 +243,101 @@ impl LiveReader<'_> {
 
     /// A bucket that was created with three copies and follows the cluster's default of five matches a file with either
     /// number. Otherwise the second run of a file would take away the copies that the first one gave.
-    fn use_declared_quorums(&self, entries: &mut Entries, following: BTreeMap<String, DeclaredQuorums>) {
+    fn use_declared_quorums(&self, entries: &mut LiveBuckets, following: BTreeMap<String, DeclaredQuorums>) {
         for (name, DeclaredQuorums { n, r, w }) in following {
             let in_file = self.declared.and_then(|file| file[&Section::Buckets].get(&name));
-            let wanted = in_file.and_then(|entry| entry.fields["copies"].as_u64());
-            if let Some(Entry { fields, .. }) = entries.get_mut(&name)
-                && wanted.is_none_or(|wanted| wanted == u64::from(n))
+            let wanted = in_file.and_then(|entry| BucketDescription::of(&entry.fields).copies);
+            if let Some(LiveBucket { description, .. }) = entries.get_mut(&name)
+                && wanted.is_none_or(|wanted| wanted == n)
             {
-                fields["copies"] = json!(n);
-                fields["read_quorum"] = json!(r);
-                fields["write_quorum"] = json!(w);
+                description.copies = Some(n);
+                description.read_quorum = Some(r);
+                description.write_quorum = Some(w);
             }
         }
     }
 
-    async fn bucket(&self, bucket: &BucketJson) -> Result<Entry, Error> {
-        let (name, ownership) = (&bucket.name, &bucket.ownership);
-        let mut entry = Entry::from(json!({
-            "copies": bucket.n, "read_quorum": bucket.r, "write_quorum": bucket.w,
-            "mode": bucket.mode, "conflict": bucket.conflict,
-            "sloppy": or_null(json!(bucket.sloppy)), "replica": or_null(json!(bucket.replica)),
-            "owner": ownership.user, "object_ownership": ownership.object_ownership,
-            "unsigned_writes": or_null(json!(ownership.unsigned_writes)),
-        }));
-        let Entry { fields, denied, .. } = &mut entry;
-        // The versioning of a replica belongs to its origin.
-        if !bucket.replica {
-            fields["versioning"] = match bucket.versions.versioning {
-                VersioningState::Off => Value::Null,
-                VersioningState::Enabled => json!(true),
-                VersioningState::Suspended => json!("suspended"),
-            };
-            fields["object_lock"] = or_null(json!(bucket.versions.object_lock));
-            fields["retention"] = json!(bucket.versions.default_retention);
-        }
-        match unless_denied(self.rest.bucket_policy(name).await)? {
-            Some(answer) => fields["policy"] = policy(answer.policy.as_deref()),
-            None => denied.push("policy"),
-        }
+    async fn bucket(&self, bucket: &BucketJson) -> Result<LiveBucket, Error> {
+        let (name, ownership, mut denied) = (&bucket.name, &bucket.ownership, Vec::new());
+        let stored_policy = unless_denied(self.rest.bucket_policy(name).await)?;
         let access = unless_denied(self.rest.ownership(name).await)?;
-        match access.as_ref().and_then(|access| access.acl.clone()) {
-            Some(mut acl) => {
-                // A grant to a user who has become the owner means nothing, and cannot be set again.
-                for grantees in acl.values_mut() {
-                    grantees.retain(|grantee| Some(grantee) != ownership.user.as_ref());
-                }
-                acl.retain(|_, grantees| !grantees.is_empty());
-                fields["acl"] = or_null(json!(acl));
-            }
-            None => denied.push("acl"),
+        let (acl, switches) = access.map_or((None, None), |access| {
+            let access = access.into_typed();
+            (access.acl, access.public_access_block)
+        });
+        denied.extend(stored_policy.is_none().then_some(BucketProperty::Policy));
+        denied.extend(acl.is_none().then_some(BucketProperty::Acl));
+        denied.extend(switches.is_none().then_some(BucketProperty::PublicAccessBlock));
+        // A grant to a user who has become the owner means nothing, and cannot be set again.
+        let mut acl = acl.unwrap_or_default();
+        for grantees in acl.values_mut() {
+            grantees.retain(|grantee| Some(grantee) != ownership.user.as_ref());
         }
-        match access.as_ref().and_then(|access| access.public_access_block.as_ref()) {
-            Some(switches) => fields["block_public_access"] = or_null(json!(switches)),
-            None => denied.push("block_public_access"),
-        }
+        acl.retain(|_, grantees| !grantees.is_empty());
+
+        let mut documents = BTreeMap::new();
         for kind in KINDS {
             let answer = match self.rest.configuration(name, kind.name).await {
                 // A node of an earlier release does not know all kinds.
                 Err(error) if error.has_code("bad_request") => continue,
                 answer => unless_denied(answer)?,
             };
+            denied.extend(answer.is_none().then_some(kind.property));
             let stored = answer.as_ref().and_then(|answer| answer.configuration.clone());
             let stored = stored.filter(Value::is_object).unwrap_or_default();
             // S3's own calls store some spellings that ours would normalise.
-            let document = configuration(kind, &stored).unwrap_or(stored);
-            for (field, value) in fields_of_configuration(kind.name, document) {
-                fields[field] = value;
-                denied.extend(answer.is_none().then_some(field));
-            }
+            documents.insert(kind.name, configuration(kind, &stored).unwrap_or(stored));
         }
-        Ok(entry)
+        let mut document = |kind: &ConfigurationKind| documents.remove(kind.name).unwrap_or_default();
+        let (quota, tags) = (document(QUOTA), document(BUCKET_TAGS));
+        let tags = tags["TagSet"].as_array().into_iter().flatten();
+        let tags = tags.filter_map(|tag| Some((tag["Key"].as_str()?.to_owned(), tag["Value"].clone())));
+        let ([expire, keep_versions, abort_uploads], lifecycle) = split_lifecycle(&document(LIFECYCLE));
+        // The versioning of a replica belongs to its origin.
+        let versions = if bucket.replica {
+            VersioningJson::default()
+        } else {
+            bucket.versions
+        };
+        let description = BucketDescription {
+            copies: Some(bucket.n),
+            // Only the layout tells whether the code is the bucket's own, so the caller adds it.
+            erasure: None,
+            read_quorum: Some(bucket.r),
+            write_quorum: Some(bucket.w),
+            mode: Some(bucket.mode.to_string()),
+            conflict: Some(bucket.conflict.to_string()),
+            sloppy: bucket.sloppy,
+            replica: bucket.replica,
+            owner: ownership.user.clone(),
+            quota: quota["Bytes"].as_u64(),
+            quota_objects: quota["Objects"].as_u64(),
+            versioning: versions.versioning,
+            object_lock: versions.object_lock,
+            retention: versions.default_retention,
+            encryption: document(ENCRYPTION),
+            expire,
+            keep_versions,
+            abort_uploads,
+            lifecycle,
+            tags: tags.collect(),
+            cors: document(CORS),
+            compatibility: document(COMPATIBILITY),
+            website: document(WEBSITE),
+            notification: document(NOTIFICATION),
+            replication: document(REPLICATION),
+            logging: document(LOGGING),
+            object_ownership: Some(ownership.object_ownership.to_string()),
+            acl,
+            block_public_access: switches.unwrap_or_default(),
+            unsigned_writes: ownership.unsigned_writes,
+            policy: policy(stored_policy.as_ref().and_then(|answer| answer.policy.as_deref())),
+        };
+        Ok(LiveBucket {
+            description,
+            denied,
+            kept_because: None,
+        })
     }
 
     /// The server refuses to delete such a bucket anyway. We ask first, so that the preview is right.
@@ -372,9 +409,32 @@ impl LiveReader<'_> {
     }
 }
 
-/// What the checks need of a bucket that the file only refers to, as the target of a log or in a key's rights.
-fn undeclared_bucket(bucket: &BucketJson) -> Entry {
-    Entry::from(json!({ "owner": bucket.ownership.user, "replica": or_null(json!(bucket.replica)) }))
+type LiveBuckets = BTreeMap<String, LiveBucket>;
+
+/// Becomes an [`Entry`] when all its fields are read.
+#[derive(Default)]
+struct LiveBucket {
+    description: BucketDescription,
+    denied: Vec<BucketProperty>,
+    kept_because: Option<String>,
+}
+
+impl LiveBucket {
+    /// What the checks need of a bucket that the file only refers to, as the target of a log or in a key's rights.
+    fn undeclared(bucket: &BucketJson) -> Self {
+        let mut live = Self::default();
+        live.description.owner.clone_from(&bucket.ownership.user);
+        live.description.replica = bucket.replica;
+        live
+    }
+
+    fn into_entry(self) -> Entry {
+        Entry {
+            denied: self.denied.into_iter().flat_map(field_names).copied().collect(),
+            kept_because: self.kept_because,
+            ..Entry::from(self.description.fields())
+        }
+    }
 }
 
 /// For a file that does not declare the audit log.
@@ -386,26 +446,6 @@ fn keep_audit_target(live: &mut LiveState) {
         let entries = live.sections.get_mut(&section).zip(audit[field].as_str());
         if let Some(target) = entries.and_then(|(entries, name)| entries.get_mut(name)) {
             target.kept_because = Some("it receives the audit log".to_owned());
-        }
-    }
-}
-
-fn fields_of_configuration(kind: &str, document: Value) -> Vec<(&'static str, Value)> {
-    match kind {
-        "quota" => vec![
-            ("quota", document["Bytes"].clone()),
-            ("quota_objects", document["Objects"].clone()),
-        ],
-        "lifecycle" => split_lifecycle(&document),
-        "tagging" => {
-            let tags = document["TagSet"].as_array().into_iter().flatten();
-            let tags = tags.filter_map(|tag| Some((tag["Key"].as_str()?, tag["Value"].clone())));
-            vec![("tags", or_null(tags.collect()))]
-        }
-        _ => {
-            let mut fields = fields_of(Section::Buckets).iter();
-            let field = fields.find(|field| matches!(field.kind, FieldKind::Configuration(its) if its.name == kind));
-            Vec::from_iter(field.map(|field| (field.name, document)))
         }
     }
 }

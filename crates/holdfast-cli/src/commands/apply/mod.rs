@@ -8,6 +8,7 @@
 mod cautions;
 mod checks;
 mod declared;
+mod description;
 mod difference;
 mod execution;
 pub mod export;

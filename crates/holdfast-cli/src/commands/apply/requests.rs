@@ -13,10 +13,10 @@ use holdfast_client::types::buckets::{
 };
 use holdfast_client::types::remotes::RemoteDefinition;
 use holdfast_client::types::secrets::NewSecret;
-use holdfast_client::types::versions::{VersioningJson, VersioningState};
 use holdfast_client::types::webhooks::WebhookJson;
-use serde_json::Value;
+use serde_json::{Value, json};
 
+use super::description::BucketDescription;
 use super::difference::EntryDifference;
 use super::state::{Section, strings};
 use super::steps::ChangeStep;
@@ -202,11 +202,11 @@ async fn delete(rest: &RestClient, section: Section, name: &str) -> Result<(), E
 }
 
 async fn change_bucket(rest: &RestClient, bucket: &EntryDifference, step: &ChangeStep) -> Result<Vec<String>, Error> {
-    let (name, new, mut ownership) = (&bucket.name, &bucket.new, OwnershipChange::default());
+    let (name, (old, new), mut ownership) = (&bucket.name, bucket.bucket(), OwnershipChange::default());
     match step {
-        ChangeStep::CreateBucket => return create_bucket(rest, name, new).await,
+        ChangeStep::CreateBucket => return create_bucket(rest, name, &new).await,
         ChangeStep::Versioning => {
-            let change = versioning::change(versioning_of(&bucket.old), versioning_of(new));
+            let change = versioning::change(old.versions(), new.versions());
             return rest.change_versioning(name, &change).await.map(|_| Vec::new());
         }
         ChangeStep::Configuration(kind, Value::Null) => {
@@ -229,16 +229,9 @@ async fn change_bucket(rest: &RestClient, bucket: &EntryDifference, step: &Chang
             };
             return Ok(rest.set_bucket_policy(name, &policy).await?.into_typed().warnings);
         }
-        ChangeStep::User => ownership.user = Some(text(&new["owner"]).unwrap_or_default()),
-        ChangeStep::ObjectOwnership => ownership.object_ownership = text(&new["object_ownership"]),
-        ChangeStep::Acl => {
-            let grants = new["acl"].as_object().into_iter().flatten();
-            ownership.acl = Some(
-                grants
-                    .map(|(permission, names)| (permission.clone(), strings(names)))
-                    .collect(),
-            );
-        }
+        ChangeStep::User => ownership.user = Some(new.owner.unwrap_or_default()),
+        ChangeStep::ObjectOwnership => ownership.object_ownership = new.object_ownership,
+        ChangeStep::Acl => ownership.acl = Some(new.acl),
         ChangeStep::PublicAccessBlock(switches) => ownership.public_access_block = Some(strings(switches)),
         ChangeStep::UnsignedWrites(is_on) => ownership.unsigned_writes = Some(*is_on),
         _ => unreachable!("buckets have no other steps"),
@@ -246,31 +239,18 @@ async fn change_bucket(rest: &RestClient, bucket: &EntryDifference, step: &Chang
     rest.change_ownership(name, &ownership).await.map(|_| Vec::new())
 }
 
-async fn create_bucket(rest: &RestClient, name: &str, new: &Value) -> Result<Vec<String>, Error> {
-    let count = |field: &str| new[field].as_u64().and_then(|count| u8::try_from(count).ok());
+async fn create_bucket(rest: &RestClient, name: &str, new: &BucketDescription) -> Result<Vec<String>, Error> {
     let settings = NewBucket {
-        n: count("copies"),
-        r: count("read_quorum"),
-        w: count("write_quorum"),
-        conflict: serde_json::from_value(new["conflict"].clone()).ok(),
-        mode: serde_json::from_value(new["mode"].clone()).ok(),
-        sloppy: Some(new["sloppy"] == true),
+        n: new.copies,
+        r: new.read_quorum,
+        w: new.write_quorum,
+        conflict: serde_json::from_value(json!(new.conflict)).ok(),
+        mode: serde_json::from_value(json!(new.mode)).ok(),
+        sloppy: Some(new.sloppy),
     };
-    if new["replica"] == true {
+    if new.replica {
         return rest.create_replica_with(name, &settings).await.map(|_| Vec::new());
     }
     let made = rest.create_bucket_with(name, &settings).await?.into_typed();
     Ok(Vec::from_iter(made.warning))
-}
-
-fn versioning_of(fields: &Value) -> VersioningJson {
-    VersioningJson {
-        versioning: match fields["versioning"] {
-            Value::Null => VersioningState::Off,
-            Value::Bool(_) => VersioningState::Enabled,
-            _ => VersioningState::Suspended,
-        },
-        object_lock: fields["object_lock"] == true,
-        default_retention: serde_json::from_value(fields["retention"].clone()).ok(),
-    }
 }

@@ -24,7 +24,7 @@ const RIGHTS: [(&str, KeyRight); 4] = [
 pub const ARN: &str = "arn:aws:s3:::";
 
 /// The fields for the lifecycle rules of `bucket set`. The field `lifecycle` has all other rules.
-pub const DAY_FIELDS: [&str; 3] = ["expire", "keep_versions", "abort_uploads"];
+const DAY_FIELDS: [&str; 3] = ["expire", "keep_versions", "abort_uploads"];
 
 /// Replaces the short forms among an entry's fields. `public = false` stays, because its effect depends on the
 /// bucket's policy. An error names its field.
@@ -42,13 +42,15 @@ pub fn expand(section: Section, name: &str, fields: &mut Value) -> Result<(), (&
             replace(fields, "log_to", "logging", logging)?;
             // Whoever writes the whole document means all rules, so the short forms beside it are off unless given.
             if let Some(document) = take(fields, "lifecycle") {
-                for (field, value) in split_lifecycle(&document) {
+                let (days, other_rules) = split_lifecycle(&document);
+                for (field, days) in DAY_FIELDS.into_iter().zip(days) {
                     match fields.get(field) {
-                        None => fields[field] = value,
-                        Some(_) if value.is_null() => {}
+                        None => fields[field] = json!(days),
+                        Some(_) if days.is_none() => {}
                         Some(_) => return Err((field, both(field, "its rule in lifecycle"))),
                     }
                 }
+                fields[LIFECYCLE.name] = other_rules;
             }
         }
         Section::Keys | Section::Roles => {
@@ -204,35 +206,31 @@ fn day_rule(field: &str, days: u64) -> Value {
 }
 
 /// Divides a lifecycle document among the [`DAY_FIELDS`] and `lifecycle`.
-pub fn split_lifecycle(document: &Value) -> Vec<(&'static str, Value)> {
+pub fn split_lifecycle(document: &Value) -> ([Option<u64>; 3], Value) {
     const DAYS_AT: [&str; 3] = [
         "/Expiration/Days",
         "/NoncurrentVersionExpiration/NoncurrentDays",
         "/AbortIncompleteMultipartUpload/DaysAfterInitiation",
     ];
     let mut rules = document["Rules"].as_array().cloned().unwrap_or_default();
-    let mut fields = Vec::new();
-    for (field, pointer) in DAY_FIELDS.into_iter().zip(DAYS_AT) {
+    let mut found = [None; 3];
+    for ((field, pointer), found) in DAY_FIELDS.into_iter().zip(DAYS_AT).zip(&mut found) {
         let days_of = |rule: &Value| {
             rule.pointer(pointer)?
                 .as_u64()
                 .filter(|days| day_rule(field, *days) == *rule)
         };
-        fields.push((field, json!(rules.iter().find_map(days_of))));
+        *found = rules.iter().find_map(days_of);
         rules.retain(|rule| days_of(rule).is_none());
     }
-    fields.push((LIFECYCLE.name, rules_document(rules)));
-    fields
+    (found, rules_document(rules))
 }
 
 /// The opposite of [`split_lifecycle`].
-pub fn joined_lifecycle(fields: &Value) -> Value {
-    let mut rules = fields["lifecycle"]["Rules"].as_array().cloned().unwrap_or_default();
-    rules.extend(
-        DAY_FIELDS
-            .iter()
-            .filter_map(|field| Some(day_rule(field, fields[field].as_u64()?))),
-    );
+pub fn joined_lifecycle(days: [Option<u64>; 3], other_rules: &Value) -> Value {
+    let mut rules = other_rules["Rules"].as_array().cloned().unwrap_or_default();
+    let days = DAY_FIELDS.into_iter().zip(days);
+    rules.extend(days.filter_map(|(field, days)| Some(day_rule(field, days?))));
     rules_document(rules)
 }
 

@@ -6,17 +6,24 @@
 //! **Weak**: a key that is new or gets another user has its rights before the bucket policies of the same file restrict
 //! them, unless the file also gives it a policy.
 
+use holdfast_s3::configuration::compatibility::COMPATIBILITY;
+use holdfast_s3::configuration::cors::CORS;
+use holdfast_s3::configuration::encryption::ENCRYPTION;
 use holdfast_s3::configuration::lifecycle::LIFECYCLE;
 use holdfast_s3::configuration::logging::LOGGING;
+use holdfast_s3::configuration::notification::NOTIFICATION;
 use holdfast_s3::configuration::quota::QUOTA;
+use holdfast_s3::configuration::replication::REPLICATION;
 use holdfast_s3::configuration::tags::BUCKET_TAGS;
+use holdfast_s3::configuration::website::WEBSITE;
+use holdfast_s3::configuration::{ConfigurationKind, KINDS};
 use holdfast_s3::policy::public_access::SWITCHES;
 use serde_json::{Value, json};
 
+use super::description::BucketDescription;
 use super::difference::{EntryAction, EntryDifference, is_public_acl, is_public_policy, statements};
-use super::grammar::{FieldKind, fields_of};
-use super::short_forms::{DAY_FIELDS, joined_lifecycle};
-use super::state::{Section, or_null, strings};
+use super::short_forms::joined_lifecycle;
+use super::state::{Section, or_null};
 use super::values::tag_set;
 
 /// How many buckets a user without a limit may own.
@@ -55,13 +62,13 @@ pub struct EntrySteps<'a> {
 
 /// The entries of one phase do not depend on each other. Changes of the layout are no steps.
 pub fn phases(all: &[EntryDifference]) -> Vec<Vec<EntrySteps<'_>>> {
-    let is_restricted = |entry: &EntryDifference| {
-        let fields = ["policy", "owner", "acl", "object_ownership", "block_public_access"];
-        entry.section == Section::Buckets
-            && entry.action == EntryAction::Change
-            && fields.iter().any(|field| entry.changes(field))
+    let is_restricted = |bucket: &EntryDifference| {
+        let (old, new) = bucket.bucket();
+        old.policy != new.policy || changes_grants(&old, &new) || old.block_public_access != new.block_public_access
     };
-    let waits = all.iter().any(is_restricted);
+    let is_changed_bucket =
+        |entry: &&EntryDifference| entry.section == Section::Buckets && entry.action == EntryAction::Change;
+    let waits = all.iter().filter(is_changed_bucket).any(is_restricted);
     let phase = |sections: &[Section], steps: &dyn Fn(&EntryDifference) -> Vec<ChangeStep>| {
         let entries = all
             .iter()
@@ -155,88 +162,128 @@ fn user_steps(user: &EntryDifference) -> (Vec<ChangeStep>, Vec<ChangeStep>) {
 }
 
 fn bucket_steps(bucket: &EntryDifference) -> Vec<ChangeStep> {
-    let (old, new) = (&bucket.old, &bucket.new);
+    let (old, new) = &bucket.bucket();
+    let BucketDescription {
+        // `CreateBucket` and the change of the layout carry these.
+        copies: _,
+        erasure: _,
+        read_quorum: _,
+        write_quorum: _,
+        mode: _,
+        conflict: _,
+        sloppy: _,
+        replica: _,
+        // These are part of `documents`.
+        quota: _,
+        quota_objects: _,
+        encryption: _,
+        expire: _,
+        keep_versions: _,
+        abort_uploads: _,
+        lifecycle: _,
+        tags: _,
+        cors: _,
+        compatibility: _,
+        website: _,
+        notification: _,
+        replication: _,
+        logging: _,
+        // The steps below compare these.
+        owner,
+        versioning,
+        object_lock,
+        retention,
+        object_ownership,
+        acl,
+        block_public_access,
+        unsigned_writes,
+        policy,
+    } = new;
     let mut steps = Vec::new();
     let mut add = |is_needed: bool, step: ChangeStep| steps.extend(is_needed.then_some(step));
+    let block_step = |switches: &[String]| ChangeStep::PublicAccessBlock(or_null(json!(switches)));
     add(bucket.action == EntryAction::Create, ChangeStep::CreateBucket);
-    let takes_unsigned = new["unsigned_writes"] == true;
     add(
-        bucket.changes("unsigned_writes") && !takes_unsigned,
+        old.unsigned_writes && !unsigned_writes,
         ChangeStep::UnsignedWrites(false),
     );
-    let block = interim_block(bucket);
-    add(
-        block != old["block_public_access"],
-        ChangeStep::PublicAccessBlock(block.clone()),
-    );
+    let block = interim_block(&bucket.name, old, new);
+    add(block != old.block_public_access, block_step(&block));
     // Versioning comes before expiry, so that no rule deletes objects before their versions are kept.
-    let versioning = ["versioning", "object_lock", "retention"];
     add(
-        versioning.iter().any(|field| bucket.changes(field)),
+        (*versioning, *object_lock, *retention) != (old.versioning, old.object_lock, old.retention),
         ChangeStep::Versioning,
     );
-    for (kind, document) in changed_configurations(bucket) {
-        add(kind != LOGGING.name, ChangeStep::Configuration(kind, document));
+    for (kind, document) in changed_configurations(old, new) {
+        add(
+            kind.name != LOGGING.name,
+            ChangeStep::Configuration(kind.name, document),
+        );
     }
-    let grants = ["owner", "object_ownership", "acl"];
-    let mut policy = old["policy"].clone();
-    if bucket.changes("policy") && grants.iter().any(|field| bucket.changes(field)) {
-        policy = narrower_than_both(&old["policy"], &new["policy"]);
-        add(policy != old["policy"], ChangeStep::Policy(policy.clone()));
+    let mut interim_policy = old.policy.clone();
+    if *policy != old.policy && changes_grants(old, new) {
+        interim_policy = narrower_than_both(&old.policy, policy);
+        add(interim_policy != old.policy, ChangeStep::Policy(interim_policy.clone()));
     }
     // An ACL that is to go must not outlast the change of the owner.
-    let drops_acl = bucket.changes("acl") && new["acl"].is_null();
-    add(drops_acl, ChangeStep::Acl);
-    add(bucket.changes("owner"), ChangeStep::User);
-    add(bucket.changes("object_ownership"), ChangeStep::ObjectOwnership);
-    add(bucket.changes("acl") && !drops_acl, ChangeStep::Acl);
-    add(policy != new["policy"], ChangeStep::Policy(new["policy"].clone()));
-    let last_block = new["block_public_access"].clone();
-    add(block != last_block, ChangeStep::PublicAccessBlock(last_block));
+    add(*acl != old.acl && acl.is_empty(), ChangeStep::Acl);
+    add(*owner != old.owner, ChangeStep::User);
+    add(*object_ownership != old.object_ownership, ChangeStep::ObjectOwnership);
+    add(*acl != old.acl && !acl.is_empty(), ChangeStep::Acl);
+    add(*policy != interim_policy, ChangeStep::Policy(policy.clone()));
+    add(*block_public_access != block, block_step(block_public_access));
     add(
-        bucket.changes("unsigned_writes") && takes_unsigned,
+        *unsigned_writes && !old.unsigned_writes,
         ChangeStep::UnsignedWrites(true),
     );
     steps
 }
 
-/// The target of an access log must exist, and have its owner.
-fn logging_steps(bucket: &EntryDifference) -> Vec<ChangeStep> {
-    let step = || ChangeStep::Configuration(LOGGING.name, bucket.new["logging"].clone());
-    Vec::from_iter(bucket.changes("logging").then(step))
+fn changes_grants(old: &BucketDescription, new: &BucketDescription) -> bool {
+    old.owner != new.owner || old.object_ownership != new.object_ownership || old.acl != new.acl
 }
 
-/// The documents to store, by the name of their kind. Null removes one. Lifecycle comes last, so that nothing is
-/// deleted if another document is refused.
-pub fn changed_configurations(bucket: &EntryDifference) -> Vec<(&'static str, Value)> {
-    let (new, mut changed) = (&bucket.new, Vec::new());
-    if bucket.changes("quota") || bucket.changes("quota_objects") {
-        let limits = [("Bytes", &new["quota"]), ("Objects", &new["quota_objects"])];
-        let limits = limits.into_iter().filter(|(_, limit)| !limit.is_null());
-        let limits = limits.map(|(name, limit)| (name, limit.clone()));
-        changed.push((QUOTA.name, or_null(limits.collect())));
-    }
-    if bucket.changes("tags") {
-        changed.push((BUCKET_TAGS.name, tag_set(&new["tags"])));
-    }
-    for field in fields_of(Section::Buckets) {
-        if let FieldKind::Configuration(kind) = field.kind
-            && kind.name != LIFECYCLE.name
-            && bucket.changes(field.name)
-        {
-            changed.push((kind.name, new[field.name].clone()));
-        }
-    }
-    if bucket.changes("lifecycle") || DAY_FIELDS.iter().any(|field| bucket.changes(field)) {
-        changed.push((LIFECYCLE.name, joined_lifecycle(new)));
-    }
-    changed
+/// The target of an access log must exist, and have its owner.
+fn logging_steps(bucket: &EntryDifference) -> Vec<ChangeStep> {
+    let (old, new) = bucket.bucket();
+    Vec::from_iter((old.logging != new.logging).then_some(ChangeStep::Configuration(LOGGING.name, new.logging)))
+}
+
+/// The document of each kind, in the order in which they are stored. Lifecycle comes last, so that nothing is deleted if
+/// another document is refused.
+fn documents(bucket: &BucketDescription) -> [(&'static ConfigurationKind, Value); KINDS.len()] {
+    let limits = [("Bytes", bucket.quota), ("Objects", bucket.quota_objects)];
+    let limits = limits.into_iter().filter_map(|(name, limit)| Some((name, limit?)));
+    let days = [bucket.expire, bucket.keep_versions, bucket.abort_uploads];
+    [
+        (QUOTA, or_null(limits.collect())),
+        (BUCKET_TAGS, tag_set(&json!(bucket.tags))),
+        (ENCRYPTION, bucket.encryption.clone()),
+        (CORS, bucket.cors.clone()),
+        (COMPATIBILITY, bucket.compatibility.clone()),
+        (WEBSITE, bucket.website.clone()),
+        (NOTIFICATION, bucket.notification.clone()),
+        (REPLICATION, bucket.replication.clone()),
+        (LOGGING, bucket.logging.clone()),
+        (LIFECYCLE, joined_lifecycle(days, &bucket.lifecycle)),
+    ]
+}
+
+/// The documents to store. Null removes one.
+pub fn changed_configurations(
+    old: &BucketDescription,
+    new: &BucketDescription,
+) -> Vec<(&'static ConfigurationKind, Value)> {
+    let pairs = documents(old).into_iter().zip(documents(new));
+    pairs
+        .filter_map(|((_, old), (kind, new))| (old != new).then_some((kind, new)))
+        .collect()
 }
 
 /// The switches of the public access block that would refuse the bucket's new policy or ACL.
-pub fn switches_in_the_way(bucket: &EntryDifference) -> Vec<&'static str> {
-    let opens_acl = bucket.changes("acl") && is_public_acl(&bucket.new["acl"]);
-    let opens_policy = bucket.changes("policy") && is_public_policy(&bucket.name, &bucket.new["policy"]);
+pub fn switches_in_the_way(name: &str, old: &BucketDescription, new: &BucketDescription) -> Vec<&'static str> {
+    let opens_acl = old.acl != new.acl && is_public_acl(&new.acl);
+    let opens_policy = old.policy != new.policy && is_public_policy(name, &new.policy);
     let switches = [(opens_acl, "BlockPublicAcls"), (opens_policy, "BlockPublicPolicy")];
     switches
         .into_iter()
@@ -245,13 +292,11 @@ pub fn switches_in_the_way(bucket: &EntryDifference) -> Vec<&'static str> {
 }
 
 /// All switches that are on before or afterwards, as far as they allow the other steps.
-fn interim_block(bucket: &EntryDifference) -> Value {
-    let either = [&bucket.old, &bucket.new]
-        .map(|fields| strings(&fields["block_public_access"]))
-        .concat();
-    let in_the_way = switches_in_the_way(bucket);
-    let is_on = |switch: &&str| either.iter().any(|name| name == switch) && !in_the_way.contains(switch);
-    or_null(SWITCHES.into_iter().filter(is_on).collect())
+fn interim_block(name: &str, old: &BucketDescription, new: &BucketDescription) -> Vec<String> {
+    let either = || old.block_public_access.iter().chain(&new.block_public_access);
+    let in_the_way = switches_in_the_way(name, old, new);
+    let is_on = |switch: &&str| either().any(|name| name == switch) && !in_the_way.contains(switch);
+    SWITCHES.into_iter().filter(is_on).map(str::to_owned).collect()
 }
 
 fn deny_all() -> Value {

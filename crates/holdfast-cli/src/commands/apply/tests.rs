@@ -1,12 +1,15 @@
 //! Files against invented clusters: the difference, the order of its steps, and the export.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
+use holdfast_s3::configuration::BucketProperty;
 use holdfast_text::escape::escape_control;
 use serde_json::{Value, json};
 
+use super::description::{BucketDescription, field_names};
 use super::difference::{EntryAction, EntryDifference, compare};
-use super::grammar::fields_of;
+use super::grammar::{FieldKind, fields_of};
 use super::source::Source;
 use super::state::{Entry, LiveState, Section, Sections};
 use super::steps::{ChangeStep, phases};
@@ -61,6 +64,29 @@ fn the_example_names_every_field() {
     for field in Section::ALL.into_iter().flat_map(fields_of) {
         let forms = [" =", "_env =", "_file =", "`"].map(|end| format!("{}{end}", field.name));
         assert!(forms.iter().any(|form| EXAMPLE.contains(form)), "{}", field.name);
+    }
+}
+
+#[test]
+fn the_grammar_the_description_and_the_properties_of_a_bucket_have_the_same_fields() {
+    let stored = fields_of(Section::Buckets)
+        .iter()
+        .filter(|field| !matches!(field.kind, FieldKind::ShortForm));
+    let of_grammar = BTreeSet::from_iter(stored.map(|field| field.name));
+    let described = BucketDescription::default().fields();
+    let described = described.as_object().expect("an object").keys();
+    assert_eq!(BTreeSet::from_iter(described.map(String::as_str)), of_grammar);
+    let of_properties = BucketProperty::ALL.into_iter().flat_map(field_names);
+    assert_eq!(BTreeSet::from_iter(of_properties.copied()), of_grammar);
+}
+
+#[test]
+fn a_description_keeps_every_value_of_the_example() {
+    for (name, bucket) in &cluster(EXAMPLE).sections[&Section::Buckets] {
+        let again = BucketDescription::of(&bucket.fields).fields();
+        for field in fields_of(Section::Buckets) {
+            assert_eq!(again[field.name], bucket.fields[field.name], "{name}.{}", field.name);
+        }
     }
 }
 

@@ -4,6 +4,7 @@
 
 use std::collections::BTreeSet;
 
+use holdfast_client::types::versions::DefaultRetentionJson;
 use holdfast_core::types::erasure::Code;
 use holdfast_s3::configuration::ConfigurationKind;
 use holdfast_s3::configuration::tags::BUCKET_TAGS;
@@ -39,12 +40,12 @@ fn code(given: &Value) -> Option<Value> {
     if text.eq_ignore_ascii_case("default") {
         return Some(Value::Null);
     }
-    Some(json!(named_code(given)?.to_string()))
+    Some(json!(named_code(text)?.to_string()))
 }
 
 /// `None` for `off` and for the default.
-pub fn named_code(value: &Value) -> Option<Code> {
-    let (k, m) = value.as_str()?.split_once(['+', ':'])?;
+pub fn named_code(text: &str) -> Option<Code> {
+    let (k, m) = text.split_once(['+', ':'])?;
     Code::new(k.trim().parse().ok()?, m.trim().parse().ok()?)
 }
 
@@ -240,13 +241,13 @@ fn origin(text: &str) -> Option<Value> {
 }
 
 fn retention(text: &str) -> Option<Value> {
-    Some(json!(default_retention(text).ok()?)).filter(|retention| retention_days(retention) <= RETENTION_DAYS_MAX)
+    let retention = default_retention(text).ok()?;
+    (retention_days(retention) <= RETENTION_DAYS_MAX).then(|| json!(retention))
 }
 
 /// The length of a default retention, without leap days.
-pub fn retention_days(retention: &Value) -> u64 {
-    let count = |unit: &str| retention[unit].as_u64().unwrap_or(0);
-    count("days") + 365 * count("years")
+pub fn retention_days(DefaultRetentionJson { days, years, .. }: DefaultRetentionJson) -> u64 {
+    u64::from(days.unwrap_or(0)) + 365 * u64::from(years.unwrap_or(0))
 }
 
 /// Checks only the syntax. A policy that an earlier release has stored must not fail while it stays the same.

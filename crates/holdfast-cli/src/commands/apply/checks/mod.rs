@@ -13,6 +13,7 @@ use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 use jiff::Timestamp;
 use serde_json::Value;
 
+use super::description::BucketDescription;
 use super::difference::{EntryAction, EntryDifference};
 use super::grammar::{FieldKind, FieldLife, fields_of, required_fields};
 use super::short_forms::{limits_of, scope_of};
@@ -37,9 +38,10 @@ pub fn mistakes(all: &[EntryDifference], declared: &Sections, live: &LiveState, 
             mistakes: &mut mistakes,
         };
         if entry.section == Section::Buckets && entry.action != EntryAction::NotInFile {
-            check.bucket_references(live);
+            let new = BucketDescription::of(&entry.new);
+            check.bucket_references(&new, live);
             if declared[&Section::Buckets][&entry.name].fields["public"] == false {
-                check.private_bucket();
+                check.private_bucket(&new);
             }
         }
         if entry.section == Section::Audit {
@@ -55,11 +57,12 @@ pub fn mistakes(all: &[EntryDifference], declared: &Sections, live: &LiveState, 
         }
         match entry.section {
             Section::Buckets => {
-                check.bucket(live.is_operator);
-                check.codes(default_erasure, live);
+                let (old, new) = &entry.bucket();
+                check.bucket(old, new, live.is_operator);
+                check.codes(old, new, default_erasure.as_str(), live);
                 // A user's new bucket has no owner yet, and all buckets of a user get the same.
                 if live.is_operator {
-                    check.log_target(&buckets);
+                    check.log_target(old, new, &buckets);
                 }
             }
             Section::Keys => check.key(live),
