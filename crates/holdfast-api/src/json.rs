@@ -5,12 +5,12 @@ use axum::Json;
 use axum::response::{IntoResponse, Response};
 use holdfast_client::types::objects::{ClockEntry, SiblingJson};
 use holdfast_core::types::context::Context;
+use holdfast_core::types::dot_text::actor_text;
 use holdfast_core::types::record;
-use holdfast_objects::names::dots::actor_text;
 use http::StatusCode;
 use serde::Serialize;
 
-pub(crate) use holdfast_objects::names::dots::dot_text;
+pub(crate) use holdfast_core::types::dot_text::dot_text;
 pub(crate) use holdfast_s3::encoding::time::iso_date as time;
 pub(crate) use holdfast_status::json::NodeNames;
 

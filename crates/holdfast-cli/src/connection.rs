@@ -11,7 +11,7 @@ use holdfast_client::s3::S3Client;
 
 use crate::failure::Failure;
 use crate::input::{ca_bundle, secret_file};
-use crate::server::local_node::{LocalNode, has_token_flag};
+use crate::local_node::{LocalNode, has_token_flag};
 use crate::terminal::print::note;
 
 #[derive(Args, Debug, Clone)]

@@ -39,6 +39,7 @@ use crate::commands::versions::lock::{self, LockArgs};
 use crate::commands::versions::rewind::{self, RewindArgs};
 use crate::commands::versions::undelete::{self, UndeleteArgs};
 use crate::failure::Failure;
+use crate::local_node::{FindLocalNode, LocalNode};
 use crate::runtime::client_runtime;
 
 #[derive(Subcommand, Debug)]
@@ -107,7 +108,8 @@ pub enum ClientCommand {
 }
 
 /// Runs the command. This function is not async, because the caller's crate would then compile the code of all commands.
-pub fn run(command: ClientCommand, json: bool) -> Result<(), Failure> {
+pub fn run(command: ClientCommand, json: bool, find_local_node: FindLocalNode) -> Result<(), Failure> {
+    LocalNode::find_with(find_local_node);
     client_runtime()?.block_on(run_client(command, json))
 }
 

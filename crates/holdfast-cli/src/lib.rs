@@ -1,7 +1,7 @@
 //! The client commands and the shell of the program `holdfast`, and how that program talks to people.
 //!
-//! This crate must not depend on the server's crates, so that both compile side by side. [`server`] has the little that
-//! commands need of a server.
+//! This crate must not depend on the server's crates, so that both compile side by side. What both need lies in
+//! `holdfast-s3` and `holdfast-remote`.
 #![forbid(unsafe_code)]
 
 // Layer: failures, threads and the terminal.
@@ -15,7 +15,7 @@ pub mod input;
 
 // Layer: the cluster that a command talks to.
 mod connection;
-pub mod server;
+pub mod local_node;
 
 // Layer: using a running cluster.
 mod commands;

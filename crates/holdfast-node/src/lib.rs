@@ -28,5 +28,3 @@ mod lease_protocol;
 // Layer: a running gateway or node.
 pub mod gateway;
 pub mod runtime;
-
-pub use holdfast_text::text_file;

@@ -3,8 +3,14 @@
 //! It addresses and signs a request, classifies its failure, retries it, and resumes a body that breaks off. So each
 //! habit of another store is handled in one place. `holdfast_s3::remote` parses the documents.
 //!
+//! Commands check a remote or a webhook with the code that the nodes use, so what works for one works for the other.
+//!
 //! **Invariant**: requests go only to the configured address or proxy. No redirect is followed.
 #![forbid(unsafe_code)]
+
+// Layer: whom to trust.
+mod certificate;
+pub mod http_client;
 
 // Layer: requests and their failures.
 mod failure;
@@ -18,10 +24,15 @@ mod timeouts;
 // Layer: sending.
 mod client;
 mod probes;
+mod settings;
+mod webhook;
 
+pub use certificate::CertificateValidity;
 pub use client::{RemoteClient, RemoteConnection};
 pub use failure::{FailureClass, RemoteError, StoreRefusal};
 pub use probes::{KeyOddities, probe_name};
 pub use request::{RemoteRequest, RemoteSigner, StoreKey};
 pub use retry::{RetrySchedule, backoff};
+pub use settings::{RemoteProblem, connect, is_remote_name, normalize_settings, open_connection};
 pub use transport::{BodyPieces, RemoteTransport};
+pub use webhook::{WebhookError, WebhookSender};

@@ -13,7 +13,7 @@
 //!
 //! All steps share the text forms in [`encoding`], the attributes of objects in [`model`], and the
 //! documents of buckets in [`configuration`]. [`sts`] and [`website`] are the two other services on
-//! the S3 port.
+//! the S3 port. [`admin`] has what servers and commands share beyond S3.
 //!
 //! **Invariants.** Nothing that S3 defines is dropped: it is kept, refused, or stands in the table
 //! as having no effect. Time and memory grow no faster than the request, within [`limits`].
@@ -36,7 +36,8 @@ pub mod form;
 pub mod request;
 pub mod signature;
 
-// Layer: who may do what.
+// Layer: who may do what, and administration.
+pub mod admin;
 pub mod policy;
 
 // Layer: what a request asks for.

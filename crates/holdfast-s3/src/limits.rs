@@ -31,3 +31,6 @@ pub const CONDITION_ETAG_BYTES_MAX: usize = 256;
 
 /// Bytes of a policy, as for AWS's bucket policies.
 pub const POLICY_BYTES_MAX: usize = 20 * 1024;
+
+/// A bucket with object lock has at least this many copies, so that no single disk decides over a version (rule V8).
+pub const LOCKED_COPIES_MIN: u8 = 3;

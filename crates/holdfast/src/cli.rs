@@ -15,7 +15,7 @@ use crate::gateway::GatewayArgs;
 use crate::local_node::authority::{self, AuthorityArgs};
 use crate::local_node::env::{self, EnvArgs};
 use crate::local_node::health::{self, HealthArgs};
-use crate::{dev, gateway, launcher};
+use crate::{dev, gateway, launcher, local_node};
 
 const EXAMPLES: &str = "\
 Try it on this machine:
@@ -85,11 +85,11 @@ pub fn run(cli: Cli) -> Result<(), Failure> {
         CliCommand::Worker { path } => launcher::worker::run(path),
         CliCommand::Gateway(args) => gateway::run(*args, variable_warnings()),
         CliCommand::Dev(args) => dev::run(*args, json),
-        CliCommand::Client(command) => dispatch::run(*command, json),
+        CliCommand::Client(command) => dispatch::run(*command, json, local_node::in_environment),
         CliCommand::Health(args) => client_runtime()?.block_on(health::run(args, json)),
         CliCommand::Env(args) => client_runtime()?.block_on(env::run(args, json)),
         CliCommand::Authority(args) => authority::run(args, json),
-        CliCommand::Shell(args) => repl::run(*args, json),
+        CliCommand::Shell(args) => repl::run(*args, json, local_node::in_environment),
         CliCommand::Completions { shell } => completions(shell),
     }
 }

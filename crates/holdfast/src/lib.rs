@@ -22,9 +22,8 @@ mod server;
 // Layer: running a node for each disk.
 mod launcher;
 
-// Layer: what client commands need of a server.
+// Layer: the commands that read the settings of a node.
 mod local_node;
-mod server_code;
 
 // Layer: the whole command line.
 mod cli;
@@ -37,7 +36,6 @@ use std::process::ExitCode;
 /// Runs the command of this process's arguments.
 pub fn run() -> ExitCode {
     allocator::configure();
-    server_code::SERVER_CODE.provide();
     let cli = help::parse();
     let json = cli.json;
     match cli::run(cli) {

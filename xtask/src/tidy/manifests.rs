@@ -49,7 +49,7 @@ const CRATES: &[Crate] = &[
     ),
     Crate::new(
         "holdfast-objects",
-        &["core", "digest", "s3", "store", "node", "remote"],
+        &["core", "digest", "text", "s3", "store", "node", "remote"],
         NO_FRONT_END,
     ),
     Crate::new(

@@ -5,11 +5,11 @@ use std::sync::Arc;
 
 use futures_core::stream::BoxStream;
 use futures_util::{StreamExt, stream};
+use holdfast_core::types::dot_text::dot_text;
 use holdfast_core::wire::request::{List, Listed, PageEntry};
 use holdfast_node::cluster::PoolShare;
 use holdfast_objects::access::{self, Caller, OpenBucket, WantedAction};
 use holdfast_objects::backend::Backend;
-use holdfast_objects::names::dots::dot_text;
 use holdfast_objects::names::versions::record_name;
 use holdfast_objects::operations;
 use holdfast_objects::operations::history::{KeyRange, VersionHistory};

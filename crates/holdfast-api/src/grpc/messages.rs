@@ -3,12 +3,12 @@
 use holdfast_client::types::versions::{RetentionModeJson, VersioningJson, VersioningState};
 use holdfast_core::types::bucket::{Bucket, Conflict};
 use holdfast_core::types::context::Context;
+use holdfast_core::types::dot_text::{actor_text, dot_text};
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::record::Sibling;
 use holdfast_core::wire::request::{GetOutcome, PutOutcome};
 use holdfast_objects::access;
 use holdfast_objects::backend::Backend;
-use holdfast_objects::names::dots::{actor_text, dot_text};
 use holdfast_objects::operations::ObjectRef;
 use holdfast_proto::v1;
 use prost_types::Timestamp;

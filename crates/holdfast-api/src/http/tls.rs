@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use holdfast_objects::server::certificate::CertificateValidity;
+use holdfast_objects::server::CertificateValidity;
 use holdfast_text::text_file;
 use parking_lot::RwLock;
 use rustls::crypto::aws_lc_rs;

@@ -14,9 +14,9 @@ use holdfast_node::cluster::CreateBucket;
 use holdfast_objects::access::{Caller, OpenBucket};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::features::portable::receive::{ReceiveOptions, receipt_frames, receive};
-use holdfast_objects::features::portable::{FrameSource, encode, export, salvage};
+use holdfast_objects::features::portable::{FrameSource, export, salvage};
 use holdfast_objects::features::replication::replicas::ReplicaAccess;
-use holdfast_s3::portable::{CONTENT_TYPE, StreamEnd, VersionFrame};
+use holdfast_s3::portable::{CONTENT_TYPE, StreamEnd, VersionFrame, encode_frames};
 use http::{StatusCode, header};
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -50,7 +50,7 @@ async fn open_bucket(backend: &Backend, caller: &Caller, name: &str) -> ApiResul
 }
 
 fn streamed(frames: impl Stream<Item = VersionFrame> + Send + 'static) -> Response {
-    let body = Body::from_stream(encode(frames).map(Ok::<_, Infallible>));
+    let body = Body::from_stream(encode_frames(frames).map(Ok::<_, Infallible>));
     ([(header::CONTENT_TYPE, CONTENT_TYPE)], body).into_response()
 }
 

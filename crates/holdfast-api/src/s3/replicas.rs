@@ -7,12 +7,12 @@ use axum::body::Body;
 use axum::response::IntoResponse;
 use futures_util::{StreamExt, stream};
 use holdfast_node::clock::unix_ms;
+use holdfast_objects::features::portable::FrameSource;
 use holdfast_objects::features::portable::receive::receipt_frames;
-use holdfast_objects::features::portable::{FrameSource, encode};
 use holdfast_objects::features::replication::replicas::ReplicaAccess;
 use holdfast_s3::error::ErrorCode::{InvalidRequest, MethodNotAllowed};
 use holdfast_s3::error::S3Result;
-use holdfast_s3::portable::{CONTENT_TYPE, REPLICA_PARAMETER, VersionFrame};
+use holdfast_s3::portable::{CONTENT_TYPE, REPLICA_PARAMETER, VersionFrame, encode_frames};
 use holdfast_s3::request::S3Head;
 use holdfast_s3::signature::SignedPayload;
 use http::{Method, Response, header};
@@ -66,6 +66,6 @@ impl S3App {
 
 /// The answer has a known length, so that its memory can be charged to the client.
 async fn answer(frames: impl Iterator<Item = VersionFrame> + Send) -> Response<Body> {
-    let pieces: Vec<_> = encode(stream::iter(frames)).collect().await;
+    let pieces: Vec<_> = encode_frames(stream::iter(frames)).collect().await;
     ([(header::CONTENT_TYPE, CONTENT_TYPE)], pieces.concat()).into_response()
 }

@@ -1,10 +1,10 @@
 //! Checks what REST and gRPC clients say about an object: its key, version, context, sibling, headers and digests.
 
 use holdfast_core::types::context::Context;
+use holdfast_core::types::dot_text::parse_dot;
 use holdfast_core::types::ids::{Dot, KEY_BYTES_MAX};
 use holdfast_objects::access::OpenBucket;
 use holdfast_objects::backend::Backend;
-use holdfast_objects::names::dots::parse_dot;
 use holdfast_objects::operations::history::KeyRange;
 use holdfast_objects::operations::{self, ObjectRef};
 use holdfast_objects::storage::listing::VersionPosition;

@@ -471,3 +471,12 @@ fn a_repair_is_begun_and_shown_to_administrators_alone() {
         assert!(metrics.contains(line), "{line}: {metrics}");
     }
 }
+
+/// The SDK must not depend on the server's crates, so each side derives this id itself.
+#[test]
+fn client_and_server_derive_the_same_key_id_from_the_admin_token() {
+    assert_eq!(
+        holdfast_client::rest::admin_key_id("a token"),
+        holdfast_objects::access::admin_key_id("a token")
+    );
+}

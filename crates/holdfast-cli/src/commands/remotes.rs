@@ -9,14 +9,14 @@ use holdfast_client::field;
 use holdfast_client::rest::RestClient;
 use holdfast_client::s3::{Method, S3Client, S3Request, WRONG_REGION};
 use holdfast_client::types::remotes::RemoteDefinition;
-use holdfast_remote::RemoteClient;
+use holdfast_remote::{RemoteClient, StoreKey};
+use holdfast_s3::remote::RemoteOptions;
 use serde_json::{Value, json};
 
 use crate::connection::RestArgs;
 use crate::failure::Failure;
 use crate::input::policy_file;
 use crate::input::secret_file::read_argument;
-use crate::server::code::ServerCode;
 use crate::terminal::print::{Printer, note, print_warnings, table};
 
 /// The region is tried on this many buckets, because those of one AWS account may lie in several regions.
@@ -91,7 +91,19 @@ pub async fn open(rest: &RestClient, name: &str) -> Result<RemoteStore, Failure>
 
 /// The client for a remote, or for the store of an archive.
 pub fn connect(given: RemoteDefinition) -> Result<RemoteClient, Failure> {
-    (ServerCode::get().connect_remote)(given)
+    let options = RemoteOptions {
+        proxy: given.proxy,
+        virtual_hosts: given.virtual_hosts,
+        no_tags: given.no_tags,
+    };
+    let key = StoreKey {
+        key_id: given.access_key_id,
+        secret: given.secret_access_key,
+        session_token: given.session_token,
+        region: given.region.unwrap_or_else(|| DEFAULT_REGION.to_owned()),
+    };
+    holdfast_remote::connect(given.url, given.ca.as_deref(), options, key)
+        .map_err(|problem| Failure::usage(problem.what, problem.advice))
 }
 
 impl RemoteStore {

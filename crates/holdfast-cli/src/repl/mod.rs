@@ -23,6 +23,7 @@ use clap::Args;
 
 use crate::connection::{RestArgs, RestEndpointArgs, S3Args};
 use crate::failure::Failure;
+use crate::local_node::{FindLocalNode, LocalNode};
 use crate::runtime::client_runtime;
 use session::Session;
 
@@ -42,7 +43,8 @@ pub struct ReplArgs {
 }
 
 /// Runs the shell to its end.
-pub fn run(shell: ReplArgs, json: bool) -> Result<(), Failure> {
+pub fn run(shell: ReplArgs, json: bool, find_local_node: FindLocalNode) -> Result<(), Failure> {
+    LocalNode::find_with(find_local_node);
     let runtime = client_runtime()?;
     let rest = RestArgs {
         to: shell.rest,

@@ -2,7 +2,7 @@
 //!
 //! They are plain values with pure functions. Their bytes are defined in [`crate::wire::format`].
 //!
-//! Objects: `ids`, `place`, `context`, `record`, `content`, `sealed`, `condition`, `bucket`. Versions:
+//! Objects: `ids`, `dot_text`, `place`, `context`, `record`, `content`, `sealed`, `condition`, `bucket`. Versions:
 //! `version`, `lock`, `amendment`. Replication:
 //! `quorum`, `paxos`, `fingerprint`, `garbage`. Erasure coding: `erasure`, `coding`. Members: `member`, `announcement`, `old_copy`. Reports to operators:
 //! `event`, `invariant`, `repair`, `scrub`. The environment: `storage`, `disk_class`, `time`, `random`. `codec` has the primitives of
@@ -17,6 +17,7 @@ pub mod condition;
 pub mod content;
 pub mod context;
 pub mod disk_class;
+pub mod dot_text;
 pub mod erasure;
 pub mod event;
 pub mod fingerprint;

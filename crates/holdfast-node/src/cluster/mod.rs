@@ -44,7 +44,7 @@ pub use context_tokens::{OpenedContext, confirmed_part};
 pub use fair_pool::{FairPool, PoolShare, Tenant};
 pub use holdfast_core::wire::registry_change::DeleteBucketFault;
 pub use registry::access_keys::RootKey;
-pub use registry::buckets::{CreateBucket, CreateBucketOutcome, LOCKED_COPIES_MIN};
+pub use registry::buckets::{CreateBucket, CreateBucketOutcome};
 pub use registry::leases::LeaseStats;
 pub use registry::pins::{CLUSTER_KEYS, NAMED_KEYS};
 pub(crate) use withheld_secrets::is_recent_day;

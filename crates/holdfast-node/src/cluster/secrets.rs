@@ -7,22 +7,13 @@
 use std::sync::Arc;
 
 use holdfast_core::wire::request::{ReadFault, WriteError};
+use holdfast_s3::admin::secret_names::{ADMIN_TOKEN, ROOT_KEY};
 
 use super::ClusterClient;
 use super::registry::unread;
 use crate::clock::unix_ms;
 use crate::random::random_bytes;
 
-/// Name of the root key's secret.
-pub const ROOT_KEY: &str = "root-key";
-/// Name of the admin token.
-pub const ADMIN_TOKEN: &str = "admin-token";
-/// Name of the gateway token.
-pub const GATEWAY_TOKEN: &str = "gateway-token";
-/// Name of the secret that nodes share (rule L9).
-pub const CLUSTER_SECRET: &str = "cluster-secret";
-/// Name of the authority and all that it signed (rule L9).
-pub const CERTIFICATES: &str = "certificates";
 /// Name of the token key, and of its setting.
 pub const TOKEN_KEY: &str = "token-key";
 /// The setting with the root key's secret, once that was replaced.

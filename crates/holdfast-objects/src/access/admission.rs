@@ -6,11 +6,11 @@
 use std::sync::Arc;
 
 use holdfast_core::types::bucket::Bucket;
+use holdfast_s3::admin::chosen_keys::ADMIN;
 use holdfast_s3::model::acl::AclPermission;
 use holdfast_s3::model::versions::VersionName;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder, PolicyRequest};
 
-use super::authentication::ADMIN;
 use super::open_object::open_object;
 use super::rights::{acl_of, is_in_scope, ownership_of, unjudged_bucket};
 use super::strangers::is_for_strangers;

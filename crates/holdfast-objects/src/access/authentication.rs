@@ -6,7 +6,8 @@ use std::time::Duration;
 use holdfast_core::types::bucket::{AccessKey, is_valid_key_id};
 use holdfast_core::wire::request::ReadFault;
 use holdfast_node::clock::unix_ms;
-use holdfast_node::cluster::secrets::{ADMIN_TOKEN, ROOT_KEY};
+use holdfast_s3::admin::chosen_keys::{ADMIN, TEMPORARY_ID_PREFIX};
+use holdfast_s3::admin::secret_names::{ADMIN_TOKEN, ROOT_KEY};
 use holdfast_s3::encoding::url::Parameters;
 use holdfast_s3::error::{ErrorCode, S3Error};
 use holdfast_s3::signature::{Signature, SignedPayload, v4};
@@ -21,9 +22,6 @@ use super::{Caller, RequestSource, key_signatures, link_keys, sts};
 use crate::backend::{Backend, BackendConfig};
 use crate::error::{OperationError, RequestError, RequestResult};
 use crate::server::Operator;
-
-/// The principal of a request that carries the admin token.
-pub(crate) const ADMIN: &str = "admin";
 
 /// How sessions and grants name an access key whose id is `admin`. No id contains a slash.
 const KEY_NAMED_ADMIN: &str = "key/admin";
@@ -64,7 +62,7 @@ impl Authenticator {
         let source = source.with_signature(signature.facts());
         // A session token that comes with an ordinary key is ignored: it is a leftover in the client's environment.
         if let Some(token) = &signature.session_token
-            && signature.key_id.starts_with(sts::token::ID_PREFIX)
+            && signature.key_id.starts_with(TEMPORARY_ID_PREFIX)
         {
             return Box::pin(self.temporary_signer(signature, token, source)).await;
         }

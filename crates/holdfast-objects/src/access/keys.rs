@@ -5,33 +5,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use holdfast_core::types::bucket::{AccessKey, KeyState, is_valid_key_id};
 use holdfast_node::cluster::{ClusterClient, is_secret_of};
 use holdfast_node::random::random_u128;
-use holdfast_s3::model::names::ANONYMOUS_ID;
 use holdfast_s3::policy::PolicyHolder;
 
-use super::authentication::ADMIN;
-use super::sts::token::is_temporary_id;
 use crate::backend::Backend;
 use crate::error::BackendResult;
 use crate::server::Operator;
-
-/// The shortest secret that MinIO accepts.
-const SECRET_BYTES_MIN: usize = 8;
-/// Leaves room for any secret that other stores generate, and stays below the limit of a row's field.
-const SECRET_BYTES_MAX: usize = 512;
-
-/// Says what is wrong with an id and a secret that an operator has chosen, in any cluster.
-pub fn check_chosen_key(id: &str, secret: &str) -> Result<(), &'static str> {
-    if !is_valid_key_id(id) {
-        return Err("an id has 3 to 128 letters, digits and characters of -_.@+");
-    }
-    if [ADMIN, "anonymous", ANONYMOUS_ID].contains(&id) || is_temporary_id(id) {
-        return Err("the id is reserved for the admin token, unsigned requests or temporary keys");
-    }
-    if !(SECRET_BYTES_MIN..=SECRET_BYTES_MAX).contains(&secret.len()) || secret.contains(char::is_control) {
-        return Err("a secret has 8 to 512 bytes and no control characters");
-    }
-    Ok(())
-}
 
 /// Whether a user has this name, or once had it and still owns a bucket or has rights in one. Policies name users and
 /// keys alike, so a key with that id would get the user's rights.

@@ -12,6 +12,7 @@ use holdfast_core::types::bucket::{
     Bucket, BucketAccess, BucketSettings, BucketState, BucketVersions, Conflict, Versioning,
 };
 use holdfast_core::types::condition::WriteCondition;
+use holdfast_core::types::dot_text::dot_text;
 use holdfast_core::types::ids::{BucketId, VersionId};
 use holdfast_core::types::lock::{LOCK_HEADER, Lock};
 use holdfast_core::wire::request::{GetOutcome, WantedBodies, WriteError, WriteFault};
@@ -27,7 +28,6 @@ use crate::attributes::Attributes;
 use crate::backend::Backend;
 use crate::backend::records::WriteOptions;
 use crate::error::{BackendResult, OperationError};
-use crate::names::dots::dot_text;
 use crate::operations::copy::SourceObject;
 use crate::operations::{FoundObject, ObjectRef};
 use crate::server::Operator;

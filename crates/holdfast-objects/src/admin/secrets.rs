@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use holdfast_core::wire::request::{StateChange, WriteError, WriteFault};
-use holdfast_node::cluster::secrets::{ADMIN_TOKEN, CERTIFICATES, CLUSTER_SECRET, GATEWAY_TOKEN, ROOT_KEY, TOKEN_KEY};
+use holdfast_node::cluster::secrets::TOKEN_KEY;
+use holdfast_s3::admin::secret_names::{ADMIN_TOKEN, CERTIFICATES, CLUSTER_SECRET, GATEWAY_TOKEN, ROOT_KEY};
 use http::StatusCode;
 use tracing::warn;
 

@@ -1,9 +1,9 @@
 //! Replaces the secrets that nodes share among themselves (rule L9).
 
-use holdfast_node::cluster::secrets::{ADMIN_TOKEN, CERTIFICATES, CLUSTER_SECRET, GATEWAY_TOKEN};
 use holdfast_node::identity::keyring::{Keyring, SharedKey};
 use holdfast_node::identity::rotation::RotationPhase;
 use holdfast_node::runtime::{RotationError, RunningNode};
+use holdfast_s3::admin::secret_names::{ADMIN_TOKEN, CERTIFICATES, CLUSTER_SECRET, GATEWAY_TOKEN};
 use http::StatusCode;
 
 use crate::error::{RequestError, RequestResult};

@@ -2,10 +2,10 @@
 //! dot and the value.
 
 use bytes::Bytes;
+use holdfast_core::types::dot_text::{dot_text, parse_dot};
 use holdfast_core::types::record::{Record, Sibling};
 
 use super::{Attributes, MutableAttribute};
-use crate::names::dots::{dot_text, parse_dot};
 
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub(crate) struct SideLines(String);

@@ -12,9 +12,10 @@ use holdfast_core::types::import::ImportState;
 use holdfast_core::types::lock::{DefaultRetention, RetentionMode, RetentionPeriod};
 use holdfast_core::wire::request::{StateChange, WriteError, WriteFault};
 use holdfast_node::clock::unix_ms;
-use holdfast_node::cluster::{CreateBucket, LOCKED_COPIES_MIN};
+use holdfast_node::cluster::CreateBucket;
 use holdfast_s3::error::ErrorCode::{InvalidArgument, InvalidBucketState};
 use holdfast_s3::error::S3Error;
+use holdfast_s3::limits::LOCKED_COPIES_MIN;
 use parking_lot::Mutex;
 use tracing::info;
 

@@ -7,8 +7,8 @@ use base64_simd::STANDARD;
 use holdfast_core::registry::Registry;
 use holdfast_node::cluster::CLUSTER_KEYS;
 use holdfast_node::random::random_bytes;
-use holdfast_node::text_file;
 use holdfast_s3::encoding::binary::{from_hex, hex};
+use holdfast_text::text_file;
 
 use super::keyring::FROM_FILE;
 use super::{SecretKey, cipher, derive};

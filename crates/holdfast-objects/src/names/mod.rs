@@ -1,5 +1,4 @@
-//! The text forms of the ids that clients see: of siblings, requests and versions.
+//! The text forms of the ids that clients see: of requests and versions.
 
-pub mod dots;
 pub mod request_id;
 pub mod versions;

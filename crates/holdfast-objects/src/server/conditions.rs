@@ -1,7 +1,7 @@
 //! Conditions: what a part of this member knows to be wrong, and the status of every node must show.
 //!
 //! A condition is raised under the name of its kind of finding, which its feature defines.
-//! `health/conditions.rs` of the status says how to add one.
+//! `holdfast-status/src/health/conditions.rs` says how to add one.
 
 use std::collections::BTreeMap;
 

@@ -4,14 +4,12 @@
 //! itself do. The program decides once, when it passes a [`NodeServer`] or a [`GatewayServer`] to the front ends.
 //! Tests pass a `MemoryNode`, which needs the Cargo feature `memory-node`.
 //! `view.rs`, `readiness.rs`, [`conditions`], [`load`] and [`samples`] hold what
-//! a server reports. [`fairness`] shares it between tenants, and [`http_client`] makes its own requests.
+//! a server reports. [`fairness`] shares it between tenants.
 
-pub mod certificate;
 pub mod conditions;
 pub mod fairness;
 mod gateway;
 mod host_clocks;
-pub mod http_client;
 pub mod load;
 #[cfg(any(test, feature = "memory-node"))]
 mod memory;
@@ -47,6 +45,7 @@ use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
 
 pub use gateway::GatewayServer;
+pub use holdfast_remote::CertificateValidity;
 pub(crate) use host_clocks::HostClocks;
 #[cfg(any(test, feature = "memory-node"))]
 pub use memory::MemoryNode;

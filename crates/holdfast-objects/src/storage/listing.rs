@@ -5,6 +5,7 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_core::evidence::Confirmed;
 use holdfast_core::types::bucket::{Bucket, BucketSettings};
 use holdfast_core::types::content::SiblingKind;
+use holdfast_core::types::dot_text::{dot_text, parse_dot};
 use holdfast_core::types::ids::{ActorId, Dot, NodeId, ObjectKey, Tick, UploadId, VersionId};
 use holdfast_core::types::record::Record;
 use holdfast_core::types::version::VersionRank;
@@ -18,7 +19,6 @@ use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use holdfast_s3::model::versions::VersionName;
 
 use crate::error::BackendResult;
-use crate::names::dots::{dot_text, parse_dot};
 use crate::names::versions::stored_name;
 
 /// The newest sibling of a listed key.

@@ -4,10 +4,12 @@
 //! **Invariant**: archives store [`PortableVersion`] and [`PortablePart`] as JSON, so every later release must read
 //! what this one writes. An unknown field is refused, because ignoring it could drop a protection.
 
+mod body;
 mod frames;
 
 use serde::{Deserialize, Serialize};
 
+pub use body::encode_frames;
 pub use frames::{DATA_BYTES_MAX, VersionFrame, VersionFrameError, VersionFrameReader};
 
 /// The content type of a stream of [`VersionFrame`]s.

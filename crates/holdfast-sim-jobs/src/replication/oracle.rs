@@ -11,7 +11,7 @@
 use std::sync::atomic::Ordering;
 
 use holdfast_node::clock::unix_ms;
-use holdfast_objects::features::replication::differences::is_difference;
+use holdfast_s3::admin::replication_status::is_difference;
 use holdfast_s3::portable::PortableVersion;
 
 use super::contents::{BucketContents, contents_of, describe_version, is_among, lock_of, served, tags_of};

@@ -7,12 +7,12 @@ use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, stream};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::error::BackendResult;
+use holdfast_objects::features::portable::FrameSource;
 use holdfast_objects::features::portable::receive::receipt_frames;
-use holdfast_objects::features::portable::{FrameSource, encode};
 use holdfast_objects::features::replication::replicas::ReplicaAccess;
 use holdfast_remote::{BodyPieces, RemoteError, RemoteTransport};
 use holdfast_s3::encoding::{headers, url};
-use holdfast_s3::portable::{REPLICA_PARAMETER, VersionFrame, VersionFrameReader};
+use holdfast_s3::portable::{REPLICA_PARAMETER, VersionFrame, VersionFrameReader, encode_frames};
 use holdfast_s3::response;
 use http::{Method, Request, Response};
 
@@ -60,7 +60,7 @@ async fn serve(sim: Simulation, backend: Arc<Backend>, request: Request<BodyPiec
             receipt_frames(receipts?).collect()
         }
     };
-    let pieces: Vec<Bytes> = encode(stream::iter(frames)).collect().await;
+    let pieces: Vec<Bytes> = encode_frames(stream::iter(frames)).collect().await;
     let mut response = Response::new(Bytes::from(pieces.concat()));
     headers::set(response.headers_mut(), REPLICA_PARAMETER, "open");
     Ok(response)

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdfast_core::gossip::CLOCK_OFF_MS;
 use holdfast_core::layout::MemberRole;
 use holdfast_core::types::member::state::MemberState;
+use holdfast_objects::server::CertificateValidity;
 use holdfast_objects::server::MemberStatus;
-use holdfast_objects::server::certificate::CertificateValidity;
 
 use super::finding::RECOVER;
 use super::report::RegisterReport;

@@ -51,7 +51,7 @@ use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::repair::RepairReport;
 use holdfast_objects::encryption::key_report::MasterKeyState;
 use holdfast_objects::features::backup::history::BackupHistory;
-use holdfast_objects::server::certificate::CertificateValidity;
+use holdfast_objects::server::CertificateValidity;
 use holdfast_objects::server::{ClusterView, MemberStatus};
 use holdfast_store::DiskBytes;
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use holdfast_client::types::drive::Drive;
 use holdfast_core::types::scrub::RegisterDamage;
 use holdfast_objects::encryption::key_report::MasterKeyReport;
-use holdfast_objects::server::certificate::CertificateValidity;
+use holdfast_objects::server::CertificateValidity;
 use holdfast_objects::server::conditions::RaisedCondition;
 use serde::{Deserialize, Serialize};
 

@@ -19,7 +19,7 @@ use holdfast_core::types::member::facts::{Hinted, NodeFacts, Trust};
 use holdfast_core::types::member::state::MemberState;
 use holdfast_core::types::repair::RepairReport;
 use holdfast_objects::features::backup::history::BackupHistory;
-use holdfast_objects::server::certificate::CertificateValidity;
+use holdfast_objects::server::CertificateValidity;
 use holdfast_objects::server::conditions::MemberConditions;
 use holdfast_objects::server::{ClusterView, MemberStatus};
 

@@ -7,7 +7,7 @@ use holdfast_core::layout::{CodeFacts, Layout, LayoutChange, LayoutEdit, Member,
 use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::erasure::Code;
 use holdfast_core::types::ids::{BucketId, NodeId, Partition};
-use holdfast_node::cluster::LOCKED_COPIES_MIN;
+use holdfast_s3::limits::LOCKED_COPIES_MIN;
 use holdfast_store::DiskBytes;
 use http::StatusCode;
 

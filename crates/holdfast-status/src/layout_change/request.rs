@@ -8,7 +8,7 @@ use holdfast_core::layout::{
 };
 use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::ids::NodeId;
-use holdfast_node::cluster::LOCKED_COPIES_MIN;
+use holdfast_s3::limits::LOCKED_COPIES_MIN;
 use http::StatusCode;
 
 use super::codes::code_edits;

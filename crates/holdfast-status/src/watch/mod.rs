@@ -29,7 +29,7 @@ use holdfast_client::types::usage::Overview;
 use holdfast_core::types::ids::NodeId;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::features::usage_history::{UnsavedLoad, UsageHistory};
-use holdfast_objects::server::certificate::CertificateValidity;
+use holdfast_objects::server::CertificateValidity;
 use parking_lot::{Mutex, MutexGuard};
 use serde_json::Value;
 use tokio::sync::{Notify, broadcast, watch};

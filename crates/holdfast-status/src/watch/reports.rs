@@ -11,7 +11,7 @@ use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_node::clock::unix_ms;
 use holdfast_objects::features::backup::history::BackupHistory;
-use holdfast_objects::server::certificate::CertificateValidity;
+use holdfast_objects::server::CertificateValidity;
 use holdfast_objects::server::{ClusterView, MemberStatus, NodeControl};
 
 use super::WatchState;

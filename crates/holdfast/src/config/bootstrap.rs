@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use holdfast_cli::failure::Failure;
-use holdfast_cli::server::local_node::is_loopback;
+use holdfast_cli::local_node::is_loopback;
 use holdfast_node::founding::{Seeds, same_address};
 
 use crate::config::NodeSettings;

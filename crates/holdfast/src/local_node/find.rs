@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Parser;
 use holdfast_cli::failure::Failure;
-use holdfast_cli::server::local_node::LocalNode;
+use holdfast_cli::local_node::LocalNode;
 use holdfast_node::identity::is_removed;
 
 use crate::config::{AUTHORITY_FILE, ServedPorts, ServerArgs, load_for_client, probe};

@@ -5,4 +5,11 @@ pub mod env;
 mod find;
 pub mod health;
 
+use holdfast_cli::local_node::LocalNode;
+
 pub use find::find;
+
+/// The node that the environment alone describes, on which client commands fall back.
+pub fn in_environment() -> Option<LocalNode> {
+    find(None, None).ok()
+}

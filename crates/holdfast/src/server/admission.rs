@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use holdfast_cli::failure::Failure;
-use holdfast_cli::server::local_node::is_loopback;
+use holdfast_cli::local_node::is_loopback;
 use holdfast_node::founding::{CredentialSource, JoinToken, SettingsError, SharedSecret, TokenError};
 use tokio::time::sleep;
 use tracing::{info, warn};

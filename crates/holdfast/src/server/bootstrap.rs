@@ -2,7 +2,7 @@
 
 use holdfast_cli::failure::{Exit, Failure};
 use holdfast_cli::input::secret_file::write_secret;
-use holdfast_cli::server::local_node::is_loopback;
+use holdfast_cli::local_node::is_loopback;
 use holdfast_core::wire::{DISKS_LEVEL, EVIDENCE_LEVEL};
 use holdfast_node::cluster::RootKey;
 use holdfast_node::founding::{

@@ -5,17 +5,18 @@ use axum::extract::{Path, State};
 use axum::response::IntoResponse;
 use holdfast_client::types::access::{Key, KeyChanged, KeyCreated, KeyRights, KeyUser, Keys, NewKey};
 use holdfast_client::types::status::Success;
-use holdfast_core::types::bucket::{AccessKey, KeyState, key_id};
+use holdfast_core::types::bucket::{AccessKey, KeyState, is_valid_key_id, key_id};
 use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::ClusterClient;
 use holdfast_node::random::random_u128;
 use holdfast_objects::access::Caller;
 use holdfast_objects::access::authentication::revocation;
-use holdfast_objects::access::keys::{check_chosen_key, create_key, edit_key, is_user_name, new_secret};
+use holdfast_objects::access::keys::{create_key, edit_key, is_user_name, new_secret};
 use holdfast_objects::access::policy_review::{key_policy_warnings, key_warnings, made_keys_warning};
 use holdfast_objects::access::tickets::LONG_REQUESTS;
 use holdfast_objects::admin::own_keys::KeyOwner;
 use holdfast_objects::backend::Backend;
+use holdfast_s3::admin::chosen_keys::check_chosen_key;
 use holdfast_s3::model::names::check_user_name;
 use http::StatusCode;
 use serde::Deserialize;
@@ -346,7 +347,7 @@ fn key_of(new: NewKey, backend: &Backend) -> ApiResult<AccessKey> {
         }
         _ => "choose another, or omit it",
     };
-    check_chosen_key(&id, &secret).map_err(|why| Problem::bad_request(why, advice))?;
+    check_chosen_key(&id, &secret, is_valid_key_id).map_err(|why| Problem::bad_request(why, advice))?;
     let rights = KeyRights {
         policy: new.policy,
         rights: new.rights,

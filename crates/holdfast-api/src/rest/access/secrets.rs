@@ -6,11 +6,11 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use holdfast_client::types::secrets::{NewSecret, SecretList, SecretReplaced, SecretSummary};
 use holdfast_client::types::status::Success;
-use holdfast_node::cluster::secrets::ROOT_KEY;
 use holdfast_objects::access::authentication::revocation;
 use holdfast_objects::access::tickets::LONG_REQUESTS;
 use holdfast_objects::admin::secrets::{self, SecretChange};
 use holdfast_objects::encryption::key_report::KeyReplacement;
+use holdfast_s3::admin::secret_names::ROOT_KEY;
 use serde::Deserialize;
 use utoipa::IntoParams;
 

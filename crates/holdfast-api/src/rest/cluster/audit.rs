@@ -6,8 +6,9 @@ use holdfast_client::types::audit::{AuditOptions, AuditPageJson, AuditRecordJson
 use holdfast_client::types::status::Success;
 use holdfast_objects::access::audit_record::AuditRecord;
 use holdfast_objects::features::audit::search::{self, AuditQuery};
-use holdfast_objects::features::audit::setting::{AuditSetting, AuditTarget, KEEP_DAYS_DEFAULT};
+use holdfast_objects::features::audit::setting::{AuditSetting, AuditTarget};
 use holdfast_objects::features::audit::target;
+use holdfast_s3::admin::audit::KEEP_DAYS_DEFAULT;
 use holdfast_s3::encoding::written_time::WrittenTime;
 use holdfast_status::health::FindingKind;
 

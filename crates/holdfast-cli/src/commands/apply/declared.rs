@@ -3,6 +3,7 @@
 
 use std::path::Path;
 
+use holdfast_remote::is_remote_name;
 use holdfast_s3::model::names::{check_bucket_name, check_user_name};
 use holdfast_s3::sts::is_name;
 use serde_json::{Value, json};
@@ -14,7 +15,6 @@ use super::state::{Entries, Entry, Mistake, Section, Sections, Wrong, close_word
 use super::values::{self, unusable};
 use crate::input::policy_file;
 use crate::input::secret_file;
-use crate::server::rules::is_remote_name;
 
 /// Looks up an environment variable.
 pub type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;

@@ -2,6 +2,7 @@
 //!
 //! `deploy/declared.toml` shows every field, and a test holds it to these tables.
 
+use holdfast_s3::admin::audit::KEEP_DAYS_DEFAULT;
 use holdfast_s3::configuration::ConfigurationKind;
 use holdfast_s3::configuration::compatibility::COMPATIBILITY;
 use holdfast_s3::configuration::cors::CORS;
@@ -14,7 +15,6 @@ use holdfast_s3::configuration::website::WEBSITE;
 use serde_json::{Value, json};
 
 use super::state::Section;
-use crate::server::rules::KEEP_DAYS_DEFAULT;
 
 pub const NO_ACLS: &str = "BucketOwnerEnforced";
 const OWNERSHIPS: &[&str] = &[NO_ACLS, "BucketOwnerPreferred", "ObjectWriter"];

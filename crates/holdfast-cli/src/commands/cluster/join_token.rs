@@ -6,7 +6,7 @@ use holdfast_client::types::cluster::JoinInvitation;
 
 use crate::connection::RestArgs;
 use crate::failure::Failure;
-use crate::server::local_node::is_loopback;
+use crate::local_node::is_loopback;
 use crate::terminal::print::Printer;
 
 /// Standard output has only the token, so that it can go into a file.

@@ -10,13 +10,13 @@ use std::sync::Arc;
 use holdfast_client::s3::S3Client;
 use holdfast_client::transfer::{Progress, TransferClient, TransferStats};
 use holdfast_client::{Error, ErrorKind, HfUri};
+use holdfast_remote::is_remote_name;
 
 use crate::commands::objects::transfers::{DirectArgs, copy_failed, transfer_client};
 use crate::commands::remotes::RemoteStore;
 use crate::connection::S3Args;
 use crate::failure::{Exit, Failure};
 use crate::input::arguments::PathOrUri;
-use crate::server::rules::is_remote_name;
 use crate::terminal::print::note;
 
 /// How a node's refusals of a valid key begin. This is a fallback: wrong credentials get the same status and code, and

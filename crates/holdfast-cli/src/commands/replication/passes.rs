@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use holdfast_client::ErrorKind;
 use holdfast_client::rest::RestClient;
 use holdfast_client::types::replication::{OrderPass, ReplicatedBucket, ReplicationPass};
+use holdfast_s3::admin::replication_status::PROMOTED;
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -16,7 +17,6 @@ use crate::commands::replication::status::{
 };
 use crate::failure::{Changes, Exit, Failure};
 use crate::input::byte_size::show_bytes;
-use crate::server::rules::PROMOTED;
 use crate::terminal::confirm::confirm;
 use crate::terminal::print::{Printer, escape_control, note};
 use crate::terminal::progress::StatusBoard;

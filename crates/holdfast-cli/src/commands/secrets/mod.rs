@@ -8,6 +8,7 @@ use holdfast_client::field;
 use holdfast_client::rest::RestClient;
 use holdfast_client::shell_quote::quote;
 use holdfast_client::types::secrets::NewSecret;
+use holdfast_s3::admin::secret_names::{ADMIN_TOKEN, CERTIFICATES, CLUSTER_SECRET, GATEWAY_TOKEN, ROOT_KEY};
 use serde_json::{Value, json};
 
 use crate::commands::secrets::master_key::{MASTER_KEY, confirm_loss};
@@ -16,7 +17,6 @@ use crate::failure::{Changes, Failure};
 use crate::input::duration;
 use crate::input::secret_file;
 use crate::random_text::random_text;
-use crate::server::rules::{ADMIN_TOKEN, CERTIFICATES, CLUSTER_SECRET, GATEWAY_TOKEN, ROOT_KEY};
 use crate::terminal::print::{Printer, note, short_date, table};
 
 /// A secret that the command draws has 160 bits, in hex.

@@ -25,9 +25,6 @@ use crate::random::random_u128;
 /// A deletion that has stalled for this long is resumed by the next request for its bucket.
 const DELETION_STALLED_MS: u64 = 60_000;
 
-/// A bucket with object lock has at least this many copies, so that no single disk decides over a version (rule V8).
-pub const LOCKED_COPIES_MIN: u8 = 3;
-
 /// Settings of a new bucket. `None`: the default.
 #[derive(Clone, Debug, Default)]
 pub struct CreateBucket {

@@ -8,8 +8,9 @@ use holdfast_core::types::bucket::{Bucket, BucketState, Versioning};
 use holdfast_core::types::condition::Unmet;
 use holdfast_core::wire::format::rows::EntryRow;
 use holdfast_core::wire::request::{ReadFault, WriteFault};
+use holdfast_s3::limits::LOCKED_COPIES_MIN;
 
-use crate::cluster::{CLUSTER_KEYS, LOCKED_COPIES_MIN, NAMED_KEYS};
+use crate::cluster::{CLUSTER_KEYS, NAMED_KEYS};
 use crate::runtime::RunningNode;
 
 /// A gateway that has only lost a race reads the row again after this fault, and then decides anew.

@@ -8,9 +8,10 @@ use std::time::{Duration, Instant};
 use futures_util::FutureExt;
 use holdfast_core::types::ids::NodeId;
 use holdfast_core::wire::request::{StateChange, WriteError, WriteFault};
+use holdfast_s3::admin::secret_names::GATEWAY_TOKEN;
 
 use crate::clock::unix_s;
-use crate::cluster::secrets::{GATEWAY_TOKEN, ROOT_KEY_SETTING};
+use crate::cluster::secrets::ROOT_KEY_SETTING;
 use crate::founding::{JoinToken, TokenSecret};
 use crate::gateway::accepted_tokens::{AcceptedTokens, GATEWAY_TOKEN_SETTING};
 use crate::gateway::secret_messages::RENEW_NOW;

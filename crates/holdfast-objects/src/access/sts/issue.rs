@@ -2,6 +2,7 @@
 
 use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::ClusterClient;
+use holdfast_s3::admin::chosen_keys::TEMPORARY_ID_PREFIX;
 use holdfast_s3::error::ErrorCode::AccessDenied;
 use holdfast_s3::error::S3Result;
 
@@ -9,7 +10,7 @@ use super::claims::CarriedClaims;
 use super::id_token::WebIdentity;
 use super::rights::PARENT_TICKETS;
 use super::roles::{self, StoredRole};
-use super::token::{ID_PREFIX, KeyOrigin, SessionToken, TokenDetails};
+use super::token::{KeyOrigin, SessionToken, TokenDetails};
 use crate::access::{Authenticator, Caller};
 use crate::backend::oidc::new_stamp;
 use crate::error::OperationError;
@@ -100,7 +101,7 @@ impl WantedKey<'_> {
             }
         }
         SessionToken {
-            key_id: [ID_PREFIX, &new_stamp().to_uppercase()].concat(),
+            key_id: [TEMPORARY_ID_PREFIX, &new_stamp().to_uppercase()].concat(),
             until_s: now_s + duration_s,
             name: self.name.to_owned(),
             origin,

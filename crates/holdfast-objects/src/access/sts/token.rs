@@ -21,13 +21,6 @@ const BYTES_MAX: usize = 2100;
 const DETAILS_OVERHEAD_BYTES: usize = 48;
 /// Longer tokens are refused unread.
 pub const TOKEN_CHARS_MAX: usize = 6 * 1024;
-/// Begins the id of every temporary key, as with AWS.
-pub(crate) const ID_PREFIX: &str = "ASIA";
-
-/// Whether an id has the form of a temporary key's: the prefix, and 20 characters in all.
-pub(crate) fn is_temporary_id(id: &str) -> bool {
-    id.starts_with(ID_PREFIX) && id.len() == 20
-}
 
 /// The name of a role or provider, and the stamp under which it has let the client in.
 pub type Stamped = [String; 2];

@@ -9,6 +9,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use holdfast_remote::http_client::{self, HttpError};
 use holdfast_s3::encoding::url::encode_component;
 use http::StatusCode;
 use http::header::{ACCEPT, CONTENT_TYPE};
@@ -20,7 +21,6 @@ use tracing::warn;
 
 use super::jwt::{is_verifying_key, texts};
 use super::providers::ProviderConfig;
-use crate::server::http_client::{self, HttpError};
 
 const DISCOVERY_PATH: &str = "/.well-known/openid-configuration";
 const JSON: &str = "application/json";

@@ -10,7 +10,6 @@ use crate::backend::Backend;
 use crate::error::BackendResult;
 
 pub(crate) const AUDIT_SETTING: &str = "audit";
-pub const KEEP_DAYS_DEFAULT: u32 = 30;
 
 /// It stays when the log is turned off, because stored records still expire and reach their target.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]

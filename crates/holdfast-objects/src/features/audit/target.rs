@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use holdfast_core::types::bucket::Bucket;
 use holdfast_node::clock::unix_ms;
+use holdfast_s3::admin::audit::KEEP_DAYS_MAX;
 use holdfast_s3::model::names::check_bucket_name;
 
 use super::batch::{BatchName, batch_queue};
@@ -19,7 +20,6 @@ use crate::storage::hidden_buckets::HiddenBucket;
 const JSON_LINES: &str = "application/x-ndjson";
 /// Leaves room in a key for the name of a batch.
 const PREFIX_BYTES_MAX: usize = 800;
-pub const KEEP_DAYS_MAX: u32 = 3_650;
 
 impl AuditTarget {
     pub async fn bucket(backend: &Backend, name: &str, prefix: String) -> RequestResult<Self> {

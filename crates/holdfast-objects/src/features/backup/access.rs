@@ -11,6 +11,7 @@ use std::sync::Arc;
 use holdfast_core::types::bucket::{AccessKey, KeyState, is_valid_key_id};
 use holdfast_node::cluster::remotes::{REMOTE_SECRETS, Remote, RemoteAddress};
 use holdfast_node::cluster::{CLUSTER_KEYS, NAMED_KEYS, is_withheld};
+use holdfast_remote::is_remote_name;
 use holdfast_s3::model::acl::ObjectOwnership;
 use holdfast_s3::model::names::check_user_name;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
@@ -29,7 +30,7 @@ use crate::encryption::keyring::{DEFAULT_KEY_SIGNED_ONLY, SIGNED_ONLY};
 use crate::error::{BackendResult, RequestResult};
 use crate::features::events::webhooks::{self, WEBHOOKS_SETTING, Webhook};
 use crate::features::quotas::users::{self, UserQuota};
-use crate::features::remotes::{RemoteOptions, is_remote_name};
+use crate::features::remotes::RemoteOptions;
 
 /// The longest name or secret of a key. A name may have 256 characters of four bytes.
 const KEY_TEXT_BYTES_MAX: usize = 1024;

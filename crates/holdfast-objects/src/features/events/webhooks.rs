@@ -6,23 +6,21 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU64;
 use std::sync::Arc;
-use std::time::Duration;
 
 use holdfast_core::registry::SETTING_BYTES_MAX;
 use holdfast_core::wire::request::ReadFault;
 use holdfast_node::cluster::ClusterClient;
 use holdfast_s3::error::ErrorCode::InvalidRequest;
 use holdfast_s3::sts::is_name;
-use http::StatusCode;
-use http::header::CONTENT_TYPE;
-use reqwest::{Client, Url};
+use reqwest::Url;
 use serde::{Deserialize, Serialize};
 
 use crate::backend::Backend;
 use crate::error::BackendResult;
 use crate::server::Operator;
-use crate::server::http_client::{self, HttpError};
 use crate::storage::hidden_buckets::HiddenBucket;
+
+pub use holdfast_remote::{WebhookError, WebhookSender};
 
 /// All webhooks by name. Only nodes can read it.
 pub(crate) const WEBHOOKS_SETTING: &str = "secret/webhooks";
@@ -32,7 +30,6 @@ pub(crate) const NAMES: &str = "webhook/";
 const EXISTS: &str = "set";
 /// About 100 MiB on each of three nodes.
 const BACKLOG_MAX_DEFAULT: u64 = 100_000;
-const ANSWER_WITHIN: Duration = Duration::from_secs(10);
 
 /// Where events are sent
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -52,29 +49,6 @@ pub struct Webhook {
 /// `None`: the webhook is deleted, and its events are being dropped.
 pub type Webhooks = BTreeMap<String, Option<Webhook>>;
 
-pub struct WebhookSender {
-    webhook: Webhook,
-    http: Client,
-}
-
-/// Why a webhook cannot be used. Each text continues a sentence about the webhook.
-#[derive(Debug, thiserror::Error)]
-pub enum WebhookError {
-    #[error(
-        "it has a token and a user or password in its URL, but a request can have only one Authorization header; \
-         leave one of them out"
-    )]
-    TwoAuthorizations,
-    #[error("its URL must begin with https:// or http://")]
-    BadUrl,
-    #[error("its token must be ASCII without spaces")]
-    BadToken,
-    #[error(transparent)]
-    Http(#[from] HttpError),
-    #[error("it answers {0}")]
-    Refused(StatusCode),
-}
-
 impl Webhook {
     /// Paths and queries often hold a secret, so only this is shown.
     pub fn origin(&self) -> String {
@@ -87,59 +61,13 @@ impl Webhook {
         self.backlog_max.map_or(BACKLOG_MAX_DEFAULT, NonZeroU64::get)
     }
 
-    /// Checks a new webhook. A stored one may have both a password and a token, and is sent as before.
+    /// Checks a new webhook.
     pub fn validate(&self) -> Result<(), WebhookError> {
-        let has_user = Url::parse(&self.url).is_ok_and(|url| !url.username().is_empty() || url.password().is_some());
-        if has_user && self.token.is_some() {
-            return Err(WebhookError::TwoAuthorizations);
-        }
-        self.sender().map(drop)
+        WebhookSender::validate(&self.url, self.token.as_deref(), self.ca.as_deref())
     }
 
     pub fn sender(&self) -> Result<WebhookSender, WebhookError> {
-        let url = Url::parse(&self.url)
-            .ok()
-            .filter(|url| matches!(url.scheme(), "http" | "https"));
-        let url = url.ok_or(WebhookError::BadUrl)?;
-        if self
-            .token
-            .as_ref()
-            .is_some_and(|token| !token.bytes().all(|byte| byte.is_ascii_graphic()))
-        {
-            return Err(WebhookError::BadToken);
-        }
-        let builder = http_client::builder(self.ca.as_deref(), url.scheme() == "https")?;
-        Ok(WebhookSender {
-            webhook: self.clone(),
-            http: builder.timeout(ANSWER_WITHIN).build().map_err(HttpError::Failed)?,
-        })
-    }
-}
-
-impl WebhookSender {
-    pub async fn send(&self, message: String) -> Result<(), WebhookError> {
-        self.send_as("application/json", message).await
-    }
-
-    pub(crate) async fn send_as(&self, content_type: &str, message: String) -> Result<(), WebhookError> {
-        let mut request = self
-            .http
-            .post(&self.webhook.url)
-            .header(CONTENT_TYPE, content_type)
-            .body(message);
-        if let Some(token) = &self.webhook.token {
-            request = request.bearer_auth(token);
-        }
-        let status = request
-            .send()
-            .await
-            .map_err(|error| HttpError::Failed(error.without_url()))?
-            .status();
-        if status.is_success() {
-            Ok(())
-        } else {
-            Err(WebhookError::Refused(status))
-        }
+        WebhookSender::new(&self.url, self.token.as_deref(), self.ca.as_deref())
     }
 }
 

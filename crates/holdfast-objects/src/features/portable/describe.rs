@@ -1,6 +1,7 @@
 //! Turns what a read has found into portable versions, and what it may have missed into words.
 
 use holdfast_core::types::amendment::AmendedHeader;
+use holdfast_core::types::dot_text::dot_text;
 use holdfast_core::types::ids::{NodeId, VersionId};
 use holdfast_core::types::record::{Record, Sibling};
 use holdfast_s3::model::checksum::Algorithm;
@@ -14,7 +15,6 @@ use crate::backend::records::RecordRef;
 use crate::backend::records::side_records::KeyLines;
 use crate::encryption::object_key::{BodyKey, WHOLE};
 use crate::error::{BackendResult, OperationError};
-use crate::names::dots::dot_text;
 use crate::names::versions::sibling_name;
 
 /// Whether a stored header travels among the headers of a version. The id, the date and the encryption have fields of

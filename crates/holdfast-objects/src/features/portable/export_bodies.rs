@@ -11,6 +11,7 @@ use futures_core::stream::BoxStream;
 use futures_util::{StreamExt, stream};
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::content::ManifestPart;
+use holdfast_core::types::dot_text::dot_text;
 use holdfast_core::types::sealed::sealed_bytes;
 use holdfast_core::wire::request::{GetOutcome, ReadFault, WantedBodies};
 use holdfast_s3::error::ErrorCode::{InvalidArgument, ServiceUnavailable};
@@ -30,7 +31,6 @@ use crate::backend::records::RecordRef;
 use crate::backend::records::side_records::{KeyLines, SideIndex};
 use crate::encryption::object_key::key_id_of;
 use crate::error::{BackendResult, OperationError};
-use crate::names::dots::dot_text;
 use crate::operations::{BodyInterrupted, FoundObject, ObjectRef, ResponseBody};
 
 /// How many records and small bodies are read at once, to hide the latency of disks and peers.

@@ -3,7 +3,7 @@
 //!
 //! | file | does |
 //! |---|---|
-//! | `stream.rs` | converts between frames and the bytes of an HTTP body |
+//! | `stream.rs` | reads frames from the bytes of an HTTP body |
 //! | `describe.rs` | turns a stored sibling into a portable version |
 //! | `export.rs`, `export_bodies.rs` | list versions, and stream their bodies |
 //! | `salvage.rs` | does both for a backup, also when too many members are lost |
@@ -23,4 +23,4 @@ mod receive_key;
 pub mod salvage;
 mod stream;
 
-pub use stream::{FrameSource, encode};
+pub use stream::FrameSource;

@@ -1,19 +1,15 @@
-//! Converts between frames and the bytes of an HTTP body. Large data passes in both directions without a copy.
+//! Reads frames from the bytes of an HTTP body. Large data passes without a copy.
 
 use std::fmt::Display;
-use std::task::Poll;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use futures_core::Stream;
 use futures_core::stream::BoxStream;
-use futures_util::{StreamExt, TryStreamExt, stream};
+use futures_util::{StreamExt, TryStreamExt};
 use holdfast_s3::error::ErrorCode::{IncompleteBody, InvalidRequest};
 use holdfast_s3::portable::{VersionFrame, VersionFrameError, VersionFrameReader};
 
 use crate::error::{BackendResult, OperationError};
-
-/// Shorter frames are joined up to this length, because each piece of an HTTP body costs a system call.
-const JOINED_BYTES: usize = 64 * 1024;
 
 /// The frames of a request's body.
 pub struct FrameSource<'a> {
@@ -61,27 +57,4 @@ impl<'a> FrameSource<'a> {
 pub(super) fn malformed(why: impl Display) -> OperationError {
     let message = format!("The stream of versions is malformed: {why}.");
     InvalidRequest.because(message).into()
-}
-
-/// The bytes of these frames. It never holds a frame back while it waits for the next.
-pub fn encode<'a>(frames: impl Stream<Item = VersionFrame> + Send + 'a) -> BoxStream<'a, Bytes> {
-    let (mut frames, mut large) = (frames.boxed().fuse(), None);
-    let pieces = stream::poll_fn(move |context| {
-        if let Some(data) = large.take() {
-            return Poll::Ready(Some(data));
-        }
-        let mut joined = BytesMut::new();
-        while large.is_none() && joined.len() < JOINED_BYTES {
-            match frames.poll_next_unpin(context) {
-                Poll::Ready(Some(frame)) => match frame.encode(&mut joined) {
-                    Some(data) if data.len() < JOINED_BYTES / 2 => joined.put(data),
-                    data => large = data,
-                },
-                idle if joined.is_empty() => return idle.map(|_| None),
-                _ => break,
-            }
-        }
-        Poll::Ready(Some(joined.freeze()))
-    });
-    pieces.boxed()
 }

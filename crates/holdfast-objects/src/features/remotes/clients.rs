@@ -4,10 +4,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use holdfast_node::cluster::remotes::RemoteAddress;
-use holdfast_remote::RemoteConnection;
+use holdfast_remote::http_client::HttpError;
+use holdfast_remote::{RemoteConnection, open_connection};
 use parking_lot::RwLock;
-
-use crate::server::http_client::{self, HttpError};
 
 #[derive(Default)]
 pub(crate) struct RemoteClients(RwLock<HashMap<String, (RemoteAddress, Arc<RemoteConnection>)>>);
@@ -18,17 +17,10 @@ impl RemoteClients {
         if let Some((_, connection)) = self.0.read().get(name).filter(|(known, _)| known == address) {
             return Ok(Arc::clone(connection));
         }
-        let connection = Self::build(address)?;
+        let connection = open_connection(&address.url, address.ca.as_deref(), &address.options)?;
         self.0
             .write()
             .insert(name.to_owned(), (address.clone(), Arc::clone(&connection)));
         Ok(connection)
-    }
-
-    pub(crate) fn build(address: &RemoteAddress) -> Result<Arc<RemoteConnection>, HttpError> {
-        let RemoteAddress { url, ca, options, .. } = address;
-        let needs_tls = options.proxy.iter().chain([url]).any(|url| url.starts_with("https:"));
-        let builder = http_client::builder(ca.as_deref(), needs_tls)?;
-        RemoteConnection::new(builder, url, options.clone()).map_err(HttpError::Failed)
     }
 }

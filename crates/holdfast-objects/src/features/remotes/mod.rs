@@ -17,7 +17,10 @@ use holdfast_core::types::ids::BucketId;
 use holdfast_core::wire::EVIDENCE_LEVEL;
 use holdfast_node::cluster::ClusterClient;
 use holdfast_node::cluster::remotes::{REMOTE_ADDRESSES, REMOTE_SECRETS};
-use holdfast_remote::{RemoteClient, RemoteConnection, RemoteError, RemoteRequest, RemoteSigner, StoreKey};
+use holdfast_remote::{
+    RemoteClient, RemoteConnection, RemoteError, RemoteProblem, RemoteRequest, RemoteSigner, StoreKey, is_remote_name,
+    normalize_settings, open_connection,
+};
 use holdfast_s3::configuration::replication::ReplicationRules;
 use holdfast_s3::encoding::headers;
 use holdfast_s3::error::ErrorCode::{InvalidRequest, ServiceUnavailable};
@@ -25,18 +28,14 @@ use holdfast_s3::signature::SECURITY_TOKEN;
 use http::header::AUTHORIZATION;
 use http::request::Parts;
 use http::{Method, StatusCode};
-use reqwest::Url;
 
 use crate::backend::Backend;
 use crate::error::{BackendResult, RequestError, RequestResult};
 use crate::features::FeatureState;
 use crate::server::Operator;
-use clients::RemoteClients;
 
 pub use holdfast_node::cluster::remotes::{BucketSource, Remote, RemoteAddress};
 pub use holdfast_s3::remote::RemoteOptions;
-
-const NAME_BYTES_MAX: usize = 64;
 
 /// A GET or HEAD of a source bucket, or of one of its keys.
 pub(crate) struct SourceCall<'a> {
@@ -113,16 +112,6 @@ pub(crate) async fn client(backend: &Backend, name: &str) -> BackendResult<Optio
         return Ok(Some(client.over(backend.server.remote_transport())));
     }
     Ok(None)
-}
-
-/// A client for a command. It is built like those of the nodes, so what works for the command works for them.
-pub fn connect(remote: Remote) -> Result<RemoteClient, RemoteProblem> {
-    let remote = validated(remote)?;
-    let connection = RemoteClients::build(&remote.address).map_err(|error| RemoteProblem {
-        what: format!("the remote is unusable: {error}"),
-        advice: "give the authority of the store's certificate in PEM",
-    })?;
-    Ok(RemoteClient::new(connection, key_of(remote)))
 }
 
 fn connection(backend: &Backend, name: &str, address: &RemoteAddress) -> BackendResult<Arc<RemoteConnection>> {
@@ -300,15 +289,6 @@ pub fn no_such_remote(name: &str) -> RequestError {
     )
 }
 
-/// Commands take `NAME:BUCKET/KEY`, so a name must not look like an option or a path.
-pub fn is_remote_name(name: &str) -> bool {
-    name.len() <= NAME_BYTES_MAX
-        && name.starts_with(|first: char| first.is_ascii_alphanumeric())
-        && name
-            .bytes()
-            .all(|byte| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte))
-}
-
 fn check_name(name: &str) -> RequestResult<()> {
     if is_remote_name(name) {
         return Ok(());
@@ -319,63 +299,11 @@ fn check_name(name: &str) -> RequestResult<()> {
     ))
 }
 
-/// What is wrong with the settings of a remote.
-pub struct RemoteProblem {
-    pub what: String,
-    pub advice: &'static str,
-}
-
-fn refuse(what: &str, advice: &'static str) -> Result<Remote, RemoteProblem> {
-    Err(RemoteProblem {
-        what: what.to_owned(),
-        advice,
-    })
-}
-
-/// Reads an HTTP URL that has nothing after its port.
-fn server_url(text: &str) -> Option<Url> {
-    let url = Url::parse(text).ok()?;
-    let has_more = url.path() != "/" || url.query().is_some() || url.fragment().is_some();
-    (matches!(url.scheme(), "http" | "https") && !has_more).then_some(url)
-}
-
-/// Checks a remote, and brings its URL into the form that is signed.
-fn validated(mut remote: Remote) -> Result<Remote, RemoteProblem> {
-    let Some(url) = server_url(&remote.address.url).filter(|url| !url.authority().contains('@')) else {
-        return refuse(
-            "the URL of a remote has only http:// or https://, a host and a port",
-            "write it like https://minio.example.org:9000, without a bucket, a user or a password",
-        );
-    };
-    remote.address.url = url.origin().ascii_serialization();
-    if remote.address.options.virtual_hosts && url.domain().is_none() {
-        return refuse(
-            "a bucket's name cannot precede an IP address",
-            "use the store's host name, or turn virtual hosts off",
-        );
-    }
-    if let Some(proxy) = &mut remote.address.options.proxy {
-        let Some(url) = server_url(proxy) else {
-            return refuse(
-                "the proxy is no HTTP server's URL",
-                "write it like http://proxy.example.org:3128",
-            );
-        };
-        url.as_str().trim_end_matches('/').clone_into(proxy);
-    }
-    let is_token = |token: &str| !token.is_empty() && token.bytes().all(|byte| byte.is_ascii_graphic());
-    if !remote.session_token.as_deref().is_none_or(is_token) {
-        return refuse(
-            "the session token is empty, or is not ASCII without spaces",
-            "give the token alone",
-        );
-    }
-    Ok(remote)
-}
-
-/// Like [`validated`], for a remote that the cluster shall keep.
-fn storable(remote: Remote) -> Result<Remote, RemoteProblem> {
-    let remote = validated(remote)?;
+/// Checks a remote that the cluster shall keep, and brings its URL into the form that is signed.
+fn storable(mut remote: Remote) -> Result<Remote, RemoteProblem> {
+    let refuse = |what, advice| Err(RemoteProblem::new(what, advice));
+    let RemoteAddress { url, options, .. } = &mut remote.address;
+    normalize_settings(url, options, remote.session_token.as_deref())?;
     if remote
         .address
         .options
@@ -413,7 +341,9 @@ fn storable(remote: Remote) -> Result<Remote, RemoteProblem> {
             "give only the authority that signed the store's certificate",
         );
     }
-    connect(remote.clone()).map(|_| remote)
+    let RemoteAddress { url, ca, options, .. } = &remote.address;
+    open_connection(url, ca.as_deref(), options)?;
+    Ok(remote)
 }
 
 #[cfg(test)]

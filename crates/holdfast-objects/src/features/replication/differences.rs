@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_core::types::lock::Lock;
+use holdfast_s3::admin::replication_status::{DELETED_THERE, ONLY_THERE, OTHER_VERSION, WEAKER_LOCK};
 use holdfast_s3::portable::PortableVersion;
 use serde::{Deserialize, Serialize};
 
@@ -47,30 +48,12 @@ impl KeyDifference {
 
     const fn in_words(self) -> &'static str {
         match self {
-            Self::OnlyThere => {
-                "it is gone here, but the target still serves it; copy it back, or run `holdfast replication prune`"
-            }
-            Self::DeletedThere => {
-                "a delete marker hides it at the target; write the key again, or run `holdfast replication prune`"
-            }
-            Self::OtherVersion => {
-                "another version is current at the target; write the key again, or run `holdfast replication prune`"
-            }
-            Self::WeakerLock => {
-                "the target shows a weaker lock than the one here; lock it there, or replicate to a Holdfast replica"
-            }
+            Self::OnlyThere => ONLY_THERE,
+            Self::DeletedThere => DELETED_THERE,
+            Self::OtherVersion => OTHER_VERSION,
+            Self::WeakerLock => WEAKER_LOCK,
         }
     }
-}
-
-/// Whether a problem with this reason is a difference, and not a failure to send. The status has no field for that,
-/// because its Rust type cannot grow. So the command line of one release reads the words of the next: keep them.
-#[must_use]
-pub fn is_difference(why: &str) -> bool {
-    use KeyDifference::{DeletedThere, OnlyThere, OtherVersion, WeakerLock};
-    [OnlyThere, DeletedThere, WeakerLock, OtherVersion]
-        .map(KeyDifference::in_words)
-        .contains(&why)
 }
 
 pub(super) fn version_lock(version: &PortableVersion) -> Lock {

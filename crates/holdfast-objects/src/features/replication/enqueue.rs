@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use holdfast_core::registry::bucket_setting_name;
 use holdfast_core::types::amendment::Change;
 use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::dot_text::dot_text;
 use holdfast_core::types::ids::{BucketId, Dot, Tick, VersionId};
 use holdfast_core::types::import::ImportState;
 use holdfast_core::wire::request::{PutOutcome, PutValue, StateChange, WantedBodies, WriteError, WriteFault};
@@ -23,7 +24,6 @@ use crate::backend::configurations::BucketFeature;
 use crate::backend::hooks::{HookFuture, IndirectStore, PendingStore};
 use crate::backend::records::RecordRef;
 use crate::error::{BackendResult, OperationError};
-use crate::names::dots::dot_text;
 use crate::names::versions::{own_name, record_name};
 use crate::storage::queue::{DurableQueue, queue_entry, unqueued};
 

@@ -11,6 +11,7 @@ use futures_core::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_core::replication::{QueuedChange, QueuedWrite, SendStep};
 use holdfast_core::types::bucket::{Bucket, Versioning};
+use holdfast_core::types::dot_text::parse_dot;
 use holdfast_core::types::ids::{Tick, VersionId};
 use holdfast_core::types::planted::Planted;
 use holdfast_core::types::record::Record;
@@ -27,7 +28,6 @@ use super::target::{SendError, SendResult, shortened};
 use crate::backend::Backend;
 use crate::backend::records::RecordRef;
 use crate::features::portable::export;
-use crate::names::dots::parse_dot;
 
 /// How many versions of one key are read at once.
 const READS_AT_ONCE: usize = 8;
@@ -434,7 +434,7 @@ mod tests {
 
     use super::*;
     use crate::features::replication::queued_key::QueuedKey;
-    use crate::names::dots::dot_text;
+    use holdfast_core::types::dot_text::dot_text;
 
     fn acknowledged(kind: ChangeKind, at_ms: u64) -> QueueEntry {
         let dot = Dot {

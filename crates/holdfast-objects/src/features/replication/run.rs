@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::ids::BucketId;
 use holdfast_node::cluster::remotes::{REMOTE_ADDRESSES, RemoteAddress};
+use holdfast_s3::admin::replication_status::{FAILING_BACK, PROMOTED, PROMOTED_ADVICE};
 use holdfast_s3::configuration::replication::ReplicationRules;
 use metrics::{counter, describe_counter};
 use parking_lot::Mutex;
@@ -25,9 +26,7 @@ use super::key_state::KeyReader;
 use super::queue::{QueueCount, ReplicationQueue, lateness_ms};
 use super::sender::{FAILURES, KeySender, SENT_BYTES, SENT_VERSIONS};
 use super::state::{ReplicationOrders, ReplicationProgress, rules_digest};
-use super::target::{
-    FAILING_BACK, PROMOTED, PROMOTED_ADVICE, ReplicationTarget, SendError, SendResult, TargetKind, target_kind,
-};
+use super::target::{ReplicationTarget, SendError, SendResult, TargetKind, target_kind};
 use crate::backend::Backend;
 use crate::error::BackendResult;
 use crate::features::FeatureState;

@@ -25,13 +25,6 @@ use crate::features::remotes;
 /// The header in which a sender names itself to `HeadBucket`. The bucket of that name answers with [`ITSELF`].
 pub const ORIGIN_HEADER: &str = "x-holdfast-origin";
 pub const ITSELF: &str = "itself";
-/// The failure that no retry ends. The command line recognizes it by these words.
-pub const PROMOTED: &str =
-    "the replica has been promoted, and takes nothing more; move the clients to it, and turn the replication off";
-/// What people read in place of [`PROMOTED`]. A failback needs the queue, which turning the replication off would delete.
-pub const PROMOTED_ADVICE: &str = "the replica has been promoted, and takes nothing more; move the clients to it, or run `holdfast replication failback`";
-pub const FAILING_BACK: &str =
-    "a failback keeps the bucket read-only; if `holdfast replication failback` has stopped, run it again";
 
 /// A message is cut to this length before it reaches logs and status.
 const MESSAGE_CHARS_MAX: usize = 300;

@@ -6,6 +6,7 @@ use holdfast_core::layout::CodeMisfit;
 use holdfast_s3::configuration::KINDS;
 use holdfast_s3::configuration::notification::NotificationRules;
 use holdfast_s3::configuration::replication::ReplicationRules;
+use holdfast_s3::limits::LOCKED_COPIES_MIN;
 use serde_json::Value;
 
 use super::EntryCheck;
@@ -14,7 +15,6 @@ use crate::commands::apply::grammar::{DEFAULT_COPIES, NO_ACLS, OPERATOR_FIELDS, 
 use crate::commands::apply::state::{LiveState, Section, strings};
 use crate::commands::apply::steps::{changed_configurations, switches_in_the_way};
 use crate::commands::apply::values::{named_code, refused};
-use crate::server::rules::LOCKED_COPIES_MIN;
 
 impl EntryCheck<'_> {
     pub(super) fn bucket_references(&mut self, live: &LiveState) {

@@ -8,7 +8,10 @@ mod buckets;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use holdfast_client::types::webhooks::WebhookJson;
+use holdfast_core::types::bucket::is_valid_key_id;
+use holdfast_remote::{WebhookError, WebhookSender};
+use holdfast_s3::admin::audit::KEEP_DAYS_MAX;
+use holdfast_s3::admin::chosen_keys::check_chosen_key;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 use jiff::Timestamp;
 use serde_json::Value;
@@ -19,8 +22,6 @@ use super::short_forms::{limits_of, scope_of};
 use super::state::{Entry, LiveState, Mistake, OTHER_SECRET, Section, Sections, null_limit, strings, suggestion};
 use super::values::{refused, written};
 use crate::input::duration::DAY_S;
-use crate::server::code::ServerCode;
-use crate::server::rules::{KEEP_DAYS_MAX, check_chosen_key};
 
 /// A suggestion compares a name with all others, so only the first mistakes get one.
 const SUGGESTIONS_MAX: usize = 20;
@@ -319,7 +320,7 @@ impl EntryCheck<'_> {
         let (id, secret) = (new["id"].as_str(), new["secret"].as_str());
         if entry.action == EntryAction::Create {
             // The function checks both at once, so each is tried with a valid partner.
-            if let Some(Err(why)) = id.map(|id| check_chosen_key(id, "a valid secret")) {
+            if let Some(Err(why)) = id.map(|id| check_chosen_key(id, "a valid secret", is_valid_key_id)) {
                 self.refuse("id", why, "choose another, or leave it out");
             } else if id.is_some() && id == live.root_key_id.as_deref() {
                 self.refuse(
@@ -334,7 +335,7 @@ impl EntryCheck<'_> {
                     "choose another id",
                 );
             }
-            if let Some(Err(why)) = secret.map(|secret| check_chosen_key("valid-id", secret)) {
+            if let Some(Err(why)) = secret.map(|secret| check_chosen_key("valid-id", secret, is_valid_key_id)) {
                 self.refuse("secret", why, "make one with `openssl rand -hex 20`");
             }
             return;
@@ -385,13 +386,13 @@ impl EntryCheck<'_> {
             self.refuse("backlog_max", "it must be at least 1", "raise it, or leave it out");
         }
         let Some(url) = new["url"].as_str() else { return };
-        let webhook = WebhookJson {
-            url: url.to_owned(),
-            token: new["token"].as_str().map(str::to_owned),
-            ca: new["ca"].as_str().map(str::to_owned),
-            backlog_max: None,
-        };
-        if let Some(why) = (ServerCode::get().webhook_problem)(webhook) {
+        let (token, ca) = (new["token"].as_str(), new["ca"].as_str());
+        // Without a `ca`, a failure to load authorities is about this machine, and not about the nodes.
+        let is_local = |why: &WebhookError| matches!(why, WebhookError::Http(_)) && ca.is_none();
+        if let Some(why) = WebhookSender::validate(url, token, ca)
+            .err()
+            .filter(|why| !is_local(why))
+        {
             self.refuse(
                 "",
                 format!("the webhook cannot be used: {why}"),

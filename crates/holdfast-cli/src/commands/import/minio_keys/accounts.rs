@@ -5,12 +5,13 @@
 use std::collections::BTreeSet;
 
 use holdfast_client::types::access::NewKey;
+use holdfast_core::types::bucket::is_valid_key_id;
+use holdfast_s3::admin::chosen_keys::check_chosen_key;
 use jiff::Timestamp;
 use serde_json::json;
 
 use super::export::{AttachedPolicies, IamExport, ServiceAccount};
 use super::policy::{KeyPolicy, boundary_without};
-use crate::server::rules::check_chosen_key;
 
 /// The longest name of a key.
 const NAME_CHARS_MAX: usize = 256;
@@ -179,7 +180,7 @@ impl KeyPlan {
     }
 
     fn add(&mut self, id: &str, secret: &str, name: &str, rights: Rights, key: NewKey) {
-        if let Err(why) = check_chosen_key(id, secret) {
+        if let Err(why) = check_chosen_key(id, secret, is_valid_key_id) {
             self.notes.insert(format!("the key {id} is left out: {why}"));
             return;
         }

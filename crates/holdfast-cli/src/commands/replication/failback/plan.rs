@@ -10,13 +10,12 @@ use std::sync::Arc;
 
 use holdfast_client::types::replication::{ReplicationLedger, WaitingWrite};
 use holdfast_core::types::amendment::AmendedHeader;
+use holdfast_core::types::dot_text::parse_dot;
 use holdfast_core::types::lock::{LOCK_HEADER, Lock};
 use holdfast_s3::configuration::replication::ReplicationRules;
 use holdfast_s3::model::object_headers;
 use holdfast_s3::portable::PortableVersion;
 use serde::Serialize;
-
-use crate::server::rules::parse_dot;
 
 /// What the two sites know of their common past.
 pub struct SharedPast {

@@ -13,6 +13,7 @@ use holdfast_client::rest::VersionStream;
 use holdfast_client::shell_quote::quote;
 use holdfast_s3::portable::{
     PortableVersion, ReplicaOrigin, StreamEnd, VERSIONS_PER_REQUEST_MAX, VersionAddress, VersionFrame, VersionReceipt,
+    encode_frames,
 };
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
@@ -20,7 +21,6 @@ use tokio::time::{sleep, timeout};
 use super::plan::KeyStep;
 use super::site::SiteBucket;
 use crate::failure::{Exit, Failure};
-use crate::server::code::ServerCode;
 
 /// Leaves room in a request for the values of a null version, which must stay together.
 pub const STEPS_PER_REQUEST: usize = VERSIONS_PER_REQUEST_MAX / 2;
@@ -154,7 +154,7 @@ impl<'a> VersionTransfer<'a> {
     async fn request(&self, offers: &mut [OfferedStep<'_>]) -> Result<Vec<VersionReceipt>, Failure> {
         let (frames, mut queue) = mpsc::channel(FRAMES_QUEUED_MAX);
         let queued = stream::poll_fn(move |context| queue.poll_recv(context));
-        let body = (ServerCode::get().encode_frames)(Box::pin(queued));
+        let body = encode_frames(queued);
         let node = &self.to.nodes[self.turn.get() % self.to.nodes.len()];
         let mut answer = pin!(node.return_versions(&self.to.name, body));
         tokio::select! {

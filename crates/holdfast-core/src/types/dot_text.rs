@@ -1,11 +1,16 @@
 //! Text form of a dot (the name of one sibling): three numbers in hex, joined by hyphens. The actor of conditional
 //! and strict writes stands for no disk (rule C2), so it is written as `round`.
 
-use holdfast_core::types::ids::{ActorId, Dot, Tick};
-use holdfast_core::types::paxos::ROUND_ACTOR;
+use alloc::borrow::ToOwned;
+use alloc::format;
+use alloc::string::{String, ToString};
+
+use super::ids::{ActorId, Dot, Tick};
+use super::paxos::ROUND_ACTOR;
 
 const ROUND: &str = "round";
 
+#[must_use]
 pub fn actor_text(actor: ActorId) -> String {
     if actor == ROUND_ACTOR {
         ROUND.to_owned()
@@ -14,10 +19,12 @@ pub fn actor_text(actor: ActorId) -> String {
     }
 }
 
+#[must_use]
 pub fn dot_text(dot: Dot) -> String {
     format!("{}-{}-{}", actor_text(dot.actor), dot.life, dot.tick)
 }
 
+#[must_use]
 pub fn parse_dot(text: &str) -> Option<Dot> {
     let (actor, rest) = text.split_once('-')?;
     let mut fields = rest.split('-').map(|field| u64::from_str_radix(field, 16).ok());
@@ -34,9 +41,7 @@ pub fn parse_dot(text: &str) -> Option<Dot> {
 
 #[cfg(test)]
 mod tests {
-    use holdfast_core::types::ids::{ActorId, Dot, Tick};
-
-    use super::{dot_text, parse_dot};
+    use super::*;
 
     #[test]
     fn dots_survive_a_round_trip() {

@@ -8,10 +8,16 @@ use std::sync::OnceLock;
 use reqwest::Url;
 
 use crate::failure::Failure;
-use crate::server::code::ServerCode;
 
 /// Limits how much of a key or token file is used. Real ones are far shorter.
 const FILE_BYTES_MAX: usize = 4096;
+
+/// Finds the node that the environment describes. The program supplies this, because only it can read the settings of a
+/// server.
+pub type FindLocalNode = fn() -> Option<LocalNode>;
+
+/// It is static like the environment that it reads, because the flags of every command fall back on the local node.
+static FIND: OnceLock<FindLocalNode> = OnceLock::new();
 
 pub struct LocalNode {
     /// Of several directories, the one with the most current secrets.
@@ -25,13 +31,18 @@ pub struct LocalNode {
 }
 
 impl LocalNode {
+    /// Each entry point of this crate calls this before its command runs.
+    pub(crate) fn find_with(find: FindLocalNode) {
+        FIND.get_or_init(|| find);
+    }
+
     /// `None` unless the environment names the data directory or configuration file of a node.
     pub(crate) fn in_environment() -> Option<&'static Self> {
         // The result is cached, or each lookup of one command would wait for a hung disk's timeout again.
         static FOUND: OnceLock<Option<LocalNode>> = OnceLock::new();
         let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
         let is_named = is_set("HOLDFAST_DATA") || is_set("HOLDFAST_CONFIG");
-        let find = || is_named.then(|| (ServerCode::get().find_local_node)()).flatten();
+        let find = || FIND.get().filter(|_| is_named).and_then(|find| find());
         FOUND.get_or_init(find).as_ref()
     }
 

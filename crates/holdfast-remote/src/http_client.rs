@@ -1,5 +1,5 @@
-//! HTTP requests that a server makes itself. They go only to addresses that an operator has configured, so they use
-//! no proxy of the environment and follow no redirect.
+//! HTTP requests to other stores, webhooks and identity providers. They go only to addresses that an operator has
+//! configured, so they use no proxy of the environment and follow no redirect.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, SignatureScheme};
 
-use super::certificate::CertificateValidity;
+use crate::certificate::CertificateValidity;
 
 /// Why a request could not be made, or got no answer.
 #[derive(Debug, thiserror::Error)]

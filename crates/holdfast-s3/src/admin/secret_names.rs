@@ -1,0 +1,12 @@
+//! The names of a cluster's secrets in REST, in commands and in the registry.
+
+/// Name of the root key's secret.
+pub const ROOT_KEY: &str = "root-key";
+/// Name of the admin token.
+pub const ADMIN_TOKEN: &str = "admin-token";
+/// Name of the gateway token.
+pub const GATEWAY_TOKEN: &str = "gateway-token";
+/// Name of the secret that nodes share (rule L9).
+pub const CLUSTER_SECRET: &str = "cluster-secret";
+/// Name of the authority and all that it signed (rule L9).
+pub const CERTIFICATES: &str = "certificates";
