@@ -10,7 +10,7 @@ use holdfast_core::wire::request::{ReadFault, StateChange, WriteError, WriteFaul
 use holdfast_node::cluster::DeleteBucketFault;
 use holdfast_objects::access::authentication::SignerError;
 use holdfast_objects::error::{OperationError, RequestError};
-use holdfast_s3::error::{ErrorCode, S3Error};
+use holdfast_s3::error::{ErrorCode, ErrorReason, REASON_HEADER, S3Error};
 use holdfast_status::layout_change::ChangeRefusal;
 use http::StatusCode;
 
@@ -21,6 +21,8 @@ use crate::json::SortedJson;
 pub(crate) struct Problem {
     pub(crate) status: StatusCode,
     pub(crate) error: &'static str,
+    /// It travels in a header, because the released type of the JSON cannot grow.
+    pub(crate) reason: Option<ErrorReason>,
     pub(crate) message: String,
     pub(crate) what_to_do: &'static str,
     /// `None` if it is unknown whether state changed.
@@ -49,6 +51,7 @@ impl Problem {
         Self {
             status,
             error,
+            reason: None,
             message: message.into(),
             what_to_do,
             state_changed: Some(false),
@@ -342,11 +345,13 @@ impl From<OperationError> for Problem {
                 "no_such_version",
                 "list the versions of the object, for example with `holdfast history`",
             ),
-            E::Denied(_) => (
-                StatusCode::FORBIDDEN,
-                "denied",
-                "ask the operator to check `holdfast key rights ID` and `holdfast bucket policy BUCKET`",
-            ),
+            E::Denied(denial) => {
+                let advice = "ask the operator to check `holdfast key rights ID` and `holdfast bucket policy BUCKET`";
+                return Self {
+                    reason: denial.reason,
+                    ..Self::new(StatusCode::FORBIDDEN, "denied", denial.to_string(), advice)
+                };
+            }
             E::NoHiddenBucket(_) => (StatusCode::INTERNAL_SERVER_ERROR, "damaged", SEE_NODES),
             E::NoSuchUpload => (StatusCode::NOT_FOUND, "no_such_upload", "create a new upload"),
             E::BucketNotStrict(_) => (
@@ -467,9 +472,13 @@ impl From<WriteError> for Problem {
 
 impl IntoResponse for Problem {
     fn into_response(self) -> Response {
-        let (status, code) = (self.status, ProblemCode(self.error));
+        let (status, code, reason) = (self.status, ProblemCode(self.error), self.reason);
         let mut response = (status, SortedJson(self.into_json())).into_response();
         response.extensions_mut().insert(code);
+        if let Some(reason) = reason {
+            let name = http::HeaderValue::from_static(reason.name());
+            response.headers_mut().insert(REASON_HEADER, name);
+        }
         // A retry can help: load goes down, and disk space may be freed.
         if matches!(
             status,
@@ -495,9 +504,13 @@ impl From<RequestError> for Problem {
             RequestError::Refused {
                 status,
                 code,
+                reason,
                 message,
                 what_to_do,
-            } => Self::new(status, code, message, what_to_do),
+            } => Self {
+                reason,
+                ..Self::new(status, code, message, what_to_do)
+            },
             RequestError::Failed(error) => error.into(),
             RequestError::Unfinished { cause, what_to_do } => Self {
                 what_to_do,

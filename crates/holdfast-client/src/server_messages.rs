@@ -1,46 +1,73 @@
-//! The fallback for answers of a Holdfast server whose cause only their English message shows.
-//!
-//! **Weak**: a server that rewords one of these messages breaks its clients. It must first send an [`ErrorReason`].
+//! Finds the [`ErrorReason`] of a server's answer. This is the only module of the SDK that reads the English of a message.
 
-use holdfast_s3::error::ErrorReason;
+use holdfast_s3::encoding::headers::value;
+use holdfast_s3::error::{ErrorReason, REASON_HEADER};
+use http::HeaderMap;
 
-/// The reason of an answer without the header for it, which release 0.3.0 and older ones never send.
-pub fn reason_in(message: &str) -> Option<ErrorReason> {
-    if message.contains("object lock") {
-        Some(ErrorReason::Locked)
-    } else {
-        (message == "Invalid version id specified").then_some(ErrorReason::InvalidVersion)
+pub fn reason_of(headers: &HeaderMap, message: &str) -> Option<ErrorReason> {
+    match value(headers, REASON_HEADER) {
+        Some(name) => ErrorReason::parse(&name),
+        None => reason_of_older_server(message),
     }
 }
 
-/// Whether a write that was answered with a 5xx has certainly had no effect.
-pub fn says_unchanged(message: &str) -> bool {
-    message.to_ascii_lowercase().contains("nothing was changed")
+/// The fallback for release 0.3.0 and older ones, which never send the header. Their wording cannot change, so add
+/// nothing here: a new cause needs a new reason.
+fn reason_of_older_server(message: &str) -> Option<ErrorReason> {
+    if message.starts_with("the signature is invalid") || message.starts_with("the request is not signed as it must be")
+    {
+        return Some(ErrorReason::Unverified);
+    }
+    if message == "Invalid version id specified" {
+        return Some(ErrorReason::InvalidVersion);
+    }
+    // The order matters: a write that a change of object lock has stopped is `Unchanged`, and not `Locked`.
+    let phrases = [
+        (" may not s3:listbucket ", ErrorReason::ListDenied),
+        (" may not s3:", ErrorReason::ActionDenied),
+        ("the root key may delete it", ErrorReason::BucketProtected),
+        ("blockpublicpolicy", ErrorReason::PublicPolicyBlocked),
+        ("nothing was changed", ErrorReason::Unchanged),
+        ("object lock", ErrorReason::Locked),
+    ];
+    let message = message.to_ascii_lowercase();
+    let found = phrases.into_iter().find(|(phrase, _)| message.contains(phrase));
+    found.map(|(_, reason)| reason)
 }
 
-/// Whether the REST port could not verify a signature. A wrong token has the same code.
-pub fn says_unverified(message: &str) -> bool {
-    message.starts_with("the signature is invalid") || message.starts_with("the request is not signed as it must be")
-}
+#[cfg(test)]
+mod tests {
+    use http::HeaderValue;
 
-/// What a valid key was not allowed to do. A wrong key has the same code.
-pub enum MissingRight {
-    List,
-    OtherAction,
-    DeleteBucket,
-    PublicPolicy,
-}
+    use super::*;
 
-impl MissingRight {
-    pub fn named_in(message: &str) -> Option<Self> {
-        let phrases = [
-            (" may not s3:ListBucket ", Self::List),
-            (" may not s3:", Self::OtherAction),
-            ("the root key may delete it", Self::DeleteBucket),
-            ("BlockPublicPolicy", Self::PublicPolicy),
-        ];
-        phrases
-            .into_iter()
-            .find_map(|(phrase, right)| message.contains(phrase).then_some(right))
+    #[test]
+    fn the_words_count_only_without_the_header() {
+        for (message, reason) in [
+            (
+                "Access Denied: bob may not s3:ListBucket on arn:aws:s3:::b.",
+                ErrorReason::ListDenied,
+            ),
+            (
+                "bob may not s3:ListBucketVersions on arn:aws:s3:::b",
+                ErrorReason::ActionDenied,
+            ),
+            (
+                "Nothing was changed: this node is shutting down.",
+                ErrorReason::Unchanged,
+            ),
+            (
+                "Its object lock has just changed; nothing was changed.",
+                ErrorReason::Unchanged,
+            ),
+            ("the signature is invalid: it differs", ErrorReason::Unverified),
+        ] {
+            let mut headers = HeaderMap::new();
+            assert_eq!(reason_of(&headers, message), Some(reason), "{message}");
+            headers.insert(REASON_HEADER, HeaderValue::from_static(reason.name()));
+            assert_eq!(reason_of(&headers, "Any words."), Some(reason));
+            headers.insert(REASON_HEADER, HeaderValue::from_static("of-a-later-release"));
+            assert_eq!(reason_of(&headers, message), None, "{message}");
+        }
     }
 }

@@ -64,30 +64,58 @@ error_codes! {
 /// Carries the name of an [`ErrorReason`].
 pub const REASON_HEADER: &str = "x-holdfast-reason";
 
-/// Tells apart errors to which S3 gives one code, so that no client has to read their messages.
+/// Tells apart errors to which S3 or REST gives one code, so that no client has to read their messages.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ErrorReason {
     /// `AccessDenied`: a retention or a legal hold protects the version.
     Locked,
     /// `InvalidArgument`: no version can have this id.
     InvalidVersion,
+    /// A status of 500 or above, which leaves open whether a write took effect: this one certainly did not.
+    Unchanged,
+    /// `AccessDenied`: the client may not list these keys.
+    ListDenied,
+    /// `AccessDenied`: the client lacks the right to another action.
+    ActionDenied,
+    /// `AccessDenied`: only an operator may delete this bucket.
+    BucketProtected,
+    /// `AccessDenied`: the bucket's public access block refuses a public policy.
+    PublicPolicyBlocked,
+    /// `denied` of REST: the signature cannot be verified. A wrong admin token has the same code.
+    Unverified,
 }
 
 impl ErrorReason {
+    const ALL: [Self; 8] = [
+        Self::Locked,
+        Self::InvalidVersion,
+        Self::Unchanged,
+        Self::ListDenied,
+        Self::ActionDenied,
+        Self::BucketProtected,
+        Self::PublicPolicyBlocked,
+        Self::Unverified,
+    ];
+
+    /// Clients of other releases branch on this name, so it must not change.
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
             Self::Locked => "locked",
             Self::InvalidVersion => "invalid-version",
+            Self::Unchanged => "unchanged",
+            Self::ListDenied => "list-denied",
+            Self::ActionDenied => "action-denied",
+            Self::BucketProtected => "bucket-protected",
+            Self::PublicPolicyBlocked => "public-policy-blocked",
+            Self::Unverified => "unverified",
         }
     }
 
     /// `None` for the reason of a later release.
     #[must_use]
     pub fn parse(name: &str) -> Option<Self> {
-        [Self::Locked, Self::InvalidVersion]
-            .into_iter()
-            .find(|reason| reason.name() == name)
+        Self::ALL.into_iter().find(|reason| reason.name() == name)
     }
 }
 
@@ -124,6 +152,21 @@ impl S3Error {
     #[must_use]
     pub fn with_reason(self, reason: ErrorReason) -> Self {
         self.with(REASON_HEADER, reason.name())
+    }
+
+    #[must_use]
+    pub fn reason(&self) -> Option<ErrorReason> {
+        let (_, name) = self.details.iter().find(|(name, _)| *name == REASON_HEADER)?;
+        ErrorReason::parse(name)
+    }
+
+    /// Marks a failure as one that has certainly changed nothing. A status below 500 says that by itself.
+    #[must_use]
+    pub fn unchanged(self) -> Self {
+        if self.code.status().is_server_error() {
+            return self.with_reason(ErrorReason::Unchanged);
+        }
+        self
     }
 
     /// A header, parameter or field whose value breaks `rule`.

@@ -42,5 +42,7 @@ impl MemoryBudget {
 }
 
 fn exhausted() -> S3Error {
-    SlowDown.because("Too many large documents are being read; nothing was changed. Send fewer at a time.")
+    SlowDown
+        .because("Too many large documents are being read; nothing was changed. Send fewer at a time.")
+        .unchanged()
 }

@@ -151,6 +151,7 @@ fn unsigned_writes_are_judged_as_those_of_a_stranger() {
         format!("POST /things HTTP/1.1\r\nhost: x\r\ncontent-type: {FORM}\r\ncontent-length: 999\r\n\r\n{fields}");
     let reply = exchange(server.s3, form.as_bytes());
     assert!(reply.text().contains("may not s3:PutObject"), "{}", reply.text());
+    assert_eq!(reply.header("x-holdfast-reason"), Some("action-denied"));
 }
 
 #[test]

@@ -250,6 +250,7 @@ fn faults_become_s3_errors() {
     assert_eq!((put.status, put.code().as_str()), (503, "ServiceUnavailable"));
     assert_eq!(put.header("retry-after"), Some("1"));
     assert!(put.text().contains("nothing was changed"), "{}", put.text());
+    assert_eq!(put.header("x-holdfast-reason"), Some("unchanged"));
     assert!(put.text().contains("<Resource>/things/k</Resource>"), "{}", put.text());
     server.memory.fail_writes(Some(WriteFault::DiskFull));
     assert_eq!(call("PUT", "/things/k").body("x").s3(&server).code(), "SlowDown");

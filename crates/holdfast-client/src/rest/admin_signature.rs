@@ -8,6 +8,7 @@ use std::net::IpAddr;
 
 use holdfast_s3::encoding::binary::hex;
 use holdfast_s3::encoding::headers;
+use holdfast_s3::error::ErrorReason;
 use holdfast_s3::signature::sign::RequestSigner;
 use http::header::{AUTHORIZATION, HeaderMap};
 use jiff::Timestamp;
@@ -17,7 +18,7 @@ use sha2::{Digest, Sha256};
 use crate::connection::DEFAULT_REGION;
 use crate::error::{Error, ErrorKind};
 use crate::rest::problem::{problem_in, wrong_port};
-use crate::server_messages::says_unverified;
+use crate::server_messages::reason_of;
 
 /// The key id of a signature whose secret is this admin token. It holds the token's fingerprint, by
 /// which a server tells a wrong token from a request that a proxy has changed.
@@ -45,12 +46,14 @@ pub(super) async fn send(
     if response.status() != StatusCode::FORBIDDEN || wrong_port(&response).is_some() {
         return Ok(Ok(response));
     }
+    let headers = response.headers().clone();
     let mut refusal = http::Response::new(response.bytes().await?);
+    *refusal.headers_mut() = headers;
     *refusal.status_mut() = StatusCode::FORBIDDEN;
     let problem = problem_in(&serde_json::from_slice(refusal.body()).unwrap_or_default());
     let why = if problem.error == "clock_skew" {
         "its clock and this machine's differ by more than 15 minutes"
-    } else if says_unverified(&problem.message) {
+    } else if reason_of(refusal.headers(), &problem.message) == Some(ErrorReason::Unverified) {
         "it runs an earlier release, or a proxy changes requests"
     } else {
         return Ok(Ok(refusal.into()));

@@ -29,6 +29,7 @@ use crate::connection::{Credentials, Endpoints, error_chain, unverified_http};
 use crate::error::{Error, ErrorKind};
 use crate::rest::problem::{error_of, problem_in, unreadable, wrong_port};
 use crate::s3::response::{is_retryable, policy_advice, wrong_clock};
+use crate::server_messages::reason_of;
 use crate::uri::encode_path;
 
 pub use admin_signature::admin_key_id;
@@ -193,24 +194,32 @@ impl RestClient {
         self.check_status(call, response).await
     }
 
-    async fn check_status(&self, call: &Call<'_>, response: Response) -> Result<Response, Error> {
+    async fn check_status(&self, call: &Call<'_>, mut response: Response) -> Result<Response, Error> {
         let status = response.status();
         if status.is_success() {
             return Ok(response);
         }
+        let headers = std::mem::take(response.headers_mut());
         let body = response.bytes().await.unwrap_or_default();
         let problem = problem_in(&serde_json::from_slice(&body).unwrap_or_default());
         // A key that nobody has written has a causal context, too, which comes with status 404.
         if status == StatusCode::NOT_FOUND && problem.status == "success" {
             return Ok(http::Response::new(body).into());
         }
-        let failure = error_of(status.as_u16(), &problem, &call.path.join("/"), !call.is_repeatable);
+        let reason = reason_of(&headers, &problem.message);
+        let failure = error_of(
+            status.as_u16(),
+            &problem,
+            reason,
+            &call.path.join("/"),
+            !call.is_repeatable,
+        );
         let has_key = matches!(self.authentication, Authentication::AccessKey(_));
         // The key is valid, so the node's advice is better than a hint at its secret.
         if has_key && failure.has_code("denied") && call.path.first() == Some(&"keys") {
             return Err(failure.with_advice(problem.what_to_do));
         }
-        let is_explained = failure.has_code("locked") || policy_advice(&failure.message).is_some();
+        let is_explained = failure.has_code("locked") || policy_advice(reason).is_some();
         if has_key && failure.kind == ErrorKind::Denied && !is_explained {
             return Err(failure.with_advice(
                 "check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and that --rest-endpoint belongs to the same cluster",

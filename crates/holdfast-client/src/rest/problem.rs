@@ -1,5 +1,6 @@
 //! Explains answers of the REST port that are not a success.
 
+use holdfast_s3::error::ErrorReason;
 use reqwest::Response;
 use serde_json::Value;
 
@@ -24,7 +25,13 @@ pub(super) fn problem_in(answer: &Value) -> ProblemJson {
 
 /// Builds the error for a refused request. The node's own advice is used, unless there is none (as from a
 /// proxy) or it names REST routes instead of commands.
-pub(super) fn error_of(status: u16, problem: &ProblemJson, route: &str, writes: bool) -> Error {
+pub(super) fn error_of(
+    status: u16,
+    problem: &ProblemJson,
+    reason: Option<ErrorReason>,
+    route: &str,
+    writes: bool,
+) -> Error {
     let message = match problem.message.as_str() {
         "" => format!("{route}: status {status}"),
         message => message.to_owned(),
@@ -32,7 +39,7 @@ pub(super) fn error_of(status: u16, problem: &ProblemJson, route: &str, writes: 
     let may_have_happened = writes && status >= 500 && problem.state_changed != Some(false);
     let (own_advice, kind) = match status {
         401 | 403 => (
-            policy_advice(&message).unwrap_or("check HOLDFAST_ADMIN_TOKEN"),
+            policy_advice(reason).unwrap_or("check HOLDFAST_ADMIN_TOKEN"),
             ErrorKind::Denied,
         ),
         404 => (
@@ -87,7 +94,7 @@ mod tests {
     fn the_message_of_a_proxy_is_kept() {
         let answer = serde_json::json!({ "status": 502, "message": "no upstream" });
         assert_eq!(
-            error_of(502, &problem_in(&answer), "keys", false).message,
+            error_of(502, &problem_in(&answer), None, "keys", false).message,
             "no upstream"
         );
     }
@@ -100,7 +107,7 @@ mod tests {
             })
         };
         let shown = |status, answer: &Value| {
-            let failure = error_of(status, &problem_in(answer), "keys", true);
+            let failure = error_of(status, &problem_in(answer), None, "keys", true);
             (failure.message, failure.advice, failure.kind, failure.changes)
         };
         assert_eq!(

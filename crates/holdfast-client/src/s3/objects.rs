@@ -6,6 +6,7 @@ use reqwest::Response;
 use crate::error::{Changes, Error, ErrorKind};
 use crate::s3::response::{body_text, check_document, document, etag_of, header, policy_advice, unreadable};
 use crate::s3::{Method, S3Client, S3Request};
+use crate::server_messages::reason_of;
 use crate::uri::{HfUri, encode_path};
 
 /// What HEAD says about an object.
@@ -75,6 +76,7 @@ impl S3Client {
         if answer.content_length() == Some(0) {
             return Ok(());
         }
+        let headers = answer.headers().clone();
         let result = document(answer, "DeleteResult", "the deletion").await;
         let result = result.map_err(|error| self.blame(error).changes(Changes::Unknown))?;
         // With `Quiet`, the answer only lists what failed.
@@ -88,7 +90,7 @@ impl S3Client {
                     part("Code"),
                     part("Message")
                 );
-                if let Some(advice) = policy_advice(part("Message")) {
+                if let Some(advice) = policy_advice(reason_of(&headers, part("Message"))) {
                     return Err(Error::new(what, advice)
                         .kind(ErrorKind::Denied)
                         .changes(Changes::Partial("other objects may have been deleted".into())));

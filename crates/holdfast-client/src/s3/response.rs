@@ -4,7 +4,7 @@ use holdfast_remote::StoreRefusal;
 use holdfast_s3::encoding::headers::value;
 use holdfast_s3::encoding::time::parse_http_date;
 use holdfast_s3::encoding::xml::{self, Element};
-use holdfast_s3::error::{ErrorReason, REASON_HEADER};
+use holdfast_s3::error::ErrorReason;
 use http::{HeaderMap, StatusCode};
 use jiff::Timestamp;
 use reqwest::Response;
@@ -12,7 +12,7 @@ use reqwest::Response;
 use crate::error::{Changes, Error, ErrorKind};
 use crate::s3::S3Request;
 use crate::s3::remote_errors;
-use crate::server_messages::{self, MissingRight};
+use crate::server_messages::reason_of;
 use crate::shell_quote::quote;
 
 /// Asks for a strict bucket, and tells whether a bucket is one.
@@ -60,9 +60,10 @@ pub fn from_refusal(refusal: &StoreRefusal, server: &str, call: &S3Request<'_>, 
         "" => status_code(status),
         code => remote.map_or(code, |_| remote_errors::aws_code(code, message)),
     };
+    let reason = reason_of(&refusal.headers, message);
     let explain = || match remote {
         Some(remote) => remote_errors::of_answer(remote, refusal, code, &reason_suffix(message), call),
-        None => failure_for(code, message, reason_of(refusal), call),
+        None => failure_for(code, message, reason, call),
     };
     let failure = match wrong_clock {
         // The code of a refusal for clock skew may be `AccessDenied`, which callers take for a missing right.
@@ -74,18 +75,11 @@ pub fn from_refusal(refusal: &StoreRefusal, server: &str, call: &S3Request<'_>, 
         return failure.with_advice(format!("it was deleted; `holdfast undelete {at}` brings it back"));
     }
     // With a 5xx, some nodes may have stored the write. A failed condition holds for all attempts.
-    let is_unknown = status >= 500 && !server_messages::says_unchanged(message);
+    let is_unknown = status >= 500 && reason != Some(ErrorReason::Unchanged);
     if call.writes() && (refusal.is_of_retry || is_unknown) && code != "NotImplemented" && status != 412 {
         return failure.changes(Changes::Unknown);
     }
     failure
-}
-
-fn reason_of(refusal: &StoreRefusal) -> Option<ErrorReason> {
-    match value(&refusal.headers, REASON_HEADER) {
-        Some(name) => ErrorReason::parse(&name),
-        None => server_messages::reason_in(&refusal.message),
-    }
 }
 
 /// Reports clock skew if that is why a signature was refused. The error code does not show skew: a URL that was
@@ -287,7 +281,7 @@ fn failure_for(code: &str, message: &str, reason: Option<ErrorReason>, call: &S3
         ),
         "AccessDenied" => Error::new(
             format!("access to {at} was denied{}", reason_suffix(message)),
-            policy_advice(message).unwrap_or("check the key and its secret; `holdfast key list` shows whether it is enabled, and `holdfast key rights ID` what it may do"),
+            policy_advice(reason).unwrap_or("check the key and its secret; `holdfast key list` shows whether it is enabled, and `holdfast key rights ID` what it may do"),
         )
         .kind(ErrorKind::Denied),
         "SlowDown" | "ServiceUnavailable" => Error::new(
@@ -310,21 +304,22 @@ fn failure_for(code: &str, message: &str, reason: Option<ErrorReason>, call: &S3
     }
 }
 
-/// What to do if the message is a refusal by a policy. A wrong key has the same error code.
-pub fn policy_advice(message: &str) -> Option<&'static str> {
-    Some(match MissingRight::named_in(message)? {
-        MissingRight::List => {
+/// What to do if a policy has refused the request. A wrong key has the same error code.
+pub fn policy_advice(reason: Option<ErrorReason>) -> Option<&'static str> {
+    Some(match reason? {
+        ErrorReason::ListDenied => {
             "if the key is limited to a prefix, name all of it, as in hf://BUCKET/PREFIX/; an administrator sees the rights with `holdfast key rights ID` and `holdfast bucket policy BUCKET`"
         }
-        MissingRight::OtherAction => {
+        ErrorReason::ActionDenied => {
             "use another key, or ask an administrator: `holdfast key rights ID` and `holdfast bucket policy BUCKET` show what is allowed, and until when"
         }
-        MissingRight::DeleteBucket => {
+        ErrorReason::BucketProtected => {
             "ask an administrator to delete the bucket; `holdfast rm -r hf://BUCKET` empties it"
         }
-        MissingRight::PublicPolicy => {
+        ErrorReason::PublicPolicyBlocked => {
             "if the bucket shall be public, first run `aws s3api delete-public-access-block --bucket BUCKET`"
         }
+        _ => return None,
     })
 }
 
@@ -364,6 +359,8 @@ fn reason_suffix(message: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use holdfast_s3::error::REASON_HEADER;
+
     use super::*;
 
     /// A put into a replica was told to delete the bucket.

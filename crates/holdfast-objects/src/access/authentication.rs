@@ -9,7 +9,7 @@ use holdfast_node::clock::unix_ms;
 use holdfast_s3::admin::chosen_keys::{ADMIN, TEMPORARY_ID_PREFIX};
 use holdfast_s3::admin::secret_names::{ADMIN_TOKEN, ROOT_KEY};
 use holdfast_s3::encoding::url::Parameters;
-use holdfast_s3::error::{ErrorCode, S3Error};
+use holdfast_s3::error::{ErrorCode, ErrorReason, S3Error};
 use holdfast_s3::signature::{Signature, SignedPayload, v4};
 use http::StatusCode;
 use http::header::AUTHORIZATION;
@@ -304,10 +304,11 @@ fn unverified(error: S3Error) -> RequestError {
 }
 
 fn denied(why: &str) -> RequestError {
-    RequestError::refused(
-        StatusCode::FORBIDDEN,
-        "denied",
-        format!("the signature is invalid: {why}"),
-        "check the key id and the secret, and sign for the service s3",
-    )
+    RequestError::Refused {
+        status: StatusCode::FORBIDDEN,
+        code: "denied",
+        reason: Some(ErrorReason::Unverified),
+        message: format!("the signature is invalid: {why}"),
+        what_to_do: "check the key id and the secret, and sign for the service s3",
+    }
 }

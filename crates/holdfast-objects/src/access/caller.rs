@@ -8,6 +8,7 @@ use holdfast_core::types::ids::UploadId;
 use holdfast_core::types::lock::Lock;
 use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::Tenant;
+use holdfast_s3::error::ErrorReason;
 use holdfast_s3::model::acl::RequestedAcl;
 use holdfast_s3::model::tags::Tags;
 use holdfast_s3::model::versions::VersionName;
@@ -370,12 +371,17 @@ impl Caller {
         } else {
             ""
         };
-        OperationError::Denied(format!(
-            "{who} may not s3:{} on arn:aws:s3:::{}{cause}",
-            wanted.judged_action(),
+        let action = wanted.judged_action();
+        let reason = match action {
+            "ListBucket" => ErrorReason::ListDenied,
+            _ => ErrorReason::ActionDenied,
+        };
+        let message = format!(
+            "{who} may not s3:{action} on arn:aws:s3:::{}{cause}",
             // A batch repeats this message for each key, and the client chooses the name.
             wanted.resource(&bucket[..bucket.floor_char_boundary(BUCKET_NAME_BYTES_MAX)])
-        ))
+        );
+        OperationError::denied(reason, message)
     }
 }
 

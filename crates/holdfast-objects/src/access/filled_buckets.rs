@@ -60,9 +60,8 @@ pub(crate) fn require_replicator(
     if caller.manages_keys || caller.policies.iter().flatten().any(names_it) {
         return Ok(());
     }
-    Err(OperationError::Denied(format!(
-        "{}, because its own policy does not name that action; an operator makes a key with `holdfast key create NAME --rights \
-         replicate --bucket {name}`",
-        caller.denied(name, wanted)
+    Err(caller.denied(name, wanted).followed_by(&format!(
+        ", because its own policy does not name that action; an operator makes a key with `holdfast key create NAME --rights \
+         replicate --bucket {name}`"
     )))
 }

@@ -86,11 +86,11 @@ impl Caller {
         }
         match bucket {
             None => OperationError::NoSuchBucket(name.to_owned()),
-            Some(_) if is_copy(wanted) => OperationError::Denied(format!("{denied}: a copy must be signed")),
-            Some(_) if is_removal(wanted) => OperationError::Denied(format!("{denied}: a removal must be signed")),
+            Some(_) if is_copy(wanted) => denied.followed_by(": a copy must be signed"),
+            Some(_) if is_removal(wanted) => denied.followed_by(": a removal must be signed"),
             Some(bucket) if WRITING_ACTIONS.contains(&wanted.action) && !takes_unsigned_writes(&bucket.access) => {
-                OperationError::Denied(format!(
-                    "{denied}: unsigned writes are off, whatever the bucket's policy or ACL allows. Sign the request, or \
+                denied.followed_by(&format!(
+                    ": unsigned writes are off, whatever the bucket's policy or ACL allows. Sign the request, or \
                      ask an operator to run `holdfast bucket set {name} --unsigned-writes on`"
                 ))
             }

@@ -13,7 +13,7 @@ use holdfast_s3::model::names::ANONYMOUS_ID;
 use super::{Caller, WantedAction};
 use crate::attributes::Attributes;
 use crate::backend::records::RecordRef;
-use crate::error::{BackendResult, OperationError};
+use crate::error::BackendResult;
 
 impl Caller {
     /// The owner of what it writes into a bucket with ACLs. `None`: the owner of the bucket.
@@ -51,8 +51,7 @@ pub(crate) async fn require_own_siblings(
     if records.iter().flat_map(|record| record.siblings()).all(is_replaceable) {
         return Ok(());
     }
-    Err(OperationError::Denied(format!(
-        "{}: the object has another owner, and the grant WRITE covers only new keys and one's own objects",
-        caller.denied(&object.bucket.name, wanted)
-    )))
+    Err(caller
+        .denied(&object.bucket.name, wanted)
+        .followed_by(": the object has another owner, and the grant WRITE covers only new keys and one's own objects"))
 }

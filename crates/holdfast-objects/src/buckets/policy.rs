@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use holdfast_core::types::bucket::{Bucket, BucketAccess};
-use holdfast_s3::error::ErrorCode;
+use holdfast_s3::error::{ErrorCode, ErrorReason};
 use holdfast_s3::policy::AccessPolicy;
 use tracing::warn;
 
@@ -43,7 +43,8 @@ pub async fn set_bucket_policy(
         }
     };
     if is_blocked(&backend.client.change_bucket_access(bucket, change).await?) {
-        return Err(OperationError::Denied(
+        return Err(OperationError::denied(
+            ErrorReason::PublicPolicyBlocked,
             "the policy is public, and the bucket's public access block has BlockPublicPolicy".into(),
         ));
     }

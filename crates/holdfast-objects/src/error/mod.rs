@@ -8,7 +8,7 @@ pub use request::{RequestError, RequestResult};
 pub use s3::CONTENDED_MESSAGE;
 
 use holdfast_core::wire::request::{ReadFault, WriteError};
-use holdfast_s3::error::S3Error;
+use holdfast_s3::error::{ErrorReason, S3Error};
 use holdfast_s3::limits::{BODY_BYTES_MAX, PART_BYTES_MIN};
 use holdfast_s3::model::checksum::Algorithm;
 
@@ -21,9 +21,9 @@ pub enum OperationError {
     Read(ReadFault),
     #[error("the write failed: {0:?}")]
     Write(WriteError),
-    /// Policies do not allow the request. The text says who may not do what.
+    /// Policies do not allow the request.
     #[error("{0}")]
-    Denied(String),
+    Denied(Denial),
     #[error("the bucket {0} does not exist")]
     NoSuchBucket(String),
     /// One of the cluster's own buckets is missing, although a feature that creates it is in use.
@@ -91,6 +91,37 @@ pub enum OperationError {
     WrongObjectChecksum(Algorithm),
     #[error("the parts have {size} bytes, not the announced size")]
     WrongObjectSize { size: u64 },
+}
+
+/// Who may not do what.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{message}")]
+pub struct Denial {
+    message: String,
+    /// Only a denial for which clients have their own advice needs one.
+    pub reason: Option<ErrorReason>,
+}
+
+impl From<&str> for Denial {
+    fn from(message: &str) -> Self {
+        let message = message.to_owned();
+        Self { message, reason: None }
+    }
+}
+
+impl OperationError {
+    pub(crate) const fn denied(reason: ErrorReason, message: String) -> Self {
+        let reason = Some(reason);
+        Self::Denied(Denial { message, reason })
+    }
+
+    /// Continues the message of a denial, and keeps its reason. Other errors pass unchanged.
+    pub(crate) fn followed_by(mut self, explanation: &str) -> Self {
+        if let Self::Denied(denial) = &mut self {
+            denial.message.push_str(explanation);
+        }
+        self
+    }
 }
 
 impl From<ReadFault> for OperationError {

@@ -1,6 +1,7 @@
 //! The errors of requests that have no code in S3: those of credentials, and of an operator's changes.
 
 use holdfast_core::wire::request::{ReadFault, WriteError};
+use holdfast_s3::error::ErrorReason;
 use http::StatusCode;
 
 use super::OperationError;
@@ -14,6 +15,8 @@ pub enum RequestError {
         status: StatusCode,
         /// A word for programs, which stays the same between releases.
         code: &'static str,
+        /// Tells apart causes that have one code.
+        reason: Option<ErrorReason>,
         message: String,
         what_to_do: &'static str,
     },
@@ -35,6 +38,7 @@ impl RequestError {
         Self::Refused {
             status,
             code,
+            reason: None,
             message: message.into(),
             what_to_do,
         }

@@ -1,7 +1,7 @@
 //! The one table from errors of operations to the codes of S3.
 //!
 //! If a retry can help, the status is 503. SDKs then retry with the same invocation id, which
-//! continues the same write (rule D7). The message says whether anything may have changed.
+//! continues the same write (rule D7). The message and the reason say whether anything may have changed.
 
 use holdfast_core::types::condition::Unmet;
 use holdfast_core::wire::request::{ReadFault, StateChange, WriteError, WriteFault};
@@ -23,7 +23,13 @@ impl From<OperationError> for S3Error {
         let code = match error {
             E::Read(fault) => return read_failed(&fault),
             E::Write(error) => return write_failed(&error),
-            E::Denied(why) => return AccessDenied.because(format!("Access Denied: {why}.")),
+            E::Denied(denial) => {
+                let error = AccessDenied.because(format!("Access Denied: {denial}."));
+                return match denial.reason {
+                    Some(reason) => error.with_reason(reason),
+                    None => error,
+                };
+            }
             E::Invalid(error) => return error,
             E::NoSuchBucket(name) => {
                 return NoSuchBucket
@@ -42,7 +48,9 @@ impl From<OperationError> for S3Error {
             E::DeleteMarker { key, version, .. } => return Self::hidden_by_marker(&key, version),
             E::NoHiddenBucket(_) => return InternalError.because(format!("The request failed: {error}.")),
             E::OlderMembers(_) => {
-                return ServiceUnavailable.because(format!("Nothing was changed: {error}. Upgrade all nodes first."));
+                return ServiceUnavailable
+                    .because(format!("Nothing was changed: {error}. Upgrade all nodes first."))
+                    .unchanged();
             }
             E::NoSuchUpload => return Self::no_such_upload(),
             E::WrongLength => return Self::incomplete_body(),
@@ -63,7 +71,7 @@ impl From<OperationError> for S3Error {
                 InvalidRequest
             }
         };
-        code.because(format!("Nothing was changed: {error}."))
+        code.because(format!("Nothing was changed: {error}.")).unchanged()
     }
 }
 
@@ -120,10 +128,10 @@ fn write_failed(error: &WriteError) -> S3Error {
         ),
         WriteFault::BucketDeleted => (NoSuchBucket, "The bucket has been deleted"),
     };
-    code.because(match error.state {
-        StateChange::Unchanged => format!("{why}; nothing was changed."),
-        StateChange::Unknown => format!("{why}; the write may still take effect."),
-    })
+    match error.state {
+        StateChange::Unchanged => code.because(format!("{why}; nothing was changed.")).unchanged(),
+        StateChange::Unknown => code.because(format!("{why}; the write may still take effect.")),
+    }
 }
 
 fn read_failed(fault: &ReadFault) -> S3Error {

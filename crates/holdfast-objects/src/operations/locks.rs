@@ -190,7 +190,7 @@ fn needs_absent_nodes(error: OperationError) -> OperationError {
         OperationError::Write(WriteError {
             state: StateChange::Unchanged,
             fault: WriteFault::Unavailable { .. },
-        }) => ServiceUnavailable.because(message).into(),
+        }) => ServiceUnavailable.because(message).unchanged().into(),
         other => other,
     }
 }

@@ -5,6 +5,7 @@ use http::header::{ETAG, LOCATION};
 
 use super::{S3Response, document, empty, quoted, set_object_checksum};
 use crate::encoding::{headers, url};
+use crate::error::{REASON_HEADER, S3Error};
 use crate::form::FormSuccess;
 use crate::model::checksum::{ALGORITHM_HEADER, Checksum, TYPE_HEADER};
 use crate::model::multipart::UploadName;
@@ -113,7 +114,8 @@ fn located(root: &str, request: &S3Head, location: &str, etag: &str, checksum: O
     })
 }
 
-/// The answer to DeleteObjects. Each entry without an error was deleted.
+/// The answer to DeleteObjects. Each entry without an error was deleted. The document has no place for reasons, so a
+/// header gives that of the first failed entry.
 #[must_use]
 pub fn deleted(list: &DeleteList) -> S3Response {
     let deleted = list
@@ -121,7 +123,7 @@ pub fn deleted(list: &DeleteList) -> S3Response {
         .iter()
         .filter(|entry| entry.error.is_none() && !list.is_quiet);
     let failed = list.entries.iter().filter(|entry| entry.error.is_some());
-    document("DeleteResult", |xml| {
+    let mut response = document("DeleteResult", |xml| {
         for entry in deleted.chain(failed) {
             xml.element(if entry.error.is_some() { "Error" } else { "Deleted" }, |xml| {
                 xml.text("Key", &entry.key);
@@ -136,5 +138,10 @@ pub fn deleted(list: &DeleteList) -> S3Response {
                 }
             });
         }
-    })
+    });
+    let first_error = list.entries.iter().find_map(|entry| entry.error.as_ref());
+    if let Some(reason) = first_error.and_then(S3Error::reason) {
+        headers::set(response.headers_mut(), REASON_HEADER, reason.name());
+    }
+    response
 }

@@ -68,7 +68,7 @@ pub async fn search(backend: &Backend, caller: &Caller, query: &AuditQuery) -> R
         Some(name) => Some(bucket_id_text(&*own_bucket(backend, caller, name).await?)),
         None => {
             let message = "only operators may search the records of all buckets, so name a bucket of your own";
-            return Err(OperationError::Denied(message.to_owned()).into());
+            return Err(OperationError::Denied(message.into()).into());
         }
     };
     let setting = AuditSetting::read(backend).await?;
@@ -96,7 +96,7 @@ async fn own_bucket(backend: &Backend, caller: &Caller, name: &str) -> BackendRe
     };
     if is_guest {
         let message = format!("only the owner of {name} may search its records, whatever its policy allows");
-        return Err(OperationError::Denied(message));
+        return Err(OperationError::Denied(message.as_str().into()));
     }
     Ok(bucket)
 }

@@ -122,7 +122,7 @@ pub(crate) async fn require_room(record: RecordRef<'_>, name: EventName) -> Back
                 "Too many events of this bucket wait for the webhook {webhook}, so nothing was changed. \
                  Repair its receiver, or remove the bucket's notification rule."
             );
-            return Err(SlowDown.because(message).into());
+            return Err(SlowDown.because(message).unchanged().into());
         }
     }
     Ok(())

@@ -14,6 +14,7 @@ use holdfast_node::cluster::{CreateBucket, CreateBucketOutcome};
 use holdfast_s3::configuration::quota::Quota;
 use holdfast_s3::error::ErrorCode::InvalidRequest;
 use holdfast_s3::error::ErrorCode::TooManyBuckets;
+use holdfast_s3::error::ErrorReason;
 use serde::{Deserialize, Serialize};
 
 use super::count_refusal;
@@ -264,9 +265,8 @@ pub async fn require_deletable(backend: &Backend, caller: &Caller, bucket: &Buck
     }
     let refusal = |why: &str| {
         let name = &bucket.name;
-        Err(OperationError::Denied(format!(
-            "the bucket {name} {why}, so only the admin token or the root key may delete it"
-        )))
+        let message = format!("the bucket {name} {why}, so only the admin token or the root key may delete it");
+        Err(OperationError::denied(ErrorReason::BucketProtected, message))
     };
     let quota = backend.rules_of::<Quota>(bucket).await?;
     if quota.is_some_and(|quota| quota.has_limit()) {

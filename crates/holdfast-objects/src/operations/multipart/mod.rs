@@ -168,10 +168,9 @@ impl ObjectRef<'_> {
         if upload.initiator == caller.initiator() || upload.initiator == caller.principal {
             return Ok(());
         }
-        Err(OperationError::Denied(format!(
-            "{}: another client has begun this upload",
-            caller.denied(&bucket.name, wanted)
-        )))
+        Err(caller
+            .denied(&bucket.name, wanted)
+            .followed_by(": another client has begun this upload"))
     }
 
     pub async fn abort_upload(self, id: UploadId) -> BackendResult<()> {
