@@ -2,7 +2,7 @@
 //!
 //! To add one:
 //!
-//! 1. Give it a [`FindingKind`], with a row in `docs/operate/runbook.md` and an alert in `deploy/alerts.yaml`.
+//! 1. Give it a [`FindingKind`], and an alert in `deploy/alerts.yaml`. `runbook_table.rs` makes its row in the runbook.
 //! 2. Call `backend.conditions.raise(kind.name(), count, detail)` while it holds, and `clear(kind)` when it
 //!    ends. A state that is cheap to read can be set in `WatchState::own_report` instead.
 //! 3. In a new file beside this one, turn [`ClusterHealth::raised`] into a finding, and list that

@@ -310,6 +310,67 @@ impl FindingKind {
         }
     }
 
+    /// The explanation in the runbook, in Markdown. Links are relative to `docs/operate`.
+    #[cfg(test)]
+    pub(super) const fn meaning(self) -> &'static str {
+        match self {
+            Self::DataLoss => "no running disk has a good copy of an object",
+            Self::ChunkShort => "all disks together have too few fragments of an object",
+            Self::Unavailable => "some requests fail",
+            Self::MasterKeyMissing => {
+                "a server [lacks the master key](../use/encryption.md#when-the-master-key-is-missing)"
+            }
+            Self::CertificateExpired => "clients refuse the TLS certificate",
+            Self::MasterKeyFileChanged => "a server has the master key only in memory",
+            Self::ChecksumsDiffer => "pieces of one chunk disagreed in the last hour; none is dropped",
+            Self::DeletionRefused => "a deletion failed its safety check. The data were kept, and a drain may not end",
+            Self::NodeDown => "a node or host is down",
+            Self::DiskFailed => "a [disk is out of service](#idle-disks)",
+            Self::DiskStalled => {
+                "a disk has [hung for 5 s](speed.md#slow-disks), or cannot read data that another may lack"
+            }
+            Self::DiskFull => "a disk refuses new data",
+            Self::ChangeStuck => "a change waits for a member, or has stood still for 30 minutes",
+            Self::Refilling => "a wiped or outdated disk copies its data back, which takes at least three minutes",
+            Self::EmptySlots => "a code has more fragments than there are disks",
+            Self::ClockOff => "a clock is 10 s from the others",
+            Self::ClockJumped => "a clock is three days from the last stored time",
+            Self::EventQueueFull => {
+                "a bucket refuses writes, because [too many events wait](../use/events.md#when-a-receiver-fails)"
+            }
+            Self::Maintenance => "a member is down for maintenance",
+            Self::Changing => "the layout is changing",
+            Self::CopiesMissing => "objects have fewer copies than their bucket asks for",
+            Self::FragmentsMissing => "fragments are missing or damaged, and not rebuilt yet",
+            Self::CatchingUp => "members are catching up with each other, so objects may lack a copy",
+            Self::WritesWaiting => "writes wait for a disk that has missed them",
+            Self::StraysStay => "extra copies have waited ten minutes for their fragments, without progress",
+            Self::CodingMismatch => "computed bytes failed their check, and were neither served nor stored",
+            Self::EventsWaiting => "events wait for a webhook",
+            Self::AuditFailing => "audit records wait for their target",
+            Self::AuditDropped => "records of a log were dropped lately",
+            Self::ReplicationBehind => "a bucket is not fully replicated",
+            Self::ImportStalled => "an import makes no progress",
+            Self::RestoreUnfinished => "a restore has not ended",
+            Self::BackupOld => "the last complete backup is too old",
+            Self::DiskLow => "less than 10 % of a disk is free",
+            Self::GarbageBacklog => "the [cleanup](maintain.md#disk-space) is two hours late",
+            Self::CertificateExpiring => {
+                "less than 14 days, and less than a quarter of the certificate's life, are left"
+            }
+            Self::UnsafeNoSync => "a power cut loses writes",
+            Self::VersionsDiffer => "members run different releases",
+            Self::Repairing => "a repair is running, or damaged copies are being restored",
+            Self::SingleCopy => "one lost disk loses everything",
+            Self::Converting => "objects are being converted to another code",
+            Self::Strays => "extra copies take space until their fragments are in place",
+            Self::DiskUnused => "a disk holds no objects",
+            Self::SpaceHeld => "deleted data cannot be freed yet",
+            Self::AllNodesNeeded => "a bucket's requests need every node",
+            Self::FewerNodesThanCopies => "a bucket wants more copies than there are nodes or disks",
+        }
+    }
+
     // Long on purpose: it is one table, with a row for each kind.
     pub(super) const fn advice(self) -> &'static str {
         match self {

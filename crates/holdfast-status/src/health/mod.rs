@@ -33,6 +33,8 @@ mod recovery;
 mod refill;
 mod replication;
 mod report;
+#[cfg(test)]
+mod runbook_table;
 mod spares;
 mod stalled_disk;
 #[cfg(test)]
