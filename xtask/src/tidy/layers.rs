@@ -18,11 +18,14 @@
 //! from. The root's own items may use every layer, so no module may use them, except for constants.
 //! Tests may import everything.
 //!
-//! **Weak**: only paths are seen. A module can still call a method that a higher module adds to a
-//! type, or a macro that `#[macro_use]` spreads.
+//! A `mod.rs` that marks its groups in this way puts its submodules under the same rules, except
+//! that they may use its own items, such as the state that they share.
+//!
+//! **Weak**: only paths that begin with `crate`, `super` or `self` are seen. A module can still call a
+//! method that a higher module adds to a type, or a macro that `#[macro_use]` spreads.
 
 use super::Finding;
-use super::modules;
+use super::modules::{self, ModuleFile};
 use super::source::{OWN_ROOTS, RustCode, UsedPath};
 use super::tree::{File, SourceTree};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -31,8 +34,8 @@ const LAYER_MARK: &str = "// Layer:";
 /// A crate with so few modules needs no layers. It must still have no cycle.
 const MODULES_WITHOUT_LAYERS_MAX: usize = 3;
 
-/// A top-level module.
-struct TopModule<'a> {
+/// A module directly below the one whose layers are checked, which is called the parent.
+struct ChildModule<'a> {
     line: usize,
     layer: Option<Layer<'a>>,
 }
@@ -44,10 +47,10 @@ struct Layer<'a> {
     name: &'a str,
 }
 
-/// A path in one top-level module that leads out of it.
+/// A path in one child that leads out of it.
 struct Import<'a> {
     from: String,
-    /// Another top-level module, or an item that the root defines.
+    /// Another child, or an item that the parent defines.
     to: String,
     file: &'a str,
     path: &'a UsedPath,
@@ -66,12 +69,27 @@ impl Import<'_> {
 pub fn imports_against_the_layers(tree: &SourceTree) -> Vec<Finding> {
     let is_root = |file: &File| file.path.ends_with("/src/lib.rs") || file.path.ends_with("/src/main.rs");
     let roots = tree.rust().filter(|(file, _)| is_root(file));
-    roots.flat_map(|(root, code)| check_crate(tree, root, code)).collect()
+    let mut findings = Vec::new();
+    for (root, _) in roots {
+        let files = modules::files_of_crate(tree, root);
+        for parent in files
+            .iter()
+            .filter(|module| module.path.is_empty() || marks_layers(module.file))
+        {
+            findings.extend(check_children(&files, parent));
+        }
+    }
+    findings
 }
 
-fn check_crate(tree: &SourceTree, root: &File, root_code: &RustCode) -> Vec<Finding> {
-    let modules = top_modules(root, root_code);
-    let needs_layers = modules.len() > MODULES_WITHOUT_LAYERS_MAX;
+fn marks_layers(file: &File) -> bool {
+    file.text.lines().any(|line| line.starts_with(LAYER_MARK))
+}
+
+fn check_children(files: &[ModuleFile<'_>], parent: &ModuleFile<'_>) -> Vec<Finding> {
+    let modules = child_modules(parent.file, parent.code);
+    let is_root = parent.path.is_empty();
+    let needs_layers = !is_root || modules.len() > MODULES_WITHOUT_LAYERS_MAX;
     let mut findings = Vec::new();
     for (name, module) in &modules {
         if needs_layers && module.layer.is_none() {
@@ -79,16 +97,16 @@ fn check_crate(tree: &SourceTree, root: &File, root_code: &RustCode) -> Vec<Find
                 "module `{name}` has no layer: put it in a group of `mod` lines under `{LAYER_MARK} what it is.`, \
                  after the groups that it uses"
             );
-            findings.push(Finding::new(&root.path, module.line, what));
+            findings.push(Finding::new(&parent.file.path, module.line, what));
         }
     }
     // An import that goes up is reported as such, and not again as a part of a cycle.
     let mut others = Vec::new();
-    for import in imports(tree, root, root_code, &modules) {
+    for import in imports(files, parent, &modules) {
         let (from, to) = (&import.from, &import.to);
         let Some(used) = modules.get(to.as_str()) else {
             let is_constant = !to.contains(char::is_lowercase);
-            if needs_layers && !is_constant {
+            if is_root && needs_layers && !is_constant {
                 findings.push(import.finding(format!(
                     "`{from}` may not use `{}`: the crate's root is above all layers. Move `{to}` into a module",
                     import.text()
@@ -103,7 +121,7 @@ fn check_crate(tree: &SourceTree, root: &File, root_code: &RustCode) -> Vec<Find
                 own.name,
                 import.text(),
                 other.name,
-                root.path
+                parent.file.path
             ))),
             _ => others.push(import),
         }
@@ -112,8 +130,8 @@ fn check_crate(tree: &SourceTree, root: &File, root_code: &RustCode) -> Vec<Find
     findings
 }
 
-fn top_modules<'a>(root: &'a File, code: &'a RustCode) -> BTreeMap<&'a str, TopModule<'a>> {
-    let lines: Vec<&str> = root.text.lines().collect();
+fn child_modules<'a>(parent: &'a File, code: &'a RustCode) -> BTreeMap<&'a str, ChildModule<'a>> {
+    let lines: Vec<&str> = parent.text.lines().collect();
     let layer_above = |line: usize| {
         let upwards = lines[..line].iter().enumerate().rev();
         let mut group = upwards.take_while(|(_, text)| !text.trim().is_empty());
@@ -126,27 +144,26 @@ fn top_modules<'a>(root: &'a File, code: &'a RustCode) -> BTreeMap<&'a str, TopM
     for module in &code.modules {
         if module.scope.is_empty() && !code.in_test(module.line) {
             let (line, layer) = (module.line, layer_above(module.line));
-            modules.insert(module.name.as_str(), TopModule { line, layer });
+            modules.insert(module.name.as_str(), ChildModule { line, layer });
         }
     }
     modules
 }
 
 fn imports<'a>(
-    tree: &'a SourceTree,
-    root: &'a File,
-    root_code: &RustCode,
-    modules: &BTreeMap<&str, TopModule<'_>>,
+    files: &[ModuleFile<'a>],
+    parent: &ModuleFile<'_>,
+    modules: &BTreeMap<&str, ChildModule<'_>>,
 ) -> Vec<Import<'a>> {
     let mut imports = Vec::new();
-    for module in modules::files_of_crate(tree, root)
-        .into_iter()
-        .filter(|module| !module.in_test)
-    {
+    for module in files.iter().filter(|module| !module.in_test) {
         for path in module.code.paths.iter().filter(|path| !module.code.in_test(path.line)) {
             let scope = [module.path.as_slice(), &path.scope].concat();
-            let Some(from) = scope.first() else { continue };
-            let to = name_in_root(&scope, &path.segments).and_then(|name| origin(name, root_code, modules));
+            let Some([from, ..]) = scope.strip_prefix(parent.path.as_slice()) else {
+                continue;
+            };
+            let to =
+                name_in_parent(&parent.path, &scope, &path.segments).and_then(|name| origin(name, parent, modules));
             imports.extend(to.filter(|to| to != from).map(|to| Import {
                 from: from.clone(),
                 to: to.to_owned(),
@@ -158,9 +175,9 @@ fn imports<'a>(
     imports
 }
 
-/// The first segment that a path has when it is spelled from the crate's root. `scope` is the
+/// The segment that follows `parent` when a path is spelled from the crate's root. `scope` is the
 /// module in which the path stands. Paths that do not begin with one of [`OWN_ROOTS`] have none.
-fn name_in_root<'a>(scope: &'a [String], segments: &'a [String]) -> Option<&'a str> {
+fn name_in_parent<'a>(parent: &[String], scope: &'a [String], segments: &'a [String]) -> Option<&'a str> {
     let mut depth = scope.len();
     for (at, segment) in segments.iter().enumerate() {
         match segment.as_str() {
@@ -168,27 +185,33 @@ fn name_in_root<'a>(scope: &'a [String], segments: &'a [String]) -> Option<&'a s
             "super" => depth = depth.saturating_sub(1),
             "self" => {}
             _ if at == 0 => return None,
-            name => return Some(scope[..depth].first().map_or(name, String::as_str)),
+            _ => {
+                let mut absolute = scope[..depth].iter().chain(&segments[at..]);
+                let is_below = parent.iter().all(|name| absolute.next() == Some(name));
+                return absolute.next().filter(|_| is_below).map(String::as_str);
+            }
         }
     }
     None
 }
 
-/// The top-level module from which the root has a name, or the name itself if the root defines it.
-/// A name from another crate has no origin.
-fn origin<'a>(name: &'a str, root: &'a RustCode, modules: &BTreeMap<&str, TopModule<'_>>) -> Option<&'a str> {
+/// The child from which the parent has a name, or the name itself if the parent defines it.
+/// A name from elsewhere has no origin.
+fn origin<'a>(name: &'a str, parent: &'a ModuleFile<'_>, modules: &BTreeMap<&str, ChildModule<'_>>) -> Option<&'a str> {
     let mut name = name;
     // One import may lead to another. The bound ends a loop, which the compiler refuses anyway.
-    for step in 0..=root.paths.len() {
+    for step in 0..=parent.code.paths.len() {
         if modules.contains_key(name) {
             return Some(name);
         }
-        let mut at_root = root.paths.iter().filter(|path| path.scope.is_empty());
-        let Some(import) = at_root.find(|path| path.imported_as.as_deref() == Some(name)) else {
+        let mut in_parent = parent.code.paths.iter().filter(|path| path.scope.is_empty());
+        let Some(import) = in_parent.find(|path| path.imported_as.as_deref() == Some(name)) else {
             return (step == 0).then_some(name);
         };
-        let mut segments = import.segments.iter().map(String::as_str);
-        name = segments.find(|segment| !OWN_ROOTS.contains(segment))?;
+        name = import.segments.first()?;
+        if OWN_ROOTS.contains(&name) {
+            name = name_in_parent(&parent.path, &parent.path, &import.segments)?;
+        }
     }
     None
 }
@@ -338,6 +361,30 @@ mod tests {
                 "crates/a/src/b.rs:2: `b` uses `c` by `super::c::g`",
                 "crates/a/src/c.rs:1: `c` uses `a` by `crate::A`",
             ]
+        );
+    }
+
+    #[test]
+    fn the_groups_of_a_folder_are_enforced_where_it_marks_them() {
+        let marked = "// Layer: low.\nmod get;\nmod list;\n\n// Layer: high.\nmod put;\n\n\
+                      use put::Put;\nuse crate::ids::put::Id;\nstruct State;\n";
+        let places_of = |folder, get| {
+            places(&[
+                ("node/mod.rs", folder),
+                ("node/get.rs", get),
+                ("node/list.rs", "use super::get;"),
+                ("node/put.rs", "use super::{get, list};"),
+            ])
+        };
+        for upwards in ["use crate::node::put::Put;", "use super::put;", "use super::Put;"] {
+            assert_eq!(places_of(marked, upwards), ["node/get.rs:1"], "{upwards}");
+            assert!(places_of("mod get;\nmod list;\nmod put;\n", upwards).is_empty());
+        }
+        assert_eq!(places_of(marked, "use super::list;"), ["node/get.rs:1"], "a cycle");
+        assert!(places_of(marked, "use super::{Id, State};\nuse crate::ids::put;").is_empty());
+        assert_eq!(
+            places_of("mod put;\n\n// Layer: low.\nmod get;\n", ""),
+            ["node/mod.rs:1"]
         );
     }
 

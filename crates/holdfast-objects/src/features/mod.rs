@@ -3,9 +3,9 @@
 //! This module connects them to the rest: [`FeatureState`] holds what they keep in memory, [`start_jobs`] lists their
 //! jobs, and `hooks.rs` calls them from the path of a request.
 //!
-//! A feature uses only the features in the groups above its own.
+//! A feature uses only its own group and those before it, which `cargo xtask tidy` checks.
 
-// Features that use no other.
+// Layer: features that need none of the later groups.
 mod attribute_move;
 pub mod events;
 pub mod lost_objects;
@@ -13,25 +13,26 @@ pub mod quotas;
 pub mod remotes;
 pub mod usage_history;
 
-// The audit log goes to webhooks, and into buckets with quotas.
+// Layer: the audit log, which goes to webhooks, and into buckets with quotas.
 pub mod audit;
 
-// Imports fill a bucket from a remote.
+// Layer: imports, which fill a bucket from a remote.
 pub mod imports;
 
-// Versions travel to and from backups and replicas in one form, and are written like imported ones.
+// Layer: the form in which versions travel to and from backups and replicas. They are written like imported ones.
 pub mod portable;
 
-// Replication sends that form to a remote.
+// Layer: replication, which sends that form to a remote.
 pub mod replication;
 
-// A backup keeps the settings of all features, and expiry waits for replication.
+// Layer: backups, which keep the settings of all features, and expiry, which waits for replication.
 pub mod backup;
 pub mod expiry;
 
-// The trusted time is guarded while expiry or the audit log delete by it.
+// Layer: the trusted time, which is guarded while expiry or the audit log delete by it.
 mod timekeeper;
 
+// Layer: the calls from the path of a request.
 mod hooks;
 
 use std::any::Any;
