@@ -1,8 +1,6 @@
 //! Reads and changes the versioning of a bucket and the lock of a version, and authorizes the client for that. REST and
 //! gRPC share this code.
 
-use std::sync::Arc;
-
 use holdfast_client::types::status::Success;
 use holdfast_client::types::versions::{
     DefaultRetentionJson, RetentionModeJson, VersioningAnswer, VersioningJson, VersioningState, VersioningUpdate,
@@ -11,6 +9,7 @@ use holdfast_core::types::bucket::{Bucket, Versioning};
 use holdfast_core::types::lock::{DefaultRetention, Lock, Retention, RetentionMode, RetentionPeriod};
 use holdfast_objects::access::{self, Caller, WantedAction};
 use holdfast_objects::backend::Backend;
+use holdfast_objects::buckets::set_configuration;
 use holdfast_objects::buckets::versioning::{self, change_versioning};
 use holdfast_objects::operations::ObjectRef;
 use holdfast_s3::configuration::lifecycle::{LIFECYCLE, keep_versions, kept_versions_days};
@@ -110,14 +109,10 @@ pub(crate) async fn change_settings(
         (asked.keep_versions_days.is_some(), LIFECYCLE.put_action),
     ] {
         if is_needed {
-            judged = Some(
-                access::open_bucket(backend, caller, name, WantedAction::on_bucket(action))
-                    .await?
-                    .into_row(),
-            );
+            judged = Some(access::open_bucket(backend, caller, name, WantedAction::on_bucket(action)).await?);
         }
     }
-    let mut bucket: Arc<Bucket> = judged.ok_or_else(|| {
+    let mut bucket = judged.ok_or_else(|| {
         Problem::bad_request(
             "the request changes nothing",
             "set versioning, object_lock, default_retention or keep_versions_days",
@@ -140,7 +135,7 @@ pub(crate) async fn change_settings(
         bucket = change_versioning(backend, &bucket, change).await?;
     }
     if let Some(document) = document {
-        let stored = backend.set_configuration(&bucket, LIFECYCLE, document.as_deref()).await;
+        let stored = set_configuration(backend, &bucket, LIFECYCLE, document.as_deref()).await;
         stored.map_err(|error| match Problem::from(error) {
             problem if changes_row => problem.with_unknown_state(),
             problem => problem,

@@ -10,9 +10,9 @@ use holdfast_core::types::planted::Planted;
 use holdfast_core::wire::request::Request;
 use holdfast_node::cluster::CreateBucket;
 use holdfast_objects::backend::Backend;
+use holdfast_objects::buckets::set_configuration;
 use holdfast_objects::error::BackendResult;
-use holdfast_objects::operations::ObjectRef;
-use holdfast_objects::storage::listing::page_of_keys;
+use holdfast_objects::operations::{ObjectRef, stored_keys};
 use holdfast_s3::configuration::quota::QUOTA;
 
 use crate::objects;
@@ -112,7 +112,7 @@ async fn await_empty(sim: &Simulation, site: &Site) {
         sim.sleep_ms(10_000).await;
         let page = site.retry("list the bucket", |backend| async move {
             let bucket = objects::bucket(&backend, EXPIRING).await?;
-            BackendResult::Ok(page_of_keys(&backend.client, &bucket, "", "").await?)
+            stored_keys(&backend, &bucket, "", "").await
         });
         if page.await.entries.is_empty() {
             return;
@@ -163,7 +163,7 @@ async fn measurements_per_s(sim: &Simulation, site: &Site) -> f64 {
     site.retry("set the quota", |backend| async move {
         let quota = QUOTA.document_of(&format!(r#"{{"Objects": {QUOTA_OBJECTS}}}"#))?;
         let bucket = objects::bucket(&backend, LIMITED).await?;
-        backend.set_configuration(&bucket, QUOTA, Some(&quota)).await
+        set_configuration(&backend, &bucket, QUOTA, Some(&quota)).await
     })
     .await;
     let write_until_refused = |node: usize| async move {

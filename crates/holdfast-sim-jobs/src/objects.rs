@@ -9,6 +9,7 @@ use holdfast_node::cluster::CreateBucket;
 use holdfast_objects::access::{Caller, OpenBucket};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::backend::records::WriteOptions;
+use holdfast_objects::buckets::set_configuration;
 use holdfast_objects::error::{BackendResult, OperationError};
 use holdfast_objects::operations::ingest::IncomingBody;
 use holdfast_objects::operations::{self, CommittedObject, ObjectRef};
@@ -154,7 +155,7 @@ pub async fn versions(backend: &Backend, bucket: &OpenBucket) -> BackendResult<V
 pub async fn set_lifecycle(backend: &Backend, name: &str, rules: &str) -> BackendResult<()> {
     let document = format!("<LifecycleConfiguration>{rules}</LifecycleConfiguration>");
     let bucket = bucket(backend, name).await?;
-    backend.set_configuration(&bucket, LIFECYCLE, Some(&document)).await
+    set_configuration(backend, &bucket, LIFECYCLE, Some(&document)).await
 }
 
 /// Whether a client may conclude from this error that its write never takes effect.

@@ -16,8 +16,8 @@ use holdfast_core::wire::request::PutOutcome;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::backend::records::WriteOptions;
 use holdfast_objects::error::BackendResult;
-use holdfast_objects::operations::ObjectRef;
-use holdfast_objects::storage::listing::{page_of_keys, visible_in};
+use holdfast_objects::operations::{ObjectRef, stored_keys};
+use holdfast_objects::storage::listing::visible_in;
 use holdfast_s3::model::multipart::CompletedPart;
 use parking_lot::Mutex;
 
@@ -217,7 +217,7 @@ impl Clients {
         let (node, start) = (self.site.random_node(), self.start_read());
         let answer = self.site.call(node, |backend| async move {
             let bucket = objects::bucket(&backend, BUCKET).await?;
-            BackendResult::Ok(page_of_keys(&backend.client, &bucket, "", "").await?)
+            stored_keys(&backend, &bucket, "", "").await
         });
         let Ok(Ok(page)) = answer.await else { return false };
         let mut shown = vec![None; self.keys.lock().len()];

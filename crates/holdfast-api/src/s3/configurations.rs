@@ -1,5 +1,6 @@
 //! Reads and changes the configurations of a bucket, and finds the CORS rules for a request.
 
+use holdfast_objects::buckets::set_configuration;
 use holdfast_objects::features::audit::bucket_logs::change_logging;
 use holdfast_objects::features::events::rules::prepare_event_rules;
 use holdfast_objects::features::replication::rules::change_replication;
@@ -42,7 +43,7 @@ impl Call {
         } else if kind.name == LOGGING.name {
             change_logging(backend, &self.caller, bucket, document.as_deref()).await?;
         } else {
-            backend.set_configuration(bucket, kind, document.as_deref()).await?;
+            set_configuration(backend, bucket, kind, document.as_deref()).await?;
         }
         Ok(response)
     }

@@ -1,10 +1,12 @@
-//! What clients do with a bucket as a whole: create it, count it, say who may use it,
+//! What clients do with a bucket as a whole: create it, count it, configure it, say who may use it,
 //! let it keep versions, and delete it.
 
+mod configuration;
 pub mod counts;
 mod deletion;
 pub mod ownership;
 pub mod policy;
 pub mod versioning;
 
+pub use configuration::set_configuration;
 pub use deletion::delete_bucket;

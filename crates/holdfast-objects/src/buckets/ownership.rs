@@ -19,7 +19,7 @@ use tracing::warn;
 use super::versioning::{check_existing_bucket, check_new_bucket};
 use crate::access::rights::{Ruling, acl_of, ownership_of};
 use crate::access::strangers::log_if_closed;
-use crate::access::{self, Caller, WantedAction, block_of};
+use crate::access::{self, Caller, OpenBucket, WantedAction, block_of};
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
 use crate::server::Operator;
@@ -252,7 +252,7 @@ async fn first_ownership(
 /// Turns ACLs on or off. They stay on while the bucket's ACL grants something, unless `drops_acl`.
 pub async fn set_object_ownership(
     backend: &Backend,
-    bucket: &Bucket,
+    bucket: &OpenBucket,
     new: ObjectOwnership,
     drops_acl: bool,
 ) -> BackendResult<BucketAccess> {
@@ -276,7 +276,7 @@ pub async fn set_object_ownership(
 
 pub async fn set_bucket_acl(
     backend: &Backend,
-    bucket: &Bucket,
+    bucket: &OpenBucket,
     requested: &RequestedAcl,
 ) -> BackendResult<BucketAccess> {
     let acl = requested.resolve(Grantee::BucketOwner, backend.owner_id(&bucket.access.ownership))?;
@@ -303,7 +303,7 @@ pub async fn set_bucket_acl(
 /// `None` removes the block.
 pub async fn set_public_access_block(
     backend: &Backend,
-    bucket: &Bucket,
+    bucket: &OpenBucket,
     block: Option<PublicAccessBlock>,
 ) -> BackendResult<BucketAccess> {
     let change = |access: &mut BucketAccess| access.public_access_block = block.map(|block| block.0);

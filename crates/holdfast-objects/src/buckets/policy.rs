@@ -2,22 +2,22 @@
 
 use std::sync::Arc;
 
-use holdfast_core::types::bucket::{Bucket, BucketAccess};
+use holdfast_core::types::bucket::BucketAccess;
 use holdfast_s3::error::{ErrorCode, ErrorReason};
 use holdfast_s3::policy::AccessPolicy;
 use tracing::warn;
 
 use super::ownership::unknown_user;
-use crate::access::block_of;
 use crate::access::policy_review::require_readable;
 use crate::access::strangers::log_if_closed;
+use crate::access::{OpenBucket, block_of};
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
 
 /// Replaces the policy of a bucket by a text and what it was parsed to, or removes it.
 pub async fn set_bucket_policy(
     backend: &Backend,
-    bucket: &Bucket,
+    bucket: &OpenBucket,
     policy: Option<(&str, AccessPolicy)>,
 ) -> BackendResult<()> {
     let (text, parsed) = policy.unzip();

@@ -3,8 +3,6 @@
 //! **Invariants.** Versioning never returns to off, and object lock never ends. Each change sets `changed_in`, so that
 //! homes refuse writes that began under the former settings.
 
-use std::sync::Arc;
-
 use holdfast_core::layout::{Layout, LayoutRefusal};
 use holdfast_core::registry::bucket_id;
 use holdfast_core::types::bucket::{AttributeStore, Bucket, BucketSettings, BucketState, Conflict, Versioning};
@@ -19,6 +17,7 @@ use holdfast_s3::limits::LOCKED_COPIES_MIN;
 use parking_lot::Mutex;
 use tracing::info;
 
+use crate::access::OpenBucket;
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
 
@@ -39,9 +38,9 @@ pub struct VersioningChange {
 /// Returns the bucket once the change holds on every node and gateway.
 pub async fn change_versioning(
     backend: &Backend,
-    bucket: &Bucket,
+    bucket: &OpenBucket,
     change: VersioningChange,
-) -> BackendResult<Arc<Bucket>> {
+) -> BackendResult<OpenBucket> {
     let layout = backend.server.node().map(|node| node.layout());
     let apply = |row: &Bucket| -> BackendResult<Bucket> {
         // A request of the former origin must not lock a replica that was promoted while the request ran.
@@ -76,7 +75,7 @@ pub async fn change_versioning(
             "the versioning of a bucket has changed"
         );
     }
-    Ok(stored)
+    Ok(OpenBucket::unchecked(stored))
 }
 
 pub(crate) const fn mode_name(mode: RetentionMode) -> &'static str {

@@ -13,7 +13,10 @@ use crate::backend::Backend;
 use crate::backend::records::RecordRef;
 use crate::error::BackendResult;
 use crate::names::versions::{id_of, is_possible};
-use crate::storage::listing::{TOP_RANK, VersionPage, VersionPosition, VersionQuery, parse_rank, versions_listed_by};
+use crate::storage::listing::{
+    TOP_RANK, VersionPage, VersionPosition, VersionQuery, page_of_keys, page_of_versions, parse_rank,
+    versions_listed_by,
+};
 
 /// Open uploads in order of key and id.
 #[derive(Clone, Debug, Default)]
@@ -50,6 +53,25 @@ pub async fn list_versions_in_time(
     query: VersionQuery<'_>,
 ) -> BackendResult<VersionPage> {
     versions_page(backend, bucket, query, true).await
+}
+
+/// A whole page of the keys that this cluster stores. Unlike [`list`], it does not ask the source of an import.
+pub async fn stored_keys(
+    backend: &Backend,
+    bucket: &OpenBucket,
+    prefix: &str,
+    after: &str,
+) -> BackendResult<ListOutcome> {
+    Ok(page_of_keys(&backend.client, bucket, prefix, after).await?)
+}
+
+/// Like [`stored_keys`], for versions.
+pub async fn stored_versions(
+    backend: &Backend,
+    bucket: &OpenBucket,
+    query: VersionQuery<'_>,
+) -> BackendResult<VersionPage> {
+    Ok(page_of_versions(&backend.client, bucket, query).await?)
 }
 
 pub(super) async fn versions_page(

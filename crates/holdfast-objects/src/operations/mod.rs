@@ -31,7 +31,10 @@ mod write;
 
 pub use delete::{DeletedObject, delete_many};
 pub use get::{ChosenSibling, FoundObject};
-pub use list::{UploadPage, list, list_uploads, list_versions, list_versions_in_time, version_position};
+pub use list::{
+    UploadPage, list, list_uploads, list_versions, list_versions_in_time, stored_keys, stored_versions,
+    version_position,
+};
 pub use move_object::{MoveError, ObjectMove, move_object};
 pub use multipart::{CompletedObject, PartPage};
 pub use put::CommittedObject;

@@ -1,4 +1,5 @@
-//! Lists the keys, the versions and the open uploads of a bucket. Callers must authorize the client.
+//! Lists the keys, the versions and the open uploads of a bucket. It checks no rights, so other crates list
+//! through `operations`.
 
 use futures_core::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt, stream};
@@ -43,7 +44,7 @@ pub fn visible_in(page: &ListOutcome) -> impl Iterator<Item = ListedObject<'_>> 
 }
 
 /// A whole page of the keys with a prefix.
-pub async fn page_of_keys(
+pub(crate) async fn page_of_keys(
     client: &ClusterClient,
     bucket: &Bucket,
     prefix: &str,
@@ -225,7 +226,7 @@ impl VersionPage {
 
 /// One page of versions. In a bucket without versioning each object is a null version, and the request is one that
 /// older nodes understand.
-pub async fn page_of_versions(
+pub(crate) async fn page_of_versions(
     client: &ClusterClient,
     bucket: &Bucket,
     query: VersionQuery<'_>,
@@ -250,7 +251,7 @@ pub(crate) async fn page_of_shard(
 
 /// Like [`page_of_versions`], but the page has every write that was acknowledged before the call, or something newer
 /// (rule M11). Otherwise it also returns the members whose silence may hide one. It fails if no home of a shard answers.
-pub async fn whole_page_of_versions(
+pub(crate) async fn whole_page_of_versions(
     client: &ClusterClient,
     bucket: &Bucket,
     query: VersionQuery<'_>,

@@ -92,7 +92,7 @@ impl ReplicatedPair {
             default_retention: Some(self.plan.has_default_retention.then_some(retention)),
         };
         let changed = self.origin.retry("change the versioning", move |backend| async move {
-            change_versioning(&backend, &*bucket(&backend, BUCKET).await?, change).await
+            change_versioning(&backend, &bucket(&backend, BUCKET).await?, change).await
         });
         changed.await;
         self.sim

@@ -7,7 +7,8 @@ use holdfast_client::types::buckets::{ConfigurationJson, NewConfiguration};
 use holdfast_client::types::status::Success;
 use holdfast_client::types::words::one_of;
 use holdfast_core::types::bucket::Bucket;
-use holdfast_objects::access::{self, Caller, WantedAction};
+use holdfast_objects::access::{self, Caller, OpenBucket, WantedAction};
+use holdfast_objects::buckets::set_configuration;
 use holdfast_objects::features::audit::bucket_logs::change_logging;
 use holdfast_objects::features::events::rules::prepare_event_rules;
 use holdfast_objects::features::replication::rules::change_replication;
@@ -74,7 +75,7 @@ pub(crate) fn document_of(kind: &ConfigurationKind, given: Value) -> ApiResult<S
 async fn store(
     app: &RestState,
     caller: &Caller,
-    bucket: &Bucket,
+    bucket: &OpenBucket,
     kind: &ConfigurationKind,
     document: Option<&str>,
 ) -> ApiResult<()> {
@@ -84,7 +85,7 @@ async fn store(
     if kind.name == LOGGING.name {
         return Ok(change_logging(&app.backend, caller, bucket, document).await?);
     }
-    Ok(app.backend.set_configuration(bucket, kind, document).await?)
+    Ok(set_configuration(&app.backend, bucket, kind, document).await?)
 }
 
 fn answer(app: &RestState, bucket: &Bucket, kind: &ConfigurationKind, stored: Option<&str>) -> ConfigurationAnswer {

@@ -13,8 +13,8 @@ use holdfast_objects::access::{self, OpenBucket, WantedAction};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::error::{BackendResult, OperationError};
 use holdfast_objects::features::expiry::{Successor, aging, earliest_expiration, lists_tags};
-use holdfast_objects::operations::ObjectRef;
-use holdfast_objects::storage::listing::{ListedVersion, VersionPosition, VersionQuery, page_of_versions};
+use holdfast_objects::operations::{ObjectRef, stored_versions};
+use holdfast_objects::storage::listing::{ListedVersion, VersionPosition, VersionQuery};
 use holdfast_s3::configuration::lifecycle::{LIFECYCLE, LifecycleRules};
 use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 
@@ -61,7 +61,7 @@ impl Forecast {
                     after,
                     count_max: PAGE_ENTRIES_MAX,
                 };
-                let page = page_of_versions(&backend.client, bucket, query).await?;
+                let page = stored_versions(backend, bucket, query).await?;
                 for listed in page.versions().collect::<Vec<_>>() {
                     if listed.key != key {
                         // A response never ends inside a key, because a version's expiry depends on the newer versions.

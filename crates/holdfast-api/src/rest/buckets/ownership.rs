@@ -125,7 +125,7 @@ pub(crate) async fn change(
         (None, None, None, Some(grants), None) => {
             caller.source.audit_as("PutBucketAcl");
             let acl = RequestedAcl::from_named_grants(&grants)?;
-            set_bucket_acl(backend, &*open("PutBucketAcl").await?, &acl).await?
+            set_bucket_acl(backend, &open("PutBucketAcl").await?, &acl).await?
         }
         (None, None, None, None, Some(switches)) => {
             caller.source.audit_as(if switches.is_empty() {

@@ -40,7 +40,7 @@ impl Backend {
     }
 
     /// Stores a document that `kind` has validated, or removes the configuration.
-    pub async fn set_configuration(
+    pub(crate) async fn set_configuration(
         &self,
         bucket: &Bucket,
         kind: &ConfigurationKind,

@@ -28,7 +28,7 @@ use super::buffer::AuditEntry;
 use super::setting::AuditSetting;
 use super::{SKIPPED_METRIC, cause_of, put_log_object, require_writable};
 use crate::access::audit_record::{AuditRecord, JOB};
-use crate::access::{self, Caller, WantedAction};
+use crate::access::{self, Caller, OpenBucket, WantedAction};
 use crate::backend::Backend;
 use crate::backend::records::RecordRef;
 use crate::error::{BackendResult, OperationError};
@@ -51,7 +51,7 @@ pub(crate) async fn prepare_logging(backend: &Backend) -> BackendResult<()> {
 pub async fn change_logging(
     backend: &Backend,
     caller: &Caller,
-    bucket: &Bucket,
+    bucket: &OpenBucket,
     document: Option<&str>,
 ) -> BackendResult<()> {
     let logging = document.map(|document| backend.parsed::<BucketLogging>(document.into()));

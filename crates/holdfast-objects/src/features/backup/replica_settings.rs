@@ -24,6 +24,7 @@ use super::format::{ClusterIdentity, invalid_document};
 use super::replica_keys::{AccessKeyCopy, plan_keys, scope_of_copy};
 use super::restore_bucket::{review_access, translate};
 use super::translation::Translation;
+use crate::access::OpenBucket;
 use crate::backend::Backend;
 use crate::backend::configurations::BucketFeature;
 use crate::buckets::versioning::{VersioningChange, change_versioning};
@@ -202,7 +203,7 @@ async fn store(
             locks: true,
             default_retention: Some(retention),
         };
-        change_versioning(backend, bucket, change).await?;
+        change_versioning(backend, &OpenBucket::unchecked(bucket.clone().into()), change).await?;
     }
     if access.ownership.of_objects.is_some() {
         HiddenBucket::Side.create(&backend.client).await?;

@@ -24,7 +24,7 @@ use tracing::info;
 use super::definition::BucketDefinition;
 use super::format::{ClusterIdentity, invalid_document};
 use super::translation::Translation;
-use crate::access::Caller;
+use crate::access::{Caller, OpenBucket};
 use crate::backend::Backend;
 use crate::backend::oidc::parse_setting;
 use crate::buckets::versioning::check_new_bucket;
@@ -319,7 +319,8 @@ async fn apply_withheld(
     document: &str,
 ) -> BackendResult<()> {
     if kind.name == REPLICATION.name {
-        return change_replication(backend, caller, bucket, Some(document)).await;
+        let bucket = OpenBucket::unchecked(Bucket::clone(bucket).into());
+        return change_replication(backend, caller, &bucket, Some(document)).await;
     }
     if kind.name == NOTIFICATION.name {
         let aws_form = definition.notification_aws_form.as_ref();

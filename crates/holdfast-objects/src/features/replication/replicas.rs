@@ -419,7 +419,7 @@ impl<'a> ReplicaAccess<'a> {
                 locks: origin.has_lock,
                 default_retention: None,
             };
-            let changed = change_versioning(self.backend, &self.bucket, change).await?;
+            let changed = change_versioning(self.backend, &self.bucket, change).await?.into_row();
             let changed = without_copied_limits(self.backend, changed, self.caller.user.as_deref()).await?;
             self.bucket = OpenBucket::unchecked(changed);
         }

@@ -15,7 +15,7 @@ use tracing::info;
 
 use super::state::{ReplicationOrders, ReplicationProgress};
 use super::target::{TargetKind, target_kind};
-use crate::access::Caller;
+use crate::access::{Caller, OpenBucket};
 use crate::backend::Backend;
 use crate::backend::configurations::BucketFeature;
 use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
@@ -33,7 +33,7 @@ const PRUNE_WITHIN_MS: u64 = 3_600_000;
 pub async fn change_replication(
     backend: &Backend,
     caller: &Caller,
-    bucket: &Bucket,
+    bucket: &OpenBucket,
     document: Option<&str>,
 ) -> BackendResult<()> {
     let stored = backend.rules_of::<ReplicationRules>(bucket).await?;
