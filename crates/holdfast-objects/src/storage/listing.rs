@@ -1,10 +1,12 @@
-//! Lists the keys, the versions and the open uploads of a bucket. Callers must authorize the client.
+//! Lists the keys, the versions and the open uploads of a bucket. It checks no rights, so other crates list
+//! through `operations`.
 
 use futures_core::stream::BoxStream;
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_core::evidence::Confirmed;
 use holdfast_core::types::bucket::{Bucket, BucketSettings};
 use holdfast_core::types::content::SiblingKind;
+use holdfast_core::types::dot_text::{dot_text, parse_dot};
 use holdfast_core::types::ids::{ActorId, Dot, NodeId, ObjectKey, Tick, UploadId, VersionId};
 use holdfast_core::types::record::Record;
 use holdfast_core::types::version::VersionRank;
@@ -18,7 +20,6 @@ use holdfast_s3::limits::PAGE_ENTRIES_MAX;
 use holdfast_s3::model::versions::VersionName;
 
 use crate::error::BackendResult;
-use crate::names::dots::{dot_text, parse_dot};
 use crate::names::versions::stored_name;
 
 /// The newest sibling of a listed key.
@@ -43,7 +44,7 @@ pub fn visible_in(page: &ListOutcome) -> impl Iterator<Item = ListedObject<'_>> 
 }
 
 /// A whole page of the keys with a prefix.
-pub async fn page_of_keys(
+pub(crate) async fn page_of_keys(
     client: &ClusterClient,
     bucket: &Bucket,
     prefix: &str,
@@ -225,7 +226,7 @@ impl VersionPage {
 
 /// One page of versions. In a bucket without versioning each object is a null version, and the request is one that
 /// older nodes understand.
-pub async fn page_of_versions(
+pub(crate) async fn page_of_versions(
     client: &ClusterClient,
     bucket: &Bucket,
     query: VersionQuery<'_>,
@@ -250,7 +251,7 @@ pub(crate) async fn page_of_shard(
 
 /// Like [`page_of_versions`], but the page has every write that was acknowledged before the call, or something newer
 /// (rule M11). Otherwise it also returns the members whose silence may hide one. It fails if no home of a shard answers.
-pub async fn whole_page_of_versions(
+pub(crate) async fn whole_page_of_versions(
     client: &ClusterClient,
     bucket: &Bucket,
     query: VersionQuery<'_>,

@@ -33,6 +33,8 @@ mod recovery;
 mod refill;
 mod replication;
 mod report;
+#[cfg(test)]
+mod runbook_table;
 mod spares;
 mod stalled_disk;
 #[cfg(test)]
@@ -51,7 +53,7 @@ use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::repair::RepairReport;
 use holdfast_objects::encryption::key_report::MasterKeyState;
 use holdfast_objects::features::backup::history::BackupHistory;
-use holdfast_objects::server::certificate::CertificateValidity;
+use holdfast_objects::server::CertificateValidity;
 use holdfast_objects::server::{ClusterView, MemberStatus};
 use holdfast_store::DiskBytes;
 

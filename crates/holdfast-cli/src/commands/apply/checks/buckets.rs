@@ -7,6 +7,7 @@ use holdfast_core::layout::CodeMisfit;
 use holdfast_s3::configuration::BucketProperty;
 use holdfast_s3::configuration::notification::{NOTIFICATION, NotificationRules};
 use holdfast_s3::configuration::replication::{REPLICATION, ReplicationRules};
+use holdfast_s3::limits::LOCKED_COPIES_MIN;
 use serde_json::Value;
 
 use super::EntryCheck;
@@ -16,7 +17,6 @@ use crate::commands::apply::grammar::{DEFAULT_COPIES, NO_ACLS, OPERATOR_FIELDS};
 use crate::commands::apply::state::{LiveState, Section};
 use crate::commands::apply::steps::{changed_configurations, switches_in_the_way};
 use crate::commands::apply::values::{named_code, refused};
-use crate::server::rules::LOCKED_COPIES_MIN;
 
 impl EntryCheck<'_> {
     pub(super) fn bucket_references(&mut self, new: &BucketDescription, live: &LiveState) {
