@@ -107,6 +107,14 @@ impl StoreFailure {
         }
     }
 
+    /// Whether this very operation found no room. Unlike `is_disk_full`, that also holds for a lack of inodes, and does not
+    /// hold for an I/O error on a disk that was full earlier. The storage engine hands on some errors only as text.
+    #[must_use]
+    pub fn found_no_room(&self) -> bool {
+        let no_room = std::io::Error::from(rustix::io::Errno::NOSPC);
+        self.cause.contains(&no_room.to_string())
+    }
+
     /// What the operator should do.
     #[must_use]
     pub const fn advice(&self) -> &'static str {
@@ -116,5 +124,23 @@ impl StoreFailure {
         } else {
             "check the disk and the kernel log, then restart the node"
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rustix::io::Errno;
+
+    use super::*;
+
+    /// The launcher retires a disk that fails, but waits for room on one that is full.
+    #[test]
+    fn only_the_error_of_the_operation_says_that_it_found_no_room() {
+        let failure = |errno: Errno, is_disk_full| StoreFailure {
+            is_disk_full,
+            ..StoreFailure::once("syncing the journal", &std::io::Error::from(errno))
+        };
+        assert!(failure(Errno::NOSPC, false).found_no_room());
+        assert!(!failure(Errno::IO, true).found_no_room());
     }
 }

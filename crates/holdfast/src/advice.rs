@@ -16,7 +16,7 @@ pub trait AdvisedError {
 
 impl AdvisedError for StoreFailure {
     fn into_failure(self) -> Failure {
-        Failure::new(self.to_string(), self.advice()).disk_full(self.is_disk_full)
+        Failure::new(self.to_string(), self.advice()).disk_full(self.found_no_room())
     }
 }
 
@@ -38,6 +38,7 @@ impl AdvisedError for StartError {
         let is_disk_full = match &self {
             Self::Identity(error) => error.is_disk_full(),
             Self::Store(OpenError::Io { error, .. }) => error.kind() == ErrorKind::StorageFull,
+            Self::Sync(failure) => failure.found_no_room(),
             other => other.is_disk_full(),
         };
         Failure::new(self.to_string(), self.advice()).disk_full(is_disk_full)
