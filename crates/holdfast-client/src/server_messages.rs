@@ -1,4 +1,4 @@
-//! Finds the [`ErrorReason`] of a server's answer. This is the only module of the SDK that reads the English of a message.
+//! Finds the [`ErrorReason`] of a server's answer. Servers of 0.3.0 and older name it only in the words of their message.
 
 use holdfast_s3::encoding::headers::value;
 use holdfast_s3::error::{ErrorReason, REASON_HEADER};

@@ -2,7 +2,7 @@
 //! bucket, and whether its body may be read (decision 33).
 //!
 //! **Invariant**: only the fields of a form are read before the client is known. No document is read, and
-//! no `100 Continue` is sent for one, before `Backend::admit` has authorized its request.
+//! no `100 Continue` is sent for one, before `access::admit` has authorized its request.
 
 use std::net::IpAddr;
 

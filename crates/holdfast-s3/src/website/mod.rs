@@ -13,7 +13,7 @@ use quick_xml::escape::escape;
 use crate::configuration::website;
 use crate::encoding::{headers, url};
 use crate::error::ErrorCode::MethodNotAllowed;
-use crate::error::{S3Error, S3Result};
+use crate::error::{REASON_HEADER, S3Error, S3Result};
 use crate::model::object_headers::{self, WEBSITE_REDIRECT};
 use crate::request::{S3Endpoint, host};
 use crate::response::{self, S3Response};
@@ -120,7 +120,8 @@ pub fn mark_as_error<B>(page: &mut Response<B>, error: &S3Error) {
 /// The page for an error for which the website has no page of its own.
 pub fn error_page(error: &S3Error, request_id: &str) -> S3Response {
     let facts = [("Code", error.code.name()), ("Message", error.message.as_str())].into_iter();
-    let facts = facts.chain(error.details.iter().map(|(name, value)| (*name, value.as_str())));
+    let details = error.details.iter().filter(|(name, _)| *name != REASON_HEADER);
+    let facts = facts.chain(details.map(|(name, value)| (*name, value.as_str())));
     let items: Vec<_> = facts
         .map(|(name, value)| format!("<li>{name}: {}</li>", escape(value)))
         .collect();
