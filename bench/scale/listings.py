@@ -9,7 +9,6 @@ from scale.figures import Figure, Skipped
 from scale.servers import Options, holdfast, minio, scratch
 from scale.versions import FULL, QUICK, ratio, turn
 
-GOAL = 0.022
 # MinIO's pages cost far more, so fewer of them fill as many of the kernel's CPU ticks.
 PAGES_PER_MINIO_PAGE = 10
 
@@ -23,4 +22,4 @@ def listings(options: Options) -> Iterator[Figure]:
             servers.run("load", bucket="listed", keys=sizes.keys)
         own = turn(ours, "list-1000", "listed", sizes.pages, keys=sizes.keys, clients=8)
         other = turn(theirs, "list-1000", "listed", sizes.pages // PAGES_PER_MINIO_PAGE, keys=sizes.keys, clients=8)
-        yield ratio("CPU of a page of 1,000 keys ÷ MinIO, 3 nodes", sizes, (own, other), bar=None, goal=GOAL)
+        yield ratio("CPU of a page of 1,000 keys ÷ MinIO, 3 nodes", sizes, (own, other), bar=None)

@@ -6,6 +6,7 @@
 
 use crate::build::{self, RELEASE};
 use crate::cluster::Cluster;
+use crate::image;
 use crate::process::{self, command, has_flag, option_value, option_values};
 use crate::step::{Outcome, StepFailure};
 use std::path::{Path, PathBuf};
@@ -37,7 +38,7 @@ const PASSED_TO_SCALE: &[&str] = &[
 ];
 
 pub fn run(arguments: &[String]) -> Outcome {
-    let program = given_or_built(arguments, "--bench", "holdfast-bench")?;
+    let program = given_or_built(arguments, "--bench", || build::program("holdfast-bench", RELEASE))?;
     let endpoints = option_values(arguments, "--endpoint");
     let json = match option_value(arguments, "--json") {
         Some(path) => std::env::current_dir()
@@ -52,7 +53,8 @@ pub fn run(arguments: &[String]) -> Outcome {
     if !endpoints.is_empty() {
         return process::run(generator.args(endpoints.iter().flat_map(|url| ["--endpoint", url])));
     }
-    let binary = given_or_built(arguments, "--binary", "holdfast")?;
+    // The figures are those of the program that is shipped.
+    let binary = given_or_built(arguments, "--binary", || image::build(image::PROFILE))?;
     let is_given = |name: &&str| has_flag(arguments, name);
     if PASSED_TO_GENERATOR.iter().chain(&["--json"]).any(is_given) {
         on_three_nodes(generator, &binary)
@@ -61,10 +63,10 @@ pub fn run(arguments: &[String]) -> Outcome {
     }
 }
 
-fn given_or_built(arguments: &[String], flag: &str, package: &str) -> Outcome<PathBuf> {
+fn given_or_built(arguments: &[String], flag: &str, build: impl FnOnce() -> Outcome<PathBuf>) -> Outcome<PathBuf> {
     match option_value(arguments, flag) {
         Some(path) => Ok(process::workspace_root().join(path)),
-        None => build::program(package, RELEASE),
+        None => build(),
     }
 }
 

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Optimised, with every assertion in place: what tests run.
 pub const CHECKED: &str = "checked";
-/// What is measured.
+/// What `cargo install` builds.
 pub const RELEASE: &str = "release";
 
 /// What `ci` builds and tests at once: all programs, examples and tests. There are no tests in
