@@ -88,11 +88,14 @@ with check("rounds are counted on the node that runs them"):
         s3.put_object(Bucket="counted", Key=f"lock-{number}", Body=b"", IfNoneMatch="*")
     assert int(scrape()["holdfast_rounds_chosen_total"]) > int(healthy["holdfast_rounds_chosen_total"])
 
-with check("the metrics show the core's lock and the cache"):
+with check("the metrics show the core's lock, the cache and the waits for the disk"):
     now = scrape()
     assert float(now["holdfast_core_lock_held_seconds_total"]) > float(healthy["holdfast_core_lock_held_seconds_total"]) > 0
     # The size is this script's setting in scripts.toml.
     assert int(now["holdfast_store_cache_used_bytes"]) <= int(now["holdfast_store_cache_size_bytes"]) == 24 << 20
+    reference = (RULES.parents[1] / "docs/reference/metrics.md").read_text()
+    for name in ("loads_from_disk_total", "loads_waiting", "longest_load_wait_seconds", "blocking_reads_total", "write_stalls_total"):
+        assert f"holdfast_store_{name}" in now and f"`holdfast_store_{name}`" in reference, name
 
 with check("buckets are counted, but only for a reader with credentials"):
     assert healthy['holdfast_bucket_bytes{bucket="counted"}'] == "5000"
