@@ -130,7 +130,7 @@ fn add_linked_files(tree: &SourceTree, site: &Path) -> Outcome {
             .filter_map(|file| file.strip_prefix(&folder))
             .collect();
         if !below.is_empty() {
-            // A static site cannot list a folder by itself.
+            // A static site has no directory listings, so a link to a directory gets a generated index page.
             let items = below
                 .iter()
                 .map(|name| format!("<li><a href=\"{name}\">{name}</a></li>"));

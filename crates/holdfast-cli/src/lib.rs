@@ -21,5 +21,5 @@ pub mod local_node;
 mod commands;
 pub mod repl;
 
-// Layer: the list of the commands.
+// Layer: the subcommands of the command line, and their dispatch.
 pub mod dispatch;

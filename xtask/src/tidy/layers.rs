@@ -195,8 +195,8 @@ fn name_in_parent<'a>(parent: &[String], scope: &'a [String], segments: &'a [Str
     None
 }
 
-/// The child from which the parent has a name, or the name itself if the parent defines it.
-/// A name from elsewhere has no origin.
+/// Resolves a name in the parent module to the child module from which it is imported, or to itself if the parent
+/// defines it. Returns `None` for a name that is imported from outside the parent.
 fn origin<'a>(name: &'a str, parent: &'a ModuleFile<'_>, modules: &BTreeMap<&str, ChildModule<'_>>) -> Option<&'a str> {
     let mut name = name;
     // One import may lead to another. The bound ends a loop, which the compiler refuses anyway.

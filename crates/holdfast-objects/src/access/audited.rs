@@ -18,7 +18,7 @@ use crate::error::OperationError;
 
 /// Collects the audit record of one request. `features/audit` implements it, and decides which logs get the record.
 pub trait AuditTrail: Debug + Send + Sync {
-    /// The request's own record.
+    /// Locks and returns the audit record of this request.
     fn record(&self) -> MappedMutexGuard<'_, AuditRecord>;
 
     fn set_signature(&self, signature: Option<SignatureFacts>);

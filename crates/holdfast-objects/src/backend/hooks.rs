@@ -44,7 +44,7 @@ pub(crate) trait Hooks: Any + Send + Sync {
         demand: Option<WriteDemand<'a>>,
     ) -> Hook<'a, WriteAdmission>;
 
-    /// Runs before any value is sent to the homes. Without a value, the write is the completion of an upload.
+    /// Runs before a put is sent to the homes of its key. `value` is `None` when a multipart upload is completed.
     fn before_store<'a>(&self, record: RecordRef<'a>, value: Option<&'a PutValue>) -> Hook<'a, Box<dyn PendingStore>>;
 
     /// May fail a write that the homes have stored, and whose [`PendingStore`] has ended.

@@ -1,6 +1,6 @@
 //! Conditions: what a part of this member knows to be wrong, and the status of every node must show.
 //!
-//! A condition is raised under the name of its kind of finding, which its feature defines.
+//! Each condition has the id of the health finding that reports it. The feature that raises it defines that id.
 //! `holdfast-status/src/health/conditions.rs` says how to add one.
 
 use std::collections::BTreeMap;

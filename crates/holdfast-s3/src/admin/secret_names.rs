@@ -6,7 +6,7 @@ pub const ROOT_KEY: &str = "root-key";
 pub const ADMIN_TOKEN: &str = "admin-token";
 /// Name of the gateway token.
 pub const GATEWAY_TOKEN: &str = "gateway-token";
-/// Name of the secret that nodes share (rule L9).
+/// Name of the cluster secret, which all nodes share (rule L9).
 pub const CLUSTER_SECRET: &str = "cluster-secret";
-/// Name of the authority and all that it signed (rule L9).
+/// Name of the cluster's certificate authority, with the certificates that it has issued (rule L9).
 pub const CERTIFICATES: &str = "certificates";

@@ -333,7 +333,7 @@ fn of_bucket_data(old: &BucketDescription, new: &BucketDescription) -> Candidate
     ]
 }
 
-/// Whether a setting gets a new value. The default of its type means that it is off.
+/// Whether a setting is enabled or changed. `T::default()` stands for a disabled setting.
 fn is_set<T: Default + PartialEq>(old: &T, new: &T) -> bool {
     old != new && *new != T::default()
 }
@@ -342,7 +342,7 @@ fn is_dropped<T: Default + PartialEq>(old: &T, new: &T) -> bool {
     old != new && *new == T::default()
 }
 
-/// Whether a setting had a value, and gets another or none.
+/// Whether an enabled setting is changed or disabled.
 fn is_replaced<T: Default + PartialEq>(old: &T, new: &T) -> bool {
     old != new && *old != T::default()
 }

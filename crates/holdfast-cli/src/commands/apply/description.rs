@@ -32,7 +32,7 @@ pub struct BucketDescription {
     pub owner: Option<String>,
     pub quota: Option<u64>,
     pub quota_objects: Option<u64>,
-    /// The file spells this differently from REST, so it is converted by hand.
+    /// The file of `apply` and REST name the versioning states differently, so serde skips this field.
     #[serde(skip)]
     pub versioning: VersioningState,
     pub object_lock: bool,

@@ -79,7 +79,7 @@ impl BatchName {
         })
     }
 
-    /// The time in the key of its entry in the queue.
+    /// The timestamp under which the batch is queued for delivery: that of its newest record, in milliseconds.
     const fn queued_ms(self) -> u64 {
         self.newest_us / 1_000
     }

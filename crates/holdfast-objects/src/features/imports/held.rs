@@ -1,4 +1,4 @@
-//! What this cluster holds of a key that is being imported, and which of those versions locks keep here.
+//! The versions that this cluster already stores of a key that is being imported, and which of them are locked.
 
 use holdfast_core::types::record::Record;
 use holdfast_core::wire::format::encoded::EncodedRecord;
