@@ -69,6 +69,7 @@ const FILE_RULES: &[Rule] = &[
     imports::globs_of_own_modules,
     imports::nondeterministic_maps_in_core,
     imports::std_in_core,
+    imports::commands_in_the_server,
     imports::placeholders,
     imports::unsafe_without_a_reason,
     lengths::long_files,

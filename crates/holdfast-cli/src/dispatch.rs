@@ -3,6 +3,9 @@
 //! Commands and flags keep working in later versions (`docs/reference/compatibility.md`).
 
 use clap::Subcommand;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::local_node::{FindLocalNode, LocalNode};
+use holdfast_terminal::runtime::client_runtime;
 
 use crate::commands::access::key::{self, KeyCommand};
 use crate::commands::access::oidc::{self, OidcCommand};
@@ -38,9 +41,6 @@ use crate::commands::versions::history::{self, HistoryArgs};
 use crate::commands::versions::lock::{self, LockArgs};
 use crate::commands::versions::rewind::{self, RewindArgs};
 use crate::commands::versions::undelete::{self, UndeleteArgs};
-use crate::failure::Failure;
-use crate::local_node::{FindLocalNode, LocalNode};
-use crate::runtime::client_runtime;
 
 #[derive(Subcommand, Debug)]
 pub enum ClientCommand {

@@ -3,11 +3,11 @@
 use std::io::ErrorKind;
 
 use holdfast_api::frontends::BindError;
-use holdfast_cli::failure::Failure;
 use holdfast_node::founding::FoundingError;
 use holdfast_node::identity::IdentityError;
 use holdfast_node::runtime::StartError;
 use holdfast_store::{OpenError, StoreFailure};
+use holdfast_terminal::failure::Failure;
 
 /// Stands in for `From`, which this crate cannot implement between the types of two other crates.
 pub trait AdvisedError {

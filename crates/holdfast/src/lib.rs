@@ -1,10 +1,13 @@
-//! The `holdfast` program: server, gateway, local test clusters and, from `holdfast-cli`, the client commands.
+//! The server side of the `holdfast` program: nodes, gateways and local test clusters.
 //!
 //! This crate connects the other crates and talks to people. It decides nothing about data, and
 //! must not know records, quorums or the files of a store.
 //!
 //! It is a library, because cargo starts a library while its dependencies are still being optimised, but a binary only
 //! afterwards. The paths of its modules are the targets of its log lines, which operators' filters name.
+//!
+//! **Invariant**: only the binary uses `holdfast-cli`. That crate is not optimised, and this one would reuse its slow
+//! instances of generic functions in the path of a request.
 #![deny(unsafe_code)]
 
 // Layer: errors and memory.
@@ -25,24 +28,11 @@ mod launcher;
 // Layer: the commands that read the settings of a node.
 mod local_node;
 
-// Layer: the whole command line.
-mod cli;
-mod help;
+// Layer: the server's part of the command line.
+mod commands;
 #[cfg(test)]
 mod settings_page;
 
-use std::process::ExitCode;
-
-/// Runs the command of this process's arguments.
-pub fn run() -> ExitCode {
-    allocator::configure();
-    let cli = help::parse();
-    let json = cli.json;
-    match cli::run(cli) {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(failure) => {
-            failure.report(json);
-            ExitCode::from(failure.exit as u8)
-        }
-    }
-}
+pub use allocator::configure as configure_allocator;
+pub use commands::ServerCommand;
+pub use local_node::in_environment as node_in_environment;

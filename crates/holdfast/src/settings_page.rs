@@ -4,9 +4,9 @@
 use std::fmt::Write;
 use std::path::Path;
 
-use clap::{Arg, Args, Command, CommandFactory};
+use clap::{Arg, Args, Command, Subcommand};
 
-use crate::cli::Cli;
+use crate::commands::ServerCommand;
 use crate::config::NodeSettings;
 
 const UPDATE_VARIABLE: &str = "UPDATE_SETTINGS_PAGE";
@@ -40,7 +40,7 @@ enum Columns {
 }
 
 fn page() -> String {
-    let mut cli = Cli::command();
+    let mut cli = ServerCommand::augment_subcommands(Command::new("holdfast"));
     cli.build();
     let command = |name: &str| cli.find_subcommand(name).expect("a command");
     let mut page = format!("<!-- Made from the code. Do not edit this page; run: {UPDATE_COMMAND} -->\n\n# Settings\n");
@@ -57,7 +57,7 @@ fn page() -> String {
 
 /// Writes a table for each heading of a command's help.
 fn write_tables(page: &mut String, command: &Command, columns: Columns) {
-    let is_setting = |arg: &&Arg| !arg.is_hide_set() && !matches!(arg.get_id().as_str(), "help" | "version" | "json");
+    let is_setting = |arg: &&Arg| !arg.is_hide_set() && !matches!(arg.get_id().as_str(), "help");
     let settings: Vec<&Arg> = command.get_arguments().filter(is_setting).collect();
     let mut headings: Vec<Option<&str>> = Vec::new();
     for heading in settings.iter().map(|arg| arg.get_help_heading()) {

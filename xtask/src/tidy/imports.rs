@@ -6,6 +6,7 @@ use super::source::{OWN_ROOTS, RustCode};
 use super::tree::SourceTree;
 
 const CORE: &str = "crates/holdfast-core/src/";
+const PROGRAM: &str = "crates/holdfast/src/";
 
 /// `use crate::x::*` hides where a name comes from. Test modules may `use super::*`.
 pub fn globs_of_own_modules(tree: &SourceTree) -> Vec<Finding> {
@@ -60,6 +61,19 @@ pub fn std_in_core(tree: &SourceTree) -> Vec<Finding> {
     findings
 }
 
+/// A crate reuses the instances of generic functions of every crate that it names, and those of the commands are not
+/// optimised.
+pub fn commands_in_the_server(tree: &SourceTree) -> Vec<Finding> {
+    let is_server = |path: &str| path.starts_with(PROGRAM) && !path.starts_with(&format!("{PROGRAM}bin/"));
+    let mut findings = Vec::new();
+    for (file, source) in tree.rust().filter(|(file, _)| is_server(&file.path)) {
+        let what = "only the binary may use `holdfast_cli`: move what the server needs to `holdfast-terminal`";
+        let uses = source.lines_with_word("holdfast_cli").into_iter();
+        findings.extend(uses.map(|line| Finding::new(&file.path, line, what)));
+    }
+    findings
+}
+
 /// Macros that mark unfinished code.
 pub fn placeholders(tree: &SourceTree) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -110,6 +124,17 @@ mod tests {
 
     fn lines(findings: Vec<Finding>) -> Vec<usize> {
         findings.into_iter().map(|finding| finding.line).collect()
+    }
+
+    #[test]
+    fn only_the_binary_uses_the_commands() {
+        let text = "//! x\nuse holdfast_cli::dispatch;\n";
+        let (server, binary) = ("crates/holdfast/src/lib.rs", "crates/holdfast/src/bin/holdfast/main.rs");
+        let findings = commands_in_the_server(&SourceTree::planted(&[(server, text), (binary, text)]));
+        assert_eq!(
+            Vec::from_iter(findings.iter().map(|finding| finding.path.as_str())),
+            [server]
+        );
     }
 
     #[test]

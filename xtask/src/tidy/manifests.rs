@@ -42,9 +42,10 @@ const CRATES: &[Crate] = &[
     Crate::new("holdfast-remote", &["s3"], NO_FRONT_END),
     Crate::new("holdfast-client", &["core", "digest", "s3", "remote"], ANY),
     Crate::new("holdfast-backup", &["s3", "client"], ANY),
+    Crate::new("holdfast-terminal", &["text", "s3", "client"], NO_FRONT_END),
     Crate::new(
         "holdfast-cli",
-        &["core", "text", "s3", "remote", "client", "backup"],
+        &["core", "text", "s3", "remote", "client", "backup", "terminal"],
         NO_FRONT_END,
     ),
     Crate::new(
@@ -67,7 +68,8 @@ const CRATES: &[Crate] = &[
     Crate::new(
         "holdfast",
         &[
-            "core", "digest", "text", "s3", "store", "node", "remote", "client", "cli", "objects", "status", "api",
+            "core", "digest", "text", "s3", "store", "node", "remote", "client", "terminal", "cli", "objects",
+            "status", "api",
         ],
         ANY,
     ),

@@ -1,12 +1,12 @@
 //! The shell's commands for the Chord ring: `get_info` and `path`.
 
 use holdfast_client::types::ring::{ChordNode, ChordRoute, ChordTableJson};
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::print::table;
 use serde_json::json;
 
 use super::cluster::brief;
 use super::session::{Reply, Session, name, names};
-use crate::failure::Failure;
-use crate::terminal::print::table;
 
 /// The error code of a node without a Chord table.
 const UNKNOWN: &str = "no_such_resource";

@@ -1,6 +1,6 @@
 //! The commands of the shell: their names, arguments and help.
 
-use crate::failure::Failure;
+use holdfast_terminal::failure::Failure;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ReplCommand {

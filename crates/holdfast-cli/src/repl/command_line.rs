@@ -3,7 +3,7 @@
 //! `'…'` takes everything literally. In `"…"` and outside of quotes, `\` escapes the next
 //! character. Nothing is expanded.
 
-use crate::failure::Failure;
+use holdfast_terminal::failure::Failure;
 
 #[derive(Debug, PartialEq, Eq)]
 pub struct CommandLine<'a> {

@@ -11,11 +11,11 @@ use holdfast_client::rest::{AnswerField, RestAnswer, RestClient};
 use holdfast_client::types::cluster::NodeJson;
 use holdfast_client::types::objects::{KeyInfo, WriteResultJson};
 use holdfast_client::{ErrorKind, HfUri, field};
+use holdfast_terminal::failure::{Changes, Exit, Failure};
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use super::session::{DEFAULT_BUCKET, Reply, Session, name, names};
-use crate::failure::{Changes, Exit, Failure};
 
 /// How long to wait for all homes. After that, an ordinary read must do.
 const ALL_HOMES_PATIENCE: Duration = Duration::from_secs(2);

@@ -20,12 +20,12 @@ mod session;
 use std::io::IsTerminal;
 
 use clap::Args;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::local_node::{FindLocalNode, LocalNode};
+use holdfast_terminal::runtime::client_runtime;
+use session::Session;
 
 use crate::connection::{RestArgs, RestEndpointArgs, S3Args};
-use crate::failure::Failure;
-use crate::local_node::{FindLocalNode, LocalNode};
-use crate::runtime::client_runtime;
-use session::Session;
 
 /// Work with the cluster at a prompt, or run a script from standard input
 ///

@@ -5,6 +5,8 @@ use std::path::Path;
 
 use holdfast_client::types::objects::ClockEntry;
 use holdfast_client::{HfUri, field};
+use holdfast_terminal::failure::{Exit, Failure};
+use holdfast_terminal::input::arguments::PathOrUri;
 use serde_json::json;
 
 use super::key_value::{exists, holders, names_of};
@@ -16,8 +18,6 @@ use crate::commands::objects::remove::{self, RmArgs};
 use crate::commands::objects::show::{self, CatArgs, StatArgs};
 use crate::commands::objects::transfers::DirectArgs;
 use crate::connection::RestUrlArgs;
-use crate::failure::{Exit, Failure};
-use crate::input::arguments::PathOrUri;
 
 /// The default of `holdfast cp`.
 const PARALLEL: u32 = 4;

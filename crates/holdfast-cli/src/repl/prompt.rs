@@ -10,6 +10,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use holdfast_client::HfUri;
+use holdfast_terminal::failure::{Changes, Exit, Failure};
 use rustyline::completion::{Completer, FilenameCompleter, Pair};
 use rustyline::error::ReadlineError;
 use rustyline::highlight::Highlighter;
@@ -21,7 +22,6 @@ use tokio::runtime::Runtime;
 
 use super::command::{self, ArgumentKind, COMMANDS};
 use super::session::{Next, Session};
-use crate::failure::{Changes, Exit, Failure};
 
 const HISTORY_LINES_MAX: usize = 1_000;
 /// A user who types must not wait for a node that is down.

@@ -2,11 +2,11 @@
 
 use std::io::{BufRead, Cursor};
 
+use holdfast_terminal::failure::{Changes, Failure};
 use holdfast_text::text_file;
 use tokio::runtime::Runtime;
 
 use super::session::{Next, Session};
-use crate::failure::{Changes, Failure};
 
 /// The text of a `save` is on its line.
 const LINE_BYTES_MAX: u64 = 16 << 20;

@@ -6,14 +6,14 @@ use holdfast_client::HfUri;
 use holdfast_client::rest::RestClient;
 use holdfast_client::types::cluster::NodeJson;
 use holdfast_client::uri::check_key;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::print::Printer;
 use serde_json::{Value, json};
 
 use super::command::{self, ReplCommand};
 use super::command_line::CommandLine;
 use super::{buckets, chord, cluster, key_value, objects};
 use crate::connection::{RestArgs, S3Args};
-use crate::failure::Failure;
-use crate::terminal::print::Printer;
 
 /// The bucket of a new session. The first `save` creates it.
 pub const DEFAULT_BUCKET: &str = "shell";
@@ -202,6 +202,6 @@ mod tests {
             .run(&format!("connect {}", server.address))
             .await
             .expect_err("denied");
-        assert_eq!(failure.exit, crate::failure::Exit::Denied);
+        assert_eq!(failure.exit, holdfast_terminal::failure::Exit::Denied);
     }
 }

@@ -5,10 +5,12 @@
 //! Serde's attributes could not do this: the server reads requests into some of the same types, and
 //! derives the OpenAPI document from those attributes.
 //!
+//! Nothing but an enum is handed on to the deserializer of `Value`, because every type would then be compiled for both.
+//!
 //! **Weak**: serde buffers a struct with a `flatten` field, and then reads it by its own rules.
 
 use serde::de::value::{MapDeserializer, SeqDeserializer};
-use serde::de::{DeserializeOwned, Deserializer, IntoDeserializer, Visitor};
+use serde::de::{DeserializeOwned, Deserializer, Error as _, IntoDeserializer, Unexpected, Visitor};
 use serde::forward_to_deserialize_any;
 use serde_json::{Error, Value};
 
@@ -44,9 +46,12 @@ impl<'de> Deserializer<'de> for Lenient<'de> {
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         match self.0 {
+            Value::Null => visitor.visit_unit(),
+            Value::Bool(value) => visitor.visit_bool(*value),
+            Value::Number(number) => number.deserialize_any(visitor),
+            Value::String(text) => visitor.visit_borrowed_str(text),
             Value::Array(items) => visitor.visit_seq(sequence(items)),
             Value::Object(fields) => visitor.visit_map(map(fields.iter().map(|(name, value)| (name.as_str(), value)))),
-            scalar => scalar.deserialize_any(visitor),
         }
     }
 
@@ -67,7 +72,10 @@ impl<'de> Deserializer<'de> for Lenient<'de> {
         let object = self.0;
         match object {
             Value::Null | Value::Object(_) => visitor.visit_map(map(fields.iter().map(|name| (*name, &object[*name])))),
-            _ => self.deserialize_any(visitor),
+            _ => Err(Error::invalid_type(
+                Unexpected::Other("a value that is no object"),
+                &visitor,
+            )),
         }
     }
 

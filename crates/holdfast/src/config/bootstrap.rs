@@ -8,9 +8,9 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use holdfast_cli::failure::Failure;
-use holdfast_cli::local_node::is_loopback;
 use holdfast_node::founding::{Seeds, same_address};
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::local_node::is_loopback;
 
 use crate::config::NodeSettings;
 use crate::config::resolve::NODE_PORT;
@@ -304,7 +304,7 @@ mod tests {
             let mut settings = alike("holdfast-1.holdfast");
             spoil(&mut settings);
             let failure = resolve(settings.clone()).expect_err(&format!("{settings:?}"));
-            assert_eq!(failure.exit, holdfast_cli::failure::Exit::Usage);
+            assert_eq!(failure.exit, holdfast_terminal::failure::Exit::Usage);
         }
     }
 }

@@ -10,8 +10,8 @@
 
 use std::path::{Path, PathBuf};
 
-use holdfast_cli::failure::Failure;
 use holdfast_core::layout::MEMBERS_MAX;
+use holdfast_terminal::failure::Failure;
 use serde::{Deserialize, Deserializer};
 
 const DEFAULT_DIRECTORY: &str = "holdfast-data";

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Command;
-use holdfast_cli::local_node::has_token_flag;
+use holdfast_terminal::local_node::has_token_flag;
 
 /// Only the environment file of `holdfast dev` sets it.
 const DEV_VARIABLE: &str = "HOLDFAST_PIDS";

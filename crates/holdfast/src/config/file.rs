@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use holdfast_cli::failure::{Exit, Failure};
+use holdfast_terminal::failure::{Exit, Failure};
 
 use crate::config::NodeSettings;
 
@@ -51,7 +51,7 @@ fn parse(text: &str) -> Result<NodeSettings, FileError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use holdfast_cli::input::byte_size::ByteSize;
+    use holdfast_terminal::input::byte_size::ByteSize;
 
     #[test]
     fn every_kind_of_value_is_read() {

@@ -2,9 +2,9 @@
 
 use std::net::IpAddr;
 
-use holdfast_cli::failure::Failure;
 use holdfast_s3::configuration::cors::normalized_origin;
 use holdfast_s3::website::WebsiteHosts;
+use holdfast_terminal::failure::Failure;
 
 use crate::config::NodeSettings;
 

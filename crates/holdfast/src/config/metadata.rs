@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf, absolute};
 
-use holdfast_cli::failure::Failure;
 use holdfast_store::MetadataPlace;
+use holdfast_terminal::failure::Failure;
 
 pub fn place(setting: Option<&Path>, directories: &[PathBuf]) -> Result<Option<MetadataPlace>, Failure> {
     let path = match setting {

@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use holdfast_cli::input::secret_file;
 use holdfast_core::types::bucket::is_plain_key_id;
 use holdfast_node::cluster::RootKey;
+use holdfast_terminal::input::secret_file;
 
 use crate::config::host_names::cors_origin;
 use crate::config::resolve::SECRET_BYTES_MIN;

@@ -43,8 +43,8 @@ pub use worker::{DiskSlot, name_with_suffix};
 
 use crate::config::data_list::data_directories;
 use crate::config::resolve::resolve_in;
-use holdfast_cli::failure::Failure;
-use holdfast_cli::input::secret_file;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::secret_file;
 
 /// Arguments of `holdfast server`.
 #[derive(Args, Debug)]

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use holdfast_api::http::{TlsFiles, TrustedProxies};
-use holdfast_cli::failure::Failure;
 use holdfast_core::types::bucket::{AccessKey, KeyState, is_plain_key_id};
 use holdfast_node::cluster::RootKey;
+use holdfast_terminal::failure::Failure;
 
 use holdfast_node::runtime::{GcSettings, RepairIntervals};
 use holdfast_s3::configuration::lifecycle::DAY_MS;
@@ -432,7 +432,7 @@ mod tests {
         ];
         for settings in wrong {
             let failure = resolve(settings.clone()).expect_err(&format!("{settings:?}"));
-            assert_eq!(failure.exit, holdfast_cli::failure::Exit::Usage);
+            assert_eq!(failure.exit, holdfast_terminal::failure::Exit::Usage);
         }
     }
 }

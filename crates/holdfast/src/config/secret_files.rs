@@ -1,7 +1,7 @@
 //! Takes secrets from the files that the settings name.
 
-use holdfast_cli::failure::Failure;
-use holdfast_cli::input::secret_file;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::secret_file;
 
 use crate::config::NodeSettings;
 

@@ -4,7 +4,7 @@
 use std::net::SocketAddr;
 use std::path::Path;
 
-use holdfast_cli::input::secret_file::write_secret;
+use holdfast_terminal::input::secret_file::write_secret;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tracing::warn;

@@ -8,8 +8,8 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use holdfast_cli::input::byte_size::ByteSize;
-use holdfast_cli::input::duration;
+use holdfast_terminal::input::byte_size::ByteSize;
+use holdfast_terminal::input::duration;
 use serde::{Deserialize, Serialize};
 
 use crate::config::data_list::one_or_several;

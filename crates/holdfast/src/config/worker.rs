@@ -7,7 +7,7 @@
 use std::net::SocketAddr;
 
 use holdfast_api::http::TlsFiles;
-use holdfast_cli::failure::Failure;
+use holdfast_terminal::failure::Failure;
 
 use crate::config::ServerConfig;
 use crate::config::resolve::{AUTO_TLS_FILE, NAME_BYTES_MAX, NODE_PORT};

@@ -5,8 +5,8 @@
 
 use std::path::Path;
 
-use holdfast_cli::failure::Failure;
-use holdfast_cli::input::secret_file::write_secret;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::secret_file::write_secret;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
 };

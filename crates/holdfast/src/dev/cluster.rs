@@ -15,10 +15,10 @@ use std::fs::{File, OpenOptions};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use holdfast_cli::failure::{Exit, Failure};
-use holdfast_cli::input::secret_file::write_secret;
-use holdfast_cli::random_text::random_text;
 use holdfast_core::layout::MEMBERS_MAX;
+use holdfast_terminal::failure::{Exit, Failure};
+use holdfast_terminal::input::secret_file::write_secret;
+use holdfast_terminal::random_text::random_text;
 use serde::{Deserialize, Serialize};
 
 use crate::config::NodeSettings;

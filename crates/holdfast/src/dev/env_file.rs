@@ -5,9 +5,9 @@
 
 use std::path::Path;
 
-use holdfast_cli::failure::Failure;
-use holdfast_cli::input::secret_file::write_secret;
 use holdfast_client::shell_quote::quote;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::secret_file::write_secret;
 
 use crate::dev::cluster::{DevCluster, absolute};
 use crate::dev::node::DevNode;

@@ -3,9 +3,9 @@
 
 use std::path::{Path, PathBuf};
 
-use holdfast_cli::failure::Failure;
-use holdfast_cli::random_text::random_text;
-use holdfast_cli::terminal::print::Printer;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::print::Printer;
+use holdfast_terminal::random_text::random_text;
 use serde_json::json;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::mpsc;

@@ -24,7 +24,7 @@ use clap::{Args, Subcommand};
 pub use cluster::DEV_KEY_PREFIX;
 
 use crate::config::LostDiskAction;
-use holdfast_cli::failure::Failure;
+use holdfast_terminal::failure::Failure;
 
 /// Arguments of `holdfast dev`.
 #[derive(Args, Debug)]
@@ -113,7 +113,7 @@ pub struct StartArgs {
 
 /// Runs `dev …`.
 pub fn run(dev: DevArgs, json: bool) -> Result<(), Failure> {
-    let runtime = holdfast_cli::runtime::client_runtime()?;
+    let runtime = holdfast_terminal::runtime::client_runtime()?;
     match dev.command {
         None => runtime.block_on(foreground::run(dev.start, json)),
         Some(DevCommand::Stop { data }) => runtime.block_on(stop::run(&data.data, json)),

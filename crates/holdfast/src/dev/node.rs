@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use holdfast_cli::failure::Failure;
-use holdfast_cli::input::secret_file::write_secret;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::secret_file::write_secret;
 
 use crate::dev::cluster::{DevCluster, make_dir};
 

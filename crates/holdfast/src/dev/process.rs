@@ -11,8 +11,8 @@
 
 use std::path::Path;
 
-use holdfast_cli::failure::Failure;
-use holdfast_cli::input::secret_file::write_secret;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::secret_file::write_secret;
 use rustix::process::{Pid, Signal, kill_process};
 use serde::{Deserialize, Serialize};
 

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
-use holdfast_cli::failure::{Changes, Exit, Failure};
-use holdfast_cli::input::ca_bundle;
 use holdfast_client::connection::{Endpoints, TrustedAuthorities};
 use holdfast_client::types::cluster::JoinInvitation;
+use holdfast_terminal::failure::{Changes, Exit, Failure};
+use holdfast_terminal::input::ca_bundle;
 use reqwest::{Client, Url};
 use tokio::time::{Instant, sleep};
 

@@ -10,8 +10,8 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use clap::ValueEnum;
-use holdfast_cli::failure::{Changes, Failure};
-use holdfast_cli::terminal::print::Printer;
+use holdfast_terminal::failure::{Changes, Failure};
+use holdfast_terminal::print::Printer;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 

@@ -2,8 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use holdfast_cli::failure::{Exit, Failure};
-use holdfast_cli::terminal::print::{Printer, table};
+use holdfast_terminal::failure::{Exit, Failure};
+use holdfast_terminal::print::{Printer, table};
 use serde_json::json;
 
 use crate::dev::cluster::DevCluster;

@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::Duration;
 
-use holdfast_cli::failure::Failure;
-use holdfast_cli::terminal::print::Printer;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::print::Printer;
 use rustix::process::Signal;
 use serde_json::json;
 use tokio::time::{Instant, sleep};

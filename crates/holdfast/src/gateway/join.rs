@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::time::Duration;
 
-use holdfast_cli::failure::{Exit, Failure};
 use holdfast_node::founding::Seeds;
 use holdfast_node::gateway::{GatewayAdmissionError, GatewayIdentity, GatewayToken, request_admission};
+use holdfast_terminal::failure::{Exit, Failure};
 use tracing::{info, warn};
 
 /// Pause between two passes through the seeds, doubled each time.

@@ -21,8 +21,8 @@ use crate::dev::DEV_KEY_PREFIX;
 use crate::server::client_limits::ClientLimits;
 use crate::server::service::{self, RunningFrontends};
 use crate::server::signals::Signals;
-use holdfast_cli::failure::Failure;
-use holdfast_cli::input::secret_file;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::secret_file;
 use join::TokenSource;
 
 /// Runs `gateway`.

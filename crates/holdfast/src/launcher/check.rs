@@ -6,8 +6,8 @@
 
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 
-use holdfast_cli::failure::Failure;
-use holdfast_cli::runtime::client_runtime;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::runtime::client_runtime;
 use holdfast_text::escape::escape_control;
 
 use crate::config::{ServerConfig, probe};

@@ -9,11 +9,11 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use holdfast_cli::failure::Failure;
 use holdfast_client::types::drive::Drive;
 use holdfast_node::identity::{NodeIdentity, is_removed};
 use holdfast_node::runtime::{ClusterSpec, stored_host};
 use holdfast_status::host_disks::IdleCause;
+use holdfast_terminal::failure::Failure;
 use rustix::fs::{Access, access};
 use serde::{Deserialize, Serialize};
 

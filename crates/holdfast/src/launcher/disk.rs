@@ -5,10 +5,10 @@ use std::net::SocketAddr;
 use std::os::fd::{AsFd, BorrowedFd};
 use std::path::PathBuf;
 
-use holdfast_cli::failure::Failure;
 use holdfast_client::types::drive::Drive;
 use holdfast_node::clock::unix_ms;
 use holdfast_status::host_disks::{IdleCause, IdleDisk};
+use holdfast_terminal::failure::Failure;
 use tokio::sync::mpsc;
 use tracing::{error, info, warn};
 

@@ -2,8 +2,8 @@
 //!
 //! **Invariant:** a machine founds a cluster only at its start, and only if none of its directories holds a member.
 
-use holdfast_cli::failure::Failure;
 use holdfast_node::founding::Seeds;
+use holdfast_terminal::failure::Failure;
 
 use crate::config::{BootstrapMode, Credential, NODE_PORT, ServerConfig, name_with_suffix};
 use crate::launcher::channel::{EntryMode, Invitation};

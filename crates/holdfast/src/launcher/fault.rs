@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use holdfast_cli::failure::{Exit, Failure};
 use holdfast_status::host_disks::IdleCause;
+use holdfast_terminal::failure::{Exit, Failure};
 use serde::{Deserialize, Serialize};
 
 use crate::launcher::directories::DiskRefusal;

@@ -11,7 +11,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use holdfast_api::http::Siblings;
-use holdfast_cli::failure::Exit;
+use holdfast_terminal::failure::Exit;
 use tokio::sync::mpsc;
 
 use crate::launcher::channel::{Ending, Order, Report, StartOrder, encode, receive_sockets};

@@ -25,7 +25,7 @@ mod sockets;
 mod supervisor;
 pub mod worker;
 
-use holdfast_cli::failure::Failure;
+use holdfast_terminal::failure::Failure;
 use tracing::info;
 
 use crate::config::{ServerArgs, ServerConfig, Sources, gather};

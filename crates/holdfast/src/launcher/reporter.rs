@@ -11,12 +11,12 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use holdfast_api::frontends::OwnMetrics;
-use holdfast_cli::failure::Failure;
 use holdfast_core::layout::MemberRole;
 use holdfast_core::layout::duty::DiskDuty;
 use holdfast_core::types::ids::NodeId;
 use holdfast_node::runtime::RunningNode;
 use holdfast_status::host_disks::{IdleCause, IdleDisk};
+use holdfast_terminal::failure::Failure;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::{JoinHandle, spawn_blocking};
 use tokio::time::MissedTickBehavior;

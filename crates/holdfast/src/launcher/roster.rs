@@ -8,9 +8,9 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use holdfast_cli::failure::Failure;
-use holdfast_cli::input::secret_file::write_secret;
 use holdfast_client::types::drive::Drive;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::secret_file::write_secret;
 use holdfast_text::text_file;
 use serde::{Deserialize, Serialize};
 

@@ -8,7 +8,7 @@ use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::os::fd::{AsFd, BorrowedFd};
 use std::time::Duration;
 
-use holdfast_cli::failure::Failure;
+use holdfast_terminal::failure::Failure;
 use rustix::net::{Shutdown, shutdown};
 use tokio::net::TcpSocket;
 use tokio::task::JoinHandle;

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use holdfast_cli::failure::{Changes, Exit, Failure};
 use holdfast_status::host_disks::{IdleCause, IdleDisk};
+use holdfast_terminal::failure::{Changes, Exit, Failure};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep_until, timeout};
 use tracing::{info, warn};

@@ -10,8 +10,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use holdfast_api::http::WorkerConfig;
-use holdfast_cli::failure::{Exit, Failure};
 use holdfast_status::host_disks::IdleCause;
+use holdfast_terminal::failure::{Exit, Failure};
 use tokio::sync::{mpsc, watch};
 
 use crate::advice::AdvisedError;

@@ -3,10 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use holdfast_cli::failure::Failure;
-use holdfast_cli::terminal::print::Printer;
 use holdfast_node::identity::NodeIdentity;
 use holdfast_node::identity::keyring::Keyring;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::print::Printer;
 use serde_json::json;
 
 use crate::advice::AdvisedError;

@@ -7,12 +7,12 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Args;
-use holdfast_cli::failure::Failure;
-use holdfast_cli::terminal::print::Printer;
 use holdfast_client::connection::Credentials;
 use holdfast_client::rest::RestClient;
 use holdfast_client::shell_quote::quote;
 use holdfast_client::types::cluster::MemberJson;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::print::Printer;
 use serde_json::{Value, json};
 
 use crate::local_node::find;

@@ -10,9 +10,9 @@
 use std::path::{Path, PathBuf};
 
 use clap::Parser;
-use holdfast_cli::failure::Failure;
-use holdfast_cli::local_node::LocalNode;
 use holdfast_node::identity::is_removed;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::local_node::LocalNode;
 
 use crate::config::{AUTHORITY_FILE, ServedPorts, ServerArgs, load_for_client, probe};
 use crate::server::data_dir::is_in_use;

@@ -8,10 +8,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use holdfast_cli::failure::Failure;
-use holdfast_cli::terminal::print::Printer;
 use holdfast_client::connection::{Url, error_chain, parse_endpoint, scheme_problem, unverified_http};
 use holdfast_client::rest::read_problem;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::print::Printer;
 use serde_json::json;
 
 use crate::local_node::find;

@@ -5,7 +5,7 @@ pub mod env;
 mod find;
 pub mod health;
 
-use holdfast_cli::local_node::LocalNode;
+use holdfast_terminal::local_node::LocalNode;
 
 pub use find::find;
 

@@ -3,9 +3,9 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use holdfast_cli::failure::Failure;
-use holdfast_cli::local_node::is_loopback;
 use holdfast_node::founding::{CredentialSource, JoinToken, SettingsError, SharedSecret, TokenError};
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::local_node::is_loopback;
 use tokio::time::sleep;
 use tracing::{info, warn};
 

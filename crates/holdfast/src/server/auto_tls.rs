@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use holdfast_api::http::TlsReloader;
-use holdfast_cli::failure::Failure;
-use holdfast_cli::input::secret_file::write_secret;
 use holdfast_node::clock::unix_s;
 use holdfast_node::identity::keyring::Keyring;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::secret_file::write_secret;
 use reqwest::Url;
 use tokio::sync::watch;
 use tracing::error;

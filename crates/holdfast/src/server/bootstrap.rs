@@ -1,8 +1,5 @@
 //! Makes a new node a member of a cluster: it founds one or joins one (rule L7).
 
-use holdfast_cli::failure::{Exit, Failure};
-use holdfast_cli::input::secret_file::write_secret;
-use holdfast_cli::local_node::is_loopback;
 use holdfast_core::wire::{DISKS_LEVEL, EVIDENCE_LEVEL};
 use holdfast_node::cluster::RootKey;
 use holdfast_node::founding::{
@@ -10,6 +7,9 @@ use holdfast_node::founding::{
 };
 use holdfast_node::identity::NodeIdentity;
 use holdfast_node::runtime::{ClusterSpec, MemberAddresses};
+use holdfast_terminal::failure::{Exit, Failure};
+use holdfast_terminal::input::secret_file::write_secret;
+use holdfast_terminal::local_node::is_loopback;
 use tracing::{info, warn};
 
 use crate::advice::AdvisedError;

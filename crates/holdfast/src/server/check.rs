@@ -3,9 +3,9 @@
 
 use std::io::Write;
 
-use holdfast_cli::failure::{Exit, Failure};
-use holdfast_cli::input::byte_size::show_bytes;
-use holdfast_cli::runtime::client_runtime;
+use holdfast_terminal::failure::{Exit, Failure};
+use holdfast_terminal::input::byte_size::show_bytes;
+use holdfast_terminal::runtime::client_runtime;
 use holdfast_text::escape::{escape_control, escape_control_in_json};
 
 use crate::config::{BootstrapMode, ServerConfig};

@@ -12,8 +12,8 @@
 use std::fs;
 use std::path::Path;
 
-use holdfast_cli::input::byte_size::show_bytes;
 use holdfast_core::layout::MEMBERS_MAX;
+use holdfast_terminal::input::byte_size::show_bytes;
 use tracing::{info, warn};
 
 use crate::config::ServerConfig;

@@ -18,7 +18,7 @@ use std::io::{ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 
-use holdfast_cli::failure::Failure;
+use holdfast_terminal::failure::Failure;
 
 use crate::server::master_key::WRAPPED_KEYS_FILE;
 use crate::server::{GATEWAY_TOKEN_FILE, JOIN_TOKEN_FILE};

@@ -1,7 +1,7 @@
 //! Checks what a node needs of its machine: a plausible clock, and enough open files.
 
-use holdfast_cli::failure::Failure;
 use holdfast_node::clock::unix_s;
+use holdfast_terminal::failure::Failure;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tracing::warn;
 

@@ -3,9 +3,9 @@
 //! A node keeps a copy of the wrapped cluster keys in a file. The copy is no secret: the store beside it
 //! has the same text.
 
-use holdfast_cli::failure::Failure;
 use holdfast_core::registry::Registry;
 use holdfast_objects::encryption::MasterKey;
+use holdfast_terminal::failure::Failure;
 
 use crate::config::ServerConfig;
 use crate::server::data_dir::DataDir;

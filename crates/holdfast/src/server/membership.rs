@@ -1,10 +1,10 @@
 //! What the operator sees of a node that has joined as a spare, was drained, or was removed.
 
-use holdfast_cli::failure::{Exit, Failure};
 use holdfast_client::shell_quote::quote;
 use holdfast_core::layout::{Member, MemberRole};
 use holdfast_node::founding::same_address;
 use holdfast_node::runtime::{RunningNode, StartError};
+use holdfast_terminal::failure::{Exit, Failure};
 use tracing::{error, info};
 
 use crate::advice::AdvisedError;

@@ -4,9 +4,9 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use holdfast_cli::failure::Failure;
 use holdfast_node::identity::NodeIdentity;
 use holdfast_store::{MetadataOptions, MetadataPlace, MetadataRepair, rows_home};
+use holdfast_terminal::failure::Failure;
 use rustix::fs::{Access, access};
 
 use crate::config::{LostDiskAction, ServerConfig, probe};

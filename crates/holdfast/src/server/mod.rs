@@ -36,7 +36,6 @@ use std::time::Duration;
 
 use holdfast_api::frontends::Frontends;
 use holdfast_api::http::ApiConfig;
-use holdfast_cli::failure::{Changes, Exit, Failure};
 use holdfast_core::node::EndCause;
 use holdfast_node::founding::{RegisteredWith, Seeds};
 use holdfast_node::identity::NodeIdentity;
@@ -44,6 +43,7 @@ use holdfast_node::runtime::{LostDiskPolicy, RunningNode, RuntimeConfig, StartEr
 use holdfast_objects::server::NodeServer;
 use holdfast_status::host_disks::{HostDisks, IdleCause};
 use holdfast_store::{OpenError, Options, StoreFailure};
+use holdfast_terminal::failure::{Changes, Exit, Failure};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tracing::{error, info, warn};

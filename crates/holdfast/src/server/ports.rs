@@ -8,7 +8,7 @@ use std::io::ErrorKind;
 use std::net::{SocketAddr, TcpListener as StdListener, UdpSocket};
 use std::sync::Arc;
 
-use holdfast_cli::failure::Failure;
+use holdfast_terminal::failure::Failure;
 use tokio::net::TcpListener;
 
 use crate::config::ServerConfig;

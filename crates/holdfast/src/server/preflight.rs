@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use futures_util::future::join_all;
 use holdfast_api::http::TlsReloader;
-use holdfast_cli::failure::Failure;
 use holdfast_node::founding::{CredentialSource, Seeds, SharedSecret, same_address};
 use holdfast_node::identity::NodeIdentity;
 use holdfast_node::identity::keyring::Keyring;
+use holdfast_terminal::failure::Failure;
 use rustix::fs::{Access, access};
 use tokio::net::TcpStream;
 use tokio::time::timeout;

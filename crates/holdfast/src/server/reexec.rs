@@ -8,7 +8,7 @@ use std::os::unix::process::CommandExt;
 use std::path::PathBuf;
 use std::process::Command;
 
-use holdfast_cli::failure::Failure;
+use holdfast_terminal::failure::Failure;
 
 /// Returns only if it fails.
 pub fn restart() -> Failure {

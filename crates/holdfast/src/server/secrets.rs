@@ -6,13 +6,13 @@
 
 use std::convert::Infallible;
 
-use holdfast_cli::failure::Failure;
-use holdfast_cli::random_text::random_text;
 use holdfast_node::cluster::RootKey;
 use holdfast_node::cluster::secrets::{ADMIN_TOKEN_SETTING, ROOT_KEY_SETTING};
 use holdfast_node::gateway::GatewayToken;
 use holdfast_node::identity::NodeIdentity;
 use holdfast_node::runtime::RunningNode;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::random_text::random_text;
 use tracing::{error, warn};
 
 use crate::config::ServerConfig;

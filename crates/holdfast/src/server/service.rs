@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use holdfast_api::frontends::Frontends;
 use holdfast_api::http::{ApiConfig, ApiLimits, ShutdownSignal, TlsReloader};
-use holdfast_cli::failure::Failure;
 use holdfast_s3::configuration::lifecycle::DAY_MS;
+use holdfast_terminal::failure::Failure;
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;

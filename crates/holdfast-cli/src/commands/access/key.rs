@@ -6,15 +6,15 @@ use clap::{Args, Subcommand};
 use holdfast_client::field;
 use holdfast_client::rest::{RestAnswer, RestClient};
 use holdfast_client::types::access::{Key, KeyCreated, KeyRights, KeyUser, NewKey};
+use holdfast_terminal::failure::{Changes, Failure};
+use holdfast_terminal::input::arguments::user_name;
+use holdfast_terminal::input::secret_file;
+use holdfast_terminal::print::{Printer, escape_control, print_warnings, short_date, table};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
 use crate::commands::access::key_rights::{self, KeyLimitArgs, KeyRightsArgs};
 use crate::connection::RestArgs;
-use crate::failure::{Changes, Failure};
-use crate::input::arguments::user_name;
-use crate::input::secret_file;
-use crate::terminal::print::{Printer, escape_control, print_warnings, short_date, table};
 
 /// Manage access keys
 #[derive(Subcommand, Debug)]

@@ -5,13 +5,13 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use holdfast_client::field;
 use holdfast_client::types::access::ProviderJson;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::policy_file;
+use holdfast_terminal::input::secret_file::read_argument;
+use holdfast_terminal::print::{Printer, print_warnings, table};
 use serde_json::{Value, json};
 
 use crate::connection::RestArgs;
-use crate::failure::Failure;
-use crate::input::policy_file;
-use crate::input::secret_file::read_argument;
-use crate::terminal::print::{Printer, print_warnings, table};
 
 #[derive(Subcommand, Debug)]
 pub enum OidcCommand {

@@ -3,13 +3,13 @@
 use clap::{ArgGroup, Subcommand};
 use holdfast_client::field;
 use holdfast_client::types::access::NewRole;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::duration;
+use holdfast_terminal::print::{Printer, print_warnings, short_date, table};
 use serde_json::{Value, json};
 
 use crate::commands::access::key_rights::KeyLimitArgs;
 use crate::connection::RestArgs;
-use crate::failure::Failure;
-use crate::input::duration;
-use crate::terminal::print::{Printer, print_warnings, short_date, table};
 
 #[derive(Subcommand, Debug)]
 pub enum RoleCommand {

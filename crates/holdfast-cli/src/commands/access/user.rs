@@ -4,14 +4,14 @@ use clap::{Args, Subcommand};
 use holdfast_client::field;
 use holdfast_client::rest::RestAnswer;
 use holdfast_client::types::access::{KeyLimit, UserJson, UserList, UserQuotaJson};
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::arguments::{OrOff, count, size, user_name};
+use holdfast_terminal::input::byte_size::show_bytes;
+use holdfast_terminal::print::{Printer, table};
 use serde_json::Value;
 
 use crate::commands::versions::markers::ListedMarkers;
 use crate::connection::RestArgs;
-use crate::failure::Failure;
-use crate::input::arguments::{OrOff, count, size, user_name};
-use crate::input::byte_size::show_bytes;
-use crate::terminal::print::{Printer, table};
 
 #[derive(Subcommand, Debug)]
 pub enum UserCommand {

@@ -6,6 +6,8 @@ use std::path::Path;
 use holdfast_remote::is_remote_name;
 use holdfast_s3::model::names::{check_bucket_name, check_user_name};
 use holdfast_s3::sts::is_name;
+use holdfast_terminal::input::policy_file;
+use holdfast_terminal::input::secret_file;
 use serde_json::{Value, json};
 
 use super::grammar::{FieldKind, FieldSpec, default_of, fields_of};
@@ -13,8 +15,6 @@ use super::short_forms::{self, both};
 use super::source::Source;
 use super::state::{Entries, Entry, Mistake, Section, Sections, Wrong, close_word, null_limit, suggestion, wrong};
 use super::values::{self, unusable};
-use crate::input::policy_file;
-use crate::input::secret_file;
 
 /// Looks up an environment variable.
 pub type Variables<'a> = &'a dyn Fn(&str) -> Option<String>;

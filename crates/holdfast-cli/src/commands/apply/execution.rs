@@ -10,6 +10,9 @@ use futures_util::{StreamExt, stream};
 use holdfast_client::rest::RestClient;
 use holdfast_client::types::access::KeyCreated;
 use holdfast_client::types::layout::ChangeRequest;
+use holdfast_terminal::failure::{Changes, Exit, Failure};
+use holdfast_terminal::print::{Printer, escape_control, note};
+use holdfast_terminal::wording::grouped;
 use serde_json::json;
 
 use super::difference::{EntryAction, EntryDifference};
@@ -17,9 +20,6 @@ use super::preview::action_word;
 use super::requests;
 use super::state::Section;
 use super::steps::{EntrySteps, phases};
-use crate::failure::{Changes, Exit, Failure};
-use crate::terminal::print::{Printer, escape_control, note};
-use crate::terminal::wording::grouped;
 
 /// Each change waits for a round among the nodes, so several buckets or keys change at once.
 const ENTRIES_AT_ONCE: usize = 8;

@@ -5,6 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::Args;
+use holdfast_terminal::failure::{Exit, Failure};
+use holdfast_terminal::print::{Printer, note};
 use holdfast_text::escape::escape_control_in_json;
 use serde_json::{Value, json};
 
@@ -13,8 +15,6 @@ use super::live::LiveReader;
 use super::short_forms::written;
 use super::state::{Entries, Entry, LiveState, Section, toml_key};
 use crate::connection::RestArgs;
-use crate::failure::{Exit, Failure};
-use crate::terminal::print::{Printer, note};
 
 const HEAD: &str = "# Written by `holdfast export`. `holdfast apply FILE` makes a cluster match it.";
 

@@ -20,6 +20,9 @@ use holdfast_s3::configuration::replication::REPLICATION;
 use holdfast_s3::configuration::tags::BUCKET_TAGS;
 use holdfast_s3::configuration::website::WEBSITE;
 use holdfast_s3::configuration::{BucketProperty, ConfigurationKind, KINDS};
+use holdfast_terminal::failure::{Exit, Failure};
+use holdfast_terminal::print::note;
+use holdfast_terminal::wording::amount;
 use serde_json::{Value, json};
 
 use super::description::{BucketDescription, field_names};
@@ -29,9 +32,6 @@ use super::progress::CountProgress;
 use super::short_forms::split_lifecycle;
 use super::state::{Entries, Entry, LiveState, OTHER_SECRET, Section, Sections, or_null};
 use super::values::{configuration, time};
-use crate::failure::{Exit, Failure};
-use crate::terminal::print::note;
-use crate::terminal::wording::amount;
 
 /// Hides the round trips, and stays far below a node's limit on the requests of one tenant.
 const BUCKETS_AT_ONCE: usize = 8;

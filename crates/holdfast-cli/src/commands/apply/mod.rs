@@ -28,6 +28,10 @@ mod values;
 use std::path::PathBuf;
 
 use clap::Args;
+use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::failure::{Changes, Exit, Failure};
+use holdfast_terminal::print::{Printer, note, print_warnings};
+use holdfast_terminal::wording::amount;
 use jiff::Timestamp;
 
 use self::difference::EntryDifference;
@@ -35,10 +39,6 @@ use self::live::LiveReader;
 use self::source::Source;
 use self::state::Mistake;
 use crate::connection::RestArgs;
-use crate::failure::{Changes, Exit, Failure};
-use crate::terminal::confirm::confirm;
-use crate::terminal::print::{Printer, note, print_warnings};
-use crate::terminal::wording::amount;
 
 /// More mistakes are only counted, so that the first ones stay on the screen.
 const MISTAKES_SHOWN_MAX: usize = 10;

@@ -2,6 +2,9 @@
 //!
 //! **Invariant**: no secret is shown, only that it changes.
 
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::print::{Printer, escape_control};
+use holdfast_terminal::wording::grouped;
 use serde_json::{Value, json};
 
 use super::cautions::cautions;
@@ -9,9 +12,6 @@ use super::difference::{EntryAction, EntryDifference};
 use super::grammar::{FieldKind, FieldSpec};
 use super::short_forms::written;
 use super::state::Section;
-use crate::failure::Failure;
-use crate::terminal::print::{Printer, escape_control};
-use crate::terminal::wording::grouped;
 
 /// Longer values are shown as indented JSON, line by line.
 const INLINE_CHARS_MAX: usize = 90;

@@ -4,8 +4,8 @@ use std::cell::Cell;
 use std::io::{IsTerminal, stderr};
 use std::time::{Duration, Instant};
 
-use crate::terminal::print::note;
-use crate::terminal::progress::StatusBoard;
+use holdfast_terminal::print::note;
+use holdfast_terminal::progress::StatusBoard;
 
 const LINE_INTERVAL: Duration = Duration::from_secs(5);
 

@@ -5,12 +5,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use holdfast_terminal::failure::{Exit, Failure};
 use holdfast_text::text_file;
 use serde_json::Value;
 use toml::de::DeTable;
 
 use super::state::{Mistake, toml_key};
-use crate::failure::{Exit, Failure};
 
 /// Room for ten thousand buckets with policies. A wrong path must not fill the memory.
 const FILE_BYTES_MAX: u64 = 32 << 20;

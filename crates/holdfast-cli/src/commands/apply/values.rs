@@ -13,6 +13,8 @@ use holdfast_s3::encoding::written_time::WrittenTime;
 use holdfast_s3::error::S3Error;
 use holdfast_s3::model::acl::RequestedAcl;
 use holdfast_s3::policy::public_access::SWITCHES;
+use holdfast_terminal::input::arguments::{size, user_name};
+use holdfast_terminal::input::duration::{self, DAY_S};
 use jiff::Timestamp;
 use reqwest::Url;
 use serde_json::{Value, json};
@@ -21,8 +23,6 @@ use super::grammar::FieldKind;
 use super::state::{Wrong, or_null, strings, suggestion, wrong};
 use crate::commands::buckets::rule_templates::default_encryption;
 use crate::commands::buckets::versioning::default_retention;
-use crate::input::arguments::{size, user_name};
-use crate::input::duration::{self, DAY_S};
 
 const RETENTION_DAYS_MAX: u64 = 36_500;
 pub const TIME_FORM: &str = "write a time with its zone, such as \"2040-01-31T12:00:00Z\"";

@@ -4,14 +4,14 @@ mod search;
 
 use clap::{Args, Subcommand};
 use holdfast_client::types::audit::{AuditOptions, AuditStatus};
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::arguments::bucket_name;
+use holdfast_terminal::input::duration;
+use holdfast_terminal::print::{Printer, short_date};
+use holdfast_terminal::wording::amount;
+use search::AuditSearchArgs;
 
 use crate::connection::RestArgs;
-use crate::failure::Failure;
-use crate::input::arguments::bucket_name;
-use crate::input::duration;
-use crate::terminal::print::{Printer, short_date};
-use crate::terminal::wording::amount;
-use search::AuditSearchArgs;
 
 const EXAMPLES: &str = "\
 Examples:

@@ -3,12 +3,12 @@
 use clap::Args;
 use holdfast_client::types::audit::{AuditRecordJson, AuditSearch};
 use holdfast_client::{HfUri, field};
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::moment::{self, Moment};
+use holdfast_terminal::print::{Printer, note, short_date};
+use holdfast_terminal::progress::Spinner;
 
 use crate::connection::{RestUrlArgs, S3Args};
-use crate::failure::Failure;
-use crate::input::moment::{self, Moment};
-use crate::terminal::print::{Printer, note, short_date};
-use crate::terminal::progress::Spinner;
 
 const PAGE_RECORDS_MAX: u64 = 1_000;
 

@@ -3,16 +3,16 @@
 use clap::{ArgGroup, Args};
 use holdfast_backup::archive::{ArchivePurpose, BackupCatalog};
 use holdfast_backup::forget::{self, ForgetOrder, KeepPolicy};
+use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::failure::{Exit, Failure};
+use holdfast_terminal::input::byte_size::show_bytes;
+use holdfast_terminal::print::{Printer, note};
+use holdfast_terminal::wording::amount;
 use serde_json::{Value, json};
 
 use super::ends::ArchiveArgs;
 use super::output::{backup_table, note_line};
 use super::signals::until_signal;
-use crate::failure::{Exit, Failure};
-use crate::input::byte_size::show_bytes;
-use crate::terminal::confirm::confirm;
-use crate::terminal::print::{Printer, note};
-use crate::terminal::wording::amount;
 
 /// Delete backups, and the files that no other backup needs
 ///

@@ -12,24 +12,24 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
+use ends::{ArchiveArgs, DeletedFilesArgs, cluster_nodes};
+use forget::ForgetArgs;
 use holdfast_backup::archive::ArchivePurpose;
 use holdfast_backup::check::{self, DamagedFile};
 use holdfast_backup::create::{self, BackupOptions, CreatedBackup};
 use holdfast_backup::progress::WorkProgress;
 use holdfast_backup::seal::BackupKey;
+use holdfast_terminal::failure::{Changes, Exit, Failure};
+use holdfast_terminal::input::arguments::{OrOff, bucket_name, or_off};
+use holdfast_terminal::input::byte_size::show_bytes;
+use holdfast_terminal::input::duration;
+use holdfast_terminal::print::{Printer, escape_control, print_warnings};
+use holdfast_terminal::wording::amount;
+use output::{backup_json, backup_table, contents, note_line, warn_of_unreadable, with_progress};
 use serde_json::{Value, json};
+use signals::until_signal;
 
 use crate::connection::RestArgs;
-use crate::failure::{Changes, Exit, Failure};
-use crate::input::arguments::{OrOff, bucket_name, or_off};
-use crate::input::byte_size::show_bytes;
-use crate::input::duration;
-use crate::terminal::print::{Printer, escape_control, print_warnings};
-use crate::terminal::wording::amount;
-use ends::{ArchiveArgs, DeletedFilesArgs, cluster_nodes};
-use forget::ForgetArgs;
-use output::{backup_json, backup_table, contents, note_line, warn_of_unreadable, with_progress};
-use signals::until_signal;
 
 #[derive(Subcommand, Debug)]
 pub enum BackupCommand {

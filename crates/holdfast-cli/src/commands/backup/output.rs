@@ -9,12 +9,11 @@ use holdfast_backup::archive::BackupCatalog;
 use holdfast_backup::format::BackupSummary;
 use holdfast_backup::progress::{WorkCounts, WorkProgress};
 use holdfast_s3::encoding::time::iso_date;
+use holdfast_terminal::input::byte_size::show_bytes;
+use holdfast_terminal::print::{TextTable, escape_control, note, short_date, table};
+use holdfast_terminal::progress::StatusBoard;
+use holdfast_terminal::wording::{amount, grouped, rough_duration};
 use serde_json::{Value, json};
-
-use crate::input::byte_size::show_bytes;
-use crate::terminal::print::{TextTable, escape_control, note, short_date, table};
-use crate::terminal::progress::StatusBoard;
-use crate::terminal::wording::{amount, grouped, rough_duration};
 
 const DRAW_INTERVAL: Duration = Duration::from_millis(250);
 /// Without a terminal, progress goes to a log.

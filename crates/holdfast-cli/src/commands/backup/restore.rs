@@ -9,18 +9,18 @@ use holdfast_backup::nodes::ClusterNodes;
 use holdfast_backup::progress::WorkProgress;
 use holdfast_backup::restore::{self, BackupChoice, BackupRestore, RestoreTarget, UnrestoredVersions};
 use holdfast_client::types::backups::RestoredBucket;
+use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::failure::{Changes, Exit, Failure};
+use holdfast_terminal::input::arguments::bucket_name;
+use holdfast_terminal::input::byte_size::show_bytes;
+use holdfast_terminal::input::moment::{self, Moment};
+use holdfast_terminal::print::{Printer, print_warnings};
+use holdfast_terminal::wording::amount;
 use serde_json::json;
 
 use super::ends::{ArchiveArgs, DeletedFilesArgs, cluster_nodes};
 use super::output::{backup_json, contents, note_line, warn_of_unreadable, with_progress};
 use crate::connection::RestArgs;
-use crate::failure::{Changes, Exit, Failure};
-use crate::input::arguments::bucket_name;
-use crate::input::byte_size::show_bytes;
-use crate::input::moment::{self, Moment};
-use crate::terminal::confirm::confirm;
-use crate::terminal::print::{Printer, print_warnings};
-use crate::terminal::wording::amount;
 
 const RESTORED_EARLIER: &str = "restored earlier";
 

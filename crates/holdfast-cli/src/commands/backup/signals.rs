@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use holdfast_backup::archive::BackupArchive;
+use holdfast_terminal::failure::{Changes, Exit, Failure};
 use tokio::signal::unix::{SignalKind, signal};
-
-use crate::failure::{Changes, Exit, Failure};
 
 /// Docker kills a container ten seconds after SIGTERM.
 const RELEASE_WITHIN: Duration = Duration::from_secs(8);

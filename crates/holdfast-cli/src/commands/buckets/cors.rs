@@ -2,10 +2,10 @@
 
 use clap::Args;
 use holdfast_s3::configuration::cors::{CORS, METHODS, normalized_origin};
+use holdfast_terminal::failure::Failure;
 use serde_json::{Value, json};
 
 use crate::commands::buckets::configuration::{ConfigurationArgs, ConfigurationClient, list};
-use crate::failure::Failure;
 
 /// Show or change which web pages may use a bucket from their scripts
 #[derive(Args, Debug)]

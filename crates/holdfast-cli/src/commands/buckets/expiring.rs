@@ -7,14 +7,14 @@ use clap::Args;
 use holdfast_client::field;
 use holdfast_client::rest::{RestAnswer, RestClient};
 use holdfast_client::types::buckets::{ExpirationQuery, Expirations, ExpiringObject};
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::arguments::bucket_name;
+use holdfast_terminal::input::byte_size::show_bytes;
+use holdfast_terminal::print::{Printer, table};
 use indicatif::ProgressBar;
 use serde_json::{Value, json};
 
 use crate::connection::RestArgs;
-use crate::failure::Failure;
-use crate::input::arguments::bucket_name;
-use crate::input::byte_size::show_bytes;
-use crate::terminal::print::{Printer, table};
 
 const SOONEST_MAX: usize = 20;
 /// The key under which all overdue days are summed. It sorts before every date.

@@ -16,6 +16,9 @@ mod website;
 use clap::{Args, Subcommand, ValueEnum};
 use holdfast_client::rest::KeySelection;
 use holdfast_client::{ErrorKind, HfUri, field};
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::byte_size::show_bytes;
+use holdfast_terminal::print::{Printer, escape_control};
 use serde_json::json;
 
 use crate::commands::buckets::cors::BucketCorsArgs;
@@ -30,9 +33,6 @@ use crate::commands::versions::markers::ListedMarkers;
 use crate::commands::versions::purge::Purge;
 use crate::commands::versions::selection::counted;
 use crate::connection::{RestArgs, RestUrlArgs, S3Args};
-use crate::failure::Failure;
-use crate::input::byte_size::show_bytes;
-use crate::terminal::print::{Printer, escape_control};
 
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
 pub enum ModeArg {

@@ -3,13 +3,13 @@
 use clap::{Args, ValueEnum};
 use holdfast_client::types::buckets::{NewBucketDefaults, OwnershipChange, OwnershipJson};
 use holdfast_s3::model::acl::ObjectOwnership;
+use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::arguments::{bucket_name, user_name};
+use holdfast_terminal::print::Printer;
 
 use crate::commands::buckets::policy::confirm_public;
 use crate::connection::RestArgs;
-use crate::failure::Failure;
-use crate::input::arguments::{bucket_name, user_name};
-use crate::terminal::confirm::confirm;
-use crate::terminal::print::Printer;
 
 #[derive(ValueEnum, Clone, Copy, Debug)]
 enum AclsArg {

@@ -2,13 +2,13 @@
 
 use holdfast_client::types::versions::{VersioningJson, VersioningState};
 use holdfast_s3::configuration::compatibility::{COMPATIBILITY, DROP_LEADING_SLASHES};
+use holdfast_terminal::input::byte_size::show_bytes;
+use holdfast_terminal::print::escape_control;
 use serde_json::Value;
 
 use crate::commands::buckets::configuration::{list, text};
 use crate::commands::buckets::versioning;
 use crate::commands::versions::selection::counted;
-use crate::input::byte_size::show_bytes;
-use crate::terminal::print::escape_control;
 
 /// One line for each rule. `all` has the configurations by the names of their kinds.
 /// `denied` names the kinds that could not be read.

@@ -22,6 +22,11 @@ use holdfast_s3::configuration::quota::QUOTA;
 use holdfast_s3::configuration::replication::REPLICATION;
 use holdfast_s3::configuration::tags::BUCKET_TAGS;
 use holdfast_s3::configuration::{BucketProperty, ConfigurationKind};
+use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::failure::{Changes, Failure};
+use holdfast_terminal::input::arguments::{OFF, OrOff, bucket_name, count, or_off, size};
+use holdfast_terminal::input::duration;
+use holdfast_terminal::print::{Printer, print_warnings};
 use serde_json::{Value, json};
 
 use crate::commands::buckets::configuration::{checked_document, list};
@@ -33,11 +38,6 @@ use crate::commands::buckets::rules::{self, in_words};
 use crate::commands::buckets::versioning::{self, VersioningArgs};
 use crate::commands::cluster::layout::{ChangeArgs, set_bucket_code};
 use crate::connection::RestArgs;
-use crate::failure::{Changes, Failure};
-use crate::input::arguments::{OFF, OrOff, bucket_name, count, or_off, size};
-use crate::input::duration;
-use crate::terminal::confirm::confirm;
-use crate::terminal::print::{Printer, print_warnings};
 
 /// Lifecycle comes last, so that nothing is deleted if another change is refused.
 const KINDS: [&ConfigurationKind; 7] = [

@@ -4,13 +4,13 @@ use clap::Args;
 use holdfast_client::types::versions::{
     DefaultRetentionJson, RetentionModeJson, VersioningJson, VersioningState, VersioningUpdate,
 };
+use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::arguments::{OrOff, or_off};
+use holdfast_terminal::input::duration;
 
 use crate::commands::versions::lock::mode_and_time;
 use crate::commands::versions::selection::counted;
-use crate::failure::Failure;
-use crate::input::arguments::{OrOff, or_off};
-use crate::input::duration;
-use crate::terminal::confirm::confirm;
 
 #[derive(Args, Debug)]
 pub struct VersioningArgs {

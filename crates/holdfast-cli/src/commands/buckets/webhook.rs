@@ -6,14 +6,14 @@ use std::path::PathBuf;
 use clap::Subcommand;
 use holdfast_client::field;
 use holdfast_client::types::webhooks::{WebhookJson, WebhookSummary};
+use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::policy_file;
+use holdfast_terminal::input::secret_file::read_argument;
+use holdfast_terminal::print::{Printer, short_date, table};
 use serde_json::{Value, json};
 
 use crate::connection::RestArgs;
-use crate::failure::Failure;
-use crate::input::policy_file;
-use crate::input::secret_file::read_argument;
-use crate::terminal::confirm::confirm;
-use crate::terminal::print::{Printer, short_date, table};
 
 #[derive(Subcommand, Debug)]
 pub enum WebhookCommand {

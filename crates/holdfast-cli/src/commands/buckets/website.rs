@@ -3,12 +3,12 @@
 use clap::Args;
 use holdfast_client::types::buckets::ConfigurationJson;
 use holdfast_s3::configuration::website::WEBSITE;
+use holdfast_terminal::failure::{Changes, Failure};
+use holdfast_terminal::print::note;
 use serde_json::{Value, json};
 
 use crate::commands::buckets::configuration::{ConfigurationArgs, ConfigurationClient};
 use crate::commands::buckets::policy::make_public;
-use crate::failure::{Changes, Failure};
-use crate::terminal::print::note;
 
 /// Show or change how a bucket is served as a website
 #[derive(Args, Debug)]

@@ -6,9 +6,8 @@ use std::collections::BTreeMap;
 
 use holdfast_client::types::cluster::{ClusterJson, IdleDiskJson, MemberJson};
 use holdfast_client::types::drive::Drive;
-
-use crate::terminal::print::{TextTable, table};
-use crate::terminal::wording::amount;
+use holdfast_terminal::print::{TextTable, table};
+use holdfast_terminal::wording::amount;
 
 /// Up to this many disks are all listed.
 const LISTED_ALL_MAX: usize = 16;

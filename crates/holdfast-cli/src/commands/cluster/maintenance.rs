@@ -1,11 +1,11 @@
 //! `cluster maintenance`: marks members as down on purpose, and asks first if the cluster cannot do without them.
 
 use clap::Args;
+use holdfast_terminal::confirm::{can_ask, confirm};
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::print::{Printer, escape_control, print_warnings};
 
 use crate::connection::RestArgs;
-use crate::failure::Failure;
-use crate::terminal::confirm::{can_ask, confirm};
-use crate::terminal::print::{Printer, escape_control, print_warnings};
 
 /// Put a disk, node or host in maintenance, so that nobody is alerted while it is down
 #[derive(Args, Debug)]

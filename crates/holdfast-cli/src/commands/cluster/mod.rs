@@ -18,6 +18,9 @@ use holdfast_client::field;
 use holdfast_client::rest::RestAnswer;
 use holdfast_client::types::cluster::{ClusterJson, NodeJson};
 use holdfast_client::types::events::EventJson;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::byte_size::show_bytes;
+use holdfast_terminal::print::{Printer, escape_control, table};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -25,9 +28,6 @@ use crate::commands::buckets::ownership::{self, ClusterDefaultsArgs};
 use crate::commands::cluster::disk_table::member_state;
 use crate::commands::cluster::layout::LayoutCommand;
 use crate::connection::RestArgs;
-use crate::failure::Failure;
-use crate::input::byte_size::show_bytes;
-use crate::terminal::print::{Printer, escape_control, table};
 
 /// Show the state of the cluster, and change its members
 #[derive(Subcommand, Debug)]

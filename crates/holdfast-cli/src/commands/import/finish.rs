@@ -11,6 +11,10 @@ use holdfast_client::field;
 use holdfast_client::rest::RestClient;
 use holdfast_client::types::imports::{ChangeImport, FinishImport, ImportStage, ImportStatus};
 use holdfast_s3::configuration::lifecycle::LIFECYCLE;
+use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::failure::{Changes, Failure};
+use holdfast_terminal::print::{Printer, escape_control, note, short_date};
+use holdfast_terminal::wording::{amount, grouped};
 
 use crate::commands::buckets::expiring::Forecast;
 use crate::commands::import::minio_admin::{MinioAdmin, StoreUsage};
@@ -20,10 +24,6 @@ use crate::commands::import::status::{SelectionArgs, selected, warn_if_unconfigu
 use crate::commands::import::wait::{self, bucket_names};
 use crate::commands::import::wording::{conflict_lines, held_deletions, leave_out_flags, problem_lines};
 use crate::commands::remotes::{self, RemoteStore};
-use crate::failure::{Changes, Failure};
-use crate::terminal::confirm::confirm;
-use crate::terminal::print::{Printer, escape_control, note, short_date};
-use crate::terminal::wording::{amount, grouped};
 
 /// Prove that nothing is left behind, and end the import
 ///

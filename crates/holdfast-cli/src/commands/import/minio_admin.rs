@@ -9,6 +9,7 @@ use holdfast_client::connection::DEFAULT_REGION;
 use holdfast_client::types::remotes::RemoteDefinition;
 use holdfast_s3::encoding::url::encode_component;
 use holdfast_s3::signature::sign::RequestSigner;
+use holdfast_terminal::failure::Failure;
 use jiff::Timestamp;
 use reqwest::StatusCode;
 use reqwest::header::{ACCESS_CONTROL_ALLOW_ORIGIN, ACCESS_CONTROL_REQUEST_METHOD, ORIGIN, SERVER};
@@ -18,7 +19,6 @@ use serde_json::Value;
 
 use crate::commands::import::source::{SourceError, bounded_body, broken_body, with_retries};
 use crate::commands::remotes::connect;
-use crate::failure::Failure;
 
 /// MinIO answers from stored figures, so a longer silence means that it hangs.
 const TIMEOUT: Duration = Duration::from_secs(30);

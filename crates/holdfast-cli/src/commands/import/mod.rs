@@ -17,12 +17,12 @@ mod wait;
 mod wording;
 
 use clap::{Args, Subcommand};
+use holdfast_terminal::failure::Failure;
 
 use crate::commands::import::check::CheckArgs;
 use crate::commands::import::finish::FinishArgs;
 use crate::commands::import::start::BeginArgs;
 use crate::commands::import::status::{SelectionArgs, StatusArgs};
-use crate::failure::Failure;
 
 /// Import buckets from another S3 store, with their versions, configurations and keys
 ///

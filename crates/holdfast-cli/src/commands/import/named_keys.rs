@@ -5,11 +5,10 @@ use std::path::Path;
 
 use holdfast_client::rest::RestClient;
 use holdfast_client::types::imports::ImportKeys;
+use holdfast_terminal::failure::{Changes, Exit, Failure};
+use holdfast_terminal::print::{escape_control, note};
+use holdfast_terminal::wording::amount;
 use holdfast_text::text_file;
-
-use crate::failure::{Changes, Exit, Failure};
-use crate::terminal::print::{escape_control, note};
-use crate::terminal::wording::amount;
 
 /// About a million keys. A wrong path must not fill the memory.
 const FILE_BYTES_MAX: u64 = 64 << 20;

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 
 use holdfast_client::shell_quote::quote;
 use holdfast_client::types::versions::VersioningState;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::byte_size::show_bytes;
+use holdfast_terminal::print::Printer;
+use holdfast_terminal::wording::grouped;
 use serde_json::{Value, json};
 
 use crate::commands::import::plan::{BucketAction, BucketImport};
-use crate::failure::Failure;
-use crate::input::byte_size::show_bytes;
-use crate::terminal::print::Printer;
-use crate::terminal::wording::grouped;
 
 const NEVER_IMPORTED: &str = "Never imported: objects under a customer's key (SSE-C), open uploads, the ACLs of objects, \
                               LDAP identities, and the right to upload without a signature.";

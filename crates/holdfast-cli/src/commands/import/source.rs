@@ -8,9 +8,8 @@ use holdfast_client::s3::{Method, S3Client, S3Request};
 use holdfast_client::{Error, ErrorKind};
 use holdfast_remote::{FailureClass, RetrySchedule};
 use holdfast_s3::encoding::xml::{self, Element};
+use holdfast_terminal::failure::{Exit, Failure};
 use reqwest::{Response, StatusCode};
-
-use crate::failure::{Exit, Failure};
 
 /// Ten times a page of 1,000 versions with the longest keys, percent-encoded.
 const DOCUMENT_BYTES_MAX: usize = 32 << 20;

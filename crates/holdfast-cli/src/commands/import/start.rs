@@ -7,6 +7,11 @@ use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_client::rest::RestClient;
 use holdfast_client::types::imports::{ImportStage, ImportStatus};
 use holdfast_client::types::remotes::RemoteDefinition;
+use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::failure::{Changes, Failure};
+use holdfast_terminal::input::arguments::bucket_name;
+use holdfast_terminal::print::{Printer, note};
+use holdfast_terminal::wording::amount;
 use indicatif::ProgressBar;
 use serde_json::json;
 
@@ -19,11 +24,6 @@ use crate::commands::import::source::StoreReader;
 use crate::commands::import::{status, wait};
 use crate::commands::remotes::{self, RemoteStore};
 use crate::connection::{RestArgs, RestEndpointArgs, S3Args};
-use crate::failure::{Changes, Failure};
-use crate::input::arguments::bucket_name;
-use crate::terminal::confirm::confirm;
-use crate::terminal::print::{Printer, note};
-use crate::terminal::wording::amount;
 
 /// Each bucket takes nearly 20 requests in a row.
 const BUCKETS_READ_AT_ONCE: usize = 8;

@@ -6,14 +6,14 @@ use clap::Args;
 use holdfast_client::field;
 use holdfast_client::rest::{RestAnswer, RestClient};
 use holdfast_client::types::imports::{ChangeImport, ImportList, ImportStage, ImportStatus};
+use holdfast_terminal::failure::{Exit, Failure};
+use holdfast_terminal::input::arguments::bucket_name;
+use holdfast_terminal::print::{Printer, note};
 use serde_json::Value;
 
 use crate::commands::import::wait::{self, select};
 use crate::commands::import::wording::{attention_lines, has_begun, progress_line};
 use crate::connection::RestArgs;
-use crate::failure::{Exit, Failure};
-use crate::input::arguments::bucket_name;
-use crate::terminal::print::{Printer, note};
 
 /// Nodes report their progress only every few seconds.
 const JSON_WATCH_INTERVAL: Duration = Duration::from_secs(2);

@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 use holdfast_client::ErrorKind;
 use holdfast_client::rest::RestClient;
 use holdfast_client::types::imports::{ImportList, ImportStage, ImportStatus};
+use holdfast_terminal::failure::{Changes, Exit, Failure};
+use holdfast_terminal::print::{escape_control, note};
+use holdfast_terminal::progress::StatusBoard;
 use tokio::time::sleep;
 
 use crate::commands::import::wording::{failure_line, progress_line};
-use crate::failure::{Changes, Exit, Failure};
-use crate::terminal::print::{escape_control, note};
-use crate::terminal::progress::StatusBoard;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How often progress is printed when standard error is not a terminal.

@@ -2,9 +2,8 @@
 
 use holdfast_client::shell_quote::quote;
 use holdfast_client::types::imports::{ImportStage, ImportStatus};
-
-use crate::input::byte_size::show_bytes;
-use crate::terminal::wording::{amount, grouped, rough_duration};
+use holdfast_terminal::input::byte_size::show_bytes;
+use holdfast_terminal::wording::{amount, grouped, rough_duration};
 
 /// Whether the import has ever been resumed, as far as its status shows.
 pub fn has_begun(import: &ImportStatus) -> bool {

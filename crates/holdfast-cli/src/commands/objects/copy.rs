@@ -11,6 +11,12 @@ use clap::Args;
 use holdfast_client::HfUri;
 use holdfast_client::transfer::{ExpectedObject, ObjectMetadata, TransferStats};
 use holdfast_client::uri::check_key;
+use holdfast_terminal::failure::{Exit, Failure};
+use holdfast_terminal::input::arguments::PathOrUri;
+use holdfast_terminal::input::byte_size::show_bytes;
+use holdfast_terminal::input::moment::{self, Moment};
+use holdfast_terminal::print::Printer;
+use holdfast_terminal::progress::{ProgressBars, TransferBar};
 use serde_json::json;
 
 use crate::commands::objects::conditions::ConditionArgs;
@@ -21,12 +27,6 @@ use crate::commands::objects::transfers::{self, DirectArgs, SkippedObjects, stat
 use crate::commands::versions::past::Viewpoint;
 use crate::commands::versions::selection::version_id;
 use crate::connection::S3Args;
-use crate::failure::{Exit, Failure};
-use crate::input::arguments::PathOrUri;
-use crate::input::byte_size::show_bytes;
-use crate::input::moment::{self, Moment};
-use crate::terminal::print::Printer;
-use crate::terminal::progress::{ProgressBars, TransferBar};
 
 /// Copy files to, from and within the cluster, or other S3 stores
 #[derive(Args, Debug)]

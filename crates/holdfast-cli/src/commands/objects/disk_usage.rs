@@ -6,6 +6,11 @@
 use clap::Args;
 use holdfast_client::HfUri;
 use holdfast_client::s3::S3Client;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::byte_size::show_bytes;
+use holdfast_terminal::print::Printer;
+use holdfast_terminal::progress::Spinner;
+use holdfast_terminal::wording::{amount, grouped};
 use serde_json::json;
 
 use crate::commands::objects::file_tree::as_folder;
@@ -13,11 +18,6 @@ use crate::commands::objects::object_walk::{ObjectWalk, given_or_all_buckets};
 use crate::commands::versions::past::Viewpoint;
 use crate::commands::versions::selection::{KeyTree, VersionPages};
 use crate::connection::{RestUrlArgs, S3Args};
-use crate::failure::Failure;
-use crate::input::byte_size::show_bytes;
-use crate::terminal::print::Printer;
-use crate::terminal::progress::Spinner;
-use crate::terminal::wording::{amount, grouped};
 
 /// Show how much is stored in each folder or bucket
 ///

@@ -11,13 +11,13 @@ use holdfast_client::s3::S3Client;
 use holdfast_client::transfer::{Progress, TransferClient, TransferStats};
 use holdfast_client::{Error, ErrorKind, HfUri};
 use holdfast_remote::is_remote_name;
+use holdfast_terminal::failure::{Exit, Failure};
+use holdfast_terminal::input::arguments::PathOrUri;
+use holdfast_terminal::print::note;
 
 use crate::commands::objects::transfers::{DirectArgs, copy_failed, transfer_client};
 use crate::commands::remotes::RemoteStore;
 use crate::connection::S3Args;
-use crate::failure::{Exit, Failure};
-use crate::input::arguments::PathOrUri;
-use crate::terminal::print::note;
 
 /// How a node's refusals of a valid key begin. This is a fallback: wrong credentials get the same status and code, and
 /// the code of a REST error must not change.

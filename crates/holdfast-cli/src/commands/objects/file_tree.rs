@@ -4,7 +4,7 @@
 
 use std::path::{Component, Path, PathBuf};
 
-use crate::failure::Failure;
+use holdfast_terminal::failure::Failure;
 
 /// A prefix with a slash at its end, unless it is empty.
 pub fn as_folder(key: &str) -> String {

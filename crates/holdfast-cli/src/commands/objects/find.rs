@@ -6,6 +6,13 @@ use clap::Args;
 use holdfast_client::HfUri;
 use holdfast_client::s3::ObjectEntry;
 use holdfast_s3::encoding::time::parse_iso_date_ms;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::arguments;
+use holdfast_terminal::input::byte_size::show_bytes;
+use holdfast_terminal::input::moment::{self, Moment};
+use holdfast_terminal::print::{Printer, note, short_date};
+use holdfast_terminal::progress::Spinner;
+use holdfast_terminal::wording::{amount, grouped};
 use unicode_normalization::UnicodeNormalization;
 
 use crate::commands::objects::file_tree::as_folder;
@@ -14,13 +21,6 @@ use crate::commands::objects::object_walk::{ObjectWalk, given_or_all_buckets};
 use crate::commands::objects::sync::path_filter::matches;
 use crate::commands::versions::past::Viewpoint;
 use crate::connection::S3Args;
-use crate::failure::Failure;
-use crate::input::arguments;
-use crate::input::byte_size::show_bytes;
-use crate::input::moment::{self, Moment};
-use crate::terminal::print::{Printer, note, short_date};
-use crate::terminal::progress::Spinner;
-use crate::terminal::wording::{amount, grouped};
 
 /// Search objects by name, size and age
 ///

@@ -4,15 +4,15 @@ use clap::Args;
 use holdfast_client::HfUri;
 use holdfast_client::rest::KeySelection;
 use holdfast_client::s3::{BucketEntry, ListPage, ObjectEntry};
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::byte_size::show_bytes;
+use holdfast_terminal::input::moment::{self, Moment};
+use holdfast_terminal::print::{Printer, short_date};
 use serde_json::{Value, json};
 
 use crate::commands::versions::history;
 use crate::commands::versions::past::Viewpoint;
 use crate::connection::{RestUrlArgs, S3Args};
-use crate::failure::Failure;
-use crate::input::byte_size::show_bytes;
-use crate::input::moment::{self, Moment};
-use crate::terminal::print::{Printer, short_date};
 
 /// List buckets, or the objects in a bucket
 #[derive(Args, Debug)]

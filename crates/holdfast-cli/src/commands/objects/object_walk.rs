@@ -4,10 +4,10 @@
 
 use holdfast_client::s3::{ObjectEntry, S3Client};
 use holdfast_client::{ErrorKind, HfUri};
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::print::note;
 
 use crate::commands::objects::file_tree::as_folder;
-use crate::failure::Failure;
-use crate::terminal::print::note;
 
 pub struct ObjectWalk<'a> {
     s3: &'a S3Client,

@@ -7,6 +7,12 @@ use holdfast_client::HfUri;
 use holdfast_client::s3::{S3Client, is_bad_request};
 use holdfast_client::transfer::{MoveOutcome, ObjectMover, Progress};
 use holdfast_client::uri::check_key;
+use holdfast_terminal::failure::{Changes, Exit, Failure};
+use holdfast_terminal::input::arguments::PathOrUri;
+use holdfast_terminal::input::byte_size::show_bytes;
+use holdfast_terminal::print::{Printer, escape_control, note};
+use holdfast_terminal::progress::{Spinner, TransferBar};
+use holdfast_terminal::wording::amount;
 use serde_json::json;
 
 use crate::commands::objects::copy::with_source_name;
@@ -15,12 +21,6 @@ use crate::commands::objects::object_walk::{ObjectWalk, object_at};
 use crate::commands::objects::transfers;
 use crate::commands::versions::past::Viewpoint;
 use crate::connection::S3Args;
-use crate::failure::{Changes, Exit, Failure};
-use crate::input::arguments::PathOrUri;
-use crate::input::byte_size::show_bytes;
-use crate::terminal::print::{Printer, escape_control, note};
-use crate::terminal::progress::{Spinner, TransferBar};
-use crate::terminal::wording::amount;
 
 /// A key that may not delete leaves a copy of each object. So the command ends after this many refusals without a move.
 const REFUSALS_MAX: u64 = 100;

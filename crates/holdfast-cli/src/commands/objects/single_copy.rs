@@ -5,11 +5,11 @@ use std::path::PathBuf;
 use holdfast_client::s3::S3Client;
 use holdfast_client::transfer::{ExpectedObject, TransferClient, TransferStats};
 use holdfast_client::{ErrorKind, HfUri};
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::progress::TransferBar;
 
 use crate::commands::objects::ends::Stores;
 use crate::commands::objects::transfers::download_failed;
-use crate::failure::Failure;
-use crate::terminal::progress::TransferBar;
 
 pub struct Copied {
     pub from: String,

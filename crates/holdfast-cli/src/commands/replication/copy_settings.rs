@@ -6,17 +6,17 @@ use std::path::PathBuf;
 
 use clap::Args;
 use holdfast_client::types::replication::CopySettings;
+use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::failure::{Exit, Failure};
+use holdfast_terminal::input::arguments::bucket_name;
+use holdfast_terminal::input::secret_file;
+use holdfast_terminal::print::{Printer, print_warnings};
+use holdfast_terminal::wording::amount;
 use serde_json::{Value, json};
 
 use super::status::not_replicated;
 use super::target::{at_site, other_site, rules_of};
 use crate::connection::RestArgs;
-use crate::failure::{Exit, Failure};
-use crate::input::arguments::bucket_name;
-use crate::input::secret_file;
-use crate::terminal::confirm::confirm;
-use crate::terminal::print::{Printer, print_warnings};
-use crate::terminal::wording::amount;
 
 /// Give a replica the settings of its origin, and chosen access keys. It previews, and asks
 ///

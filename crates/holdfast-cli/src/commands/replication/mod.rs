@@ -10,12 +10,12 @@ mod target;
 
 use clap::{Args, Subcommand};
 use holdfast_client::field;
+use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::arguments::bucket_name;
+use holdfast_terminal::print::Printer;
 
 use crate::connection::RestArgs;
-use crate::failure::Failure;
-use crate::input::arguments::bucket_name;
-use crate::terminal::confirm::confirm;
-use crate::terminal::print::Printer;
 
 #[derive(Subcommand, Debug)]
 pub enum ReplicationCommand {

@@ -9,18 +9,18 @@ use holdfast_client::ErrorKind;
 use holdfast_client::rest::RestClient;
 use holdfast_client::types::replication::{OrderPass, ReplicatedBucket, ReplicationPass};
 use holdfast_s3::admin::replication_status::PROMOTED;
+use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::failure::{Changes, Exit, Failure};
+use holdfast_terminal::input::byte_size::show_bytes;
+use holdfast_terminal::print::{Printer, escape_control, note};
+use holdfast_terminal::progress::StatusBoard;
+use holdfast_terminal::wording::{amount, grouped};
 use serde_json::json;
 use tokio::time::sleep;
 
 use crate::commands::replication::status::{
     details, headline, not_replicated, problem_lines, target_of, unsent_key_count,
 };
-use crate::failure::{Changes, Exit, Failure};
-use crate::input::byte_size::show_bytes;
-use crate::terminal::confirm::confirm;
-use crate::terminal::print::{Printer, escape_control, note};
-use crate::terminal::progress::StatusBoard;
-use crate::terminal::wording::{amount, grouped};
 
 pub const POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How often progress is printed when standard error is not a terminal.

@@ -7,12 +7,11 @@ use holdfast_client::rest::RestClient;
 use holdfast_client::shell_quote::quote;
 use holdfast_client::types::replication::{ReplicaBucket, ReplicatedBucket};
 use holdfast_s3::admin::replication_status::{FAILING_BACK, PROMOTED, PROMOTED_ADVICE, is_difference};
+use holdfast_terminal::failure::{Exit, Failure};
+use holdfast_terminal::print::{Printer, note};
+use holdfast_terminal::wording::{amount, grouped, rough_duration};
 use jiff::Timestamp;
 use serde_json::Value;
-
-use crate::failure::{Exit, Failure};
-use crate::terminal::print::{Printer, note};
-use crate::terminal::wording::{amount, grouped, rough_duration};
 
 const WAITING_KEYS_SHOWN: usize = 5;
 

@@ -1,12 +1,12 @@
 //! `encryption-key`: creates, lists and deletes the named keys of SSE-KMS.
 
 use clap::Subcommand;
+use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::print::Printer;
 use serde_json::json;
 
 use crate::connection::RestArgs;
-use crate::failure::Failure;
-use crate::terminal::confirm::confirm;
-use crate::terminal::print::Printer;
 
 #[derive(Subcommand, Debug)]
 pub enum EncryptionKeyCommand {

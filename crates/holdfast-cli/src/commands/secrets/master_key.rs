@@ -1,9 +1,8 @@
 //! What commands say about a master key that is missing or lost.
 
 use holdfast_client::rest::RestClient;
-
-use crate::failure::{Changes, Exit, Failure};
-use crate::terminal::confirm::confirm;
+use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::failure::{Changes, Exit, Failure};
 
 pub const MASTER_KEY: &str = "master-key";
 /// Limits how many buckets the warning names. It only counts the others.

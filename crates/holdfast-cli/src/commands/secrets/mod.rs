@@ -9,15 +9,15 @@ use holdfast_client::rest::RestClient;
 use holdfast_client::shell_quote::quote;
 use holdfast_client::types::secrets::NewSecret;
 use holdfast_s3::admin::secret_names::{ADMIN_TOKEN, CERTIFICATES, CLUSTER_SECRET, GATEWAY_TOKEN, ROOT_KEY};
+use holdfast_terminal::failure::{Changes, Failure};
+use holdfast_terminal::input::duration;
+use holdfast_terminal::input::secret_file;
+use holdfast_terminal::print::{Printer, note, short_date, table};
+use holdfast_terminal::random_text::random_text;
 use serde_json::{Value, json};
 
 use crate::commands::secrets::master_key::{MASTER_KEY, confirm_loss};
 use crate::connection::RestArgs;
-use crate::failure::{Changes, Failure};
-use crate::input::duration;
-use crate::input::secret_file;
-use crate::random_text::random_text;
-use crate::terminal::print::{Printer, note, short_date, table};
 
 /// A secret that the command draws has 160 bits, in hex.
 const DRAWN_SECRET_DIGITS: usize = 40;

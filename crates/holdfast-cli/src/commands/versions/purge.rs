@@ -5,10 +5,10 @@
 use futures_util::{StreamExt, stream};
 use holdfast_client::HfUri;
 use holdfast_client::rest::{KeySelection, RestClient};
+use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::failure::{Changes, Exit, Failure};
 
 use crate::commands::versions::selection::{VersionPages, counted, uri_of};
-use crate::failure::{Changes, Exit, Failure};
-use crate::terminal::confirm::confirm;
 
 /// The number of concurrent requests, which is high enough that the nodes can batch their disk syncs.
 const PARALLEL: usize = 32;

@@ -12,17 +12,17 @@ use futures_util::{StreamExt, stream};
 use holdfast_client::rest::RestClient;
 use holdfast_client::types::versions::{RewindAction, RewindChange};
 use holdfast_client::{ErrorKind, HfUri};
+use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::failure::{Changes, Exit, Failure};
+use holdfast_terminal::input::byte_size::show_bytes;
+use holdfast_terminal::input::moment::{self, Moment};
+use holdfast_terminal::print::{Printer, note, short_date};
+use holdfast_terminal::progress::StatusBoard;
 use holdfast_text::escape::escape_control;
 use serde_json::{Value, json};
 
 use crate::commands::versions::selection::{KeyTree, counted};
 use crate::connection::{RestUrlArgs, S3Args};
-use crate::failure::{Changes, Exit, Failure};
-use crate::input::byte_size::show_bytes;
-use crate::input::moment::{self, Moment};
-use crate::terminal::confirm::confirm;
-use crate::terminal::print::{Printer, note, short_date};
-use crate::terminal::progress::StatusBoard;
 
 /// The preview must fit on a screen, with the question below it.
 const PREVIEW_LINES_MAX: u64 = 20;

@@ -4,8 +4,7 @@ use holdfast_client::rest::{KeySelection, RestClient};
 use holdfast_client::types::versions::{ListedVersionJson, VersionPageJson};
 use holdfast_client::{ErrorKind, HfUri};
 use holdfast_s3::model::versions::VersionName;
-
-use crate::failure::Failure;
+use holdfast_terminal::failure::Failure;
 
 /// Reads an argument that is the id of a version.
 pub fn version_id(text: &str) -> Result<String, &'static str> {

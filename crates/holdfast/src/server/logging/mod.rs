@@ -12,7 +12,7 @@ use std::path::Path;
 use std::{fmt, io};
 
 use holdfast_api::http::LOG_DIRECTIVES;
-use holdfast_cli::failure::Failure;
+use holdfast_terminal::failure::Failure;
 use holdfast_text::escape::{escape_control, escape_control_in_json};
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::RecordFields;

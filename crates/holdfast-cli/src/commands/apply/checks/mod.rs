@@ -13,6 +13,7 @@ use holdfast_remote::{WebhookError, WebhookSender};
 use holdfast_s3::admin::audit::KEEP_DAYS_MAX;
 use holdfast_s3::admin::chosen_keys::check_chosen_key;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
+use holdfast_terminal::input::duration::DAY_S;
 use jiff::Timestamp;
 use serde_json::Value;
 
@@ -22,7 +23,6 @@ use super::grammar::{FieldKind, FieldLife, fields_of, required_fields};
 use super::short_forms::{limits_of, scope_of};
 use super::state::{Entry, LiveState, Mistake, OTHER_SECRET, Section, Sections, null_limit, strings, suggestion};
 use super::values::{refused, written};
-use crate::input::duration::DAY_S;
 
 /// A suggestion compares a name with all others, so only the first mistakes get one.
 const SUGGESTIONS_MAX: usize = 20;

@@ -13,14 +13,14 @@ use holdfast_client::types::layout::{
     ChangePhase, ChangePreview, ChangeRequest, DEFAULT_COPIES_KEY, LayoutStatus, MemberReplacement, MemberShare,
     MemberUpdate, PreviewedBucket, PreviewedMember,
 };
+use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::failure::{Changes, Failure};
+use holdfast_terminal::input::arguments::{bucket_name, or_off};
+use holdfast_terminal::input::byte_size::ByteSize;
+use holdfast_terminal::input::duration;
+use holdfast_terminal::print::Printer;
 
 use crate::connection::RestArgs;
-use crate::failure::{Changes, Failure};
-use crate::input::arguments::{bucket_name, or_off};
-use crate::input::byte_size::ByteSize;
-use crate::input::duration;
-use crate::terminal::confirm::confirm;
-use crate::terminal::print::Printer;
 
 /// Limits the retries of a preview. Each step of a running change makes the last preview outdated.
 const PREVIEWS_MAX: u32 = 4;

@@ -5,10 +5,10 @@ use holdfast_client::rest::AnswerField;
 use holdfast_client::types::layout::{
     ChangePhase, ChangePreview, ChangeProgress, LayoutStatus, MemberShare, PreviewedMember,
 };
+use holdfast_terminal::input::byte_size::show_bytes;
+use holdfast_terminal::print::{escape_control, table};
 
 use super::member_rows::{member_rows, name_cells, name_titles};
-use crate::input::byte_size::show_bytes;
-use crate::terminal::print::{escape_control, table};
 
 pub fn status_text(status: &LayoutStatus) -> String {
     let are_disks = status.members_are_disks;

@@ -7,14 +7,14 @@ use holdfast_client::rest::RestClient;
 use holdfast_client::types::cluster::MemberJson;
 use holdfast_client::types::layout::{ChangePhase, LayoutStatus};
 use holdfast_client::types::recovery::{Recovery, RecoveryProposal};
+use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::failure::{Changes, Exit, Failure};
+use holdfast_terminal::print::{Printer, escape_control};
 use tokio::time::sleep;
 
 use super::{PREVIEWS_MAX, read_status, wait};
 use crate::commands::cluster::status;
 use crate::connection::RestArgs;
-use crate::failure::{Changes, Exit, Failure};
-use crate::terminal::confirm::confirm;
-use crate::terminal::print::{Printer, escape_control};
 
 /// A recovery does not wait for the conversion that it has interrupted, which may take weeks.
 const ENDS: [ChangePhase; 2] = [ChangePhase::Idle, ChangePhase::Converting];

@@ -2,11 +2,11 @@
 
 use holdfast_client::field;
 use holdfast_client::types::repair::{CheckedObjects, LostKeyJson};
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::print::Printer;
 
 use crate::commands::cluster::repair::{RepairState, RepairingNode};
 use crate::connection::RestArgs;
-use crate::failure::Failure;
-use crate::terminal::print::Printer;
 
 /// The result of the check that one node makes of all objects. `None` if no node has finished one.
 pub fn object_check(members: &[RepairingNode]) -> Option<&CheckedObjects> {

@@ -16,6 +16,9 @@ use holdfast_client::types::cluster::MemberJson;
 use holdfast_client::types::repair::{Repair, RepairStatus, UnhealedKey};
 use holdfast_client::{ErrorKind, field};
 use holdfast_core::wire::SHARING_LEVEL;
+use holdfast_terminal::failure::{Changes, Exit, Failure};
+use holdfast_terminal::print::Printer;
+use holdfast_terminal::progress::StatusBoard;
 use serde_json::{Value, json};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::{sleep, timeout};
@@ -26,9 +29,6 @@ use crate::commands::cluster::repair::output::{
 };
 use crate::commands::secrets::master_key::require_after_repair;
 use crate::connection::RestArgs;
-use crate::failure::{Changes, Exit, Failure};
-use crate::terminal::print::Printer;
-use crate::terminal::progress::StatusBoard;
 
 /// Check all data now: every node reads its disk and compares it with the others
 ///

@@ -7,13 +7,13 @@ use std::fmt;
 use holdfast_client::field;
 use holdfast_client::types::cluster::{ClusterJson, MemberJson};
 use holdfast_client::types::repair::{HealedJson, Repair, UnhealedKey};
+use holdfast_terminal::failure::{Changes, Exit, Failure};
+use holdfast_terminal::input::byte_size::show_bytes;
+use holdfast_terminal::wording::amount;
 use serde_json::{Value, json};
 
 use crate::commands::cluster::repair::lost::{object_check, path_of};
 use crate::commands::cluster::repair::{RepairState, RepairingNode};
-use crate::failure::{Changes, Exit, Failure};
-use crate::input::byte_size::show_bytes;
-use crate::terminal::wording::amount;
 
 /// Limits how many unhealed keys the summary names.
 const NAMED_MAX: usize = 5;

@@ -10,13 +10,13 @@ use std::cmp::Ordering;
 use futures_util::{Stream, StreamExt, TryStreamExt, stream};
 use holdfast_client::s3::Method;
 use holdfast_s3::encoding::time::parse_http_date;
+use holdfast_terminal::failure::{Exit, Failure};
 use reqwest::header::HeaderMap;
 
 use super::compare::{DifferenceKind, KeyComparison};
 use super::details::SharedVersion;
 use super::listing::{CheckedKey, CheckedVersion, NULL_ID, VersionListing};
 use crate::commands::import::source::{SourceError, StoreReader};
-use crate::failure::{Exit, Failure};
 
 const KEYS_AT_ONCE: usize = 16;
 const VERSIONS_AT_ONCE: usize = 4;

@@ -10,11 +10,18 @@ use std::io::{IsTerminal, stderr};
 use std::pin::pin;
 use std::time::Instant;
 
+use bucket::BucketCheck;
 use clap::Args;
+use compare::{DifferenceKind, VersionDifference};
 use futures_util::TryStreamExt;
 use holdfast_client::types::imports::ImportStage;
 use holdfast_s3::encoding::time::parse_iso_date_ms;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::arguments::bucket_name;
+use holdfast_terminal::print::{Printer, note};
+use holdfast_terminal::wording::{amount, grouped};
 use indicatif::ProgressBar;
+use listing::NULL_ID;
 use serde_json::{Value, json};
 
 use crate::commands::import::source::StoreReader;
@@ -22,13 +29,6 @@ use crate::commands::import::start::{new_name, source_bucket};
 use crate::commands::import::wait::REPORT_INTERVAL;
 use crate::commands::remotes;
 use crate::connection::{RestArgs, RestEndpointArgs, S3Args};
-use crate::failure::Failure;
-use crate::input::arguments::bucket_name;
-use crate::terminal::print::{Printer, note};
-use crate::terminal::wording::{amount, grouped};
-use bucket::BucketCheck;
-use compare::{DifferenceKind, VersionDifference};
-use listing::NULL_ID;
 
 /// Clients write all the time, and their changes must not bury the faults. JSON has all of them.
 const CHANGES_SHOWN_MAX: u64 = 10;

@@ -5,13 +5,12 @@ use std::fs::File;
 use std::io::{self, Cursor, Read, Seek};
 use std::path::Path;
 
+use holdfast_terminal::failure::Failure;
 use holdfast_text::text_file;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use zip::ZipArchive;
-
-use crate::failure::Failure;
 
 /// Limits the archive, and each unpacked file. It is enough for some 100,000 service accounts with policies.
 const FILE_BYTES_MAX: u64 = 256 << 20;

@@ -17,15 +17,14 @@ mod tests;
 use std::fmt;
 use std::path::Path;
 
+use accounts::KeyPlan;
+use export::IamExport;
 use futures_util::{StreamExt, stream};
 use holdfast_client::rest::RestClient;
 use holdfast_client::types::access::NewKey;
+use holdfast_terminal::failure::{Changes, Failure};
 use holdfast_text::escape::escape_control;
 use jiff::Timestamp;
-
-use crate::failure::{Changes, Failure};
-use accounts::KeyPlan;
-use export::IamExport;
 pub use policy::narrow_bucket_policy;
 
 /// Keys that are created at a time. Each creation waits for all nodes, and for seconds if one is down.

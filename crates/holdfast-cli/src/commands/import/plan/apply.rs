@@ -9,10 +9,10 @@ use holdfast_client::types::buckets::{NewBucketPolicy, NewConfiguration, Ownersh
 use holdfast_client::types::imports::{ChangeImport, StartImport};
 use holdfast_client::types::versions::VersioningUpdate;
 use holdfast_s3::configuration::compatibility::COMPATIBILITY;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::print::note;
 
 use super::BucketImport;
-use crate::failure::Failure;
-use crate::terminal::print::note;
 
 impl BucketImport {
     pub async fn start(&self, remote: &str, rest: &RestClient, s3: Option<&S3Client>) -> Result<(), Failure> {

@@ -9,12 +9,12 @@ use holdfast_s3::configuration::compatibility::{COMPATIBILITY, DROP_LEADING_SLAS
 use holdfast_s3::configuration::cors::{ALL_EXPOSED, CORS, METHODS};
 use holdfast_s3::encoding::xml::Element;
 use holdfast_s3::remote::{RemoteEntry, RemotePage};
+use holdfast_terminal::wording::amount;
 use serde_json::json;
 use tokio::time::timeout;
 
 use super::BucketImport;
 use super::read::Planner;
-use crate::terminal::wording::amount;
 
 /// A large folder can take minutes to list, and the preview does not depend on it.
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -17,10 +17,10 @@ use holdfast_client::types::versions::{DefaultRetentionJson, VersioningState};
 use holdfast_s3::configuration::ConfigurationKind;
 use holdfast_s3::encoding::xml::Element;
 use holdfast_s3::model::acl::ObjectOwnership;
+use holdfast_terminal::failure::Failure;
 use serde::Serialize;
 
 use crate::commands::import::minio_admin::BucketUsage;
-use crate::failure::Failure;
 
 pub use read::Planner;
 

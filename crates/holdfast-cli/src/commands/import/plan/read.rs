@@ -14,13 +14,13 @@ use holdfast_s3::encoding::xml::Element;
 use holdfast_s3::model::encryption::{KMS_KEY_DEFAULT, key_name};
 use holdfast_s3::model::names::check_bucket_name;
 use holdfast_s3::sts::is_name;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::byte_size::show_bytes;
 
 use super::{BucketAction, BucketImport, ClusterInventory};
 use crate::commands::import::minio_admin::{MinioAdmin, StoreUsage};
 use crate::commands::import::source::{SourceError, StoreReader};
 use crate::commands::import::wording::has_begun;
-use crate::failure::Failure;
-use crate::input::byte_size::show_bytes;
 
 pub struct Planner<'a> {
     pub source: &'a StoreReader,

@@ -17,10 +17,10 @@ use holdfast_client::transfer::mtime;
 use holdfast_client::{ErrorKind, HfUri};
 use holdfast_core::types::content::INLINE_BYTES_MAX;
 use holdfast_s3::model::encryption::KMS_KEY_HEADER;
+use holdfast_terminal::failure::Failure;
 
 use crate::commands::objects::ends::Stores;
 use crate::commands::objects::sync::listing::FileInfo;
-use crate::failure::Failure;
 
 /// What to compare if the lengths are equal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

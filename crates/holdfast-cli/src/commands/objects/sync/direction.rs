@@ -4,13 +4,13 @@ use std::path::PathBuf;
 
 use holdfast_client::HfUri;
 use holdfast_client::transfer::{ExpectedObject, ProgressObserver, TransferStats, mtime};
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::progress::TransferBar;
 
 use crate::commands::objects::ends::Stores;
 use crate::commands::objects::file_tree::join_key;
 use crate::commands::objects::sync::listing::FileInfo;
 use crate::commands::objects::transfers::download_failed;
-use crate::failure::Failure;
-use crate::terminal::progress::TransferBar;
 
 #[derive(Clone)]
 pub enum Direction {

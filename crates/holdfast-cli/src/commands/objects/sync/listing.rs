@@ -14,13 +14,13 @@ use holdfast_client::transfer::is_partial_download;
 use holdfast_client::uri::check_key;
 use holdfast_client::{ErrorKind, HfUri};
 use holdfast_s3::model::evidence::{CHECK_ABSENCE, CHECK_HEADER};
+use holdfast_terminal::failure::{Changes, Failure};
 use jiff::Timestamp;
 
 use crate::commands::objects::ends::Stores;
 use crate::commands::objects::file_tree::{as_folder, join_key, key_of, path_below, walk};
 use crate::commands::objects::sync::path_filter::PathFilter;
 use crate::commands::objects::transfers::run_all;
-use crate::failure::{Changes, Failure};
 
 /// What a listing says about a file or object.
 #[derive(Debug, Clone, PartialEq, Eq)]

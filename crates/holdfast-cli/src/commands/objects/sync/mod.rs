@@ -12,6 +12,11 @@ pub mod path_filter;
 use clap::Args;
 use holdfast_client::HfUri;
 use holdfast_client::transfer::TransferStats;
+use holdfast_terminal::failure::{Changes, Failure};
+use holdfast_terminal::input::arguments::PathOrUri;
+use holdfast_terminal::input::byte_size::show_bytes;
+use holdfast_terminal::print::Printer;
+use holdfast_terminal::progress::ProgressBars;
 use serde_json::json;
 
 use crate::commands::objects::ends::{Ends, Stores};
@@ -22,11 +27,6 @@ use crate::commands::objects::sync::listing::{DirectoryListing, FileInfo, FileMa
 use crate::commands::objects::sync::path_filter::PathFilter;
 use crate::commands::objects::transfers::{self, DirectArgs, SkippedObjects, stats_json};
 use crate::connection::S3Args;
-use crate::failure::{Changes, Failure};
-use crate::input::arguments::PathOrUri;
-use crate::input::byte_size::show_bytes;
-use crate::terminal::print::Printer;
-use crate::terminal::progress::ProgressBars;
 
 /// Copy new and changed files between a folder and a bucket, or between two buckets
 #[derive(Args, Debug)]

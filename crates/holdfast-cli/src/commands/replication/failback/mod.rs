@@ -24,6 +24,13 @@ use holdfast_client::types::replication::{OrderPass, ReplicationEnd};
 use holdfast_core::types::amendment::AmendedHeader;
 use holdfast_s3::admin::replication_status::PROMOTED;
 use holdfast_s3::portable::{PortableVersion, ReplicaOrigin};
+use holdfast_terminal::confirm::confirm;
+use holdfast_terminal::failure::{Changes, Exit, Failure};
+use holdfast_terminal::input::arguments::bucket_name;
+use holdfast_terminal::input::byte_size::show_bytes;
+use holdfast_terminal::input::secret_file;
+use holdfast_terminal::progress::Spinner;
+use holdfast_terminal::wording::{amount, rough_duration};
 use serde_json::json;
 use tokio::time::sleep;
 
@@ -34,13 +41,6 @@ use self::transfer::{STEPS_PER_REQUEST, VersionTransfer};
 use super::passes;
 use super::target::{at_site, other_site};
 use crate::connection::RestArgs;
-use crate::failure::{Changes, Exit, Failure};
-use crate::input::arguments::bucket_name;
-use crate::input::byte_size::show_bytes;
-use crate::input::secret_file;
-use crate::terminal::confirm::confirm;
-use crate::terminal::progress::Spinner;
-use crate::terminal::wording::{amount, rough_duration};
 
 /// Copying is repeated while clients write, until a round is so small that the next one will hardly delay them.
 const LIVE_ROUNDS_MAX: usize = 5;

@@ -7,14 +7,14 @@ use holdfast_core::types::amendment::AmendedHeader;
 use holdfast_s3::encoding::time::iso_date;
 use holdfast_s3::model::object_headers;
 use holdfast_s3::portable::PortableVersion;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::byte_size::show_bytes;
+use holdfast_terminal::print::{Printer, short_date};
+use holdfast_terminal::wording::{amount, grouped};
 use serde::Serialize;
 use serde_json::json;
 
 use super::plan::{KeyStep, WriteFate};
-use crate::failure::Failure;
-use crate::input::byte_size::show_bytes;
-use crate::terminal::print::{Printer, short_date};
-use crate::terminal::wording::{amount, grouped};
 
 #[derive(Clone, Copy, Default, Debug, Serialize)]
 pub struct FailbackCounts {

@@ -15,12 +15,12 @@ use holdfast_s3::portable::{
     PortableVersion, ReplicaOrigin, StreamEnd, VERSIONS_PER_REQUEST_MAX, VersionAddress, VersionFrame, VersionReceipt,
     encode_frames,
 };
+use holdfast_terminal::failure::{Exit, Failure};
 use tokio::sync::mpsc;
 use tokio::time::{sleep, timeout};
 
 use super::plan::KeyStep;
 use super::site::SiteBucket;
-use crate::failure::{Exit, Failure};
 
 /// Leaves room in a request for the values of a null version, which must stay together.
 pub const STEPS_PER_REQUEST: usize = VERSIONS_PER_REQUEST_MAX / 2;

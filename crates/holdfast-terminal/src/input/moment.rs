@@ -10,7 +10,7 @@ use jiff::tz::TimeZone;
 use jiff::{Span, Timestamp};
 
 use crate::input::duration;
-use crate::terminal::print::short_date;
+use crate::print::short_date;
 
 const FORMS: &str = "write for example \"2 hours ago\", 90m, yesterday, \"2026-03-01 14:30\" (UTC) or \
                      2026-03-01T14:30:00+01:00";

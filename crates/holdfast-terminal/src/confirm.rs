@@ -3,7 +3,7 @@
 use std::io::{IsTerminal, Write, stderr, stdin};
 
 use crate::failure::Failure;
-use crate::terminal::print::note;
+use crate::print::note;
 
 /// Whether a person could read a question and answer it.
 pub fn can_ask() -> bool {

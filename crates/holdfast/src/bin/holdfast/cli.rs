@@ -1,21 +1,13 @@
-//! The whole command line: the server's commands, and those of `holdfast-cli` between them.
+//! The whole command line: the server's commands, and those of `holdfast-cli`.
 //!
 //! Commands and flags keep working in later versions (`docs/reference/compatibility.md`).
 
 use clap::{CommandFactory, Parser, Subcommand};
 use clap_complete::Shell;
+use holdfast::{ServerCommand, node_in_environment};
 use holdfast_cli::dispatch::{self, ClientCommand};
-use holdfast_cli::failure::Failure;
 use holdfast_cli::repl::{self, ReplArgs};
-use holdfast_cli::runtime::client_runtime;
-
-use crate::config::ServerArgs;
-use crate::dev::DevArgs;
-use crate::gateway::GatewayArgs;
-use crate::local_node::authority::{self, AuthorityArgs};
-use crate::local_node::env::{self, EnvArgs};
-use crate::local_node::health::{self, HealthArgs};
-use crate::{dev, gateway, launcher, local_node};
+use holdfast_terminal::failure::Failure;
 
 const EXAMPLES: &str = "\
 Try it on this machine:
@@ -48,28 +40,10 @@ pub struct Cli {
 
 #[derive(Subcommand, Debug)]
 pub enum CliCommand {
-    /// Run a node of a cluster
-    ///
-    /// Without flags, it runs a cluster of one node that only this machine can reach. A setting
-    /// comes from its flag, else from its variable, else from the configuration file. The key in
-    /// that file is the flag without dashes in front, and with _ for -.
-    Server(Box<ServerArgs>),
-    /// Serve one directory for `holdfast server`, which alone can start this
-    #[command(hide = true)]
-    Worker {
-        /// The directory
-        path: std::path::PathBuf,
-    },
-    Gateway(Box<GatewayArgs>),
-    /// Start a cluster on this machine, to try Holdfast or to test with it
-    ///
-    /// The cluster stays in DIR. A second start with the same DIR continues it, with the same keys.
-    Dev(Box<DevArgs>),
+    #[command(flatten)]
+    Server(ServerCommand),
     #[command(flatten)]
     Client(Box<ClientCommand>),
-    Health(HealthArgs),
-    Env(EnvArgs),
-    Authority(AuthorityArgs),
     Shell(Box<ReplArgs>),
     /// Print a completion script for a shell
     Completions {
@@ -81,21 +55,11 @@ pub enum CliCommand {
 pub fn run(cli: Cli) -> Result<(), Failure> {
     let json = cli.json;
     match cli.command {
-        CliCommand::Server(args) => launcher::run(*args, json, variable_warnings()),
-        CliCommand::Worker { path } => launcher::worker::run(path),
-        CliCommand::Gateway(args) => gateway::run(*args, variable_warnings()),
-        CliCommand::Dev(args) => dev::run(*args, json),
-        CliCommand::Client(command) => dispatch::run(*command, json, local_node::in_environment),
-        CliCommand::Health(args) => client_runtime()?.block_on(health::run(args, json)),
-        CliCommand::Env(args) => client_runtime()?.block_on(env::run(args, json)),
-        CliCommand::Authority(args) => authority::run(args, json),
-        CliCommand::Shell(args) => repl::run(*args, json, local_node::in_environment),
+        CliCommand::Server(command) => command.run(json, Cli::command),
+        CliCommand::Client(command) => dispatch::run(*command, json, node_in_environment),
+        CliCommand::Shell(args) => repl::run(*args, json, node_in_environment),
         CliCommand::Completions { shell } => completions(shell),
     }
-}
-
-fn variable_warnings() -> Vec<String> {
-    crate::config::unknown_variables(&Cli::command())
 }
 
 fn completions(shell: Shell) -> Result<(), Failure> {

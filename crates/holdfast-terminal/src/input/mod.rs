@@ -1,9 +1,9 @@
 //! Parses what people type, and reads the files that they name. Commands and the settings of a server share these parsers.
 
-pub(crate) mod arguments;
+pub mod arguments;
 pub mod byte_size;
 pub mod ca_bundle;
 pub mod duration;
-pub(crate) mod moment;
-pub(crate) mod policy_file;
+pub mod moment;
+pub mod policy_file;
 pub mod secret_file;

@@ -31,13 +31,13 @@ pub struct LocalNode {
 }
 
 impl LocalNode {
-    /// Each entry point of this crate calls this before its command runs.
-    pub(crate) fn find_with(find: FindLocalNode) {
+    /// Each entry point of `holdfast-cli` calls this before its command runs.
+    pub fn find_with(find: FindLocalNode) {
         FIND.get_or_init(|| find);
     }
 
     /// `None` unless the environment names the data directory or configuration file of a node.
-    pub(crate) fn in_environment() -> Option<&'static Self> {
+    pub fn in_environment() -> Option<&'static Self> {
         // The result is cached, or each lookup of one command would wait for a hung disk's timeout again.
         static FOUND: OnceLock<Option<LocalNode>> = OnceLock::new();
         let is_set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());

@@ -1,0 +1,55 @@
+//! The commands that run a server, or run beside one and read its settings.
+//!
+//! Commands and flags keep working in later versions (`docs/reference/compatibility.md`).
+
+use clap::{Command, Subcommand};
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::runtime::client_runtime;
+
+use crate::config::{ServerArgs, unknown_variables};
+use crate::dev::DevArgs;
+use crate::gateway::GatewayArgs;
+use crate::local_node::authority::{self, AuthorityArgs};
+use crate::local_node::env::{self, EnvArgs};
+use crate::local_node::health::{self, HealthArgs};
+use crate::{dev, gateway, launcher};
+
+#[derive(Subcommand, Debug)]
+pub enum ServerCommand {
+    /// Run a node of a cluster
+    ///
+    /// Without flags, it runs a cluster of one node that only this machine can reach. A setting
+    /// comes from its flag, else from its variable, else from the configuration file. The key in
+    /// that file is the flag without dashes in front, and with _ for -.
+    Server(Box<ServerArgs>),
+    /// Serve one directory for `holdfast server`, which alone can start this
+    #[command(hide = true)]
+    Worker {
+        /// The directory
+        path: std::path::PathBuf,
+    },
+    Gateway(Box<GatewayArgs>),
+    /// Start a cluster on this machine, to try Holdfast or to test with it
+    ///
+    /// The cluster stays in DIR. A second start with the same DIR continues it, with the same keys.
+    Dev(Box<DevArgs>),
+    Health(HealthArgs),
+    Env(EnvArgs),
+    Authority(AuthorityArgs),
+}
+
+impl ServerCommand {
+    /// Runs the command. `program` defines the whole command line, from which a server learns which variables exist.
+    pub fn run(self, json: bool, program: fn() -> Command) -> Result<(), Failure> {
+        let variable_warnings = || unknown_variables(&program());
+        match self {
+            Self::Server(args) => launcher::run(*args, json, variable_warnings()),
+            Self::Worker { path } => launcher::worker::run(path),
+            Self::Gateway(args) => gateway::run(*args, variable_warnings()),
+            Self::Dev(args) => dev::run(*args, json),
+            Self::Health(args) => client_runtime()?.block_on(health::run(args, json)),
+            Self::Env(args) => client_runtime()?.block_on(env::run(args, json)),
+            Self::Authority(args) => authority::run(args, json),
+        }
+    }
+}
