@@ -55,7 +55,7 @@ static ROUTES: LazyLock<Vec<AuditedRoute>> = LazyLock::new(|| {
         AuditedRoute::new(Method::DELETE, "/console/session", "sign_out"),
         AuditedRoute::new(Method::POST, "/console/session/key", "get_session_key"),
     ];
-    let paths = super::resources().into_openapi().paths.paths;
+    let paths = super::routes::document().paths.paths;
     for (path, item) in paths.into_iter().filter(|(path, _)| path.starts_with("/v1/")) {
         for (method, operation) in [
             (Method::HEAD, item.head.or_else(|| item.get.clone())),

@@ -23,7 +23,7 @@ use crate::validation::object::{is_harmless, refuse_unkept};
 
 /// The routes of the API by path.
 static ROUTES: LazyLock<BTreeMap<String, Vec<RouteInputs>>> = LazyLock::new(|| {
-    let paths = super::resources().into_openapi().paths.paths.into_iter();
+    let paths = super::routes::document().paths.paths.into_iter();
     let routes = paths
         .filter(|(path, _)| path.starts_with("/v1/") && path != super::openapi::PATH)
         .map(|(path, item)| {

@@ -5,7 +5,7 @@
 //! Responses are JSON, errors included ([`crate::problem`]). Only object bodies are raw.
 //!
 //! Each handler declares its parameters and responses. The router and `/v1/openapi.json` are built from the
-//! same list, so they cannot disagree. The handlers are in `objects`, `buckets`, `access` and `cluster`.
+//! list in `routes`. The handlers are in `objects`, `buckets`, `access` and `cluster`.
 //! `admission` runs before each, and calls the checks of `limited_keys` and `inputs`.
 
 mod access;
@@ -20,6 +20,7 @@ mod openapi;
 mod portable;
 mod problem_responses;
 mod query;
+mod routes;
 mod target;
 mod verified;
 
@@ -41,8 +42,6 @@ use holdfast_status::watch::{ClusterWatch, WatchState};
 use http::{HeaderName, HeaderValue, Request, StatusCode};
 use hyper::body::Incoming;
 use tower_service::Service;
-use utoipa_axum::router::OpenApiRouter;
-use utoipa_axum::routes;
 
 use crate::console::{self, RestAuthenticator, provider_sign_in, sign_in};
 use crate::http::{
@@ -329,7 +328,7 @@ fn operation(head: &http::request::Parts) -> &'static str {
 }
 
 fn router(shared: Arc<RestState>) -> Router<()> {
-    Router::from(resources())
+    routes::router()
         // Forms may be posted with the slash that would precede a key.
         .route(
             "/v1/buckets/{bucket}/objects/",
@@ -343,185 +342,6 @@ fn router(shared: Arc<RestState>) -> Router<()> {
         .method_not_allowed_fallback(no_such_method)
         .layer(DefaultBodyLimit::disable())
         .with_state(shared)
-}
-
-/// All routes, for the router and the OpenAPI document.
-fn resources() -> OpenApiRouter<Arc<RestState>> {
-    OpenApiRouter::with_openapi(openapi::frame())
-        .merge(access_resources())
-        .merge(import_resources())
-        .merge(backup_resources())
-        .merge(audit_resources())
-        .merge(batch_resources())
-        .merge(version_resources())
-        .merge(remote_resources())
-        .routes(routes!(openapi::document))
-        .routes(routes!(buckets::list, buckets::create_named))
-        .routes(routes!(buckets::info, buckets::create, buckets::delete))
-        .routes(routes!(
-            buckets::policy::read,
-            buckets::policy::replace,
-            buckets::policy::remove
-        ))
-        .routes(routes!(buckets::ownership::read, buckets::ownership::change))
-        .routes(routes!(
-            buckets::ownership::read_defaults,
-            buckets::ownership::change_defaults
-        ))
-        .routes(routes!(objects::list::list, objects::put::post_form))
-        .routes(routes!(
-            objects::object::read,
-            objects::object::head,
-            objects::put::put,
-            objects::put::post,
-            objects::object::delete
-        ))
-        .routes(routes!(
-            buckets::configuration::read,
-            buckets::configuration::replace,
-            buckets::configuration::remove
-        ))
-        .routes(routes!(buckets::expirations::preview))
-        .routes(routes!(buckets::webhooks::list))
-        .routes(routes!(buckets::webhooks::set, buckets::webhooks::delete))
-        .routes(routes!(buckets::webhooks::test))
-        .routes(routes!(access::encryption_keys::list))
-        .routes(routes!(
-            access::encryption_keys::create,
-            access::encryption_keys::delete
-        ))
-        .routes(routes!(objects::meta::read))
-        .routes(routes!(objects::orphans::count))
-        .routes(routes!(objects::orphans::list_versions))
-        .routes(routes!(
-            objects::orphans::list,
-            objects::orphans::recover,
-            objects::orphans::discard
-        ))
-        .routes(routes!(objects::chunks::read))
-        .routes(routes!(objects::share::share))
-        .routes(routes!(
-            objects::multipart::read,
-            objects::multipart::begin_or_complete,
-            objects::multipart::put_part,
-            objects::multipart::give_up
-        ))
-        .routes(routes!(objects::transfers::plan::read, objects::transfers::plan::write))
-        .routes(routes!(objects::transfers::part::read, objects::transfers::part::write))
-        .routes(routes!(cluster::locate::locate_in))
-        .routes(routes!(cluster::chord::table))
-        .routes(routes!(cluster::chord::lookup))
-        .routes(routes!(cluster::locate::locate))
-        .routes(routes!(cluster::members::view))
-        .routes(routes!(cluster::events::follow))
-        .routes(routes!(cluster::stream::follow))
-        .routes(routes!(cluster::layout::read))
-        .routes(routes!(cluster::layout_change::status))
-        .routes(routes!(cluster::layout_change::preview))
-        .routes(routes!(cluster::layout_change::apply))
-        .routes(routes!(cluster::rename_host::rename))
-        .routes(routes!(cluster::recovery::propose, cluster::recovery::carry_out))
-        .routes(routes!(cluster::stats::read))
-        .routes(routes!(
-            cluster::members::preview_maintenance,
-            cluster::members::begin_maintenance,
-            cluster::members::end_maintenance
-        ))
-        .routes(routes!(cluster::repair::report, cluster::repair::begin))
-        .routes(routes!(cluster::lost_objects::list))
-        .routes(routes!(cluster::free_space::begin))
-        .routes(routes!(cluster::clock::accept))
-        .routes(routes!(cluster::health::live))
-        .routes(routes!(cluster::health::ready))
-        .routes(routes!(cluster::metrics::read))
-        .routes(routes!(cluster::usage::top))
-        .routes(routes!(cluster::usage::overview))
-}
-
-fn access_resources() -> OpenApiRouter<Arc<RestState>> {
-    OpenApiRouter::new()
-        .routes(routes!(access::keys::list, access::keys::create))
-        .routes(routes!(access::keys::delete))
-        .routes(routes!(access::keys::disable))
-        .routes(routes!(access::keys::enable))
-        .routes(routes!(access::keys::replace_user, access::keys::remove_user))
-        .routes(routes!(access::keys::replace_policy, access::keys::remove_policy))
-        .routes(routes!(access::users::list))
-        .routes(routes!(access::users::read))
-        .routes(routes!(access::users::set_quota))
-        .routes(routes!(access::users::set_key_limit))
-        .routes(routes!(cluster::join_token::create))
-        .routes(routes!(access::secrets::list))
-        .routes(routes!(access::fingerprints::list))
-        .routes(routes!(access::secrets::replace))
-        .routes(routes!(access::roles::list))
-        .routes(routes!(access::roles::set, access::roles::delete))
-        .routes(routes!(access::providers::list))
-        .routes(routes!(access::providers::set, access::providers::delete))
-}
-
-fn audit_resources() -> OpenApiRouter<Arc<RestState>> {
-    OpenApiRouter::new()
-        .routes(routes!(
-            cluster::audit::status,
-            cluster::audit::enable,
-            cluster::audit::disable
-        ))
-        .routes(routes!(cluster::audit::search))
-}
-
-fn import_resources() -> OpenApiRouter<Arc<RestState>> {
-    OpenApiRouter::new()
-        .routes(routes!(buckets::imports::list))
-        .routes(routes!(buckets::imports::start, buckets::imports::change))
-        .routes(routes!(buckets::imports::copy_keys))
-        .routes(routes!(buckets::imports::finish))
-}
-
-fn backup_resources() -> OpenApiRouter<Arc<RestState>> {
-    OpenApiRouter::new()
-        .routes(routes!(buckets::backups::settings))
-        .routes(routes!(buckets::backups::last, buckets::backups::report))
-        .routes(routes!(buckets::backups::remember_archive))
-        .routes(routes!(buckets::backups::restore_access))
-        .routes(routes!(buckets::backups::start_restore))
-        .routes(routes!(buckets::backups::finish_restore))
-        .routes(routes!(portable::export_versions))
-        .routes(routes!(portable::export_bodies))
-        .routes(routes!(portable::restore_versions))
-}
-
-fn batch_resources() -> OpenApiRouter<Arc<RestState>> {
-    OpenApiRouter::new()
-        .routes(routes!(objects::batches::delete))
-        .routes(routes!(objects::batches::move_objects))
-        .routes(routes!(objects::zip::download))
-}
-
-fn version_resources() -> OpenApiRouter<Arc<RestState>> {
-    OpenApiRouter::new()
-        .routes(routes!(buckets::versioning::read, buckets::versioning::change))
-        .routes(routes!(objects::versions::list))
-        .routes(routes!(objects::versions::undelete))
-        .routes(routes!(objects::versions::restore))
-        .routes(routes!(objects::versions::plan_rewind))
-        .routes(routes!(objects::lock::read, objects::lock::change))
-        .routes(routes!(objects::tags::read, objects::tags::replace))
-}
-
-fn remote_resources() -> OpenApiRouter<Arc<RestState>> {
-    OpenApiRouter::new()
-        .routes(routes!(buckets::remotes::list))
-        .routes(routes!(buckets::remotes::set, buckets::remotes::delete))
-        .routes(routes!(buckets::remotes::key))
-        .routes(routes!(buckets::replication::list))
-        .routes(routes!(buckets::replication::order_pass))
-        .routes(routes!(buckets::replicas::create))
-        .routes(routes!(buckets::replicas::copy_settings))
-        .routes(routes!(buckets::replicas::promote))
-        .routes(routes!(buckets::replicas::demote))
-        .routes(routes!(buckets::replication::read))
-        .routes(routes!(portable::return_versions))
 }
 
 /// The web console and its sign-in. They are not part of the documented API.

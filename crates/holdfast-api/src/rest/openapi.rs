@@ -28,7 +28,7 @@ const BEARER: &str = "admin_token";
 const SIGNED: &str = "sigv4";
 const GRANT: &str = "grant";
 
-/// General information. The router adds the paths.
+/// General information. `routes.rs` adds the paths.
 #[derive(OpenApi)]
 #[openapi(
     info(
@@ -73,7 +73,7 @@ pub(super) async fn document() -> Response {
 
 /// The complete document.
 fn whole() -> openapi::OpenApi {
-    let mut document = super::resources().into_openapi();
+    let mut document = super::routes::document();
     add_security_schemes(&mut document);
     let paths = std::mem::take(&mut document.paths.paths);
     document.paths = Paths::new();
