@@ -71,7 +71,10 @@ async fn start(sim: &Simulation, name: &'static str, disks_per_host: usize, mean
 
 async fn create_bucket(site: &Site, name: &'static str) -> BucketSettings {
     let created = site.retry("create a bucket", move |backend| async move {
-        backend.client.create_bucket(name, CreateBucket::default()).await
+        backend
+            .client_for(objects::operator())
+            .create_bucket(name, CreateBucket::default())
+            .await
     });
     created.await.bucket.settings
 }

@@ -46,7 +46,7 @@ pub async fn run(sim: Simulation) {
         }
         sim.trace(format_args!("{name}: {new:?}"));
         site.retry("create a bucket", move |backend| async move {
-            backend.client.create_bucket(name, new).await
+            backend.client_for(objects::operator()).create_bucket(name, new).await
         })
         .await;
     }

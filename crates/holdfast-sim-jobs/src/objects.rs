@@ -1,5 +1,7 @@
 //! Helpers with which workloads call a backend, as the S3 front end would. They must run inside `Site::call`.
 
+use std::sync::OnceLock;
+
 use bytes::Bytes;
 use futures_util::stream;
 use holdfast_core::types::bucket::Versioning;
@@ -42,20 +44,19 @@ pub struct StoredVersion {
     pub modified_ms: u64,
 }
 
+/// Workloads get only a `Backend`, as handlers do. The site owns the servers, so it stores this proof when it starts one.
+pub static OPERATOR: OnceLock<Operator> = OnceLock::new();
+
 pub fn root() -> Caller {
-    Caller {
-        principal: ROOT_KEY_ID.to_owned(),
-        manages_keys: true,
-        ..Caller::default()
-    }
+    Caller::impersonated(operator(), ROOT_KEY_ID, true)
 }
 
 pub fn operator() -> Operator {
-    root().require_operator().expect("the root key is an operator")
+    *OPERATOR.get().expect("a server has started")
 }
 
 pub async fn bucket(backend: &Backend, name: &str) -> BackendResult<OpenBucket> {
-    let bucket = backend.client.bucket(name).await?;
+    let bucket = backend.client_for(operator()).bucket(name).await?;
     let bucket = bucket.ok_or_else(|| OperationError::NoSuchBucket(name.to_owned()))?;
     Ok(OpenBucket::for_operator(operator(), bucket))
 }

@@ -72,7 +72,7 @@ pub async fn run(sim: Simulation) {
     let new = objects::draw_bucket(&mut sim.rng());
     sim.trace(format_args!("{new:?}"));
     site.retry("create the bucket", |backend| async move {
-        backend.client.create_bucket(BUCKET, new).await
+        backend.client_for(objects::operator()).create_bucket(BUCKET, new).await
     })
     .await;
     site.enable_read_checker();

@@ -8,10 +8,9 @@ use holdfast_client::types::layout::{ChangePhase, ChangePreview, ChangeRequest};
 use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, LayoutRefusal};
 use holdfast_core::types::ids::{BucketId, NodeId};
 use holdfast_node::random::random_bytes;
-use holdfast_node::runtime::RunningNode;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::buckets::counts::count_buckets;
-use holdfast_objects::server::NodeControl;
+use holdfast_objects::server::{NodeControl, NodeRuntime};
 
 use crate::health::MemberHealth;
 use crate::layout_change::shares::StorageForm;
@@ -32,7 +31,7 @@ pub async fn plan_change(
     request: &ChangeRequest,
 ) -> ChangeResult<(LayoutChange, ChangePreview)> {
     let (before, up) = (node.layout(), members_up(backend));
-    let registry = backend.client.registry();
+    let registry = backend.cached_registry();
     let buckets = named_buckets(&registry);
     let change = resolve_request(request, &before, &buckets, &up, u16::from_le_bytes(random_bytes()))?;
     let next = node
@@ -41,7 +40,7 @@ pub async fn plan_change(
     let mut bucket_bytes = coded_bytes(backend, &before).await;
     for bucket in next.changing_copies().filter_map(|(id, _)| registry.bucket_by_id(id)) {
         // A bucket that cannot be counted must not prevent the change that mends it.
-        let count = backend.client.count(bucket.settings).await;
+        let count = backend.count_objects(bucket).await;
         bucket_bytes.extend(count.map(|count| (bucket.settings.id, count.bytes)));
     }
     watch.ask_for_sizes();
@@ -59,7 +58,7 @@ pub async fn plan_change(
         buckets: &buckets,
         bucket_bytes: &bucket_bytes,
         quorums: &registry.quorums(&before),
-        code_facts: &node.running().map(RunningNode::code_facts).unwrap_or_default(),
+        code_facts: &node.running().map(NodeRuntime::code_facts).unwrap_or_default(),
         up: &up,
         members: &space,
         is_moving: health.change.phase == ChangePhase::Moving,
@@ -105,7 +104,7 @@ fn refused(
 /// The sizes of the buckets whose bytes are mostly fragments. One that is not counted in time is taken for copies.
 async fn coded_bytes(backend: &Backend, layout: &Layout) -> BTreeMap<BucketId, u64> {
     const COUNTED_WITHIN: Duration = Duration::from_secs(3);
-    let registry = backend.client.registry();
+    let registry = backend.cached_registry();
     let coded = (registry.buckets()).filter(|bucket| layout.target_code(bucket.settings.copies()).is_some());
     let coded = Vec::from_iter(coded.cloned());
     let counts = BTreeMap::from_iter(count_buckets(backend, &coded, COUNTED_WITHIN).await.counted);

@@ -79,7 +79,7 @@ impl RestAuthenticator {
 
     /// Returns the caller of a session, if the session is not signed out and its ticket is still valid.
     pub(crate) async fn caller(&self, session: &Session, source: &RequestSource) -> Result<Caller, Problem> {
-        if self.shares_sessions() && is_signed_out(&self.backend().client, session).await? {
+        if self.shares_sessions() && is_signed_out(&self.verifier, session).await? {
             return Err(sign_in::session_expired());
         }
         let caller = self

@@ -18,7 +18,7 @@ use holdfast_node::random::random_u128;
 use holdfast_objects::access::sts::id_token::{WebIdentity, unreachable};
 use holdfast_objects::access::sts::issue::WantedKey;
 use holdfast_objects::backend::oidc::discovery::ProviderMetadata;
-use holdfast_objects::backend::oidc::providers::{self, StoredProvider};
+use holdfast_objects::backend::oidc::providers::StoredProvider;
 use holdfast_s3::error::S3Error;
 use http::StatusCode;
 use http::header::{ORIGIN, SET_COOKIE};
@@ -61,7 +61,9 @@ impl SignInAttempt {
     async fn of(app: &RestAuthenticator, name: &str, head: &Parts) -> ApiResult<Self> {
         check_sign_in(app, head)?;
         let backend = app.backend();
-        let provider = providers::all(&backend.client)
+        let provider = app
+            .verifier
+            .providers()
             .await?
             .remove(name)
             .filter(|provider| provider.config.console);
@@ -72,7 +74,7 @@ impl SignInAttempt {
         let origin = origin.ok_or_else(|| failed("the request has no header Origin"))?;
         let redirect_uri = format!("{origin}/console/sign-in/{name}");
         Ok(Self {
-            key: backend.client.token_key("sign-in attempts").await?,
+            key: app.verifier.sign_in_attempt_key().await?,
             origin_secret: origin_secret(head).unwrap_or_default().to_vec(),
             metadata: metadata.ok_or_else(|| refused(unreachable()))?,
             provider,
@@ -96,7 +98,7 @@ impl SignInAttempt {
 
 /// `GET /console/providers`: the names for the buttons of the sign-in page.
 pub(crate) async fn list(State(app): App) -> ApiResult<Json<Vec<String>>> {
-    let mut all = providers::all(&app.backend().client).await?;
+    let mut all = app.verifier.providers().await?;
     all.retain(|_, provider| provider.config.console);
     Ok(Json(all.into_keys().collect()))
 }
@@ -173,7 +175,7 @@ pub(crate) async fn finish(State(app): App, Path(name): Path<String>, head: Part
         duration_s: SESSION_S,
         policy: None,
     };
-    let token = wanted.for_web(&app.backend().client, &who).await.map_err(refused)?;
+    let token = wanted.for_web(&app.verifier, &who).await.map_err(refused)?;
     let (_, caller) = app.verifier.issue(token).await?;
     begin_session(&app, &head, &caller).await
 }

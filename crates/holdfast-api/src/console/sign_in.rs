@@ -8,7 +8,6 @@ use axum::body::Body;
 use axum::extract::{Extension, State};
 use axum::response::{IntoResponse, Response};
 use holdfast_node::clock::unix_ms;
-use holdfast_node::cluster::is_secret_of;
 use holdfast_objects::access::tickets::SESSIONS;
 use holdfast_objects::access::{Caller, RequestSource};
 use holdfast_objects::error::RequestError;
@@ -79,8 +78,8 @@ pub(super) async fn begin_session(
 ) -> Result<Response, Problem> {
     audit_client(head, caller);
     let ticket = authenticator.verifier.ticket(caller.subject(), SESSIONS).await?;
-    let client = match caller.temporary {
-        Some(_) => caller.principal.as_str(),
+    let client = match caller.temporary() {
+        Some(_) => caller.principal(),
         None => caller.subject(),
     };
     let session = authenticator
@@ -124,7 +123,7 @@ pub(crate) async fn session_key(
     authenticator.verifier.require_private(&source)?;
     let caller = authenticator.caller(&session, &source).await?;
     source.audit_client(&caller);
-    let Some(temporary) = caller.temporary else {
+    let Some(temporary) = caller.temporary() else {
         return Err(Problem::bad_request(
             "this session has no temporary key",
             "use the key with which you signed in",
@@ -155,7 +154,7 @@ pub(crate) async fn sign_out(
     authenticator.sessions.sign_out(&session, unix_ms());
     // The browser must lose its cookie even if no majority can store the sign-out.
     let everywhere = !authenticator.shares_sessions()
-        || sign_outs::store(&authenticator.backend().client, &session, unix_ms())
+        || sign_outs::store(&authenticator.verifier, &session, unix_ms())
             .await
             .unwrap_or(false);
     let mut response = Json(json!({ "status": "success", "everywhere": everywhere })).into_response();
@@ -183,39 +182,27 @@ async fn verified(
     head: &Parts,
     given: &Credentials,
 ) -> Result<Option<Caller>, Problem> {
-    // No policy applies to signing in, so the source of the request does not matter.
-    let source = RequestSource::default();
+    let verifier = &authenticator.verifier;
     if !given.admin_token.is_empty() {
-        return Ok(authenticator
-            .verifier
-            .is_admin_token(given.admin_token.trim())
-            .await?
-            .then(|| Caller::admin(source)));
+        // No policy applies to signing in, so the source of the request does not matter.
+        return Ok(verifier
+            .token_holder(given.admin_token.trim(), RequestSource::default())
+            .await?);
     }
-    let key = authenticator
-        .backend()
-        .client
-        .access_key(given.access_key_id.trim())
-        .await?;
-    if let Some((request, key)) = head.extensions.get::<RequestSource>().zip(key.as_ref()) {
-        request.audit(|record| record.claimed_key.clone_from(&key.id));
-    }
-    // Spaces around a secret mostly come from pasting it, but a chosen secret may have them.
-    let secret = given.secret_access_key.as_str();
-    let has_secret = |key: &_| is_secret_of(key, secret) || is_secret_of(key, secret.trim());
-    let key = key.filter(|key| key.is_active(unix_ms() / 1000) && has_secret(key));
-    let Some(key) = key else { return Ok(None) };
-    Ok(Some(authenticator.verifier.key_holder(&key, source).await?))
+    let (key_id, request) = (given.access_key_id.trim(), head.extensions.get::<RequestSource>());
+    Ok(verifier
+        .secret_holder(key_id, &given.secret_access_key, request)
+        .await?)
 }
 
 fn signed_in(authenticator: &RestAuthenticator, head: &Parts, caller: &Caller, session: &Session) -> Response {
     let body: Value = json!({
         "status": "success",
-        "principal": caller.temporary.as_ref().map_or(&caller.principal, |key| &key.token.name),
-        "manages_keys": caller.manages_keys,
+        "principal": caller.temporary().map_or(caller.principal(), |key| key.token.name.as_str()),
+        "manages_keys": caller.manages_keys(),
         "manages_own_keys": caller.manages_own_keys(),
-        "user": caller.user.as_deref(),
-        "temporary": caller.temporary.is_some(),
+        "user": caller.user(),
+        "temporary": caller.temporary().is_some(),
         "limited": caller.is_limited(),
         "until": iso_date(session.until_ms),
         "region": authenticator.region,

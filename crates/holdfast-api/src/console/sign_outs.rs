@@ -9,7 +9,7 @@
 //! nodes may not know of the sign-out.
 
 use holdfast_core::wire::request::{ReadFault, WriteError};
-use holdfast_node::cluster::ClusterClient;
+use holdfast_objects::access::Authenticator;
 
 use super::session::{RENEWABLE_MS, SESSION_MS, Session, busiest_client, client_of};
 
@@ -43,25 +43,22 @@ impl SignOut {
 }
 
 /// Returns whether the sign-out was stored.
-pub(super) async fn store(client: &ClusterClient, session: &Session, now_ms: u64) -> Result<bool, WriteError> {
-    let (name, new) = (list_name(session), SignOut::of(session));
-    let stored = client.change_setting(&name, |list| {
+pub(super) async fn store(verifier: &Authenticator, session: &Session, now_ms: u64) -> Result<bool, WriteError> {
+    let (number, new) = (list_number(session), SignOut::of(session));
+    let stored = verifier.change_sign_out_list(number, |list| {
         let changed = with(list.map_or("", |list| list), new, now_ms);
         changed.map(Into::into).or_else(|| list.cloned())
     });
     Ok(stored.await?.is_some_and(|list| ends(&list, new)))
 }
 
-pub(crate) async fn is_signed_out(client: &ClusterClient, session: &Session) -> Result<bool, ReadFault> {
-    let list = client.setting(&list_name(session)).await?;
+pub(crate) async fn is_signed_out(verifier: &Authenticator, session: &Session) -> Result<bool, ReadFault> {
+    let list = verifier.sign_out_list(list_number(session)).await?;
     Ok(list.is_some_and(|list| ends(&list, SignOut::of(session))))
 }
 
-fn list_name(session: &Session) -> String {
-    format!(
-        "signed-out/{}",
-        blake3::hash(session.principal.as_bytes()).as_bytes()[0] % LISTS
-    )
+fn list_number(session: &Session) -> u8 {
+    blake3::hash(session.principal.as_bytes()).as_bytes()[0] % LISTS
 }
 
 fn lines(list: &str) -> impl Iterator<Item = SignOut> {

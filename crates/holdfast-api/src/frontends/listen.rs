@@ -160,7 +160,7 @@ impl Socket {
         match self {
             Self::Own(socket) => socket.accept().await,
             Self::Shared(socket, backend) => {
-                let memory = || backend.client.is_short_of_body_memory().then_some(Unfit::ShortOfMemory);
+                let memory = || backend.is_short_of_body_memory().then_some(Unfit::ShortOfMemory);
                 socket
                     .accept(open_count, || Unfit::of(backend).max(reluctance()).or_else(memory))
                     .await

@@ -99,7 +99,7 @@ async fn create(
     let mode = v1::BucketMode::try_from(request.mode)
         .map_err(|_| Problem::bad_request("mode has an unknown value", "choose available or strict"))?;
     let new = CreateBucket {
-        owner: caller.principal.clone(),
+        owner: caller.principal().to_owned(),
         n: copies(request.n)?,
         r: copies(request.r)?,
         w: copies(request.w)?,

@@ -110,10 +110,10 @@ pub(super) fn count(count: usize) -> u32 {
 
 /// The answer to a write.
 pub(super) fn outcome(object: ObjectRef<'_>, outcome: &PutOutcome) -> v1::WriteOutcome {
-    let names = NodeNames::of(object.backend);
+    let names = NodeNames::of(object.backend());
     v1::WriteOutcome {
-        bucket: object.bucket.name.clone(),
-        key: object.key.to_owned(),
+        bucket: object.bucket().name.clone(),
+        key: object.key().to_owned(),
         version_id: object.written_name(outcome).map(|id| id.to_string()),
         dot: dot_text(outcome.dot),
         etag: outcome.etag.clone(),
@@ -132,10 +132,10 @@ pub(super) fn outcome(object: ObjectRef<'_>, outcome: &PutOutcome) -> v1::WriteO
 
 /// The answer to a read, without bodies.
 pub(super) fn found(object: ObjectRef<'_>, got: &GetOutcome) -> v1::Found {
-    let names = NodeNames::of(object.backend);
+    let names = NodeNames::of(object.backend());
     v1::Found {
-        bucket: object.bucket.name.clone(),
-        key: object.key.to_owned(),
+        bucket: object.bucket().name.clone(),
+        key: object.key().to_owned(),
         version_id: object.version_of(&got.record).map(|id| id.to_string()),
         delete_marker: got.record.shown().is_some_and(|sibling| sibling.content.is_marker()),
         exists: got.record.visible().is_some(),

@@ -174,7 +174,7 @@ impl GrpcApp {
             }
             log_entry
                 .note()
-                .identify(operation.name, Some(caller.principal.clone()));
+                .identify(operation.name, Some(caller.principal().to_owned()));
             log_entry.note().take_slot(fairness, &caller)?;
             if caller.is_limited() && !operation.is_judged {
                 return Err(Problem::limited_key());

@@ -96,7 +96,7 @@ async fn delete(backend: &Backend, caller: &Caller, request: v1::DeleteObjectReq
         wait_all: request.wait_all,
         asks_bypass: request.bypass_governance,
         condition: object.condition(conditions),
-        ..object.write_options(&caller.principal, "delete", id)
+        ..object.write_options(caller.principal(), "delete", id)
     };
     Ok(messages::outcome(object, &object.delete(options).await?.outcome))
 }

@@ -63,7 +63,7 @@ pub(super) async fn put(
         w: copies(header.w)?,
         wait_all: header.wait_all,
         condition: object.condition(conditions),
-        ..object.write_options(&caller.principal, "put", id)
+        ..object.write_options(caller.principal(), "put", id)
     };
     let put = object.put(body, kept, options).await?;
     Ok(messages::outcome(object, &put.outcome))

@@ -234,7 +234,7 @@ async fn restore(backend: &Backend, caller: &Caller, request: &v1::RestoreReques
     .await?;
     let object = ObjectRef::new(backend, &bucket, &request.key).by(caller);
     let id = request.request_id.as_deref().map(str::as_bytes);
-    let options = object.write_options(&caller.principal, "restore", id);
+    let options = object.write_options(caller.principal(), "restore", id);
     let restored = object.restore(caller, version, options).await?;
     Ok(messages::outcome(object, &restored.outcome))
 }

@@ -70,7 +70,7 @@ async fn judge_head(backend: &Backend, route: &str, head: &mut Parts) -> ApiResu
         return Ok(());
     };
     // Operators are exempt, because some of their changes need no permission on the bucket.
-    let Some(caller) = head.extensions.get::<Caller>().filter(|caller| !caller.manages_keys) else {
+    let Some(caller) = head.extensions.get::<Caller>().filter(|caller| !caller.manages_keys()) else {
         return Ok(());
     };
     let parameter = |wanted: &str| {

@@ -228,7 +228,9 @@ impl RestApp {
         let source = log_entry.source(connection.source_of(&head));
         if let Some((read, _)) = console::previewed(&head.uri) {
             let caller = self.authenticator.element_caller(&head, &source).await?;
-            log_entry.note().identify("objects", Some(caller.principal.clone()));
+            log_entry
+                .note()
+                .identify("objects", Some(caller.principal().to_owned()));
             log_entry.note().take_slot(fairness, &caller)?;
             head.extensions.insert(caller);
             head.uri = read;
@@ -261,7 +263,7 @@ impl RestApp {
             let caller = objects::transfers::caller_of(&self.authenticator.verifier, &grant, source).await?;
             log_entry
                 .note()
-                .identify(operation(&head), Some(caller.principal.clone()));
+                .identify(operation(&head), Some(caller.principal().to_owned()));
             log_entry.note().take_slot(fairness, &caller)?;
             head.extensions.insert(caller);
             head.extensions.insert(grant);
@@ -270,7 +272,7 @@ impl RestApp {
         let (caller, payload) = self.authenticator.verify(&head, &source).await?;
         log_entry
             .note()
-            .identify(operation(&head), Some(caller.principal.clone()));
+            .identify(operation(&head), Some(caller.principal().to_owned()));
         log_entry.note().take_slot(fairness, &caller)?;
         head.extensions.insert(caller);
         let body = match payload {

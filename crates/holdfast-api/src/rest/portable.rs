@@ -44,7 +44,7 @@ async fn open_bucket(backend: &Backend, caller: &Caller, name: &str) -> ApiResul
     let operator = caller.require_operator()?;
     backend.require_node("backups")?;
     create_bucket_request::validate(name, &CreateBucket::default())?;
-    let bucket = backend.client.bucket(name).await?;
+    let bucket = backend.client_for(operator).bucket(name).await?;
     let bucket = bucket.ok_or_else(|| Problem::no_such_bucket(name))?;
     Ok(OpenBucket::for_operator(operator, bucket))
 }

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use holdfast_core::types::bucket::Bucket;
 use holdfast_objects::access::{WantedAction, acl_of, block_of, ownership_of};
 use holdfast_objects::buckets::ownership::{set_bucket_acl, set_object_ownership};
-use holdfast_objects::operations::ObjectRef;
 use holdfast_s3::error::{ErrorCode, S3Result};
 use holdfast_s3::model::acl::ObjectOwnership;
 use holdfast_s3::operation::Unset;
@@ -38,7 +37,7 @@ impl Call {
         };
         let opened = self.open(WantedAction { acl, ..self.wanted() }).await?;
         let object = self.object(&opened);
-        let ObjectRef { bucket, key, .. } = object;
+        let (bucket, key) = (object.bucket(), object.key());
         match &operation {
             AclOperation::GetAcl => {
                 let mut acl = if key.is_empty() {

@@ -56,7 +56,7 @@ impl S3App {
     ) -> S3Result<ParsedRequest> {
         // A bucket needs an owner, so no policy lets an anonymous client create one.
         let (caller, payload) = if request.is_anonymous() && row.name != "CreateBucket" {
-            (stranger(arrival.source.clone()), request.unsigned_payload()?)
+            (Caller::anonymous(arrival.source.clone()), request.unsigned_payload()?)
         } else {
             let signature = request.signature(&self.endpoint, unix_ms() / 1000)?;
             self.signer(&arrival, &signature).await?
@@ -67,7 +67,7 @@ impl S3App {
         let is_document = matches!(row.body, BodyKind::Document | BodyKind::PartList);
         // An object's body is read by its operation, which authorizes first. An anonymous write is
         // authorized here, so that its client gets the denial before any other error.
-        if (is_document && !body.is_end_stream()) || (caller.principal.is_empty() && !request.head.method.is_safe()) {
+        if (is_document && !body.is_end_stream()) || (caller.principal().is_empty() && !request.head.method.is_safe()) {
             Box::pin(self.admit(row, &caller, &request)).await?;
         }
         let body = DecodedBody::new(body, DeclaredBody::of(&request, row.body, payload)?);
@@ -97,7 +97,7 @@ impl S3App {
         let key = form.fields.get("key").unwrap_or_default();
         arrival.note.set_target(&request.bucket, key);
         let caller = if form.fields.is_anonymous() {
-            stranger(arrival.source.clone())
+            Caller::anonymous(arrival.source.clone())
         } else {
             self.signer(&arrival, &form.fields.signature(&self.endpoint)?).await?.0
         };
@@ -127,10 +127,7 @@ impl S3App {
                     let root = self.root_key_id.as_deref();
                     access::could_mean(&self.backend, caller, reading.bucket, in_path, root).await
                 }
-                Likelihood::Presumed => {
-                    let found = self.backend.client.bucket_for_stranger(reading.bucket).await;
-                    found.is_ok_and(|bucket| bucket.is_some())
-                }
+                Likelihood::Presumed => self.backend.has_bucket(reading.bucket).await.unwrap_or(false),
             };
             if is_meant {
                 return Err(reading.refusal());
@@ -147,12 +144,12 @@ impl S3App {
         let (name, source) = (arrival.name, arrival.source.clone());
         let (caller, payload) = self.authenticator.signer(signature, Some(name), source).await?;
         // The id of a temporary key does not identify its holder.
-        let who = if caller.temporary.is_some() {
-            &caller.principal
+        let who = if caller.temporary().is_some() {
+            caller.principal()
         } else {
-            &signature.key_id
+            signature.key_id.as_str()
         };
-        arrival.note.identify(name, Some(who.clone()));
+        arrival.note.identify(name, Some(who.to_owned()));
         Ok((caller, payload))
     }
 
@@ -217,12 +214,5 @@ impl S3App {
         }
         let parsed = self.backend.fairness.costly.compute(tenant, parse).await;
         parsed.ok_or(OperationError::ShuttingDown)?
-    }
-}
-
-pub(super) fn stranger(source: RequestSource) -> Caller {
-    Caller {
-        source,
-        ..Caller::default()
     }
 }

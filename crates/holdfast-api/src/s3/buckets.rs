@@ -23,7 +23,7 @@ impl Call {
         let all = access::visible_buckets(&self.app.backend, &self.caller).await?;
         let entries = all.iter().map(|bucket| (bucket.name.as_str(), bucket.created_ms));
         Ok(buckets::list(
-            &self.app.account_of(self.caller.user.clone()),
+            &self.app.account_of(self.caller.user().map(Into::into)),
             &query,
             entries,
         ))
@@ -40,7 +40,7 @@ impl Call {
         let (S3App { backend, account, .. }, name) = (&*self.app, &self.request.bucket);
         buckets::check_region(account, region.as_deref())?;
         let new = CreateBucket {
-            owner: self.caller.principal.clone(),
+            owner: self.caller.principal().to_owned(),
             strict: is_strict,
             versioning: if has_lock { Versioning::Locked } else { Versioning::Off },
             ..CreateBucket::default()

@@ -65,11 +65,11 @@ pub(super) async fn add_data_check_headers(
 
 async fn data_state(object: ObjectRef<'_>, found: &FoundObject) -> &'static str {
     let (lost, name) = (
-        &FeatureState::of(object.backend).lost,
-        LostKey::of(object.bucket, object.key, found.version),
+        &FeatureState::of(object.backend()).lost,
+        LostKey::of(object.bucket(), object.key(), found.version),
     );
     let suspect = lost.suspect_span(&name).await;
-    match lost.find_loss(object.bucket, &name, suspect, CheckDepth::Index).await {
+    match lost.find_loss(object.bucket(), &name, suspect, CheckDepth::Index).await {
         Ok(None) => "present",
         Ok(Some(span)) => {
             lost.report(name, span);

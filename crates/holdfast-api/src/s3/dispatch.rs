@@ -143,7 +143,11 @@ impl Call {
         let invocation = self.request.head.headers.get("amz-sdk-invocation-id");
         WriteOptions {
             condition: object.s3_condition(conditions),
-            ..object.write_options(&self.caller.principal, operation, invocation.map(HeaderValue::as_bytes))
+            ..object.write_options(
+                self.caller.principal(),
+                operation,
+                invocation.map(HeaderValue::as_bytes),
+            )
         }
     }
 }

@@ -173,9 +173,9 @@ impl Call {
             .await?;
         let parts = page.parts.iter().map(|part| (part.number, part_result(part)));
         let response = listings::parts(
-            &self.app.owner_of(object.bucket),
-            &object.bucket.name,
-            &summary(object.bucket, &page.upload),
+            &self.app.owner_of(object.bucket()),
+            &object.bucket().name,
+            &summary(object.bucket(), &page.upload),
             query,
             parts,
             page.next,

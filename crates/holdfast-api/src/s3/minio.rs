@@ -70,12 +70,7 @@ impl S3App {
             return Ok(None);
         };
         let is_admin_client = request.header(USER_AGENT).is_some_and(|agent| agent.contains("madmin"));
-        if is_admin_client
-            || matches!(
-                Box::pin(self.backend.client.bucket_for_stranger(BUCKET)).await,
-                Ok(None)
-            )
-        {
+        if is_admin_client || matches!(Box::pin(self.backend.has_bucket(BUCKET)).await, Ok(false)) {
             note.identify("MinioAdmin", None);
             return Ok(Some(no_admin_api(call)));
         }

@@ -52,7 +52,7 @@ use hyper::body::Incoming;
 use crate::http::{
     AccessLogEntry, ApiConfig, AuditedRequest, ConnectionInfo, MeteredBody, OtherPort, RequestBody, answer_costly,
 };
-use admission::{Arrival, ParsedRequest, stranger};
+use admission::{Arrival, ParsedRequest};
 use dispatch::Call;
 use memory_budget::MemoryBudget;
 
@@ -188,7 +188,7 @@ impl S3App {
     ) -> S3Result<Response<Body>> {
         if let Some(host) = host {
             let in_path = self.endpoint.bucket_of(head);
-            self.check_host(host, &stranger(source), &in_path).await?;
+            self.check_host(host, &Caller::anonymous(source), &in_path).await?;
         }
         allowed.as_ref().map(|_| Response::default()).map_err(Clone::clone)
     }

@@ -63,17 +63,15 @@ impl Call {
 
     pub(super) async fn add_sibling_headers(&self, object: ObjectRef<'_>, sibling: &Sibling, response: &mut HeaderMap) {
         self.add_encryption_headers(&sibling.content.headers, response);
-        let ObjectRef {
-            backend, bucket, key, ..
-        } = object;
+        let (backend, bucket, key) = (object.backend(), object.bucket(), object.key());
         if BucketFeature::Replication.is_in(bucket) || bucket.settings.import == ImportState::Replica {
-            let status = version_status(backend, bucket, key, sibling.modified_ms(), object.version.is_none());
+            let status = version_status(backend, bucket, key, sibling.modified_ms(), object.version().is_none());
             // The box keeps replication from enlarging the future of every get.
             if let Some(status) = Box::pin(status).await {
                 headers::set(response, STATUS_HEADER, status);
             }
         }
-        if object.bucket.access.features == 0 && !Attributes::of(sibling).has::<Tags>() {
+        if object.bucket().access.features == 0 && !Attributes::of(sibling).has::<Tags>() {
             return;
         }
         let Ok(Ok(changed)) = tokio::time::timeout(TAGS_WITHIN, object.changed_tags()).await else {
@@ -95,7 +93,7 @@ impl Call {
         id: u128,
         mut response: S3Response,
     ) -> S3Response {
-        if BucketFeature::Lifecycle.is_in(object.bucket)
+        if BucketFeature::Lifecycle.is_in(object.bucket())
             && let Ok(found) = object.get(WantedBodies::None).await
         {
             self.add_sibling_headers(object, &found.sibling, response.headers_mut())
@@ -143,7 +141,7 @@ pub(super) fn with_source_version(version: Option<VersionName>, mut response: S3
 }
 
 async fn add_expiry_headers(object: ObjectRef<'_>, size: u64, modified_ms: u64, tags: &Tags, response: &mut HeaderMap) {
-    if let Ok(Some(rules)) = object.backend.rules_of::<LifecycleRules>(object.bucket).await
+    if let Ok(Some(rules)) = object.backend().rules_of::<LifecycleRules>(object.bucket()).await
         && let Some(expiration) = expiration(object, &rules, size, modified_ms, tags)
     {
         expiration.write_for_object(response);
@@ -151,8 +149,8 @@ async fn add_expiry_headers(object: ObjectRef<'_>, size: u64, modified_ms: u64, 
 }
 
 pub(super) async fn add_abort_headers(object: ObjectRef<'_>, created_ms: u64, mut response: S3Response) -> S3Response {
-    if let Ok(Some(rules)) = object.backend.rules_of::<LifecycleRules>(object.bucket).await
-        && let Some(expiration) = rules.of_upload(object.key, created_ms, object.backend.lifecycle_day_ms)
+    if let Ok(Some(rules)) = object.backend().rules_of::<LifecycleRules>(object.bucket()).await
+        && let Some(expiration) = rules.of_upload(object.key(), created_ms, object.backend().lifecycle_day_ms)
     {
         expiration.write_for_upload(response.headers_mut());
     }

@@ -50,7 +50,7 @@ impl Call {
         self.add_sibling_headers(object, &found.sibling, response.headers_mut())
             .await;
         add_data_check_headers(object, &found, &self.request.head, response.headers_mut()).await;
-        if object.bucket.settings.versioning == Versioning::Locked {
+        if object.bucket().settings.versioning == Versioning::Locked {
             let lock = object.readable_part(&self.caller, found.sibling.content.lock());
             s3_lock(lock).write_response(response.headers_mut());
         }
@@ -154,13 +154,13 @@ impl Call {
         }
         let options = WriteOptions {
             if_write: if_write.map(|name| name.to_str().unwrap_or_default().into()),
-            asks_bypass: self.deletion_asks_bypass(object.bucket)?,
+            asks_bypass: self.deletion_asks_bypass(object.bucket())?,
             ..self.write_options(object, "DeleteObject", conditions.clone())
         };
         let mut response = empty(StatusCode::NO_CONTENT);
         if self.version.is_none() && minio::is_on(&self.request, FORCE_DELETE_HEADER) {
             Box::pin(object.refuse_purge_of_folder()).await?;
-            if object.bucket.settings.versioning.has_versions() {
+            if object.bucket().settings.versioning.has_versions() {
                 if !conditions.is_empty() {
                     return Err(S3Error::minio_extension(
                         "forced deletion with a condition",

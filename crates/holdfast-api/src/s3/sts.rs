@@ -6,7 +6,6 @@ use holdfast_objects::access::policy_review::require_readable;
 use holdfast_objects::access::sts::id_token::WebIdentity;
 use holdfast_objects::access::sts::issue::WantedKey;
 use holdfast_objects::access::{Caller, RequestSource};
-use holdfast_objects::backend::oidc::providers;
 use holdfast_objects::error::OperationError;
 use holdfast_s3::error::ErrorCode::{AccessDenied, ValidationError};
 use holdfast_s3::error::S3Result;
@@ -73,18 +72,17 @@ impl S3App {
                 .require_private(&source)
                 .map_err(Problem::from)
                 .map_err(|refusal| AccessDenied.because(format!("{}: {}", refusal.message, refusal.what_to_do)))?;
-            let all = providers::all(&self.backend.client)
-                .await
-                .map_err(OperationError::Read)?;
+            let all = self.authenticator.providers().await.map_err(OperationError::Read)?;
             let who = WebIdentity::verify(&self.backend, all, &request.web_token).await?;
-            (wanted.for_web(&self.backend.client, &who).await?, Some(who))
+            (wanted.for_web(&self.authenticator, &who).await?, Some(who))
         } else {
             let signature = StsRequest::signature(head, &body, unix_ms() / 1000)?;
             let (caller, _) = self
                 .authenticator
                 .signer(&signature, Some(request.action_name), source.clone())
                 .await?;
-            log.note().identify(request.action_name, Some(caller.principal.clone()));
+            log.note()
+                .identify(request.action_name, Some(caller.principal().to_owned()));
             source.audit_client(&caller);
             if request.action == StsAction::GetCallerIdentity {
                 return Ok(response::caller_identity(&identity(&caller), log.request_id()));
@@ -96,7 +94,8 @@ impl S3App {
             require_readable(&self.backend, &policy)?;
         }
         let (key, holder) = self.authenticator.issue(token).await?;
-        log.note().identify(request.action_name, Some(holder.principal.clone()));
+        log.note()
+            .identify(request.action_name, Some(holder.principal().to_owned()));
         source.audit_client(&holder);
         let web = web.as_ref().map(|who| {
             [
@@ -117,22 +116,22 @@ impl S3App {
 }
 
 fn identity(caller: &Caller) -> CallerIdentity {
-    let arn = match &caller.temporary {
-        Some(key) if !caller.roles.is_empty() => {
+    let arn = match caller.temporary() {
+        Some(key) if !caller.roles().is_empty() => {
             format!(
                 "arn:aws:sts::{ACCOUNT}:assumed-role/{}/{}",
-                caller.roles.join(","),
+                caller.roles().join(","),
                 key.token.name
             )
         }
         // The same name as in `aws:PrincipalArn`.
         _ => format!(
             "arn:aws:iam::{ACCOUNT}:user/{}",
-            caller.user.as_deref().unwrap_or(&caller.principal)
+            caller.user().unwrap_or(caller.principal())
         ),
     };
     CallerIdentity {
-        user_id: caller.principal.clone(),
+        user_id: caller.principal().to_owned(),
         arn,
     }
 }

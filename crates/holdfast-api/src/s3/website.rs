@@ -18,7 +18,6 @@ use holdfast_s3::website::PageRequest;
 use http::request::Parts;
 use http::{HeaderMap, Response};
 
-use super::admission::stranger;
 use super::{S3App, objects};
 use crate::http::RequestInfo;
 
@@ -30,7 +29,7 @@ impl S3App {
         source: RequestSource,
         note: &RequestInfo,
     ) -> S3Result<Response<Body>> {
-        let caller = stranger(source);
+        let caller = Caller::anonymous(source);
         let slot = note.take_slot(&self.backend.fairness, &caller);
         slot.map_err(OperationError::Read)?;
         let request = PageRequest::parse(head, &self.endpoint)?;

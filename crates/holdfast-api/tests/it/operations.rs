@@ -11,7 +11,7 @@ use holdfast_objects::error::OperationError as E;
 use holdfast_objects::features;
 use holdfast_objects::operations::ingest::IncomingBody;
 use holdfast_objects::operations::{self, ObjectRef};
-use holdfast_objects::server::MemoryNode;
+use holdfast_objects::server::{MemoryNode, Operator, Server};
 use holdfast_s3::model::acl::{ObjectOwnership, RequestedAcl};
 use holdfast_s3::model::checksum::Algorithm::{Crc32, Sha1};
 use holdfast_s3::model::checksum::UploadChecksum;
@@ -20,10 +20,23 @@ use holdfast_s3::operation::listings::{PageQuery, UploadsQuery};
 use holdfast_s3::operation::objects::{CopyChanges, CopyFrom};
 
 async fn start() -> (Backend, OpenBucket) {
-    let backend = features::new_backend(MemoryNode::start("key", "secret"), &BackendConfig::default());
-    let created = backend.client.create_bucket("things", Default::default()).await;
-    let operator = Caller::admin(Default::default()).require_operator().unwrap();
-    (backend, OpenBucket::for_operator(operator, created.unwrap().bucket))
+    let (backend, bucket, _) = start_as_operator().await;
+    (backend, bucket)
+}
+
+async fn start_as_operator() -> (Backend, OpenBucket, Operator) {
+    let node = MemoryNode::start("key", "secret");
+    let operator = Operator::of_owner(node.client());
+    let backend = features::new_backend(node, &BackendConfig::default());
+    let created = backend
+        .client_for(operator)
+        .create_bucket("things", Default::default())
+        .await;
+    (
+        backend,
+        OpenBucket::for_operator(operator, created.unwrap().bucket),
+        operator,
+    )
 }
 
 fn body(text: &'static str) -> IncomingBody<impl Stream<Item = Result<Bytes, E>>> {
@@ -116,7 +129,7 @@ async fn uploads_and_their_groups_are_listed_once_for_any_page_size() {
 
 #[tokio::test]
 async fn a_trailing_checksum_is_verified_and_a_copy_keeps_it() {
-    let (backend, bucket) = start().await;
+    let (backend, bucket, operator) = start_as_operator().await;
     let (object, other) = (
         ObjectRef::new(&backend, &bucket, "k"),
         ObjectRef::new(&backend, &bucket, "l"),
@@ -143,12 +156,9 @@ async fn a_trailing_checksum_is_verified_and_a_copy_keeps_it() {
         replaces_headers: false,
         algorithm: None,
     };
-    let caller = Caller {
-        principal: "key".into(),
-        ..Caller::default()
-    };
+    let caller = Caller::impersonated(operator, "key", false);
     let copy = other
-        .copy(&caller, WantedAction::put(other.key), &source, changes, options())
+        .copy(&caller, WantedAction::put(other.key()), &source, changes, options())
         .await;
     assert_eq!(copy.unwrap().checksum, Some(Sha1.of(b"abc")));
 }
@@ -156,7 +166,7 @@ async fn a_trailing_checksum_is_verified_and_a_copy_keeps_it() {
 /// Only the rows of the parts are written, because a completion reads none of their bytes.
 #[tokio::test]
 async fn an_object_may_be_larger_than_5_tib() {
-    let (backend, bucket) = start().await;
+    let (backend, bucket, operator) = start_as_operator().await;
     let object = ObjectRef::new(&backend, &bucket, "k");
     let upload = object.create_upload("me".into(), Vec::new(), None).await.unwrap();
     let first = object.put_part(upload, 1, body("abc")).await.unwrap();
@@ -174,7 +184,7 @@ async fn an_object_may_be_larger_than_5_tib() {
         };
         let step = UploadStep::PutPart { id, part };
         backend
-            .client
+            .client_for(operator)
             .change_upload(Upload { settings, key, step })
             .await
             .unwrap();
@@ -193,7 +203,7 @@ async fn an_object_may_be_larger_than_5_tib() {
 
 #[tokio::test]
 async fn an_acl_ends_with_its_version() {
-    let (backend, bucket) = start().await;
+    let (backend, bucket, operator) = start_as_operator().await;
     set_object_ownership(&backend, &bucket, ObjectOwnership::ObjectWriter, false)
         .await
         .unwrap();
@@ -206,7 +216,13 @@ async fn an_acl_ends_with_its_version() {
     let mut headers = http::HeaderMap::new();
     headers.insert("x-amz-acl", http::HeaderValue::from_static("public-read"));
     let public = RequestedAcl::from_headers(&headers).unwrap().unwrap();
-    let side = backend.client.bucket("_beside").await.unwrap().unwrap().settings;
+    let side = backend
+        .client_for(operator)
+        .bucket("_beside")
+        .await
+        .unwrap()
+        .unwrap()
+        .settings;
     let mut bytes = Vec::new();
     for _ in 0..2 {
         object.put(body("abc"), Vec::new(), options()).await.unwrap();
@@ -216,9 +232,9 @@ async fn an_acl_ends_with_its_version() {
         ));
         object.set_acl(&Caller::default(), &public).await.unwrap();
         ObjectRef::of(&opened).get(WantedBodies::None).await.unwrap();
-        bytes.push(backend.client.count(side).await.unwrap().bytes);
+        bytes.push(backend.client_for(operator).count(side).await.unwrap().bytes);
     }
     assert!(bytes[0] > 0 && bytes[0] == bytes[1], "{bytes:?}");
     object.delete(options()).await.unwrap();
-    assert_eq!(backend.client.count(side).await.unwrap().objects, 0);
+    assert_eq!(backend.client_for(operator).count(side).await.unwrap().objects, 0);
 }

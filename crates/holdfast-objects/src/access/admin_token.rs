@@ -6,7 +6,7 @@ use holdfast_node::cluster::secrets::token_fingerprint;
 use http::StatusCode;
 use tracing::warn;
 
-use super::{Authenticator, RequestSource};
+use super::{Authenticator, Caller, RequestSource};
 use crate::error::{RequestError, RequestResult};
 
 /// The prefix cannot collide with an access key, because no key id may contain a tilde.
@@ -21,7 +21,7 @@ pub fn admin_key_id(token: &str) -> String {
 
 impl Authenticator {
     /// The token that this server accepts now. A gateway never learns one from the cluster.
-    pub async fn admin_token(&self) -> RequestResult<Arc<str>> {
+    pub(crate) async fn admin_token(&self) -> RequestResult<Arc<str>> {
         let refusal = |why| {
             let advice = "start the gateway with --admin-token-file, ask a node, or use an access key";
             RequestError::refused(StatusCode::FORBIDDEN, "denied", why, advice)
@@ -47,9 +47,11 @@ impl Authenticator {
         Ok(configured)
     }
 
-    /// Compares hashes: that takes constant time, and does not reveal the token's length.
-    pub async fn is_admin_token(&self, token: &str) -> RequestResult<bool> {
-        Ok(blake3::hash(self.admin_token().await?.as_bytes()) == blake3::hash(token.as_bytes()))
+    /// The client that has sent this token. `None` if it is not the admin token.
+    pub async fn token_holder(&self, token: &str, source: RequestSource) -> RequestResult<Option<Caller>> {
+        // Hashes compare in constant time, and do not reveal the token's length.
+        let is_right = blake3::hash(self.admin_token().await?.as_bytes()) == blake3::hash(token.as_bytes());
+        Ok(is_right.then(|| Caller::admin(source)))
     }
 
     /// Checks that the connection is private enough for a request that carries a secret or asks for one. Call it

@@ -6,6 +6,7 @@ use std::time::Duration;
 use holdfast_core::types::bucket::{AccessKey, is_valid_key_id};
 use holdfast_core::wire::request::ReadFault;
 use holdfast_node::clock::unix_ms;
+use holdfast_node::cluster::is_secret_of;
 use holdfast_s3::admin::chosen_keys::{ADMIN, TEMPORARY_ID_PREFIX};
 use holdfast_s3::admin::secret_names::{ADMIN_TOKEN, ROOT_KEY};
 use holdfast_s3::encoding::url::Parameters;
@@ -33,7 +34,7 @@ pub struct Authenticator {
     /// The admin token, unless the cluster has replaced it.
     pub(crate) configured_token: Option<Arc<str>>,
     pub secrets_without_tls: Option<bool>,
-    root_key_id: Option<String>,
+    pub(super) root_key_id: Option<String>,
     pub recheck_interval: Duration,
 }
 
@@ -85,8 +86,28 @@ impl Authenticator {
         Ok((self.key_holder(&key, source).await?, payload))
     }
 
+    /// The client that signs in with the secret of an access key. `None` if the id or the secret is wrong, or the key is
+    /// not active. `audited` is the request, whose audit record gets the id if such a key exists.
+    pub async fn secret_holder(
+        &self,
+        key_id: &str,
+        secret: &str,
+        audited: Option<&RequestSource>,
+    ) -> Result<Option<Caller>, ReadFault> {
+        let key = self.backend.client.access_key(key_id).await?;
+        if let Some((request, key)) = audited.zip(key.as_ref()) {
+            request.audit(|record| record.claimed_key.clone_from(&key.id));
+        }
+        // Spaces around a secret mostly come from pasting it, but a chosen secret may have them.
+        let has_secret = |key: &_| is_secret_of(key, secret) || is_secret_of(key, secret.trim());
+        let key = key.filter(|key| key.is_active(unix_ms() / 1000) && has_secret(key));
+        let Some(key) = key else { return Ok(None) };
+        // No policy applies to signing in, so the source of the request does not matter.
+        self.key_holder(&key, RequestSource::default()).await.map(Some)
+    }
+
     /// The client that has proved to have this key.
-    pub async fn key_holder(&self, key: &AccessKey, source: RequestSource) -> Result<Caller, ReadFault> {
+    pub(crate) async fn key_holder(&self, key: &AccessKey, source: RequestSource) -> Result<Caller, ReadFault> {
         Ok(Caller {
             makers: makers_of(&self.backend.client, key).await?,
             ..Caller::of_key(key, self.root_key_id.as_ref() == Some(&key.id), source)
@@ -157,10 +178,8 @@ impl Authenticator {
             .map_err(|_| denied("the Authorization header is not text"))?;
         if let Some(token) = value.strip_prefix("Bearer ") {
             self.require_private(&source)?;
-            if !self.is_admin_token(token.trim()).await? {
-                return Err(wrong_token());
-            }
-            return Ok((Caller::admin(source), SignedPayload::Unsigned));
+            let caller = self.token_holder(token.trim(), source).await?;
+            return Ok((caller.ok_or_else(wrong_token)?, SignedPayload::Unsigned));
         }
         let query = Parameters::parse(request.uri.query()).map_err(unverified)?;
         let signed = v4::of_header(request, &query, unix_ms() / 1000).map_err(unverified)?;
@@ -183,7 +202,7 @@ impl Authenticator {
 
 impl Caller {
     /// The client that has the admin token.
-    pub fn admin(source: RequestSource) -> Self {
+    pub(crate) fn admin(source: RequestSource) -> Self {
         Self {
             principal: ADMIN.to_owned(),
             is_admin_token: true,

@@ -27,36 +27,37 @@ use crate::backend::hooks::WritingClient;
 use crate::error::{BackendResult, OperationError};
 use crate::names::request_id::log_id_text;
 use crate::names::versions::is_possible;
+use crate::server::Operator;
 
 /// No bucket has a longer name.
 const BUCKET_NAME_BYTES_MAX: usize = 63;
 
-/// The client of a request.
+/// The client of a request. Other crates get one with rights only from an `Authenticator`, and cannot change its rights.
 #[derive(Clone, Default, Debug)]
 pub struct Caller {
     /// An access key id, or `admin`. Empty: the request is not signed.
-    pub principal: String,
+    pub(crate) principal: String,
     /// An access key may have the id `admin`, too.
-    pub is_admin_token: bool,
+    pub(crate) is_admin_token: bool,
     /// Whether it may manage access keys, mark members and repair nodes.
-    pub manages_keys: bool,
+    pub(crate) manages_keys: bool,
     /// The user to whose buckets it is limited.
-    pub user: Option<Arc<str>>,
+    pub(crate) user: Option<Arc<str>>,
     /// The principals of the keys that made its key, separated by spaces. `None`: an operator made it.
-    pub makers: Option<Arc<str>>,
+    pub(crate) makers: Option<Arc<str>>,
     /// The names of the roles that it has assumed.
-    pub roles: Vec<Arc<str>>,
+    pub(crate) roles: Vec<Arc<str>>,
     /// Its own policies, of which one must allow a request. `None`: it needs none.
-    pub policies: Option<Vec<Arc<str>>>,
+    pub(crate) policies: Option<Vec<Arc<str>>>,
     /// The policy of a temporary key, which must allow every request, too.
-    pub session_policy: Option<Arc<str>>,
+    pub(crate) session_policy: Option<Arc<str>>,
     /// The boundary of its access key, which must allow every request as well.
-    pub boundary: Option<Arc<str>>,
-    pub temporary: Option<Arc<TemporaryKey>>,
+    pub(crate) boundary: Option<Arc<str>>,
+    pub(crate) temporary: Option<Arc<TemporaryKey>>,
     /// When its temporary key was issued, in Unix seconds. Policies read it as `aws:TokenIssueTime`.
-    pub token_issued_s: Option<u64>,
+    pub(crate) token_issued_s: Option<u64>,
     /// The claims of its ID token, each with its values. Policies read them as `jwt:NAME`.
-    pub claims: Vec<(String, Vec<String>)>,
+    pub(crate) claims: Vec<(String, Vec<String>)>,
     pub source: RequestSource,
 }
 
@@ -284,6 +285,44 @@ impl<'a> WantedAction<'a> {
 }
 
 impl Caller {
+    /// The client of a request that is not signed.
+    pub fn anonymous(source: RequestSource) -> Self {
+        Self {
+            source,
+            ..Self::default()
+        }
+    }
+
+    /// Acts as an access key without a policy, and without its secret, as a simulator or a test must.
+    pub fn impersonated(_: Operator, key_id: &str, manages_keys: bool) -> Self {
+        Self {
+            principal: key_id.to_owned(),
+            manages_keys,
+            ..Self::default()
+        }
+    }
+
+    /// An access key id, or `admin`. It is empty if the request is not signed.
+    pub fn principal(&self) -> &str {
+        &self.principal
+    }
+
+    pub const fn manages_keys(&self) -> bool {
+        self.manages_keys
+    }
+
+    pub fn user(&self) -> Option<&str> {
+        self.user.as_deref()
+    }
+
+    pub fn roles(&self) -> &[Arc<str>] {
+        &self.roles
+    }
+
+    pub fn temporary(&self) -> Option<&TemporaryKey> {
+        self.temporary.as_deref()
+    }
+
     pub(crate) fn as_writing_client(&self) -> WritingClient<'_> {
         WritingClient {
             principal: &self.principal,
@@ -293,7 +332,7 @@ impl Caller {
     }
 
     /// The client that has proved to have this key.
-    pub fn of_key(key: &AccessKey, is_root: bool, source: RequestSource) -> Self {
+    pub(crate) fn of_key(key: &AccessKey, is_root: bool, source: RequestSource) -> Self {
         Self {
             principal: key.id.clone(),
             manages_keys: is_root,

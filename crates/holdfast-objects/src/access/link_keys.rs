@@ -16,6 +16,18 @@ pub(crate) const KEY_ID_PREFIX: &str = "link~";
 impl Authenticator {
     /// Id and secret of the key that signs this client's links.
     pub async fn link_key(&self, sharer: &Caller) -> Result<(String, String), ReadFault> {
+        let backend = self.backend();
+        // A load balancer may hand the link to a member of an older release, which knows only access keys.
+        if backend.server.node().is_some() && backend.server.view().has_outdated_member() {
+            let id = if sharer.manages_keys {
+                self.root_key_id.as_deref().unwrap_or_default()
+            } else {
+                sharer.subject()
+            };
+            if let Some(key) = backend.client.access_key(id).await? {
+                return Ok((key.id, key.secret));
+            }
+        }
         // A slash would end the id in a credential.
         let ticket = self.ticket(sharer.subject(), LINKS).await?.replace('/', "~");
         let id = [KEY_ID_PREFIX, &ticket].concat();

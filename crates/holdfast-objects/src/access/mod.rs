@@ -4,7 +4,8 @@
 //! in a bucket, `open_object.rs` what depends on the object, and `admission.rs` the head of a request.
 //! The operations demand the result of such a check: an [`OpenBucket`] or an [`Operator`](crate::server::Operator).
 //! `audited.rs` tells the audit log who the client is, and which keys it has touched. [`keys`] stores access keys.
-//! `filled_buckets.rs` keeps clients out of replicas and of buckets that are being restored.
+//! `filled_buckets.rs` keeps clients out of replicas and of buckets that are being restored. `sign_in.rs` has what a
+//! front end reads before its client is authenticated.
 
 mod admin_token;
 mod admission;
@@ -21,6 +22,7 @@ mod open_bucket;
 pub(crate) mod open_object;
 pub mod policy_review;
 pub(crate) mod rights;
+mod sign_in;
 pub(crate) mod strangers;
 pub mod sts;
 pub mod tickets;

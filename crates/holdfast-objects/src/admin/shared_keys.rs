@@ -26,7 +26,7 @@ pub(super) fn progress(keyring: &Keyring, key: SharedKey) -> Option<&'static str
     }
 }
 
-pub async fn replace(node: &RunningNode, key: SharedKey) -> RequestResult<()> {
+pub(super) async fn replace(node: &RunningNode, key: SharedKey) -> RequestResult<()> {
     node.finish_rotation().await.map_err(unfinished)?;
     if key == SharedKey::Secret {
         // People and gateways hold these two tokens, so replacing them implicitly would lock their holders out.

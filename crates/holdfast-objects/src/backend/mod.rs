@@ -3,7 +3,9 @@
 //! `config.rs` has the settings, and `configuration_cache.rs`, `policy_cache.rs` and `upload_cache.rs` the caches.
 //! [`records`] and [`configurations`] read and write what is stored of a key and of a bucket, without regard to the
 //! client. `hooks.rs` names the points at which a request meets the features, which keep their own state.
+//! `cluster_facts.rs` has what other crates may read of the cluster without a proof of rights.
 
+mod cluster_facts;
 mod config;
 mod configuration_cache;
 pub mod configurations;
@@ -34,18 +36,20 @@ use crate::server::conditions::MemberConditions;
 use crate::server::fairness::Fairness;
 use crate::server::load::LoadMeter;
 use crate::server::samples::RequestSamples;
-use crate::server::{NodeControl, NotReady, PreferenceLists, Server, SharedReadiness};
+use crate::server::{NodeControl, NotReady, Operator, PreferenceLists, Server, SharedReadiness};
 use configuration_cache::ConfigurationCache;
 use hooks::Hooks;
 use oidc::discovery::MetadataCache;
 use policy_cache::PolicyCache;
 use upload_cache::{EncryptedUploads, UploadHeaders};
 
+pub use cluster_facts::CachedRegistry;
 pub use config::BackendConfig;
 
 /// What the front ends of one server share.
 pub struct Backend {
-    pub client: ClusterClient,
+    /// It reads and writes every object and setting, so other crates get it only from [`Self::client_for`].
+    pub(crate) client: ClusterClient,
     pub server: Box<dyn Server>,
     /// How long a client may pause while it sends a body.
     pub body_idle_timeout: Duration,
@@ -100,6 +104,11 @@ impl Backend {
             upload_headers: UploadHeaders::default(),
             cluster_id: OnceLock::new(),
         }
+    }
+
+    /// The client for administration, which no policy restricts.
+    pub const fn client_for(&self, _: Operator) -> &ClusterClient {
+        &self.client
     }
 
     /// The time in Unix milliseconds. A node whose clock is wrong goes by those of the other members (rule S4).

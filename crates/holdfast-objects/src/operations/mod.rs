@@ -57,14 +57,14 @@ use crate::backend::records::{RecordRef, is_shown, named_version, shown_version}
 use crate::error::{BackendResult, OperationError};
 use crate::names::versions::{own_name, record_name};
 
-/// The object that a request is about.
+/// The object that a request is about. Other crates cannot set its fields, or they could put in a bucket that nobody opened.
 #[derive(Clone, Copy)]
 pub struct ObjectRef<'a> {
-    pub backend: &'a Backend,
-    pub bucket: &'a Bucket,
-    pub key: &'a str,
+    pub(crate) backend: &'a Backend,
+    pub(crate) bucket: &'a Bucket,
+    pub(crate) key: &'a str,
     /// The version that is read, changed or removed. `None`: the current one.
-    pub version: Option<VersionId>,
+    pub(crate) version: Option<VersionId>,
     /// The name of `version`, if a client has named it. Policies and answers use it.
     name: Option<&'a VersionName>,
     /// The authorization that depends on the object's ACL or tags, and must pass before a read returns anything.
@@ -103,6 +103,23 @@ impl<'a> ObjectRef<'a> {
             pending: opened.pending.as_deref(),
             ..Self::new(opened.backend, &opened.bucket, opened.key).named(opened.version)
         }
+    }
+
+    pub const fn backend(self) -> &'a Backend {
+        self.backend
+    }
+
+    pub const fn bucket(self) -> &'a Bucket {
+        self.bucket
+    }
+
+    pub const fn key(self) -> &'a str {
+        self.key
+    }
+
+    /// `None`: the current version.
+    pub const fn version(self) -> Option<VersionId> {
+        self.version
     }
 
     #[must_use]

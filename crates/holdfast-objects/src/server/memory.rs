@@ -41,7 +41,7 @@ use holdfast_store::memory::{MemoryStore, StoreEvent};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::{broadcast, oneshot, watch};
 
-use super::{ClusterView, EventStream, MemberStatus, NodeControl, NotReady, Server, event_stream};
+use super::{ClusterView, EventStream, MemberStatus, NodeControl, NotReady, Operator, Server, event_stream};
 
 const NAME: &str = "memory-1";
 const PARTITION_BITS: u8 = 10;
@@ -372,7 +372,7 @@ impl NodeControl for MemoryNode {
         self.core.lock().node.preview(change)
     }
 
-    async fn change_layout(&self, change: LayoutChange) -> Result<LayoutStamp, LayoutRefusal> {
+    async fn change_layout(&self, _: Operator, change: LayoutChange) -> Result<LayoutStamp, LayoutRefusal> {
         match self.core.ask(|token| Input::ChangeLayout(token, change)).await {
             Ok(Effect::LayoutAnswer(_, answer)) => answer,
             _ => Err(LayoutRefusal::Undecided),
@@ -391,15 +391,15 @@ impl NodeControl for MemoryNode {
         self.core.lock().node.chord().clone()
     }
 
-    fn set_maintenance(&self, member: NodeId, on: bool) {
+    fn set_maintenance(&self, _: Operator, member: NodeId, on: bool) {
         self.core.lock().feed(Input::Maintain(member, on));
     }
 
-    fn start_repair(&self) {
+    fn start_repair(&self, _: Operator) {
         self.core.lock().feed(Input::Repair);
     }
 
-    fn free_space(&self) -> u64 {
+    fn free_space(&self, _: Operator) -> u64 {
         let mut core = self.core.lock();
         let now = core.now();
         core.node.free_space(now)

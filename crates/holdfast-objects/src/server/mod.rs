@@ -3,7 +3,7 @@
 //! Requests for objects work alike on both, because both have a [`ClusterClient`]. Questions about the server
 //! itself do. The program decides once, when it passes a [`NodeServer`] or a [`GatewayServer`] to the front ends.
 //! Tests pass a `MemoryNode`, which needs the Cargo feature `memory-node`.
-//! `view.rs`, `readiness.rs`, [`conditions`], [`load`] and [`samples`] hold what
+//! `view.rs`, `readiness.rs`, `runtime.rs`, [`conditions`], [`load`] and [`samples`] hold what
 //! a server reports. [`fairness`] shares it between tenants.
 
 pub mod conditions;
@@ -16,6 +16,7 @@ mod memory;
 mod node;
 mod operator;
 mod readiness;
+mod runtime;
 pub mod samples;
 mod view;
 
@@ -38,7 +39,7 @@ use holdfast_core::types::repair::RepairReport;
 use holdfast_core::wire::request::{Location, ObjectCount, ReadFault};
 use holdfast_node::cluster::ClusterClient;
 use holdfast_node::peer::PeerStatus;
-use holdfast_node::runtime::{OlderMember, RunningNode};
+use holdfast_node::runtime::OlderMember;
 use holdfast_remote::RemoteTransport;
 use holdfast_store::DiskGauge;
 use tokio::sync::broadcast::Receiver;
@@ -53,13 +54,17 @@ pub use node::NodeServer;
 pub use operator::Operator;
 pub use readiness::NotReady;
 pub(crate) use readiness::SharedReadiness;
+pub use runtime::NodeRuntime;
 pub use view::{ClusterView, MemberStatus, PreferenceLists};
 
 /// What both a node and a gateway can tell about themselves.
 #[async_trait]
 pub trait Server: Send + Sync + 'static {
-    /// The client that sends this server's requests to the cluster.
-    fn client(&self) -> &ClusterClient;
+    /// The client that sends this server's requests to the cluster. The bound keeps it from handlers, which have only a
+    /// `dyn Server`.
+    fn client(&self) -> &ClusterClient
+    where
+        Self: Sized;
     /// `None` on a gateway.
     fn node(&self) -> Option<&dyn NodeControl>;
     /// The members, as this server sees them.
@@ -100,18 +105,18 @@ pub trait NodeControl: Send + Sync {
     fn preview(&self, change: &LayoutChange) -> Result<Layout, LayoutRefusal>;
 
     /// Has the members choose the next layout. The data move afterwards.
-    async fn change_layout(&self, change: LayoutChange) -> Result<LayoutStamp, LayoutRefusal>;
+    async fn change_layout(&self, _: Operator, change: LayoutChange) -> Result<LayoutStamp, LayoutRefusal>;
 
     /// How far this node's data have followed the layout.
     fn move_progress(&self) -> (HandoverStage, MoveStats);
     /// The node's runtime. `None` if the node has no network.
-    fn running(&self) -> Option<&RunningNode> {
+    fn running(&self) -> Option<NodeRuntime<'_>> {
         None
     }
 
     /// How long a message between members may be under way (rule G2). `None` if the node has no network.
     fn message_life_ms(&self) -> Option<u64> {
-        self.running().map(RunningNode::message_life_ms)
+        Some(self.running()?.unchecked().message_life_ms())
     }
 
     /// Changes whenever this node's copy of the registry does.
@@ -120,9 +125,9 @@ pub trait NodeControl: Send + Sync {
     /// `None` if the node keeps its data in memory.
     fn disk(&self) -> Option<DiskGauge>;
     /// Marks a member as in maintenance, or no longer. Gossip tells the other nodes.
-    fn set_maintenance(&self, member: NodeId, on: bool);
+    fn set_maintenance(&self, _: Operator, member: NodeId, on: bool);
     /// Starts to check and repair everything on this node, unless that is already running.
-    fn start_repair(&self);
+    fn start_repair(&self, _: Operator);
     /// Progress of the running repair, or the result of the last one.
     fn repair_report(&self) -> RepairReport;
     /// What this node has done in Paxos rounds since its start.
@@ -133,7 +138,7 @@ pub trait NodeControl: Send + Sync {
     fn orphans(&self) -> Option<BTreeMap<BucketId, ObjectCount>>;
     /// Frees the space of deleted bodies without waiting for their readers. Returns about how long that takes, in
     /// milliseconds.
-    fn free_space(&self) -> u64;
+    fn free_space(&self, _: Operator) -> u64;
     /// The homes of a chunk's copies, in order of preference, or of its data fragments.
     fn chunk_homes(&self, bucket: &Bucket, chunk: ChunkId, chunk_length: u32) -> Vec<NodeId>;
     /// The message authentication code of a grant. Only members can compute it.

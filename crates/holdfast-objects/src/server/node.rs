@@ -24,7 +24,8 @@ use holdfast_node::runtime::{OlderMember, RunningNode};
 use holdfast_store::DiskGauge;
 
 use super::{
-    ClusterView, EventStream, HostClocks, MemberStatus, NodeControl, NotReady, Server, event_stream, lossy_stream,
+    ClusterView, EventStream, HostClocks, MemberStatus, NodeControl, NodeRuntime, NotReady, Operator, Server,
+    event_stream, lossy_stream,
 };
 
 /// S3 refuses signatures that differ by 15 minutes from the server's clock. One minute is left for the client's own error.
@@ -152,7 +153,7 @@ impl NodeControl for NodeServer {
         self.running.preview(change)
     }
 
-    async fn change_layout(&self, change: LayoutChange) -> Result<LayoutStamp, LayoutRefusal> {
+    async fn change_layout(&self, _: Operator, change: LayoutChange) -> Result<LayoutStamp, LayoutRefusal> {
         self.running.change_layout(change).await
     }
 
@@ -160,8 +161,8 @@ impl NodeControl for NodeServer {
         self.running.move_progress()
     }
 
-    fn running(&self) -> Option<&RunningNode> {
-        Some(&self.running)
+    fn running(&self) -> Option<NodeRuntime<'_>> {
+        Some(NodeRuntime(&self.running))
     }
 
     fn registry_changes(&self) -> tokio::sync::watch::Receiver<()> {
@@ -176,15 +177,15 @@ impl NodeControl for NodeServer {
         self.running.chord()
     }
 
-    fn set_maintenance(&self, member: NodeId, on: bool) {
+    fn set_maintenance(&self, _: Operator, member: NodeId, on: bool) {
         self.running.set_maintenance(member, on);
     }
 
-    fn start_repair(&self) {
+    fn start_repair(&self, _: Operator) {
         self.running.start_repair();
     }
 
-    fn free_space(&self) -> u64 {
+    fn free_space(&self, _: Operator) -> u64 {
         self.running.free_space()
     }
 

@@ -53,7 +53,7 @@ pub async fn run(sim: Simulation) {
     };
     sim.trace(format_args!("{new:?} {rules:?}"));
     site.retry("create the bucket", |backend| async move {
-        backend.client.create_bucket(BUCKET, new).await
+        backend.client_for(objects::operator()).create_bucket(BUCKET, new).await
     })
     .await;
     // With all faults at once, the job would rarely have both a majority and a trusted clock, and would hardly run.

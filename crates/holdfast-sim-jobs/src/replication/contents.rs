@@ -60,7 +60,7 @@ pub(super) fn describe_version(version: &PortableVersion) -> String {
 /// Returns `None` if too many nodes are unreachable for a complete listing.
 pub(super) async fn contents_of(site: &Site) -> Option<BucketContents> {
     let listed = site.call(site.random_node(), |backend| async move {
-        let bucket = backend.client.read_bucket(BUCKET).await.ok()??;
+        let bucket = backend.client_for(operator()).read_bucket(BUCKET).await.ok()??;
         let bucket = OpenBucket::for_operator(operator(), bucket);
         export::page(&backend, &bucket, "", "").await.ok()
     });

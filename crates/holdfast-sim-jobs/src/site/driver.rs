@@ -9,13 +9,14 @@ use holdfast_node::cluster::{ClusterClient, ClusterClientConfig, RootKey};
 use holdfast_node::runtime::{BODY_BYTES_MAX, GcSettings};
 use holdfast_objects::backend::{Backend, BackendConfig};
 use holdfast_objects::features;
+use holdfast_objects::server::Operator;
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use super::cluster::Cluster;
 use super::plan::SiteOptions;
 use super::server::{CoreHandle, SimulatedServer};
-use crate::objects::{ROOT_KEY_ID, ROOT_SECRET};
+use crate::objects::{OPERATOR, ROOT_KEY_ID, ROOT_SECRET};
 use crate::simulation::{EventSource, Simulation};
 use crate::system;
 use crate::tasks::Tasks;
@@ -139,6 +140,7 @@ impl SiteDriver {
             message_life_ms: self.message_life_ms,
             transport: self.options.transport.clone(),
         };
+        OPERATOR.get_or_init(|| Operator::of_owner(&server.client));
         let config = BackendConfig {
             root_key_id: Some(ROOT_KEY_ID.to_owned()),
             lifecycle_day_ms: self.options.day_ms,

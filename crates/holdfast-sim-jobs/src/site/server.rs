@@ -23,7 +23,7 @@ use holdfast_core::types::repair::RepairReport;
 use holdfast_core::wire::request::{Answer, ClientRequest, Location, ObjectCount, ReadFault, Request};
 use holdfast_node::cluster::{ClusterClient, ClusterSize, RequestHandler};
 use holdfast_node::peer::PeerStatus;
-use holdfast_objects::server::{ClusterView, EventStream, MemberStatus, NodeControl, NotReady, Server};
+use holdfast_objects::server::{ClusterView, EventStream, MemberStatus, NodeControl, NotReady, Operator, Server};
 use holdfast_remote::RemoteTransport;
 use holdfast_store::DiskGauge;
 use parking_lot::Mutex;
@@ -219,15 +219,15 @@ impl NodeControl for SimulatedServer {
         None
     }
 
-    async fn change_layout(&self, _: LayoutChange) -> Result<LayoutStamp, LayoutRefusal> {
+    async fn change_layout(&self, _: Operator, _: LayoutChange) -> Result<LayoutStamp, LayoutRefusal> {
         not_simulated()
     }
 
-    fn set_maintenance(&self, _: NodeId, _: bool) {
+    fn set_maintenance(&self, _: Operator, _: NodeId, _: bool) {
         not_simulated()
     }
 
-    fn start_repair(&self) {
+    fn start_repair(&self, _: Operator) {
         not_simulated()
     }
 
@@ -235,7 +235,7 @@ impl NodeControl for SimulatedServer {
         not_simulated()
     }
 
-    fn free_space(&self) -> u64 {
+    fn free_space(&self, _: Operator) -> u64 {
         not_simulated()
     }
 

@@ -14,7 +14,7 @@ use crate::wording::{bytes_text, copies_text, counted};
 /// Brings the conditions of this member up to date, before it reports them.
 pub(crate) fn raise_losses(backend: &Backend, node: &dyn NodeControl) {
     let conditions = &backend.conditions;
-    match lost_count(&backend.client.registry()) {
+    match lost_count(backend) {
         0 => conditions.clear(FindingKind::DataLoss.name()),
         count => conditions.raise(FindingKind::DataLoss.name(), count, ""),
     };

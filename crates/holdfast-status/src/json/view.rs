@@ -128,7 +128,7 @@ fn cluster_json(backend: &Backend, view: &ClusterView, health: &HealthSummary) -
 }
 
 fn known_backups(backend: &Backend) -> KnownBackups {
-    let history = BackupHistory::cached(&backend.client.registry());
+    let history = BackupHistory::cached(backend);
     let [last, last_whole] = backup_reports(&history);
     KnownBackups {
         message: backup_text(&history, unix_ms()),

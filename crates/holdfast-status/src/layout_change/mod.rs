@@ -25,9 +25,10 @@ mod traffic;
 use std::collections::BTreeMap;
 
 use holdfast_core::layout::{Layout, LayoutSettings, LayoutStamp, MemberRole};
-use holdfast_core::registry::{N_DEFAULT, Registry};
+use holdfast_core::registry::N_DEFAULT;
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::ids::NodeId;
+use holdfast_objects::backend::CachedRegistry;
 use holdfast_objects::storage::hidden_buckets::HiddenBucket;
 
 use super::wording::{bytes_text, duration_text};
@@ -102,7 +103,7 @@ const fn throttled_unit(settings: LayoutSettings) -> &'static str {
 }
 
 /// The usage history is left out. Nobody has asked for it, so its copies must cause no finding and no warning.
-pub fn named_buckets(registry: &Registry) -> Vec<NamedBucket<'_>> {
+pub fn named_buckets(registry: &CachedRegistry) -> Vec<NamedBucket<'_>> {
     registry
         .buckets()
         .filter(|bucket| bucket.name != HiddenBucket::Usage.name())

@@ -49,7 +49,7 @@ pub(super) fn write_requests(page: &mut MetricsPage, backend: &Backend) {
 pub(super) async fn write_sizes(page: &mut MetricsPage, backend: &Backend) {
     // The buckets come from this node's registry: a scrape must not wait for a majority. We evaluate no policy, or a
     // team could hide its bucket from monitoring.
-    let buckets = Vec::from_iter(backend.client.registry().buckets().cloned());
+    let buckets = Vec::from_iter(backend.cached_registry().buckets().cloned());
     let counts = count_buckets(backend, &buckets, COUNTED_WITHIN).await.counted;
     let objects = counts.iter().map(|(name, count)| (name.as_str(), count.objects));
     page.labelled("holdfast_bucket_objects", "Objects in the bucket.", "bucket", objects);

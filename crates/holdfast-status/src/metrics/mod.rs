@@ -99,7 +99,7 @@ async fn anonymous_page(
         );
     }
     write_load(&mut page, &view);
-    write_leases(&mut page, backend.client.lease_stats());
+    write_leases(&mut page, backend.lease_stats());
     let repair = backend.server.node().map(|node| node.repair_report());
     write_upkeep(&mut page, &view, &repair.unwrap_or_default());
     if let Some(node) = backend.server.node() {
@@ -117,7 +117,7 @@ async fn anonymous_page(
         if let Some(running) = node.running() {
             store::write(&mut page, running);
         }
-        let last_whole = BackupHistory::cached(&backend.client.registry()).last_whole;
+        let last_whole = BackupHistory::cached(backend).last_whole;
         page.single(
             "holdfast_backup_last_whole_timestamp_seconds",
             "When the last whole backup of the cluster began. 0 if none is known.",
@@ -127,7 +127,7 @@ async fn anonymous_page(
         page.single(
             "holdfast_lost_objects",
             "Objects of the whole cluster that are known to lack a chunk on every node.",
-            holdfast_objects::features::lost_objects::lost_count(&backend.client.registry()),
+            holdfast_objects::features::lost_objects::lost_count(backend),
         );
     }
     process::write(&mut page);

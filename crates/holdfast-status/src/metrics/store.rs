@@ -1,10 +1,10 @@
 //! What limits the speed of a node: the core's lock, the cache and the disk (rule Q5).
 
-use holdfast_node::runtime::RunningNode;
+use holdfast_objects::server::NodeRuntime;
 
 use super::page::MetricsPage;
 
-pub(super) fn write(page: &mut MetricsPage, node: &RunningNode) {
+pub(super) fn write(page: &mut MetricsPage, node: NodeRuntime<'_>) {
     let store = node.store_statistics();
     page.single(
         "holdfast_core_lock_held_seconds_total",

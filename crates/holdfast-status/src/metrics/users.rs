@@ -16,9 +16,9 @@ pub(crate) async fn write(page: &mut MetricsPage, backend: &Backend, caller: &Ca
         return;
     }
     // The names come from this node's registry: a scrape must not wait for a majority.
-    let registry = backend.client.registry();
+    let registry = backend.cached_registry();
     let mut users = by_user(registry.buckets().cloned());
-    for user in registry.access_keys().filter_map(|key| key.user.clone()) {
+    for user in registry.users_with_keys() {
         users.entry(user).or_default();
     }
     let mut measuring = Vec::with_capacity(users.len());

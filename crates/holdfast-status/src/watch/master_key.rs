@@ -28,7 +28,9 @@ const ASK_AGAIN_AFTER: Duration = Duration::from_millis(100);
 /// Runs until it is dropped.
 pub(super) async fn run(state: Arc<WatchState>) {
     let (keyring, node) = (&state.backend.keyring, state.backend.server.node());
-    let mut changes = node.and_then(|node| Some(node.running()?.registry_changes()));
+    let mut changes = node
+        .filter(|node| node.running().is_some())
+        .map(|node| node.registry_changes());
     let (mut logged, mut read_at) = (MasterKeyState::Usable, None::<Instant>);
     let mut last = None;
     loop {

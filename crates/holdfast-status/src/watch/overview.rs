@@ -53,7 +53,7 @@ impl WatchState {
 
     /// `None` on a gateway, and if no disk is known.
     pub(crate) fn room(&self, health: &HealthSummary, counts: &[(String, ObjectCount)]) -> Option<RoomEstimate> {
-        let (layout, registry) = (self.backend.server.node()?.layout(), self.backend.client.registry());
+        let (layout, registry) = (self.backend.server.node()?.layout(), self.backend.cached_registry());
         estimate_room(
             &layout,
             &named_buckets(&registry),
@@ -109,8 +109,8 @@ impl WatchState {
     async fn current_counts(&self) -> Option<BucketCounts> {
         // A node answers from its own registry, so that it needs no majority.
         let buckets = match self.backend.server.node() {
-            Some(_) => self.backend.client.registry().buckets().cloned().collect(),
-            None => timeout(READ_WITHIN, self.backend.client.buckets()).await.ok()?.ok()?,
+            Some(_) => self.backend.cached_registry().buckets().cloned().collect(),
+            None => timeout(READ_WITHIN, self.backend.all_buckets()).await.ok()?.ok()?,
         };
         let counts = count_buckets(&self.backend, &buckets, READ_WITHIN).await;
         // Without a code, the sizes of objects do not change the room.
@@ -181,7 +181,7 @@ impl WatchState {
 
     /// The code that a bucket has or converts to. `None` for copies, and on a gateway.
     fn code_text(&self, bucket: &str) -> Option<String> {
-        let (layout, registry) = (self.backend.server.node()?.layout(), self.backend.client.registry());
+        let (layout, registry) = (self.backend.server.node()?.layout(), self.backend.cached_registry());
         let settings = registry.buckets().find(|known| known.name == bucket)?.settings;
         layout.target_code(settings.copies()).map(|code| code.to_string())
     }

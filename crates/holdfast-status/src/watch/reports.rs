@@ -130,7 +130,7 @@ impl WatchState {
                 reports.insert(member.id, report.clone());
             }
         }
-        let registry = self.backend.client.registry();
+        let registry = self.backend.cached_registry();
         ClusterHealth {
             view,
             layout: &node.layout(),
@@ -138,7 +138,7 @@ impl WatchState {
             reports: &reports,
             idle: &self.reported_disks(view),
             repair: &node.repair_report(),
-            backups: &BackupHistory::cached(&registry),
+            backups: &BackupHistory::cached(&self.backend),
             now_ms: unix_ms(),
             protection: Default::default(),
         }

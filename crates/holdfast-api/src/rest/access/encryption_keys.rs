@@ -21,9 +21,9 @@ type KeyAnswer = ApiResult<SortedJson<EncryptionKeyList>>;
     responses((status = 200, description = "All names", body = EncryptionKeyList), ReadFaults)
 )]
 pub(crate) async fn list(State(app): App, caller: By) -> KeyAnswer {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     let keyring = &app.backend.keyring;
-    let buckets = app.backend.client.buckets().await?;
+    let buckets = app.backend.client_for(operator).buckets().await?;
     let encrypted = buckets.iter().filter(|bucket| BucketFeature::Encryption.is_in(bucket));
     Ok(SortedJson(EncryptionKeyList {
         status: Success::Success,
@@ -70,6 +70,6 @@ pub(crate) async fn delete(app: App, caller: By, Path(name): Path<NameInPath>) -
         ));
     }
     app.backend.keyring.delete(operator, &name).await?;
-    warn!(name, by = caller.principal, "an encryption key was deleted");
+    warn!(name, by = caller.principal(), "an encryption key was deleted");
     list(app, caller).await
 }

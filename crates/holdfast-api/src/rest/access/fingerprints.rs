@@ -25,7 +25,7 @@ use crate::rest::{App, By};
 pub(crate) async fn list(State(app): App, caller: By) -> ApiResult<SortedJson<SecretFingerprints>> {
     let operator = caller.require_operator()?;
     app.backend.require_node("secrets")?;
-    let client = &app.backend.client;
+    let client = app.backend.client_for(operator);
     let mut all = SecretFingerprints::new(format!("{:032x}", random_u128()));
     for key in client.access_keys().await? {
         if app.root_key_id.as_deref() != Some(key.id.as_str()) {

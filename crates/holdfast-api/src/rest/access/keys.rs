@@ -46,8 +46,8 @@ pub(crate) struct AccessKeyPath {
     responses((status = 200, description = "All access keys", body = Keys), ReadFaults)
 )]
 pub(crate) async fn list(State(app): App, axum::Extension(caller): By) -> ApiResult<SortedJson<Keys>> {
-    let keys = if caller.manages_keys {
-        app.backend.client.access_keys().await?
+    let keys = if let Ok(operator) = caller.require_key_manager() {
+        app.backend.client_for(operator).access_keys().await?
     } else {
         KeyOwner::of(&app.backend, &caller)?.list().await?
     };
@@ -80,7 +80,7 @@ pub(crate) async fn create(State(app): App, axum::Extension(caller): By, body: B
     let has_chosen_id = new.access_key_id.is_some();
     let mut key = key_of(new, &app.backend)?;
     if let Some(user) = &key.user {
-        check_user(&app.backend.client, user).await?;
+        check_user(app.backend.client_for(operator), user).await?;
     }
     let id = &key.id;
     if has_chosen_id && (key.user.as_deref() == Some(id) || is_user_name(&app.backend, id).await?) {
@@ -93,7 +93,7 @@ pub(crate) async fn create(State(app): App, axum::Extension(caller): By, body: B
         ));
     }
     if !has_chosen_id && !key.needs_versions_level() {
-        key = app.backend.client.create_access_key_once(key).await?;
+        key = app.backend.client_for(operator).create_access_key_once(key).await?;
     } else if !create_key(&app.backend, operator, &key).await? {
         let message = format!("the cluster has or had an access key with the id {id}");
         return Err(Problem::new(
@@ -175,7 +175,7 @@ pub(crate) async fn enable(state: App, caller: By, id: Path<AccessKeyPath>) -> A
     )
 )]
 pub(crate) async fn delete(state: App, caller: By, id: Path<AccessKeyPath>) -> ApiResult<SortedJson<KeyChanged>> {
-    if caller.manages_keys {
+    if caller.manages_keys() {
         return change(state, caller, id, |key| key.state = KeyState::Deleted).await;
     }
     let deleted = KeyOwner::of(&state.backend, &caller)?.delete(&id.id).await?;
@@ -208,9 +208,9 @@ pub(crate) async fn replace_user(
     id: Path<AccessKeyPath>,
     body: Body,
 ) -> ApiResult<SortedJson<KeyChanged>> {
-    caller.require_key_manager()?;
+    let operator = caller.require_key_manager()?;
     let KeyUser { user } = document(body).await?;
-    check_user(&state.backend.client, &user).await?;
+    check_user(state.backend.client_for(operator), &user).await?;
     caller.source.audit(|record| record.detail = format!("user {user}"));
     change(state, caller, id, |key| key.user = Some(user.as_str().into())).await
 }
@@ -290,7 +290,7 @@ async fn change(
     changed(
         &app.backend,
         &id,
-        edit_key(&app.backend.client, operator, &id, edit).await?,
+        edit_key(app.backend.client_for(operator), operator, &id, edit).await?,
     )
     .await
 }

@@ -68,8 +68,8 @@ fn provider_list(providers: impl IntoIterator<Item = (String, providers::Provide
     responses((status = 200, description = "All providers", body = ProviderList), ReadFaults)
 )]
 pub(crate) async fn list(State(app): App, caller: By) -> ApiResult<SortedJson<ProviderList>> {
-    caller.require_operator()?;
-    let all = providers::all(&app.backend.client).await?;
+    let operator = caller.require_operator()?;
+    let all = providers::all(app.backend.client_for(operator)).await?;
     let lenient = all.iter().filter(|(_, stored)| !stored.is_strict());
     let warnings = lenient.map(|(name, _)| {
         format!(
@@ -135,7 +135,7 @@ pub(crate) async fn set(
     {
         return Err(unusable("it has no public keys for signatures"));
     }
-    providers::set(&app.backend.client, operator, &name, Some(&config)).await?;
+    providers::set(app.backend.client_for(operator), operator, &name, Some(&config)).await?;
     Ok(provider_list([(name, config)]))
 }
 
@@ -156,7 +156,10 @@ pub(crate) async fn delete(
 ) -> ApiResult<SortedJson<ProviderList>> {
     let operator = caller.require_operator()?;
     let name = name.checked()?;
-    if !providers::all(&app.backend.client).await?.contains_key(&name) {
+    if !providers::all(app.backend.client_for(operator))
+        .await?
+        .contains_key(&name)
+    {
         return Err(Problem::new(
             StatusCode::NOT_FOUND,
             "no_such_provider",
@@ -164,6 +167,6 @@ pub(crate) async fn delete(
             "see `holdfast oidc list`",
         ));
     }
-    providers::set(&app.backend.client, operator, &name, None).await?;
+    providers::set(app.backend.client_for(operator), operator, &name, None).await?;
     Ok(provider_list([]))
 }

@@ -59,8 +59,8 @@ fn role_list(roles: impl IntoIterator<Item = (String, StoredRole)>) -> SortedJso
     responses((status = 200, description = "All roles", body = RoleList), ReadFaults)
 )]
 pub(crate) async fn list(State(app): App, caller: By) -> ApiResult<SortedJson<RoleList>> {
-    caller.require_operator()?;
-    let stored = roles::list(&app.backend.client, "").await?;
+    let operator = caller.require_operator()?;
+    let stored = roles::list(app.backend.client_for(operator), "").await?;
     Ok(role_list(
         stored.into_iter().filter_map(|(name, role)| Some((name, role?))),
     ))
@@ -95,14 +95,14 @@ pub(crate) async fn set(
             "choose a time between them",
         ));
     }
-    check_trusted(&app.backend.client, &new.trusts).await?;
+    check_trusted(app.backend.client_for(operator), &new.trusts).await?;
     let role = StoredRole {
         policy: policy.to_string(),
         trusted: new.trusts.into_iter().map(|who| (who, String::new())).collect(),
         duration_s_max,
         until_s,
     };
-    roles::set(&app.backend.client, operator, &name, role.clone()).await?;
+    roles::set(app.backend.client_for(operator), operator, &name, role.clone()).await?;
     Ok(role_list([(name, role)]))
 }
 
@@ -140,7 +140,7 @@ pub(crate) async fn delete(
     Path(name): Path<NameInPath>,
 ) -> ApiResult<SortedJson<RoleList>> {
     let operator = caller.require_operator()?;
-    if !roles::delete(&app.backend.client, operator, &name.checked()?).await? {
+    if !roles::delete(app.backend.client_for(operator), operator, &name.checked()?).await? {
         return Err(Problem::new(
             StatusCode::NOT_FOUND,
             "no_such_role",

@@ -79,7 +79,7 @@ pub(crate) async fn replace(
     let ticket = verifier.ticket(caller.subject(), LONG_REQUESTS).await?;
     let new: NewSecret = document(body).await?;
     let caller = verifier.redeem(&ticket, LONG_REQUESTS, caller.source.clone()).await?;
-    let by = caller.ok_or_else(revocation)?.principal;
+    let by = caller.ok_or_else(revocation)?.principal().to_owned();
     let change = SecretChange {
         name: if app.root_key_id.as_ref() == Some(&name) {
             ROOT_KEY.to_owned()

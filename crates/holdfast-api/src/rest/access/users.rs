@@ -102,7 +102,7 @@ pub(crate) async fn read(
     Path(UserInPath { name }): Path<UserInPath>,
 ) -> ApiResult<SortedJson<UserList>> {
     // The figures cover all the user's buckets, which a policy may hide from this key.
-    if caller.has_policy() || caller.user.as_deref() != Some(name.as_str()) {
+    if caller.has_policy() || caller.user() != Some(name.as_str()) {
         caller.require_operator()?;
     }
     Ok(user_list(&app.backend, only(&app.backend, &name).await?).await?)

@@ -65,7 +65,7 @@ pub(crate) async fn settings(
     let operator = caller.require_operator()?;
     let now_ms = unix_ms();
     let exported = export::read_settings(&app.backend, operator).await?;
-    info!(by = caller.principal, "the keys and settings were read for a backup");
+    info!(by = caller.principal(), "the keys and settings were read for a backup");
     let buckets = exported.buckets.into_iter().map(|bucket| BackupBucket {
         name: bucket.name,
         versions: bucket.count.objects,

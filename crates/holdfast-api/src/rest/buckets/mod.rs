@@ -112,7 +112,7 @@ impl NewSettings {
 
     fn validated(&self, name: &str, caller: &Caller) -> ApiResult<CreateBucket> {
         let new = CreateBucket {
-            owner: caller.principal.clone(),
+            owner: caller.principal().to_owned(),
             n: self.n,
             r: self.r,
             w: self.w,
@@ -298,7 +298,7 @@ async fn make(app: &super::RestState, caller: &Caller, settings: NewSettings) ->
     let name = settings.name.clone().unwrap_or_default();
     let new = settings.validated(&name, caller)?;
     let created = create_bucket(&app.backend, caller, &name, new, None).await?;
-    let size = app.backend.client.cluster_size().await.ok();
+    let size = app.backend.cluster_size().await.ok();
     let response = SortedJson(BucketMade {
         status: Success::Success,
         bucket: bucket_json(&app.backend, &created.bucket),

@@ -1,19 +1,16 @@
 //! Webhooks: list, set, test and delete them.
 
-use std::collections::BTreeSet;
-
 use axum::body::Body;
 use axum::extract::{Path, State};
 use holdfast_client::types::status::Success;
 use holdfast_client::types::webhooks::{EventBacklog, WebhookJson, WebhookList, WebhookSummary};
-use holdfast_core::types::bucket::Bucket;
 use holdfast_node::clock::unix_ms;
-use holdfast_objects::access::Caller;
+use holdfast_objects::access::OpenBucket;
 use holdfast_objects::backend::Backend;
 use holdfast_objects::features::audit::target::require_not_target;
-use holdfast_objects::features::events::backlog::{BucketBacklog, published_backlog};
+use holdfast_objects::features::events::backlog::{BucketBacklog, bucket_backlogs, published_backlog};
 use holdfast_objects::features::events::{queued_events, webhooks};
-use holdfast_s3::configuration::notification::NotificationRules;
+use holdfast_objects::server::Operator;
 use http::StatusCode;
 use serde_json::json;
 
@@ -43,35 +40,27 @@ fn backlog_json(webhook: &str, bucket: &str, backlog: BucketBacklog) -> EventBac
     }
 }
 
-/// Returns the backlog for the webhooks that the bucket's rules name. It reveals nothing of other buckets.
-pub(crate) async fn backlog_of(backend: &Backend, bucket: &Bucket) -> ApiResult<Vec<EventBacklog>> {
-    let rules = backend.rules_of::<NotificationRules>(bucket).await?;
-    let rules = rules.as_ref().map_or(&[][..], |rules| &rules.0);
-    let names: BTreeSet<&str> = rules.iter().map(|rule| rule.webhook.as_str()).collect();
-    let mut found = Vec::new();
-    for name in names {
-        if webhooks::exists(&backend.client, name).await? {
-            let own = published_backlog(backend, name).await?.buckets.remove(&bucket.name);
-            found.extend(own.map(|own| backlog_json(name, &bucket.name, own)));
-        }
-    }
-    Ok(found)
+pub(crate) async fn backlog_of(backend: &Backend, bucket: &OpenBucket) -> ApiResult<Vec<EventBacklog>> {
+    let backlogs = bucket_backlogs(backend, bucket).await?.into_iter();
+    Ok(backlogs
+        .map(|(webhook, own)| backlog_json(&webhook, &bucket.name, own))
+        .collect())
 }
 
 type WebhookAnswer = ApiResult<SortedJson<WebhookList>>;
 
 const WAITING_COUNTED_MAX: usize = 1_000;
 
-async fn answer(backend: &Backend, all: Vec<(String, webhooks::Webhook)>) -> WebhookAnswer {
+async fn answer(backend: &Backend, operator: Operator, all: Vec<(String, webhooks::Webhook)>) -> WebhookAnswer {
     let mut webhooks = Vec::new();
     for (name, webhook) in all {
         let (mut waiting, mut next) = (Vec::new(), Some(String::new()));
         while let Some(after) = next.filter(|_| waiting.len() < WAITING_COUNTED_MAX) {
-            let (events, last) = queued_events(backend, &name, &after).await?;
+            let (events, last) = queued_events(backend, operator, &name, &after).await?;
             waiting.extend(events.iter().map(|event| event.queued_ms));
             next = last;
         }
-        let late = published_backlog(backend, &name).await?;
+        let late = published_backlog(backend, operator, &name).await?;
         let buckets = late.buckets.iter();
         webhooks.push(WebhookSummary {
             backlog_max: webhook.backlog_max(),
@@ -93,18 +82,17 @@ async fn answer(backend: &Backend, all: Vec<(String, webhooks::Webhook)>) -> Web
     }))
 }
 
-async fn existing(backend: &Backend, caller: &Caller) -> ApiResult<Vec<(String, webhooks::Webhook)>> {
-    caller.require_operator()?;
+async fn existing(backend: &Backend, operator: Operator) -> ApiResult<Vec<(String, webhooks::Webhook)>> {
     backend.require_node("webhooks")?;
-    Ok(webhooks::all(&backend.client)
+    Ok(webhooks::all(backend.client_for(operator))
         .await?
         .into_iter()
         .filter_map(|(name, webhook)| Some((name, webhook?)))
         .collect())
 }
 
-async fn find(backend: &Backend, caller: &Caller, name: NameInPath) -> ApiResult<(String, webhooks::Webhook)> {
-    let (all, name) = (existing(backend, caller).await?, name.checked()?);
+async fn find(backend: &Backend, operator: Operator, name: NameInPath) -> ApiResult<(String, webhooks::Webhook)> {
+    let (all, name) = (existing(backend, operator).await?, name.checked()?);
     let missing = || {
         Problem::new(
             StatusCode::NOT_FOUND,
@@ -129,7 +117,8 @@ fn unusable(why: webhooks::WebhookError) -> Problem {
     responses((status = 200, description = "All webhooks", body = WebhookList), NotThisNode, ReadFaults)
 )]
 pub(crate) async fn list(State(app): App, caller: By) -> WebhookAnswer {
-    answer(&app.backend, existing(&app.backend, &caller).await?).await
+    let operator = caller.require_operator()?;
+    answer(&app.backend, operator, existing(&app.backend, operator).await?).await
 }
 
 /// Add or replace a webhook
@@ -149,7 +138,7 @@ pub(crate) async fn set(State(app): App, caller: By, Path(name): Path<NameInPath
     let (name, webhook) = (name.checked()?, stored_webhook(document(body).await?));
     webhook.validate().map_err(unusable)?;
     webhooks::set(&app.backend, operator, &name, &webhook).await?;
-    answer(&app.backend, vec![(name, webhook)]).await
+    answer(&app.backend, operator, vec![(name, webhook)]).await
 }
 
 /// Send a test event
@@ -163,7 +152,8 @@ pub(crate) async fn set(State(app): App, caller: By, Path(name): Path<NameInPath
     )
 )]
 pub(crate) async fn test(State(app): App, caller: By, Path(name): Path<NameInPath>) -> WebhookAnswer {
-    let (name, webhook) = find(&app.backend, &caller, name).await?;
+    let operator = caller.require_operator()?;
+    let (name, webhook) = find(&app.backend, operator, name).await?;
     let message = json!({ "Service": "Holdfast", "Event": "s3:TestEvent", "Time": time(unix_ms()) });
     webhook
         .sender()
@@ -171,7 +161,7 @@ pub(crate) async fn test(State(app): App, caller: By, Path(name): Path<NameInPat
         .send(message.to_string())
         .await
         .map_err(unusable)?;
-    answer(&app.backend, vec![(name, webhook)]).await
+    answer(&app.backend, operator, vec![(name, webhook)]).await
 }
 
 /// Delete a webhook
@@ -186,8 +176,8 @@ pub(crate) async fn test(State(app): App, caller: By, Path(name): Path<NameInPat
 )]
 pub(crate) async fn delete(State(app): App, caller: By, Path(name): Path<NameInPath>) -> WebhookAnswer {
     let operator = caller.require_operator()?;
-    let (name, _) = find(&app.backend, &caller, name).await?;
+    let (name, _) = find(&app.backend, operator, name).await?;
     require_not_target(&app.backend, &name).await?;
-    webhooks::delete(&app.backend.client, operator, &name).await?;
-    answer(&app.backend, Vec::new()).await
+    webhooks::delete(app.backend.client_for(operator), operator, &name).await?;
+    answer(&app.backend, operator, Vec::new()).await
 }

@@ -22,14 +22,14 @@ use crate::rest::App;
     responses((status = 202, description = "The node has begun", body = FreeingSpace))
 )]
 pub(crate) async fn begin(State(app): App, by: Extension<Caller>) -> ApiResult<(StatusCode, SortedJson<FreeingSpace>)> {
-    by.require_operator()?;
+    let operator = by.require_operator()?;
     let node = app.backend.require_node("space to free")?;
     let view = app.backend.server.view();
-    let bytes = match node.running().cloned() {
+    let bytes = match node.running().map(|running| running.for_operator(operator).clone()) {
         Some(running) => tokio::task::spawn_blocking(move || running.freeable_bytes()).await.ok(),
         None => None,
     };
-    let wait_ms = node.free_space();
+    let wait_ms = node.free_space(operator);
     let begun = FreeingSpace {
         status: Success::Success,
         node: NodeNames::of(&app.backend).node(view.node),

@@ -19,12 +19,13 @@ use crate::rest::{App, By};
     responses((status = 200, description = "The token", body = JoinInvitation), NotThisNode)
 )]
 pub(crate) async fn create(State(app): App, caller: By) -> ApiResult<SortedJson<JoinInvitation>> {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     let node = app.backend.require_node("join tokens")?.running();
     app.authenticator.verifier.require_private(&caller.source)?;
     let node = node.ok_or_else(|| Problem::not_implemented("a join token on a node without a network"))?;
+    let node = node.for_operator(operator);
     let (token, until_ms) = node.join_token().await;
-    warn!(by = caller.principal, "a join token was made");
+    warn!(by = caller.principal(), "a join token was made");
     let own = node.addresses().into_iter().find(|at| at.node == node.node());
     Ok(SortedJson(JoinInvitation {
         status: Success::Success,

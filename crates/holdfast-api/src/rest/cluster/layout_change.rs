@@ -43,7 +43,7 @@ pub(crate) async fn status(State(app): App, caller: By) -> ApiResult<SortedJson<
             break seen;
         }
     };
-    let registry = app.backend.client.registry();
+    let registry = app.backend.cached_registry();
     let buckets = named_buckets(&registry);
     let counts = partition_counts(&layout, largest_n(&layout, &buckets));
     let buckets = buckets.into_iter().map(|bucket| bucket_copies(&layout, bucket));
@@ -150,16 +150,17 @@ pub(super) async fn apply_request(
     caller: &By,
     request: &ChangeRequest,
 ) -> ApiResult<SortedJson<ChangeApplied>> {
+    let operator = caller.require_operator()?;
     let node = app.backend.require_node("layout")?;
     let (change, _) = plan(app, request).await?;
     let asked = serde_json::to_string(request).unwrap_or_default();
     info!(
-        by = caller.principal,
+        by = caller.principal(),
         change = asked,
         "an operator proposes a change of the layout"
     );
-    let stamp = node.change_layout(change).await.map_err(|refusal| {
-        let registry = app.backend.client.registry();
+    let stamp = node.change_layout(operator, change).await.map_err(|refusal| {
+        let registry = app.backend.cached_registry();
         explain_refusal(&refusal, &node.layout(), &named_buckets(&registry))
     })?;
     Ok(change_applied(stamp))

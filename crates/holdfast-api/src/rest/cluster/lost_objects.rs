@@ -39,17 +39,15 @@ pub(crate) struct LostQuery {
     responses((status = 200, description = "A page", body = LostPage), BadRequest, ReadFaults)
 )]
 pub(crate) async fn list(State(app): App, by: By, Query(query): Query<LostQuery>) -> ApiResult<SortedJson<LostPage>> {
-    by.require_operator()?;
+    let operator = by.require_operator()?;
     if !query.after.is_empty() && !query.after.starts_with(MARK_PREFIX) {
         return Err(Problem::bad_request(
             "`after` is no position in this list",
             "use `next` of the previous page",
         ));
     }
-    // An operator may delete the listed objects, so the list must not contain one that was just restored.
     let lost = &FeatureState::of(&app.backend).lost;
-    lost.drop_outdated(&lost.marks_after(&query.after).await?.0).await;
-    let (marks, next) = lost.marks_after(&query.after).await?;
+    let (marks, next) = lost.current_marks(operator, &query.after).await?;
     Ok(SortedJson(LostPage {
         status: Success::Success,
         objects: lost_keys_json(&app.backend, marks.into_iter().map(|mark| mark.object).collect()).await,
@@ -67,7 +65,7 @@ async fn lost_key_json(backend: &Backend, from: lost_objects::LostKey) -> LostKe
     let name = backend.version_name(&from.bucket, &from.key, from.version).await;
     let name = name.ok().flatten().unwrap_or(own_name(from.version));
     // A null version needs its id, too, if the bucket has versions: deleting just the key would hide the current one.
-    let registry = backend.client.registry();
+    let registry = backend.cached_registry();
     let is_plain = registry
         .bucket(&from.bucket)
         .is_none_or(|bucket| !bucket.settings.versioning.has_versions());

@@ -127,7 +127,7 @@ async fn set_maintenance_of(
     member: &str,
     on: bool,
 ) -> ApiResult<SortedJson<MaintenanceState>> {
-    by.require_key_manager()?;
+    let operator = by.require_key_manager()?;
     let node = app.backend.require_node("control over maintenance")?;
     let layout = node.layout();
     let (ids, mut warning) = named_members(&layout, member)?;
@@ -135,7 +135,7 @@ async fn set_maintenance_of(
         warning = Some(Vec::from_iter(warning.into_iter().chain([of_stop])).join(" "));
     }
     for id in &ids {
-        node.set_maintenance(*id, on);
+        node.set_maintenance(operator, *id, on);
     }
     let names = NodeNames::of(&app.backend);
     Ok(SortedJson(MaintenanceState {

@@ -94,7 +94,7 @@ pub(crate) async fn carry_out(State(app): App, caller: By, body: Body) -> ApiRes
         ));
     }
     info!(
-        by = caller.principal,
+        by = caller.principal(),
         step = chosen.summary,
         "an operator begins a recovery"
     );

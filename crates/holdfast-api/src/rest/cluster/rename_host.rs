@@ -31,18 +31,18 @@ const HOST_BYTES_MAX: usize = 253;
     )
 )]
 pub(crate) async fn rename(State(app): App, caller: By, body: Body) -> ApiResult<SortedJson<ChangeApplied>> {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     let node = app.backend.require_node("layout")?;
     let HostRenaming { old, new, .. } = document(body).await?;
     let layout = node.layout();
     check_renaming(&layout, &old, &new)?;
-    info!(by = caller.principal, old, new, "an operator renames a host");
+    info!(by = caller.principal(), old, new, "an operator renames a host");
     let change = LayoutChange {
         based_on: Some(layout.stamp()),
         edits: vec![LayoutEdit::RenameHost { old, new }],
         ..LayoutChange::default()
     };
-    let chosen = node.change_layout(change).await;
+    let chosen = node.change_layout(operator, change).await;
     let stamp = chosen.map_err(|refusal| explain_refusal(&refusal, &layout, &[]))?;
     Ok(change_applied(stamp))
 }

@@ -76,13 +76,13 @@ pub(crate) async fn begin(
     by: By,
     Query(query): Query<RepairQuery>,
 ) -> ApiResult<(StatusCode, SortedJson<RepairBegun>)> {
-    by.require_operator()?;
+    let operator = by.require_operator()?;
     let node = app.backend.require_node("data to repair")?;
     let before = node.repair_report();
     let audit = FeatureState::of(&app.backend).lost.audit_of(before.number);
     let is_auditing = audit.is_some_and(|audit| audit.ended_ms.is_none());
     if !is_auditing {
-        node.start_repair();
+        node.start_repair(operator);
     }
     let now = node.repair_report();
     if query.check_objects != Some(false) && FeatureState::of(&app.backend).lost.plan_audit(now.number) {

@@ -16,8 +16,8 @@ use crate::rest::{App, By};
 )]
 pub(crate) async fn top(State(app): App, by: By) -> SortedJson<TopLoad> {
     let mut top = app.watch.state().top().await;
-    if by.manages_keys {
-        let registry = app.backend.client.registry();
+    if let Ok(operator) = by.require_key_manager() {
+        let registry = app.backend.client_for(operator).registry();
         for load in &mut top.keys {
             let name = registry.access_key(&load.name).map(|key| key.name.clone());
             load.label = name.filter(|name| !name.is_empty());

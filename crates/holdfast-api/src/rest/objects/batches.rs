@@ -81,7 +81,7 @@ pub(crate) async fn delete(
         let result = result.and_then(|()| can_exist.then_some(()).ok_or_else(Problem::invalid_version));
         if result.is_ok() {
             let object = ObjectRef::new(backend, &bucket, key);
-            let options = object.write_options(&caller.principal, "delete", None);
+            let options = object.write_options(caller.principal(), "delete", None);
             accepted.push((key.to_owned(), version.cloned(), options));
             indexes.push(index);
         }

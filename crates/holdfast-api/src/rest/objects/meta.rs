@@ -82,7 +82,11 @@ pub(crate) async fn read(
 
 /// Like S3's `x-amz-expiration`, the time is left out if the rules or the tags cannot be read.
 async fn expiry_ms(object: ObjectRef<'_>, sibling: &Sibling) -> Option<u64> {
-    let rules = object.backend.rules_of::<LifecycleRules>(object.bucket).await.ok()??;
+    let rules = object
+        .backend()
+        .rules_of::<LifecycleRules>(object.bucket())
+        .await
+        .ok()??;
     let tags = object.changed_tags().await.ok()?.of(sibling);
     let expiration = expiration(object, &rules, sibling.content.size, sibling.modified_ms(), &tags)?;
     Some(expiration.at_ms)

@@ -11,15 +11,15 @@ use crate::json::{NodeNames, clock, dot_text, time, version};
 
 /// Converts the result of a write.
 pub(crate) fn write_result(object: ObjectRef<'_>, outcome: &PutOutcome, token: &str) -> WriteResultJson {
-    let names = NodeNames::of(object.backend);
+    let names = NodeNames::of(object.backend());
     let hinted = outcome.hinted.iter().map(|(home, stand_in)| HintedJson {
         home: names.node(*home),
         at: names.node(*stand_in),
     });
     WriteResultJson {
         status: Success::Success,
-        bucket: object.bucket.name.clone(),
-        key: object.key.to_owned(),
+        bucket: object.bucket().name.clone(),
+        key: object.key().to_owned(),
         version_id: object.written_name(outcome).map(|id| id.to_string()),
         dot: dot_text(outcome.dot),
         etag: outcome.etag.clone(),
@@ -38,11 +38,11 @@ pub(crate) fn write_result(object: ObjectRef<'_>, outcome: &PutOutcome, token: &
 
 /// Converts the result of a read, without the bodies.
 pub(crate) fn key_info(object: ObjectRef<'_>, got: &GetOutcome, token: &str) -> KeyInfo {
-    let names = NodeNames::of(object.backend);
+    let names = NodeNames::of(object.backend());
     KeyInfo {
         status: Success::Success,
-        bucket: object.bucket.name.clone(),
-        key: object.key.to_owned(),
+        bucket: object.bucket().name.clone(),
+        key: object.key().to_owned(),
         version_id: object.version_of(&got.record).map(|id| id.to_string()),
         delete_marker: got.record.shown().is_some_and(|sibling| sibling.content.is_marker()),
         exists: got.record.visible().is_some(),

@@ -153,7 +153,7 @@ impl WriteQuery {
             wait_all: self.wait.is_some(),
             // `inputs.rs` has refused the conditions that the route does not take.
             condition: object.condition(WriteConditions::of_deletion(request)?),
-            ..object.write_options(&caller.principal, operation, id.as_deref())
+            ..object.write_options(caller.principal(), operation, id.as_deref())
         })
     }
 }

@@ -14,9 +14,9 @@ use super::put::Target;
 use super::version_query::VersionQuery;
 use crate::json::{SortedJson, time};
 use crate::problem::{ApiResult, Problem};
+use crate::rest::App;
 use crate::rest::problem_responses::{BadRequest, NoSuchBucket, ReadFaults};
 use crate::rest::query::Query;
-use crate::rest::{App, RestState};
 
 const EXPIRES_S: u64 = 3600;
 
@@ -53,7 +53,7 @@ pub(crate) async fn share(
         ));
     }
     let version = version.id()?;
-    let (key_id, secret) = signing_key(&app, &caller).await?;
+    let (key_id, secret) = app.authenticator.verifier.link_key(&caller).await?;
     let opened = access::open_object(
         &app.backend,
         &caller,
@@ -85,22 +85,6 @@ pub(crate) async fn share(
         key,
         url,
         until: time(until_ms),
-        signed_by: caller.principal,
+        signed_by: caller.principal().to_owned(),
     }))
-}
-
-/// Id and secret of the key that signs.
-async fn signing_key(app: &RestState, caller: &Caller) -> ApiResult<(String, String)> {
-    // A load balancer may hand the link to a member of an older release, which knows only access keys.
-    if app.backend.server.node().is_some() && app.backend.server.view().has_outdated_member() {
-        let id = if caller.manages_keys {
-            app.root_key_id.as_deref().unwrap_or_default()
-        } else {
-            caller.subject()
-        };
-        if let Some(key) = app.backend.client.access_key(id).await? {
-            return Ok((key.id, key.secret));
-        }
-    }
-    Ok(app.authenticator.verifier.link_key(caller).await?)
 }

@@ -21,8 +21,8 @@ use crate::rest::{App, By};
 fn answer(object: ObjectRef<'_>, version: VersionName, tags: Tags) -> SortedJson<ObjectTagsJson> {
     SortedJson(ObjectTagsJson {
         status: Success::Success,
-        bucket: object.bucket.name.clone(),
-        key: object.key.to_owned(),
+        bucket: object.bucket().name.clone(),
+        key: object.key().to_owned(),
         version_id: object.shown_name(version).map(|name| name.to_string()),
         tags: tags.0,
     })

@@ -56,7 +56,7 @@ impl WantedKey<'_> {
     }
 
     /// Without a role, the key gets all roles that trust the identity.
-    pub async fn for_web(&self, client: &ClusterClient, who: &WebIdentity) -> S3Result<SessionToken> {
+    pub async fn for_web(&self, verifier: &Authenticator, who: &WebIdentity) -> S3Result<SessionToken> {
         let provider = &who.provider_name;
         let groups = who
             .groups()
@@ -70,7 +70,7 @@ impl WantedKey<'_> {
             provider: [provider.clone(), who.provider.stamp.clone()],
             subject: who.subject.clone(),
         };
-        let roles = stored(client, self.role.unwrap_or_default()).await?;
+        let roles = stored(&verifier.backend().client, self.role.unwrap_or_default()).await?;
         let token = self.token(origin, &roles, &names);
         match token.roles.len() {
             0 => Err(AccessDenied.because(format!(

@@ -103,7 +103,7 @@ impl Backend {
     }
 
     /// Must succeed before a version under this named key is locked. The key then stays while the bucket exists.
-    pub async fn note_locked_key(&self, bucket: &Bucket, key_id: &str) -> BackendResult<()> {
+    pub(crate) async fn note_locked_key(&self, bucket: &Bucket, key_id: &str) -> BackendResult<()> {
         // The box keeps this rarely used future from enlarging the future of every put.
         Box::pin(self.keyring.pin(key_id, bucket.settings.id)).await
     }

@@ -2,7 +2,6 @@
 
 use std::sync::Arc;
 
-use holdfast_core::registry::Registry;
 use holdfast_node::clock::unix_ms;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -45,8 +44,8 @@ pub struct BackupHistory {
 
 impl BackupHistory {
     /// The history in this node's copy of the registry.
-    pub fn cached(registry: &Registry) -> Self {
-        Self::parse(registry.setting(SETTING))
+    pub fn cached(backend: &Backend) -> Self {
+        Self::parse(backend.client.registry().setting(SETTING))
     }
 
     /// The history as a majority has it.
@@ -59,7 +58,7 @@ impl BackupHistory {
     pub async fn best_known(backend: &Backend) -> RequestResult<Self> {
         backend.require_node("backups")?;
         let confirmed = Self::read(backend).await;
-        Ok(confirmed.unwrap_or_else(|_| Self::cached(&backend.client.registry())))
+        Ok(confirmed.unwrap_or_else(|_| Self::cached(backend)))
     }
 
     /// Adds a backup that has ended, and returns the history afterwards.

@@ -6,13 +6,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::wire::request::WantedBodies;
+use holdfast_s3::configuration::notification::NotificationRules;
 use serde::{Deserialize, Serialize};
 
-use super::QueuedEvent;
+use super::{QueuedEvent, webhooks};
+use crate::access::OpenBucket;
 use crate::attributes::{Attribute, Attributes};
 use crate::backend::Backend;
 use crate::backend::records::RecordRef;
 use crate::error::BackendResult;
+use crate::server::Operator;
 use crate::storage::hidden_buckets::HiddenBucket;
 use crate::storage::queue::queue_entry;
 
@@ -116,7 +119,26 @@ pub(crate) async fn publish_backlog(backend: &Backend, webhook: &str, backlog: &
 }
 
 /// The late events of a webhook, as last counted.
-pub async fn published_backlog(backend: &Backend, webhook: &str) -> BackendResult<WebhookBacklog> {
+pub async fn published_backlog(backend: &Backend, _: Operator, webhook: &str) -> BackendResult<WebhookBacklog> {
+    read_backlog(backend, webhook).await
+}
+
+/// The late events of a bucket, for each webhook that its rules name. It reveals nothing of other buckets.
+pub async fn bucket_backlogs(backend: &Backend, bucket: &OpenBucket) -> BackendResult<Vec<(String, BucketBacklog)>> {
+    let rules = backend.rules_of::<NotificationRules>(bucket).await?;
+    let rules = rules.as_ref().map_or(&[][..], |rules| &rules.0);
+    let names: BTreeSet<&str> = rules.iter().map(|rule| rule.webhook.as_str()).collect();
+    let mut found = Vec::new();
+    for name in names {
+        if webhooks::exists(&backend.client, name).await? {
+            let own = read_backlog(backend, name).await?.buckets.remove(&bucket.name);
+            found.extend(own.map(|own| (name.to_owned(), own)));
+        }
+    }
+    Ok(found)
+}
+
+async fn read_backlog(backend: &Backend, webhook: &str) -> BackendResult<WebhookBacklog> {
     let (queue, key) = (HiddenBucket::Events.open(&backend.client).await?, backlog_key(webhook));
     let got = RecordRef::new(backend, &queue, &key)
         .read(None, WantedBodies::None)

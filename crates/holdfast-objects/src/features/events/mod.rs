@@ -29,6 +29,7 @@ use crate::backend::hooks::FinishedWrite;
 use crate::backend::records::{RecordRef, is_shown};
 use crate::error::BackendResult;
 use crate::names::request_id::log_id_text;
+use crate::server::Operator;
 use crate::storage::hidden_buckets::HiddenBucket;
 use crate::storage::queue::{DurableQueue, QueueItem, StoredEntry, queue_entry, unqueued};
 use rules::sends_minio_form;
@@ -94,6 +95,7 @@ fn queue_of<'a>(backend: &'a Backend, webhook: &str) -> DurableQueue<'a, EventMe
 /// A page of a webhook's events, and the key after which the next one begins.
 pub async fn queued_events(
     backend: &Backend,
+    _: Operator,
     webhook: &str,
     after: &str,
 ) -> BackendResult<(Vec<QueuedEvent>, Option<String>)> {

@@ -10,7 +10,7 @@ use holdfast_core::layout::Layout;
 use holdfast_node::clock::unix_ms;
 use tokio::sync::watch;
 
-use super::lost_count;
+use super::marks::{lost_count, lost_count_in};
 use crate::backend::Backend;
 use crate::features::FeatureState;
 use crate::jobs::{Job, await_registry, is_mine};
@@ -40,11 +40,11 @@ impl Job for MarkReview {
     type Checkpoint = Option<String>;
 
     fn units(&self) -> Vec<(String, ())> {
-        unit_if(lost_count(&self.0.client.registry()) > 0)
+        unit_if(lost_count(&self.0) > 0)
     }
 
     async fn await_units(&self) {
-        await_registry(&self.0, |registry| lost_count(registry) > 0).await;
+        await_registry(&self.0, |registry| lost_count_in(registry) > 0).await;
     }
 
     fn poll_interval(&self) -> Duration {

@@ -18,8 +18,10 @@ use holdfast_node::random::random_u128;
 use tracing::error;
 
 use super::{CheckDepth, ChunkSpan, LostKey, LostObjects};
+use crate::backend::Backend;
 use crate::error::BackendResult;
 use crate::names::request_id;
+use crate::server::Operator;
 use crate::storage::hidden_buckets::HiddenBucket;
 use crate::storage::listing::{page_of_keys, visible_in};
 
@@ -39,7 +41,11 @@ pub struct LossMark {
 }
 
 /// The number of marked objects, as this node knows it.
-pub fn lost_count(registry: &Registry) -> u64 {
+pub fn lost_count(backend: &Backend) -> u64 {
+    lost_count_in(&backend.client.registry())
+}
+
+pub(super) fn lost_count_in(registry: &Registry) -> u64 {
     let count = registry.setting(COUNT_SETTING).and_then(|count| count.parse().ok());
     count.unwrap_or(0)
 }
@@ -175,8 +181,15 @@ impl LostObjects {
         Ok(())
     }
 
+    /// Like [`Self::marks_after`], but drops outdated marks first. An operator may delete the listed objects, so the page
+    /// must not contain one that was just restored.
+    pub async fn current_marks(&self, _: Operator, after: &str) -> Result<(Vec<LossMark>, Option<String>), ReadFault> {
+        self.drop_outdated(&self.marks_after(after).await?.0).await;
+        self.marks_after(after).await
+    }
+
     /// A page of marks, and the position after which the next page begins.
-    pub async fn marks_after(&self, after: &str) -> Result<(Vec<LossMark>, Option<String>), ReadFault> {
+    pub(super) async fn marks_after(&self, after: &str) -> Result<(Vec<LossMark>, Option<String>), ReadFault> {
         let Some(marks) = HiddenBucket::Side.find(&self.client).await? else {
             return Ok((Vec::new(), None));
         };
@@ -200,7 +213,7 @@ impl LostObjects {
     }
 
     /// Drops the marks of objects that are readable again or gone. A mark stays if that is unknown.
-    pub async fn drop_outdated(&self, marks: &[LossMark]) {
+    pub(super) async fn drop_outdated(&self, marks: &[LossMark]) {
         for some in marks.chunks(MARKS_AT_ONCE) {
             let mut drops = Vec::new();
             for mark in some {

@@ -1,0 +1,62 @@
+//! The figures of a node's runtime, for the status and the metrics. The runtime itself hands out the cluster client and
+//! the cluster's keys, so other crates get it only with an [`Operator`].
+
+use std::time::Duration;
+
+use holdfast_core::layout::CodeFacts;
+use holdfast_core::node::{NodeLoad, RefillStatus, RefillWaits, SizeSample};
+use holdfast_node::runtime::RunningNode;
+use holdfast_store::Statistics;
+
+use super::Operator;
+
+/// Each figure comes from the method of [`RunningNode`] that has the same name.
+#[derive(Clone, Copy)]
+pub struct NodeRuntime<'a>(pub(super) &'a RunningNode);
+
+impl<'a> NodeRuntime<'a> {
+    pub const fn for_operator(self, _: Operator) -> &'a RunningNode {
+        self.0
+    }
+
+    /// For code that has judged its client itself, or works for no client.
+    pub(crate) const fn unchecked(self) -> &'a RunningNode {
+        self.0
+    }
+
+    pub fn code_facts(self) -> CodeFacts {
+        self.0.code_facts()
+    }
+
+    pub fn load(self) -> NodeLoad {
+        self.0.load()
+    }
+
+    pub fn sample_sizes(self, bucket: &str) -> Option<SizeSample> {
+        self.0.sample_sizes(bucket)
+    }
+
+    pub fn store_statistics(self) -> Statistics {
+        self.0.store_statistics()
+    }
+
+    pub fn core_lock_held(self) -> Duration {
+        self.0.core_lock_held()
+    }
+
+    pub fn longest_load_wait(self) -> Duration {
+        self.0.longest_load_wait()
+    }
+
+    pub fn longest_disk_wait(self) -> Duration {
+        self.0.longest_disk_wait()
+    }
+
+    pub fn refill_status(self) -> RefillStatus {
+        self.0.refill_status()
+    }
+
+    pub fn refill_waits(self) -> RefillWaits {
+        self.0.refill_waits()
+    }
+}
