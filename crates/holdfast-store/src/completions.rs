@@ -1,6 +1,6 @@
 //! What the engine reports from its threads.
 
-use std::fmt;
+use std::{fmt, io};
 
 use bytes::Bytes;
 use holdfast_core::types::erasure::{Piece, PieceRange};
@@ -90,29 +90,42 @@ pub struct StoreFailure {
     pub comes_again: bool,
     /// The disk is full, or was in this run. A start may succeed once there is room.
     pub is_disk_full: bool,
+    /// This very operation found no room. Unlike `is_disk_full`, that also holds for a lack of inodes, and does not
+    /// hold for an I/O error on a disk that was full earlier.
+    pub found_no_room: bool,
     /// A disk operation has not returned (rule K3). Whatever touches the disk may block for ever, and so may
     /// dropping the engine.
     pub is_hung: bool,
 }
 
 impl StoreFailure {
-    /// A failure that need not repeat after a restart.
+    /// A failure that need not repeat after a restart. An `io::Error` goes to [`Self::of_io`], which keeps its kind.
     pub(crate) fn once(doing: &'static str, cause: &dyn fmt::Display) -> Self {
         Self {
             doing,
             cause: cause.to_string(),
             comes_again: false,
             is_disk_full: false,
+            found_no_room: false,
             is_hung: false,
         }
     }
 
-    /// Whether this very operation found no room. Unlike `is_disk_full`, that also holds for a lack of inodes, and does not
-    /// hold for an I/O error on a disk that was full earlier. The storage engine hands on some errors only as text.
-    #[must_use]
-    pub fn found_no_room(&self) -> bool {
-        let no_room = std::io::Error::from(rustix::io::Errno::NOSPC);
-        self.cause.contains(&no_room.to_string())
+    /// Like [`Self::once`], for an error of the operating system.
+    pub(crate) fn of_io(doing: &'static str, error: &io::Error) -> Self {
+        Self {
+            found_no_room: matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded),
+            ..Self::once(doing, error)
+        }
+    }
+
+    /// Keeps the kind of a full disk, by which `OpenError` tells it from a dead one.
+    pub(crate) fn into_io(self) -> io::Error {
+        if self.found_no_room {
+            io::Error::new(io::ErrorKind::StorageFull, self)
+        } else {
+            io::Error::other(self)
+        }
     }
 
     /// What the operator should do.
@@ -132,15 +145,28 @@ mod tests {
     use rustix::io::Errno;
 
     use super::*;
+    use crate::OpenError;
 
     /// The launcher retires a disk that fails, but waits for room on one that is full.
     #[test]
     fn only_the_error_of_the_operation_says_that_it_found_no_room() {
         let failure = |errno: Errno, is_disk_full| StoreFailure {
             is_disk_full,
-            ..StoreFailure::once("syncing the journal", &std::io::Error::from(errno))
+            ..StoreFailure::of_io("syncing the journal", &io::Error::from(errno))
         };
-        assert!(failure(Errno::NOSPC, false).found_no_room());
-        assert!(!failure(Errno::IO, true).found_no_room());
+        assert!(failure(Errno::NOSPC, false).found_no_room);
+        assert!(!failure(Errno::IO, true).found_no_room);
+        assert!(failure(Errno::DQUOT, false).found_no_room);
+    }
+
+    /// A write of the recovery that found no room once became a plain I/O error, as of a dead disk.
+    #[test]
+    fn a_write_that_finds_no_room_while_the_store_opens_is_a_full_disk() {
+        let open_error = |errno: Errno| {
+            let failure = StoreFailure::of_io("writing the journal", &io::Error::from(errno));
+            OpenError::from_io("rows".as_ref(), failure.into_io())
+        };
+        assert!(matches!(open_error(Errno::NOSPC), OpenError::DiskFull { .. }));
+        assert!(matches!(open_error(Errno::IO), OpenError::Io { .. }));
     }
 }

@@ -122,8 +122,7 @@ impl Engine {
         }
         data_dir.finish(&disk)?;
         let of_rows = |error| OpenError::from_io(&data_dir.rows(), error);
-        let had_drops =
-            finish_drops(&disk, &files, &rows).map_err(|failure| of_rows(std::io::Error::other(failure)))?;
+        let had_drops = finish_drops(&disk, &files, &rows).map_err(|failure| of_rows(failure.into_io()))?;
         let tail = recover(&disk, &files, &rows, options.segment_bytes_max)?;
         let mut journal = Journal::open(&disk, &data_dir.rows()).map_err(of_rows)?;
         if had_drops {

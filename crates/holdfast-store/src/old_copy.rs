@@ -19,6 +19,7 @@ use holdfast_core::types::place::after_key;
 use holdfast_core::types::storage::{ReadError, Space, Visit};
 
 use crate::chunks::seal_range;
+use crate::completions::StoreFailure;
 use crate::data_dir::{DataDir, NEXT_ROWS, write_format};
 use crate::disk::{Disk, WhichSync};
 use crate::journal::Journal;
@@ -96,7 +97,7 @@ fn copy_kept_rows(old: &RowStore, new: &RowStore) -> io::Result<()> {
         ROLLED_BACK_KEY.to_vec(),
         Some(Bytes::new()),
     );
-    new.commit([mark]).map_err(io::Error::other)
+    new.commit([mark]).map_err(StoreFailure::into_io)
 }
 
 /// Returns false if damage has cut the copy short.
@@ -113,7 +114,7 @@ fn copy_range(old: &RowStore, new: &RowStore, id: KeyspaceId, from: &[u8], to: &
             }
         });
         next = batch.get(ROWS_PER_BATCH - 1).map(|(_, last, _)| after_key(last));
-        new.commit(batch).map_err(io::Error::other)?;
+        new.commit(batch).map_err(StoreFailure::into_io)?;
         new.rotate_full();
         match scanned {
             Ok(()) => {}

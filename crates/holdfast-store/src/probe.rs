@@ -32,7 +32,7 @@ pub(crate) fn start(directory: &Path, doing: &'static str, watchdog: &Watchdog, 
             match watchdog.watch(doing, || probe(&directory, device)) {
                 Ok(true) => {}
                 Ok(false) => watchdog.fail(StoreFailure::once(doing, &"another file system is now at its path")),
-                Err(error) if is_disk_fault(&error) => watchdog.fail(StoreFailure::once(doing, &error)),
+                Err(error) if is_disk_fault(&error) => watchdog.fail(StoreFailure::of_io(doing, &error)),
                 Err(_) => {}
             }
         }

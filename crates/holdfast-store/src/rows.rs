@@ -501,10 +501,13 @@ fn fatal(doing: &'static str, error: &fjall::Error) -> StoreFailure {
             cause: "the log has the reason of `lsm_tree` or `fjall`".to_owned(),
             comes_again: true,
             is_disk_full: false,
+            found_no_room: false,
             is_hung: false,
         },
         // fjall would display these as a debug dump.
-        fjall::Error::Io(error) | fjall::Error::Storage(fjall::LsmError::Io(error)) => StoreFailure::once(doing, error),
+        fjall::Error::Io(error) | fjall::Error::Storage(fjall::LsmError::Io(error)) => {
+            StoreFailure::of_io(doing, error)
+        }
         error => StoreFailure::once(doing, error),
     }
 }

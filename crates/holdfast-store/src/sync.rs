@@ -74,7 +74,7 @@ enum Task {
 fn sync(journal: &mut Journal, rows: &RowStore) -> Result<(), StoreFailure> {
     let went_on = journal
         .sync()
-        .map_err(|error| StoreFailure::once("syncing the journal", &error))?;
+        .map_err(|error| StoreFailure::of_io("syncing the journal", &error))?;
     if went_on { rows.check_health() } else { Ok(()) }
 }
 
@@ -162,7 +162,7 @@ impl Syncer {
     pub(crate) fn raise_format(&self, format: StoreFormat) -> Result<(), StoreFailure> {
         self.format
             .raise(format)
-            .map_err(|error| StoreFailure::once("raising the format of the store", &error))
+            .map_err(|error| StoreFailure::of_io("raising the format of the store", &error))
     }
 
     /// Has the thread write and sync the batches up to this one.

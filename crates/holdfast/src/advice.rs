@@ -1,13 +1,11 @@
 //! Turns the errors of the server's crates into failures. Each of them says itself what an operator should do.
 
-use std::io::ErrorKind;
-
 use holdfast_api::frontends::BindError;
 use holdfast_cli::failure::Failure;
 use holdfast_node::founding::FoundingError;
 use holdfast_node::identity::IdentityError;
 use holdfast_node::runtime::StartError;
-use holdfast_store::{OpenError, StoreFailure};
+use holdfast_store::StoreFailure;
 
 /// Stands in for `From`, which this crate cannot implement between the types of two other crates.
 pub trait AdvisedError {
@@ -16,7 +14,7 @@ pub trait AdvisedError {
 
 impl AdvisedError for StoreFailure {
     fn into_failure(self) -> Failure {
-        Failure::new(self.to_string(), self.advice()).disk_full(self.found_no_room())
+        Failure::new(self.to_string(), self.advice()).disk_full(self.found_no_room)
     }
 }
 
@@ -37,8 +35,7 @@ impl AdvisedError for StartError {
     fn into_failure(self) -> Failure {
         let is_disk_full = match &self {
             Self::Identity(error) => error.is_disk_full(),
-            Self::Store(OpenError::Io { error, .. }) => error.kind() == ErrorKind::StorageFull,
-            Self::Sync(failure) => failure.found_no_room(),
+            Self::Sync(failure) => failure.found_no_room,
             other => other.is_disk_full(),
         };
         Failure::new(self.to_string(), self.advice()).disk_full(is_disk_full)

@@ -504,7 +504,7 @@ impl ChunkAppender {
             let path = self.files.path(open.identity.number);
             self.disk
                 .sync_data(WhichSync::SegmentData, &path, &open.file)
-                .map_err(|error| StoreFailure::once("syncing a segment", &error))?;
+                .map_err(|error| StoreFailure::of_io("syncing a segment", &error))?;
         }
         drop(group.turns);
         self.rows.wait_for_merge()?;

@@ -194,5 +194,5 @@ fn commit(files: &SegmentFiles, rows: &RowStore, changes: Vec<Change>) -> Result
     rows.rotate_full();
     rows.wait_for_room()
         .and_then(|()| rows.commit(changes))
-        .map_err(|failure| OpenError::from_io(files.directory(), io::Error::other(failure)))
+        .map_err(|failure| OpenError::from_io(files.directory(), failure.into_io()))
 }

@@ -264,7 +264,7 @@ pub(super) fn sync_holes(
     for (number, file) in segments {
         turn.yield_if_long();
         let synced = disk.sync_data(WhichSync::DeadRecords, &files.path(*number), file);
-        synced.map_err(|error| StoreFailure::once("syncing removed chunks", &error))?;
+        synced.map_err(|error| StoreFailure::of_io("syncing removed chunks", &error))?;
     }
     Ok(())
 }

@@ -247,7 +247,7 @@ fn clear_index(rows: &RowStore, path: &Path) -> Result<(), OpenError> {
         };
         from = after_key(last);
         let removed = rows.commit(batch).and_then(|()| rows.wait_for_room());
-        removed.map_err(|failure| OpenError::from_io(path, io::Error::other(failure)))?;
+        removed.map_err(|failure| OpenError::from_io(path, failure.into_io()))?;
         rows.rotate_full();
     }
 }

@@ -209,7 +209,7 @@ pub async fn run_node(
             format!("the node stopped, but its last sync failed: {error}"),
             "check the disk; no acknowledged write is lost",
         )
-        .disk_full(matches!(&error, StopError::StoreFailed(failure) if failure.found_no_room()))
+        .disk_full(matches!(&error, StopError::StoreFailed(failure) if failure.found_no_room))
         .changes(Changes::Unknown)
     });
     let next = match reason {
