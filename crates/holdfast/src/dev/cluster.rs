@@ -15,6 +15,7 @@ use std::fs::{File, OpenOptions};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
+use clap::{Args, Command};
 use holdfast_cli::failure::{Exit, Failure};
 use holdfast_cli::input::secret_file::write_secret;
 use holdfast_cli::random_text::random_text;
@@ -147,9 +148,11 @@ fn check_size(nodes: usize, disks: usize, port_base: u16) -> Result<(), Failure>
 /// because serde's error would list every setting.
 fn why_refused(setting: &str) -> Option<String> {
     let (key, value) = setting.split_once('=')?;
+    let settings = NodeSettings::augment_args(Command::new(""));
+    settings.get_arguments().find(|known| known.get_id() == key.trim())?;
     let value = (value.parse()).unwrap_or_else(|_| toml::Value::String(value.to_owned()));
     let error = toml::from_str::<NodeSettings>(&format!("{key} = {value}")).err()?;
-    (!error.message().starts_with("unknown field")).then(|| format!(": {}", error.message()))
+    Some(format!(": {}", error.message()))
 }
 
 /// A line for the configuration file, if the server would accept it. A value that is not TOML is
@@ -346,6 +349,12 @@ pub fn absolute(dir: &Path) -> Result<PathBuf, Failure> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_wrong_value_of_a_known_setting_is_explained() {
+        assert!(why_refused("unsafe_no_sync=perhaps").is_some_and(|why| why.contains("boolean")));
+        assert_eq!(why_refused("unsafe_no_sink=true"), None);
+    }
 
     #[test]
     fn ports_follow_the_node_number() {

@@ -52,6 +52,9 @@ pub struct DiskRefusal {
     /// Without the directory's own path.
     pub error: String,
     pub advice: String,
+    /// The cluster has forked (rule T6). Only the launcher finds that, so no inspection carries it.
+    #[serde(skip)]
+    is_fork: bool,
 }
 
 impl DiskRefusal {
@@ -60,6 +63,7 @@ impl DiskRefusal {
             cause,
             error: error.into(),
             advice: advice.to_owned(),
+            is_fork: false,
         }
     }
 
@@ -332,8 +336,12 @@ fn judge_history<'a>(directories: &[Directory<'a>], own: Directory<'a>) -> Optio
             .filter(|other| other.is_running)
             .filter_map(history_of),
     );
-    (running.is_empty() || running.iter().any(|(_, other)| own.rivals(other)))
-        .then(|| idle(IdleCause::Refused, fork, CHOOSE_HISTORY))
+    (running.is_empty() || running.iter().any(|(_, other)| own.rivals(other))).then(|| {
+        DiskVerdict::Idle(DiskRefusal {
+            is_fork: true,
+            ..DiskRefusal::new(IdleCause::Refused, fork, CHOOSE_HISTORY)
+        })
+    })
 }
 
 /// `others` says for each other directory whether it has or gets a worker.
@@ -390,7 +398,7 @@ pub fn check_start(directories: &[Directory], verdicts: &[DiskVerdict]) -> Resul
     };
     for verdict in verdicts {
         if let DiskVerdict::Idle(fork) = verdict
-            && fork.advice == CHOOSE_HISTORY
+            && fork.is_fork
         {
             return Err(Failure::new(&fork.error, CHOOSE_HISTORY));
         }

@@ -220,8 +220,12 @@ impl ManagedDisk {
     pub fn set_fault(&mut self, mut fault: DiskFault) {
         const SHARED_CAUSE: &str =
             "if all disks report this, check the metadata device and swap none of them. Otherwise ";
+        // The present fault may be set again, and has its full advice already.
+        if self.fault.as_ref() == Some(&fault) {
+            return;
+        }
         let may_be_shared = matches!(fault.cause, IdleCause::Failed | IdleCause::Hung | IdleCause::Full);
-        if self.has_metadata_device && may_be_shared && !fault.failure.advice.starts_with(SHARED_CAUSE) {
+        if self.has_metadata_device && may_be_shared {
             fault.failure.advice.insert_str(0, SHARED_CAUSE);
         }
         let (disk, cause, Failure { what, advice, .. }) = (&self.label, fault.cause.name(), &fault.failure);
