@@ -65,6 +65,19 @@ impl Problem {
         self
     }
 
+    /// Marks advice that names a route, which the command line replaces by its own.
+    pub(crate) fn naming_route(mut self) -> Self {
+        self.reason = Some(ErrorReason::AdviceNamesRoute);
+        self
+    }
+
+    /// Replaces the advice by one that names no route.
+    pub(crate) fn with_advice(mut self, what_to_do: &'static str) -> Self {
+        self.reason.take_if(|reason| *reason == ErrorReason::AdviceNamesRoute);
+        self.what_to_do = what_to_do;
+        self
+    }
+
     pub(crate) fn bad_request(message: impl Into<String>, what_to_do: &'static str) -> Self {
         Self::new(StatusCode::BAD_REQUEST, "bad_request", message, what_to_do)
     }
@@ -80,6 +93,7 @@ impl Problem {
             format!("the bucket {name} does not exist"),
             "create it with PUT /v1/buckets/{name}",
         )
+        .naming_route()
     }
 
     pub(crate) fn no_such_object(key: &str) -> Self {
@@ -89,6 +103,7 @@ impl Problem {
             format!("the object {key} does not exist"),
             "list the bucket with GET /v1/buckets/{name}/objects",
         )
+        .naming_route()
     }
 
     pub(crate) fn invalid_version() -> Self {
@@ -236,7 +251,8 @@ impl Problem {
                 "no_such_bucket",
                 "the bucket has been deleted",
                 "create it with PUT /v1/buckets/{name}",
-            ),
+            )
+            .naming_route(),
         }
     }
 
@@ -336,6 +352,7 @@ impl From<OperationError> for Problem {
                 key, is_named: false, ..
             } => {
                 return Self {
+                    reason: Some(ErrorReason::Deleted),
                     what_to_do: "it was deleted; `holdfast undelete` brings it back",
                     ..Self::no_such_object(&key)
                 };
@@ -449,7 +466,10 @@ impl From<S3Error> for Problem {
 
 impl From<ChangeRefusal> for Problem {
     fn from(refusal: ChangeRefusal) -> Self {
-        let problem = Self::new(refusal.status, refusal.error, refusal.message, refusal.what_to_do);
+        let problem = Self {
+            reason: refusal.reason,
+            ..Self::new(refusal.status, refusal.error, refusal.message, refusal.what_to_do)
+        };
         if refusal.is_state_unknown {
             problem.with_unknown_state()
         } else {
@@ -512,10 +532,9 @@ impl From<RequestError> for Problem {
                 ..Self::new(status, code, message, what_to_do)
             },
             RequestError::Failed(error) => error.into(),
-            RequestError::Unfinished { cause, what_to_do } => Self {
-                what_to_do,
-                ..Self::from(*cause).with_unknown_state()
-            },
+            RequestError::Unfinished { cause, what_to_do } => {
+                Self::from(*cause).with_unknown_state().with_advice(what_to_do)
+            }
         }
     }
 }

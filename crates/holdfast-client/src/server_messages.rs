@@ -4,6 +4,8 @@ use holdfast_s3::encoding::headers::value;
 use holdfast_s3::error::{ErrorReason, REASON_HEADER};
 use http::HeaderMap;
 
+use crate::types::status::ProblemJson;
+
 pub fn reason_of(headers: &HeaderMap, message: &str) -> Option<ErrorReason> {
     match value(headers, REASON_HEADER) {
         Some(name) => ErrorReason::parse(&name),
@@ -11,12 +13,30 @@ pub fn reason_of(headers: &HeaderMap, message: &str) -> Option<ErrorReason> {
     }
 }
 
-/// The fallback for release 0.3.0 and older ones, which never send the header. Their wording cannot change, so add
-/// nothing here: a new cause needs a new reason.
+/// Like [`reason_of`], for REST, where older servers name two reasons only in their advice.
+pub fn reason_of_problem(headers: &HeaderMap, problem: &ProblemJson) -> Option<ErrorReason> {
+    let advice = &problem.what_to_do;
+    let of_older_server = match problem.error.as_ref() {
+        _ if headers.contains_key(REASON_HEADER) => None,
+        "unauthorized" | "denied" => advice
+            .contains("--admin-token")
+            .then_some(ErrorReason::GatewayWithoutToken),
+        _ => advice.contains("/v1/").then_some(ErrorReason::AdviceNamesRoute),
+    };
+    of_older_server.or_else(|| reason_of(headers, &problem.message))
+}
+
+/// The fallback for release 0.3.0 and older ones, which never send the header. It holds only their wording, which
+/// cannot change: a new cause needs a new reason.
 fn reason_of_older_server(message: &str) -> Option<ErrorReason> {
     if message.starts_with("the signature is invalid") || message.starts_with("the request is not signed as it must be")
     {
         return Some(ErrorReason::Unverified);
+    }
+    if message.starts_with("only the admin token and the root key")
+        || message.starts_with("an access key with a policy")
+    {
+        return Some(ErrorReason::NotOperator);
     }
     if message == "Invalid version id specified" {
         return Some(ErrorReason::InvalidVersion);
@@ -61,6 +81,14 @@ mod tests {
                 ErrorReason::Unchanged,
             ),
             ("the signature is invalid: it differs", ErrorReason::Unverified),
+            (
+                "only the admin token and the root key may do this",
+                ErrorReason::NotOperator,
+            ),
+            (
+                "an access key with a policy or a user may use only buckets and objects",
+                ErrorReason::NotOperator,
+            ),
         ] {
             let mut headers = HeaderMap::new();
             assert_eq!(reason_of(&headers, message), Some(reason), "{message}");

@@ -83,10 +83,18 @@ pub enum ErrorReason {
     PublicPolicyBlocked,
     /// `denied` of REST: the signature cannot be verified. A wrong admin token has the same code.
     Unverified,
+    /// `denied` of REST: the credentials are valid, but not those of an operator.
+    NotOperator,
+    /// `denied` of REST: this gateway lacks the current admin token.
+    GatewayWithoutToken,
+    /// `no_such_object` of REST: a delete marker hides the object.
+    Deleted,
+    /// Any code of REST: the advice names a route, so a client with commands of its own should replace it.
+    AdviceNamesRoute,
 }
 
 impl ErrorReason {
-    const ALL: [Self; 8] = [
+    const ALL: [Self; 12] = [
         Self::Locked,
         Self::InvalidVersion,
         Self::Unchanged,
@@ -95,6 +103,10 @@ impl ErrorReason {
         Self::BucketProtected,
         Self::PublicPolicyBlocked,
         Self::Unverified,
+        Self::NotOperator,
+        Self::GatewayWithoutToken,
+        Self::Deleted,
+        Self::AdviceNamesRoute,
     ];
 
     /// Clients of other releases branch on this name, so it must not change.
@@ -109,6 +121,10 @@ impl ErrorReason {
             Self::BucketProtected => "bucket-protected",
             Self::PublicPolicyBlocked => "public-policy-blocked",
             Self::Unverified => "unverified",
+            Self::NotOperator => "not-operator",
+            Self::GatewayWithoutToken => "gateway-without-token",
+            Self::Deleted => "deleted",
+            Self::AdviceNamesRoute => "advice-names-route",
         }
     }
 

@@ -5,6 +5,7 @@
 //! plain text rather than `google.rpc` details, so every language can read them without another
 //! library.
 
+use holdfast_s3::error::ErrorReason;
 use http::{HeaderMap, StatusCode};
 use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::{Code, Status};
@@ -28,7 +29,9 @@ pub(super) fn status_of(error: impl Into<Problem>) -> Status {
 pub(super) fn unverified(problem: Problem) -> Status {
     match problem.status {
         // A key with a policy is authenticated, and only lacks permission.
-        StatusCode::FORBIDDEN if problem != Problem::limited_key() => with_code(problem, Code::Unauthenticated),
+        StatusCode::FORBIDDEN if problem.reason != Some(ErrorReason::NotOperator) => {
+            with_code(problem, Code::Unauthenticated)
+        }
         _ => Status::from(problem),
     }
 }
@@ -79,10 +82,9 @@ fn code(problem: &Problem) -> Code {
 /// The advice. REST's advice is replaced where it names REST resources.
 fn what_to_do(problem: &Problem) -> &'static str {
     match problem.error {
-        "damaged" if !problem.what_to_do.contains("/v1/") => problem.what_to_do,
-        "unavailable" | "damaged" => "check with Cluster.View which nodes are down, and try again",
+        "unavailable" => "check with Cluster.View which nodes are down, and try again",
         "no_such_bucket" => "create it with Buckets.Create",
-        "no_such_object" if problem.what_to_do.contains("undelete") => {
+        "no_such_object" if problem.reason == Some(ErrorReason::Deleted) => {
             "it was deleted; Versions.Undelete brings it back"
         }
         "no_such_version" => "list the versions of the object with Versions.List",
@@ -129,6 +131,7 @@ mod tests {
     fn missing_credentials_differ_from_missing_permission() {
         let denied = || Problem::new(http::StatusCode::FORBIDDEN, "denied", "no", "ask");
         assert_eq!(unverified(denied()).code(), Code::Unauthenticated);
+        assert_eq!(unverified(Problem::limited_key()).code(), Code::PermissionDenied);
         assert_eq!(Status::from(denied()).code(), Code::PermissionDenied);
         assert_eq!(unverified(Problem::not_implemented("a")).code(), Code::Unimplemented);
     }

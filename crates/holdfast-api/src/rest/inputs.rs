@@ -115,7 +115,8 @@ pub(super) fn check(path: &MatchedPath, request: &Request) -> ApiResult<()> {
             return Err(Problem::bad_request(
                 format!("this route has no parameter `{name}`"),
                 "check the path, or omit the parameter; GET /v1/openapi.json lists what each route takes",
-            ));
+            )
+            .naming_route());
         }
     }
     refuse_unkept(request.headers(), |name| route.takes_header(name))?;

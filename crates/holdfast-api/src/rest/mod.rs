@@ -554,6 +554,7 @@ async fn no_such_resource() -> Problem {
         "this path does not exist",
         "see GET /v1/openapi.json for the API, or open /console in a browser",
     )
+    .naming_route()
 }
 
 async fn no_such_method() -> Problem {
@@ -563,4 +564,5 @@ async fn no_such_method() -> Problem {
         "this path does not support the method",
         "see GET /v1/openapi.json for the supported methods",
     )
+    .naming_route()
 }

@@ -15,6 +15,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use holdfast_s3::encoding::headers;
+use holdfast_s3::error::ErrorReason;
 use holdfast_s3::signature::SECURITY_TOKEN;
 use holdfast_s3::signature::sign::RequestSigner;
 use jiff::Timestamp;
@@ -29,7 +30,7 @@ use crate::connection::{Credentials, Endpoints, error_chain, unverified_http};
 use crate::error::{Error, ErrorKind};
 use crate::rest::problem::{error_of, problem_in, unreadable, wrong_port};
 use crate::s3::response::{is_retryable, policy_advice, wrong_clock};
-use crate::server_messages::reason_of;
+use crate::server_messages::reason_of_problem;
 use crate::uri::encode_path;
 
 pub use admin_signature::admin_key_id;
@@ -37,6 +38,7 @@ pub use answer::{AnswerField, RestAnswer};
 pub use events::EventReader;
 pub use problem::read_problem;
 pub use routes::batches::ZipDownload;
+pub use routes::remotes::RemoteLookup;
 pub use routes::versions::KeySelection;
 pub use version_stream::VersionStream;
 
@@ -168,13 +170,18 @@ impl RestClient {
 
     /// Sends a call, and turns a response that is not a success into an error.
     async fn send(&self, call: &Call<'_>) -> Result<Response, Error> {
-        let response = match &self.authentication {
-            Authentication::AccessKey(credentials) => self.send_with_key(call, credentials).await?,
+        let response = self.send_unchecked(call).await?;
+        self.check_status(call, response).await.map_err(|(error, _)| error)
+    }
+
+    /// Returns the response, whatever its status.
+    async fn send_unchecked(&self, call: &Call<'_>) -> Result<Response, Error> {
+        match &self.authentication {
+            Authentication::AccessKey(credentials) => self.send_with_key(call, credentials).await,
             Authentication::AdminToken(token) | Authentication::BearerToken(token) => {
-                self.send_with_token(call, token).await?
+                self.send_with_token(call, token).await
             }
-        };
-        self.check_status(call, response).await
+        }
     }
 
     /// Sends a call whose body is too long to hash first. It can be sent only once, so it goes to the first endpoint.
@@ -191,10 +198,15 @@ impl RestClient {
         };
         let sent = request.send().await.map_err(ConnectError::from);
         let response = sent.map_err(|error| error.failure(std::slice::from_ref(endpoint), true))?;
-        self.check_status(call, response).await
+        self.check_status(call, response).await.map_err(|(error, _)| error)
     }
 
-    async fn check_status(&self, call: &Call<'_>, mut response: Response) -> Result<Response, Error> {
+    /// A refusal comes with its reason, for which the released [`Error`] has no field.
+    async fn check_status(
+        &self,
+        call: &Call<'_>,
+        mut response: Response,
+    ) -> Result<Response, (Error, Option<ErrorReason>)> {
         let status = response.status();
         if status.is_success() {
             return Ok(response);
@@ -206,7 +218,7 @@ impl RestClient {
         if status == StatusCode::NOT_FOUND && problem.status == "success" {
             return Ok(http::Response::new(body).into());
         }
-        let reason = reason_of(&headers, &problem.message);
+        let reason = reason_of_problem(&headers, &problem);
         let failure = error_of(
             status.as_u16(),
             &problem,
@@ -217,15 +229,14 @@ impl RestClient {
         let has_key = matches!(self.authentication, Authentication::AccessKey(_));
         // The key is valid, so the node's advice is better than a hint at its secret.
         if has_key && failure.has_code("denied") && call.path.first() == Some(&"keys") {
-            return Err(failure.with_advice(problem.what_to_do));
+            return Err((failure.with_advice(problem.what_to_do), reason));
         }
         let is_explained = failure.has_code("locked") || policy_advice(reason).is_some();
         if has_key && failure.kind == ErrorKind::Denied && !is_explained {
-            return Err(failure.with_advice(
-                "check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and that --rest-endpoint belongs to the same cluster",
-            ));
+            let advice = "check AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and that --rest-endpoint belongs to the same cluster";
+            return Err((failure.with_advice(advice), reason));
         }
-        Err(failure)
+        Err((failure, reason))
     }
 
     /// Tries the endpoints in order, and returns the first response, whatever its status.

@@ -53,8 +53,10 @@ pub(super) fn error_of(
         _ => ("see the node's log", ErrorKind::Failed),
     };
     let (code, advice) = (problem.error.as_ref(), problem.what_to_do.as_ref());
-    let is_about_rest =
-        advice.contains("/v1/") || (["unauthorized", "denied"].contains(&code) && !advice.contains("--admin-token"));
+    let is_about_rest = match code {
+        "unauthorized" | "denied" => reason != Some(ErrorReason::GatewayWithoutToken),
+        _ => reason == Some(ErrorReason::AdviceNamesRoute),
+    };
     let advice = if advice.is_empty() || is_about_rest {
         own_advice
     } else {
@@ -88,7 +90,10 @@ pub(super) fn unreadable(why: &str) -> Error {
 
 #[cfg(test)]
 mod tests {
+    use http::HeaderMap;
+
     use super::*;
+    use crate::server_messages::reason_of_problem;
 
     #[test]
     fn the_message_of_a_proxy_is_kept() {
@@ -100,6 +105,24 @@ mod tests {
     }
 
     #[test]
+    fn the_reason_decides_whose_advice_is_shown() {
+        for (status, code, reason, is_shown) in [
+            (404, "no_such_object", Some(ErrorReason::Deleted), true),
+            (404, "no_such_object", Some(ErrorReason::AdviceNamesRoute), false),
+            (403, "denied", Some(ErrorReason::GatewayWithoutToken), true),
+            (403, "denied", None, false),
+        ] {
+            let problem = ProblemJson {
+                error: code.into(),
+                what_to_do: "any words".into(),
+                ..ProblemJson::default()
+            };
+            let advice = error_of(status, &problem, reason, "keys", false).advice;
+            assert_eq!(advice == "any words", is_shown, "{reason:?}");
+        }
+    }
+
+    #[test]
     fn what_the_node_says_is_what_the_user_reads() {
         let answer = |error: &str, message: &str, what_to_do: &str| {
             serde_json::json!({
@@ -107,7 +130,9 @@ mod tests {
             })
         };
         let shown = |status, answer: &Value| {
-            let failure = error_of(status, &problem_in(answer), None, "keys", true);
+            let problem = problem_in(answer);
+            let reason = reason_of_problem(&HeaderMap::new(), &problem);
+            let failure = error_of(status, &problem, reason, "keys", true);
             (failure.message, failure.advice, failure.kind, failure.changes)
         };
         assert_eq!(

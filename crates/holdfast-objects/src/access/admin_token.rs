@@ -3,6 +3,7 @@
 use std::sync::{Arc, Once};
 
 use holdfast_node::cluster::secrets::token_fingerprint;
+use holdfast_s3::error::ErrorReason;
 use http::StatusCode;
 use tracing::warn;
 
@@ -25,6 +26,7 @@ impl Authenticator {
         let refusal = |why| {
             let advice = "start the gateway with --admin-token-file, ask a node, or use an access key";
             RequestError::refused(StatusCode::FORBIDDEN, "denied", why, advice)
+                .with_reason(ErrorReason::GatewayWithoutToken)
         };
         let Some(configured) = self.configured_token.clone() else {
             return Err(refusal(

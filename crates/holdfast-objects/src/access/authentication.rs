@@ -248,12 +248,10 @@ impl Caller {
         if self.manages_keys {
             return Ok(Operator::CHECKED);
         }
-        Err(RequestError::refused(
-            StatusCode::FORBIDDEN,
-            "denied",
-            refusal,
-            "use the admin token",
-        ))
+        Err(
+            RequestError::refused(StatusCode::FORBIDDEN, "denied", refusal, "use the admin token")
+                .with_reason(ErrorReason::NotOperator),
+        )
     }
 }
 

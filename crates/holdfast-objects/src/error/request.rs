@@ -69,6 +69,15 @@ impl RequestError {
             "an access key with a policy or a user may use only buckets and objects",
             "use the admin token or the root key; a key without either may also look at the cluster",
         )
+        .with_reason(ErrorReason::NotOperator)
+    }
+
+    /// Only a refusal has a reason.
+    pub(crate) const fn with_reason(mut self, new: ErrorReason) -> Self {
+        if let Self::Refused { reason, .. } = &mut self {
+            *reason = Some(new);
+        }
+        self
     }
 
     pub(crate) fn unfinished(self, what_to_do: &'static str) -> Self {

@@ -1,5 +1,6 @@
 //! The error of a request to change the layout. REST and gRPC turn it into their own.
 
+use holdfast_s3::error::ErrorReason;
 use http::StatusCode;
 
 /// Why a change of the layout is refused.
@@ -8,6 +9,7 @@ pub struct ChangeRefusal {
     pub status: StatusCode,
     /// The code, on which scripts rely.
     pub error: &'static str,
+    pub reason: Option<ErrorReason>,
     pub message: String,
     pub what_to_do: &'static str,
     /// Whether the cluster may still choose the change. Otherwise nothing was changed.
@@ -26,6 +28,7 @@ impl ChangeRefusal {
         Self {
             status,
             error,
+            reason: None,
             message: message.into(),
             what_to_do,
             is_state_unknown: false,

@@ -8,6 +8,7 @@ use holdfast_core::layout::{
 };
 use holdfast_core::types::bucket::Versioning;
 use holdfast_core::types::ids::NodeId;
+use holdfast_s3::error::ErrorReason;
 use holdfast_s3::limits::LOCKED_COPIES_MIN;
 use http::StatusCode;
 
@@ -49,8 +50,9 @@ pub(crate) fn resolve_request(
     up: &BTreeSet<NodeId>,
     random: u16,
 ) -> ChangeResult<LayoutChange> {
-    let based_on = request.based_on.as_ref().ok_or_else(|| {
-        ChangeRefusal::bad_request(
+    let based_on = request.based_on.as_ref().ok_or_else(|| ChangeRefusal {
+        reason: Some(ErrorReason::AdviceNamesRoute),
+        ..ChangeRefusal::bad_request(
             "based_on is missing",
             "POST the change to /v1/layout/preview, and apply the `change` of the answer",
         )

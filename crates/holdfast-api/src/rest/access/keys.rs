@@ -302,7 +302,8 @@ async fn changed(backend: &Backend, id: &str, key: Option<AccessKey>) -> ApiResu
             "no_such_key",
             format!("the access key {id} does not exist"),
             "list them with GET /v1/keys",
-        ));
+        )
+        .naming_route());
     };
     let mut warnings = key_warnings(backend, &key).await;
     warnings.extend(made_keys_warning(backend, &key).await);

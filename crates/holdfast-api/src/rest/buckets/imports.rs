@@ -119,7 +119,8 @@ pub(crate) async fn start(
         return Err(Problem::bad_request(
             "the request names no remote",
             "set `remote` to a name from GET /v1/remotes",
-        ));
+        )
+        .naming_route());
     }
     // Other stores allow more names than Holdfast does, but the name must stay one segment of a path.
     let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);

@@ -186,9 +186,8 @@ fn move_problem(error: MoveError, to_key: &str) -> Problem {
             let cause = Problem::from(error);
             Problem {
                 message: format!("it was copied to {to_key}, but its deletion failed: {}", cause.message),
-                what_to_do: "delete it, if it is still there",
                 state_changed: Some(true),
-                ..cause
+                ..cause.with_advice("delete it, if it is still there")
             }
         }
     }

@@ -242,7 +242,8 @@ pub(crate) async fn post_form(
         return Err(Problem::bad_request(
             "a POST to a bucket must be multipart/form-data with a file",
             "send raw bodies with PUT /v1/buckets/{bucket}/objects/{key}",
-        ));
+        )
+        .naming_route());
     }
     put_form(&app.backend, &bucket, None, &caller, &options, request).await
 }

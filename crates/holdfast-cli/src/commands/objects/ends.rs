@@ -7,6 +7,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use holdfast_client::rest::RemoteLookup;
 use holdfast_client::s3::S3Client;
 use holdfast_client::transfer::{Progress, TransferClient, TransferStats};
 use holdfast_client::{Error, ErrorKind, HfUri};
@@ -18,10 +19,6 @@ use crate::connection::S3Args;
 use crate::failure::{Exit, Failure};
 use crate::input::arguments::PathOrUri;
 use crate::terminal::print::note;
-
-/// How a node's refusals of a valid key begin. This is a fallback: wrong credentials get the same status and code, and
-/// the code of a REST error must not change.
-const NO_OPERATOR_MESSAGES: [&str; 2] = ["only the admin token and the root key", "an access key with a policy"];
 
 /// A definite answer to the question for a remote.
 enum Lookup {
@@ -174,62 +171,21 @@ async fn find_remote(name: &str, s3: &S3Args, direct: &DirectArgs) -> Result<Loo
         Err(failure) if !direct.rest.has_endpoint() => return Ok(Lookup::Absent(failure)),
         rest => rest?,
     };
-    let mut error = match rest.remote_definition(name).await {
-        Ok(answer) => return RemoteStore::new(name, answer.into_typed().remote).map(|it| Lookup::Found(it.into())),
-        Err(error) => error,
+    let explained = |error: Error| match error.kind {
+        ErrorKind::Denied => {
+            error.with_advice("only operators may use remotes: set HOLDFAST_ADMIN_TOKEN, or use the root key")
+        }
+        _ => error,
     };
-    if error.kind == ErrorKind::Denied {
-        error = error.with_advice("only operators may use remotes: set HOLDFAST_ADMIN_TOKEN, or use the root key");
+    match rest.find_remote(name).await.map_err(explained)? {
+        RemoteLookup::Found(found) => RemoteStore::new(name, found.remote).map(|it| Lookup::Found(it.into())),
+        RemoteLookup::Absent(error) => Ok(Lookup::Absent(explained(error).into())),
     }
-    if is_definite(&error) {
-        return Ok(Lookup::Absent(error.into()));
-    }
-    Err(error.into())
-}
-
-/// Whether the server has said that there is no such remote, that it lacks the route, as a gateway does, or that the key is
-/// no operator.
-fn is_definite(error: &Error) -> bool {
-    let is_no_operator = NO_OPERATOR_MESSAGES
-        .iter()
-        .any(|start| error.message.starts_with(start));
-    error.has_code("no_such_remote")
-        || error.has_code("no_such_resource")
-        || error.has_code("not_implemented")
-        || (error.has_code("denied") && is_no_operator)
 }
 
 #[cfg(test)]
 mod tests {
-    use holdfast_client::Changes;
-
     use super::*;
-
-    #[test]
-    fn an_outage_or_a_refused_token_does_not_prove_that_a_remote_is_absent() {
-        for (code, message, expected) in [
-            (Some("no_such_remote"), "there is no remote old", true),
-            (Some("no_such_resource"), "this path does not exist", true),
-            (
-                Some("denied"),
-                "only the admin token and the root key may do this",
-                true,
-            ),
-            (Some("denied"), "the admin token is wrong", false),
-            (Some("unavailable"), "too few replicas can be reached", false),
-            (Some(""), "remotes: status 404", false),
-            (None, "timed out", false),
-        ] {
-            let error = Error {
-                message: message.to_owned(),
-                advice: String::new(),
-                kind: ErrorKind::Failed,
-                changes: Changes::None,
-                code: code.map(str::to_owned),
-            };
-            assert_eq!(is_definite(&error), expected, "{message}");
-        }
-    }
 
     #[test]
     fn only_a_name_before_the_first_colon_can_be_a_remote() {

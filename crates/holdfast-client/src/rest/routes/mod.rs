@@ -9,7 +9,7 @@ mod buckets;
 mod cluster;
 mod imports;
 mod objects;
-mod remotes;
+pub(super) mod remotes;
 mod replicas;
 mod replication;
 mod usage;

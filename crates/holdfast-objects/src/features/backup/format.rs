@@ -3,6 +3,7 @@
 //! **Invariant**: every later release reads what this one writes. An unknown field is refused, because ignoring it
 //! could drop a protection.
 
+use holdfast_s3::error::ErrorReason;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -46,4 +47,5 @@ pub(super) fn invalid_document(why: impl std::fmt::Display) -> RequestError {
         format!("the backup's settings are not valid: {:.500}", why.to_string()),
         "send them as GET /v1/backup/settings returned them, to a cluster of the same or a later release",
     )
+    .with_reason(ErrorReason::AdviceNamesRoute)
 }
