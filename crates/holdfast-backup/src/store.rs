@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use holdfast_client::connection::error_chain;
-use holdfast_client::s3::{Method, S3Client, S3Request};
+use holdfast_client::s3::{Method, RemoteSetting, S3Client, S3Request};
 use holdfast_client::{Error, ErrorKind, HfUri};
 
 use crate::error::{damaged, failure};
@@ -41,7 +41,7 @@ impl ArchiveStore {
     pub fn in_bucket(s3: S3Client, bucket: &str, prefix: &str) -> Self {
         let folders = prefix.split('/').filter(|folder| !folder.is_empty());
         Self::Bucket(Box::new(ArchiveBucket {
-            s3,
+            s3: s3.advising(archive_advice),
             first_versions: None,
             root: HfUri::new(bucket, String::from_iter(folders.flat_map(|folder| [folder, "/"]))),
         }))
@@ -80,12 +80,7 @@ impl ArchiveStore {
                 let (root, path) = (root.clone(), root.join(name));
                 blocking(move || write_file(&root, &path, &content).map_err(|error| unwritable(&path, &error))).await
             }
-            Self::Bucket(bucket) => bucket
-                .s3
-                .put_object(&bucket.uri(name), content)
-                .await
-                .map(drop)
-                .map_err(with_own_advice),
+            Self::Bucket(bucket) => bucket.s3.put_object(&bucket.uri(name), content).await.map(drop),
         }
     }
 
@@ -103,7 +98,7 @@ impl ArchiveStore {
                     _ => Error::io(format!("{} cannot be read", root.join(name).display()), &error),
                 })
             }
-            Self::Bucket(bucket) => match bucket.get(name, range.as_ref()).await.map_err(with_own_advice) {
+            Self::Bucket(bucket) => match bucket.get(name, range.as_ref()).await {
                 Err(error) if error.has_code("NoSuchKey") => Err(damaged(name, IS_MISSING)),
                 Err(error) if error.has_code("InvalidRange") => Ok(Vec::new()),
                 outcome => outcome,
@@ -138,11 +133,7 @@ impl ArchiveStore {
                 })
                 .await
             }
-            Self::Bucket(bucket) => bucket
-                .s3
-                .delete_object(&bucket.uri(name))
-                .await
-                .map_err(with_own_advice),
+            Self::Bucket(bucket) => bucket.s3.delete_object(&bucket.uri(name)).await,
         }
     }
 }
@@ -176,11 +167,7 @@ impl ArchiveBucket {
         }
         let (uri, mut files, mut after) = (self.uri(&format!("{folder}/")), Vec::new(), None::<String>);
         loop {
-            let page = self
-                .s3
-                .list_objects(&uri, "", after.as_deref())
-                .await
-                .map_err(with_own_advice)?;
+            let page = self.s3.list_objects(&uri, "", after.as_deref()).await?;
             let entries = page.entries.into_iter().filter(|entry| !entry.key.ends_with('/'));
             files.extend(entries.map(|entry| (entry.key[self.root.key.len()..].to_owned(), entry.size)));
             after = page.next;
@@ -192,21 +179,16 @@ impl ArchiveBucket {
 }
 
 /// The S3 client's advice is about remotes, but an archive has settings of its own.
-fn with_own_advice(error: Error) -> Error {
-    let advice = match &error.advice {
-        advice if advice.starts_with("give the remote the URL") => "give the URL of the archive the store's S3 port",
-        advice if !advice.contains("holdfast ") => return error,
-        advice if advice.contains("--region") => {
-            "set HOLDFAST_ARCHIVE_REGION to the region of the bucket, and use its URL"
+const fn archive_advice(setting: RemoteSetting) -> &'static str {
+    match setting {
+        RemoteSetting::Port => "give the URL of the archive the store's S3 port",
+        RemoteSetting::Region => "set HOLDFAST_ARCHIVE_REGION to the region of the bucket, and use its URL",
+        RemoteSetting::SessionToken => "set a new temporary key, with HOLDFAST_ARCHIVE_SESSION_TOKEN",
+        RemoteSetting::Authority => "check the host name, and set HOLDFAST_ARCHIVE_CA to the store's authority",
+        RemoteSetting::Other => {
+            "check the URL of the archive, HOLDFAST_ARCHIVE_ACCESS_KEY_ID and HOLDFAST_ARCHIVE_SECRET_ACCESS_KEY"
         }
-        advice if advice.contains("--session-token") => "set a new temporary key, with HOLDFAST_ARCHIVE_SESSION_TOKEN",
-        advice if advice.contains("--ca") => {
-            "check the host name, and set HOLDFAST_ARCHIVE_CA to the store's authority"
-        }
-        _ if error.has_code("NoSuchBucket") => "check the URL of the archive, or create that bucket",
-        _ => "check the URL of the archive, HOLDFAST_ARCHIVE_ACCESS_KEY_ID and HOLDFAST_ARCHIVE_SECRET_ACCESS_KEY",
-    };
-    error.with_advice(advice)
+    }
 }
 
 pub(crate) async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {

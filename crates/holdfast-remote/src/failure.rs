@@ -10,6 +10,8 @@ use holdfast_s3::encoding::time::parse_http_date;
 use holdfast_s3::encoding::xml;
 use http::{HeaderMap, StatusCode};
 
+use crate::tls_fault::TlsFault;
+
 /// A store's texts are cut to this length before they reach logs and status.
 const TEXT_CHARS_MAX: usize = 200;
 
@@ -148,7 +150,11 @@ pub enum RemoteError {
     Unsendable,
     /// The answer is missing, incomplete or too long.
     #[error("{cause}")]
-    NoAnswer { cause: String, may_have_arrived: bool },
+    NoAnswer {
+        cause: String,
+        may_have_arrived: bool,
+        tls_fault: Option<TlsFault>,
+    },
     #[error("status {} {}", .0.status.as_u16(), .0.summary().0)]
     Refused(Box<StoreRefusal>),
 }
@@ -158,6 +164,7 @@ impl RemoteError {
         Self::NoAnswer {
             cause: cause.into(),
             may_have_arrived: true,
+            tls_fault: None,
         }
     }
 
@@ -177,6 +184,7 @@ impl From<reqwest::Error> for RemoteError {
         Self::NoAnswer {
             cause: cause.map_or_else(|| error.to_string(), ToString::to_string),
             may_have_arrived: !error.is_connect(),
+            tls_fault: TlsFault::of(&error),
         }
     }
 }

@@ -11,6 +11,7 @@
 // Layer: whom to trust.
 mod certificate;
 pub mod http_client;
+mod tls_fault;
 
 // Layer: requests and their failures.
 mod failure;
@@ -34,5 +35,6 @@ pub use probes::{KeyOddities, probe_name};
 pub use request::{RemoteRequest, RemoteSigner, StoreKey};
 pub use retry::{RetrySchedule, backoff};
 pub use settings::{RemoteProblem, connect, is_remote_name, normalize_settings, open_connection};
+pub use tls_fault::TlsFault;
 pub use transport::{BodyPieces, RemoteTransport};
 pub use webhook::{WebhookError, WebhookSender};

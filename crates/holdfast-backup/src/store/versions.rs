@@ -8,7 +8,7 @@ use holdfast_s3::encoding::xml;
 use holdfast_s3::model::lock::{LockMode, LockRetention};
 use holdfast_s3::remote::{RemoteEntry, RemotePage};
 
-use super::{ArchiveBucket, with_own_advice};
+use super::ArchiveBucket;
 use crate::error::failure;
 use crate::format::{BACKUPS, LISTS, PACKS, RECEIPTS};
 
@@ -92,7 +92,7 @@ impl ArchiveBucket {
             for (name, value) in [marker, "version-id-marker"].into_iter().zip(position.clone()) {
                 request.query.extend(value.map(|value| (name, value.into())));
             }
-            let document = self.s3.send(request).await.map_err(with_own_advice)?.bytes().await;
+            let document = self.s3.send(request).await?.bytes().await;
             let document = document.map_err(|error| unreadable(error.without_url()))?;
             let root = xml::parse(&document, root_name).map_err(|error| unreadable(error.message))?;
             let page = RemotePage::read(&root).map_err(|error| unreadable(error.message))?;

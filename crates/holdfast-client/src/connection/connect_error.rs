@@ -1,5 +1,6 @@
 //! Explains why no node answered a request, and what to do.
 
+use holdfast_remote::TlsFault;
 use reqwest::Url;
 
 use crate::connection::error_chain;
@@ -40,11 +41,11 @@ impl ConnectError {
     pub fn failure(&self, endpoints: &[Url], may_have_happened: bool) -> Error {
         let tried: Vec<&str> = endpoints.iter().map(|url| url.as_str().trim_end_matches('/')).collect();
         let cause = self.cause();
-        let is_late = match self {
-            Self::Connection(error) => error.is_timeout(),
-            Self::Stalled => true,
+        let (is_late, tls_fault) = match self {
+            Self::Connection(error) => (error.is_timeout(), TlsFault::of(error)),
+            Self::Stalled => (true, None),
         };
-        let (what, advice) = match scheme_problem(&cause).or_else(|| certificate_problem(&cause)) {
+        let (what, advice) = match scheme_problem(&cause).or_else(|| certificate_problem(tls_fault?)) {
             Some(explained) => explained,
             None if is_late => (
                 "no answer in time",
@@ -61,8 +62,8 @@ impl ConnectError {
     }
 }
 
-/// Detects `http://` on a TLS port, or `https://` on a plain one. rustls and hyper show that only in their
-/// messages: each fails on the first bytes of the other protocol.
+/// Detects `http://` on a TLS port, or `https://` on a plain one. rustls and hyper each fail on the first bytes of
+/// the other protocol. hyper shows that only in its message: its type does not tell it from other malformed answers.
 pub fn scheme_problem(cause: &str) -> Option<(&'static str, &'static str)> {
     if cause.contains("InvalidContentType") {
         Some((
@@ -80,42 +81,34 @@ pub fn scheme_problem(cause: &str) -> Option<(&'static str, &'static str)> {
 }
 
 /// What is wrong with the node's certificate, if that is the cause.
-fn certificate_problem(cause: &str) -> Option<(&'static str, &'static str)> {
-    let cause = cause.to_ascii_lowercase();
-    if !cause.contains("certificate") && !cause.contains("unknownissuer") {
-        return None;
-    }
-    Some(if cause.contains("expired") {
-        (
+fn certificate_problem(fault: TlsFault) -> Option<(&'static str, &'static str)> {
+    Some(match fault {
+        TlsFault::NotTls => return None,
+        TlsFault::Expired => (
             "the node's certificate has expired",
             "replace the files of --tls-cert and --tls-key on the node, and send it SIGHUP",
-        )
-    } else if cause.contains("valid for name") || cause.contains("notvalidforname") {
-        (
+        ),
+        TlsFault::OtherName => (
             "the node's certificate is for another host name",
             "use a host name from the certificate in the endpoint",
-        )
-    } else {
-        (
+        ),
+        TlsFault::Untrusted => (
             "the certificate is not trusted",
             "set --ca-bundle or AWS_CA_BUNDLE to a file with the cluster's CA certificate",
-        )
+        ),
     })
 }
 
 #[cfg(test)]
 mod tests {
-    use super::certificate_problem;
+    use super::{TlsFault, certificate_problem};
 
     #[test]
     fn what_is_wrong_with_a_certificate_is_told_apart() {
-        let what = |cause| certificate_problem(cause).map(|(what, _)| what.rsplit(' ').next().unwrap_or_default());
-        assert_eq!(what("invalid peer certificate: Expired"), Some("expired"));
-        assert_eq!(
-            what("invalid peer certificate: certificate not valid for name \"a\""),
-            Some("name")
-        );
-        assert_eq!(what("invalid peer certificate: UnknownIssuer"), Some("trusted"));
-        assert_eq!(what("connection refused"), None);
+        let what = |fault| certificate_problem(fault).map(|(what, _)| what.rsplit(' ').next().unwrap_or_default());
+        assert_eq!(what(TlsFault::Expired), Some("expired"));
+        assert_eq!(what(TlsFault::OtherName), Some("name"));
+        assert_eq!(what(TlsFault::Untrusted), Some("trusted"));
+        assert_eq!(what(TlsFault::NotTls), None);
     }
 }

@@ -90,7 +90,11 @@ impl S3Client {
     pub async fn list_buckets(&self) -> Result<Vec<BucketEntry>, Error> {
         let answer = self.send(S3Request::service(Method::Get)).await?;
         let list = document(answer, "ListAllMyBucketsResult", "the list of buckets").await;
-        let list = list.map_err(|error| self.remote().map_or(error, remote_errors::not_s3))?;
+        let list = list.map_err(|error| {
+            self.remote
+                .as_ref()
+                .map_or(error, |remote| remote_errors::not_s3(&remote.label))
+        })?;
         let buckets = list.child("Buckets").into_iter().flat_map(|all| &all.children);
         let entries = buckets.map(|bucket| {
             let [name, created] =

@@ -38,7 +38,7 @@ use crate::uri::HfUri;
 pub use buckets::{BucketEntry, ListPage, ObjectEntry};
 pub use objects::ObjectHead;
 pub(crate) use objects::copy_source;
-pub use remote_errors::{AMBIGUOUS_KEY, WRONG_REGION};
+pub use remote_errors::{AMBIGUOUS_KEY, RemoteSetting, WRONG_REGION};
 pub use response::{S3_ENDPOINT_HEADER, is_bad_request};
 pub use rusty_s3::Method;
 

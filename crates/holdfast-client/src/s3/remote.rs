@@ -17,13 +17,14 @@ use crate::checksum::{CRC_HEADER, crc_text};
 use crate::connection::{Credentials, tls_failed};
 use crate::error::Error;
 use crate::random::random_bytes;
+use crate::s3::remote_errors::{RemoteLabel, RemoteSetting};
 use crate::s3::response::from_refusal;
 use crate::s3::{Method, S3Client, S3Request, method, remote_errors};
 use crate::uri::HfUri;
 
 #[derive(Clone)]
 pub(super) struct NamedRemote {
-    name: String,
+    pub(super) label: RemoteLabel,
     client: RemoteClient,
     on_warning: fn(&str),
     /// Whether the store keeps such keys apart. The lock is held during a probe, so that other keys wait for its result.
@@ -66,21 +67,28 @@ impl NamedRemote {
         };
         is_distinct
             .then_some(())
-            .ok_or_else(|| remote_errors::ambiguous_key(&self.name, bucket, key))
+            .ok_or_else(|| remote_errors::ambiguous_key(&self.label, bucket, key))
     }
 
     fn explain(&self, error: RemoteError, call: &S3Request<'_>) -> Error {
         let origin = &self.client.connection.origin;
         match error {
             RemoteError::Unsendable => Error::usage(
-                format!("{}: {error}", call.key.unwrap_or(&self.name)),
+                format!("{}: {error}", call.key.unwrap_or(&self.label.name)),
                 "check the key, the metadata and the remote's region for unusual characters",
             ),
             RemoteError::NoAnswer {
                 cause,
                 may_have_arrived,
-            } => remote_errors::of_connection(&self.name, origin, &cause, may_have_arrived && call.writes()),
-            RemoteError::Refused(refusal) => from_refusal(&refusal, origin, call, Some(&self.name)),
+                tls_fault,
+            } => remote_errors::of_connection(
+                &self.label,
+                origin,
+                &cause,
+                tls_fault,
+                may_have_arrived && call.writes(),
+            ),
+            RemoteError::Refused(refusal) => from_refusal(&refusal, origin, call, Some(&self.label)),
         }
     }
 }
@@ -122,12 +130,26 @@ impl S3Client {
             credentials: Credentials::new("", ""),
             conditions: Vec::new(),
             remote: Some(NamedRemote {
-                name: name.to_owned(),
+                label: RemoteLabel {
+                    name: name.to_owned(),
+                    own_advice: None,
+                },
                 client,
                 on_warning,
                 probed: Arc::default(),
             }),
         }
+    }
+
+    /// For a store that has other settings than a remote, such as that of an archive: failures get this advice where they
+    /// would name `holdfast remote set`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn advising(mut self, advice: fn(RemoteSetting) -> &'static str) -> Self {
+        if let Some(remote) = &mut self.remote {
+            remote.label.own_advice = Some(advice);
+        }
+        self
     }
 
     /// Fails with [`AMBIGUOUS_KEY`](super::AMBIGUOUS_KEY) if a remote takes this key for another.
@@ -144,7 +166,7 @@ impl S3Client {
 
     /// The name of the remote. `None` for a client of the cluster.
     pub fn remote(&self) -> Option<&str> {
-        Some(&self.remote.as_ref()?.name)
+        Some(&self.remote.as_ref()?.label.name)
     }
 
     /// How a user writes this place: `hf://BUCKET/KEY`, or `REMOTE:BUCKET/KEY`.

@@ -2,7 +2,9 @@
 //!
 //! The codes and messages are those of AWS, MinIO, Garage and SeaweedFS.
 
-use holdfast_remote::StoreRefusal;
+use std::fmt;
+
+use holdfast_remote::{StoreRefusal, TlsFault};
 
 use crate::connection::connect_error::scheme_problem;
 use crate::error::{Changes, Error, ErrorKind};
@@ -16,16 +18,58 @@ pub const AMBIGUOUS_KEY: &str = "AmbiguousKey";
 
 const USE_S3_PORT: &str = "give `holdfast remote set` the URL of the store's S3 port; MinIO's is 9000 by default";
 
+/// The setting of a remote that a failure asks to change.
+#[doc(hidden)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum RemoteSetting {
+    /// The URL names the REST port of a Holdfast node.
+    Port,
+    Region,
+    SessionToken,
+    Authority,
+    /// The URL, the access key or an option.
+    Other,
+}
+
+/// How failures speak of a remote. It displays as the remote's name.
+#[derive(Clone)]
+pub struct RemoteLabel {
+    pub(super) name: String,
+    /// The advice for a store that is not configured by `holdfast remote set`.
+    pub(super) own_advice: Option<fn(RemoteSetting) -> &'static str>,
+}
+
+impl RemoteLabel {
+    pub(super) fn advice<'a>(&self, setting: RemoteSetting, for_remote_set: &'a str) -> &'a str {
+        self.own_advice.map_or(for_remote_set, |advice| advice(setting))
+    }
+}
+
+impl fmt::Display for RemoteLabel {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.name)
+    }
+}
+
 /// Why a remote has not answered.
-pub(super) fn of_connection(remote: &str, origin: &str, cause: &str, may_have_happened: bool) -> Error {
-    let (what, advice) = if cause.contains("InvalidContentType") {
+pub(super) fn of_connection(
+    remote: &RemoteLabel,
+    origin: &str,
+    cause: &str,
+    tls_fault: Option<TlsFault>,
+    may_have_happened: bool,
+) -> Error {
+    let (what, advice) = if tls_fault == Some(TlsFault::NotTls) {
         ("speaks plain HTTP, not TLS", "begin its URL with http://")
     } else if scheme_problem(cause).is_some() {
         ("speaks TLS, not plain HTTP", "begin its URL with https://")
-    } else if cause.contains("certificate") {
+    } else if tls_fault.is_some() {
         (
             "has a certificate that is not accepted",
-            "use a host name from the certificate, and give its authority with `holdfast remote set --ca FILE`",
+            remote.advice(
+                RemoteSetting::Authority,
+                "use a host name from the certificate, and give its authority with `holdfast remote set --ca FILE`",
+            ),
         )
     } else {
         (
@@ -43,7 +87,7 @@ pub(super) fn of_connection(remote: &str, origin: &str, cause: &str, may_have_ha
         .changes(changes)
 }
 
-pub(super) fn ambiguous_key(remote: &str, bucket: &str, key: &str) -> Error {
+pub(super) fn ambiguous_key(remote: &RemoteLabel, bucket: &str, key: &str) -> Error {
     Error::new(
         format!("{remote}:{bucket} would take `{key}` for another key"),
         "exclude it, or give it a name without a backslash and without a leading or double slash",
@@ -62,7 +106,13 @@ pub(super) fn aws_code<'a>(code: &'a str, message: &str) -> &'a str {
 }
 
 /// Why a remote has refused a request. `reason` is its message after a colon, or nothing.
-pub(super) fn of_answer(remote: &str, refusal: &StoreRefusal, code: &str, reason: &str, call: &S3Request<'_>) -> Error {
+pub(super) fn of_answer(
+    remote: &RemoteLabel,
+    refusal: &StoreRefusal,
+    code: &str,
+    reason: &str,
+    call: &S3Request<'_>,
+) -> Error {
     let (status, body) = (refusal.status.as_u16(), String::from_utf8_lossy(&refusal.body));
     let at = match (call.bucket, call.key) {
         (Some(bucket), Some(key)) => format!("{remote}:{bucket}/{key}"),
@@ -77,26 +127,38 @@ pub(super) fn of_answer(remote: &str, refusal: &StoreRefusal, code: &str, reason
         ),
         _ if body.contains("must be made to API port") => Error::usage(
             format!("the URL of the remote {remote} is that of MinIO's console, not of S3"),
-            USE_S3_PORT,
+            remote.advice(RemoteSetting::Other, USE_S3_PORT),
         ),
         "InvalidAccessKeyId" => denied(
             "does not know the access key",
-            "give the right id with `holdfast remote set --access-key`",
+            remote.advice(
+                RemoteSetting::Other,
+                "give the right id with `holdfast remote set --access-key`",
+            ),
         ),
         "SignatureDoesNotMatch" => denied(
             "refuses the signature: the secret is wrong, or a proxy changes the requests",
-            "give the right secret with `holdfast remote set --secret-key-file`",
+            remote.advice(
+                RemoteSetting::Other,
+                "give the right secret with `holdfast remote set --secret-key-file`",
+            ),
         ),
         "ExpiredToken" | "InvalidToken" => denied(
             "refuses the session token, which may have expired",
-            "give a new temporary key with `holdfast remote set --session-token-file`",
+            remote.advice(
+                RemoteSetting::SessionToken,
+                "give a new temporary key with `holdfast remote set --session-token-file`",
+            ),
         ),
         _ if refusal.region.is_some() || matches!(code, WRONG_REGION | "PermanentRedirect") => {
-            wrong_region(&at, refusal.region.as_deref(), reason)
+            wrong_region(remote, &at, refusal.region.as_deref(), reason)
         }
         _ if refusal.is_about_tags() && call.writes() => Error::new(
             format!("the remote {remote} stores no tags{reason}"),
-            "to copy objects without their tags, repeat `holdfast remote set` with --no-tags",
+            remote.advice(
+                RemoteSetting::Other,
+                "to copy objects without their tags, repeat `holdfast remote set` with --no-tags",
+            ),
         ),
         "InvalidObjectState" => Error::new(
             format!("{at} is archived{reason}"),
@@ -104,7 +166,10 @@ pub(super) fn of_answer(remote: &str, refusal: &StoreRefusal, code: &str, reason
         ),
         "AccessDenied" => Error::new(
             format!("access to {at} was denied{reason}"),
-            "give the remote's key this right in that store, or set another key with `holdfast remote set`",
+            remote.advice(
+                RemoteSetting::Other,
+                "give the remote's key this right in that store, or set another key with `holdfast remote set`",
+            ),
         )
         .kind(ErrorKind::Denied),
         "NotFound" | "UnexpectedAnswer" if call.bucket.is_none() && status < 500 => not_s3(remote),
@@ -131,24 +196,25 @@ pub(super) fn of_answer(remote: &str, refusal: &StoreRefusal, code: &str, reason
     }
 }
 
-fn wrong_region(at: &str, region: Option<&str>, reason: &str) -> Error {
+fn wrong_region(remote: &RemoteLabel, at: &str, region: Option<&str>, reason: &str) -> Error {
     let reason = region.map_or_else(
         || reason.to_owned(),
         |region| format!(", which is in the region {region}"),
     );
+    let advice = format!(
+        "set a remote with that region's URL and `holdfast remote set --region {}`; each region needs its own \
+             remote, whose buckets `holdfast import --bucket` chooses",
+        region.unwrap_or("REGION")
+    );
     Error::usage(
         format!("the region or the URL is wrong for {at}{reason}"),
-        format!(
-            "set a remote with that region's URL and `holdfast remote set --region {}`; each region needs its own \
-             remote, whose buckets `holdfast import --bucket` chooses",
-            region.unwrap_or("REGION")
-        ),
+        remote.advice(RemoteSetting::Region, &advice),
     )
 }
 
-pub(super) fn not_s3(remote: &str) -> Error {
+pub(super) fn not_s3(remote: &RemoteLabel) -> Error {
     Error::usage(
         format!("the remote {remote} does not answer as an S3 store; its URL may be that of a web console"),
-        USE_S3_PORT,
+        remote.advice(RemoteSetting::Other, USE_S3_PORT),
     )
 }

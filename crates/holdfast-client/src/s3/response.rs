@@ -11,7 +11,7 @@ use reqwest::Response;
 
 use crate::error::{Changes, Error, ErrorKind};
 use crate::s3::S3Request;
-use crate::s3::remote_errors;
+use crate::s3::remote_errors::{self, RemoteLabel, RemoteSetting};
 use crate::server_messages::reason_of;
 use crate::shell_quote::quote;
 
@@ -43,12 +43,14 @@ pub async fn from_response(mut response: Response, call: &S3Request<'_>, may_hav
     from_refusal(&refusal, response.url().authority(), call, None)
 }
 
-pub fn from_refusal(refusal: &StoreRefusal, server: &str, call: &S3Request<'_>, remote: Option<&str>) -> Error {
+pub fn from_refusal(refusal: &StoreRefusal, server: &str, call: &S3Request<'_>, remote: Option<&RemoteLabel>) -> Error {
     if let Some(endpoint) = value(&refusal.headers, S3_ENDPOINT_HEADER) {
         return Error::usage(
             format!("{server} is the port for REST and the console, not for S3"),
             match remote {
-                Some(_) => format!("give the remote the URL {endpoint}"),
+                Some(remote) => remote
+                    .advice(RemoteSetting::Port, &format!("give the remote the URL {endpoint}"))
+                    .to_owned(),
                 None => format!("set --endpoint or HOLDFAST_ENDPOINT to {endpoint}"),
             },
         );
@@ -364,6 +366,35 @@ mod tests {
     use super::*;
 
     /// A put into a replica was told to delete the bucket.
+    #[test]
+    fn a_store_with_advice_of_its_own_is_not_told_to_set_a_remote() {
+        let advice = |code: &str, own_advice: Option<fn(RemoteSetting) -> &'static str>| {
+            let body = format!("<Error><Code>{code}</Code></Error>");
+            let refusal = StoreRefusal::new(StatusCode::BAD_REQUEST, HeaderMap::new(), body.into());
+            let remote = RemoteLabel {
+                name: "archive".to_owned(),
+                own_advice,
+            };
+            let call = S3Request::object(Method::Get, "b", "k");
+            from_refusal(&refusal, "store:9000", &call, Some(&remote)).advice
+        };
+        let own: fn(RemoteSetting) -> &'static str = |setting| match setting {
+            RemoteSetting::Region => "region",
+            RemoteSetting::SessionToken => "token",
+            _ => "other",
+        };
+        for (code, expected) in [
+            ("InvalidRegion", "region"),
+            ("ExpiredToken", "token"),
+            ("InvalidAccessKeyId", "other"),
+            ("AccessDenied", "other"),
+        ] {
+            assert!(advice(code, None).contains("holdfast remote set"), "{code}");
+            assert_eq!(advice(code, Some(own)), expected);
+        }
+        assert_eq!(advice("NoSuchBucket", Some(own)), advice("NoSuchBucket", None));
+    }
+
     #[test]
     fn a_replica_is_not_taken_for_a_bucket_of_another_mode() {
         let put = S3Request::object(crate::s3::Method::Put, "b", "k");
