@@ -6,7 +6,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use holdfast_core::registry::bucket_setting_name;
+use holdfast_core::types::content::StoredBody;
+use holdfast_core::types::ids::{ObjectKey, RequestId};
+use holdfast_core::wire::request::{Put, PutValue};
+use holdfast_node::clock::unix_ms;
+use holdfast_node::random::unique_id;
+use holdfast_objects::server::Server as _;
+use holdfast_objects::storage::hidden_buckets::HiddenBucket;
 use holdfast_s3::configuration::notification::NOTIFICATION;
 use serde_json::{Value, json};
 
@@ -250,4 +258,77 @@ fn bad_rules_and_webhooks_are_refused() {
             reply.text()
         );
     }
+}
+
+/// Queues an entry that lacks the header of an event.
+fn queue_malformed_entry(server: &Server) {
+    let client = server.memory.client();
+    let settings = client.registry().bucket(HiddenBucket::Events.name()).unwrap().settings;
+    let put = Put {
+        settings,
+        key: ObjectKey {
+            bucket: settings.id,
+            key: format!("hook/{:015}-0", unix_ms()),
+        },
+        context: None,
+        value: PutValue::Object {
+            etag: "0".to_owned(),
+            headers: Vec::new(),
+            body: StoredBody::Inline(Bytes::new()),
+        },
+        w: None,
+        wait_all: false,
+        condition: None,
+    };
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_all()
+        .build()
+        .unwrap();
+    runtime.block_on(client.put(RequestId(unique_id()), put)).unwrap();
+}
+
+/// Such an entry once came with the advice to test a receiver that works, and counted as a full bucket without a name.
+#[test]
+fn an_entry_that_cannot_be_parsed_shows_with_a_next_step_and_delays_no_event() {
+    let (receiver, url) = Receiver::start();
+    let server = set_up(
+        &json!({ "url": url, "backlog_max": 1 }),
+        &[("quiet", "arn:aws:sqs:::hook")],
+    );
+    queue_malformed_entry(&server);
+    let listed = eventually(|| {
+        let has_cause = |hook: &Value| {
+            hook["failure"]
+                .as_str()
+                .is_some_and(|why| why.contains("cannot be parsed"))
+        };
+        Some(get(&server, "/v1/webhooks")["webhooks"][0].take()).filter(has_cause)
+    });
+    assert!(
+        listed["failure"]
+            .as_str()
+            .unwrap()
+            .contains("`holdfast webhook delete NAME`"),
+        "{listed}"
+    );
+    assert_eq!(
+        (&listed["late"], &listed["backlog"][0]["full"]),
+        (&json!(1), &json!(false))
+    );
+    let is_reported = || {
+        let status = get(&server, "/v1/cluster");
+        status["findings"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .any(|one| one["kind"] == "events_waiting")
+    };
+    eventually(|| is_reported().then_some(()));
+    let metrics = request(&server, "GET", "/metrics", &[], b"").text();
+    assert!(metrics.contains("\nholdfast_events_waiting 1\n"));
+
+    assert_eq!(call("PUT", "/quiet/later").s3(&server).status, 200);
+    receiver.message_about("later");
+    assert_eq!(request(&server, "DELETE", "/v1/webhooks/hook", &[], b"").status, 200);
+    eventually(|| (!is_reported()).then_some(()));
 }

@@ -143,6 +143,9 @@ fn backlog_lines(webhook: &WebhookSummary) -> Vec<String> {
     let failure = webhook.failure.as_ref().map(|why| format!("{name} fails: {why}"));
     let buckets = webhook.backlog.iter().map(|one| {
         let (bucket, waiting) = (&one.bucket, one.waiting);
+        if bucket.is_empty() {
+            return format!("{name}: {waiting} of the waiting events cannot be parsed");
+        }
         let full = if one.full { "; it refuses writes" } else { "" };
         let limit = webhook.backlog_max;
         format!("{name}: bucket {bucket} has {waiting} of at most {limit} waiting events{full}")

@@ -72,7 +72,9 @@ impl WebhookBacklog {
     pub(crate) fn mark_full(&mut self, events_max: u64, were_full: &BTreeSet<String>) {
         let reopens_at = events_max.saturating_mul(REOPENS_AT_PERCENT) / 100;
         let full = self.buckets.iter_mut().filter(|(name, bucket)| {
-            bucket.waiting >= events_max || (were_full.contains(*name) && bucket.waiting > reopens_at)
+            let is_full = bucket.waiting >= events_max || (were_full.contains(*name) && bucket.waiting > reopens_at);
+            // Entries that cannot be parsed count under the empty name, and make no bucket refuse writes.
+            is_full && !name.is_empty()
         });
         for (_, bucket) in full.take(FULL_BUCKETS_MAX) {
             bucket.is_full = true;

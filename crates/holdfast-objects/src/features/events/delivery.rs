@@ -137,7 +137,10 @@ enum DeliveryError {
     Unread(ReadFault),
     #[error("the nodes do not agree yet whether the webhook exists")]
     Undecided,
-    #[error("an entry of the queue cannot be parsed; a newer release may have written it")]
+    #[error(
+        "an entry of the queue cannot be parsed, which delays no other event. If a newer release has written it, \
+         upgrade all nodes. Otherwise drop the queue with `holdfast webhook delete NAME`, and set the webhook again"
+    )]
     Unparsed,
 }
 
