@@ -198,3 +198,21 @@ fn a_grpc_message_without_reserved_memory_has_at_most_64_kib() {
         clients.put(sized(200_000), long.as_bytes()).await.unwrap();
     });
 }
+
+/// The SDK would otherwise fall back to the words of the answer, and so hide a reason that is missing.
+#[test]
+fn rest_names_the_reasons_on_which_clients_branch() {
+    let server = with_bucket("");
+    add_key(&server, "limited", None, &["s3:GetObject"], &["things/*"]);
+    let refused = by("limited", call("GET", "/v1/remotes/old/key")).rest(&server);
+    assert_eq!(refused.header("x-holdfast-reason"), Some("not-operator"));
+    for path in [
+        "/v1/buckets/missing",
+        "/v1/buckets/things/objects/missing",
+        "/v1/missing",
+    ] {
+        let reply = call("GET", path).rest(&server);
+        assert!(reply.json()["what_to_do"].as_str().unwrap().contains("/v1/"), "{path}");
+        assert_eq!(reply.header("x-holdfast-reason"), Some("advice-names-route"), "{path}");
+    }
+}
