@@ -29,7 +29,7 @@ mod website;
 use std::sync::Arc;
 
 use axum::body::Body;
-use holdfast_objects::access::{Authenticator, RequestSource};
+use holdfast_objects::access::{Authenticator, Caller, RequestSource};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::names::request_id;
 use holdfast_s3::body::BodyKind;

@@ -204,14 +204,14 @@ fn a_grpc_message_without_reserved_memory_has_at_most_64_kib() {
 fn rest_names_the_reasons_on_which_clients_branch() {
     let server = with_bucket("");
     add_key(&server, "limited", None, &["s3:GetObject"], &["things/*"]);
-    let refused = by("limited", call("GET", "/v1/remotes/old/key")).rest(&server);
+    let refused = exchange(server.rest, &by("limited", call("GET", "/v1/remotes/old/key")).bytes());
     assert_eq!(refused.header("x-holdfast-reason"), Some("not-operator"));
     for path in [
         "/v1/buckets/missing",
         "/v1/buckets/things/objects/missing",
         "/v1/missing",
     ] {
-        let reply = call("GET", path).rest(&server);
+        let reply = crate::rest::request(&server, "GET", path, &[], b"");
         assert!(reply.json()["what_to_do"].as_str().unwrap().contains("/v1/"), "{path}");
         assert_eq!(reply.header("x-holdfast-reason"), Some("advice-names-route"), "{path}");
     }
