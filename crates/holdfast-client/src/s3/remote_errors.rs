@@ -203,7 +203,7 @@ fn wrong_region(remote: &RemoteLabel, at: &str, region: Option<&str>, reason: &s
     );
     let advice = format!(
         "set a remote with that region's URL and `holdfast remote set --region {}`; each region needs its own \
-             remote, whose buckets `holdfast import --bucket` chooses",
+         remote, whose buckets `holdfast import --bucket` chooses",
         region.unwrap_or("REGION")
     );
     Error::usage(

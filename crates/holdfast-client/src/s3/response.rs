@@ -365,7 +365,6 @@ mod tests {
 
     use super::*;
 
-    /// A put into a replica was told to delete the bucket.
     #[test]
     fn a_store_with_advice_of_its_own_is_not_told_to_set_a_remote() {
         let advice = |code: &str, own_advice: Option<fn(RemoteSetting) -> &'static str>| {
@@ -395,6 +394,7 @@ mod tests {
         assert_eq!(advice("NoSuchBucket", Some(own)), advice("NoSuchBucket", None));
     }
 
+    /// A put into a replica was told to delete the bucket.
     #[test]
     fn a_replica_is_not_taken_for_a_bucket_of_another_mode() {
         let put = S3Request::object(crate::s3::Method::Put, "b", "k");

@@ -12,7 +12,7 @@ use super::page::MetricsPage;
 const USERS_AT_ONCE: usize = 4;
 
 pub(crate) async fn write(page: &mut MetricsPage, backend: &Backend, caller: &Caller) {
-    if !caller.manages_keys {
+    if !caller.manages_keys() {
         return;
     }
     // The names come from this node's registry: a scrape must not wait for a majority.
