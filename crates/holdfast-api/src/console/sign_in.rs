@@ -186,7 +186,7 @@ async fn verified(
     if !given.admin_token.is_empty() {
         // No policy applies to signing in, so the source of the request does not matter.
         return Ok(verifier
-            .token_holder(given.admin_token.trim(), RequestSource::default())
+            .admin_token_holder(given.admin_token.trim(), RequestSource::default())
             .await?);
     }
     let (key_id, request) = (given.access_key_id.trim(), head.extensions.get::<RequestSource>());

@@ -50,7 +50,7 @@ impl Authenticator {
     }
 
     /// The client that has sent this token. `None` if it is not the admin token.
-    pub async fn token_holder(&self, token: &str, source: RequestSource) -> RequestResult<Option<Caller>> {
+    pub async fn admin_token_holder(&self, token: &str, source: RequestSource) -> RequestResult<Option<Caller>> {
         // Hashes compare in constant time, and do not reveal the token's length.
         let is_right = blake3::hash(self.admin_token().await?.as_bytes()) == blake3::hash(token.as_bytes());
         Ok(is_right.then(|| Caller::admin(source)))

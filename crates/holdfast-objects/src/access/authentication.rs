@@ -178,7 +178,7 @@ impl Authenticator {
             .map_err(|_| denied("the Authorization header is not text"))?;
         if let Some(token) = value.strip_prefix("Bearer ") {
             self.require_private(&source)?;
-            let caller = self.token_holder(token.trim(), source).await?;
+            let caller = self.admin_token_holder(token.trim(), source).await?;
             return Ok((caller.ok_or_else(wrong_token)?, SignedPayload::Unsigned));
         }
         let query = Parameters::parse(request.uri.query()).map_err(unverified)?;
