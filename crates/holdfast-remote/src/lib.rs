@@ -9,7 +9,9 @@
 #![forbid(unsafe_code)]
 
 // Layer: whom to trust.
+#[cfg(feature = "connect")]
 mod certificate;
+#[cfg(feature = "connect")]
 pub mod http_client;
 mod tls_fault;
 
@@ -25,16 +27,21 @@ mod timeouts;
 // Layer: sending.
 mod client;
 mod probes;
+#[cfg(feature = "connect")]
 mod settings;
+#[cfg(feature = "connect")]
 mod webhook;
 
+#[cfg(feature = "connect")]
 pub use certificate::CertificateValidity;
 pub use client::{RemoteClient, RemoteConnection};
 pub use failure::{FailureClass, RemoteError, StoreRefusal};
 pub use probes::{KeyOddities, probe_name};
 pub use request::{RemoteRequest, RemoteSigner, StoreKey};
 pub use retry::{RetrySchedule, backoff};
+#[cfg(feature = "connect")]
 pub use settings::{RemoteProblem, connect, is_remote_name, normalize_settings, open_connection};
 pub use tls_fault::TlsFault;
 pub use transport::{BodyPieces, RemoteTransport};
+#[cfg(feature = "connect")]
 pub use webhook::{WebhookError, WebhookSender};
