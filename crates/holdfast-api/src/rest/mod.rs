@@ -227,7 +227,9 @@ impl RestApp {
         let source = log_entry.source(connection.source_of(&head));
         if let Some((read, _)) = console::previewed(&head.uri) {
             let caller = self.authenticator.element_caller(&head, &source).await?;
-            log_entry.note().identify("objects", Some(caller.principal.clone()));
+            log_entry
+                .note()
+                .identify("objects", Some(caller.principal().to_owned()));
             log_entry.note().take_slot(fairness, &caller)?;
             head.extensions.insert(caller);
             head.uri = read;
@@ -260,7 +262,7 @@ impl RestApp {
             let caller = objects::transfers::caller_of(&self.authenticator.verifier, &grant, source).await?;
             log_entry
                 .note()
-                .identify(operation(&head), Some(caller.principal.clone()));
+                .identify(operation(&head), Some(caller.principal().to_owned()));
             log_entry.note().take_slot(fairness, &caller)?;
             head.extensions.insert(caller);
             head.extensions.insert(grant);
@@ -269,7 +271,7 @@ impl RestApp {
         let (caller, payload) = self.authenticator.verify(&head, &source).await?;
         log_entry
             .note()
-            .identify(operation(&head), Some(caller.principal.clone()));
+            .identify(operation(&head), Some(caller.principal().to_owned()));
         log_entry.note().take_slot(fairness, &caller)?;
         head.extensions.insert(caller);
         let body = match payload {
@@ -372,6 +374,7 @@ async fn no_such_resource() -> Problem {
         "this path does not exist",
         "see GET /v1/openapi.json for the API, or open /console in a browser",
     )
+    .naming_route()
 }
 
 async fn no_such_method() -> Problem {
@@ -381,4 +384,5 @@ async fn no_such_method() -> Problem {
         "this path does not support the method",
         "see GET /v1/openapi.json for the supported methods",
     )
+    .naming_route()
 }

@@ -81,7 +81,7 @@ pub(crate) async fn delete(
         let result = result.and_then(|()| can_exist.then_some(()).ok_or_else(Problem::invalid_version));
         if result.is_ok() {
             let object = ObjectRef::new(backend, &bucket, key);
-            let options = object.write_options(&caller.principal, "delete", None);
+            let options = object.write_options(caller.principal(), "delete", None);
             accepted.push((key.to_owned(), version.cloned(), options));
             indexes.push(index);
         }
@@ -186,9 +186,8 @@ fn move_problem(error: MoveError, to_key: &str) -> Problem {
             let cause = Problem::from(error);
             Problem {
                 message: format!("it was copied to {to_key}, but its deletion failed: {}", cause.message),
-                what_to_do: "delete it, if it is still there",
                 state_changed: Some(true),
-                ..cause
+                ..cause.with_advice("delete it, if it is still there")
             }
         }
     }

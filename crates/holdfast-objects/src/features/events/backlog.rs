@@ -6,13 +6,16 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::wire::request::WantedBodies;
+use holdfast_s3::configuration::notification::NotificationRules;
 use serde::{Deserialize, Serialize};
 
-use super::QueuedEvent;
+use super::{QueuedEvent, webhooks};
+use crate::access::OpenBucket;
 use crate::attributes::{Attribute, Attributes};
 use crate::backend::Backend;
 use crate::backend::records::RecordRef;
 use crate::error::BackendResult;
+use crate::server::Operator;
 use crate::storage::hidden_buckets::HiddenBucket;
 use crate::storage::queue::queue_entry;
 
@@ -69,7 +72,9 @@ impl WebhookBacklog {
     pub(crate) fn mark_full(&mut self, events_max: u64, were_full: &BTreeSet<String>) {
         let reopens_at = events_max.saturating_mul(REOPENS_AT_PERCENT) / 100;
         let full = self.buckets.iter_mut().filter(|(name, bucket)| {
-            bucket.waiting >= events_max || (were_full.contains(*name) && bucket.waiting > reopens_at)
+            let is_full = bucket.waiting >= events_max || (were_full.contains(*name) && bucket.waiting > reopens_at);
+            // Entries that cannot be parsed count under the empty name, and make no bucket refuse writes.
+            is_full && !name.is_empty()
         });
         for (_, bucket) in full.take(FULL_BUCKETS_MAX) {
             bucket.is_full = true;
@@ -116,7 +121,26 @@ pub(crate) async fn publish_backlog(backend: &Backend, webhook: &str, backlog: &
 }
 
 /// The late events of a webhook, as last counted.
-pub async fn published_backlog(backend: &Backend, webhook: &str) -> BackendResult<WebhookBacklog> {
+pub async fn published_backlog(backend: &Backend, _: Operator, webhook: &str) -> BackendResult<WebhookBacklog> {
+    read_backlog(backend, webhook).await
+}
+
+/// The late events of a bucket, for each webhook that its rules name. It reveals nothing of other buckets.
+pub async fn bucket_backlogs(backend: &Backend, bucket: &OpenBucket) -> BackendResult<Vec<(String, BucketBacklog)>> {
+    let rules = backend.rules_of::<NotificationRules>(bucket).await?;
+    let rules = rules.as_ref().map_or(&[][..], |rules| &rules.0);
+    let names: BTreeSet<&str> = rules.iter().map(|rule| rule.webhook.as_str()).collect();
+    let mut found = Vec::new();
+    for name in names {
+        if webhooks::exists(&backend.client, name).await? {
+            let own = read_backlog(backend, name).await?.buckets.remove(&bucket.name);
+            found.extend(own.map(|own| (name.to_owned(), own)));
+        }
+    }
+    Ok(found)
+}
+
+async fn read_backlog(backend: &Backend, webhook: &str) -> BackendResult<WebhookBacklog> {
     let (queue, key) = (HiddenBucket::Events.open(&backend.client).await?, backlog_key(webhook));
     let got = RecordRef::new(backend, &queue, &key)
         .read(None, WantedBodies::None)
