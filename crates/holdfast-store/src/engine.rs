@@ -40,7 +40,7 @@ use crate::metadata::{Generation, place_rows};
 use crate::nowait::if_cached;
 use crate::old_copy::set_rows_aside;
 use crate::open_error::OpenError;
-use crate::opening::{free_space, guard_metadata, open_watched, require_empty};
+use crate::opening::{free_space, full_device, guard_metadata, open_watched, require_empty};
 use crate::options::Options;
 use crate::piece::NewBody;
 use crate::read_pool::{ReadPool, unless_panicked};
@@ -103,7 +103,8 @@ pub struct Statistics {
 impl Engine {
     /// Opens the data directory, creates it if it is missing, and recovers from a crash.
     pub fn open(directory: &Path, options: Options, completions: Arc<dyn Completions>) -> Result<Self, OpenError> {
-        Self::assemble(directory, &options, completions).map_err(|error| error.of_store(directory))
+        Self::assemble(directory, &options, completions)
+            .map_err(|error| error.or_disk_full(|| full_device(directory)).of_store(directory))
     }
 
     fn assemble(directory: &Path, options: &Options, completions: Arc<dyn Completions>) -> Result<Self, OpenError> {

@@ -3,6 +3,8 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use crate::completions::StoreFailure;
+
 /// Why opening failed. Nothing that was stored has changed.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
@@ -118,6 +120,19 @@ impl OpenError {
             },
             other => other,
         }
+    }
+
+    /// fjall reports a failed flush or merge without its cause, so a full device is taken for the cause. Other errors
+    /// name their own cause, and must stay as they are, or a disk that is both full and dead would never be retired.
+    pub(crate) fn or_disk_full(self, full_device: impl FnOnce() -> Option<PathBuf>) -> Self {
+        let Self::Io { error, .. } = &self else { return self };
+        let failure = error.get_ref().and_then(|inner| inner.downcast_ref::<StoreFailure>());
+        if failure.is_some_and(|failure| failure.comes_again)
+            && let Some(path) = full_device()
+        {
+            return Self::DiskFull { path };
+        }
+        self
     }
 
     pub(crate) fn from_fjall(path: &Path, error: fjall::Error) -> Self {

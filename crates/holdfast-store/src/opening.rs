@@ -1,6 +1,6 @@
 //! The steps with which an engine takes its directories into use.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use crate::ballast::Ballast;
@@ -12,7 +12,8 @@ use crate::open_error::OpenError;
 use crate::options::Options;
 use crate::probe;
 use crate::rows::RowStore;
-use crate::space::{FreeSpace, open_ballast};
+use crate::rows_link::rows_home;
+use crate::space::{DiskBytes, FreeSpace, open_ballast};
 use crate::watchdog::{Watchdog, WatchdogOwner};
 
 /// Locks the data directory, with the watchdog running. Recovery may rightly take longer than one operation may, so
@@ -65,6 +66,12 @@ pub(crate) fn guard_metadata(disk: &Disk, data_dir: &DataDir, options: &Options)
         started.map_err(|error| OpenError::from_io(home, error))?;
     }
     Ok(options.ballast.then(|| open_ballast(home)))
+}
+
+/// The directory of the store, or that of its rows on a metadata device, if its disk has only the reserve left.
+pub(crate) fn full_device(directory: &Path) -> Option<PathBuf> {
+    let mut devices = std::iter::once(directory.to_owned()).chain(rows_home(directory).ok());
+    devices.find(|path| DiskBytes::of(path).is_some_and(DiskBytes::has_only_reserve))
 }
 
 pub(crate) fn free_space(

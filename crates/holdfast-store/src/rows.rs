@@ -540,6 +540,20 @@ const _: fn(Bytes) -> Slice = Slice::from;
 mod tests {
     use super::*;
 
+    /// A merge that found no room during recovery was reported as an I/O error, and three of those retired the disk.
+    #[test]
+    fn a_failed_merge_while_the_store_opens_is_explained_by_a_full_device() {
+        let open_error = |error: &fjall::Error, full_device: Option<&str>| {
+            let error = OpenError::from_io(Path::new("segments"), fatal("writing rows", error).into_io());
+            error.or_disk_full(|| full_device.map(Into::into))
+        };
+        let (poisoned, dead) = (fjall::Error::Poisoned, fjall::Error::Io(rustix::io::Errno::IO.into()));
+        let full = open_error(&poisoned, Some("flash"));
+        assert_eq!(full.to_string(), "the disk of flash is full");
+        assert!(matches!(open_error(&poisoned, None), OpenError::Io { .. }));
+        assert!(matches!(open_error(&dead, Some("flash")), OpenError::Io { .. }));
+    }
+
     #[test]
     fn the_last_change_of_a_key_wins_and_order_stays() {
         let change = |key: &str, value: u8| {
