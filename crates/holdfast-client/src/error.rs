@@ -55,7 +55,7 @@ impl Error {
         let advice = match error.kind() {
             io::ErrorKind::NotFound => "check the path",
             io::ErrorKind::PermissionDenied => "check the permissions of the path, or run as the user that owns it",
-            io::ErrorKind::StorageFull => "free some space on that disk",
+            io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => "free some space on that disk",
             io::ErrorKind::ReadOnlyFilesystem => "choose a path on a disk that is mounted writable",
             io::ErrorKind::AlreadyExists => "remove what is there, or choose another path",
             io::ErrorKind::IsADirectory => "add -r to copy a directory, or name a file",

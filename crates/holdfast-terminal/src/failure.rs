@@ -4,7 +4,7 @@
 //! Scripts rely on the exit codes and on the JSON fields (`docs/reference/cli.md`).
 
 use std::fmt;
-use std::io::Write;
+use std::io::{self, Write};
 
 use holdfast_client::ErrorKind;
 use holdfast_text::escape::{escape_control, escape_control_in_json};
@@ -80,8 +80,9 @@ impl Failure {
     }
 
     /// An error of the operating system about a local file, directory or stream.
-    pub fn io(what: impl fmt::Display, error: &std::io::Error) -> Self {
-        Self::from(holdfast_client::Error::io(what, error)).disk_full(error.kind() == std::io::ErrorKind::StorageFull)
+    pub fn io(what: impl fmt::Display, error: &io::Error) -> Self {
+        let is_disk_full = matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded);
+        Self::from(holdfast_client::Error::io(what, error)).disk_full(is_disk_full)
     }
 
     #[must_use]
@@ -118,7 +119,7 @@ impl Failure {
         } else {
             format!("{self}\n")
         };
-        let _ = std::io::stderr().write_all(text.as_bytes());
+        let _ = io::stderr().write_all(text.as_bytes());
     }
 }
 

@@ -129,7 +129,7 @@ impl IdentityError {
             path: path.to_owned(),
             problem: error.to_string(),
             remedy: PERMISSIONS,
-            is_disk_full: error.kind() == io::ErrorKind::StorageFull,
+            is_disk_full: matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded),
         }
     }
 

@@ -204,16 +204,17 @@ pub fn belongs_to_volume(name: &str) -> bool {
 }
 
 fn not_writable(path: &Path, error: &std::io::Error) -> Failure {
+    let is_disk_full = matches!(error.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded);
     let advice = match error.kind() {
         ErrorKind::ReadOnlyFilesystem => "mount it writable, or choose another directory with --data",
-        ErrorKind::StorageFull => "free some space there, or choose another directory with --data",
+        _ if is_disk_full => "free some space there, or choose another directory with --data",
         _ => "make it writable for this user (chown), or choose another directory with --data",
     };
     Failure::new(
         format!("the data directory {} cannot be used: {error}", path.display()),
         advice,
     )
-    .disk_full(error.kind() == ErrorKind::StorageFull)
+    .disk_full(is_disk_full)
 }
 
 #[cfg(test)]
@@ -226,6 +227,22 @@ mod tests {
         let path = std::env::temp_dir().join(format!("holdfast-data-dir-{}-{name}", std::process::id()));
         let _ = std::fs::remove_dir_all(&path);
         path
+    }
+
+    /// An exceeded quota counted as a failure of the disk, and three of those retired it.
+    #[test]
+    fn an_exceeded_quota_counts_as_a_full_disk() {
+        for (kind, is_disk_full) in [
+            (ErrorKind::StorageFull, true),
+            (ErrorKind::QuotaExceeded, true),
+            (ErrorKind::PermissionDenied, false),
+        ] {
+            let error = std::io::Error::from(kind);
+            for failure in [not_writable(Path::new("data"), &error), Failure::io("data", &error)] {
+                assert_eq!(failure.is_disk_full, is_disk_full, "{kind}");
+                assert_eq!(failure.advice.starts_with("free some space"), is_disk_full, "{kind}");
+            }
+        }
     }
 
     #[test]
