@@ -1517,6 +1517,7 @@ class Finding(TypedDict):
 class Diagnosis(TypedDict):
     """The most urgent cause among the findings, together with its consequences"""
     action: str
+    has_proposal: bool
     kind: str
     level: Literal["good", "watch", "alarm"]
     others: list[Finding]

@@ -2,16 +2,15 @@
 // console/csrf.rs). Every failure becomes a Problem: what failed, whether state changed, what to do.
 
 /** The server's advice names REST routes. The console names the matching page instead. */
-const ROUTE_ADVICE = /(?:with|from) GET \/v1\/(cluster|keys|remotes|buckets)\S*/;
-const PAGE_OF_ROUTE = { cluster: "on the Overview", keys: "on the page Keys", remotes: "from the page Remotes", buckets: "on its page" };
+const PAGE_ADVICE = { no_such_object: "list the bucket on its page", no_such_key: "list them on the page Keys" };
 
 /** A failed request. */
 export class Problem extends Error {
-  constructor(status, told) {
+  constructor(status, told, reason) {
     super(told.message || `the node answered ${status}`);
     this.status = status;
     this.error = told.error || "";
-    this.whatToDo = (told.what_to_do || "").replace(ROUTE_ADVICE, (_, route) => PAGE_OF_ROUTE[route]);
+    this.whatToDo = (reason === "advice-names-route" && PAGE_ADVICE[told.error]) || told.what_to_do || "";
     this.stateChanged = told.state_changed;
   }
 }
@@ -59,7 +58,7 @@ export async function ask(method, path, { query = {}, headers = {}, body, signal
   }
   previewToken = answer.headers.get("Holdfast-Preview-Token") ?? previewToken;
   if (answer.ok || answer.status === 300) return answer;
-  const problem = new Problem(answer.status, await answer.json().catch(() => ({})));
+  const problem = new Problem(answer.status, await answer.json().catch(() => ({})), answer.headers.get("x-holdfast-reason"));
   if (answer.status === 401) signedOut();
   throw problem;
 }

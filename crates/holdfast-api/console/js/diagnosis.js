@@ -7,9 +7,12 @@ import { sayProblem } from "./notice.js";
 
 /**
  * @typedef {{ kind: string, message: string, what_to_do: string }} Finding
- * @typedef {{ problem: string, risk: string, action: string, recoverable: boolean, others: Finding[] }} Diagnosis
+ * @typedef {{ problem: string, risk: string, action: string, recoverable: boolean, has_proposal: boolean, others: Finding[] }} Diagnosis
  * @typedef {{ level: string, headline: string, diagnosis?: Diagnosis | null, findings?: Finding[], tips?: string[], node?: { name: string } }} Health
  */
+
+/** The kinds of findings that end without anybody's action, so their advice is not shown. */
+const PASSING_KINDS = ["writes_waiting", "repairing", "converting", "strays"];
 
 /** @param {Diagnosis} diagnosis */
 export const threeLines = ({ problem, risk, action }) => h("dl", { class: "three-lines" },
@@ -22,8 +25,8 @@ function recoverButton(isDue) {
 }
 
 /** @param {Finding} finding */
-const findingItem = ({ message, what_to_do: advice }) =>
-  h("li", {}, withCode(message), !advice.startsWith("nothing") && h("div", { class: "dim" }, withCode(`What to do: ${advice}.`)));
+const findingItem = ({ kind, message, what_to_do: advice }) =>
+  h("li", {}, withCode(message), !PASSING_KINDS.includes(kind) && h("div", { class: "dim" }, withCode(`What to do: ${advice}.`)));
 
 /**
  * Drops the drives' details and shortens long paths, so that the failure itself fits in one line.
@@ -40,7 +43,7 @@ export function healthLine({ level, headline, diagnosis }, mayRecover) {
 
 /** @type {(health: Health, mayRecover: boolean, showsDetails: boolean) => HTMLElement} */
 export function healthInFull({ level, headline, diagnosis, findings = [], tips = [], node }, mayRecover, showsDetails) {
-  const offersRecovery = mayRecover && diagnosis && (diagnosis.recoverable || diagnosis.action.includes("holdfast recover"));
+  const offersRecovery = mayRecover && diagnosis && diagnosis.has_proposal;
   const remarks = [...(diagnosis?.others ?? []).map((other) => `Also: ${other.message}`), ...tips];
   return h("div", { class: "health" }, sign(level), h("div", {},
     diagnosis ? threeLines(diagnosis) : h("p", {}, headline),

@@ -50,7 +50,7 @@ export function sayProblem(problem) {
 /** An error in place of a page's content. */
 export function problemSheet(problem, again) {
   const [what, ...rest] = explain(problem);
-  const isOfCluster = problem.whatToDo?.includes("the Overview") && Boolean(document.querySelector(".health.brief"));
+  const isOfCluster = ["unavailable", "damaged"].includes(problem.error) && Boolean(document.querySelector(".health.brief"));
   return h("div", { class: "problem", role: "alert" }, h("strong", {}, what), rest.map((text) => h("p", {}, withCode(text))),
     (again || isOfCluster) && h("p", { class: "row" }, again && h("button", { type: "button", on: { click: again } }, "Try again"),
       isOfCluster && h("a", { class: "button", href: "/console/" }, "Open the Overview")));

@@ -21,6 +21,10 @@ import { LATE_MS } from "./vitals.js";
 
 const POLL_MS = 3000;
 const BUCKET_ARN = "arn:aws:s3:::";
+/** The status of a replication has no codes, so no release rewords this failure (`replication_status.rs` in holdfast-s3). */
+const PROMOTED = "the replica has been promoted, and takes nothing more; move the clients to it, and turn the replication off";
+/** It is shown in place of `PROMOTED`, because a failback needs the replication on. */
+const PROMOTED_ADVICE = "the replica has been promoted, and takes nothing more; move the clients to it, or run `holdfast replication failback`";
 
 /**
  * The rules of a bucket, and a form that adds one as `holdfast bucket set --replicate-to` does.
@@ -56,8 +60,7 @@ export function replicationRules(now, remotes, form, removal) {
 
 /** @type {(one: Replicated) => unknown[]} */
 function lagInWords(one) {
-  // The server keeps this wording for older clients. Its advice is replaced here, because a failback needs the replication on.
-  const trouble = one.failure ? [one.failure.replace("and turn the replication off", "or run `holdfast replication failback`")] : one.problems.slice(0, 3).map(({ key, why }) => `${key}: ${why}`);
+  const trouble = one.failure ? [one.failure === PROMOTED ? PROMOTED_ADVICE : one.failure] : one.problems.slice(0, 3).map(({ key, why }) => `${key}: ${why}`);
   if (!one.failure && one.problems.length > 3) trouble.push(`holdfast replication status names ${counted(one.problems.length - 3, "further key")}.`);
   if (one.last_pass?.has_gaps) trouble.push("The last comparison may have missed writes, because a part of the cluster was down.");
   const lag = one.lag_ms ? `${span(Math.ceil(one.lag_ms / 1000))} behind, ${one.has_more_waiting ? "over " : ""}${counted(one.writes_waiting, "write")} waiting`

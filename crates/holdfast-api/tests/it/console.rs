@@ -1,6 +1,7 @@
 //! The server side of the web console: files, sessions, previews and the REST endpoints that it
 //! uses.
 
+use holdfast_s3::admin::replication_status::{PROMOTED, PROMOTED_ADVICE};
 use serde_json::{Value, json};
 
 use crate::client::{Reply, exchange};
@@ -350,4 +351,13 @@ fn a_key_with_dots_is_reached_as_one_segment_of_the_path() {
         with_token(&server, "GET", "/v1/buckets/things/objects/b", b"").text(),
         "another"
     );
+}
+
+/// The sentence is the only code of that failure, so the console's copy must equal the server's.
+#[test]
+fn the_console_knows_the_sentence_of_a_promoted_replica() {
+    let script = include_str!("../../console/js/replication.js");
+    for sentence in [PROMOTED, PROMOTED_ADVICE] {
+        assert!(script.contains(&format!("= \"{sentence}\";")), "{sentence}");
+    }
 }

@@ -40,6 +40,8 @@ pub struct Diagnosis {
     pub action: String,
     /// Whether a recovery is the next thing to do. False while new hardware should come first
     pub recoverable: bool,
+    /// Whether the cluster can take a step of recovery now, even if new hardware should come first
+    pub has_proposal: bool,
     /// Findings with another cause that also need action
     pub others: Vec<FindingJson>,
 }

@@ -1,7 +1,7 @@
 //! The fixed sentences in the status of a replication.
 //!
 //! **Invariant**: no release rewords them. The status has no codes, because its released Rust type cannot grow, so the
-//! command line of one release recognizes the sentences of the next.
+//! command line of one release recognizes the sentences of the next. The console's `replication.js` has a copy of the first two.
 
 /// The failure that no retry ends.
 pub const PROMOTED: &str =
