@@ -223,7 +223,9 @@ fn a_grant_is_for_what_it_says_and_no_longer_than_it_says() {
         assert_eq!(error(&get(&forged)), (403, "grant_refused".to_owned()), "{at}");
     }
     // These paths accept no other credentials, and other paths accept no grants.
-    assert_eq!(error(&get(&format!("Bearer {TOKEN}"))).0, 401);
+    let without_grant = get(&format!("Bearer {TOKEN}"));
+    assert_eq!(error(&without_grant).0, 401);
+    assert_eq!(without_grant.header("x-holdfast-reason"), Some("advice-names-route"));
     assert_eq!(
         request(&server, "GET", "/v1/buckets/things/objects/a", &reading, &[], b"").status,
         403

@@ -33,7 +33,8 @@ pub(crate) fn grant_of(backend: &Backend, request: &Parts) -> ApiResult<Grant> {
             "unauthorized",
             "the request has no grant",
             "send `Authorization: Grant <grant>`, with a grant from GET or POST /v1/buckets/{bucket}/transfers/{key}",
-        ));
+        )
+        .naming_route());
     };
     let node = backend.server.node().ok_or(GrantError::Forged);
     let grant = node.and_then(|node| Grant::open(node, text.trim(), unix_ms()));
