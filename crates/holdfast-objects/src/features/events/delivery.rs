@@ -139,7 +139,8 @@ enum DeliveryError {
     Undecided,
     #[error(
         "an entry of the queue cannot be parsed, which delays no other event. If a newer release has written it, \
-         upgrade all nodes. Otherwise drop the queue with `holdfast webhook delete NAME`, and set the webhook again"
+         upgrade all nodes. Otherwise drop the queue with `holdfast webhook delete NAME`, wait until `holdfast cluster \
+         status` no longer reports it, and set the webhook again"
     )]
     Unparsed,
 }
