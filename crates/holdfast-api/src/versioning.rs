@@ -229,7 +229,7 @@ impl LockTarget<'_> {
         opened.await?.judge(None).await?;
         let opened = access::open_object(self.backend, self.caller, self.bucket, wanted("GetObjectRetention"));
         let opened = opened.await?;
-        require_object_lock(&opened.bucket)?;
+        require_object_lock(opened.bucket())?;
         Ok(ObjectRef::of(&opened).lock().await?)
     }
 
@@ -260,13 +260,13 @@ impl LockTarget<'_> {
             ..WantedAction::on_object(action, self.key).at(self.version)
         };
         let opened = access::open_object(self.backend, self.caller, self.bucket, wanted).await?;
-        require_object_lock(&opened.bucket)?;
+        require_object_lock(opened.bucket())?;
         let object = ObjectRef::of(&opened).by(self.caller);
         let version = match asked.legal_hold {
             Some(is_on) => object.set_legal_hold(is_on).await?,
             None => object.set_retention(asked.retention, asked.asks_bypass).await?,
         };
-        let changed = ObjectRef::new(self.backend, &opened.bucket, self.key).named(Some(&version));
+        let changed = ObjectRef::of(&opened).named(Some(&version));
         let stored = changed
             .lock()
             .await

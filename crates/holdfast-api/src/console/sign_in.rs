@@ -77,7 +77,7 @@ pub(super) async fn begin_session(
     caller: &Caller,
 ) -> Result<Response, Problem> {
     audit_client(head, caller);
-    let ticket = authenticator.verifier.ticket(caller.subject(), SESSIONS).await?;
+    let ticket = authenticator.verifier.ticket(caller, SESSIONS).await?;
     let client = match caller.temporary() {
         Some(_) => caller.principal(),
         None => caller.subject(),

@@ -15,7 +15,7 @@ use super::dispatch::Call;
 
 impl Call {
     pub(super) async fn bucket_access(&self, operation: AccessOperation) -> S3Result<S3Response> {
-        let (backend, bucket) = (&self.app.backend, &self.open(self.wanted()).await?.bucket);
+        let (backend, bucket) = (&self.app.backend, &self.open_bucket(self.wanted()).await?);
         let missing = |code, what| buckets::unset(&bucket.name, Unset::Missing(code, what));
         match (operation, &bucket.access.policy) {
             (AccessOperation::GetPolicyStatus, _) if access::is_public(backend, bucket) => {

@@ -57,11 +57,13 @@ impl Call {
                 };
             }
             AclOperation::SetAcl(acl) if key.is_empty() => {
-                set_bucket_acl(&self.app.backend, &opened.bucket, acl).await.map(drop)?
+                let bucket = opened.judge(None).await?;
+                set_bucket_acl(&self.app.backend, &bucket, acl).await.map(drop)?
             }
             AclOperation::SetAcl(acl) => object.set_acl(&self.caller, acl).await.map(drop)?,
             &AclOperation::SetOwnership(ownership) => {
-                set_object_ownership(&self.app.backend, &opened.bucket, ownership, false).await?;
+                let bucket = opened.judge(None).await?;
+                set_object_ownership(&self.app.backend, &bucket, ownership, false).await?;
                 if ownership == ObjectOwnership::Removed {
                     return Ok(empty(StatusCode::NO_CONTENT));
                 }

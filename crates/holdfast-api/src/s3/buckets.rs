@@ -54,7 +54,7 @@ impl Call {
     }
 
     pub(super) async fn head_bucket(&self) -> S3Result<S3Response> {
-        let bucket = self.open(self.wanted()).await?.bucket;
+        let bucket = self.open_bucket(self.wanted()).await?;
         let mut response = buckets::head(&self.app.account, bucket.settings.strict);
         match bucket.settings.import {
             ImportState::Replica => headers::set(response.headers_mut(), REPLICA_PARAMETER, "open"),
@@ -74,7 +74,7 @@ impl Call {
     }
 
     pub(super) async fn delete_bucket(&self) -> S3Result<S3Response> {
-        let (backend, bucket) = (&self.app.backend, self.open(self.wanted()).await?.bucket);
+        let (backend, bucket) = (&self.app.backend, self.open_bucket(self.wanted()).await?);
         require_deletable(backend, &self.caller, &bucket).await?;
         delete_bucket(backend, &bucket)
             .await
@@ -84,6 +84,6 @@ impl Call {
 
     /// Reads or removes a setting that Holdfast does not have.
     pub(super) async fn unset(&self, answer: Unset) -> S3Result<S3Response> {
-        buckets::unset(&self.open(self.wanted()).await?.bucket.name, answer)
+        buckets::unset(&self.open(self.wanted()).await?.bucket().name, answer)
     }
 }

@@ -23,7 +23,7 @@ impl Call {
         kind: &ConfigurationKind,
         operation: ConfigurationOperation,
     ) -> S3Result<S3Response> {
-        let (backend, bucket) = (&self.app.backend, &self.open(self.wanted()).await?.bucket);
+        let (backend, bucket) = (&self.app.backend, &self.open_bucket(self.wanted()).await?);
         let (document, response) = match operation {
             ConfigurationOperation::Get => {
                 let stored = backend.configuration_document(bucket, kind).await?;

@@ -8,8 +8,7 @@ use std::time::Duration;
 
 use holdfast_core::types::content::BodyForm;
 use holdfast_objects::error::OperationError;
-use holdfast_objects::features::FeatureState;
-use holdfast_objects::features::lost_objects::{CheckDepth, LostKey};
+use holdfast_objects::features::lost_objects::LossCheck;
 use holdfast_objects::names::request_id::write_name;
 use holdfast_objects::operations::{FoundObject, ObjectRef};
 use holdfast_s3::encoding::headers;
@@ -64,17 +63,10 @@ pub(super) async fn add_data_check_headers(
 }
 
 async fn data_state(object: ObjectRef<'_>, found: &FoundObject) -> &'static str {
-    let (lost, name) = (
-        &FeatureState::of(object.backend()).lost,
-        LostKey::of(object.bucket(), object.key(), found.version),
-    );
-    let suspect = lost.suspect_span(&name).await;
-    match lost.find_loss(object.bucket(), &name, suspect, CheckDepth::Index).await {
-        Ok(None) => "present",
-        Ok(Some(span)) => {
-            lost.report(name, span);
-            "lost"
-        }
+    let check = LossCheck::begin(object, found).await;
+    match check.is_lost().await {
+        Ok(false) => "present",
+        Ok(true) => "lost",
         Err(_) => "unknown",
     }
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use futures_util::future::BoxFuture;
-use holdfast_objects::access::{self, Caller, OpenObject, WantedAction};
+use holdfast_objects::access::{self, Caller, OpenBucket, OpenObject, WantedAction};
 use holdfast_objects::attributes::{StoredHeaders, lock_of};
 use holdfast_objects::backend::records::WriteOptions;
 use holdfast_objects::operations::ObjectRef;
@@ -94,11 +94,16 @@ impl Call {
         let backend = &self.app.backend;
         let opened = access::open_object(backend, &self.caller, &self.request.bucket, wanted).await?;
         match &self.version {
-            Some(id) if !id.is_null() && !opened.bucket.settings.versioning.has_versions() => {
+            Some(id) if !id.is_null() && !opened.bucket().settings.versioning.has_versions() => {
                 Err(S3Error::invalid_version(id))
             }
             _ => Ok(opened),
         }
+    }
+
+    /// Like [`Self::open`], for a request about the bucket itself. No object has a say in it, so no record is read.
+    pub(super) async fn open_bucket(&self, wanted: WantedAction<'_>) -> S3Result<OpenBucket> {
+        Ok(self.open(wanted).await?.judge(None).await?)
     }
 
     pub(super) fn object<'a>(&'a self, opened: &'a OpenObject<'_>) -> ObjectRef<'a> {

@@ -5,7 +5,7 @@ use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::ids::UploadId;
 use holdfast_core::wire::format::content::ContentView;
 use holdfast_core::wire::request::{List, Listed, PageEntry, UploadInfo};
-use holdfast_objects::access::{OpenBucket, OpenObject, WantedAction, ownership_of};
+use holdfast_objects::access::{OpenBucket, WantedAction, ownership_of};
 use holdfast_objects::attributes::Attributes;
 use holdfast_objects::operations::{self, ObjectRef};
 use holdfast_objects::storage::listing::{VersionPosition, VersionQuery, visible_in};
@@ -55,9 +55,9 @@ impl Call {
             .await
     }
 
-    async fn open_listing(&self) -> S3Result<OpenObject<'_>> {
+    async fn open_listing(&self) -> S3Result<OpenBucket> {
         let listing = Some(self.request.listing_scope());
-        self.open(WantedAction {
+        self.open_bucket(WantedAction {
             listing,
             ..self.wanted()
         })
@@ -65,7 +65,7 @@ impl Call {
     }
 
     pub(super) async fn list_objects(&self, query: ObjectsQuery) -> S3Result<S3Response> {
-        let (bucket, query) = (&self.open_listing().await?.bucket, &query);
+        let (bucket, query) = (&self.open_listing().await?, &query);
         if let Some(marker) = query.version_marker() {
             return self.list_versions(bucket, query, marker).await;
         }
@@ -150,7 +150,7 @@ impl Call {
     }
 
     pub(super) async fn list_uploads(&self, query: UploadsQuery) -> S3Result<S3Response> {
-        let (bucket, query) = (&self.open_listing().await?.bucket, &query);
+        let (bucket, query) = (&self.open_listing().await?, &query);
         let found = operations::list_uploads(&self.app.backend, bucket, query).await?;
         let page = ListingPage {
             entries: found.uploads.iter().map(|upload| summary(bucket, upload)).collect(),

@@ -16,7 +16,7 @@ use super::dispatch::Call;
 
 impl Call {
     pub(super) async fn versioning(&self, operation: VersioningOperation) -> S3Result<S3Response> {
-        let bucket = self.open(self.wanted()).await?.bucket;
+        let bucket = self.open_bucket(self.wanted()).await?;
         let state = bucket.settings.versioning;
         let change = match operation {
             VersioningOperation::GetVersioning => {

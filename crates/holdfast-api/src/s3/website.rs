@@ -4,7 +4,7 @@
 //! website shows nothing that S3 would refuse to an anonymous client.
 
 use axum::body::Body;
-use holdfast_objects::access::{self, Caller, OpenBucket, RequestSource, WantedAction};
+use holdfast_objects::access::{self, Caller, OpenObject, RequestSource, WantedAction};
 use holdfast_objects::backend::Backend;
 use holdfast_objects::error::OperationError;
 use holdfast_objects::operations::{FoundObject, ObjectRef};
@@ -90,26 +90,19 @@ struct SiteVisitor<'a> {
 }
 
 impl SiteVisitor<'_> {
-    async fn find(&self, key: &str, with_body: bool) -> S3Result<(OpenBucket, FoundObject)> {
+    async fn find<'a>(&'a self, key: &'a str, with_body: bool) -> S3Result<(OpenObject<'a>, FoundObject)> {
         check_key(key)?;
         let opened = access::open_object(self.backend, &self.caller, self.bucket, WantedAction::get(key)).await?;
         let found = ObjectRef::of(&opened).get(objects::wanted(with_body)).await?;
         let found = ObjectRef::of(&opened).by(&self.caller).unlock(found).await?;
-        Ok((opened.bucket, found))
+        Ok((opened, found))
     }
 
     async fn read(&self, key: &str, options: ReadOptions) -> S3Result<Response<Body>> {
-        let (bucket, found) = self.find(key, options.with_body).await?;
+        let (opened, found) = self.find(key, options.with_body).await?;
         match website::object_redirect(&found.sibling.content.headers) {
             Some(redirect) => Ok(redirect.map(Body::from)),
-            None => {
-                objects::send(
-                    ObjectRef::new(self.backend, &bucket, key).by(&self.caller),
-                    &found,
-                    options,
-                )
-                .await
-            }
+            None => objects::send(ObjectRef::of(&opened).by(&self.caller), &found, options).await,
         }
     }
 }

@@ -211,7 +211,9 @@ async fn an_acl_ends_with_its_version() {
     let opened = access::open_object(&backend, &stranger, "things", WantedAction::get("k"))
         .await
         .unwrap();
-    let object = ObjectRef::new(&backend, &opened.bucket, "k");
+    let with_acls = backend.client_for(operator).bucket("things").await.unwrap().unwrap();
+    let with_acls = OpenBucket::for_operator(operator, with_acls);
+    let object = ObjectRef::new(&backend, &with_acls, "k");
     let options = || object.write_options("me", "put", None);
     let mut headers = http::HeaderMap::new();
     headers.insert("x-amz-acl", http::HeaderValue::from_static("public-read"));

@@ -148,7 +148,7 @@ impl Authenticator {
     /// A future that resolves when this caller may no longer watch the cluster. An endless response
     /// ends then. The signature is not checked again, because it is valid for some minutes only.
     pub async fn revoked(self, caller: Caller) -> RequestResult<impl Future<Output = RequestError> + Send> {
-        let ticket = self.ticket(caller.subject(), LONG_REQUESTS).await?;
+        let ticket = self.ticket(&caller, LONG_REQUESTS).await?;
         Ok(async move {
             loop {
                 tokio::time::sleep(self.recheck_interval).await;

@@ -29,7 +29,7 @@ impl Authenticator {
             }
         }
         // A slash would end the id in a credential.
-        let ticket = self.ticket(sharer.subject(), LINKS).await?.replace('/', "~");
+        let ticket = self.ticket(sharer, LINKS).await?.replace('/', "~");
         let id = [KEY_ID_PREFIX, &ticket].concat();
         let secret = self.link_secret(&id).await?;
         Ok((id, secret))

@@ -33,7 +33,8 @@ const READING_ACTIONS: [&str; 6] = [
 
 /// An object that a client may use, or whose ACL and tags will decide that when its record is read.
 pub struct OpenObject<'a> {
-    pub bucket: OpenBucket,
+    /// Other crates get it only from [`Self::judge`], or they could read the object without the pending ruling.
+    pub(crate) bucket: OpenBucket,
     pub(crate) backend: &'a Backend,
     pub(crate) key: &'a str,
     pub(crate) version: Option<&'a VersionName>,
@@ -57,6 +58,12 @@ pub(crate) enum ShownSiblings {
 }
 
 impl OpenObject<'_> {
+    /// The row of the bucket, which gives no access to its objects.
+    #[must_use]
+    pub fn bucket(&self) -> &Bucket {
+        &self.bucket
+    }
+
     /// Judges this sibling, or the newest, for a request that does not read the record.
     pub async fn judge(self, sibling: Option<Dot>) -> BackendResult<OpenBucket> {
         if let Some(pending) = &self.pending {

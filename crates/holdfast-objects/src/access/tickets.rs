@@ -18,7 +18,12 @@ pub const LONG_REQUESTS: &str = "request tickets";
 impl Authenticator {
     /// Call it right after the client was authenticated. A client that can delay the call, as by
     /// sending a body slowly, could get the stamp of a secret that it never had.
-    pub async fn ticket(&self, subject: &str, purpose: &str) -> Result<String, ReadFault> {
+    pub async fn ticket(&self, caller: &Caller, purpose: &str) -> Result<String, ReadFault> {
+        self.ticket_of(caller.subject(), purpose).await
+    }
+
+    /// It is private, because a handler must not get the stamp of a subject that it has not authenticated.
+    async fn ticket_of(&self, subject: &str, purpose: &str) -> Result<String, ReadFault> {
         let client = &self.backend().client;
         let replaced_ms = match self.secret_name(subject) {
             Some(name) => client.replaced_ms(&name).await?,
@@ -43,7 +48,7 @@ impl Authenticator {
     ) -> Result<Option<Caller>, ReadFault> {
         let subject = ticket.rsplit_once('@').map_or(ticket, |(subject, _)| subject);
         // Hashes compare in constant time.
-        if blake3::hash(self.ticket(subject, purpose).await?.as_bytes()) != blake3::hash(ticket.as_bytes()) {
+        if blake3::hash(self.ticket_of(subject, purpose).await?.as_bytes()) != blake3::hash(ticket.as_bytes()) {
             return Ok(None);
         }
         self.resume(subject, source).await

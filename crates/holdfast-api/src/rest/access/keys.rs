@@ -110,7 +110,7 @@ async fn create_own(app: &RestState, caller: &Caller, body: Body) -> ApiResult<A
     KeyOwner::of(&app.backend, caller)?;
     // A thief could delay the body until the stolen key is revoked, and then get a new one.
     let verifier = &app.authenticator.verifier;
-    let ticket = verifier.ticket(caller.subject(), LONG_REQUESTS).await?;
+    let ticket = verifier.ticket(caller, LONG_REQUESTS).await?;
     let new: NewKey = document(body).await?;
     let caller = verifier.redeem(&ticket, LONG_REQUESTS, caller.source.clone()).await?;
     let caller = caller.ok_or_else(revocation)?;

@@ -76,7 +76,7 @@ pub(crate) async fn replace(
     let verifier = &app.authenticator.verifier;
     verifier.require_private(&caller.source)?;
     // A thief could delay the body until the stolen secret is replaced, and then choose the next secret.
-    let ticket = verifier.ticket(caller.subject(), LONG_REQUESTS).await?;
+    let ticket = verifier.ticket(&caller, LONG_REQUESTS).await?;
     let new: NewSecret = document(body).await?;
     let caller = verifier.redeem(&ticket, LONG_REQUESTS, caller.source.clone()).await?;
     let by = caller.ok_or_else(revocation)?.principal().to_owned();

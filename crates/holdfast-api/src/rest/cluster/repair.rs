@@ -17,6 +17,7 @@ use holdfast_core::types::repair::{self, RepairOfMember, RepairOfMemberState, Re
 use holdfast_objects::backend::Backend;
 use holdfast_objects::features::FeatureState;
 use holdfast_objects::features::lost_objects::AuditReport;
+use holdfast_objects::server::Operator;
 use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
@@ -79,29 +80,29 @@ pub(crate) async fn begin(
     let operator = by.require_operator()?;
     let node = app.backend.require_node("data to repair")?;
     let before = node.repair_report();
-    let audit = FeatureState::of(&app.backend).lost.audit_of(before.number);
+    let audit = FeatureState::of(&app.backend).lost.audit_of(operator, before.number);
     let is_auditing = audit.is_some_and(|audit| audit.ended_ms.is_none());
     if !is_auditing {
         node.start_repair(operator);
     }
     let now = node.repair_report();
-    if query.check_objects != Some(false) && FeatureState::of(&app.backend).lost.plan_audit(now.number) {
-        tokio::spawn(audit_afterwards(app.backend.clone(), now.number));
+    if query.check_objects != Some(false) && FeatureState::of(&app.backend).lost.plan_audit(operator, now.number) {
+        tokio::spawn(audit_afterwards(app.backend.clone(), operator, now.number));
     }
     let begun = RepairBegun {
-        status: status_of(&app, &now).await,
+        status: status_of(&app, operator, &now).await,
         joined: (before.is_running || is_auditing) && before.number == now.number,
     };
     Ok((StatusCode::ACCEPTED, SortedJson(begun)))
 }
 
 /// The audit comes last, because the repair may bring back records that name chunks.
-async fn audit_afterwards(backend: Arc<Backend>, number: u64) {
+async fn audit_afterwards(backend: Arc<Backend>, operator: Operator, number: u64) {
     while let Some(report) = backend.server.node().map(|node| node.repair_report()) {
         if !report.is_running {
             FeatureState::of(&backend)
                 .lost
-                .audit(Some(number), &report.unhealed_keys)
+                .audit_repair(operator, number, &report.unhealed_keys)
                 .await;
             return;
         }
@@ -117,19 +118,19 @@ async fn audit_afterwards(backend: Arc<Backend>, number: u64) {
     responses((status = 200, description = "Progress or result of the repair", body = RepairAnswer))
 )]
 pub(crate) async fn report(State(app): App, by: By) -> ApiResult<SortedJson<RepairAnswer>> {
-    by.require_operator()?;
+    let operator = by.require_operator()?;
     let node = app.backend.require_node("data to repair")?;
-    Ok(SortedJson(status_of(&app, &node.repair_report()).await))
+    Ok(SortedJson(status_of(&app, operator, &node.repair_report()).await))
 }
 
-async fn status_of(app: &RestState, report: &RepairReport) -> RepairAnswer {
+async fn status_of(app: &RestState, operator: Operator, report: &RepairReport) -> RepairAnswer {
     let names = NodeNames::of(&app.backend);
     let status = RepairStatus {
         status: Success::Success,
         node: names.node(app.backend.server.view().node),
         repair: match report.number {
             0 => None,
-            _ => Some(shape(app, &names, report).await),
+            _ => Some(shape(app, operator, &names, report).await),
         },
     };
     let degraded_keys = report.degraded_keys.iter().map(|key| key_json(app, key)).collect();
@@ -143,14 +144,14 @@ fn key_json(app: &RestState, of: &ObjectKey) -> UnhealedKey {
     }
 }
 
-async fn shape(app: &RestState, names: &NodeNames, report: &RepairReport) -> Repair {
+async fn shape(app: &RestState, operator: Operator, names: &NodeNames, report: &RepairReport) -> Repair {
     let compared = |member: &RepairOfMember| Compared {
         member: names.node(member.node),
         state: member_state_name(member.state).into(),
         parts: portion(member.parts),
     };
     let left_out: Vec<_> = report.left_out().collect();
-    let audit = FeatureState::of(&app.backend).lost.audit_of(report.number);
+    let audit = FeatureState::of(&app.backend).lost.audit_of(operator, report.number);
     let ended_ms = audit.as_ref().map_or(Some(report.ended_ms), |audit| audit.ended_ms);
     let ended_ms = ended_ms.filter(|_| !report.is_running);
     let (stage, permille) = match (report.stage, ended_ms) {

@@ -10,15 +10,14 @@ use holdfast_client::types::status::Success;
 use holdfast_client::types::words::one_of;
 use holdfast_core::bodies::placement::{Placement, chunk_partition, chunk_position};
 use holdfast_core::layout::Layout;
-use holdfast_core::types::bucket::{Bucket, Copies};
+use holdfast_core::types::bucket::Copies;
 use holdfast_core::types::content::{BodyForm, ManifestPart};
 use holdfast_core::types::erasure::BLOCK_BYTES;
 use holdfast_core::types::ids::ChunkId;
 use holdfast_core::wire::request::WantedBodies;
 use holdfast_objects::access::{self, WantedAction};
-use holdfast_objects::features::FeatureState;
-use holdfast_objects::features::lost_objects::{ChunkSpan, LostKey, LostObjects};
-use holdfast_objects::operations::ObjectRef;
+use holdfast_objects::features::lost_objects::LossCheck;
+use holdfast_objects::operations::{FoundObject, ObjectRef};
 use serde::{Deserialize, Serialize};
 use utoipa::openapi::schema::Object;
 use utoipa::{IntoParams, ToSchema};
@@ -141,8 +140,8 @@ pub(crate) async fn read(
         WantedAction::get(&key).at(version.as_ref()),
     )
     .await?;
-    let found = ObjectRef::of(&opened).get(WantedBodies::Newest).await?;
-    let bucket = opened.bucket;
+    let (object, bucket) = (ObjectRef::of(&opened), opened.bucket());
+    let found = object.get(WantedBodies::Newest).await?;
     let (sibling, manifest) = (&found.sibling, found.manifest()?);
     let form = sibling.content.body;
     let parts = manifest.map(|manifest| manifest.parts).unwrap_or_default();
@@ -169,12 +168,7 @@ pub(crate) async fn read(
         }
         number += count;
     }
-    let object = LostKey::of(&bucket, &key, found.version);
-    let _ = tokio::time::timeout(
-        PROBED_WITHIN,
-        probe(&FeatureState::of(&app.backend).lost, &bucket, object, &mut chunks),
-    )
-    .await;
+    let _ = tokio::time::timeout(PROBED_WITHIN, probe(object, &found, &mut chunks)).await;
     let end = query.from + chunks.len() as u64;
     Ok(SortedJson(Chunks {
         status: Success::Success,
@@ -195,28 +189,22 @@ pub(crate) async fn read(
 }
 
 /// Sets the state of each chunk by reading its first byte, or the range that a read has found lost.
-async fn probe(lost: &LostObjects, bucket: &Bucket, object: LostKey, chunks: &mut [Chunk]) {
-    let (suspect, mut is_reported) = (lost.suspect_span(&object).await, false);
-    let span_of = |id| {
-        let first_byte = ChunkSpan { id, from: 0, length: 1 };
-        suspect
-            .filter(|span| span.id == id && span.length > 0)
-            .unwrap_or(first_byte)
-    };
+async fn probe(object: ObjectRef<'_>, found: &FoundObject, chunks: &mut [Chunk]) {
+    let (check, mut is_reported) = (LossCheck::begin(object, found).await, false);
     for some in chunks.chunks_mut(PROBES_AT_ONCE) {
         let mut probes = Vec::new();
         for chunk in &*some {
-            probes.push(lost.is_stored(bucket.settings, span_of(chunk.id), u32::try_from(chunk.bytes).ok()));
+            probes.push(check.has_chunk(chunk.id, u32::try_from(chunk.bytes).ok()));
         }
-        let found = join_all(probes).await;
-        for (chunk, is_stored) in some.iter_mut().zip(found) {
+        let answers = join_all(probes).await;
+        for (chunk, is_stored) in some.iter_mut().zip(answers) {
             chunk.state = match is_stored {
                 Ok(true) => ChunkState::Present,
                 Ok(false) => ChunkState::Lost,
                 Err(_) => ChunkState::Unknown,
             };
             if is_stored == Ok(false) && !std::mem::replace(&mut is_reported, true) {
-                lost.report(object.clone(), span_of(chunk.id));
+                check.report(chunk.id);
             }
         }
     }

@@ -38,7 +38,7 @@ impl WantedKey<'_> {
             return Err(AccessDenied.because("A temporary key cannot get another one. Ask with an access key."));
         }
         let client = &verifier.backend().client;
-        let ticket = verifier.ticket(parent.subject(), PARENT_TICKETS).await;
+        let ticket = verifier.ticket(parent, PARENT_TICKETS).await;
         let origin = KeyOrigin::Parent(ticket.map_err(OperationError::Read)?);
         let Some(role) = self.role else {
             return Ok(self.token(origin, &[], &[]));

@@ -16,6 +16,7 @@ use tracing::{info, warn};
 
 use super::{CheckDepth, LostKey, LostObjects};
 use crate::error::{BackendResult, OperationError};
+use crate::server::Operator;
 use crate::storage::listing::{VersionPage, VersionPosition, VersionQuery, page_of_versions};
 
 const OBJECTS_AT_ONCE: usize = 8;
@@ -43,13 +44,13 @@ struct Audit<'a> {
 
 impl LostObjects {
     /// The audit of the repair with this number, if it has one.
-    pub fn audit_of(&self, repair: u64) -> Option<AuditReport> {
+    pub fn audit_of(&self, _: Operator, repair: u64) -> Option<AuditReport> {
         let known = self.of_repair.lock().clone();
         known.filter(|(number, _)| *number == repair).map(|(_, report)| report)
     }
 
     /// Gives a repair an audit. Returns false if it has one already.
-    pub fn plan_audit(&self, repair: u64) -> bool {
+    pub fn plan_audit(&self, _: Operator, repair: u64) -> bool {
         let mut known = self.of_repair.lock();
         let is_new = known.as_ref().is_none_or(|(number, _)| *number != repair);
         if is_new {
@@ -58,8 +59,13 @@ impl LostObjects {
         is_new
     }
 
+    /// Runs the audit that [`Self::plan_audit`] has given a repair.
+    pub async fn audit_repair(&self, _: Operator, repair: u64, damaged: &[ObjectKey]) {
+        self.audit(Some(repair), damaged).await;
+    }
+
     /// The objects in `damaged` are read whole, because a scrub could not repair a copy of them.
-    pub async fn audit(&self, repair: Option<u64>, damaged: &[ObjectKey]) -> AuditReport {
+    pub(crate) async fn audit(&self, repair: Option<u64>, damaged: &[ObjectKey]) -> AuditReport {
         let mut audit = Audit {
             lost: self,
             repair,

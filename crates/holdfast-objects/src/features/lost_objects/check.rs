@@ -40,7 +40,7 @@ impl LostKey {
 
 /// How much of each chunk is read.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum CheckDepth {
+pub(crate) enum CheckDepth {
     /// Only its entry in a node's index, which costs no seek in a segment file.
     Index,
     FirstByte,
@@ -49,7 +49,7 @@ pub enum CheckDepth {
 
 /// A range of a chunk.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct ChunkSpan {
+pub(crate) struct ChunkSpan {
     pub id: ChunkId,
     pub from: u32,
     pub length: u32,
@@ -95,7 +95,7 @@ impl CheckDepth {
 impl LostObjects {
     /// Whether the range can be read or rebuilt. An error means that this is unknown. Without the chunk's length,
     /// a coded bucket has to ask all members.
-    pub async fn is_stored(
+    pub(super) async fn is_stored(
         &self,
         settings: BucketSettings,
         span: ChunkSpan,
@@ -137,7 +137,7 @@ impl LostObjects {
 
     /// A lost range of any sibling of the object. `suspect` is tried first, because a check of
     /// another depth would miss damage in the middle of a chunk.
-    pub async fn find_loss(
+    pub(super) async fn find_loss(
         &self,
         bucket: &Bucket,
         object: &LostKey,

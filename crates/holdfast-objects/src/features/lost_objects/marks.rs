@@ -123,7 +123,7 @@ impl LostObjects {
     }
 
     /// Like [`Self::marked_span`], but costs no request in a cluster without marks.
-    pub async fn suspect_span(&self, object: &LostKey) -> Option<ChunkSpan> {
+    pub(super) async fn suspect_span(&self, object: &LostKey) -> Option<ChunkSpan> {
         self.client.setting(COUNT_SETTING).await.ok()??;
         self.marked_span(object).await.ok()?
     }

@@ -2,7 +2,7 @@
 //! or while their master key was given up.
 //!
 //! `check.rs` examines one object, `audit.rs` all of them, and `marks.rs` stores the findings in the
-//! cluster. `jobs.rs` drops the marks of objects that were restored or deleted.
+//! cluster. `jobs.rs` drops the marks of objects that were restored or deleted. `client_check.rs` serves the front ends.
 //!
 //! Each version of a key is checked and marked on its own. Nothing here writes to the object, so a lost version
 //! stays listed, and stays marked while a lock forbids its removal.
@@ -13,6 +13,7 @@
 
 mod audit;
 mod check;
+mod client_check;
 pub(super) mod jobs;
 mod marks;
 
@@ -26,7 +27,9 @@ use tracing::warn;
 use crate::encryption::keyring::EncryptionKeys;
 
 pub use audit::AuditReport;
-pub use check::{CheckDepth, ChunkSpan, LostKey};
+pub use check::LostKey;
+pub(crate) use check::{CheckDepth, ChunkSpan};
+pub use client_check::LossCheck;
 pub use marks::{MARK_PREFIX, lost_count};
 
 /// Limits the background tasks that mark losses found by reads. A loss beyond the limit is marked by a later read.
@@ -53,7 +56,7 @@ impl LostObjects {
     }
 
     /// Marks an object in the background, if it still has this chunk.
-    pub fn report(&self, object: LostKey, span: ChunkSpan) {
+    pub(crate) fn report(&self, object: LostKey, span: ChunkSpan) {
         let (lost, Ok(permit)) = (self.clone(), self.reports.clone().try_acquire_owned()) else {
             return;
         };

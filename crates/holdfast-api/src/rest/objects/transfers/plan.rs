@@ -170,7 +170,7 @@ pub(in crate::rest) async fn read(
     Query(version): Query<VersionQuery>,
 ) -> ApiResult<SortedJson<ReadPlan>> {
     let version = version.id()?;
-    let ticket = app.authenticator.verifier.ticket(caller.subject(), GRANTS).await?;
+    let ticket = app.authenticator.verifier.ticket(&caller, GRANTS).await?;
     let opened = access::open_object(
         &app.backend,
         &caller,
@@ -180,14 +180,14 @@ pub(in crate::rest) async fn read(
     .await?;
     let found = ObjectRef::of(&opened).get(WantedBodies::Newest).await?;
     let shown_version = ObjectRef::of(&opened).shown_name(found.version_name());
-    let bucket = opened.bucket;
+    let bucket = opened.bucket();
     // A grant cannot decrypt chunks, so an encrypted object must be read through one node.
     let (sibling, manifest) = (&found.sibling, found.manifest()?.filter(|_| !found.is_sealed()));
     let view = app.backend.server.view();
     let mut nodes = NodeTable::new(&view);
     let granting = GrantIssuer {
         backend: &app.backend,
-        bucket: &bucket,
+        bucket,
         key: &key,
         principal: &ticket,
         expires_ms: expires_ms(options.expires_s),
@@ -311,7 +311,7 @@ pub(in crate::rest) async fn write(
             "request 1 to 64 parts, numbered 1 to 10000, of 1 byte to 5 GiB",
         ));
     }
-    let ticket = app.authenticator.verifier.ticket(caller.subject(), GRANTS).await?;
+    let ticket = app.authenticator.verifier.ticket(&caller, GRANTS).await?;
     let bucket = access::open_bucket(&app.backend, &caller, &bucket, WantedAction::put_part(&key, upload)).await?;
     let view = app.backend.server.view();
     let mut nodes = NodeTable::new(&view);

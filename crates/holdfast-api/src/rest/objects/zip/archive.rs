@@ -16,7 +16,7 @@ use holdfast_core::wire::request::WantedBodies;
 use holdfast_node::clock::unix_ms;
 use holdfast_objects::access::authentication::revocation;
 use holdfast_objects::access::tickets::LONG_REQUESTS;
-use holdfast_objects::access::{self, Caller, OpenBucket, WantedAction};
+use holdfast_objects::access::{self, Caller, OpenObject, WantedAction};
 use holdfast_objects::error::BackendResult;
 use holdfast_objects::operations::{FoundObject, ObjectRef};
 use holdfast_text::escape::escape_control;
@@ -53,12 +53,12 @@ pub(super) struct ZipSource {
 }
 
 impl ZipSource {
-    async fn open(&self, caller: &Caller, key: String) -> BackendResult<(OpenBucket, FoundObject)> {
-        let wanted = WantedAction::get(&key);
+    async fn open<'a>(&'a self, caller: &'a Caller, key: &'a str) -> BackendResult<(OpenObject<'a>, FoundObject)> {
+        let wanted = WantedAction::get(key);
         let opened = access::open_object(&self.app.backend, caller, &self.bucket, wanted).await?;
         let object = ObjectRef::of(&opened).by(caller);
         let found = object.unlock(object.get(WantedBodies::Newest).await?).await?;
-        Ok((opened.bucket, found))
+        Ok((opened, found))
     }
 
     fn key_of(&self, path: &str) -> String {
@@ -143,22 +143,22 @@ impl<'a> ZipArchive<'a> {
     async fn write_objects(&mut self, mut paths: &'a [Box<str>], names: &mut EntryNames<'a>) -> ApiResult<()> {
         let source = self.source;
         let verifier = &source.app.authenticator.verifier;
-        let ticket = verifier.ticket(source.caller.subject(), LONG_REQUESTS).await?;
+        let ticket = verifier.ticket(&source.caller, LONG_REQUESTS).await?;
         self.entries.reserve_exact(paths.len() + 1);
         while !paths.is_empty() {
             let caller = verifier.redeem(&ticket, LONG_REQUESTS, source.caller.source.clone());
             let caller = caller.await?.ok_or_else(revocation)?;
             let (ahead, start) = (&paths[..paths.len().min(RECORDS_AHEAD)], self.position());
-            let opened = join_all(ahead.iter().map(|path| source.open(&caller, source.key_of(path)))).await;
-            for (path, opened) in ahead.iter().zip(opened) {
+            let keys: Vec<String> = ahead.iter().map(|path| source.key_of(path)).collect();
+            let opened = join_all(keys.iter().map(|key| source.open(&caller, key))).await;
+            for ((path, key), opened) in ahead.iter().zip(&keys).zip(opened) {
                 paths = &paths[1..];
-                let (backend, key) = (&source.app.backend, source.key_of(path));
-                let error = opened.as_ref().err();
-                (access::audit_key(backend, &caller, "GetObject", (&source.bucket, &key), error)).await;
+                let (backend, error) = (&source.app.backend, opened.as_ref().err());
+                (access::audit_key(backend, &caller, "GetObject", (&source.bucket, key.as_str()), error)).await;
                 match opened {
-                    Ok((bucket, found)) => {
+                    Ok((opened, found)) => {
                         if let Some(name) = names.name(path, found.sibling.content.size) {
-                            let object = ObjectRef::new(backend, &bucket, &key).by(&caller);
+                            let object = ObjectRef::of(&opened).by(&caller);
                             self.write_object(name, object, &found).await?;
                         }
                     }

@@ -1,0 +1,66 @@
+//! Checks the chunks of one object for a client that has just read its record.
+//!
+//! Front ends reach the probes only this way, so they cannot probe or mark objects in a bucket that nobody opened.
+
+use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::ids::ChunkId;
+use holdfast_core::wire::request::ReadFault;
+
+use super::{CheckDepth, ChunkSpan, LostKey, LostObjects};
+use crate::features::FeatureState;
+use crate::operations::{FoundObject, ObjectRef};
+
+/// The check of one version. Where a method returns an error, the answer is unknown.
+pub struct LossCheck<'a> {
+    lost: &'a LostObjects,
+    bucket: &'a Bucket,
+    object: LostKey,
+    /// The range that an earlier check found lost.
+    suspect: Option<ChunkSpan>,
+}
+
+impl<'a> LossCheck<'a> {
+    pub async fn begin(object: ObjectRef<'a>, found: &FoundObject) -> Self {
+        let (lost, bucket) = (&FeatureState::of(object.backend()).lost, object.bucket());
+        let object = LostKey::of(bucket, object.key(), found.version);
+        let suspect = lost.suspect_span(&object).await;
+        Self {
+            lost,
+            bucket,
+            object,
+            suspect,
+        }
+    }
+
+    /// Whether any sibling lacks a chunk or its master key. The object is then marked in the background.
+    pub async fn is_lost(&self) -> Result<bool, ReadFault> {
+        let Self { lost, object, .. } = self;
+        let Some(span) = lost
+            .find_loss(self.bucket, object, self.suspect, CheckDepth::Index)
+            .await?
+        else {
+            return Ok(false);
+        };
+        lost.report(object.clone(), span);
+        Ok(true)
+    }
+
+    /// Reads the first byte of a chunk, or the range of it that was found lost.
+    pub async fn has_chunk(&self, id: ChunkId, length: Option<u32>) -> Result<bool, ReadFault> {
+        self.lost
+            .is_stored(self.bucket.settings, self.span_of(id), length)
+            .await
+    }
+
+    /// Marks the object in the background, if a second check confirms a loss.
+    pub fn report(&self, id: ChunkId) {
+        self.lost.report(self.object.clone(), self.span_of(id));
+    }
+
+    fn span_of(&self, id: ChunkId) -> ChunkSpan {
+        let first_byte = ChunkSpan { id, from: 0, length: 1 };
+        self.suspect
+            .filter(|span| span.id == id && span.length > 0)
+            .unwrap_or(first_byte)
+    }
+}
