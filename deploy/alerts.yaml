@@ -5,6 +5,17 @@
 groups:
   - name: holdfast
     rules:
+      - alert: HoldfastUnreachable
+        # The other alerts need a node that reports. Any job that has had our metrics within a day counts as a
+        # cluster, also if its pods are gone. The usual names of the job count even if no scrape has ever worked.
+        expr: |
+          group by (job) (up{job=~"(.*/)?holdfast"} == 0 or last_over_time(holdfast_build_info[1d]))
+            unless on (job) holdfast_build_info
+        for: 5m
+        labels: { severity: critical }
+        annotations:
+          summary: "Prometheus reaches no node of {{ $labels.job }}, so no other alert can fire"
+          do: "start the nodes; if they run, Prometheus' page /targets has the error"
       - alert: HoldfastMemberDown
         expr: max by (state) (holdfast_members{state=~"down|stopped|unheard"}) > 0
         for: 5m

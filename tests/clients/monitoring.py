@@ -25,10 +25,17 @@ def scrape(token: str = "") -> dict[str, str]:
     return {series: value for series, _, value in lines}
 
 
+def course(value: str, minutes: int) -> str:
+    """A series in promtool's notation. The value `0+60` grows by 60 a minute, and `1 stale` vanishes after the first scrape."""
+    if value.endswith(" stale"):
+        return value
+    return f"{value}x{minutes}" if "+" in value else f"{value}+0x{minutes}"
+
+
 def assert_firing(samples: dict[str, str], alerts: set[str], minutes: int = 20) -> None:
-    """Exactly these alerts fire if the samples stay as they are. The value `0+60` grows by 60 a minute."""
+    """Exactly these alerts fire if the samples stay as they are."""
     series = [
-        {"series": name, "values": f"{value}x{minutes}" if "+" in value else f"{value}+0x{minutes}"}
+        {"series": name, "values": course(value, minutes)}
         for name, value in samples.items()
         if not name.startswith("holdfast_request_seconds")
     ]

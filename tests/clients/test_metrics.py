@@ -105,6 +105,14 @@ with check("no alert fires for a healthy cluster, or for maintenance"):
     assert_firing(healthy, set(), minutes=1500)
     assert_firing(healthy | found("maintenance", "copies_missing"), set())
 
+with check("a cluster that does not answer raises an alert, but one node or another program does not"):
+    down = {'up{job="holdfast",instance="a"}': "0"}
+    assert_firing(down | {'holdfast_build_info{job="other-cluster"}': "1"}, {"HoldfastUnreachable"})
+    assert_firing({'up{job="storage/holdfast"}': "0"}, {"HoldfastUnreachable"})
+    assert_firing(down | {'holdfast_build_info{job="holdfast",instance="b"}': "1", 'up{job="postgres"}': "0"}, set())
+
+# The name of this series has the program's version.
+CAUSES["HoldfastUnreachable"] = ({name: "1 stale" for name in healthy if name.startswith("holdfast_build_info")}, 20)
 for rule in yaml.safe_load(RULES.read_text())["groups"][0]["rules"]:
     with check(f"{rule['alert']} fires, and says what to do"):
         changed, minutes = CAUSES[rule["alert"]]
