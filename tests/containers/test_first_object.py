@@ -106,6 +106,7 @@ def by_release(stack: ExitStack, directory: str) -> None:
     )
     run("tar", "-xf", str(archive), "--strip-components=1", "-C", str(root))
     by_program(stack, str(root / "holdfast"), "archive")
+    assert all((root / f"deploy/backup/holdfast-backup.{ending}").exists() for ending in ("env", "service", "timer"))
     by_package(stack, str(package))
     tag = run("docker", "load", "--quiet", "--input", str(image)).split()[-1]
     by_image(stack, tag)

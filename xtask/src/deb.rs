@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Files of the repository, their places in the package, and their modes.
-const FILES: [(&str, &str, &str); 10] = [
+const FILES: [(&str, &str, &str); 11] = [
     ("deploy/debian/postinst", "DEBIAN/postinst", "755"),
     ("deploy/debian/prerm", "DEBIAN/prerm", "755"),
     ("deploy/debian/holdfast.toml", "etc/holdfast.toml", "644"),
@@ -26,6 +26,11 @@ const FILES: [(&str, &str, &str); 10] = [
         "644",
     ),
     ("deploy/disks.conf", "usr/share/doc/holdfast/examples/disks.conf", "644"),
+    (
+        "deploy/alerts.yaml",
+        "usr/share/doc/holdfast/examples/alerts.yaml",
+        "644",
+    ),
     (
         "deploy/backup/holdfast-backup.service",
         "usr/share/doc/holdfast/examples/holdfast-backup.service",

@@ -13,8 +13,11 @@ use std::path::{Path, PathBuf};
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// What the archive has beside the program and the licences, for a machine without Debian's packages.
-const ARCHIVE_FILES: [&str; 4] = [
+const ARCHIVE_FILES: [&str; 7] = [
     "deploy/alerts.yaml",
+    "deploy/backup/holdfast-backup.env",
+    "deploy/backup/holdfast-backup.service",
+    "deploy/backup/holdfast-backup.timer",
     "deploy/debian/holdfast.sysusers",
     "deploy/holdfast.service",
     "deploy/holdfast.toml",
