@@ -12,13 +12,15 @@ from dataclasses import dataclass
 
 import pytest
 from fixtures.cluster import until
-from fixtures.manual import INTRODUCTION, blocks_by_heading
+from fixtures.manual import BLOCK_S_MAX, INTRODUCTION, blocks_by_heading
 from fixtures.programs import ROOT, TARGET
-from machines import Machine, network
+from machines import PATH, Machine, network
 
 NODES = ["a", "b", "c"]
 OPERATOR = "d"
 MACHINES = [*NODES, OPERATOR]
+EXAMPLES = "usr/share/doc/holdfast/examples"
+RESTORE_BEGINS = re.compile(r"^backup \S+: ", re.MULTILINE)
 # `cargo xtask setup` unpacks Debian's package for its promtool.
 PROMETHEUS = shutil.which("prometheus") or shutil.which(TARGET / "clients/promtool/usr/bin/prometheus")
 
@@ -28,13 +30,14 @@ class Run:
     """A block that runs as printed, in the shell of each of these machines."""
 
     on: list[str]
-    shows: str = ""
+    shows: tuple[str, ...] = ()
     # What the text after the block tells the reader to do.
     then: Callable = lambda machines: None
 
     def follow(self, machines, block):
         for name in self.on:
-            assert self.shows in machines[name].run(block)
+            shown = machines[name].run(block)
+            assert all(text in shown for text in self.shows), self.shows
         self.then(machines)
 
 
@@ -50,12 +53,32 @@ class NotRun:
         self.instead(machines)
 
 
+class FullRehearsal:
+    """A restore that must reach the temporary cluster, and never the real one."""
+
+    def follow(self, machines, block):
+        operator = machines[OPERATOR]
+        # These take precedence over the variables of the temporary cluster. The real one would refuse the restore, as it has the bucket.
+        operator.run("HOLDFAST_REST_ENDPOINT=https://a.example.org:9001 HOLDFAST_ADMIN_TOKEN_FILE=/etc/holdfast-backup/admin-token")
+        # Another cluster has the ports, so the start fails.
+        operator.run("holdfast dev --nodes 1 --data tutorial --detach")
+        _, shown = operator.at_terminal([*operator.enter, "timeout", str(BLOCK_S_MAX), "bash", "-c", block])
+        print(shown)
+        assert "port" in shown and not RESTORE_BEGINS.search(shown)
+        operator.run("holdfast dev stop --data tutorial")
+
+        shown = operator.run(block)
+        assert RESTORE_BEGINS.search(shown) and "3 of 3 nodes stopped" in shown
+        assert not (operator.work / operator.environment["trial"]).exists()
+        new_shell(machines)
+
+
 class Scrape:
     """A configuration with which a real Prometheus must reach every node, and load the alerts."""
 
     def follow(self, machines, block):
         operator = machines[OPERATOR]
-        shutil.copy(ROOT / "deploy/alerts.yaml", operator.work)
+        shutil.copy(operator.root / EXAMPLES / "alerts.yaml", operator.work)
         (operator.work / "prometheus").symlink_to(PROMETHEUS)
         (operator.work / "prometheus.yml").write_text(block + "global: { scrape_interval: 2s }\n")
         flags = ["--config.file=prometheus.yml", "--storage.tsdb.path=series", "--web.listen-address=127.0.0.1:9090"]
@@ -67,6 +90,7 @@ class Scrape:
             return json.loads(answer)["data"] if answer else {}
 
         until(lambda: len(ask("query?query=holdfast_build_info").get("result", [])) == len(NODES))
+        until(lambda: [target["health"] for target in ask("targets")["activeTargets"]] == ["up"] * len(NODES))
         assert "HoldfastBackupOld" in [rule["name"] for group in ask("rules")["groups"] for rule in group["rules"]]
 
 
@@ -81,7 +105,16 @@ def copy(*files, source, to):
 
 def add_examples(machines):
     """The package has these beyond the files that the next block installs from the archive."""
-    shutil.copytree(ROOT / "deploy/backup", machines[OPERATOR].root / "usr/share/doc/holdfast/examples")
+    examples = machines[OPERATOR].root / EXAMPLES
+    examples.mkdir(parents=True)
+    for source, name in re.findall(rf'"(\S+)",\s+"{EXAMPLES}/(\S+)"', (ROOT / "xtask/src/deb.rs").read_text()):
+        shutil.copy(ROOT / source, examples / name)
+
+
+def new_shell(machines):
+    """The reader comes back another day, and has only the variables of an operator's shell."""
+    machines[OPERATOR].environment = {"PATH": PATH, "HOME": "."}
+    machines[OPERATOR].run(". ./operator.env")
 
 
 def start_nodes(machines):
@@ -100,6 +133,7 @@ def start_backup(machines):
     """Runs the unit's command with the settings and the credentials that the page has written."""
     operator, unit = machines[OPERATOR], "holdfast-backup.service"
     [settings] = operator.unit(unit, "EnvironmentFile")
+    assert (operator.root / settings.lstrip("/")).stat().st_mode & 0o777 == 0o600, "the file may hold the secret of another store"
     variables = dict(re.findall(r"^(\w+)=(.*)$", (operator.root / settings.lstrip("/")).read_text(), re.MULTILINE))
     credentials = operator.work / "credentials"
     credentials.mkdir()
@@ -124,18 +158,18 @@ STEPS = {
             Run(["a"], then=copy("cluster-secret", source="a", to=["b", "c"])),
             Run(NODES),
             NotRun(["systemctl enable --now holdfast"], because=NO_SYSTEMD, instead=start_nodes),
-            Run(["a"], shows="Can lose 1"),
+            Run(["a"], shows=("All 3 nodes up.", "Can lose 1")),
         ],
     },
     "operate/buckets-and-keys.md": {
         "An operator's shell": [
             Run(["a"], then=copy("operator.env", "ca.pem", source="a", to=[OPERATOR])),
-            Run([OPERATOR], shows="c.example.org"),
+            Run([OPERATOR], shows=("c.example.org",)),
         ],
-        "A bucket and its key": [Run([OPERATOR], shows="hello.txt")],
+        "A bucket and its key": [Run([OPERATOR], shows=("hello.txt",))],
     },
     "operate/backup.md": {
-        "The first backup": [Run([OPERATOR])],
+        "The first backup": [Run([OPERATOR], then=new_shell)],
         "Every night": [
             Run([OPERATOR]),
             NotRun(
@@ -144,10 +178,10 @@ STEPS = {
                 instead=start_backup,
             ),
         ],
-        "Rehearse a restore": [Run([OPERATOR], shows="Hold fast.")],
+        "Rehearse a restore": [Run([OPERATOR], shows=("Hold fast.",), then=new_shell), FullRehearsal()],
     },
     "operate/monitor.md": {
-        INTRODUCTION: [Run([OPERATOR], shows="photos")],
+        INTRODUCTION: [Run([OPERATOR], shows=("photos",))],
         "Prometheus": [Scrape()],
     },
 }
