@@ -35,8 +35,8 @@ pub fn everything() -> Outcome {
     process::run(&mut of_everything())
 }
 
-/// The command that builds what `ci` runs. Our crates are compiled by clippy's driver with warnings
-/// denied, as `cargo clippy` sets it up. A separate `cargo clippy` would check every crate and every
+/// The command that builds what `ci` runs. Our programs and tests are compiled by clippy's driver with
+/// warnings denied, as `cargo clippy` sets it up. A separate `cargo clippy` would check every crate and every
 /// dependency a second time, which takes a quarter of the budget.
 pub fn of_everything() -> Command {
     let mut build = cargo();

@@ -65,6 +65,9 @@ pub fn run_with(own: &[&str], arguments: &[String]) -> Outcome {
     }
     let mut pytest = command(setup::python());
     pytest.args(["-m", "pytest", "--verbose"]);
+    // Each script is a process of its own, and would compile boto3 again where the environment turns off Python's cache.
+    pytest.env_remove("PYTHONDONTWRITEBYTECODE");
+    pytest.env("PYTHONPYCACHEPREFIX", process::target_dir().join("pycache"));
     pytest.arg(format!("--note-skips={}", skipped::file()?.display()));
     let mut arguments = arguments.to_vec();
     // pytest would take the file in `--binary FILE` for the place of the tests.

@@ -28,6 +28,10 @@ impl<'a> NodeRuntime<'a> {
         self.0.code_facts()
     }
 
+    pub fn is_stopping(self) -> bool {
+        self.0.is_stopping()
+    }
+
     pub fn load(self) -> NodeLoad {
         self.0.load()
     }
@@ -58,5 +62,10 @@ impl<'a> NodeRuntime<'a> {
 
     pub fn refill_waits(self) -> RefillWaits {
         self.0.refill_waits()
+    }
+
+    /// This takes no proof, because the operator's order may arrive in a datagram from the member that has checked it.
+    pub fn give_up_refill(self) {
+        self.0.give_up_refill();
     }
 }

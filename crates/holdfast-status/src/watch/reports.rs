@@ -11,8 +11,7 @@ use holdfast_core::types::ids::NodeId;
 use holdfast_core::types::member::facts::Trust;
 use holdfast_node::clock::unix_ms;
 use holdfast_objects::features::backup::history::BackupHistory;
-use holdfast_objects::server::CertificateValidity;
-use holdfast_objects::server::{ClusterView, MemberStatus, NodeControl};
+use holdfast_objects::server::{CertificateValidity, ClusterView, MemberStatus, NodeControl, Operator};
 
 use super::WatchState;
 use super::disks::hash_of;
@@ -175,7 +174,7 @@ impl WatchState {
 
     /// Tells the refilling members to finish without the unreachable data (rule T7). If a datagram is lost, its
     /// member stays stuck, and the status proposes this again.
-    pub fn give_up_refills(&self) {
+    pub fn give_up_refills(&self, _: Operator) {
         for _ in 0..2 {
             self.send_datagram(None, &WatchMessage::GiveUpRefill.encode());
         }

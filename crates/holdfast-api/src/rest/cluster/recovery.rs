@@ -72,7 +72,7 @@ async fn previewed(app: &RestState, chosen: RecoveryPlan) -> ApiResult<RecoveryP
     )
 )]
 pub(crate) async fn carry_out(State(app): App, caller: By, body: Body) -> ApiResult<SortedJson<ChangeApplied>> {
-    caller.require_operator()?;
+    let operator = caller.require_operator()?;
     let node = app.backend.require_node("recovery")?;
     let request: RecoveryRequest = prompt_document(body).await?;
     let (_, health) = app.watch.state().current_health().await;
@@ -101,6 +101,6 @@ pub(crate) async fn carry_out(State(app): App, caller: By, body: Body) -> ApiRes
     if let Some(change) = &chosen.change {
         return apply_request(&app, &caller, change).await;
     }
-    app.watch.state().give_up_refills();
+    app.watch.state().give_up_refills(operator);
     Ok(change_applied(node.layout().stamp()))
 }
