@@ -27,9 +27,7 @@ const MIB: usize = 1 << 20;
 
 /// Two chunks, in which no range looks like another.
 fn body() -> Bytes {
-    let mut bytes = vec![0; 6 * MIB];
-    blake3::Hasher::new().finalize_xof().fill(&mut bytes);
-    bytes.into()
+    crate::sessions::body(6 * MIB)
 }
 
 async fn read(client: &ClusterClient, part: &ManifestPart, range: Range<usize>) -> Vec<u8> {

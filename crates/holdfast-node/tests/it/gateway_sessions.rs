@@ -3,6 +3,7 @@
 
 use crate::cluster::{Event, TestDirectory, TestNode, running};
 use crate::refusals::assert_undisturbed;
+use crate::sessions::body;
 use bytes::Bytes;
 use holdfast_core::types::ids::{ActorId, NodeId};
 use holdfast_node::peer::frame::{FrameKind, Hello, Lane, MESSAGE_BYTES_MAX, SMALL_BYTES_MAX};
@@ -114,12 +115,6 @@ async fn wait_for_gateways(node: &TestNode, count: usize) {
         }
     };
     timeout(SOON, counted).await.expect("in time");
-}
-
-/// Bytes that differ from position to position.
-fn body(bytes: usize) -> Bytes {
-    let byte = |i: usize| u8::try_from((i ^ (i >> 8) ^ (i >> 16)) & 0xff).expect("masked");
-    (0..bytes).map(byte).collect::<Vec<u8>>().into()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -8,11 +8,10 @@ use holdfast_node::peer::{PeerLimits, PeerStatus, SendOutcome};
 use std::time::{Duration, Instant};
 
 /// Bytes that differ from position to position, so that a misplaced piece is noticed.
-pub fn body(bytes: usize) -> Bytes {
-    (0..bytes)
-        .map(|i| u8::try_from((i ^ (i >> 8) ^ (i >> 16)) & 0xff).expect("masked"))
-        .collect::<Vec<u8>>()
-        .into()
+pub fn body(length: usize) -> Bytes {
+    let mut bytes = vec![0; length];
+    blake3::Hasher::new().finalize_xof().fill(&mut bytes);
+    bytes.into()
 }
 
 /// Waits until this many messages are counted as sent. That happens after the write, so possibly

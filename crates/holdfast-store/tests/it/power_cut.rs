@@ -467,6 +467,8 @@ impl Observer for Shadow {
 fn read_used(path: &Path) -> Vec<u8> {
     use std::io::Read;
     const PIECE: usize = 256 << 10;
+    // Slices are compared by `memcmp`, which is fast even in an unoptimised test.
+    static ZEROS: [u8; PIECE] = [0; PIECE];
     // A removed file has no unsynced data.
     let Ok(mut file) = fs::File::open(path) else {
         return Vec::new();
@@ -474,18 +476,20 @@ fn read_used(path: &Path) -> Vec<u8> {
     let is_journal = path.extension().is_some_and(|extension| extension == "jnl");
     let mut bytes = Vec::new();
     loop {
-        let before = bytes.len();
         let read = file
             .by_ref()
             .take(PIECE as u64)
             .read_to_end(&mut bytes)
             .expect("readable");
         // No batch has so many zeros, so nothing follows.
-        if read < PIECE || (is_journal && bytes[before..].iter().all(|byte| *byte == 0)) {
+        if read < PIECE || (is_journal && bytes.ends_with(&ZEROS)) {
             break;
         }
     }
     if is_journal {
+        while bytes.ends_with(&ZEROS[..PAGE]) {
+            bytes.truncate(bytes.len() - PAGE);
+        }
         let used = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |place| place + 1);
         bytes.truncate(used);
     }

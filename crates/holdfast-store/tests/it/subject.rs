@@ -410,14 +410,15 @@ pub fn chunk(number: u32, length: usize) -> (ChunkHeader, Bytes) {
         length: u32::try_from(length).expect("small"),
         commit_deadline_ms: 1_700_000_000_000 + u64::from(number),
     };
-    let mut state = u64::from(number).wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
-    let body = std::iter::repeat_with(|| {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        state as u8
-    });
-    (header, body.take(length).collect())
+    // Tests are not optimised, and would spend most of their time here if a step made only one byte.
+    let mut body = vec![0_u8; length.next_multiple_of(16)];
+    let mut state = 2 * u128::from(number) + 1;
+    for word in body.as_chunks_mut::<16>().0 {
+        state = state.wrapping_mul(0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835);
+        *word = (state ^ (state >> 64)).to_le_bytes();
+    }
+    body.truncate(length);
+    (header, body.into())
 }
 
 pub fn fragment(k: u8, m: u8, index: u8) -> Piece {
@@ -453,8 +454,15 @@ pub fn cut(chunk: &Bytes, piece: Piece) -> PieceBody {
 
 /// Parity of the same chunk with other bytes, which match its own checksums.
 pub fn other_parity(parity: &PieceBody) -> PieceBody {
-    let mut other = parity.clone();
-    other.bytes = parity.bytes.iter().map(|byte| byte.wrapping_add(1)).collect();
+    let (mut other, mut bytes) = (parity.clone(), parity.bytes.to_vec());
+    bytes.resize(parity.bytes.len().next_multiple_of(16), 0);
+    // This raises each byte by one, or by two with a carry.
+    let ones = u128::from_le_bytes([1; 16]);
+    for word in bytes.as_chunks_mut::<16>().0 {
+        *word = u128::from_le_bytes(*word).wrapping_add(ones).to_le_bytes();
+    }
+    bytes.truncate(parity.bytes.len());
+    other.bytes = bytes.into();
     other.checksums.of_parity = checksums(&other.bytes);
     other
 }
