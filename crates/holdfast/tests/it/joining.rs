@@ -78,9 +78,12 @@ impl Cluster {
 
     fn await_that(&self, what: &str, holds: impl Fn() -> bool) {
         let began = Instant::now();
+        let mut polled = began;
         while !holds() {
             assert!(began.elapsed() < SOON, "{what}: {}", self.logs());
-            std::thread::sleep(Duration::from_millis(100));
+            // A poll that starts the program is costly, so it is repeated less often than one that reads a log.
+            std::thread::sleep((polled.elapsed() * 10).clamp(Duration::from_millis(100), Duration::from_secs(1)));
+            polled = Instant::now();
         }
     }
 
