@@ -7,7 +7,7 @@ use crate::{sim, skipped};
 use std::process::Command;
 
 /// Seeds of each workload in `ci`. The seeds of the planted faults also run without them.
-const SMOKE_SEEDS: u64 = 2;
+const SMOKE_SEEDS: u64 = 1;
 
 pub fn run(arguments: &[String]) -> Outcome {
     process::run(simulator()?.args(arguments))

@@ -7,7 +7,7 @@ use crate::build::{self, CHECKED};
 use crate::process::{self, cargo};
 use crate::sequence::Sequence;
 use crate::step::{Outcome, Step};
-use crate::{apps, book, containers, faults, gauntlet, pytest, setup, sim, sim_jobs, skipped};
+use crate::{apps, book, containers, faults, gauntlet, pytest, rust_tests, setup, sim, sim_jobs, skipped};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 const SOAK: Sequence = Sequence {
@@ -24,6 +24,18 @@ const SOAK: Sequence = Sequence {
             proves: "the programs compile without what tests want of their dependencies",
             is_beside: false,
             run: build::programs_alone,
+        },
+        Step {
+            name: "test",
+            proves: "unit, property and integration tests, with the long repeats and all cases",
+            is_beside: false,
+            run: rust_tests::soak,
+        },
+        Step {
+            name: "models",
+            proves: "single rules of the protocol hold in every state of a small scope",
+            is_beside: false,
+            run: models,
         },
         Step {
             name: "pytest",
@@ -103,6 +115,14 @@ pub fn run(arguments: &[String]) -> Outcome {
     setup::run()?;
     build::everything_at_once();
     skipped::summarised(|| SOAK.run(arguments))
+}
+
+fn models() -> Outcome {
+    process::run(
+        cargo()
+            .args(["test", "--locked", "--quiet", "--profile", CHECKED])
+            .args(["-p", rust_tests::MODELS]),
+    )
 }
 
 fn property() -> Outcome {

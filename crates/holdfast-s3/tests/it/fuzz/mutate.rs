@@ -38,14 +38,14 @@ impl Mutator {
     }
 }
 
-/// Runs 5,000 cases, and goes on for `FUZZ_SECONDS`. Their seeds count up from `FUZZ_SEED`. A case
+/// Runs 1,000 cases, and goes on for `FUZZ_SECONDS`. Their seeds count up from `FUZZ_SEED`. A case
 /// returns whether its input was accepted: a run in which all or none are proves little.
 pub fn run(case: fn(&mut Mutator) -> bool) {
     let [first, seconds] =
         ["FUZZ_SEED", "FUZZ_SECONDS"].map(|name| std::env::var(name).map_or(0, |text| text.parse().unwrap()));
     let end = Instant::now() + Duration::from_secs(seconds);
     let (mut cases, mut accepted) = (0, 0);
-    while cases < 5_000 || Instant::now() < end {
+    while cases < 1_000 || Instant::now() < end {
         let seed = first + cases;
         let mut mutator = Mutator(blake3::Hasher::new().update(&seed.to_le_bytes()).finalize_xof());
         let outcome = std::panic::catch_unwind(move || case(&mut mutator));
