@@ -50,7 +50,10 @@ def grow(*new: int) -> None:
 
 
 def all_see(asked: range, names: list[str]) -> None:
-    until(lambda: all(members_up(REST_ENDPOINTS[node]) == dict.fromkeys(names, True) for node in asked))
+    def sees(node: int) -> bool:
+        return {member["name"]: member["up"] for member in nodes.view(node)["members"]} == dict.fromkeys(names, True)
+
+    until(lambda: all(map(sees, asked)))
 
 
 def cluster(words: str, code: int = 0, at: int = 0) -> str:

@@ -1,4 +1,4 @@
-"""Clients that write, read, delete and list without a pause, and check every answer.
+"""Clients that write, read, delete and list at a steady pace, and check every answer.
 
 Each client has keys of its own, so it knows what they hold. It repeats a request only if the connection failed.
 """
@@ -18,8 +18,10 @@ from botocore import exceptions
 from harness import KIB, MIB, md5
 from members import until
 from nodes import BINARY
+from pace import Pace
 
 BUCKET = "load"
+PAUSE_S = 0.02
 BROKEN = (exceptions.ConnectionError, exceptions.ConnectionClosedError, exceptions.ResponseStreamingError, exceptions.IncompleteReadError)
 _making = Lock()
 
@@ -139,8 +141,8 @@ class FileCopier(Writer):
 class MixedLoad:
     """Runs from its creation until `stop`."""
 
-    def __init__(self, writers: list[Writer]) -> None:
-        self.writers, self.over = writers, Event()
+    def __init__(self, writers: list[Writer], short_pause_s: float = PAUSE_S) -> None:
+        self.writers, self.over, self.pace = writers, Event(), Pace(short_pause_s, PAUSE_S)
         self.failures: list[str] = []
         self.done: Counter[str] = Counter()
         self.threads = [Thread(target=self.work, args=[writer], daemon=True) for writer in writers]
@@ -150,7 +152,8 @@ class MixedLoad:
     def work(self, writer: Writer) -> None:
         while True:
             for step in writer.steps():
-                if self.over.wait(0.02):
+                self.pace.pause()
+                if self.over.is_set():
                     return
                 try:
                     step()

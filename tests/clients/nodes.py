@@ -3,8 +3,10 @@
 import json
 import os
 import signal
+import ssl
 import subprocess
 import time
+import urllib.request
 from contextlib import contextmanager
 
 import harness
@@ -18,6 +20,14 @@ PIDS = [int(pid) for pid in os.environ["HOLDFAST_PIDS"].split(",")]
 def status(node):
     command = [BINARY, "cluster", "status", "--json", "--rest-endpoint", REST_ENDPOINTS[node]]
     return subprocess.run(command, capture_output=True, text=True, timeout=30).stdout
+
+
+def view(node):
+    """The cluster as a node sees it. Loops poll this, because a command costs a process each time."""
+    trust = ssl.create_default_context(cafile=harness.CA_FILE) if harness.CA_FILE else None
+    request = urllib.request.Request(REST_ENDPOINTS[node] + "/v1/cluster", headers={"Authorization": f"Bearer {harness.ADMIN_TOKEN}"})
+    with urllib.request.urlopen(request, timeout=30, context=trust) as answer:
+        return json.load(answer)
 
 
 def member(node, asked=0):

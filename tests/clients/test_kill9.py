@@ -17,18 +17,20 @@ import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
 import harness
-from harness import S3_ENDPOINTS, check, error_of, md5, s3_client
+from harness import IS_LONG, S3_ENDPOINTS, check, error_of, md5, s3_client
+from pace import Pace
 
 BUCKET = "kill9"
 BINARY = os.environ["HOLDFAST_BIN"]
 DATA = os.environ["HOLDFAST_DATA"]
 PIDS = [int(pid) for pid in os.environ["HOLDFAST_PIDS"].split(",")]
-SIZES = [0, 100, 4_096, 4_096, 20_000, 100_000, 700_000, 5_000_000]
-KEYS_PER_WORKER = 12
+SIZES = [0, 100, 4_096, 4_096, 20_000, 100_000] * (1 if IS_LONG else 5) + [700_000, 5_000_000]
+KEYS_PER_WORKER = 12 if IS_LONG else 6
+CHANGED_KEYS = 40 if IS_LONG else 10
 CONVERGING_KEYS = 200
 BEFORE_KILL_S, DOWN_S, AFTER_RETURN_S = 2, 7, 3
 # Between two requests of a worker. Without it the Python process is the bottleneck, and each check waits for it.
-PAUSE_S = 0.1
+PACE = Pace(0.3, long_pause_s=0.1)
 
 
 def body_for(key, version):
@@ -119,7 +121,7 @@ def wait_until_it_answers(client, seconds_max=60):
 def overwrite_and_delete_through(victim, alive, tag):
     """What was written while the node was away, changed through it the moment it is back."""
     back, elsewhere = s3_client(S3_ENDPOINTS[victim]), s3_client(S3_ENDPOINTS[alive])
-    for index in range(40):
+    for index in range(CHANGED_KEYS):
         replaced, removed = f"{tag}/replaced/{index}", f"{tag}/removed/{index}"
         back.put_object(Bucket=BUCKET, Key=replaced, Body=b"new")
         back.delete_object(Bucket=BUCKET, Key=removed)
@@ -158,16 +160,17 @@ def one_round(victim, number):
     def work(worker):
         while not stop.is_set():
             worker.step()
-            time.sleep(PAUSE_S)
+            PACE.pause()
 
     with ThreadPoolExecutor(len(workers) + len(on_victim)) as pool:
         running = [pool.submit(work, worker) for worker in workers + on_victim]
         try:
             time.sleep(BEFORE_KILL_S)
-            os.kill(PIDS[victim], signal.SIGKILL)
+            PACE.hurry()
             killed = time.monotonic()
+            os.kill(PIDS[victim], signal.SIGKILL)
             away = s3_client(S3_ENDPOINTS[others[0]])
-            for index in range(40):
+            for index in range(CHANGED_KEYS):
                 away.put_object(Bucket=BUCKET, Key=f"{tag}/replaced/{index}", Body=b"old")
                 away.put_object(Bucket=BUCKET, Key=f"{tag}/removed/{index}", Body=b"old")
             for index in range(CONVERGING_KEYS):
@@ -209,7 +212,7 @@ def one_round(victim, number):
                 for key in worker.may_hold:
                     worker.judge(key, read(client, key), f"node {node}")
                 assert not worker.wrong, worker.wrong[:3]
-            for index in range(40):
+            for index in range(CHANGED_KEYS):
                 assert read(client, f"{tag}/replaced/{index}") == b"new"
                 assert read(client, f"{tag}/removed/{index}") is None
 

@@ -6,7 +6,7 @@ from pathlib import Path
 
 import harness
 import nodes
-from harness import REST_ENDPOINTS, S3_ENDPOINTS, check, run
+from harness import IS_LONG, REST_ENDPOINTS, S3_ENDPOINTS, check, run
 from members import all_see, change, directory, grow, log, until
 from mixed_load import BUCKET, MixedLoad, Writer
 
@@ -20,7 +20,7 @@ gateway, idle_gateway = Gateway(5), Gateway(6)
 first_day = Writer("first-day", S3_ENDPOINTS)
 for step in first_day.steps():
     step()
-load = MixedLoad([Writer("a", S3_ENDPOINTS), Writer("b", S3_ENDPOINTS), Writer("gateway", [gateway.s3])])
+load = MixedLoad([Writer("a", S3_ENDPOINTS), Writer("b", S3_ENDPOINTS), Writer("gateway", [gateway.s3])], short_pause_s=0.25)
 
 with check("one node grows to three"):
     grow(1, 2)
@@ -32,6 +32,7 @@ with check("three nodes grow to five"):
     load.assert_served()
 
 with check("a node is killed and wiped, returns under its name and address, and replaces its former self"):
+    load.pace.hurry()
     nodes.kill(1)
     shutil.rmtree(directory(1) / "data")
     nodes.start(1)
@@ -49,9 +50,10 @@ with check("the founder is drained, and ends by itself"):
 
 with check("the four restart one after the other"):
     for node in range(1, 5):
+        load.pace.hurry()
         nodes.stop(node)
         # Each chunk needs a lookup, on a ring that has not recovered from the restart before.
-        for _ in range(25):
+        for _ in range(25 if IS_LONG else 10):
             Writer("lookups", [gateway.s3]).chunked()
         nodes.start(node)
         all_see(range(1, 5), LAST)

@@ -11,10 +11,12 @@ import subprocess
 import threading
 import time
 import urllib.request
+from functools import cache
 from pathlib import Path
 
 import harness
-from harness import MIB, REST_ENDPOINTS, S3_ENDPOINTS, check, random_bytes, s3_client
+from harness import IS_LONG, MIB, REST_ENDPOINTS, S3_ENDPOINTS, check, random_bytes, s3_client
+from pace import Pace
 
 BUCKET = "repair"
 BINARY = os.environ["HOLDFAST_BIN"]
@@ -22,7 +24,7 @@ DATA = Path(os.environ["HOLDFAST_DATA"])
 PIDS = [int(pid) for pid in os.environ["HOLDFAST_PIDS"].split(",")]
 NODES = len(REST_ENDPOINTS)
 LARGE = 9 * MIB
-SMALL = 200
+SMALL = 200 if IS_LONG else 30
 SOUND_S_MAX = 60
 # Of a record in a segment (docs/internals/format-store.md, "Segments").
 ALIGN, KEY_LENGTH_AT, HEADER_LENGTH_AT, BODY_LENGTH_AT, KEY_AT = 4096, 6, 28, 52, 80
@@ -111,6 +113,7 @@ def wait_until_all_are_sound():
         time.sleep(0.2)
 
 
+@cache
 def large(node):
     return random_bytes(LARGE, seed=70 + node)
 
@@ -141,10 +144,11 @@ with check("bits that flipped in bodies on two disks are found and healed by one
     written = []
 
     def write():
-        client = s3_client(S3_ENDPOINTS[2])
+        client, pace = clients[2], Pace(0.05)
         while not stop.is_set():
             client.put_object(Bucket=BUCKET, Key=f"meanwhile-{len(written):05}", Body=b"x" * 500)
             written.append(len(written))
+            pace.pause()
 
     writer = threading.Thread(target=write)
     writer.start()
@@ -172,7 +176,7 @@ with check("events and metrics tell of it"):
     assert metric(0, 'holdfast_soundness{state="filling"}') == [0]
 
 with check("each replica by itself gives every object back: the others are killed meanwhile"):
-    for alone in range(NODES):
+    for alone in range(NODES if IS_LONG else len(flipped)):
         others = [node for node in range(NODES) if node != alone]
         for node in others:
             kill(node)

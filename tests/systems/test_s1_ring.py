@@ -20,6 +20,8 @@ from gateway import Gateway, KilledInTheMiddle  # noqa: E402
 from grpc import RpcError, StatusCode  # noqa: E402
 from harness import MIB, REST_ENDPOINTS, WORK, check, random_bytes  # noqa: E402
 from holdfast_grpc import Holdfast  # noqa: E402
+from members import until  # noqa: E402
+from pace import Pace  # noqa: E402
 from rest import Rest  # noqa: E402
 
 NODES = range(len(REST_ENDPOINTS))
@@ -113,7 +115,7 @@ with check("it is killed while the file comes down: the reader is told, rather t
     assert b"".join(pieces) == photo
 
 acked, failed = {}, []
-over = threading.Event()
+over, pace = threading.Event(), Pace(0.1)
 gateway.start()
 doors = [*rest, gateway.api]
 
@@ -122,6 +124,7 @@ def load(worker):
     """Writes through all doors in turn, as clients do that know several addresses: by the next one when one does not answer."""
     count = 0
     while not over.is_set():
+        pace.pause()
         key, body = f"load/{worker}/{count:05}", f"{worker} {count}".encode() * 40
         for attempt in range(len(doors)):
             door = doors[(worker + count + attempt) % len(doors)]
@@ -142,13 +145,16 @@ with check("a node is killed, the gateway is, and a node stands still while clie
     for worker in workers:
         worker.start()
     time.sleep(1)
+    pace.hurry()
     os.kill(nodes.PIDS[3], signal.SIGKILL)
     time.sleep(2)
+    pace.hurry()
     gateway.kill()
     with nodes.frozen(4):
         time.sleep(4)
     nodes.start(3)
     time.sleep(1)
+    until(lambda: len(acked) > 150 or failed)
     over.set()
     for worker in workers:
         worker.join()

@@ -15,6 +15,8 @@ import harness  # noqa: E402
 import nodes  # noqa: E402
 from gateway import Gateway  # noqa: E402
 from harness import check  # noqa: E402
+from members import until  # noqa: E402
+from pace import Pace  # noqa: E402
 from rest import Rest  # noqa: E402
 
 gateways = [Gateway(0), Gateway(1)]
@@ -36,12 +38,13 @@ try:
         assert one.json("GET", "/v1/buckets/front/objects/file", expect=404)["status"] == "failure"
 
     acked, failed = {}, []
-    over = threading.Event()
+    over, pace = threading.Event(), Pace(0.25)
 
     def load(worker):
         """Writes through a gateway until it is over; only what was acknowledged counts."""
         count = 0
         while not over.is_set():
+            pace.pause()
             gateway = gateways[(worker + count) % 2]
             key, body = f"w{worker}/{count:05}", f"body {worker} {count}".encode() * 50
             count += 1
@@ -60,12 +63,15 @@ try:
         worker.start()
     with check("a node is killed, another is frozen for a while, a gateway is killed and started: requests go on"):
         time.sleep(2)
+        pace.hurry()
         os.kill(nodes.PIDS[1], signal.SIGKILL)
         time.sleep(3)
+        pace.hurry()
         os.kill(nodes.PIDS[2], signal.SIGSTOP)
         time.sleep(5)
         os.kill(nodes.PIDS[2], signal.SIGCONT)
         time.sleep(2)
+        pace.hurry()
         gateways[1].kill()
         before = len(acked)
         began = time.monotonic()
@@ -75,6 +81,7 @@ try:
         gateways[1].start()
         nodes.start(1)
         time.sleep(2)
+        until(lambda: len(acked) > 150 or failed)
         over.set()
         for worker in workers:
             worker.join()
