@@ -10,12 +10,13 @@ import shutil
 import time
 
 import harness
-from harness import S3_ENDPOINTS, check, random_bytes, s3_client
-from nodes import DATA, kill, member, start, status, stop
+from harness import IS_LONG, S3_ENDPOINTS, check, random_bytes, s3_client
+from members import until
+from nodes import DATA, kill, start, status, stop, view
 
 BUCKET = "disks"
-KEYS = 300
-LARGE = 9 * harness.MIB
+KEYS = 300 if IS_LONG else 40
+LARGE = (9 if IS_LONG else 5) * harness.MIB
 WHOLE_S_MAX = 90
 VICTIM = 1
 
@@ -24,6 +25,15 @@ def store(node):
     found = [path for path in glob.glob(f"{DATA}/node-{node}/**/store", recursive=True) if os.path.isdir(path)]
     assert len(found) == 1, found
     return found[0]
+
+
+def member(node):
+    return next(found for found in view(0)["members"] if found["name"] == f"node-{node}")
+
+
+def garbage():
+    """How many deleted bodies and tombstones the nodes have not forgotten yet."""
+    return sum(view(node)["forgetting"]["bodies"] for node in range(len(S3_ENDPOINTS)))
 
 
 def wait_until_sound(node):
@@ -106,7 +116,8 @@ with check("a disk that is put back from an old copy is put aside, and nothing o
         victim.put_object(Bucket=BUCKET, Key=f"k{key:03}", Body=body(key, 2))
     victim.delete_object(Bucket=BUCKET, Key="deleted")
     # The deletion is forgotten before the copy comes back: only its own age keeps that from bringing the object back.
-    time.sleep(20)
+    assert garbage(), "the deletion has left no tombstone"
+    until(lambda: not garbage(), WHOLE_S_MAX)
     kill(VICTIM)
     where = store(VICTIM)
     shutil.rmtree(where)
