@@ -28,6 +28,10 @@ ARCHIVES = sorted((Path(__file__).parents[1] / "releases").glob("*.tar.xz"))
 KEPT = "written-by-this-release"
 WEBHOOK_PORT = 8299
 IS_SHORT = "--short" in sys.argv
+# Programs between two releases wrote these, so no user has such data.
+UNRELEASED = ("format-2.tar.xz", "format-3.tar.xz", "five-copies.tar.xz")
+if IS_SHORT:
+    ARCHIVES = [archive for archive in ARCHIVES if archive.name not in UNRELEASED]
 
 
 class Release:
@@ -73,9 +77,11 @@ class Release:
         identities = {"root": root, "admin": admin, "nobody": {}, **self.expected["clients"]}
         urls = [self.environment[name].split(",") for name in ("HOLDFAST_S3_ENDPOINTS", "HOLDFAST_REST_ENDPOINTS")]
         through = [RecordedCalls(identities, *of_node) for of_node in zip(*urls)]
-        for step in self.expected[steps]:
+        for number, step in enumerate(self.expected[steps]):
+            # A step that is the same for all nodes needs only one of them. Later steps count on each turn of the others.
+            is_once = IS_SHORT and "@NODE@" not in json.dumps(step)
             for turn, node in enumerate(through):
-                if step.get("only", turn) == turn:
+                if step.get("only", number % len(through) if is_once else turn) == turn:
                     node.assert_same_answer(step, turn)
 
     def restore_into_own_cluster(self):
@@ -95,7 +101,7 @@ class Release:
             return error.code
 
 
-def read_all(release, s3):
+def read_all(release, s3, unread=()):
     objects = release.expected["objects"]
     buckets = {path.split("/", 1)[0] for path in [*objects, *release.expected["siblings"]]} | {"empty"}
     assert {bucket["Name"] for bucket in s3.list_buckets()["Buckets"]} == set(release.expected.get("buckets", buckets))
@@ -103,12 +109,12 @@ def read_all(release, s3):
     listed = {"plain/" + found["Key"] for page in pages for found in page.get("Contents", [])} - {"plain/" + KEPT, "plain/still-open"}
     plain = {path for path in objects if path.startswith("plain/")}
     assert listed == plain, sorted(listed ^ plain)[:5]
-    read_objects(release, s3)
+    read_objects(release, s3, unread=unread)
 
 
-def read_objects(release, s3, prefix=""):
+def read_objects(release, s3, prefix="", unread=()):
     for path, (size, digest) in release.expected["objects"].items():
-        if not path.startswith(prefix):
+        if not path.startswith(prefix) or path.startswith(unread):
             continue
         bucket, key = path.split("/", 1)
         body = s3.get_object(Bucket=bucket, Key=key)["Body"].read()
@@ -151,7 +157,7 @@ for archive in ARCHIVES:
             s3.put_object(Bucket="plain", Key=KEPT, Body=b"new")
             release.stop()
             release.start()
-            read_all(release, s3)
+            read_all(release, s3, unread="plain/many/" if IS_SHORT else ())
             assert s3.get_object(Bucket="plain", Key=KEPT)["Body"].read() == b"new"
         if "coded_bucket" in release.expected:
             with check(f"{archive.name}: the stored parity gives back what a stopped node holds"):
@@ -159,7 +165,7 @@ for archive in ARCHIVES:
                     with release.without_node(stopped):
                         read_objects(release, clients[stopped - 1], release.expected["coded_bucket"] + "/")
         has_many_disks = json.loads((release.data / "dev.json").read_text()).get("disks", 1) > 1
-        if has_many_disks and not IS_SHORT:
+        if has_many_disks:
             with check(f"{archive.name}: the other hosts give back what the disks of a stopped host hold"), release.without_node(0):
                 read_objects(release, clients[1])
         if "steps" in release.expected:
