@@ -11,19 +11,34 @@ import random
 import threading
 import time
 import uuid
+from dataclasses import dataclass
 
 import bodies
 from client import Refused
 from hosts import NODES
 
 BUCKET = "faults"
-KEYS_PER_WRITER = 60  # of all writers together less than one page of a listing
 ATTEMPTS = 3
 ATTEMPT_S_MAX = 10
 PAUSES_S = [2, 6]
 LATE_S = 33  # a request lives 30 s
 CLOCK_S = 60
 PART = 5 << 20
+
+
+@dataclass(frozen=True)
+class Weight:
+    """How much a writer writes. A key rests for LATE_S after a fault, so a writer with fewer keys must be slower, or it runs out."""
+
+    keys: int  # of all writers together less than one page of a listing
+    pace_s: float
+    multipart_every: int
+    last_part_bytes_max: int
+    large_bytes: tuple[int, int]
+
+
+FULL = Weight(keys=60, pace_s=0.2, multipart_every=20, last_part_bytes_max=3 << 20, large_bytes=(1 << 20, 6 << 20))
+LIGHT = Weight(keys=24, pace_s=0.6, multipart_every=24, last_part_bytes_max=64 << 10, large_bytes=(300 << 10, 1 << 20))
 
 
 class Log:
@@ -40,13 +55,13 @@ class Log:
 
 
 class Writer(threading.Thread):
-    def __init__(self, number, front, world, addresses, log, stop, seed, pace_s, fenced=True):
+    def __init__(self, number, front, world, addresses, log, stop, seed, pace_s, fenced=True, weight=FULL):
         super().__init__(daemon=True, name=f"w{number}")
         self.number, self.node, self.front = number, number % NODES, front
         self.world, self.addresses, self.log, self.stop_at, self.fenced = world, addresses, log, stop, fenced
         self.random = random.Random(f"{seed}/{number}")
-        self.pace_s = pace_s
-        self.seq = {f"w{number}/k{index}": 0 for index in range(KEYS_PER_WRITER)}
+        self.weight, self.pace_s = weight, weight.pace_s if pace_s is None else pace_s
+        self.seq = {f"w{number}/k{index}": 0 for index in range(weight.keys)}
         self.not_before = dict.fromkeys(self.seq, 0.0)
         self.reads, self.reads_failed, self.corrupt, self.first_attempts_failed = 0, 0, [], 0
         self.broken = None
@@ -79,10 +94,10 @@ class Writer(threading.Thread):
     def shape(self, key):
         """A key keeps its class, so that large bodies are overwritten by large ones and a few are always there."""
         index = int(key.rsplit("k", 1)[1])
-        if index % 20 == 0 and self.front.name == "s3":
-            return "multipart", PART + self.random.randrange(bodies.SIZE_MIN, 3 << 20)
+        if index % self.weight.multipart_every == 0 and self.front.name == "s3":
+            return "multipart", PART + self.random.randrange(bodies.SIZE_MIN, self.weight.last_part_bytes_max)
         if index % 10 == 1:
-            return "put", self.random.randrange(1 << 20, 6 << 20)
+            return "put", self.random.randrange(*self.weight.large_bytes)
         if index % 5 == 2:
             return "put", self.random.randrange(32 << 10, 300 << 10)
         return "put", self.random.randrange(bodies.SIZE_MIN, 32 << 10)

@@ -144,7 +144,7 @@ class Run:
         self.writers = [
             load.Writer(
                 number, self.s3 if number < WRITERS // 2 else self.rest, self.world, self.addresses, self.log, stop,
-                self.options.seed, self.options.pace_s, not self.options.unfenced,
+                self.options.seed, self.options.pace_s, not self.options.unfenced, load.LIGHT if self.options.light else load.FULL,
             )
             for number in range(WRITERS)
         ]
@@ -228,6 +228,7 @@ class Run:
             f" without an answer; {len(self.siblings.pairs)} keys written on both sides ({self.siblings.left_out} left out);"
             f" {self.flips} flipped bits; events: {dict(sum((Counter(listener.counts) for listener in self.listeners), Counter()))}"
         )
+        self.say(f"acknowledged beside each fault: {dict(Counter(fault for write in acked for fault in write['faults']))}")
         self.show("refused", [described(write) for write in held_against])
         self.show("LOST", verdict.lost)
         self.show("CORRUPT", verdict.corrupt)
@@ -257,8 +258,9 @@ def options_of(arguments):
     parser.add_argument("--minutes", type=float, default=10)
     parser.add_argument("--seed", type=int, default=None)
     parser.add_argument("--smoke", action="store_true")
+    parser.add_argument("--light", action="store_true", help="fewer and smaller writes, for the budget of `cargo xtask ci`")
     parser.add_argument("--scenario", choices=[*scenarios.SCENARIOS, "races"], help="one story instead of drawn faults")
-    parser.add_argument("--pace-s", type=float, default=0.2, help="mean pause of a writer between requests")
+    parser.add_argument("--pace-s", type=float, help="mean pause of a writer between requests: 0.2, or 0.6 with --light")
     parser.add_argument("--dead-wait-s", type=int, default=20, help="as in `holdfast server`: bodies are forgotten while the faults go on")
     parser.add_argument("--unfenced", action="store_true", help="also overwrite what an unanswered request may still write")
     return parser.parse_args(arguments)

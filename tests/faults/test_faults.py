@@ -19,8 +19,8 @@ def play(binary, work, run_python):
     return lambda *arguments: run_python(RUN, "--binary", binary, "--dir", work, *arguments)
 
 
-def test_drawn_faults_lose_no_write(play):
-    play(*SHORT)
+def test_drawn_faults_lose_no_write(play, pytestconfig):
+    play(*SHORT, *([] if pytestconfig.getoption("long") else ["--light"]))
 
 
 @pytest.mark.soak
