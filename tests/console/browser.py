@@ -6,7 +6,7 @@ every script that fails, is kept: a page that works by luck is found out.
 
 import os
 import shutil
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 
 from axe_playwright_python.sync_playwright import Axe
@@ -54,6 +54,9 @@ class Browser:
         finally:
             context.close()
 
+    def close(self):
+        self.chromium.close()
+
     def _complain(self, page, text):
         if not any(expected in text for expected in EXPECTED):
             self.complaints.append(f"{page.url}: {text}")
@@ -63,14 +66,33 @@ class Browser:
         assert not complaints, "\n".join(complaints[:5])
 
 
+class OneWindow(Browser):
+    """Gives the same page to each check, signed out again. Chromium spends seconds of CPU on each new window."""
+
+    def __init__(self, playwright):
+        super().__init__(playwright)
+        self.kept, self.open = None, ExitStack()
+
+    @contextmanager
+    def page(self, url):
+        self.kept = self.kept or self.open.enter_context(super().page(url))
+        self.kept.unroute_all()
+        self.kept.context.clear_cookies()
+        yield self.kept
+
+    def close(self):
+        self.open.close()
+        super().close()
+
+
 @contextmanager
-def browser():
+def browser(kind=Browser):
     with sync_playwright() as playwright:
-        opened = Browser(playwright)
+        opened = kind(playwright)
         try:
             yield opened
         finally:
-            opened.chromium.close()
+            opened.close()
 
 
 def from_sources(page):

@@ -68,7 +68,7 @@ def put(bucket, key, body, kind, **headers):
     return rest("PUT", f"/v1/buckets/{bucket}/objects/{key}", body, Content_Type=kind, **headers)
 
 
-def fill():
+def fill(is_short=False):
     """Everything that the tests look at."""
     rest("PUT", "/v1/buckets/photos")
     rest("PUT", "/v1/buckets/carts?conflict=siblings")
@@ -81,9 +81,10 @@ def fill():
     put("photos", "sea/tide.pdf", document(), "application/pdf")
     for kind in ("application/pdf", "video/webm", "audio/wav", "image/png"):
         put("photos", f"false/{kind.split('/')[1]}", SCRIPT.encode(), kind)
-    put("photos", "raw/tide.bin", random_bytes(20 * MIB), "application/octet-stream")
-    for number in range(130):
-        put("photos", f"many/file-{number:03}.txt", b"x", "text/plain")
+    if not is_short:
+        put("photos", "raw/tide.bin", random_bytes(20 * MIB), "application/octet-stream")
+        for number in range(130):
+            put("photos", f"many/file-{number:03}.txt", b"x", "text/plain")
     for cart in ("anna", "ben", "carl"):
         siblings("carts", f"{cart}.txt")
 

@@ -16,7 +16,7 @@ sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "clients"))
 import invented  # noqa: E402
 import nodes  # noqa: E402
 import objects  # noqa: E402
-from browser import SIZES, SOURCES, Browser, browser, overflows, picture, sign_in, violations  # noqa: E402
+from browser import SIZES, SOURCES, Browser, OneWindow, browser, overflows, picture, sign_in, violations  # noqa: E402
 from harness import ACCESS_KEY, IS_LONG, MIB, REST_ENDPOINTS, SECRET_KEY, WORK, check, finish, random_bytes, s3_client  # noqa: E402
 from layout import layout  # noqa: E402
 from load import load  # noqa: E402
@@ -706,9 +706,9 @@ def every_page_once(opened):
             opened.assert_no_complaints()
 
 
-objects.fill()
+objects.fill(is_short="--short" in sys.argv)
 if "--short" in sys.argv:
-    with browser() as opened:
+    with browser(OneWindow) as opened:
         every_page_once(opened)
         dots(opened)
         conflicts(opened)
