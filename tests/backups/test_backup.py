@@ -28,8 +28,8 @@ FAILED, USAGE, NOT_FOUND, WRONG_KEY, NOT_WHOLE = 1, 2, 3, 5, 6
 LAST_WHOLE = "holdfast_backup_last_whole_timestamp_seconds"
 
 
-def back_up_while_clients_write(archive, receiver):
-    tenants, writers = Tenants(archive.site, receiver), Writers(archive.site)
+def back_up_while_clients_write(archive, receiver, pause_s=0):
+    tenants, writers = Tenants(archive.site, receiver), Writers(archive.site, pause_s)
     with writers.writing():
         first = archive.create()
     return tenants, writers, first
@@ -47,8 +47,8 @@ def restore_everything(archive, target, tenants, writers, *arguments):
 
 
 @five_nodes
-def test_five_busy_nodes_are_restored_to_one_and_damage_is_found(site, archive, receiver, new_site):
-    tenants, writers, first = back_up_while_clients_write(archive, receiver)
+def test_five_busy_nodes_are_restored_to_one_and_damage_is_found(site, archive, receiver, new_site, pytestconfig):
+    tenants, writers, first = back_up_while_clients_write(archive, receiver, 0 if pytestconfig.getoption("long") else 0.1)
     second = archive.create()
     assert second["bodies_read"] <= writers.later_writes()
     put(site.s3(), "plain", "later", size=50_000)

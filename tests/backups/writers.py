@@ -21,7 +21,8 @@ DELETION_SHARE = 0.2
 class Writers:
     """One client for each node. Each has keys of its own, so the order of a key's writes is known."""
 
-    def __init__(self, site):
+    def __init__(self, site, pause_s):
+        self.pause_s = pause_s
         self.clients = [site.s3(endpoint) for endpoint in site.cluster.s3_endpoints]
         # For each bucket and key, the id and the SHA-256 of every acknowledged write. A deletion has no hash.
         self.histories = {
@@ -37,7 +38,7 @@ class Writers:
     def write(self, writer, must_stop):
         s3, own = self.clients[writer], [place for place in self.histories if place[1].endswith(f"/{writer}")]
         for bucket, key in cycle(random.sample(own, len(own))):
-            if must_stop.is_set():
+            if must_stop.wait(self.pause_s):
                 return
             if self.histories[bucket, key] and random.random() < DELETION_SHARE:
                 answer, sha256 = s3.delete_object(Bucket=bucket, Key=key), None

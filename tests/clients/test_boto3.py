@@ -11,7 +11,8 @@ from concurrent.futures import ThreadPoolExecutor
 from datetime import datetime, timedelta, timezone
 
 import harness
-from harness import MIB, S3_ENDPOINTS, check, error_of, md5, random_bytes, s3_client
+from harness import IS_LONG, MIB, S3_ENDPOINTS, check, error_of, md5, random_bytes, s3_client
+from s3_wire import Client
 
 nodes = [s3_client(endpoint) for endpoint in S3_ENDPOINTS]
 s3, other, last = nodes[0], nodes[1 % len(nodes)], nodes[-1]
@@ -261,14 +262,24 @@ def presigned():
         assert error_of(stranger(harness.ACCESS_KEY, "wrong").list_buckets) == ("SignatureDoesNotMatch", 403)
 
 
+def store_cheaply(keys, node):
+    """boto3 spends more CPU on a put than the cluster does."""
+    client = Client(S3_ENDPOINTS[node], BUCKET)
+    for key in keys[node :: len(nodes)]:
+        client.put(key.encode(), key=key)
+
+
 def listings():
     keys = sorted(f"list/{index % 10:02}/{index:05}" for index in range(1_200))
     with check("1,200 keys are stored through all nodes"):
         with ThreadPoolExecutor(24) as pool:
-            list(pool.map(lambda pair: nodes[pair[0] % len(nodes)].put_object(Bucket=BUCKET, Key=pair[1], Body=pair[1].encode()), enumerate(keys)))
+            if IS_LONG:
+                list(pool.map(lambda pair: nodes[pair[0] % len(nodes)].put_object(Bucket=BUCKET, Key=pair[1], Body=pair[1].encode()), enumerate(keys)))
+            else:
+                list(pool.map(lambda node: store_cheaply(keys, node), range(len(nodes))))
 
     with check("paginated lists, v2 and v1, of any page size, through every node"):
-        for node, size in zip(nodes * 2, [1000, 777, 100, 1000, 999, 50]):
+        for node, size in zip(nodes * (2 if IS_LONG else 1), [1000, 777, 100, 1000, 999, 50]):
             pages = list(node.get_paginator("list_objects_v2").paginate(Bucket=BUCKET, Prefix="list/", PaginationConfig={"PageSize": size}))
             assert [row["Key"] for page in pages for row in page["Contents"]] == keys
             assert len(pages) == -(-len(keys) // size), (len(pages), size)
@@ -388,7 +399,7 @@ def multipart():
     with check("upload_fileobj and download_fileobj with many threads"):
         from boto3.s3.transfer import TransferConfig
 
-        data = random_bytes(40 * MIB, "transfer")
+        data = random_bytes((40 if IS_LONG else 16) * MIB, "transfer")
         many = TransferConfig(multipart_threshold=5 * MIB, multipart_chunksize=5 * MIB, max_concurrency=8)
         s3.upload_fileobj(io.BytesIO(data), BUCKET, "transferred", Config=many)
         back = io.BytesIO()
@@ -519,7 +530,7 @@ def together():
 
         def work(worker):
             chooser = __import__("random").Random(worker)
-            for _ in range(60):
+            for _ in range(60 if IS_LONG else 15):
                 if stop.is_set():
                     return
                 key, node = f"shared/{chooser.randrange(40)}", chooser.choice(nodes)

@@ -23,7 +23,7 @@ from urllib3.exceptions import HTTPError
 BUCKET, NODES = "photos", 6
 # A body in its row, one too short for 4+2, one with uneven fragments, and one of two chunks.
 SIZES = [4096, 100_000, 300_000, 4096, MIB, 300_000] * 3 + [5 * MIB]
-CLIENTS, PAUSE_S = 2, 0.15
+CLIENTS, PAUSE_S, LONG_PAUSE_S = 2, 0.6, 0.15
 pytestmark = pytest.mark.cluster(nodes=NODES, settings=["message_life_ms=1000"])
 
 
@@ -82,11 +82,11 @@ class Load:
         self.send(key, compare)
 
     @contextmanager
-    def running(self):
+    def running(self, pause_s):
         is_over = threading.Event()
 
         def run_client():
-            while not is_over.wait(PAUSE_S):
+            while not is_over.wait(pause_s):
                 self.put()
                 key = random.choice(self.keys)
                 self.get(key, random.choice([0, random.randrange(size_of(key))]))
@@ -160,8 +160,8 @@ class Proof:
         site.holdfast("repair")
         self.assert_stored_as(code, factor)
 
-    def run(self):
-        with self.load.running():
+    def run(self, pause_s):
+        with self.load.running(pause_s):
             self.convert((4, 2), 1.5)
             self.convert(None, 3)
         for key in self.load.keys:
@@ -170,5 +170,5 @@ class Proof:
         assert self.load.failures == []
 
 
-def test_a_bucket_converts_both_ways_under_faults(site):
-    Proof(site, old_count=24).run()
+def test_a_bucket_converts_both_ways_under_faults(site, pytestconfig):
+    Proof(site, old_count=24).run(LONG_PAUSE_S if pytestconfig.getoption("long") else PAUSE_S)

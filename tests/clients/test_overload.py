@@ -100,11 +100,12 @@ def flood(name, node, stop, acknowledged, refused, broken):
     """Puts 1 MiB objects as fast as it can, without retries: a refusal must be SlowDown, and nothing may just break."""
     from botocore.exceptions import ClientError
 
-    number = 0
+    number, filling = 0, random_bytes(MIB, name)
     while not stop.is_set():
         number += 1
         key = f"{name}/{number}"
-        body = random_bytes(MIB, key)
+        # New random bytes would cost half as much CPU as the put does. A rotation also differs in every block.
+        body = filling[number:] + filling[:number]
         try:
             clients[node].put_object(Bucket=BUCKET, Key=key, Body=body)
             acknowledged[key] = md5(body)
@@ -239,6 +240,8 @@ with check("everything acknowledged is there, whole, through every node"):
 
     with ThreadPoolExecutor(12) as pool:
         items = [(pair, node) for pair in acknowledged.items() for node in range(len(clients))]
+        if not harness.IS_LONG:
+            items = [(pair, number % len(clients)) for number, pair in enumerate(acknowledged.items())]
         wrong = [(key, node) for key, node, right in pool.map(read_back, items) if not right]
     assert not wrong, wrong[:5]
 

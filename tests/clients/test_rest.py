@@ -106,7 +106,7 @@ with check("files come as multipart forms, too"):
     assert curl(object_path("pets/tom"))[2] == photo.read_bytes()
 
 with check("large bodies stream up and down"):
-    large = write_file(WORK / "large", random_bytes(70 * MIB, "rest"))
+    large = write_file(WORK / "large", random_bytes((70 if harness.IS_LONG else 18) * MIB, "rest"))
     asked(object_path("large"), "-T", large, expect=201)
     curl(object_path("large"), node=-1, out=WORK / "large.back")
     assert harness.file_digest(large) == harness.file_digest(WORK / "large.back")

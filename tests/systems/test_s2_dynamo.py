@@ -15,7 +15,7 @@ from functools import partial  # noqa: E402
 import harness  # noqa: E402
 import nodes  # noqa: E402
 from gateway import Gateway, KilledInTheMiddle  # noqa: E402
-from harness import MIB, REST_ENDPOINTS, check, random_bytes  # noqa: E402
+from harness import IS_LONG, MIB, REST_ENDPOINTS, check, random_bytes  # noqa: E402
 from rest import Rest  # noqa: E402
 
 NODES = range(len(REST_ENDPOINTS))
@@ -98,9 +98,10 @@ with check("a gateway is killed between what it told and what is made of it: the
 with check("a gateway is killed while orders come in: each that was answered is there, as the version that the answer named"):
     first.start()
     answers = {}
-    threading.Timer(2, first.kill).start()
     try:
         while True:
+            if len(answers) == 30:
+                threading.Timer(2 if IS_LONG else 0.05, first.kill).start()
             order = f"orders/{len(answers):05}"
             answers[order] = first.api.json("PUT", f"/v1/buckets/shop/objects/{order}", order.encode())
     except OSError:

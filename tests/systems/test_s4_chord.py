@@ -11,11 +11,12 @@ import os  # noqa: E402
 import re  # noqa: E402
 import subprocess  # noqa: E402
 import time  # noqa: E402
+from contextlib import suppress  # noqa: E402
 
 import harness  # noqa: E402
 import nodes  # noqa: E402
 from gateway import Gateway  # noqa: E402
-from harness import REST_ENDPOINTS, WORK, check  # noqa: E402
+from harness import IS_LONG, REST_ENDPOINTS, WORK, check  # noqa: E402
 from rest import Rest  # noqa: E402
 
 ENVIRONMENT = {**os.environ, "XDG_STATE_HOME": str(WORK / "state"), "COLUMNS": "160"}
@@ -136,7 +137,7 @@ with check("it comes back, and answers again, also with what was saved before it
         time.sleep(1)
     moons_are_there(gone, asked)
 
-STARS = {f"star-{number:03}": f"the star number {number}" for number in range(400)}
+STARS = {f"star-{number:03}": f"the star number {number}" for number in range(400 if IS_LONG else 80)}
 saves = [f"save {key} {text}\n" for key, text in STARS.items()]
 
 with check("a gateway is killed in the middle of a script of saves: the shell says at which line, and that nobody could be reached"):
@@ -144,13 +145,16 @@ with check("a gateway is killed in the middle of a script of saves: the shell sa
     script = subprocess.Popen(
         [nodes.BINARY, "shell"], stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, cwd=WORK, env=ENVIRONMENT
     )
-    script.stdin.write("".join([f"connect {gateway.address}\n", *saves]))
-    script.stdin.close()
+    # The last line follows the kill, so that the script cannot be over before it.
+    script.stdin.write("".join([f"connect {gateway.address}\n", *saves[:-1]]))
+    script.stdin.flush()
     saved = 0
     for line in script.stdout:
         saved += line.startswith("saved in ")
-        if saved == 50:
+        if saved == 50 and gateway.lives():
             gateway.kill()
+            with suppress(BrokenPipeError), script.stdin:
+                script.stdin.write(saves[-1])
     assert script.wait(timeout=60) == 4 and 50 <= saved < len(saves), saved
     complaint = script.stderr.read()
     # The first line was spent on connecting.

@@ -17,11 +17,17 @@ import urllib.request  # noqa: E402
 import harness  # noqa: E402
 import nodes  # noqa: E402
 from gateway import Gateway  # noqa: E402
-from harness import MIB, REST_ENDPOINTS, WORK, check, file_digest, random_bytes, write_file  # noqa: E402
+from harness import IS_LONG, MIB, REST_ENDPOINTS, WORK, check, random_bytes, write_file  # noqa: E402
 from rest import Rest  # noqa: E402
 
 api = [Rest(endpoint) for endpoint in REST_ENDPOINTS]
-SIZE = 96 * MIB
+# Twelve parts. Each goes to a node that its hash picks, so fewer parts would sometimes reach only two nodes.
+FIRST_SIZE = 96 * MIB
+SIZE = FIRST_SIZE if IS_LONG else 48 * MIB
+# With two parts at a time, two of the six have not begun when the third is in.
+PARALLEL = () if IS_LONG else ("--parallel", "2")
+# A copy that is watched runs for this long at a time.
+SLICE_S = 0.02
 
 
 def holdfast(*words, ok=0):
@@ -39,19 +45,25 @@ def listen(node, kinds):
                 kinds.append(json.loads(line[len(b"data: "):])["event"])
 
 
+def holds(name, body):
+    return (WORK / name).read_bytes() == body
+
+
 events = []
 threading.Thread(target=listen, args=(0, events), daemon=True).start()
-source = write_file(WORK / "film.mkv", random_bytes(SIZE, "film"))
+film = random_bytes(FIRST_SIZE, "film")
+cut = film[:SIZE]
+first_source, source = write_file(WORK / "film.mkv", film), write_file(WORK / "cut.mkv", cut)
 
 with check("one question tells where a file's pieces go, and they go there directly; the client is told that all is well"):
     harness.run(nodes.BINARY, "mb", "hf://films")
-    told = holdfast("cp", str(source), "hf://films/film.mkv")[-1]
+    told = holdfast("cp", str(first_source), "hf://films/film.mkv")[-1]
     assert told["via"] == "nodes" and len(told["nodes"]) >= 3, told
 
 with check("it comes back from several nodes at once, and is whole"):
     told = holdfast("cp", "hf://films/film.mkv", "back.mkv")[-1]
     assert told["via"] == "nodes" and len(told["nodes"]) >= 2, told
-    assert file_digest(WORK / "back.mkv") == file_digest(source)
+    assert holds("back.mkv", film)
 
 with check("several transfers at a time, while a node dies: all arrive"):
     copies = [
@@ -62,14 +74,14 @@ with check("several transfers at a time, while a node dies: all arrive"):
     assert [copy.wait(timeout=300) for copy in copies] == [0, 0, 0]
     for number in range(3):
         holdfast("cp", f"hf://films/copy-{number}", "again.mkv")
-        assert file_digest(WORK / "again.mkv") == file_digest(source), number
+        assert holds("again.mkv", cut), number
 
 with check("a node stands still for a while in the middle: the others give what it does not"):
     copy = subprocess.Popen([nodes.BINARY, "cp", "hf://films/film.mkv", "slow.mkv"], cwd=WORK)
     time.sleep(0.1)
     with nodes.frozen(1):
         assert copy.wait(timeout=300) == 0
-    assert file_digest(WORK / "slow.mkv") == file_digest(source)
+    assert holds("slow.mkv", film)
 
 with check("a client that is killed goes on where it was"):
     copy = subprocess.Popen([nodes.BINARY, "cp", "hf://films/film.mkv", "late.mkv"], cwd=WORK)
@@ -77,7 +89,7 @@ with check("a client that is killed goes on where it was"):
     copy.kill()
     copy.wait()
     holdfast("cp", "hf://films/film.mkv", "late.mkv")
-    assert file_digest(WORK / "late.mkv") == file_digest(source)
+    assert holds("late.mkv", film)
 
 
 def by(*gateways):
@@ -89,16 +101,21 @@ def by(*gateways):
 def killed_midway(gateway, is_midway, *words, lands_on=None):
     """Begins a copy and kills the gateway that it goes by, once that is in the middle of it; how the copy ends, and what it says.
 
-    A copy takes some tenths of a second, and on a busy machine this process may not have its turn within them: then it begins again.
+    A copy takes some tenths of a second, so it is stopped while this process looks. If it is over all the same, it begins again.
     """
     for _ in range(20 if lands_on else 1):
         if lands_on:
             lands_on.unlink(missing_ok=True)
-        politely = ["nice", "-n", "19", nodes.BINARY, "cp", *words]
-        copy = subprocess.Popen(politely, cwd=WORK, stderr=subprocess.PIPE, text=True)
+        copy = subprocess.Popen([nodes.BINARY, "cp", *PARALLEL, *words], cwd=WORK, stderr=subprocess.PIPE, text=True)
         while copy.poll() is None:
-            if is_midway():
-                gateway.kill()
+            time.sleep(SLICE_S)
+            copy.send_signal(signal.SIGSTOP)
+            try:
+                if is_midway():
+                    gateway.kill()
+            finally:
+                copy.send_signal(signal.SIGCONT)
+            if not gateway.lives():
                 return copy.wait(timeout=300), copy.stderr.read()
         assert copy.returncode == 0, copy.stderr.read()
     raise AssertionError("it was always over before it was seen in the middle")
@@ -134,7 +151,7 @@ with check("a client that knows another door goes on by that, and the file is th
     ended, said = killed_midway(first, some_parts_are_in, str(source), "hf://films/gate.mkv", *by(first, second))
     assert ended == 0, (ended, said)
     told = holdfast("cp", "hf://films/gate.mkv", "gate-checked.mkv")[-1]
-    assert told["checked"] == "crc64nvme" and file_digest(WORK / "gate-checked.mkv") == file_digest(source), told
+    assert told["checked"] == "crc64nvme" and holds("gate-checked.mkv", cut), told
 
 with check("killed while it comes down: by one door it fails, and leaves no file that is a part; with another it comes, whole"):
     first.start()
@@ -142,7 +159,7 @@ with check("killed while it comes down: by one door it fails, and leaves no file
     assert ended == 4 and not (WORK / "gate.mkv").exists() and not a_third_has_come(), (ended, said)
     first.start()
     ended, said = killed_while_it_comes(first, second)
-    assert ended == 0 and file_digest(WORK / "gate.mkv") == file_digest(source), (ended, said)
+    assert ended == 0 and holds("gate.mkv", cut), (ended, said)
 
 with check("everybody is told that the node went, and that it came back"):
     began = time.monotonic()
@@ -170,6 +187,6 @@ with check("replicas are checked, and what the node missed is restored"):
         nodes.BINARY, "cp", "hf://films/copy-0", str(WORK / "kept.mkv"),
         "--rest-endpoint", remaining[0], "--endpoint", remaining[1], timeout=300,
     )
-    assert file_digest(WORK / "kept.mkv") == file_digest(source), "two of five are gone, and every chunk has three homes"
+    assert holds("kept.mkv", cut), "two of five are gone, and every chunk has three homes"
 
 harness.finish()
