@@ -170,5 +170,6 @@ class Proof:
         assert self.load.failures == []
 
 
+@pytest.mark.soak
 def test_a_bucket_converts_both_ways_under_faults(site, pytestconfig):
     Proof(site, old_count=24).run(LONG_PAUSE_S if pytestconfig.getoption("long") else PAUSE_S)

@@ -13,20 +13,8 @@ use crate::step::{Outcome, Step, StepFailure};
 use crate::{containers, lint, pytest, rust_tests, setup, sim, sim_jobs, skipped, tidy};
 
 /// The order keeps compilers away from tests that read real clocks. Only the simulator runs beside
-/// those, at the lowest priority.
+/// those, at the lowest priority. The installation of tools begins first, because `fmt` and `tidy` use one core.
 const STEPS: &[Step] = &[
-    Step {
-        name: "fmt",
-        proves: "the code is formatted",
-        is_beside: false,
-        run: fmt,
-    },
-    Step {
-        name: "tidy",
-        proves: "the house rules hold",
-        is_beside: false,
-        run: tidy::run,
-    },
     Step {
         name: "setup",
         proves: "the tools that the steps need are here",
@@ -46,6 +34,18 @@ const STEPS: &[Step] = &[
         run: lint::javascript,
     },
     Step {
+        name: "fmt",
+        proves: "the code is formatted",
+        is_beside: false,
+        run: fmt,
+    },
+    Step {
+        name: "tidy",
+        proves: "the house rules hold",
+        is_beside: false,
+        run: tidy::run,
+    },
+    Step {
         name: "build",
         proves: "all programs and tests compile, and clippy has no warning",
         is_beside: false,
@@ -53,7 +53,7 @@ const STEPS: &[Step] = &[
     },
     Step {
         name: "sim",
-        proves: "hundreds of seeded clusters that mix all features and faults keep every promise",
+        proves: "a hundred seeded clusters that mix all features and faults keep every promise",
         is_beside: true,
         run: sim::smoke,
     },

@@ -61,7 +61,6 @@ const SOAK_ONLY: &[(&str, &[&str])] = &[
             // The steps `sim` and `sim-jobs` check the same promises.
             "anti_entropy::compare::a_node_that_lost_its_disk_gets_everything_back",
             "coverage::seeds_with_all_features_hold_replay_and_meet_every_pair_of_them",
-            "erasure::conversion::chunks_are_read_while_they_convert_to_a_code_to_another_and_back",
             "outdated_homes::no_read_is_outdated_while_at_most_two_of_five_nodes_are_down",
             "versions::listings::homes_that_differ_list_what_was_written",
             "writes::expiry::an_expiry_deletes_what_it_has_read_and_hides_no_later_put",

@@ -11,8 +11,8 @@ use crate::process::{self, command};
 use crate::step::{Outcome, StepFailure};
 use std::process::Command;
 
-/// Seeds in `ci`. The simulator demands of so many that they meet every situation but the rare ones.
-const SMOKE_SEEDS: u64 = 300;
+/// Seeds in `ci`. Only of 300 or more does the simulator demand that they meet every situation, so `soak` checks that.
+const SMOKE_SEEDS: u64 = 100;
 
 pub fn run(arguments: &[String]) -> Outcome {
     process::run(simulator()?.args(arguments))

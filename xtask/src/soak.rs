@@ -118,11 +118,7 @@ pub fn run(arguments: &[String]) -> Outcome {
 }
 
 fn models() -> Outcome {
-    process::run(
-        cargo()
-            .args(["test", "--locked", "--quiet", "--profile", CHECKED])
-            .args(["-p", rust_tests::MODELS]),
-    )
+    process::run(cargo().args(["test", "--locked", "--quiet", "-p", rust_tests::MODELS]))
 }
 
 fn property() -> Outcome {
