@@ -19,8 +19,9 @@ const COMPUTING: &[&str] = &["holdfast-core", "holdfast-s3", "holdfast-sim"];
 /// The models import no product code, so no change of the product can break them. `soak` has a step for them.
 pub const MODELS: &str = "holdfast-models";
 
-/// The property tests of these programs are costly, so `ci` draws only [`FEW_CASES`] for each.
-const WITH_FEW_CASES: &[&str] = &["holdfast-core/it", "holdfast-store/holdfast_store"];
+/// The property tests of these programs are costly, so `ci` draws only [`FEW_CASES`] for each. That also
+/// overrides a test's own count, so list no program with a test that asks for more.
+const WITH_FEW_CASES: &[&str] = &["holdfast-store/holdfast_store"];
 const FEW_CASES: &str = "64";
 
 /// Costly tests by program, which prove a thing a second time or at a greater size. A test for a bug stays in `ci`.
@@ -79,9 +80,6 @@ const SOAK_ONLY: &[(&str, &[&str])] = &[
         &[
             // `ci` checks the share of each kind of work alone.
             "disk_queue::tests::hard_disk_figure_background_work_gets_a_fifth_while_clients_wait",
-            // These fill a cache of 2 GiB, and the whole backlog of merges.
-            "rows::cache::tests::nothing_stays_not_even_what_was_often_asked_for",
-            "rows::merge::tests::flushes_go_on_while_a_merge_hangs_until_its_backlog_is_full",
         ],
     ),
     (
@@ -89,9 +87,7 @@ const SOAK_ONLY: &[(&str, &[&str])] = &[
         &[
             // The guard `kill9` and the power cuts cover this.
             "kill::kill_9_loses_nothing_acknowledged",
-            // These open a store again for each step or sync.
-            "metadata::a_move_can_be_finished_or_undone_after_a_crash_at_any_step",
-            "old_copy::a_start_after_a_crash_at_any_step_finishes_the_work",
+            // It opens a store again for each sync.
             "power_cut::without_any_one_sync_power_cuts_lose_something",
         ],
     ),
