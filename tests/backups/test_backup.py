@@ -48,7 +48,7 @@ def restore_everything(archive, target, tenants, writers, *arguments):
 
 @five_nodes
 def test_five_busy_nodes_are_restored_to_one_and_damage_is_found(site, archive, receiver, new_site, pytestconfig):
-    tenants, writers, first = back_up_while_clients_write(archive, receiver, 0 if pytestconfig.getoption("long") else 0.1)
+    tenants, writers, first = back_up_while_clients_write(archive, receiver, 0 if pytestconfig.getoption("long") else 0.01)
     second = archive.create()
     assert second["bodies_read"] <= writers.later_writes()
     put(site.s3(), "plain", "later", size=50_000)

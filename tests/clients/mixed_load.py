@@ -33,9 +33,10 @@ def client_of(endpoint: str) -> Any:
 
 
 class Writer:
-    """One client. `endpoints` may change while it runs."""
+    """One client. `endpoints` may change while it runs. Each multipart upload is followed by `rounds` rounds of the other requests."""
 
-    def __init__(self, name: str, endpoints: list[str]) -> None:
+    def __init__(self, name: str, endpoints: list[str], rounds: int = 25) -> None:
+        self.rounds = rounds
         self.prefix, self.endpoints, self.random = f"{name}/", endpoints, random.Random(name)
         # The MD5 of each body, or None after a delete.
         self.held: dict[str, str | None] = {}
@@ -107,7 +108,7 @@ class Writer:
             reader.expect(key)
 
     def steps(self) -> list[Callable[[], None]]:
-        return [self.multipart, *[self.small, self.read, self.chunked, self.small, self.conditional, self.read, self.delete, self.listing] * 25]
+        return [self.multipart, *[self.small, self.read, self.chunked, self.small, self.conditional, self.read, self.delete, self.listing] * self.rounds]
 
 
 class FileCopier(Writer):

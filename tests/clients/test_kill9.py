@@ -155,6 +155,8 @@ def one_round(victim, number):
     others = [node for node in range(len(S3_ENDPOINTS)) if node != victim]
     workers = [Worker(f"{tag}/node-{node}/{i}", node) for node in others for i in range(4)]
     on_victim = [Worker(f"{tag}/victim/{i}", victim) for i in range(2)]
+    # The workers write a body of several chunks only by chance.
+    large = harness.random_bytes(5_000_000, tag)
     stop = threading.Event()
 
     def work(worker):
@@ -166,6 +168,7 @@ def one_round(victim, number):
         running = [pool.submit(work, worker) for worker in workers + on_victim]
         try:
             time.sleep(BEFORE_KILL_S)
+            s3_client(S3_ENDPOINTS[victim]).put_object(Bucket=BUCKET, Key=f"{tag}/large", Body=large)
             PACE.hurry()
             killed = time.monotonic()
             os.kill(PIDS[victim], signal.SIGKILL)
@@ -207,6 +210,7 @@ def one_round(victim, number):
     with check(f"round {number}: every acknowledged object is there and correct through every node"):
         for node, endpoint in enumerate(S3_ENDPOINTS):
             client = s3_client(endpoint)
+            assert read(client, f"{tag}/large") == large, f"node {node} does not return the large object"
             for worker in workers + on_victim:
                 worker.wrong.clear()
                 for key in worker.may_hold:

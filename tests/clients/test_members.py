@@ -20,14 +20,18 @@ gateway, idle_gateway = Gateway(5), Gateway(6)
 first_day = Writer("first-day", S3_ENDPOINTS)
 for step in first_day.steps():
     step()
-load = MixedLoad([Writer("a", S3_ENDPOINTS), Writer("b", S3_ENDPOINTS), Writer("gateway", [gateway.s3])], short_pause_s=0.25)
+# A short run sends fewer requests, so more of them must be multipart uploads, or none would overlap a change.
+ROUNDS = 25 if IS_LONG else 3
+writers = [Writer("a", S3_ENDPOINTS, ROUNDS), Writer("b", S3_ENDPOINTS, ROUNDS), Writer("gateway", [gateway.s3], ROUNDS)]
+load = MixedLoad(writers, short_pause_s=0.25)
 
 with check("one node grows to three"):
     grow(1, 2)
     load.assert_served()
 
 with check("three nodes grow to five"):
-    grow(3, 4)
+    with load.pace.full_load():
+        grow(3, 4)
     all_see(range(5), [f"node-{node}" for node in range(5)])
     load.assert_served()
 
@@ -42,7 +46,8 @@ with check("a node is killed and wiped, returns under its name and address, and 
 
 LAST = ["node-1-2", "node-2", "node-3", "node-4"]
 with check("the founder is drained, and ends by itself"):
-    change(REST_ENDPOINTS[2], "drain", "node-0")
+    with load.pace.full_load():
+        change(REST_ENDPOINTS[2], "drain", "node-0")
     until(lambda: "ended cleanly" in log(0))
     assert "has left the cluster" in log(0)
     all_see(range(1, 5), LAST)

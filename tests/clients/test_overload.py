@@ -233,7 +233,7 @@ with check("after the flood each node takes and gives at once"):
         for node in range(len(clients)):
             assert len(client.get_object(Bucket=BUCKET, Key=f"after/{node}")["Body"].read()) == MIB
 
-with check("everything acknowledged is there, whole, through every node"):
+with check(f"everything acknowledged is there, whole, through {'every node' if harness.IS_LONG else 'the nodes in turn'}"):
     def read_back(item):
         (key, digest), node = item
         return key, node, md5(retried(lambda: clients[node].get_object(Bucket=BUCKET, Key=key)["Body"].read())) == digest

@@ -35,10 +35,14 @@ class Weight:
     multipart_every: int
     last_part_bytes_max: int
     large_bytes: tuple[int, int]
+    first_rest_key_bytes: int | None = None  # for a body of several chunks, if `large_bytes` allows none
 
 
 FULL = Weight(keys=60, pace_s=0.2, multipart_every=20, last_part_bytes_max=3 << 20, large_bytes=(1 << 20, 6 << 20))
-LIGHT = Weight(keys=24, pace_s=0.6, multipart_every=24, last_part_bytes_max=64 << 10, large_bytes=(300 << 10, 1 << 20))
+LIGHT = Weight(
+    keys=24, pace_s=0.6, multipart_every=24, last_part_bytes_max=64 << 10, large_bytes=(300 << 10, 1 << 20),
+    first_rest_key_bytes=(4 << 20) + 4096,
+)
 
 
 class Log:
@@ -96,6 +100,8 @@ class Writer(threading.Thread):
         index = int(key.rsplit("k", 1)[1])
         if index % self.weight.multipart_every == 0 and self.front.name == "s3":
             return "multipart", PART + self.random.randrange(bodies.SIZE_MIN, self.weight.last_part_bytes_max)
+        if index == 0 and self.front.name == "rest" and self.weight.first_rest_key_bytes:
+            return "put", self.weight.first_rest_key_bytes
         if index % 10 == 1:
             return "put", self.random.randrange(*self.weight.large_bytes)
         if index % 5 == 2:

@@ -27,7 +27,7 @@ import siblings
 import verify
 from disks import Disk
 from events import Listener
-from faults import Partition
+from faults import FullDisk, Kill, Partition, Pause
 from nodes import Cluster, faketime_library
 from world import World
 
@@ -37,6 +37,8 @@ LIVE_COUNTS_AFTER_S = 6  # on the small side of a partition a node that was star
 # Nobody tells when the comparison after a return has ended.
 COMPARED_S = 5
 SHOWN_MAX = 20
+# A fault of --smoke proves nothing with fewer acknowledged writes. With --light each has about 30 or more.
+ACKED_PER_FAULT_MIN = 5
 
 
 class Run:
@@ -266,6 +268,12 @@ def options_of(arguments):
     return parser.parse_args(arguments)
 
 
+def faults_without_load(entries, writes):
+    acked = Counter(fault for write in writes if write["acked"] for fault in write["faults"])
+    names = [str(entry.fault) for entry in entries if isinstance(entry.fault, (Partition, Kill, Pause, FullDisk))]
+    return [f"only {acked[name]} writes were acknowledged during {name}" for name in names if acked[name] < ACKED_PER_FAULT_MIN]
+
+
 def drawn(run, clock_nodes):
     if run.options.smoke:
         plan = schedule.smoke(run.options.seed, clock_nodes)
@@ -273,6 +281,8 @@ def drawn(run, clock_nodes):
         plan = schedule.Schedule(run.options.seed, clock_nodes)
         plan.draw(run.options.minutes * 60)
     run.load(plan.entries)
+    if run.options.smoke:
+        run.broken += faults_without_load(plan.entries, run.log.writes)
     run.settle()
     return run.report(run.verify())
 

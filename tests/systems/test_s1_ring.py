@@ -18,7 +18,7 @@ import harness  # noqa: E402
 import nodes  # noqa: E402
 from gateway import Gateway, KilledInTheMiddle  # noqa: E402
 from grpc import RpcError, StatusCode  # noqa: E402
-from harness import MIB, REST_ENDPOINTS, WORK, check, random_bytes  # noqa: E402
+from harness import IS_LONG, MIB, REST_ENDPOINTS, WORK, check, random_bytes  # noqa: E402
 from holdfast_grpc import Holdfast  # noqa: E402
 from members import until  # noqa: E402
 from pace import Pace  # noqa: E402
@@ -147,14 +147,18 @@ with check("a node is killed, the gateway is, and a node stands still while clie
     time.sleep(1)
     pace.hurry()
     os.kill(nodes.PIDS[3], signal.SIGKILL)
+    acked_at_kill = len(acked)
     time.sleep(2)
+    # Each worker may still count one write from before the kill.
+    until(lambda: len(acked) > acked_at_kill + len(workers), 30)
     pace.hurry()
     gateway.kill()
     with nodes.frozen(4):
         time.sleep(4)
     nodes.start(3)
     time.sleep(1)
-    until(lambda: len(acked) > 150 or failed)
+    if not IS_LONG:
+        until(lambda: len(acked) > 150 or failed)
     over.set()
     for worker in workers:
         worker.join()

@@ -14,7 +14,7 @@ import time  # noqa: E402
 import harness  # noqa: E402
 import nodes  # noqa: E402
 from gateway import Gateway  # noqa: E402
-from harness import check  # noqa: E402
+from harness import IS_LONG, check  # noqa: E402
 from members import until  # noqa: E402
 from pace import Pace  # noqa: E402
 from rest import Rest  # noqa: E402
@@ -65,7 +65,10 @@ try:
         time.sleep(2)
         pace.hurry()
         os.kill(nodes.PIDS[1], signal.SIGKILL)
+        acked_at_kill = len(acked)
         time.sleep(3)
+        # Each worker may still count one write from before the kill.
+        until(lambda: len(acked) > acked_at_kill + len(workers), 30)
         pace.hurry()
         os.kill(nodes.PIDS[2], signal.SIGSTOP)
         time.sleep(5)
@@ -81,7 +84,8 @@ try:
         gateways[1].start()
         nodes.start(1)
         time.sleep(2)
-        until(lambda: len(acked) > 150 or failed)
+        if not IS_LONG:
+            until(lambda: len(acked) > 150 or failed)
         over.set()
         for worker in workers:
             worker.join()

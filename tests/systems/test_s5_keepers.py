@@ -49,6 +49,11 @@ def holds(name, body):
     return (WORK / name).read_bytes() == body
 
 
+def bytes_read_by(process):
+    with open(f"/proc/{process.pid}/io") as counters:
+        return int(counters.readline().split()[1])
+
+
 events = []
 threading.Thread(target=listen, args=(0, events), daemon=True).start()
 film = random_bytes(FIRST_SIZE, "film")
@@ -69,8 +74,13 @@ with check("several transfers at a time, while a node dies: all arrive"):
     copies = [
         subprocess.Popen([nodes.BINARY, "cp", str(source), f"hf://films/copy-{number}"], cwd=WORK) for number in range(3)
     ]
-    time.sleep(0.5)
+    # A copy reads each part twice, for its checksum and to send it. So the node dies when the fastest copy is halfway.
+    began = time.monotonic()
+    while all(copy.poll() is None and bytes_read_by(copy) < SIZE for copy in copies):
+        assert time.monotonic() - began < 300, "the copies make no progress"
+        time.sleep(0.01)
     os.kill(nodes.PIDS[4], signal.SIGKILL)
+    assert any(copy.poll() is None for copy in copies), "all copies had ended before the node died"
     assert [copy.wait(timeout=300) for copy in copies] == [0, 0, 0]
     for number in range(3):
         holdfast("cp", f"hf://films/copy-{number}", "again.mkv")
