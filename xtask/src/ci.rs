@@ -53,7 +53,7 @@ const STEPS: &[Step] = &[
     },
     Step {
         name: "sim",
-        proves: "a hundred seeded clusters that mix all features and faults keep every promise",
+        proves: "seeded clusters that mix all features and faults keep every promise",
         is_beside: true,
         run: sim::smoke,
     },

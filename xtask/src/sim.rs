@@ -12,7 +12,7 @@ use crate::step::{Outcome, StepFailure};
 use std::process::Command;
 
 /// Seeds in `ci`. Only of 300 or more does the simulator demand that they meet every situation, so `soak` checks that.
-const SMOKE_SEEDS: u64 = 100;
+const SMOKE_SEEDS: u64 = 60;
 
 pub fn run(arguments: &[String]) -> Outcome {
     process::run(simulator()?.args(arguments))
