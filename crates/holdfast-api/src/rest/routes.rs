@@ -16,7 +16,7 @@ use utoipa_axum::{PathItemExt, paste, routes};
 use super::{RestState, access, buckets, cluster, objects, openapi, portable};
 
 /// A handler whose type is hidden from axum. Otherwise axum's layers would be compiled for each handler, and the compiler
-/// would prove at every layer that the handler's future is `Send`, which took half of this crate's time.
+/// would prove at every layer that the handler's future is `Send`, which took a third of this crate's compile time.
 #[derive(Clone)]
 struct ErasedHandler(fn(Request, Arc<RestState>) -> BoxFuture<'static, Response>);
 
