@@ -41,7 +41,7 @@ const SOAK_ONLY: &[(&str, &[&str])] = &[
         &[
             // It needs 1,203 objects to fill three pages.
             "grpc::objects::listings_go_page_by_page_and_stop_where_they_are_told",
-            // Backups have a guard on real processes.
+            // `tests/backups/test_backup.py` tests backup and restore in `ci`.
             "portable::bodies_of_every_kind_are_read_alike_after_a_restore",
         ],
     ),

@@ -13,7 +13,7 @@ pub enum TlsFault {
     Expired,
     /// The certificate is for another host name.
     OtherName,
-    /// A certificate is refused for any other reason.
+    /// Any other failure of certificate validation, such as an unknown issuer.
     Untrusted,
 }
 

@@ -5,7 +5,8 @@
 //! Serde's attributes could not do this: the server reads requests into some of the same types, and
 //! derives the OpenAPI document from those attributes.
 //!
-//! Nothing but an enum is handed on to the deserializer of `Value`, because every type would then be compiled for both.
+//! `Lenient` delegates only enums to serde_json's deserializer. Delegating more would make the compiler generate the
+//! deserialization code of every response type twice, which slows the build.
 //!
 //! **Weak**: serde buffers a struct with a `flatten` field, and then reads it by its own rules.
 

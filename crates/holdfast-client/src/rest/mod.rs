@@ -174,7 +174,7 @@ impl RestClient {
         self.check_status(call, response).await.map_err(|(error, _)| error)
     }
 
-    /// Returns the response, whatever its status.
+    /// Sends the request with this client's credentials. An HTTP error status is returned as `Ok`.
     async fn send_unchecked(&self, call: &Call<'_>) -> Result<Response, Error> {
         match &self.authentication {
             Authentication::AccessKey(credentials) => self.send_with_key(call, credentials).await,
@@ -201,7 +201,8 @@ impl RestClient {
         self.check_status(call, response).await.map_err(|(error, _)| error)
     }
 
-    /// A refusal comes with its reason, for which the released [`Error`] has no field.
+    /// Turns an error status into an [`Error`]. The value of `x-holdfast-reason` is returned beside it, because a new field
+    /// in that public struct would break programs written against earlier releases.
     async fn check_status(
         &self,
         call: &Call<'_>,

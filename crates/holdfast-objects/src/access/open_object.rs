@@ -58,7 +58,7 @@ pub(crate) enum ShownSiblings {
 }
 
 impl OpenObject<'_> {
-    /// The row of the bucket, which gives no access to its objects.
+    /// The bucket's name and settings. Unlike an `OpenBucket`, this is no proof of rights, so it cannot be used to read objects.
     #[must_use]
     pub fn bucket(&self) -> &Bucket {
         &self.bucket

@@ -25,12 +25,12 @@ impl Authenticator {
         self.backend().client.token_key("sign-in attempts").await
     }
 
-    /// One of the lists of console sessions that were signed out.
+    /// Reads one shard of the revocation list of console sessions. `number` is the shard, chosen by a hash of the principal.
     pub async fn sign_out_list(&self, number: u8) -> Result<Option<Arc<str>>, ReadFault> {
         self.backend().client.setting(&sign_out_list_name(number)).await
     }
 
-    /// Replaces such a list by what `change` makes of it, and returns the stored list.
+    /// Updates one shard of the revocation list with `change`, and returns the stored value.
     pub async fn change_sign_out_list(
         &self,
         number: u8,

@@ -51,7 +51,7 @@ impl Backend {
         self.client.buckets().await
     }
 
-    /// These lookups are bounded, so an anonymous request may cause one.
+    /// Whether the bucket exists. The lookup is the bounded one for anonymous clients, so it may precede authentication.
     pub async fn has_bucket(&self, name: &str) -> Result<bool, ReadFault> {
         Ok(self.client.bucket_for_stranger(name).await?.is_some())
     }

@@ -72,7 +72,7 @@ impl RequestError {
         .with_reason(ErrorReason::NotOperator)
     }
 
-    /// Only a refusal has a reason.
+    /// Sets the value of `x-holdfast-reason`. It has no effect on variants other than `Refused`.
     pub(crate) const fn with_reason(mut self, new: ErrorReason) -> Self {
         if let Self::Refused { reason, .. } = &mut self {
             *reason = Some(new);

@@ -19,7 +19,7 @@ impl<'a> NodeRuntime<'a> {
         self.0
     }
 
-    /// For code that has judged its client itself, or works for no client.
+    /// Returns the runtime without a proof of rights, for background jobs and for code that has authorised its caller.
     pub(crate) const fn unchecked(self) -> &'a RunningNode {
         self.0
     }

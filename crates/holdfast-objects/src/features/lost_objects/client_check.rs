@@ -15,7 +15,7 @@ pub struct LossCheck<'a> {
     lost: &'a LostObjects,
     bucket: &'a Bucket,
     object: LostKey,
-    /// The range that an earlier check found lost.
+    /// The byte range of a chunk that an earlier check found unreadable, if the object is marked as lost.
     suspect: Option<ChunkSpan>,
 }
 
@@ -32,7 +32,8 @@ impl<'a> LossCheck<'a> {
         }
     }
 
-    /// Whether any sibling lacks a chunk or its master key. The object is then marked in the background.
+    /// Whether a sibling of the object is unreadable, because a chunk or its master key is missing. If so, a background
+    /// task marks the object as lost.
     pub async fn is_lost(&self) -> Result<bool, ReadFault> {
         let Self { lost, object, .. } = self;
         let Some(span) = lost
@@ -52,7 +53,7 @@ impl<'a> LossCheck<'a> {
             .await
     }
 
-    /// Marks the object in the background, if a second check confirms a loss.
+    /// Reports an unreadable chunk. A background task marks the object as lost if a second check confirms that.
     pub fn report(&self, id: ChunkId) {
         self.lost.report(self.object.clone(), self.span_of(id));
     }
