@@ -56,7 +56,7 @@ pub struct NewKey {
         schema(max_length = 256, pattern = "^[^\\x00-\\x1f\\x7f-\\x9f]*$", example = "laptop")
     )]
     pub name: String,
-    /// Limits the key to the buckets of this user, and to what others share with it
+    /// Limits the key to the rights of this user. An unknown name becomes a tenant
     #[cfg_attr(feature = "openapi", schema(pattern = "^[A-Za-z0-9_.@+-]{1,63}$"))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
@@ -79,7 +79,7 @@ pub struct NewKey {
     #[cfg_attr(feature = "openapi", schema(format = DateTime))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until: Option<String>,
-    /// Default: a new one. It must not be the name of a user, `admin` or `anonymous`
+    /// Default: a new one. It must not be the name of a user other than its own shared one, `admin` or `anonymous`
     #[cfg_attr(feature = "openapi", schema(pattern = "^[A-Za-z0-9_.@+-]{3,128}$"))]
     #[serde(skip_serializing_if = "Option::is_none")]
     pub access_key_id: Option<String>,
@@ -181,7 +181,7 @@ pub struct KeyUser {
 }
 
 /// The limits of a user over all its buckets. Absent or null: none, or for buckets the default
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Default, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 #[cfg_attr(feature = "openapi", schema(as = UserQuota))]

@@ -250,6 +250,8 @@ pub struct DefaultsJson {
     pub unsigned_writes_follow_policy: bool,
     /// Whether S3 stores a notification rule without the events of reads that it names, instead of refusing it
     pub ignore_read_events: bool,
+    /// Whether the S3 port serves MinIO's admin API and AWS's IAM API
+    pub admin_apis: bool,
 }
 
 impl DefaultsJson {
@@ -264,6 +266,7 @@ impl DefaultsJson {
             drop_leading_slashes: false,
             unsigned_writes_follow_policy: false,
             ignore_read_events: false,
+            admin_apis: false,
         }
     }
 }
@@ -294,10 +297,13 @@ pub struct DefaultsChange {
     /// Lets S3 store a notification rule without the events of reads that it names, instead of refusing it
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ignore_read_events: Option<bool>,
+    /// Lets the S3 port serve MinIO's admin API and AWS's IAM API
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub admin_apis: Option<bool>,
 }
 
 /// Reads a text that may be left out, but whose schema allows no `null`.
-fn never_null<'de, D: serde::Deserializer<'de>>(field: D) -> Result<Option<String>, D::Error> {
+pub(super) fn never_null<'de, D: serde::Deserializer<'de>>(field: D) -> Result<Option<String>, D::Error> {
     String::deserialize(field).map(Some)
 }
 

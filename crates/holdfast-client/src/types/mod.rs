@@ -22,6 +22,7 @@ pub mod cluster;
 pub mod drive;
 pub mod erasure;
 pub mod events;
+pub mod identity;
 pub mod imports;
 pub mod layout;
 pub mod objects;

@@ -4,6 +4,8 @@
 use holdfast_s3::model::acl::ObjectOwnership;
 use utoipa::openapi::schema::{Object, ObjectBuilder, Type};
 
+use super::identity::{ALLOWS, DENIES, DISABLED, ENABLED, SHARED, SILENT, TENANT};
+
 /// The schema of a string with these possible values.
 pub fn one_of<'a>(words: impl IntoIterator<Item = &'a str>) -> Object {
     ObjectBuilder::new()
@@ -116,4 +118,20 @@ pub fn key_states() -> Object {
 
 pub fn version_kinds() -> Object {
     one_of(["value", "deleted"])
+}
+
+pub fn identity_states() -> Object {
+    one_of([ENABLED, DISABLED])
+}
+
+pub fn user_kinds() -> Object {
+    one_of([TENANT, SHARED])
+}
+
+pub fn dialects() -> Object {
+    one_of(["aws", "minio"])
+}
+
+pub fn step_outcomes() -> Object {
+    one_of([ALLOWS, DENIES, SILENT])
 }

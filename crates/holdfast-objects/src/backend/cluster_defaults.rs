@@ -28,6 +28,8 @@ pub struct ClusterDefaults {
     pub unsigned_writes_follow_policy: bool,
     /// A notification rule that names events of reads beside others is stored without those, instead of being refused.
     pub ignore_read_events: bool,
+    /// The S3 port serves MinIO's admin API and AWS's IAM API. Existing firewalls assume that this port manages nothing.
+    pub admin_apis: bool,
 }
 
 impl ClusterDefaults {

@@ -266,6 +266,7 @@ fn cluster_defaults(config: &ServerConfig) -> ClusterDefaults {
         drop_leading_slashes: true,
         unsigned_writes_follow_policy: true,
         ignore_read_events: true,
+        admin_apis: true,
     }
 }
 

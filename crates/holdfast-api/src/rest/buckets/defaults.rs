@@ -24,6 +24,7 @@ async fn answer(backend: &Backend, defaults: ClusterDefaults) -> ApiResult<Sorte
         drop_leading_slashes: answer.drop_leading_slashes,
         unsigned_writes_follow_policy: answer.unsigned_writes_follow_policy,
         ignore_read_events: answer.ignore_read_events,
+        admin_apis: answer.admin_apis,
     } = defaults;
     Ok(SortedJson(answer))
 }
@@ -61,6 +62,7 @@ pub(crate) async fn change(State(app): App, caller: By, body: Body) -> ApiResult
             (&mut defaults.ignore_acl_headers, new.ignore_acl_headers),
             (&mut defaults.drop_leading_slashes, new.drop_leading_slashes),
             (&mut defaults.ignore_read_events, new.ignore_read_events),
+            (&mut defaults.admin_apis, new.admin_apis),
             (
                 &mut defaults.unsigned_writes_follow_policy,
                 new.unsigned_writes_follow_policy,

@@ -7,6 +7,7 @@ mod backups;
 pub(super) mod batches;
 mod buckets;
 mod cluster;
+mod identity;
 mod imports;
 mod objects;
 pub(super) mod remotes;

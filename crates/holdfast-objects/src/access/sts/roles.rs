@@ -22,9 +22,17 @@ const DELETED: &str = "null";
 #[derive(Serialize, Deserialize, Clone)]
 #[serde(deny_unknown_fields)]
 pub struct StoredRole {
+    /// Its own policy. Empty if it has only named ones.
     pub policy: String,
+    /// Its named policies, each with its stamp. Older releases refuse a role that has this field (rule I7).
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub policies: BTreeMap<String, u64>,
     /// Names such as `key:ID` and `group:PROVIDER:GROUP`, each with its stamp.
     pub trusted: BTreeMap<String, String>,
+    /// The stamps of the trusted users and keys, by their names in `trusted`. The stamp 0 of a first life is left out,
+    /// so older releases refuse only a role that trusts a later life (rule I4).
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub trusted_lives: BTreeMap<String, u64>,
     pub duration_s_max: u64,
     /// When the role expires. This is a field because a `Deny` in the policy would also block a person's other
     /// roles.

@@ -34,6 +34,9 @@ pub struct ProviderConfig {
     pub client_secret: Option<String>,
     /// The claim that lists groups. Dots lead into objects. Default: `groups`
     pub groups_claim: Option<String>,
+    /// Whether each group in a token gives the named policy of the same name, if there is one
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub groups_name_policies: bool,
     /// Whether the console offers this provider
     #[serde(default)]
     pub console: bool,
@@ -142,6 +145,7 @@ fn with_change(
             old.is_strict()
                 && takes_the_same_tokens(old)
                 && old.config.groups_claim == config.groups_claim
+                && (config.groups_name_policies || !old.config.groups_name_policies)
                 && trusted_before.all(|client| config.trusted_clients.contains(client))
         });
         let stamp = old.map_or_else(|| stamp.to_owned(), |old| old.stamp);
