@@ -1,9 +1,11 @@
 // @ts-check
 // A sheet of named things that an operator adds, changes and deletes, such as webhooks or roles.
 
-import { empty, h, put, table } from "./dom.js";
+import { empty, h, put } from "./dom.js";
+import { filteredTable } from "./filtered.js";
 import { actionsColumn, button, feedback, form, refusal, rowButton } from "./form.js";
 import { problemSheet, say } from "./notice.js";
+import { policyWarnings } from "./policy.js";
 
 /**
  * @import { Feedback } from "./form.js"
@@ -20,33 +22,42 @@ import { problemSheet, say } from "./notice.js";
  * @property {string[][]} columns The columns between the name and the buttons.
  * @property {(item: T) => unknown[]} cells
  * @property {(item: T | undefined) => Editor | Promise<Editor>} editor The controls for an item, or for a new one.
- * @property {boolean} [isFixed] An item has no settings to change.
- * @property {{ detail: (item: T) => string, act: (item: T) => Promise<unknown> }} [deletion]
- * @property {(item: T, run: Feedback["run"]) => unknown} [actions] Further buttons of a row.
+ * @property {boolean | ((item: T) => boolean)} [isFixed] An item has no settings to change.
+ * @property {{ terms: (item: T) => string[], hint?: string }} [search] What the filter finds beside names. It also makes the filter linkable.
+ * @property {{ isOffered?: (item: T) => boolean, detail: (item: T) => string, act: (item: T) => Promise<unknown> }} [deletion]
+ * @property {(item: T, run: Feedback["run"], refresh: () => Promise<void>) => unknown} [actions] Further buttons of a row.
  */
 
 /** @type {<T extends { name: string }>(collection: Collection<T>) => Promise<HTMLElement>} */
-export async function collectionSheet({ title, noun, about, load, columns, cells, editor, isFixed, deletion, actions }) {
-  const [list, editing, told] = [h("div"), h("div", { class: "editor" }), feedback()];
+export async function collectionSheet({ title, noun, about, load, columns, cells, editor, isFixed, search, deletion, actions }) {
+  const [list, editing, warnings, told] = [h("div"), h("div", { class: "editor" }), h("div", { class: "feedback", role: "status" }), feedback()];
   const add = button(`New ${noun}`, () => edit(undefined), "main");
   /** @typedef {Awaited<ReturnType<typeof load>>[number]} Item */
 
   async function refresh() {
     try {
       const items = await load();
-      put(list, items.length ? table(`All ${noun}s`, [["Name", "break"], ...columns, actionsColumn()], items.map(row))
-        : empty(`There is no ${noun} yet.`));
+      listing.show(items);
+      put(list, items.length ? listing.node : empty(`There is no ${noun} yet.`));
     } catch (problem) {
       put(list, problemSheet(problem, refresh));
     }
   }
 
   /** @type {(item: Item) => unknown[]} */
-  const row = (item) => [item.name, ...cells(item),
-    [actions?.(item, told.run), !isFixed && rowButton("Edit", item.name, () => edit(item)), deletion && rowButton("Delete", item.name, () => remove(item), true)]];
+  const row = (item) => [item.name, ...cells(item), [
+    actions?.(item, told.run, refresh),
+    !(typeof isFixed === "function" ? isFixed(item) : isFixed) && rowButton("Edit", item.name, () => edit(item)),
+    deletion && (deletion.isOffered?.(item) ?? true) && rowButton("Delete", item.name, () => remove(item), true)]];
+
+  const listing = filteredTable({
+    caption: `All ${noun.replace(/cy$/, "cie")}s`, columns: [["Name", "break"], ...columns, actionsColumn()], row,
+    terms: (item) => [`name:${item.name}`, ...search?.terms(item) ?? []], hint: search?.hint, isLinkable: Boolean(search),
+  });
 
   function close() {
     put(editing);
+    put(warnings);
     add.focus();
   }
 
@@ -56,7 +67,11 @@ export async function collectionSheet({ title, noun, about, load, columns, cells
     const submit = async () => {
       // The routes create or replace, so a new item would silently replace one of its name.
       if (!item && (await load()).some((other) => other.name === name())) throw refusal(`the ${noun} ${name()} exists already`, "choose another name");
-      await save(name());
+      await save(name()).catch(async (problem) => {
+        // A save can take several requests, and the list must show what the earlier ones have done.
+        await refresh();
+        throw problem;
+      });
       say(`The ${noun} ${name()} is saved.`);
       close();
       await refresh();
@@ -70,16 +85,17 @@ export async function collectionSheet({ title, noun, about, load, columns, cells
   const remove = (item) => told.run(() => ({
     question: `Delete the ${noun} ${item.name}?`, detail: deletion?.detail(item), word: item.name, button: `Delete the ${noun}`,
     act: async () => {
-      await deletion?.act(item);
+      const answer = /** @type {{ warnings?: string[] } | undefined} */ (await deletion?.act(item));
       say(`The ${noun} ${item.name} is deleted.`);
       close();
+      put(warnings, policyWarnings(answer?.warnings));
       await refresh();
     },
   }));
 
   await refresh();
   return h("section", { class: "sheet collection", "aria-label": title },
-    h("div", { class: "row" }, h("h2", { class: "grow" }, title), add), h("p", { class: "dim" }, about), editing, told.node, list);
+    h("div", { class: "row" }, h("h2", { class: "grow" }, title), add), h("p", { class: "dim" }, about), editing, told.node, warnings, list);
 }
 
 /**

@@ -42,6 +42,7 @@ const DEFAULTS = [
   ["drop_leading_slashes", "Drop leading slashes", true, "S3 reads the key /a as a, unless a bucket says otherwise."],
   ["unsigned_writes_follow_policy", "Let unsigned writes follow policies", true, "A bucket policy that an operator sets can let anybody write without a key."],
   ["ignore_read_events", "Ignore events of reads", true, "A notification rule that also names events of reads is stored without those."],
+  ["admin_apis", "Serve the admin APIs of MinIO and IAM", true, "Operators can then manage users, keys and policies through the S3 port, with mc admin or aws iam."],
 ];
 
 export function defaultsSheet() {
@@ -67,7 +68,7 @@ export function defaultsSheet() {
     };
     put(sheet, h("div", { class: "row" }, h("p", { class: "grow" }, `In new buckets, ACLs are ${hasAcls(now) ? `on (${now.object_ownership})` : "off"}.`),
       h("button", { class: "low", on: { click: ask } }, `${button}…`)),
-      h("details", { class: "stack" }, h("summary", {}, "Defaults of all buckets"), DEFAULTS.map(row)), asked.node);
+      h("details", { class: "stack" }, h("summary", {}, "Defaults of the cluster"), DEFAULTS.map(row)), asked.node);
   }
   get(path).then(draw, (problem) => put(sheet, problem.message));
   return sheet;

@@ -53,7 +53,7 @@ export function open({ session, signOut }) {
     }).catch(() => {});
     if (session.manages_keys) {
       get("/v1/keys").then(({ keys }) => {
-        found.push(...keys.map((one) => entry(one.name || one.access_key_id, "key", "/console/keys")));
+        found.push(...keys.map((one) => entry(one.name || one.access_key_id, "key", paths.filtered("keys", `id:${one.access_key_id}`))));
         find();
       }).catch(() => {});
     }

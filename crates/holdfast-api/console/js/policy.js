@@ -36,12 +36,12 @@ const principals = (given) => each(typeof given === "string" ? given : Object.va
   return name.includes(":user/") ? ["the user or key ", code(name.split("/").pop())] : code(name);
 });
 
-function statement(written) {
+function statement(written, holder) {
   // An empty list beside its opposite, such as NotAction beside Action, says nothing.
   const one = Object.fromEntries(Object.entries(written).filter(([, value]) => value?.length !== 0));
   const conditions = Object.entries(one.Condition ?? {}).flatMap(([operator, keys]) => Object.entries(keys ?? {}).map(([key, values]) =>
     h("span", {}, SUBJECTS.get(key) ?? code(key), " ", OPERATORS.get(operator) ?? code(operator), " ", each(values, code, " or "))));
-  const who = one.Principal ? principals(one.Principal) : "this key";
+  const who = one.Principal ? principals(one.Principal) : holder;
   return h("li", {}, h("strong", {}, one.Effect === "Allow" ? "Allows " : "Forbids "),
     one.NotPrincipal ? ["anybody EXCEPT ", principals(one.NotPrincipal)] : who,
     " to ", one.NotAction && "do anything EXCEPT ", each(one.NotAction ?? one.Action, action),
@@ -49,8 +49,13 @@ function statement(written) {
     conditions.length > 0 && ["; only if ", each(conditions, (words) => words, ", and ")], ".");
 }
 
-/** Takes a policy that a node has found valid. */
-export const inWords = (policy) => h("ol", { class: "statements break" }, [JSON.parse(policy).Statement].flat().map(statement));
+/** Takes a policy that a node has found valid. `holder` is the subject of statements without a principal. */
+export const inWords = (policy, holder = "this key") =>
+  h("ol", { class: "statements break" }, [JSON.parse(policy).Statement].flat().map((one) => statement(one, holder)));
+
+/** A policy or a statement in JSON, folded under a title. */
+export const policyText = (title, json, isOpen = false) =>
+  h("details", { class: "policy-text", open: isOpen }, h("summary", {}, title), h("pre", {}, JSON.stringify(JSON.parse(json), null, 2)));
 
 /** What the node has found wrong with a policy. */
 export const policyWarnings = (warnings = []) =>

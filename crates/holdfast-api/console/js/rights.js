@@ -12,21 +12,22 @@ const CHOICES = [["all", "all rights"], ["read", "read-only"], ["read,write", "r
   ["write", "write-only (also deletes)"], ["admin", "admin of buckets"], ["replicate", "fill replicas"], ["policy", "a policy in JSON"]];
 
 /**
- * `read()` gives the fields of a request, or null for a key without limits. A role always has limits, and its end is no
- * part of its policy.
+ * `read()` gives the fields of a request, or null for no policy. A key then has no limits of its own, and a role only its named
+ * policies. The end of a role is no part of its policy.
  * @param {string} [policy]
- * @param {{ isRole?: boolean, until?: string | null }} [options]
+ * @param {{ isRole?: boolean, isNamed?: boolean, hasNone?: boolean, until?: string | null }} [options]
  */
-export function rightsFields(policy, { isRole = false, until: untilNow } = {}) {
-  const kind = choice("Rights", CHOICES.slice(isRole ? 1 : 0), policy && "policy");
+export function rightsFields(policy, { isRole = false, isNamed = false, hasNone = false, until: untilNow } = {}) {
+  const choices = isRole ? [...CHOICES.slice(1), ["none", "only its named policies"]] : CHOICES.slice(isNamed ? 1 : 0);
+  const kind = choice("Rights", choices, hasNone ? "none" : policy && "policy");
   const buckets = words("Buckets, with commas", [], { placeholder: "* for all" });
   const prefix = text("Prefix", { placeholder: "all objects" });
   const until = text("Until (local time)", { type: "datetime-local", value: localTime(untilNow), step: untilNow && 1 });
   const long = policyInput("Policy", policy);
   const update = () => {
     long.node.hidden = long.input.disabled = kind.value() !== "policy";
-    buckets.node.hidden = prefix.node.hidden = ["all", "policy"].includes(kind.value());
-    until.node.hidden = buckets.node.hidden && !isRole;
+    buckets.node.hidden = prefix.node.hidden = ["all", "none", "policy"].includes(kind.value());
+    until.node.hidden = buckets.node.hidden && !(isRole && kind.value() === "policy");
     // A forgotten field must not open all buckets.
     buckets.input.required = !buckets.node.hidden;
   };
@@ -34,17 +35,17 @@ export function rightsFields(policy, { isRole = false, until: untilNow } = {}) {
   update();
   const read = () => {
     const end = until.value() && !until.node.hidden ? new Date(until.value()).toISOString() : undefined;
-    if (kind.value() === "all") return null;
+    if (["all", "none"].includes(kind.value())) return null;
     if (kind.value() === "policy") return { policy: long.value(), until: end };
     return { rights: kind.value().split(","), buckets: buckets.value().join() !== "*" ? buckets.value() : undefined, prefix: prefix.value() || undefined, until: end };
   };
   return { fields: [fields(kind, buckets, prefix, until), long.node], read };
 }
 
-export const rightsInWords = ({ policy, boundary, expires, user, warnings }) => [policy ? inWords(policy) : h("p", {}, "This key has all rights."), policyWarnings(warnings),
+export const rightsInWords = ({ policy, boundary, expires, user, warnings }) => [policy ? inWords(policy) : h("p", {}, user ? "This key has all rights of its user." : "This key has all rights."), policyWarnings(warnings),
   ...(boundary ? [h("p", {}, "Its boundary must allow each request, too:"), inWords(boundary)] : []),
   ...(expires ? [h("p", {}, `Expiry: ${when(expires)}`)] : []),
-  h("p", {}, user ? `These rights apply to the buckets of ${user}, and to data that other users share.` : "The key has no user, so these rights apply to the buckets of all owners."),
+  h("p", {}, user ? `It can do no more than the user ${user} may.` : "The key has no user, so these rights apply to the buckets of all owners."),
   h("p", { class: "dim" }, "The policy of a bucket can allow or forbid more. What is forbidden anywhere is refused.")];
 
 export const userInput = (value) => text("User", { ...USER_RULE, value, placeholder: "No user" });

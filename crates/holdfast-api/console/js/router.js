@@ -22,6 +22,9 @@ const ROUTES = [
   [/^\/console\/imports\/?$/, "imports", "Imports"],
   [/^\/console\/keys\/?$/, "keys", "Keys"],
   [/^\/console\/users\/?$/, "users", "Users"],
+  [/^\/console\/groups\/?$/, "groups", "Groups"],
+  [/^\/console\/policies\/?$/, "policies", "Policies"],
+  [/^\/console\/why\/?$/, "why", "Why was this refused?"],
   [/^\/console\/roles\/?$/, "roles", "Roles"],
   [/^\/console\/secrets\/?$/, "secrets", "Secrets"],
   [/^\/console\/audit\/?$/, "audit", "Audit log"],
@@ -29,7 +32,7 @@ const ROUTES = [
   [/^\/console\/remotes\/?$/, "remotes", "Remotes"],
 ];
 
-const FOR_OPERATORS = ["imports", "users", "roles", "secrets", "webhooks", "remotes"];
+const FOR_OPERATORS = ["imports", "users", "groups", "policies", "why", "roles", "secrets", "webhooks", "remotes"];
 const ABOUT_THE_CLUSTER = ["overview", "ring", "nodes", "node", "layout", "activity", "keys"];
 
 /** A limited key may not look at the cluster. Users and people who signed in at a provider see their own keys. */
@@ -47,6 +50,8 @@ export const pagesOf = (session) => ROUTES.filter(([, page]) => mayOpen(session,
 export const paths = {
   access: (name) => `/console/buckets/${encodeURIComponent(name)}/access`,
   audit: (query) => withQuery("/console/audit", query),
+  why: (query) => withQuery("/console/why", query),
+  filtered: (page, filter) => withQuery(`/console/${page}`, { filter }),
   bucket: (name, query = {}) => withQuery(`/console/buckets/${encodeURIComponent(name)}`, query),
   object: (bucket, key) => withQuery(`/console/buckets/${encodeURIComponent(bucket)}/object`, { key }),
   node: (name) => `/console/nodes/${encodeURIComponent(name)}`,

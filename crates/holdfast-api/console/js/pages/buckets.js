@@ -72,7 +72,9 @@ export async function show(main, { query, session, signal }) {
 }
 
 async function ownUse(user, signal) {
-  const { users: [{ bytes, objects, buckets, buckets_max: bucketsMax, quota }] } = await get(`/v1/users/${encodeURIComponent(user)}`, {}, signal);
+  const { users: [{ kind, bytes, objects, buckets, buckets_max: bucketsMax, quota }] } = await get(`/v1/users/${encodeURIComponent(user)}`, {}, signal);
+  // A shared user owns no buckets, and so has no use of its own.
+  if (kind === "shared") return null;
   const figures = { Stored: sizeUse(bytes, quota.bytes), Objects: countUse(objects, quota.objects), Buckets: countUse(buckets, bucketsMax) };
   return h("section", { class: "sheet gauges own-use new", "aria-label": "Your use" },
     Object.entries(figures).map(([title, figure]) => h("div", {}, h("div", { class: "dim small" }, title), figure)));

@@ -2,13 +2,15 @@
 
 import { get, send } from "../api.js";
 import { replaceSecret, temporaryKeySheet, variables } from "../credentials.js";
-import { h, put, state, table } from "../dom.js";
+import { h, put, state } from "../dom.js";
+import { filteredTable } from "../filtered.js";
 import { actionsColumn, button, feedback, fields, form, rowButton, text } from "../form.js";
 import { counted, when } from "../format.js";
 import { problemSheet, say } from "../notice.js";
 import { rightsFields, rightsInWords, rightsSheet, userInput } from "../rights.js";
+import { paths } from "../router.js";
 
-export async function show(main, { session, signal }) {
+export async function show(main, { query, session, signal }) {
   const head = h("div", { class: "head" }, h("h1", {}, "Keys"));
   const isOperator = session.manages_keys;
   if (session.temporary) return put(main, head, temporaryKeySheet());
@@ -20,7 +22,8 @@ export async function show(main, { session, signal }) {
   const [list, opened, made, told] = [h("div", { class: "sheet" }), h("div"), h("div", { "aria-live": "polite" }), feedback()];
   told.node.classList.add("new");
   const name = text("Name of the new key", { placeholder: "Purpose", maxlength: 200 });
-  const user = userInput();
+  // The page Users links to the keys of one user, and a key that is made there is meant for that user.
+  const user = userInput(isOperator && /^user:(\S+)$/.exec(query.get("filter"))?.[1]);
   const rights = rightsFields();
   async function submit() {
     const key = await send("POST", "/v1/keys", { name: name.value(), user: user.value() || undefined, ...rights.read() });
@@ -35,10 +38,17 @@ export async function show(main, { session, signal }) {
   put(main, head, keysMax > 0 && h("div", { class: "sheet new" }, form({ button: "New key", submit, isMain: true }, fields(name, isOperator && user), rights.fields)),
     made, opened, told.node, list);
 
+  const listing = filteredTable({
+    caption: "Access keys", row, isLinkable: true, hint: "A name, an ID, or such as user:ada",
+    columns: [["Key", "break name"], isOperator && ["User", "optional"], ["Rights"], ["State"], ["Created", "optional"], actionsColumn()].filter(Boolean),
+    terms: (key) => [`id:${key.access_key_id}`, `name:${key.name ?? ""}`, `user:${key.user ?? ""}`],
+  });
+
   async function load() {
     try {
       const { keys } = await get("/v1/keys", {}, signal);
-      put(list, table("Access keys", [["Key", "break name"], isOperator && ["User", "optional"], ["Rights"], ["State"], ["Created", "optional"], actionsColumn()].filter(Boolean), keys.map(row)));
+      listing.show(keys);
+      put(list, listing.node);
     } catch (problem) {
       if (problem.name !== "AbortError") put(list, problemSheet(problem, load));
     }
@@ -60,6 +70,7 @@ export async function show(main, { session, signal }) {
     const remove = rowButton("Delete", label, ask(`Delete the key ${label} for good?`,
       "Clients that use it will be refused, and links signed with it stop working.", "Delete the key", () => change(key, "delete")), true);
     const ofOperator = () => [
+      h("a", { class: "plain", href: paths.why({ access_key_id: key.access_key_id }), "aria-label": `Why refused? ${label}` }, "Why refused?"),
       rowButton(isOn ? "Turn off" : "Turn on", label, () => told.run(() => (isOn ? change(key, "disable", "enable") : change(key, "enable", "disable")))),
       rowButton("New secret", `for ${label}`, ask(`Give the key ${label} a new secret?`,
         "Its id and its rights stay. Clients are refused until they have the new secret, and its sessions and links end.", "Replace the secret", () => replaceSecret(key.access_key_id))),
@@ -68,7 +79,7 @@ export async function show(main, { session, signal }) {
     const note = (text) => h("span", { class: "dim" }, text);
     // The root key, which cannot be turned off, has no creation time.
     const acts = !key.created ? note("always on") : isOperator ? ofOperator() : key.access_key_id === session.principal ? note("in use here") : keysMax > 0 && remove;
-    const word = key.policy || key.boundary ? "limited" : key.user ? "own buckets" : "all";
+    const word = key.policy || key.boundary ? "limited" : key.user ? "as its user" : "all";
     const edit = () => put(opened, !isOperator
       ? h("section", { class: "sheet new" }, h("h2", { class: "break" }, `Rights of ${label}`), rightsInWords(key), button("Close", () => put(opened)))
       : rightsSheet(key, () => {

@@ -6,14 +6,15 @@ import { collectionSheet, itemPath, showSheets } from "../collection.js";
 import { h, put } from "../dom.js";
 import { NAME_RULE, checkbox, choice, fields, lines, moreSettings, rows, secret, text, whole, words } from "../form.js";
 import { when } from "../format.js";
+import { labelled, nameLinks, namesInput, namesOf } from "../identity.js";
 import { inWords, policyWarnings } from "../policy.js";
 import { rightsFields } from "../rights.js";
 
 /**
  * @import { Editor } from "../collection.js"
- * @typedef {{ name: string, policy: string, trusts: string[], duration_s_max: number, until: string | null, warnings?: string[] }} Role
+ * @typedef {{ name: string, policy: string, policies: string[], trusts: string[], duration_s_max: number, until: string | null, warnings?: string[] }} Role
  * @typedef {{ name: string, issuer: string, client_id: string, groups_claim: string | null, console: boolean, scopes: string[],
- *   other_origins: string[], trusted_clients?: string[], ca: string | null, keys?: string }} Provider
+ *   other_origins: string[], trusted_clients?: string[], ca: string | null, keys?: string, groups_name_policies?: boolean }} Provider
  */
 
 /**
@@ -28,23 +29,24 @@ function kindInWords(kind) {
   return { user: "user", key: "access key", group: `group at ${provider}`, subject: `person at ${provider}` }[word] ?? kind;
 }
 
-/** @type {(role: Role | undefined, providers: string[]) => Editor} */
-function roleEditor(role, providers) {
+/** @type {(role: Role | undefined, providers: string[], policyNames: string[]) => Editor} */
+function roleEditor(role, providers, policyNames) {
   const name = text("Name", { ...NAME_RULE, value: role?.name, readonly: Boolean(role) });
   const trusted = role?.trusts.map(splitTrust) ?? [[]];
   // A role may still name a provider that was deleted.
   const kinds = new Set([...providers.flatMap((one) => [`group:${one}:`, `subject:${one}:`]), "user:", "key:", ...trusted.flatMap((one) => one.slice(0, 1))]);
   const trusts = rows("trusted client", trusted, ([kind, who]) =>
     [choice("Trusts the", [...kinds].map((one) => [one, kindInWords(one)]), kind), text("Its name or ID", { required: true, value: who })]);
-  const rights = rightsFields(role?.policy, { isRole: true, until: role?.until });
+  const rights = rightsFields(role?.policy, { isRole: true, hasNone: role && !role.policy, until: role?.until });
+  const policies = namesInput("Named policies", role?.policies, policyNames, "Optional: names, with commas");
   const secondsNow = role?.duration_s_max ?? 12 * 3600;
   const minutesNow = Math.ceil(secondsNow / 60);
   const minutes = whole("A sign-in or key lasts at most (minutes)", { min: 1, max: 7 * 24 * 60, required: true, value: minutesNow });
   return {
-    content: [fields(name), trusts.node, rights.fields, moreSettings(fields(minutes))],
+    content: [fields(name), trusts.node, rights.fields, fields(policies), moreSettings(fields(minutes))],
     name: name.value,
     save: (name) => send("PUT", itemPath("roles", name), {
-      allows: rights.read(), trusts: trusts.value().map((pair) => pair.join("")),
+      allows: rights.read() ?? undefined, policies: policies.value(), trusts: trusts.value().map((pair) => pair.join("")),
       duration_s_max: minutes.value() === minutesNow ? secondsNow : Number(minutes.value()) * 60,
     }),
   };
@@ -57,6 +59,7 @@ function providerEditor(provider) {
   const id = text("Client ID", { required: true, value: provider?.client_id });
   const key = secret("Client secret", { hint: provider ? "Enter it again, or it is removed" : "If the provider wants one" });
   const isOffered = checkbox("People sign in to the console with it", provider?.console ?? true);
+  const namesPolicies = checkbox("Each group in a token gives the policy of the same name", provider?.groups_name_policies);
   const claim = text("Claim with the groups", { value: provider?.groups_claim, placeholder: "groups" });
   const scopes = words("Scopes", provider?.scopes, { placeholder: "profile, email" });
   const origins = words("Other origins", provider?.other_origins, { hint: "If its keys are not at the issuer's host" });
@@ -67,12 +70,13 @@ function providerEditor(provider) {
   const showRedirect = () => put(redirect, `${location.origin}/console/sign-in/${name.value() || "NAME"}`);
   name.input.addEventListener("input", showRedirect);
   return {
-    content: [fields(name, issuer), fields(id, key), isOffered.node, h("p", { class: "dim" }, "At the provider, allow the redirect URI ", showRedirect(), "."),
+    content: [fields(name, issuer), fields(id, key), isOffered.node, namesPolicies.node, h("p", { class: "dim" }, "At the provider, allow the redirect URI ", showRedirect(), "."),
       provider && h("p", {}, "Another issuer, client ID or claim, or one trusted client fewer, ends its sessions and temporary keys."),
       moreSettings(fields(claim, scopes, origins, clients), ca.node, keys.node)],
     name: name.value,
     save: (name) => send("PUT", itemPath("oidc", name), {
       issuer: issuer.value(), client_id: id.value(), client_secret: key.value() || null, console: isOffered.value(), groups_claim: claim.value() || null,
+      groups_name_policies: namesPolicies.value(),
       scopes: scopes.value(), other_origins: origins.value(), trusted_clients: clients.value(), ca: ca.value() || null, keys: keys.value() || undefined,
     }),
   };
@@ -93,14 +97,14 @@ export function show(main, { signal }) {
     columns: [["Trusts", "break"], ["Rights", "optional"]],
     cells: (role) => [
       [role.trusts.map(splitTrust).map(([kind, who]) => h("div", {}, `${kindInWords(kind)}: `, h("code", {}, who))), role.until && h("div", { class: "dim" }, `until ${when(role.until)}`)],
-      [inWords(role.policy), policyWarnings(role.warnings)]],
-    editor: async (role) => roleEditor(role, (await providers()).map((one) => one.name)),
+      [role.policy && inWords(role.policy), role.policies.length > 0 && labelled("Policies", nameLinks("policies", role.policies)), policyWarnings(role.warnings)]],
+    editor: async (role) => roleEditor(role, (await providers()).map((one) => one.name), await namesOf("policies", signal)),
     deletion: { detail: () => "Sessions and temporary keys lose its rights at once.", act: (role) => send("DELETE", itemPath("roles", role.name)) },
   }), collectionSheet({
     title: "OpenID Connect", noun: "provider", about: "People and programs prove who they are at a provider, such as Keycloak or Kubernetes. Roles then give them rights.",
     load: providers,
     columns: [["Issuer", "break"], ["Client ID", "break optional"], ["For", "optional"]],
-    cells: (one) => [one.issuer, one.client_id, one.console ? "console and programs" : "programs"],
+    cells: (one) => [one.issuer, one.client_id, [one.console ? "console and programs" : "programs", one.groups_name_policies && h("div", { class: "dim" }, "groups name policies")]],
     editor: providerEditor,
     deletion: { detail: () => "Its sessions and temporary keys end for good.", act: (one) => send("DELETE", itemPath("oidc", one.name)) },
   }), Promise.resolve(warnings));
