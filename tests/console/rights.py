@@ -77,7 +77,7 @@ def users(page: Page) -> None:
     page.get_by_label("Name of the new key").fill("laptop")
     page.get_by_label("User", exact=True).fill("alice")
     page.get_by_role("button", name="New key").click()
-    page.get_by_role("button", name="Rights of laptop: own buckets").wait_for()
+    page.get_by_role("button", name="Rights of laptop: as its user").wait_for()
     page.goto("/console/buckets/team/access")
     page.get_by_label("User", exact=True).fill("alice")
     for button, result in (("Change the owner", "belongs to alice"), ("Turn ACLs on", "ACLs are on")):

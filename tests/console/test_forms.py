@@ -162,6 +162,7 @@ def test_a_new_user_signs_in_to_its_own_buckets_and_keys(site, s3, page):
     root = site.cluster.environment["AWS_ACCESS_KEY_ID"]
     navigate(page, "Security", "Users")
     press(page, "New user")
+    page.get_by_label("Kind").select_option("tenant")
     fill(page, {"Name": "ada", "Size": "2 MB", "Buckets": "5", "Keys": "2"})
     press(page, "Save the user")
     expect(page.locator("tbody")).to_contain_text("0 B of 2 MB")

@@ -23,7 +23,7 @@ import { policyWarnings } from "./policy.js";
  * @property {(item: T) => unknown[]} cells
  * @property {(item: T | undefined) => Editor | Promise<Editor>} editor The controls for an item, or for a new one.
  * @property {boolean | ((item: T) => boolean)} [isFixed] An item has no settings to change.
- * @property {{ terms: (item: T) => string[], hint?: string }} [search] What the filter finds beside names. It also makes the filter linkable.
+ * @property {{ terms: (item: T) => string[], hint?: string }} [search] The references that the filter finds. It also makes the filter linkable.
  * @property {{ isOffered?: (item: T) => boolean, detail: (item: T) => string, act: (item: T) => Promise<unknown> }} [deletion]
  * @property {(item: T, run: Feedback["run"], refresh: () => Promise<void>) => unknown} [actions] Further buttons of a row.
  */
@@ -52,7 +52,7 @@ export async function collectionSheet({ title, noun, about, load, columns, cells
 
   const listing = filteredTable({
     caption: `All ${noun.replace(/cy$/, "cie")}s`, columns: [["Name", "break"], ...columns, actionsColumn()], row,
-    terms: (item) => [`name:${item.name}`, ...search?.terms(item) ?? []], hint: search?.hint, isLinkable: Boolean(search),
+    words: (item) => item.name, terms: (item) => [`name:${item.name}`, ...search?.terms(item) ?? []], hint: search?.hint, isLinkable: Boolean(search),
   });
 
   function close() {

@@ -12,8 +12,8 @@ const CHOICES = [["all", "all rights"], ["read", "read-only"], ["read,write", "r
   ["write", "write-only (also deletes)"], ["admin", "admin of buckets"], ["replicate", "fill replicas"], ["policy", "a policy in JSON"]];
 
 /**
- * `read()` gives the fields of a request, or null for no policy. A key then has no limits of its own, and a role only its named
- * policies. The end of a role is no part of its policy.
+ * `read()` gives the fields of a request, or null for a key without limits. Roles and named policies always have limits, and the
+ * end of a role is no part of its policy. `hasNone` is for a role that has only named policies.
  * @param {string} [policy]
  * @param {{ isRole?: boolean, isNamed?: boolean, hasNone?: boolean, until?: string | null }} [options]
  */
@@ -27,7 +27,7 @@ export function rightsFields(policy, { isRole = false, isNamed = false, hasNone 
   const update = () => {
     long.node.hidden = long.input.disabled = kind.value() !== "policy";
     buckets.node.hidden = prefix.node.hidden = ["all", "none", "policy"].includes(kind.value());
-    until.node.hidden = buckets.node.hidden && !(isRole && kind.value() === "policy");
+    until.node.hidden = buckets.node.hidden && !isRole;
     // A forgotten field must not open all buckets.
     buckets.input.required = !buckets.node.hidden;
   };
@@ -35,7 +35,8 @@ export function rightsFields(policy, { isRole = false, isNamed = false, hasNone 
   update();
   const read = () => {
     const end = until.value() && !until.node.hidden ? new Date(until.value()).toISOString() : undefined;
-    if (["all", "none"].includes(kind.value())) return null;
+    if (kind.value() === "all") return null;
+    if (kind.value() === "none") return { until: end };
     if (kind.value() === "policy") return { policy: long.value(), until: end };
     return { rights: kind.value().split(","), buckets: buckets.value().join() !== "*" ? buckets.value() : undefined, prefix: prefix.value() || undefined, until: end };
   };

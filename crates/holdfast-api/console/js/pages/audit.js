@@ -47,14 +47,25 @@ function details(record) {
   return h("details", {}, h("summary", {}, when(record.time)), facts(texts.map(([term, value]) => [term, visible(value ?? "")])));
 }
 
-/** @type {(record: AuditRecord, keyNames: Viewer["keyNames"]) => unknown[]} */
-function row(record, keyNames) {
-  const client = who(record, keyNames);
+/**
+ * Only a refusal for lack of rights has an explanation, and only for a stored key or a request without one.
+ * @type {(record: AuditRecord, viewer: Viewer) => HTMLElement | false}
+ */
+function whyLink({ error, principal, claimed_key: claimed, roles, session, operation, bucket, key, version, address }, { isOperator, keyNames }) {
+  const isForRights = ["AccessDenied", "denied"].includes(error ?? "") && (Boolean(bucket) || operation === "ListBuckets");
+  const isKnown = principal ? keyNames.has(principal) && !roles?.length && !session : !claimed;
+  const href = paths.why({ access_key_id: principal, action: operation, bucket, key, version, address });
+  return isOperator && isForRights && isKnown && h("div", {}, h("a", { href }, "Why refused?"));
+}
+
+/** @type {(record: AuditRecord, viewer: Viewer) => unknown[]} */
+function row(record, viewer) {
+  const client = who(record, viewer.keyNames);
   const { bucket, key, subject, detail } = record;
   const place = bucket && h("a", { href: paths.audit({ bucket, key }) }, visible(key ? `${bucket}/${key}` : bucket));
   return [details(record), client,
     [h("strong", {}, record.operation), " ", place ?? "", " ", visible(subject ?? ""), detail && h("div", { class: "dim" }, visible(detail)),
-      h("div", { class: "instead" }, outcome(record), " ", client)],
+      h("div", { class: "instead" }, outcome(record), " ", client), whyLink(record, viewer)],
     outcome(record)];
 }
 
@@ -101,7 +112,7 @@ function whyNothing({ enabled }, isOperator) {
 }
 
 /** @type {(query: URLSearchParams, viewer: Viewer, signal: AbortSignal) => HTMLElement} */
-function results(query, { isOperator, keyNames }, signal) {
+function results(query, viewer, signal) {
   const [list, notes, told] = [h("div"), h("div", { class: "stack" }), feedback()];
   const { key, ...conditions } = Object.fromEntries(query);
   const asked = { ...conditions, [key?.endsWith("/") ? "prefix" : "key"]: key, limit: ROWS_AT_ONCE };
@@ -117,13 +128,13 @@ function results(query, { isOperator, keyNames }, signal) {
       page = await get("/v1/audit/records", { ...asked, until }, signal).catch((problem) => {
         throw problem.status === 403 ? refusal("only operators and the owner of a bucket may search its records", "ask one of them") : problem;
       });
-      rows.push(...page.records.map((record) => row(record, keyNames)));
+      rows.push(...page.records.map((record) => row(record, viewer)));
       hasGaps ||= page.has_gaps;
       until = page.next;
       if (page.records.length) put(list, table("Records, newest first", COLUMNS, rows));
       progress(`Searched back to ${when(until)}…`);
     } while (until && rows.length < enough);
-    put(notes, !rows.length && empty(whyNothing(page, isOperator)),
+    put(notes, !rows.length && empty(whyNothing(page, viewer.isOperator)),
       rows.length > 0 && h("p", { class: "dim", role: "status" }, counted(rows.length, "record"), page.enabled ? "." : ". The audit log is off now."),
       hasGaps && h("p", { class: "row" }, state("watch", "Gaps."), "Some records of this period were dropped. The operation RecordsDropped counts them."),
       until && h("div", {}, button("Search further back", further)));

@@ -41,7 +41,7 @@ export async function show(main, { query, session, signal }) {
   const listing = filteredTable({
     caption: "Access keys", row, isLinkable: true, hint: "A name, an ID, or such as user:ada",
     columns: [["Key", "break name"], isOperator && ["User", "optional"], ["Rights"], ["State"], ["Created", "optional"], actionsColumn()].filter(Boolean),
-    terms: (key) => [`id:${key.access_key_id}`, `name:${key.name ?? ""}`, `user:${key.user ?? ""}`],
+    words: (key) => [key.access_key_id, key.name, key.user].join(" "), terms: (key) => [`id:${key.access_key_id}`, `user:${key.user ?? ""}`],
   });
 
   async function load() {

@@ -58,7 +58,7 @@ export function show(main, { signal }) {
     load: async () => /** @type {Policy[]} */ ((await get("/v1/policies", {}, signal)).policies).toSorted((a, b) => Number(a.built_in) - Number(b.built_in)),
     columns: [["Rights", "break optional"], ["Used by", "break name"]],
     cells: (policy) => [rights(policy), uses(policy)],
-    search: { terms: (policy) => [`description:${policy.description}`] },
+    search: { terms: ({ users, groups }) => [...users.map((name) => `user:${name}`), ...groups.map((name) => `group:${name}`)], hint: "Such as readers or group:staff" },
     editor, isFixed: (policy) => UNCHANGEABLE.includes(policy.name),
     deletion: {
       isOffered: (policy) => !policy.built_in,

@@ -46,7 +46,7 @@ function roleEditor(role, providers, policyNames) {
     content: [fields(name), trusts.node, rights.fields, fields(policies), moreSettings(fields(minutes))],
     name: name.value,
     save: (name) => send("PUT", itemPath("roles", name), {
-      allows: rights.read() ?? undefined, policies: policies.value(), trusts: trusts.value().map((pair) => pair.join("")),
+      allows: rights.read(), policies: policies.value(), trusts: trusts.value().map((pair) => pair.join("")),
       duration_s_max: minutes.value() === minutesNow ? secondsNow : Number(minutes.value()) * 60,
     }),
   };
