@@ -31,6 +31,20 @@ pub const CONDITION_ETAG_BYTES_MAX: usize = 256;
 
 /// Bytes of a policy, as for AWS's bucket policies.
 pub const POLICY_BYTES_MAX: usize = 20 * 1024;
+/// Bytes of all inline policies of one user or group, as for AWS's roles.
+pub const INLINE_BYTES_MAX: usize = 10 * 1024;
+/// Most users of a cluster. Every member keeps them in memory, as it does groups and named policies.
+pub const USERS_MAX: usize = 50_000;
+/// Most groups of a cluster.
+pub const GROUPS_MAX: usize = 10_000;
+/// Most named policies of a cluster.
+pub const POLICIES_MAX: usize = 5_000;
+/// Most named policies of one user, group or role. Each request is judged by all of them.
+pub const ATTACHED_POLICIES_MAX: usize = 32;
+/// Most groups of one user.
+pub const USER_GROUPS_MAX: usize = 32;
+/// Longest name of a group or a named policy, as in AWS.
+pub const IDENTITY_NAME_BYTES_MAX: usize = 128;
 
 /// A bucket with object lock has at least this many copies, so that no single disk decides over a version (rule V8).
 pub const LOCKED_COPIES_MIN: u8 = 3;

@@ -4,7 +4,7 @@ use std::net::Ipv4Addr;
 
 use crate::error::ErrorCode::{InvalidArgument, InvalidBucketName, KeyTooLongError};
 use crate::error::S3Result;
-use crate::limits::KEY_BYTES_MAX;
+use crate::limits::{IDENTITY_NAME_BYTES_MAX, KEY_BYTES_MAX};
 
 /// A cluster is one account, and policies ignore its number. Terraform wants twelve digits.
 pub const ACCOUNT: &str = "000000000000";
@@ -47,6 +47,29 @@ pub fn check_user_name(name: &str) -> S3Result<()> {
         return Ok(());
     }
     Err(InvalidArgument.because("The name of a user has 1 to 63 letters, digits and the characters - _ . @ +"))
+}
+
+/// Refuses a name that no group may have.
+pub fn check_group_name(name: &str) -> S3Result<()> {
+    check_identity_name("group", name)
+}
+
+/// Refuses a name that no named policy may have.
+pub fn check_policy_name(name: &str) -> S3Result<()> {
+    check_identity_name("policy", name)
+}
+
+/// Unlike in AWS, a name has no comma, because MinIO's API joins names by commas. Clients remove `.` and `..` from URLs.
+fn check_identity_name(kind: &str, name: &str) -> S3Result<()> {
+    let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.@+=".contains(&byte);
+    if (1..=IDENTITY_NAME_BYTES_MAX).contains(&name.len()) && name.bytes().all(is_legal) && !matches!(name, "." | "..")
+    {
+        return Ok(());
+    }
+    Err(InvalidArgument.because(format!(
+        "The name of a {kind} has 1 to {IDENTITY_NAME_BYTES_MAX} letters, digits and the characters - _ . @ + =, and \
+         is neither . nor .."
+    )))
 }
 
 pub(crate) fn is_canonical_id(id: &str) -> bool {

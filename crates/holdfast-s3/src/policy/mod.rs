@@ -5,10 +5,12 @@
 //! what belongs to other services of AWS is passed over, because no request here can match it.
 
 mod actions;
+pub mod built_in;
 mod condition;
 mod context;
 #[cfg(test)]
 mod context_tests;
+pub mod dialect;
 mod keys;
 mod makers;
 mod parse;
@@ -24,6 +26,7 @@ mod review_tests;
 mod tests;
 mod write_context;
 
+use std::cmp::Reverse;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -161,6 +164,8 @@ pub struct AccessPolicy {
 
 #[derive(Debug)]
 struct Statement {
+    /// Its place in the text, which may also have statements about other services.
+    index: usize,
     effect: Permission,
     principals: Element<Principal>,
     /// Every known action that the statement's patterns match, sorted.
@@ -252,20 +257,28 @@ impl Statement {
 
 impl AccessPolicy {
     pub fn permission(&self, request: &PolicyRequest<'_>) -> Permission {
+        self.deciding_statement(request).0
+    }
+
+    /// The permission, and the index in the text's `Statement` of the first statement that gives it. A denial without
+    /// an index means that the judgement ran out of steps.
+    pub fn deciding_statement(&self, request: &PolicyRequest<'_>) -> (Permission, Option<usize>) {
         let budget = request.steps.map_or_else(Budget::default, RequestSteps::budget);
         let applying = self
             .statements
             .iter()
             .filter(|statement| statement.applies_with_makers(request, &budget));
-        let greatest = applying.map(|statement| statement.effect).max();
+        let deciding = applying.min_by_key(|statement| Reverse(statement.effect));
         if let Some(steps) = request.steps {
             steps.charge(&budget);
         }
         // The statement that was not matched to its end may be a `Deny`.
         if budget.is_spent() {
-            return Permission::Denied;
+            return (Permission::Denied, None);
         }
-        greatest.unwrap_or(Permission::Unstated)
+        deciding.map_or((Permission::Unstated, None), |statement| {
+            (statement.effect, Some(statement.index))
+        })
     }
 
     /// Whether a statement that names the replication actions allows the request. It ignores every `Deny`.

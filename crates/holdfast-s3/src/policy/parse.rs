@@ -58,7 +58,7 @@ impl AccessPolicy {
     }
 }
 
-fn malformed(why: &str) -> S3Error {
+pub(super) fn malformed(why: &str) -> S3Error {
     ErrorCode::MalformedPolicy.because(format!("The policy is not valid: {why:.400}."))
 }
 
@@ -133,6 +133,7 @@ impl<'a> StatementReader<'a> {
             return refuse_rest(&reader.given).map(|()| None);
         }
         let statement = Statement {
+            index: reader.findings.statement as usize - 1,
             effect,
             principals,
             actions,

@@ -6,10 +6,11 @@ use std::collections::BTreeSet;
 
 use holdfast_s3::encoding::xml::Element;
 use holdfast_s3::model::acl::ObjectOwnership;
+use holdfast_s3::policy::dialect::narrow_bucket_policy;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
+use holdfast_text::escape::escape_control;
 
 use super::BucketImport;
-use crate::commands::import::minio_keys::narrow_bucket_policy;
 
 const RESTRICT_PUBLIC: &str = "RestrictPublicBuckets";
 const SWITCHES: [&str; 4] = [
@@ -29,15 +30,16 @@ impl BucketImport {
             );
         };
         let narrowed = narrow_bucket_policy(&text, is_minio);
+        let notes = Vec::from_iter(narrowed.notes.iter().map(|note| escape_control(note)));
         if narrowed.inexpressible_deny {
-            let why = narrowed.notes.join("; ");
+            let why = notes.join("; ");
             return self.omit(
                 "policy",
                 format!("its policy has a Deny that Holdfast cannot express: {why}"),
             );
         }
         self.notes
-            .extend(narrowed.notes.iter().map(|note| format!("its policy: {note}")));
+            .extend(notes.iter().map(|note| format!("its policy: {note}")));
         let Some(text) = narrowed.policy else { return };
         let policy = match AccessPolicy::parse(&text, PolicyHolder::Bucket(&self.bucket)) {
             Ok(policy) => policy,

@@ -31,6 +31,18 @@ const ON_BUCKETS: &str = "\
     PutBucketTagging PutBucketVersioning PutBucketWebsite=PutBucketPolicy PutEncryptionConfiguration \
     PutLifecycleConfiguration PutReplicationConfiguration";
 
+/// MinIO's other actions of S3. Some imply one in the tables, and the rest match no request here.
+const ONLY_IN_MINIO: &str = "\
+    DeleteBucketCors DeleteObjectVersion DeleteObjectVersionTagging ForceDeleteBucket GetBucketQOS \
+    GetInventoryConfiguration GetObjectAttributes GetObjectVersion GetObjectVersionAttributes \
+    GetObjectVersionForReplication GetObjectVersionTagging HeadBucket ListenBucketNotification ListenNotification \
+    PutBucketQOS PutInventoryConfiguration PutObjectFanOut PutObjectVersionTagging ReplicateDelete ReplicateObject \
+    ReplicateTags ResetBucketReplicationState RestoreObject";
+
+const OTHER_SERVICES: [&str; 6] = ["admin:", "kms:", "sts:", "s3express:", "s3tables:", "s3vectors:"];
+/// No action is half as long, and matching costs time for each character.
+const ENTRY_BYTES_MAX: usize = 128;
+
 pub(super) fn on_objects() -> impl Iterator<Item = ActionPair> {
     ON_OBJECTS.split_ascii_whitespace().map(pair)
 }
@@ -47,7 +59,20 @@ fn pair(word: &'static str) -> ActionPair {
 
 /// Whether an entry of `Action` covers an action in MinIO. There, `s3:GetObjectVersion` implies `s3:GetObject`.
 pub(super) fn covers(entry: &str, action: &str) -> bool {
-    matches(entry, &format!("s3:{action}")) || (entry == "s3:GetObjectVersion" && action == "GetObject")
+    if entry.contains(['*', '?']) {
+        return matches(entry, &format!("s3:{action}"));
+    }
+    entry.strip_prefix("s3:") == Some(action) || (entry == "s3:GetObjectVersion" && action == "GetObject")
+}
+
+/// Whether MinIO accepts an entry of `Action`. Its names are case-sensitive.
+pub(super) fn is_known(entry: &str) -> bool {
+    if entry == "*" || OTHER_SERVICES.iter().any(|service| entry.starts_with(service)) {
+        return entry.len() <= ENTRY_BYTES_MAX;
+    }
+    let shared = on_objects().chain(on_buckets()).flat_map(|pair| pair.theirs);
+    let mut all = shared.chain(ONLY_IN_MINIO.split_ascii_whitespace());
+    entry.len() <= ENTRY_BYTES_MAX && entry.starts_with("s3:") && all.any(|action| covers(entry, action))
 }
 
 /// Whether an entry of `Action` means anything here.

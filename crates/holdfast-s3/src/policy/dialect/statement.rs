@@ -5,23 +5,14 @@
 
 use std::collections::BTreeSet;
 
-use holdfast_s3::model::names::check_bucket_name;
-use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 use serde_json::{Map, Value, json};
 
 use super::actions::{self, ActionPair, covers};
-use super::conditions::{self, fill_in, texts};
+use super::conditions::{self, Subject, texts, translate_variables};
+use crate::model::names::check_bucket_name;
+use crate::policy::{AccessPolicy, PolicyHolder};
 
 const ARN_PREFIX: &str = "arn:aws:s3:::";
-
-/// Whose policy a statement is in.
-#[derive(Clone, Copy)]
-pub(super) enum Subject<'a> {
-    /// A user, or a service account of this user.
-    User(&'a str),
-    /// A bucket. Its store may be of another make, so a statement must be safe by AWS's meaning of actions, too.
-    Bucket,
-}
 
 /// A statement in Holdfast's terms, without a principal.
 #[derive(Clone, PartialEq)]
@@ -49,6 +40,12 @@ impl Statement {
 
     pub fn tests_address(&self) -> bool {
         self.conditions.values().any(|keys| !keys["aws:SourceIp"].is_null())
+    }
+
+    /// Whether a client could gain rights because this condition key or variable has no value.
+    pub fn restricts_by(&self, key: &str) -> bool {
+        let is_negative = self.denies || self.excepts || self.conditions.keys().any(|name| name.contains("Not"));
+        is_negative && self.to_json().to_string().contains(key)
     }
 
     pub fn to_json(&self) -> Value {
@@ -108,24 +105,19 @@ impl SourceStatement<'_> {
             (objects, buckets) => objects.into_iter().chain(buckets).collect(),
         };
         for statement in &statements {
+            // MinIO takes the first of several groups, and Holdfast none.
+            if statement.restricts_by("${jwt:groups}") {
+                return Err("the variable ${jwt:groups}".to_owned());
+            }
             AccessPolicy::parse(&policy_text([statement.to_json()]), PolicyHolder::AccessKey)
                 .map_err(|error| format!("a form that is refused here ({})", error.message))?;
         }
         Ok(statements)
     }
 
-    /// A `Deny` of the same actions that covers at least what this one does.
-    pub fn widened(&self) -> Vec<Statement> {
-        let mut json = self.json.clone();
-        json["Condition"].take();
-        let unconditional = SourceStatement { json: &json, ..*self }.translate();
-        unconditional.unwrap_or_else(|_| {
-            let actions = self.covered(actions::on_objects().chain(actions::on_buckets()));
-            vec![Statement {
-                actions,
-                ..Statement::everywhere(true, "*")
-            }]
-        })
+    /// Whether `Action` has `*`. MinIO counts that among its admin actions, and so ignores the resources.
+    pub fn has_every_action(&self) -> bool {
+        !matches!(self.subject, Subject::Bucket) && texts(&self.json["Action"]).iter().any(|entry| entry == "*")
     }
 
     /// Whether the statement covers this action of MinIO's.
@@ -143,33 +135,30 @@ impl SourceStatement<'_> {
                 // A `Deny` of a named action holds even if MinIO decides its requests by other actions, too.
                 (true, _) if pair.theirs.is_empty() => is_named,
                 (true, _) => (is_named && self.json["NotAction"].is_null()) || theirs.all(|has| has),
-                (false, Subject::User(_)) => theirs.any(|has| has),
+                (false, Subject::AnyUser | Subject::User(_)) => theirs.any(|has| has),
                 (false, Subject::Bucket) => is_named && theirs.any(|has| has),
             }
         };
         pairs.filter(is_covered).map(|pair| pair.ours).collect()
     }
 
-    const fn user(&self) -> Option<&str> {
-        match self.subject {
-            Subject::User(name) => Some(name),
-            Subject::Bucket => None,
-        }
-    }
-
     /// The resources that can match anything, and whether they are those of `NotResource`.
     fn patterns(&self) -> Result<(Vec<String>, bool), String> {
         let (listed, excepted) = (texts(&self.json["Resource"]), texts(&self.json["NotResource"]));
+        // An `Allow` stays within the resources that its author wrote.
+        if self.has_every_action() && (self.denies() || (listed.is_empty() && excepted.is_empty())) {
+            return Ok((vec!["*".to_owned()], false));
+        }
         let excepts = listed.is_empty();
         if excepts == excepted.is_empty() {
-            return Err("its resources".to_owned());
+            return Err("both or neither of Resource and NotResource".to_owned());
         }
         let mut patterns = Vec::new();
         for arn in listed.iter().chain(&excepted) {
             let path = arn.strip_prefix(ARN_PREFIX).or((arn == "*").then_some("*"));
-            patterns.push(fill_in(
+            patterns.push(translate_variables(
                 path.ok_or_else(|| format!("the resource {arn}"))?,
-                self.user(),
+                self.subject,
             )?);
         }
         patterns.retain(|pattern| can_name_bucket(pattern));
@@ -183,7 +172,7 @@ impl SourceStatement<'_> {
         if matches!(self.subject, Subject::Bucket) || stem != pattern || !pattern.contains(['*', '?']) {
             found.push(pattern);
         }
-        if matches!(self.subject, Subject::User(_)) {
+        if !matches!(self.subject, Subject::Bucket) {
             found.extend(stem.strip_suffix(['/', '?']));
         }
         found.retain(|name| !name.contains('/') && can_name_bucket(name));
@@ -200,7 +189,7 @@ impl SourceStatement<'_> {
         if actions.is_empty() || (resources.is_empty() && !excepts) {
             return Ok(None);
         }
-        let conditions = conditions::translate(&self.json["Condition"], &actions, self.user())?;
+        let conditions = conditions::translate(&self.json["Condition"], &actions, self.subject)?;
         Ok(conditions.map(|conditions| {
             let mut statement = Statement {
                 actions,
@@ -221,11 +210,12 @@ fn can_match_object(pattern: &str) -> bool {
 
 /// False for a pattern such as `ann@example.org/*`, which a variable can yield.
 fn can_name_bucket(pattern: &str) -> bool {
-    let (start, rest) = pattern.split_at(pattern.find(['/', '*', '?']).unwrap_or(pattern.len()));
-    if rest.starts_with(['*', '?']) {
+    let (start, rest) = pattern.split_at(pattern.find(['/', '*', '?', '$']).unwrap_or(pattern.len()));
+    let is_variable = rest.starts_with("${") && !rest.starts_with("${$}");
+    if is_variable || rest.starts_with(['*', '?']) {
         start.chars().all(|it| matches!(it, 'a'..='z' | '0'..='9' | '.' | '-'))
     } else {
-        check_bucket_name(start).is_ok()
+        !rest.starts_with('$') && check_bucket_name(start).is_ok()
     }
 }
 

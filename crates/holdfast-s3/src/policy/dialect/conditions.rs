@@ -1,0 +1,175 @@
+//! Translates the conditions and variables of MinIO's policies.
+//!
+//! **Invariant**: only what both stores evaluate alike is passed on. They differ on tags, for example: MinIO takes
+//! those of a put for the existing ones.
+
+use serde_json::{Map, Value};
+
+use super::actions::matches;
+
+const LISTINGS: &[&str] = &["ListBucket", "ListBucketVersions", "ListBucketMultipartUploads"];
+const PUTS: &[&str] = &["PutObject"];
+const STRINGS: &str = "StringEquals StringNotEquals StringEqualsIgnoreCase StringNotEqualsIgnoreCase StringLike \
+    StringNotLike";
+const STRINGS_OR_NULL: &str = "StringEquals StringNotEquals StringLike StringNotLike Null";
+const NUMBERS: &str = "NumericEquals NumericNotEquals NumericLessThan NumericLessThanEquals NumericGreaterThan \
+    NumericGreaterThanEquals";
+const DATES: &str = "DateEquals DateNotEquals DateLessThan DateLessThanEquals DateGreaterThan DateGreaterThanEquals";
+
+/// Each key with its operators, and with the actions that have it. No actions: all have it.
+const SHARED_KEYS: &[(&str, &str, &[&str])] = &[
+    ("aws:SourceIp", "IpAddress NotIpAddress", &[]),
+    ("aws:SecureTransport", "Bool", &[]),
+    ("aws:CurrentTime", DATES, &[]),
+    ("aws:EpochTime", NUMBERS, &[]),
+    ("aws:Referer", STRINGS, &[]),
+    ("aws:UserAgent", STRINGS, &[]),
+    ("s3:signatureversion", STRINGS, &[]),
+    ("s3:authType", STRINGS, &[]),
+    ("s3:prefix", STRINGS, LISTINGS),
+    ("s3:delimiter", STRINGS, LISTINGS),
+    ("s3:max-keys", NUMBERS, LISTINGS),
+    ("s3:x-amz-server-side-encryption", STRINGS_OR_NULL, PUTS),
+    ("s3:x-amz-server-side-encryption-aws-kms-key-id", STRINGS_OR_NULL, PUTS),
+];
+
+/// Whose policy a statement is in.
+#[derive(Clone, Copy)]
+pub(super) enum Subject<'a> {
+    /// Whoever sends the request. Names and claims stay variables.
+    AnyUser,
+    /// A key without a user, which stands for this user of MinIO. The name is filled in.
+    User(&'a str),
+    /// A bucket. Its store may be of another make, so a statement must be safe by AWS's meaning of actions, too.
+    Bucket,
+}
+
+/// In MinIO both keys are the name of the user, also for its service accounts. Here `aws:userid` is the key's id.
+fn is_user_name(key: &str) -> bool {
+    matches!(key, "aws:username" | "aws:userid")
+}
+
+fn is_claim(key: &str) -> bool {
+    let is_plain = |name: &str| !name.is_empty() && name.bytes().all(|it| it.is_ascii_alphanumeric() || it == b'_');
+    key.strip_prefix("jwt:").is_some_and(is_plain)
+}
+
+/// Whether only clients of an identity provider have this key.
+fn is_external(key: &str) -> bool {
+    key.starts_with("jwt:") || key.starts_with("ldap:")
+}
+
+/// Translates the variables in a resource, or in a value of a condition.
+pub(super) fn translate_variables(text: &str, subject: Subject<'_>) -> Result<String, String> {
+    let mut pieces = text.split("${");
+    let mut translated = pieces.next().unwrap_or_default().to_owned();
+    for piece in pieces {
+        match (piece.split_once('}'), subject) {
+            (Some((key, rest)), Subject::User(name)) if is_user_name(key) => translated.extend([name, rest]),
+            (Some((key, rest)), Subject::AnyUser) if is_user_name(key) => translated.extend(["${aws:username}", rest]),
+            (Some((key, _)), Subject::AnyUser) if is_claim(key) => translated.extend(["${", piece]),
+            // MinIO leaves a variable without a value as text.
+            _ if is_external(piece) => translated.extend(["${$}{", piece]),
+            _ => return Err(format!("the variable in {text}")),
+        }
+    }
+    Ok(translated)
+}
+
+/// The `Condition` of a statement about these actions. `None`: it never holds. An error names what cannot be expressed.
+pub(super) fn translate(
+    given: &Value,
+    actions: &[&str],
+    subject: Subject<'_>,
+) -> Result<Option<Map<String, Value>>, String> {
+    let mut translated = Map::new();
+    let mut can_hold = true;
+    for (written, keys) in members(given)? {
+        // Without a negation, `ForAnyValue` is what the plain operator does. The stores negate sets differently.
+        let unqualified = |qualifier: &str| written.strip_prefix(qualifier).filter(|rest| !rest.contains("Not"));
+        let for_all = unqualified("ForAllValues:String").is_some();
+        let operator = match unqualified("ForAnyValue:") {
+            Some(plain) if plain.starts_with("String") => plain,
+            _ => written.as_str(),
+        };
+        let is_among = |operators: &str| operators.split_ascii_whitespace().any(|known| known == operator);
+        for (key, values) in members(keys)? {
+            let inexpressible = || format!("the condition {written} on {key}");
+            let values = texts(values)
+                .into_iter()
+                .map(|value| translate_variables(&value, subject));
+            let values = values.collect::<Result<Vec<_>, _>>()?;
+            let if_missing = for_all || operator.contains("Not") || (operator == "Null" && values == ["true"]);
+            let name = match subject {
+                Subject::AnyUser if is_claim(key) && (for_all || is_among(STRINGS)) => key.as_str(),
+                _ if is_external(key) && (for_all || is_among(STRINGS)) => {
+                    can_hold &= if_missing;
+                    continue;
+                }
+                Subject::AnyUser if is_user_name(key) && is_among(STRINGS) => "aws:username",
+                Subject::User(user) if is_user_name(key) && is_among(STRINGS) => {
+                    can_hold &= values.iter().any(|value| fits(operator, value, user)) != operator.contains("Not");
+                    continue;
+                }
+                _ => {
+                    let shared = SHARED_KEYS.iter().find(|(name, ..)| name.eq_ignore_ascii_case(key));
+                    let &(name, _, its_actions) = shared.filter(|row| is_among(row.1)).ok_or_else(inexpressible)?;
+                    if !its_actions.is_empty() && !its_actions.iter().any(|action| actions.contains(action)) {
+                        can_hold &= if_missing;
+                        continue;
+                    }
+                    name
+                }
+            };
+            // MinIO gives a missing header the empty value, and Holdfast none.
+            if matches!(name, "aws:Referer" | "aws:UserAgent") && values.iter().any(|value| fits(operator, value, "")) {
+                return Err(inexpressible());
+            }
+            let slot = &mut translated.entry(operator).or_insert(Value::Null)[name];
+            if !slot.is_null() {
+                return Err(format!("two conditions {operator} on {name}"));
+            }
+            *slot = values.into();
+        }
+    }
+    Ok(can_hold.then_some(translated))
+}
+
+/// Whether translated conditions let a client list the top of a bucket.
+pub(super) fn admits_empty_prefix(conditions: &Map<String, Value>) -> bool {
+    conditions.iter().all(|(operator, keys)| {
+        let values = texts(&keys["s3:prefix"]);
+        values.is_empty() || values.iter().any(|value| fits(operator, value, "")) != operator.contains("Not")
+    })
+}
+
+fn fits(operator: &str, value: &str, actual: &str) -> bool {
+    if operator.ends_with("Like") {
+        matches(value, actual)
+    } else if operator.ends_with("IgnoreCase") {
+        value.to_lowercase() == actual.to_lowercase()
+    } else {
+        value == actual
+    }
+}
+
+fn members(value: &Value) -> Result<impl Iterator<Item = (&String, &Value)>, String> {
+    if !value.is_object() && !value.is_null() {
+        return Err("a malformed condition".to_owned());
+    }
+    Ok(value.as_object().into_iter().flatten())
+}
+
+/// The entries of an element that holds one value or a list.
+pub(super) fn entries(element: &Value) -> &[Value] {
+    match element {
+        Value::Null => &[],
+        Value::Array(values) => values,
+        value => std::slice::from_ref(value),
+    }
+}
+
+pub(super) fn texts(element: &Value) -> Vec<String> {
+    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    entries(element).iter().map(text).collect()
+}

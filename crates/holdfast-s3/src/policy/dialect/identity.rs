@@ -1,0 +1,150 @@
+//! Joins the translated statements of MinIO's policies for users and service accounts, and names what differs here.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+
+use super::actions::has_counterpart;
+use super::conditions::{Subject, admits_empty_prefix, texts};
+use super::document::{AdminRights, admin_rights, check_statement};
+use super::statement::{SourceStatement, Statement, policy_text};
+
+/// The actions by which MinIO decides whether a bucket is in a client's list of buckets.
+const SHOWING_ACTIONS: [&str; 4] = ["*", "ListAllMyBuckets", "ListBucket", "GetBucketLocation"];
+
+pub(super) const ADDRESS_NOTE: &str = "condition on aws:SourceIp sees the address of a load balancer or proxy, unless \
+                                       the nodes name it with --trusted-proxy";
+
+/// The translated statements of one or more policies.
+#[derive(Default)]
+pub(super) struct JoinedPolicy {
+    statements: Vec<Statement>,
+}
+
+impl JoinedPolicy {
+    /// Adds a statement as MinIO has it. An error names what cannot be expressed, and nothing is added then.
+    pub fn add(&mut self, json: &Value, subject: Subject<'_>) -> Result<(), String> {
+        check_statement(json)?;
+        let translated = SourceStatement { json, subject }.translate()?;
+        translated.into_iter().for_each(|statement| self.merge(statement));
+        Ok(())
+    }
+
+    /// Statements that differ only in their resources become one, because the length of a policy is limited.
+    fn merge(&mut self, new: Statement) {
+        let is_alike = |old: &&mut Statement| {
+            (old.denies, &old.actions, &old.conditions) == (new.denies, &new.actions, &new.conditions)
+                && !old.excepts
+                && !new.excepts
+        };
+        match self.statements.iter_mut().find(is_alike) {
+            Some(old) => old.resources.extend(new.resources),
+            None => self.statements.push(new),
+        }
+    }
+
+    pub fn lists_buckets(&self) -> bool {
+        self.statements.iter().any(shows_buckets)
+    }
+
+    /// The text of a policy that counts together with others.
+    pub fn named_text(&self) -> String {
+        if self.statements.is_empty() {
+            // The grammar demands a statement, and this one matches no request.
+            return policy_text([json!({ "Effect": "Allow", "NotAction": "s3:*", "NotResource": "*" })]);
+        }
+        policy_text(self.statements.iter().map(Statement::to_json))
+    }
+
+    /// The text of a key's policy, which alone must refuse all that MinIO refuses.
+    pub fn key_text(mut self) -> String {
+        if self.statements.iter().all(|statement| statement.denies) {
+            return policy_text([Statement::everywhere(true, "*").to_json()]);
+        }
+        // A key without a user has no name, and would pass the statement.
+        if (self.statements.iter()).any(|statement| statement.restricts_by("aws:username")) {
+            let mut nameless = Statement::everywhere(true, "*");
+            nameless
+                .conditions
+                .insert("Null".to_owned(), json!({ "aws:username": "true" }));
+            self.statements.push(nameless);
+        }
+        // Without this, Holdfast would list all buckets that the policy names.
+        if !self.lists_buckets() {
+            self.statements.push(Statement::everywhere(true, "ListAllMyBuckets"));
+        }
+        self.named_text()
+    }
+}
+
+/// Whether a statement can put a bucket into a client's list of buckets in MinIO.
+fn shows_buckets(statement: &Statement) -> bool {
+    !statement.denies
+        && statement.actions.iter().any(|action| SHOWING_ACTIONS.contains(action))
+        && admits_empty_prefix(&statement.conditions)
+}
+
+/// Where statements that can be expressed still act otherwise than in MinIO. The notes call the policy `label`.
+pub(super) fn differences(label: &str, statements: &[Value]) -> BTreeSet<String> {
+    let subject = Subject::AnyUser;
+    let sources = Vec::from_iter(statements.iter().map(|json| SourceStatement { json, subject }));
+    let (mut notes, mut dropped) = (BTreeSet::new(), BTreeSet::new());
+    for source in &sources {
+        let json = source.json;
+        if source.has_every_action() {
+            notes.insert(if source.denies() {
+                format!("{label} has a Deny of the action *, which as in MinIO covers all resources; s3:* does not")
+            } else {
+                format!(
+                    "{label} has an Allow of the action *, which here covers only its resources and no admin action"
+                )
+            });
+        }
+        if source.denies() {
+            match (source.has_action("ListBucket"), source.has_action("ListBucketVersions")) {
+                (true, false) => notes.extend([format!(
+                    "{label} has a Deny of s3:ListBucket, which here covers listings of versions, too"
+                )]),
+                (false, true) => notes.extend([format!(
+                    "{label} has a Deny of s3:ListBucketVersions, which here holds even with s3:ListBucket"
+                )]),
+                _ => {}
+            }
+        } else if admin_rights(json) != AdminRights::All {
+            dropped.extend(
+                texts(&json["Action"])
+                    .into_iter()
+                    .filter(|entry| !has_counterpart(entry)),
+            );
+        }
+        let mut operators = json["Condition"].as_object().into_iter().flatten();
+        if operators.any(|(_, keys)| !keys["aws:SourceIp"].is_null()) {
+            notes.insert(format!("in {label}, a {ADDRESS_NOTE}"));
+        }
+    }
+    if writes_without_tags(&sources) {
+        notes.insert(format!(
+            "{label} does not allow puts with tags or copies of tagged objects: unlike in MinIO, they need \
+             s3:PutObjectTagging, and copies s3:GetObjectTagging, too. Add these to it"
+        ));
+    }
+    if !dropped.is_empty() {
+        let names = Vec::from_iter(dropped).join(", ");
+        notes.insert(format!("{label} loses actions that only MinIO has: {names}"));
+    }
+    notes
+}
+
+/// MinIO lets every writer tag a new object. The action for that here also changes the tags of existing objects, so
+/// adding it would let rights grow.
+fn writes_without_tags(statements: &[SourceStatement<'_>]) -> bool {
+    let has = |denies: bool, action: &str| {
+        statements
+            .iter()
+            .any(|it| it.denies() == denies && it.has_action(action))
+    };
+    let loses = |action: &str, tagging: &str| {
+        has(false, action) && !has(false, tagging) || has(true, tagging) && !has(true, action)
+    };
+    loses("PutObject", "PutObjectTagging") || has(false, "PutObject") && loses("GetObject", "GetObjectTagging")
+}

@@ -1,0 +1,143 @@
+//! Translates policies from MinIO's dialect into AWS's, by which every request is judged (rule I5).
+//!
+//! The two look alike, but MinIO matches resources and actions differently. `docs/operate/minio-keys.md` lists how.
+//!
+//! **Invariant**: a translation allows no request that MinIO 2025-01-20 refuses, apart from what that page names.
+//! What cannot be expressed is refused. Only imports, which must go on, narrow a policy instead.
+
+mod actions;
+mod bucket;
+mod conditions;
+mod document;
+mod identity;
+mod narrowing;
+mod statement;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeSet;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+
+use self::conditions::Subject;
+use self::document::{Document, admin_rights};
+use self::identity::{JoinedPolicy, differences};
+use crate::error::S3Result;
+use crate::limits::POLICY_BYTES_MAX;
+use crate::policy::parse::malformed;
+use crate::policy::{AccessPolicy, PolicyHolder};
+
+pub use bucket::{NarrowedBucketPolicy, narrow_bucket_policy};
+pub use document::AdminRights;
+pub use narrowing::{NarrowedPolicy, boundary_without, narrow_policy};
+
+/// By whose rules the text of a policy is read.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Dialect {
+    #[default]
+    Aws,
+    Minio,
+}
+
+impl Dialect {
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Aws => "aws",
+            Self::Minio => "minio",
+        }
+    }
+
+    pub fn from_name(name: &str) -> Option<Self> {
+        [Self::Aws, Self::Minio].into_iter().find(|it| it.name() == name)
+    }
+}
+
+/// What a named policy means.
+#[derive(Debug)]
+pub struct Translation {
+    /// In AWS's dialect, for [`PolicyHolder::AccessKey`].
+    pub text: String,
+    pub policy: AccessPolicy,
+    pub admin: AdminRights,
+    /// Whether it lets its users ask for the list of buckets. In AWS's dialect every policy does.
+    pub lists_buckets: bool,
+    /// Where it does not do what it seems to say, in sentences for people.
+    pub notes: Vec<String>,
+}
+
+/// Reads a named policy. It is refused with `MalformedPolicy` if it cannot do here what it says.
+pub fn translate(text: &str, dialect: Dialect) -> S3Result<Translation> {
+    if dialect == Dialect::Aws {
+        let policy = AccessPolicy::parse(text, PolicyHolder::AccessKey)?;
+        return Ok(Translation {
+            text: text.to_owned(),
+            notes: policy.warnings(),
+            policy,
+            admin: AdminRights::None,
+            lists_buckets: true,
+        });
+    }
+    let Document { statements, ignored } = Document::parse(text).map_err(|why| malformed(&why))?;
+    let mut joined = JoinedPolicy::default();
+    add_all(&mut joined, &statements, Subject::AnyUser)?;
+    let mut notes = differences("the policy", &statements);
+    if !ignored.is_empty() {
+        let names = Vec::from_iter(BTreeSet::from_iter(ignored)).join(", ");
+        notes.insert(format!("as in MinIO, these elements have no effect: {names}"));
+    }
+    let text = joined.named_text();
+    let printable = |note: &String| format!("{note:.400}").replace(char::is_control, "\u{FFFD}");
+    Ok(Translation {
+        policy: parse_translated(&text)?,
+        text,
+        admin: statements.iter().map(admin_rights).max().unwrap_or_default(),
+        lists_buckets: joined.lists_buckets(),
+        notes: notes.iter().map(printable).collect(),
+    })
+}
+
+/// The policy of a key in AWS's dialect, from that of a service account in MinIO's.
+pub fn translate_for_key(text: &str) -> S3Result<String> {
+    joined_for_key(&[text], Subject::AnyUser)
+}
+
+/// The policy of a key without a user, from all policies that apply to the user `name` in MinIO.
+pub fn translate_for_name(texts: &[&str], name: &str) -> S3Result<String> {
+    joined_for_key(texts, Subject::User(name))
+}
+
+fn joined_for_key(texts: &[&str], subject: Subject<'_>) -> S3Result<String> {
+    let mut joined = JoinedPolicy::default();
+    for text in texts {
+        let document = Document::parse(text).map_err(|why| malformed(&why))?;
+        add_all(&mut joined, &document.statements, subject)?;
+    }
+    let text = joined.key_text();
+    parse_translated(&text)?;
+    Ok(text)
+}
+
+fn add_all(joined: &mut JoinedPolicy, statements: &[Value], subject: Subject<'_>) -> S3Result<()> {
+    for (index, statement) in statements.iter().enumerate() {
+        joined.add(statement, subject).map_err(|what| {
+            let number = index + 1;
+            malformed(&format!(
+                "statement {number} has {what:.250}. Change or remove it; docs/operate/minio-keys.md says what \
+                 Holdfast supports of MinIO's dialect"
+            ))
+        })?;
+    }
+    Ok(())
+}
+
+fn parse_translated(text: &str) -> S3Result<AccessPolicy> {
+    if text.len() > POLICY_BYTES_MAX {
+        return Err(malformed(&format!(
+            "its translation from MinIO's dialect is longer than {POLICY_BYTES_MAX} bytes; split it, or use fewer \
+             resources"
+        )));
+    }
+    AccessPolicy::parse(text, PolicyHolder::AccessKey)
+}

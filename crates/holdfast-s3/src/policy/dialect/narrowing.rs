@@ -1,0 +1,108 @@
+//! Narrows a policy of MinIO's users until it can be expressed, for an import.
+//!
+//! **Invariant**: rights never grow (rule M10). An `Allow` that cannot be expressed is dropped, and such a `Deny` is
+//! widened. The result is still in MinIO's dialect.
+
+use serde_json::{Value, json};
+
+use super::actions::is_known;
+use super::conditions::{Subject, entries, texts};
+use super::document::Document;
+use super::identity::{JoinedPolicy, differences};
+use super::statement::{Statement, policy_text};
+use super::{Dialect, translate};
+use crate::error::S3Result;
+use crate::policy::{AccessPolicy, PolicyHolder};
+
+/// A policy that [`translate`] accepts. Its sentences quote the policy, so escape them for a terminal.
+#[derive(Debug)]
+pub struct NarrowedPolicy {
+    pub text: String,
+    /// What is dropped, or acts otherwise than in MinIO.
+    pub notes: Vec<String>,
+    /// Why nobody should use it before an operator has reviewed it.
+    pub flaw: Option<String>,
+}
+
+/// The notes call the policy `label`.
+pub fn narrow_policy(label: &str, policy: &Value) -> NarrowedPolicy {
+    let refused = |why: &str| NarrowedPolicy {
+        text: policy_text([deny_all()]),
+        notes: Vec::new(),
+        flaw: Some(format!("{label} denies everything here, because it is refused ({why})")),
+    };
+    let statements = match Document::of(policy) {
+        Ok(document) => document.statements,
+        Err(why) => return refused(&why),
+    };
+    let (mut kept, mut notes, mut flaw) = (Vec::new(), Vec::new(), None);
+    for mut statement in statements {
+        // A newer MinIO has more actions, and no request here matches them.
+        let (known, unknown): (Vec<_>, Vec<_>) = texts(&statement["Action"]).into_iter().partition(|it| is_known(it));
+        if !unknown.is_empty() && unknown.iter().all(|entry| !entry.contains(['*', '?'])) {
+            notes.push(format!(
+                "{label} loses actions that only MinIO has: {}",
+                unknown.join(", ")
+            ));
+            if known.is_empty() {
+                continue;
+            }
+            statement["Action"] = known.into();
+        }
+        match check(&statement) {
+            Ok(()) => kept.push(statement),
+            Err(what) if statement["Effect"] == "Allow" => notes.push(format!("{label} loses an Allow with {what}")),
+            Err(what) => {
+                flaw = Some(format!("{label} has a Deny with {what}, which is widened here"));
+                kept.push(widened(statement));
+            }
+        }
+    }
+    notes.extend(differences(label, &kept));
+    let text = policy_text(kept);
+    match translate(&text, Dialect::Minio) {
+        Ok(_) => NarrowedPolicy { text, notes, flaw },
+        Err(error) => refused(&error.message),
+    }
+}
+
+fn check(statement: &Value) -> Result<(), String> {
+    JoinedPolicy::default().add(statement, Subject::AnyUser)
+}
+
+/// A `Deny` that covers at least what this one does. It loses its conditions, then its resources, then its actions.
+fn widened(mut deny: Value) -> Value {
+    for given_up in ["Condition", "NotResource"] {
+        if let Some(elements) = deny.as_object_mut() {
+            elements.remove(given_up);
+        }
+        if check(&deny).is_ok() {
+            return deny;
+        }
+    }
+    deny["Resource"] = json!(["arn:aws:s3:::*"]);
+    if check(&deny).is_ok() { deny } else { deny_all() }
+}
+
+fn deny_all() -> Value {
+    json!({ "Effect": "Deny", "Action": ["*"], "Resource": ["arn:aws:s3:::*"] })
+}
+
+/// A boundary in AWS's dialect that also denies everything in these buckets. `None` begins with all rights.
+pub fn boundary_without(boundary: Option<&str>, buckets: &[&str]) -> S3Result<String> {
+    let mut statements = match boundary {
+        Some(text) => entries(&serde_json::from_str::<Value>(text).unwrap_or_default()["Statement"]).to_vec(),
+        None => vec![Statement::everywhere(false, "*").to_json()],
+    };
+    let resources = buckets
+        .iter()
+        .flat_map(|name| [(*name).to_owned(), format!("{name}/*")]);
+    let deny = Statement {
+        resources: resources.collect(),
+        ..Statement::everywhere(true, "*")
+    };
+    statements.push(deny.to_json());
+    let text = policy_text(statements);
+    AccessPolicy::parse(&text, PolicyHolder::AccessKey)?;
+    Ok(text)
+}
