@@ -61,6 +61,6 @@ impl S3App {
         if let Some(rules) = rules.as_deref().or(self.default_cors.as_ref()) {
             return rules.response_headers(head);
         }
-        CorsRules::for_origins(&self.backend.cluster_defaults().await?.cors_origins).response_headers(head)
+        self.backend.default_cors().await?.response_headers(head)
     }
 }

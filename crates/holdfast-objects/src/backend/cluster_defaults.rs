@@ -7,6 +7,8 @@
 use std::sync::Arc;
 
 use holdfast_core::wire::request::ReadFault;
+use holdfast_s3::configuration::cors::CorsRules;
+use parking_lot::RwLock;
 use serde::{Deserialize, Serialize};
 
 use super::Backend;
@@ -46,12 +48,46 @@ impl ClusterDefaults {
     }
 }
 
+/// The defaults that were read last, so that a request neither parses them nor builds CORS rules.
+#[derive(Default)]
+pub(super) struct DefaultsCache(RwLock<Option<ParsedDefaults>>);
+
+#[derive(Clone)]
+struct ParsedDefaults {
+    text: Option<Arc<str>>,
+    defaults: Arc<ClusterDefaults>,
+    cors: Arc<CorsRules>,
+}
+
+impl DefaultsCache {
+    fn get(&self, text: Option<Arc<str>>) -> BackendResult<ParsedDefaults> {
+        // The texts are compared, and not their addresses, because a gateway may get a new copy each time.
+        if let Some(kept) = self.0.read().as_ref().filter(|kept| kept.text == text) {
+            return Ok(kept.clone());
+        }
+        let defaults = Arc::new(ClusterDefaults::decode(text.as_ref())?);
+        let cors = Arc::new(CorsRules::for_origins(&defaults.cors_origins));
+        let parsed = ParsedDefaults { text, defaults, cors };
+        *self.0.write() = Some(parsed.clone());
+        Ok(parsed)
+    }
+}
+
 impl Backend {
     /// They hold no secret, and the answers to anonymous clients depend on them, so no rights are checked.
-    pub async fn cluster_defaults(&self) -> BackendResult<ClusterDefaults> {
+    pub async fn cluster_defaults(&self) -> BackendResult<Arc<ClusterDefaults>> {
+        Ok(self.parsed_defaults().await?.defaults)
+    }
+
+    /// The rules that the cluster's defaults give to buckets without their own.
+    pub async fn default_cors(&self) -> BackendResult<Arc<CorsRules>> {
+        Ok(self.parsed_defaults().await?.cors)
+    }
+
+    async fn parsed_defaults(&self) -> BackendResult<ParsedDefaults> {
         // The box keeps this rarely used future from enlarging the future of every request.
         let stored = Box::pin(self.client.setting(DEFAULTS_SETTING)).await?;
-        ClusterDefaults::decode(stored.as_ref())
+        self.defaults.get(stored)
     }
 }
 
@@ -69,5 +105,14 @@ mod tests {
         assert_eq!(ClusterDefaults::decode(Some(&stored)).unwrap(), expected);
         assert_eq!(ClusterDefaults::decode(expected.encode().as_ref()).unwrap(), expected);
         assert_eq!(ClusterDefaults::default().encode(), None);
+    }
+
+    #[test]
+    fn a_text_is_parsed_once_and_a_changed_one_again() {
+        let cache = DefaultsCache::default();
+        let read = |text: Option<&str>| cache.get(text.map(Arc::from)).unwrap().defaults;
+        let on = Some(r#"{"admin_apis": true}"#);
+        assert!(Arc::ptr_eq(&read(on), &read(on)) && read(on).admin_apis);
+        assert!(!read(None).admin_apis && read(on).admin_apis);
     }
 }

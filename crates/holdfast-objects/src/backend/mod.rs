@@ -39,6 +39,7 @@ use crate::server::fairness::Fairness;
 use crate::server::load::LoadMeter;
 use crate::server::samples::RequestSamples;
 use crate::server::{NodeControl, NotReady, Operator, PreferenceLists, Server, SharedReadiness};
+use cluster_defaults::DefaultsCache;
 use configuration_cache::ConfigurationCache;
 use hooks::Hooks;
 use oidc::discovery::MetadataCache;
@@ -62,6 +63,7 @@ pub struct Backend {
     /// What is wrong on this member, for the status of every node.
     pub conditions: MemberConditions,
     pub(crate) configurations: ConfigurationCache,
+    defaults: DefaultsCache,
     pub providers: MetadataCache,
     readiness: SharedReadiness,
     pub(crate) policies: PolicyCache,
@@ -99,6 +101,7 @@ impl Backend {
             samples: RequestSamples::new(),
             conditions: MemberConditions::default(),
             configurations: ConfigurationCache::default(),
+            defaults: DefaultsCache::default(),
             providers: MetadataCache::default(),
             readiness: SharedReadiness::default(),
             policies: PolicyCache::default(),

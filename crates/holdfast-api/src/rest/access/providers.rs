@@ -1,11 +1,8 @@
 //! OpenID Connect providers: list, set and delete them.
 
-use std::collections::BTreeMap;
-
 use axum::body::Body;
 use axum::extract::{Path, State};
-use holdfast_client::types::access::{ProviderJson, ProviderList};
-use holdfast_client::types::status::Success;
+use holdfast_client::types::identity::{ProviderDetails, ProviderDetailsList};
 use holdfast_core::wire::SHARING_LEVEL;
 use holdfast_objects::backend::oidc::discovery::ProviderMetadata;
 use holdfast_objects::backend::oidc::providers;
@@ -19,12 +16,13 @@ use crate::rest::problem_responses::{AnyConflict, BadRequest, NoSuchName, ReadFa
 use crate::rest::{App, By};
 
 /// The stored form has a type of its own, so that a change of the REST API cannot change it.
-fn stored_provider(from: ProviderJson) -> providers::ProviderConfig {
+fn stored_provider(from: ProviderDetails) -> providers::ProviderConfig {
     providers::ProviderConfig {
         issuer: from.issuer,
         client_id: from.client_id,
         client_secret: from.client_secret,
         groups_claim: from.groups_claim,
+        groups_name_policies: from.groups_name_policies,
         console: from.console,
         scopes: from.scopes,
         other_origins: from.other_origins,
@@ -34,40 +32,39 @@ fn stored_provider(from: ProviderJson) -> providers::ProviderConfig {
     }
 }
 
-fn provider_json(from: providers::ProviderConfig) -> ProviderJson {
-    ProviderJson {
-        issuer: from.issuer,
-        client_id: from.client_id,
-        client_secret: from.client_secret,
-        groups_claim: from.groups_claim,
-        console: from.console,
-        scopes: from.scopes,
-        other_origins: from.other_origins,
-        ca: from.ca,
-        trusted_clients: from.trusted_clients,
-        keys: from.keys,
-    }
+/// Leaves out the client's secret.
+fn provider_json(from: providers::ProviderConfig) -> ProviderDetails {
+    let mut shown = ProviderDetails::default();
+    providers::ProviderConfig {
+        issuer: shown.issuer,
+        client_id: shown.client_id,
+        client_secret: _,
+        groups_claim: shown.groups_claim,
+        groups_name_policies: shown.groups_name_policies,
+        console: shown.console,
+        scopes: shown.scopes,
+        other_origins: shown.other_origins,
+        ca: shown.ca,
+        trusted_clients: shown.trusted_clients,
+        keys: shown.keys,
+    } = from;
+    shown
 }
 
-fn provider_list(providers: impl IntoIterator<Item = (String, providers::ProviderConfig)>) -> SortedJson<ProviderList> {
-    let shown = providers
-        .into_iter()
-        .map(|(name, config)| (name, provider_json(config)));
-    let mut providers = BTreeMap::from_iter(shown);
-    providers.values_mut().for_each(|config| config.client_secret = None);
-    SortedJson(ProviderList {
-        status: Success::Success,
-        providers,
-        warnings: Vec::new(),
-    })
+fn provider_list(providers: impl IntoIterator<Item = (String, providers::ProviderConfig)>) -> SortedJson<ProviderDetailsList> {
+    let mut list = ProviderDetailsList::default();
+    for (name, config) in providers {
+        list.providers.insert(name, provider_json(config));
+    }
+    SortedJson(list)
 }
 
 /// List the OpenID Connect providers
 #[utoipa::path(
     get, path = "/v1/oidc", operation_id = "list_providers", tag = "keys",
-    responses((status = 200, description = "All providers", body = ProviderList), ReadFaults)
+    responses((status = 200, description = "All providers", body = ProviderDetailsList), ReadFaults)
 )]
-pub(crate) async fn list(State(app): App, caller: By) -> ApiResult<SortedJson<ProviderList>> {
+pub(crate) async fn list(State(app): App, caller: By) -> ApiResult<SortedJson<ProviderDetailsList>> {
     let operator = caller.require_operator()?;
     let all = providers::all(app.backend.client_for(operator)).await?;
     let lenient = all.iter().filter(|(_, stored)| !stored.is_strict());
@@ -85,19 +82,19 @@ pub(crate) async fn list(State(app): App, caller: By) -> ApiResult<SortedJson<Pr
 
 /// Add or replace an OpenID Connect provider
 ///
-/// The server first reads the provider's keys. Another issuer, client id or claim for groups, or one
-/// trusted client fewer, ends the temporary keys that were issued before.
+/// The server first reads the provider's keys. Another issuer, client id or claim for groups, one trusted
+/// client fewer, or turning `groups_name_policies` off, ends the temporary keys that were issued before.
 #[utoipa::path(
     put, path = "/v1/oidc/{name}", operation_id = "set_provider", tag = "keys", params(NameInPath),
-    request_body = ProviderJson,
-    responses((status = 200, description = "The provider", body = ProviderList), BadRequest, AnyConflict, WriteFaults)
+    request_body = ProviderDetails,
+    responses((status = 200, description = "The provider", body = ProviderDetailsList), BadRequest, AnyConflict, WriteFaults)
 )]
 pub(crate) async fn set(
     State(app): App,
     caller: By,
     Path(name): Path<NameInPath>,
     body: Body,
-) -> ApiResult<SortedJson<ProviderList>> {
+) -> ApiResult<SortedJson<ProviderDetailsList>> {
     let operator = caller.require_operator()?;
     let (name, mut config) = (name.checked()?, stored_provider(document(body).await?));
     let unusable = |why: &str| {
@@ -135,6 +132,9 @@ pub(crate) async fn set(
     {
         return Err(unusable("it has no public keys for signatures"));
     }
+    if config.groups_name_policies {
+        caller.source.audit(|record| "groups name policies".clone_into(&mut record.detail));
+    }
     providers::set(&app.backend, operator, &name, Some(&config)).await?;
     Ok(provider_list([(name, config)]))
 }
@@ -145,7 +145,7 @@ pub(crate) async fn set(
 #[utoipa::path(
     delete, path = "/v1/oidc/{name}", operation_id = "delete_provider", tag = "keys", params(NameInPath),
     responses(
-        (status = 200, description = "An empty list", body = ProviderList),
+        (status = 200, description = "An empty list", body = ProviderDetailsList),
         BadRequest, NoSuchName, AnyConflict, WriteFaults,
     )
 )]
@@ -153,7 +153,7 @@ pub(crate) async fn delete(
     State(app): App,
     caller: By,
     Path(name): Path<NameInPath>,
-) -> ApiResult<SortedJson<ProviderList>> {
+) -> ApiResult<SortedJson<ProviderDetailsList>> {
     let operator = caller.require_operator()?;
     let name = name.checked()?;
     if !providers::all(app.backend.client_for(operator))

@@ -35,7 +35,8 @@ async fn answer(backend: &Backend, defaults: ClusterDefaults) -> ApiResult<Sorte
     responses((status = 200, description = "The defaults", body = DefaultsJson), ReadFaults)
 )]
 pub(crate) async fn read(State(app): App) -> ApiResult<SortedJson<DefaultsJson>> {
-    answer(&app.backend, app.backend.cluster_defaults().await?).await
+    let defaults = app.backend.cluster_defaults().await?;
+    answer(&app.backend, ClusterDefaults::clone(&defaults)).await
 }
 
 /// Change the defaults of buckets

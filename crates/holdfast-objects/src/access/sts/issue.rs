@@ -1,22 +1,31 @@
-//! Decides who gets a temporary key, with which roles and for how long.
+//! Decides who gets a temporary key, with which roles and policies, and for how long.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
 
 use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::ClusterClient;
 use holdfast_s3::admin::chosen_keys::TEMPORARY_ID_PREFIX;
 use holdfast_s3::error::ErrorCode::AccessDenied;
 use holdfast_s3::error::S3Result;
+use holdfast_s3::limits::ATTACHED_POLICIES_MAX;
+use holdfast_s3::model::names::check_policy_name;
 
 use super::claims::CarriedClaims;
 use super::id_token::WebIdentity;
 use super::rights::PARENT_TICKETS;
 use super::roles::{self, StoredRole};
 use super::token::{KeyOrigin, SessionToken, TokenDetails};
+use crate::access::identity::{NamedPolicy, named_policy};
 use crate::access::{Authenticator, Caller};
+use crate::backend::Backend;
 use crate::backend::oidc::new_stamp;
 use crate::error::OperationError;
 
 /// With more roles, a console session would not fit into a cookie.
 const ROLES_MAX: usize = 10;
+/// Each group of a token that may name a policy costs a read of the registry.
+const GROUPS_LOOKED_UP_MAX: usize = 1_000;
 
 /// What a client asks for.
 pub struct WantedKey<'a> {
@@ -26,10 +35,11 @@ pub struct WantedKey<'a> {
     pub policy: Option<&'a str>,
 }
 
-/// The names under which a role may trust an access key.
-pub(crate) fn names_of(parent: &Caller) -> Vec<String> {
-    let user = parent.user.iter().map(|user| format!("user:{user}"));
-    user.chain([format!("key:{}", parent.principal)]).collect()
+/// The names under which a role may trust an access key, each with the stamp of its present life (rule I4).
+pub(crate) fn names_of(parent: &Caller) -> Vec<(String, u64)> {
+    let user = (parent.user.iter()).map(|user| (format!("user:{user}"), parent.user_stamp()));
+    let key = (format!("key:{}", parent.principal), parent.key_stamp());
+    user.chain([key]).collect()
 }
 
 impl WantedKey<'_> {
@@ -55,14 +65,14 @@ impl WantedKey<'_> {
         Ok(token)
     }
 
-    /// Without a role, the key gets all roles that trust the identity.
+    /// Without a role, the key gets all roles that trust the identity, and the policies that its groups name.
     pub async fn for_web(&self, verifier: &Authenticator, who: &WebIdentity) -> S3Result<SessionToken> {
-        let provider = &who.provider_name;
+        let (backend, provider) = (verifier.backend(), &who.provider_name);
         let groups = who
             .groups()
             .into_iter()
-            .map(|group| format!("group:{provider}:{group}"));
-        let names: Vec<_> = [format!("subject:{provider}:{}", who.subject)]
+            .map(|group| (format!("group:{provider}:{group}"), 0));
+        let names: Vec<_> = [(format!("subject:{provider}:{}", who.subject), 0)]
             .into_iter()
             .chain(groups)
             .collect();
@@ -70,31 +80,67 @@ impl WantedKey<'_> {
             provider: [provider.clone(), who.provider.stamp.clone()],
             subject: who.subject.clone(),
         };
-        let roles = stored(&verifier.backend().client, self.role.unwrap_or_default()).await?;
-        let token = self.token(origin, &roles, &names);
-        match token.roles.len() {
-            0 => Err(AccessDenied.because(format!(
-                "No role{} trusts {:.1000}.{} An operator can change that with `holdfast role set`.",
-                self.role.map(|role| format!(" named {role}")).unwrap_or_default(),
-                names.join(" or "),
-                match names.len() {
-                    1 => format!(" The token has no groups in its claim {}.", who.groups_claim()),
-                    _ => String::new(),
-                }
-            ))),
-            1..=ROLES_MAX => with_claims(token, who, &roles),
-            _ => Err(AccessDenied.because("More than 10 roles trust you. Ask for one of them, or have some merged.")),
+        let roles = stored(&backend.client, self.role.unwrap_or_default()).await?;
+        let mut token = self.token(origin, &roles, &names);
+        if token.roles.len() > ROLES_MAX {
+            return Err(AccessDenied.because("More than 10 roles trust you. Ask for one of them, or have some merged."));
         }
+        let mut named = Vec::new();
+        if self.takes_policies_of_groups(who) {
+            named = policies_of_groups(backend, who).await?;
+        }
+        if token.roles.is_empty() && named.is_empty() {
+            return Err(AccessDenied.because(self.why_untrusted(who, &names)));
+        }
+        token.named_policies = (named.iter().map(|policy| (policy.name.to_string(), policy.stamp))).collect();
+        if token.room_for_claims() == 0 {
+            return Err(AccessDenied.because(
+                "The names of your roles and policies do not fit into a temporary key. Ask for one role, or have some \
+                 policies merged.",
+            ));
+        }
+        let mut texts: Vec<&str> = self.policy.into_iter().collect();
+        for (name, role) in &roles {
+            if let Some(role) = role
+                && token.roles.iter().any(|[held, _]| held == name)
+            {
+                texts.push(&role.policy);
+                // `Authenticator::issue` refuses the key if one of these is gone.
+                let of_role = roles::resolve(backend, &role.policies).await;
+                named.extend(of_role.map_err(OperationError::Read)?.into_iter().flatten());
+            }
+        }
+        texts.extend(named.iter().map(|policy| policy.translation.text.as_str()));
+        with_claims(token, who, &texts)
+    }
+
+    /// A client that asks for a role gets that role alone.
+    fn takes_policies_of_groups(&self, who: &WebIdentity) -> bool {
+        self.role.is_none() && who.provider.config.groups_name_policies
+    }
+
+    fn why_untrusted(&self, who: &WebIdentity, names: &[(String, u64)]) -> String {
+        let names: Vec<&str> = names.iter().map(|(name, _)| name.as_str()).collect();
+        let groups = match names.len() {
+            1 => format!(" The token has no groups in its claim {}.", who.groups_claim()),
+            _ if self.takes_policies_of_groups(who) => " No policy is named like one of these groups.".to_owned(),
+            _ => String::new(),
+        };
+        format!(
+            "No role{} trusts {:.1000}.{groups} An operator can change that with `holdfast role set`.",
+            self.role.map(|role| format!(" named {role}")).unwrap_or_default(),
+            names.join(" or "),
+        )
     }
 
     /// A token with those of the roles that are wanted, and that trust one of the client's names.
-    fn token(&self, origin: KeyOrigin, stored: &[(String, Option<StoredRole>)], names: &[String]) -> SessionToken {
+    fn token(&self, origin: KeyOrigin, stored: &[(String, Option<StoredRole>)], names: &[(String, u64)]) -> SessionToken {
         let now_s = unix_ms() / 1000;
         let (mut roles, mut duration_s) = (Vec::new(), self.duration_s);
         for (name, role) in stored {
             if self.role.is_none_or(|wanted| wanted == name)
                 && let Some(role) = role.as_ref().filter(|role| role.is_open(now_s))
-                && let Some(stamp) = names.iter().find_map(|name| role.trusted.get(name))
+                && let Some(stamp) = names.iter().find_map(|(who, life)| role.trust_in(who, *life))
             {
                 duration_s = duration_s.min(role.duration_s_max);
                 roles.push([name.clone(), stamp.clone()]);
@@ -106,6 +152,7 @@ impl WantedKey<'_> {
             name: self.name.to_owned(),
             origin,
             roles,
+            named_policies: [].into(),
             policy: self.policy.map(str::to_owned),
             details: Some(TokenDetails {
                 issued_s: now_s,
@@ -115,19 +162,31 @@ impl WantedKey<'_> {
     }
 }
 
-fn with_claims(
-    mut token: SessionToken,
-    who: &WebIdentity,
-    roles: &[(String, Option<StoredRole>)],
-) -> S3Result<SessionToken> {
-    let policies: Vec<&str> = roles
-        .iter()
-        .filter(|(name, _)| token.roles.iter().any(|[held, _]| held == name))
-        .filter_map(|(_, role)| Some(role.as_ref()?.policy.as_str()))
-        .chain(token.policy.as_deref())
-        .collect();
+/// The policies that are named like groups of the token. None is left out for lack of room, because it may have a `Deny`.
+async fn policies_of_groups(backend: &Backend, who: &WebIdentity) -> S3Result<Vec<Arc<NamedPolicy>>> {
+    let mut names = BTreeSet::from_iter(who.groups());
+    names.retain(|name| check_policy_name(name).is_ok());
+    if names.len() > GROUPS_LOOKED_UP_MAX {
+        return Err(AccessDenied.because(format!(
+            "The token has more than {GROUPS_LOOKED_UP_MAX} groups. Have the provider send only those that Holdfast needs."
+        )));
+    }
+    let mut policies = Vec::new();
+    for name in names {
+        policies.extend(named_policy(backend, name, None).await.map_err(OperationError::Read)?);
+    }
+    if policies.len() > ATTACHED_POLICIES_MAX {
+        return Err(AccessDenied.because(format!(
+            "Your groups name more than {ATTACHED_POLICIES_MAX} policies. Ask for a role, or have some merged."
+        )));
+    }
+    Ok(policies)
+}
+
+/// Adds the claims that these policies name, and as many others as fit.
+fn with_claims(mut token: SessionToken, who: &WebIdentity, policies: &[&str]) -> S3Result<SessionToken> {
     let room = token.room_for_claims();
-    let claims = CarriedClaims::select(&who.claims, &policies, room).map_err(|name| {
+    let claims = CarriedClaims::select(&who.claims, policies, room).map_err(|name| {
         AccessDenied.because(format!(
             "A policy needs the claim {name:.100}, which does not fit into the {room} bytes that this key has for \
              claims. Have the provider send fewer values, or let roles trust groups instead."

@@ -1,4 +1,4 @@
-//! Roles: a policy, and who may have it for a while. Each is the setting `role/NAME`.
+//! Roles: policies, and who may have them for a while. Each is the setting `role/NAME`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -9,6 +9,7 @@ use holdfast_node::cluster::ClusterClient;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
+use crate::access::identity::{NamedPolicy, named_policy};
 use crate::backend::Backend;
 use crate::backend::oidc::{new_stamp, parse_setting};
 use crate::error::{RequestError, RequestResult};
@@ -43,6 +44,28 @@ impl StoredRole {
     pub fn is_open(&self, now_s: u64) -> bool {
         self.until_s.is_none_or(|until_s| now_s < until_s)
     }
+
+    /// The stamp under which it trusts a client. `life` is the stamp of that user or key, and 0 for other clients.
+    pub(crate) fn trust_in(&self, who: &str, life: u64) -> Option<&String> {
+        let trusted_life = self.trusted_lives.get(who).copied().unwrap_or(0);
+        self.trusted.get(who).filter(|_| trusted_life == life)
+    }
+}
+
+/// Resolves references to named policies. `None` if one is gone or in another life, because it may have had a `Deny`
+/// (rule I3).
+pub(super) async fn resolve(
+    backend: &Backend,
+    references: &BTreeMap<String, u64>,
+) -> Result<Option<Vec<Arc<NamedPolicy>>>, ReadFault> {
+    let mut policies = Vec::with_capacity(references.len());
+    for (name, stamp) in references {
+        let Some(policy) = named_policy(backend, name, Some(*stamp)).await? else {
+            return Ok(None);
+        };
+        policies.push(policy);
+    }
+    Ok(Some(policies))
 }
 
 pub(crate) async fn get(client: &ClusterClient, name: &str) -> Result<Option<StoredRole>, ReadFault> {
@@ -65,7 +88,7 @@ pub async fn list(client: &ClusterClient, start: &str) -> Result<Vec<(String, Op
 }
 
 /// Creates or replaces a role. Clients that it still trusts keep their stamps, and so their keys.
-pub async fn set(backend: &Backend, _: Operator, name: &str, role: StoredRole) -> RequestResult<()> {
+pub(crate) async fn set(backend: &Backend, _: Operator, name: &str, role: StoredRole) -> RequestResult<()> {
     let role = with_new_stamps(role)?;
     let change = |stored: Option<&Arc<str>>| {
         let mut role = role.clone();

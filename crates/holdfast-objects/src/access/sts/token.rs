@@ -4,6 +4,8 @@
 //! **Invariant**: a token contains nothing secret, because it appears in presigned URLs. The claims of a person are
 //! encrypted in it.
 
+use std::collections::BTreeMap;
+
 use base64_simd::URL_SAFE_NO_PAD;
 use bytes::{Buf, BufMut};
 use holdfast_s3::response::sts::IssuedKey;
@@ -15,6 +17,8 @@ use super::claims::CarriedClaims;
 const VERSION: u8 = 1;
 /// Begins the input from which the keystream of the details derives.
 const KEYSTREAM: u8 = 2;
+/// Begins a token that has named policies. Older releases refuse it whole, and so cannot miss a `Deny` (rule I7).
+const VERSION_WITH_POLICIES: u8 = 3;
 /// The largest token, not counting its MAC and its policy. A larger one would not fit into the console's cookie.
 const BYTES_MAX: usize = 2100;
 /// The length of the details, and their JSON around the claims.
@@ -42,8 +46,10 @@ pub struct SessionToken {
     /// For people: the name of the session, or of the person in the console.
     pub name: String,
     pub origin: KeyOrigin,
-    /// Empty: the key has the rights of its parent.
+    /// Empty: the key has the rights of its parent, or only `named_policies`.
     pub roles: Vec<Stamped>,
+    /// The policies that the groups of a provider's token have named, each with its stamp.
+    pub named_policies: BTreeMap<String, u64>,
     pub policy: Option<String>,
     /// `None` in a token of release 0.2.0, which also ignores them when it reads.
     pub(crate) details: Option<TokenDetails>,
@@ -58,7 +64,7 @@ pub(crate) struct TokenDetails {
 }
 
 impl SessionToken {
-    /// How many bytes of JSON are left for claims.
+    /// How many bytes of JSON are left for claims. 0: the token is too large even without them.
     pub(crate) fn room_for_claims(&self) -> usize {
         let used = self.encode(None).len() - self.policy.as_ref().map_or(0, String::len);
         // The details are in base64.
@@ -112,6 +118,13 @@ impl SessionToken {
         };
         let own: [&str; 3] = [&self.key_id, &self.name, self.policy.as_deref().unwrap_or_default()];
         let mut to = vec![VERSION];
+        if !self.named_policies.is_empty() {
+            to = vec![VERSION_WITH_POLICIES, self.named_policies.len() as u8];
+            for (name, stamp) in &self.named_policies {
+                put_text(&mut to, name);
+                to.put_u64(*stamp);
+            }
+        }
         to.put_u64(self.until_s);
         for text in own
             .into_iter()
@@ -119,19 +132,25 @@ impl SessionToken {
             .chain(self.roles.iter().flatten().map(String::as_str))
             .chain(details)
         {
-            to.put_u16(text.len() as u16);
-            to.put_slice(text.as_bytes());
+            put_text(&mut to, text);
         }
         to
     }
 
-    fn decode(key: &[u8; 32], bytes: &[u8]) -> Option<Self> {
-        let mut from = bytes.strip_prefix(&[VERSION])?;
+    fn decode(key: &[u8; 32], mut from: &[u8]) -> Option<Self> {
+        let policy_count = match from.try_get_u8().ok()? {
+            VERSION => 0,
+            VERSION_WITH_POLICIES => from.try_get_u8().ok()?,
+            _ => return None,
+        };
+        let mut named_policies = BTreeMap::new();
+        for _ in 0..policy_count {
+            named_policies.insert(take_text(&mut from)?, from.try_get_u64().ok()?);
+        }
         let until_s = from.try_get_u64().ok()?;
         let mut texts = Vec::new();
         while !from.is_empty() {
-            let length = usize::from(from.try_get_u16().ok()?);
-            texts.push(str::from_utf8(from.split_off(..length)?).ok()?.to_owned());
+            texts.push(take_text(&mut from)?);
         }
         let (fixed, rest) = texts.split_first_chunk::<6>()?;
         let (roles, details) = rest.as_chunks::<2>();
@@ -147,6 +166,7 @@ impl SessionToken {
                 KeyOrigin::Web { provider, subject }
             },
             roles: roles.to_vec(),
+            named_policies,
             policy: (!policy.is_empty()).then_some(policy),
             details: None,
         };
@@ -158,7 +178,17 @@ impl SessionToken {
     }
 }
 
-/// The secret can equal neither a MAC nor a keystream: their inputs begin with [`VERSION`] and [`KEYSTREAM`], and
+fn put_text(to: &mut Vec<u8>, text: &str) {
+    to.put_u16(text.len() as u16);
+    to.put_slice(text.as_bytes());
+}
+
+fn take_text(from: &mut &[u8]) -> Option<String> {
+    let length = usize::from(from.try_get_u16().ok()?);
+    Some(str::from_utf8(from.split_off(..length)?).ok()?.to_owned())
+}
+
+/// The secret can equal neither a MAC nor a keystream: their inputs begin with a version and [`KEYSTREAM`], and
 /// the secret's input begins with a letter.
 pub(crate) fn secret_of(key: &[u8; 32], token: &str) -> String {
     blake3::keyed_hash(key, token.as_bytes()).to_hex()[..40].to_owned()
@@ -181,6 +211,7 @@ mod tests {
                 subject: "s".into(),
             },
             roles: vec![["r".into(), "b".into()]],
+            named_policies: [].into(),
             policy: None,
             details: None,
         };
@@ -199,6 +230,15 @@ mod tests {
             );
             assert_eq!(SessionToken::open(&[1; 32], &text[..at]), None);
         }
+
+        let with_policies = SessionToken {
+            named_policies: [("q".into(), 7)].into(),
+            ..token.clone()
+        };
+        let head: &[u8] = b"\x03\x01\0\x01q\0\0\0\0\0\0\0\x07";
+        assert_eq!(with_policies.encode(None), [head, &token.encode(None)[1..]].concat());
+        let text = with_policies.seal(&[1; 32]).token;
+        assert_eq!(SessionToken::open(&[1; 32], &text), Some(with_policies));
 
         let claims: serde_json::Map<_, _> = (0..200).map(|at| (format!("c{at}"), json!("private"))).collect();
         let details = Some(TokenDetails {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use holdfast_core::registry::SETTING_BYTES_MAX;
+use holdfast_core::wire::IDENTITY_LEVEL;
 use holdfast_core::wire::request::ReadFault;
 use holdfast_node::cluster::ClusterClient;
 use serde::{Deserialize, Serialize};
@@ -78,6 +79,10 @@ pub async fn all(client: &ClusterClient) -> Result<ProvidersByName, ReadFault> {
 
 /// Creates, replaces or deletes a provider.
 pub async fn set(backend: &Backend, _: Operator, name: &str, config: Option<&ProviderConfig>) -> RequestResult<()> {
+    // An older member would refuse all providers for this field.
+    if config.is_some_and(|config| config.groups_name_policies) {
+        backend.require_level(IDENTITY_LEVEL)?;
+    }
     if config.is_none() {
         mark_deleted(&backend.client, name).await?;
     }
