@@ -38,6 +38,7 @@ const S3_NAMES: &[(&str, &str)] = &[
     ("change_bucket_versioning", "PutBucketVersioning"),
     ("change_version_lock", "PutObjectRetention"),
 ];
+const READS_BY_POST: &[&str] = &["explain_access", "export_bodies"];
 const SENSITIVE_READS: &[&str] = &["backup_settings", "remote_key", "search_audit"];
 
 struct AuditedRoute {
@@ -82,7 +83,7 @@ impl AuditedRoute {
         };
         let kind = match id {
             _ if SENSITIVE_READS.contains(&id) => AuditedAs::SensitiveRead,
-            _ if method.is_safe() || id.starts_with("preview_") || id == "export_bodies" => AuditedAs::Read,
+            _ if method.is_safe() || id.starts_with("preview_") || READS_BY_POST.contains(&id) => AuditedAs::Read,
             _ => AuditedAs::Write,
         };
         Self {
@@ -157,9 +158,30 @@ pub(super) fn describe(method: &Method, path: &str, headers: &HeaderMap) -> Opti
 
 #[cfg(test)]
 mod tests {
+    use holdfast_s3::admin::audit;
     use http::{HeaderMap, Method};
 
     use super::describe;
+
+    #[test]
+    fn changes_of_identities_have_the_names_that_the_foreign_apis_use() {
+        for (method, path, name) in [
+            (Method::PUT, "/v1/users/a", audit::CREATE_USER),
+            (Method::PATCH, "/v1/users/a", audit::CHANGE_USER),
+            (Method::DELETE, "/v1/users/a", audit::DELETE_USER),
+            (Method::PUT, "/v1/groups/a", audit::CREATE_GROUP),
+            (Method::PATCH, "/v1/groups/a", audit::CHANGE_GROUP),
+            (Method::DELETE, "/v1/groups/a", audit::DELETE_GROUP),
+            (Method::PUT, "/v1/policies/a", audit::SET_POLICY),
+            (Method::DELETE, "/v1/policies/a", audit::DELETE_POLICY),
+            (Method::POST, "/v1/keys", audit::CREATE_KEY),
+            (Method::POST, "/v1/keys/a/enable", audit::ENABLE_KEY),
+            (Method::POST, "/v1/keys/a/disable", audit::DISABLE_KEY),
+            (Method::DELETE, "/v1/keys/a", audit::DELETE_KEY),
+        ] {
+            assert_eq!(describe(&method, path, &HeaderMap::new()).unwrap().operation, name);
+        }
+    }
 
     #[test]
     fn a_path_names_its_operation_and_subject() {
