@@ -9,7 +9,6 @@ import re
 import pytest
 import requests
 import test_forms
-from clients.oidc_provider import CLIENT_ID, Provider
 from fixtures.cluster import until
 from playwright.sync_api import expect
 from test_forms import MARKUP, fill, navigate, notice, region, shown_key
@@ -19,6 +18,8 @@ pytestmark = [pytest.mark.soak, pytest.mark.needs("chromium"), pytest.mark.clust
 page, s3 = test_forms.page, test_forms.s3
 
 NO_SECRETS = {"Statement": [{"Sid": "NoSecrets", "Effect": "Deny", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::photos/secret/*"}]}
+# The example of RFC 8037. A provider whose keys are given is never contacted.
+PUBLIC_KEYS = {"keys": [{"kty": "OKP", "crv": "Ed25519", "kid": "one", "x": "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}
 
 
 def may_read(site, key, name):
@@ -169,9 +170,10 @@ def test_roles_providers_and_the_switch_of_the_admin_apis(site, s3, page):
     save(page, "role", "backup")
     assert site.rest("GET", "/v1/roles")["roles"] == [role]
 
-    provider = Provider()
     press(page, "New provider")
-    fill(page, {"Name": "corp", "Issuer": provider.issuer, "Client ID": CLIENT_ID})
+    page.get_by_text("More settings").click()
+    fill(page, {"Name": "corp", "Issuer": site.cluster.rest_endpoints[0], "Client ID": "holdfast", "Public keys": json.dumps(PUBLIC_KEYS)})
+    page.get_by_label("People sign in to the console").uncheck()
     page.get_by_label("Each group in a token").check()
     save(page, "provider", "corp")
     assert site.rest("GET", "/v1/oidc")["providers"]["corp"]["groups_name_policies"]
