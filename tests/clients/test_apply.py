@@ -163,7 +163,7 @@ def test_each_mistake_is_named_before_anything_changes(site):
         ('[buckets.abc]\n\nnotify = "nobody"', "line 4", "declare [webhooks.nobody]"),
         ('[buckets.abc]\npublic = "false"', "line 3", "web/"),
         ('[buckets.abc]\npolicy_file = "absent.json"', "line 3", "relative path"),
-        ('[buckets.abc]\npolicy = { Statement = [{ Effect = "Alow" }] }', "line 3, buckets.abc.policy", "rights.md"),
+        ('[buckets.abc]\npolicy = { Statement = [{ Effect = "Alow" }] }', "line 3, buckets.abc.policy", "policy-language.md"),
         ("[buckets.locked]\nobject_lock = false", "line 3", "retention = false"),
         ('[buckets.locked]\nmode = "strict"', "line 3, buckets.locked.mode", "new bucket"),
         ('[keys.new]\nsecret = "hunter2-hunter2"', "line 3", "secret_env"),

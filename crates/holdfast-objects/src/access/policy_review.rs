@@ -73,7 +73,7 @@ pub fn key_policy_warnings(backend: &Backend, key: &AccessKey) -> Vec<String> {
     let mut warnings = policy.warnings();
     if key.user.is_none() && policy.reads_user_name() {
         let text = "the key has no user, so aws:username matches nothing; give it a user, and allow that user in \
-                    the bucket's policy, as \"Home folders\" in docs/use/rights.md shows";
+                    the bucket's policy, as \"Home folders\" in docs/reference/policy-language.md shows";
         warnings.push(text.to_owned());
     }
     if key.user.is_some() && is_key_id(&key.id) && policy.could_allow_replication() {
@@ -96,7 +96,7 @@ pub async fn key_warnings(backend: &Backend, key: &AccessKey) -> Vec<String> {
     };
     let caller = Caller::of_key(key, false, RequestSource::default());
     let recipe = if policy.reads_user_name() {
-        ", as \"Home folders\" in docs/use/rights.md shows"
+        ", as \"Home folders\" in docs/reference/policy-language.md shows"
     } else {
         ""
     };

@@ -16,7 +16,7 @@ pub fn read(path: &Path, holder: PolicyHolder<'_>) -> Result<String, Failure> {
     policy_in(&text(path)?, holder).map_err(|why| {
         Failure::usage(
             format!("{}: {}", path.display(), why.trim_end_matches('.')),
-            "correct the file; docs/use/rights.md has examples and the grammar",
+            "correct the file; docs/reference/policy-language.md has examples and the grammar",
         )
     })
 }

@@ -1,4 +1,4 @@
-//! Temporary keys and roles, which docs/use/sign-in.md explains. `issue.rs` decides who gets a key, `token.rs`
+//! Temporary keys and roles, as in docs/reference/access-rules.md. `issue.rs` decides who gets a key, `token.rs`
 //! encodes it, `claims.rs` chooses the claims that it carries, and `roles.rs` stores roles. `id_token.rs` and
 //! `token_purpose.rs` verify the tokens of OpenID Connect providers.
 //!

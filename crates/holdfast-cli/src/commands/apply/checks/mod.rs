@@ -300,7 +300,7 @@ impl EntryCheck<'_> {
             Err(error) => self.refuse(
                 field,
                 refused(error).0,
-                "correct it; docs/use/rights.md has the grammar",
+                "correct it; docs/reference/policy-language.md has the grammar",
             ),
         }
     }
