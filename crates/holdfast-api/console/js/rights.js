@@ -13,7 +13,7 @@ const CHOICES = [["all", "all rights"], ["read", "read-only"], ["read,write", "r
 
 /**
  * `read()` gives the fields of a request, or null for a key without limits. Roles and named policies always have limits, and the
- * end of a role is no part of its policy. `hasNone` is for a role that has only named policies.
+ * end of a role is no part of its policy. A named policy has no end. `hasNone` is for a role that has only named policies.
  * @param {string} [policy]
  * @param {{ isRole?: boolean, isNamed?: boolean, hasNone?: boolean, until?: string | null }} [options]
  */
@@ -27,7 +27,7 @@ export function rightsFields(policy, { isRole = false, isNamed = false, hasNone 
   const update = () => {
     long.node.hidden = long.input.disabled = kind.value() !== "policy";
     buckets.node.hidden = prefix.node.hidden = ["all", "none", "policy"].includes(kind.value());
-    until.node.hidden = buckets.node.hidden && !isRole;
+    until.node.hidden = isNamed || (buckets.node.hidden && !isRole);
     // A forgotten field must not open all buckets.
     buckets.input.required = !buckets.node.hidden;
   };
