@@ -59,6 +59,10 @@ error_codes! {
     BAD_REQUEST: ExpiredToken ExpiredTokenException IDPCommunicationError InvalidAction InvalidIdentityToken
         InvalidToken MalformedPolicyDocument PackedPolicyTooLarge ValidationError;
     FORBIDDEN: InvalidClientTokenId MissingAuthenticationToken;
+    // IAM.
+    BAD_REQUEST: InvalidInput;
+    NOT_FOUND: NoSuchEntity;
+    CONFLICT: DeleteConflict EntityAlreadyExists LimitExceeded;
 }
 
 /// Carries the name of an [`ErrorReason`].

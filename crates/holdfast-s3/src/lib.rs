@@ -12,7 +12,7 @@
 //! 6. [`response`] writes the answer or the [`error`].
 //!
 //! All steps share the text forms in [`encoding`], the attributes of objects in [`model`], and the
-//! documents of buckets in [`configuration`]. [`sts`] and [`website`] are the two other services on
+//! documents of buckets in [`configuration`]. [`sts`], [`iam`] and [`website`] are the other services on
 //! the S3 port. [`admin`] has what servers and commands share beyond S3.
 //!
 //! **Invariants.** Nothing that S3 defines is dropped: it is kept, refused, or stands in the table
@@ -45,6 +45,7 @@ pub mod operation;
 pub mod sts;
 
 // Layer: answers.
+pub mod iam;
 pub mod remote;
 pub mod response;
 pub mod server_access_log;

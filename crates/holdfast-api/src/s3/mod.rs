@@ -1,7 +1,7 @@
 //! The S3 front end. It takes each request through the steps of [`holdfast_s3`], and adds what that library
 //! does without: the socket, the clock, the secrets, and the calls of [`holdfast_objects::operations`].
 //! `admission` authenticates and parses a request, and `dispatch` hands it to a handler in `objects`,
-//! `multipart`, `listings`, `buckets`, `configurations`, `access`, `acls` or `versions`. `website`, `sts`,
+//! `multipart`, `listings`, `buckets`, `configurations`, `access`, `acls` or `versions`. `website`, `sts`, `iam`,
 //! `replicas` and `minio` serve the other protocols on this port.
 
 mod access;
@@ -13,6 +13,7 @@ mod configurations;
 mod data_check;
 mod dispatch;
 mod errors;
+mod iam;
 mod leading_slashes;
 mod listings;
 mod long_copy;
@@ -36,6 +37,7 @@ use holdfast_s3::body::BodyKind;
 use holdfast_s3::configuration::cors;
 use holdfast_s3::encoding::headers;
 use holdfast_s3::error::{ErrorCode, S3Result};
+use holdfast_s3::iam::is_signed_for_iam;
 use holdfast_s3::model::encryption::Encryption;
 use holdfast_s3::operation::S3Operation;
 use holdfast_s3::operation::table;
@@ -206,7 +208,10 @@ impl S3App {
         if let Some(host) = host {
             host.check_shape(&request)?;
         }
-        if is_sts(&request) {
+        if is_sts_or_iam(&request) {
+            if is_signed_for_iam(&request.head) {
+                return Ok(Box::pin(self.iam(&request.head, source, body, log)).await);
+            }
             return Ok(Box::pin(self.sts(&request.head, source, body, log)).await);
         }
         if let Some(response) = self.answer_as_minio(&request, connection, log.note()).await? {
@@ -278,7 +283,7 @@ impl S3App {
 }
 
 /// S3 itself has no `POST /` and no `OPTIONS /`, and its `GET /` has no `Action`.
-fn is_sts(request: &S3Head) -> bool {
+fn is_sts_or_iam(request: &S3Head) -> bool {
     request.bucket.is_empty()
         && match request.head.method {
             Method::POST | Method::OPTIONS => true,

@@ -1,6 +1,6 @@
 //! The Security Token Service on the S3 port. S3 itself has no `POST /`, and no parameter `Action`.
 
-use axum::body::{Body, to_bytes};
+use axum::body::{Body, Bytes, to_bytes};
 use holdfast_node::clock::unix_ms;
 use holdfast_objects::access::policy_review::require_readable;
 use holdfast_objects::access::sts::id_token::WebIdentity;
@@ -52,10 +52,7 @@ impl S3App {
         body: RequestBody,
         log: &AccessLogEntry,
     ) -> S3Result<S3Response> {
-        let body = timeout(RECEIVE_WITHIN, to_bytes(Body::new(body), REQUEST_BYTES_MAX)).await;
-        let body = body
-            .map_err(|_| BodyError::Stalled)?
-            .map_err(|_| ValidationError.because("The form must arrive whole, and may have 64 KiB."))?;
+        let body = read_form(body).await?;
         let request = StsRequest::parse(head, &body)?;
         log.note().identify(request.action_name, None);
         source.audit(|record| record.subject = format!("{:.256}", request.role.as_deref().unwrap_or_default()));
@@ -113,6 +110,13 @@ impl S3App {
             log.request_id(),
         ))
     }
+}
+
+/// The body of a request of STS or IAM. It is read before the client is known, because the signature covers it.
+pub(super) async fn read_form(body: RequestBody) -> S3Result<Bytes> {
+    let body = timeout(RECEIVE_WITHIN, to_bytes(Body::new(body), REQUEST_BYTES_MAX)).await;
+    body.map_err(|_| BodyError::Stalled)?
+        .map_err(|_| ValidationError.because("The form must arrive whole, and may have 64 KiB."))
 }
 
 fn identity(caller: &Caller) -> CallerIdentity {

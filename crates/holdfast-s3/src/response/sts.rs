@@ -1,4 +1,4 @@
-//! Answers of the Security Token Service.
+//! Answers of the Security Token Service. IAM's have the same form, in another namespace.
 
 use http::header::{
     ACCESS_CONTROL_ALLOW_HEADERS, ACCESS_CONTROL_ALLOW_METHODS, ACCESS_CONTROL_ALLOW_ORIGIN,
@@ -12,6 +12,8 @@ use crate::encoding::xml::XmlWriter;
 use crate::error::{ErrorCode, S3Error};
 use crate::model::names;
 use crate::sts::{StsAction, StsRequest};
+
+const NAMESPACE: &str = " xmlns=\"https://sts.amazonaws.com/doc/2011-06-15/\"";
 
 /// What a client is told about itself.
 pub struct CallerIdentity {
@@ -64,6 +66,10 @@ pub fn issued(
 }
 
 pub fn error(error: &S3Error, request_id: &str) -> S3Response {
+    error_in(NAMESPACE, error, request_id)
+}
+
+pub(crate) fn error_in(namespace: &str, error: &S3Error, request_id: &str) -> S3Response {
     let code = match error.code {
         ErrorCode::InvalidAccessKeyId | ErrorCode::InvalidToken => ErrorCode::InvalidClientTokenId,
         code => code,
@@ -73,7 +79,7 @@ pub fn error(error: &S3Error, request_id: &str) -> S3Response {
         ErrorCode::ExpiredToken => StatusCode::FORBIDDEN,
         _ => code.status(),
     };
-    let mut response = document("ErrorResponse", |xml| {
+    let mut response = document_in(namespace, "ErrorResponse", |xml| {
         xml.element("Error", |xml| {
             xml.text(
                 "Type",
@@ -107,14 +113,13 @@ pub fn preflight(sent: &HeaderMap) -> S3Response {
 }
 
 fn result(action: &str, request_id: &str, content: impl FnOnce(&mut XmlWriter)) -> S3Response {
-    document(&format!("{action}Response"), |xml| {
+    document_in(NAMESPACE, &format!("{action}Response"), |xml| {
         xml.element(&format!("{action}Result"), content);
         xml.element("ResponseMetadata", |xml| xml.text("RequestId", request_id));
     })
 }
 
-fn document(root: &str, content: impl FnOnce(&mut XmlWriter)) -> S3Response {
-    let namespace = " xmlns=\"https://sts.amazonaws.com/doc/2011-06-15/\"";
+pub(crate) fn document_in(namespace: &str, root: &str, content: impl FnOnce(&mut XmlWriter)) -> S3Response {
     let mut response = S3Response::new(XmlWriter::document_in(namespace, root, content));
     headers::set(response.headers_mut(), CONTENT_TYPE, "text/xml");
     headers::set(response.headers_mut(), CACHE_CONTROL, "no-store");

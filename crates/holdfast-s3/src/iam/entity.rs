@@ -1,0 +1,125 @@
+//! The ARNs and ids by which IAM knows users, groups and policies.
+
+use std::collections::BTreeMap;
+
+use sha2::{Digest, Sha256};
+
+use super::answer::{Elements, Value};
+use crate::encoding::binary::hex;
+use crate::error::ErrorCode::{InvalidInput, NoSuchEntity};
+use crate::error::S3Result;
+use crate::model::names::ACCOUNT;
+use crate::policy::built_in::{FULL_ACCESS, READ_ACCESS, built_in};
+
+/// The built-in policies that AWS has under another name.
+const AWS_NAMES: [(&str, &str); 2] = [
+    (FULL_ACCESS, "AmazonS3FullAccess"),
+    (READ_ACCESS, "AmazonS3ReadOnlyAccess"),
+];
+
+#[derive(Clone, Copy)]
+pub enum EntityKind {
+    User,
+    Group,
+    Policy,
+}
+
+impl EntityKind {
+    /// The word in an ARN, the prefix of an id, and the elements for the name and the id.
+    const fn words(self) -> [&'static str; 4] {
+        match self {
+            Self::User => ["user", "AIDA", "UserName", "UserId"],
+            Self::Group => ["group", "AGPA", "GroupName", "GroupId"],
+            Self::Policy => ["policy", "ANPA", "PolicyName", "PolicyId"],
+        }
+    }
+}
+
+pub struct Entity<'a> {
+    pub kind: EntityKind,
+    pub name: &'a str,
+    pub stamp: u64,
+    /// Empty means `/`.
+    pub path: &'a str,
+    pub tags: &'a BTreeMap<String, String>,
+    pub created_ms: u64,
+}
+
+impl Entity<'_> {
+    /// The elements that users, groups and policies have in common.
+    #[must_use]
+    pub fn elements(&self) -> Elements {
+        let (name, arn) = name_and_arn(self.kind, self.name, self.path);
+        let [_, prefix, name_element, id_element] = self.kind.words();
+        // A name that returns has another stamp, and so another id.
+        let digest = Sha256::new_with_prefix(self.stamp.to_le_bytes()).chain_update(self.name);
+        let id = format!("{prefix}{:.17}", hex(&digest.finalize()).to_ascii_uppercase());
+        let mut elements = vec![
+            (name_element, Value::text(name)),
+            (id_element, Value::Text(id)),
+            ("Arn", Value::Text(arn)),
+            ("Path", Value::text(shown_path(self.path))),
+            ("CreateDate", Value::Date(self.created_ms)),
+        ];
+        if !self.tags.is_empty() {
+            let tags = self.tags.iter().map(|(key, value)| Value::tag(key, value));
+            elements.push(("Tags", Value::List(tags.collect())));
+        }
+        elements
+    }
+}
+
+const fn shown_path(path: &str) -> &str {
+    if path.is_empty() { "/" } else { path }
+}
+
+/// Built-in policies belong to the account `aws`, so that tools do not take them for policies that they may delete.
+fn name_and_arn<'a>(kind: EntityKind, name: &'a str, path: &str) -> (&'a str, String) {
+    let (account, name) = if matches!(kind, EntityKind::Policy) && built_in(name).is_some() {
+        let known = AWS_NAMES.into_iter().find(|(own, _)| *own == name);
+        ("aws", known.map_or(name, |(_, at_aws)| at_aws))
+    } else {
+        (ACCOUNT, name)
+    };
+    let arn = format!("arn:aws:iam::{account}:{}{}{name}", kind.words()[0], shown_path(path));
+    (name, arn)
+}
+
+/// The policy that an ARN names.
+pub struct PolicyArn<'a> {
+    pub name: &'a str,
+    /// Empty means `/`.
+    pub path: &'a str,
+}
+
+impl<'a> PolicyArn<'a> {
+    /// A cluster is one account, so every number is accepted.
+    pub fn parse(arn: &'a str) -> S3Result<Self> {
+        let parts = arn.strip_prefix("arn:aws:iam::").and_then(|rest| rest.split_once(':'));
+        let parts = parts.filter(|(_, resource)| resource.starts_with("policy/"));
+        let Some((account, resource)) = parts else {
+            return Err(InvalidInput.because(format!("PolicyArn must look like arn:aws:iam::{ACCOUNT}:policy/NAME.")));
+        };
+        let name_start = resource.rfind('/').map_or(0, |slash| slash + 1);
+        let (path, mut name) = (&resource["policy".len()..name_start], &resource[name_start..]);
+        if account == "aws" {
+            let known = AWS_NAMES.into_iter().find(|(_, at_aws)| *at_aws == name);
+            name = known.map_or(name, |(own, _)| own);
+            if built_in(name).is_none() {
+                return Err(NoSuchEntity.because(
+                    "Of AWS's own policies, this server has only AmazonS3FullAccess and AmazonS3ReadOnlyAccess. \
+                     Use one of those, or create a policy.",
+                ));
+            }
+        }
+        let path = if path == "/" { "" } else { path };
+        Ok(Self { name, path })
+    }
+
+    /// The policy as a member of `AttachedPolicies`.
+    #[must_use]
+    pub fn attached(&self) -> Value {
+        let (name, arn) = name_and_arn(EntityKind::Policy, self.name, self.path);
+        Value::Structure(vec![("PolicyName", Value::text(name)), ("PolicyArn", Value::Text(arn))])
+    }
+}
