@@ -140,7 +140,7 @@ def test_only_operators_may_use_it(site, iam):
 def test_users(iam):
     tags = [{"Key": "empty", "Value": ""}, {"Key": "team", "Value": "a + b"}]
     ada = iam.create_user(UserName="ada", Path="/staff/", Tags=tags)["User"]
-    assert (ada["Arn"], ada["Path"], ada["Tags"]) == (f"{ARN}user/staff/ada", "/staff/", tags)
+    assert (ada["Arn"], ada["Path"], ada["Tags"]) == (f"{ARN}user/ada", "/staff/", tags)
     assert iam.get_user(UserName="ada")["User"] == ada
     assert code(iam.create_user, UserName="ada") == "EntityAlreadyExists"
     assert code(iam.create_user, UserName="a=b") == "ValidationError"

@@ -81,6 +81,8 @@ fn name_and_arn<'a>(kind: EntityKind, name: &'a str, path: &str) -> (&'a str, St
     } else {
         (ACCOUNT, name)
     };
+    // `aws:PrincipalArn` has no path, so a `Deny` that names a user by an ARN with one would never apply.
+    let path = if matches!(kind, EntityKind::User) { "" } else { path };
     let arn = format!("arn:aws:iam::{account}:{}{}{name}", kind.words()[0], shown_path(path));
     (name, arn)
 }

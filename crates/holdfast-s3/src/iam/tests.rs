@@ -118,7 +118,7 @@ fn a_name_that_returns_has_another_id() {
         tags: &tags,
         created_ms: 0,
     };
-    assert!(xml(user(0).elements()).contains("<Arn>arn:aws:iam::000000000000:user/a/ada</Arn>"));
+    assert!(xml(user(0).elements()).contains("<Arn>arn:aws:iam::000000000000:user/ada</Arn><Path>/a/</Path>"));
     assert_ne!(xml(user(0).elements()), xml(user(1).elements()));
 }
 
