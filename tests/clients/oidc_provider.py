@@ -14,7 +14,6 @@ from urllib.parse import parse_qsl, unquote, urlencode
 from Crypto.Hash import SHA256, SHA384, SHA512
 from Crypto.PublicKey import ECC, RSA
 from Crypto.Signature import DSS, eddsa, pkcs1_15, pss
-from harness import WORK, run
 
 CLIENT_ID, CLIENT_SECRET = "holdfast", "a secret: 100%+"
 RSA_KEY, ED_KEY = RSA.generate(2048), ECC.generate(curve="Ed25519")
@@ -55,6 +54,9 @@ def signature(algorithm: str, data: bytes) -> bytes:
 
 def private_tls() -> ssl.SSLContext:
     """A certificate for loopback, whose authority is in provider-ca.pem."""
+    # Only a script can import the harness, and pytest functions use this module, too.
+    from harness import WORK, run
+
     request = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
     run(*f"{request} -subj /CN=authority -keyout provider-ca.key -out provider-ca.pem".split())
     leaf = "-CA provider-ca.pem -CAkey provider-ca.key -addext subjectAltName=IP:127.0.0.1 -addext basicConstraints=CA:FALSE"

@@ -62,6 +62,15 @@ include-operation-id = [
 [operations.checks.positive_data_acceptance]
 expected-statuses = [{usual}, "400"]
 
+# Nor that a string holds a policy, an action or an address, and that `.` is no name.
+[[operations]]
+include-operation-id = [
+    "set_policy", "policy_info", "delete_policy", "create_group", "group_info", "change_group", "delete_group",
+    "create_user", "change_user", "delete_user", "explain_access",
+]
+[operations.checks.positive_data_acceptance]
+expected-statuses = [{usual}, "400"]
+
 # Nor that a key excludes a prefix, that a bucket has versions or locks, and which changes of them exclude each other.
 [[operations]]
 include-operation-id = [

@@ -466,7 +466,7 @@ def _(op: str, name: str) -> None:
 
 @probe(
     "change_bucket_defaults",
-    ".cors_origins .ignore_acl_headers .drop_leading_slashes .unsigned_writes_follow_policy .ignore_read_events",
+    ".cors_origins .ignore_acl_headers .drop_leading_slashes .unsigned_writes_follow_policy .ignore_read_events .admin_apis",
 )
 def _(op: str, name: str) -> None:
     for value in (["*"], []) if name == ".cors_origins" else (True, False):
@@ -762,7 +762,7 @@ def role(rights: Json) -> Json:
 
 ISSUER = Provider().issuer
 PROVIDER = {"name": "probed", ".issuer": ISSUER, ".client_id": "id", ".client_secret": "hidden", ".console": True, ".groups_claim": "teams",
-            ".scopes": ["teams"], ".other_origins": [ISSUER]}
+            ".groups_name_policies": True, ".scopes": ["teams"], ".other_origins": [ISSUER]}
 ok("set_role", role(SCOPE))
 ok("set_provider", PROVIDER)
 
@@ -794,6 +794,85 @@ def _(op: str, name: str) -> None:
     given = {"name": name[1:], ".issuer": ISSUER, ".client_id": name, name: value}
     assert ok(op, given)["providers"][name[1:]][name[1:]] == value
     assert call(op, given | {name: "no good"}).status_code == 400
+
+
+@probe("set_role", ".policies")
+def _(op: str, name: str) -> None:
+    given = {"name": "third", ".trusts": ["user:alice"]}
+    assert ok(op, given | {name: ["read-access"]})["roles"][0]["policies"] == ["read-access"]
+    assert call(op, given | {name: ["none"]}).status_code == 404
+
+
+def allowing(rights: Json) -> Json:
+    return {"name": fresh(), ".allows": {name[1:]: value for name, value in rights.items() if name != ".until"}}
+
+
+@probe("set_policy", ".rights .buckets .prefix .policy")
+def _(op: str, name: str) -> None:
+    given, shown, refused = RIGHTS[name]
+    assert shown in ok(op, allowing(given))["policies"][0]["policy"] and call(op, allowing(given | {name: refused})).status_code == 400
+
+
+@probe("set_policy", ".allows .until")
+def _(op: str, name: str) -> None:
+    assert call(op, {"name": fresh(), ".allows": {"rights": ["read"], "until": FAR_AHEAD} if name == ".until" else {}}).status_code == 400
+
+
+@probe("set_policy", "name .dialect .description")
+def _(op: str, name: str) -> None:
+    text = json.dumps({"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": ["s3:*"], "Resource": ["arn:aws:s3:::*"]}]})
+    given = allowing({".policy": text}) | {".dialect": "minio", ".description": "for people"}
+    assert ok(op, given)["policies"][0][name.lstrip(".")] == given[name]
+    assert call(op, given | {name: "no good" if name == "name" else 7}).status_code == 400
+
+
+ok("create_group", name="joined")
+# For each field of a user or group: a value, the field of the answer that it changes, and what that shows.
+HOLDER_FIELDS: dict[str, tuple[object, str, object]] = {
+    ".kind": ("tenant", "kind", "tenant"),
+    ".state": ("disabled", "state", "disabled"),
+    ".policies": (["read-access"], "policies", ["read-access"]),
+    ".attach": (["read-access"], "policies", ["read-access"]),
+    ".detach": (["read-access"], "policies", []),
+    ".inline_policies": ({"own": KEY_POLICY}, "inline_policies", {"own": KEY_POLICY}),
+    ".groups": (["joined"], "groups", ["joined"]),
+    ".join": (["joined"], "groups", ["joined"]),
+    ".leave": (["joined"], "groups", []),
+    ".boundary": (KEY_POLICY, "boundary", KEY_POLICY),
+}
+
+
+@probe("create_user create_group change_user change_group", " ".join(HOLDER_FIELDS))
+def _(op: str, name: str) -> None:
+    (verb, kind), holder = op.split("_"), fresh()
+    value, field, shown = HOLDER_FIELDS[name]
+    if verb == "change":
+        ok(f"create_{kind}", {f".{field}": value} if shown == [] else {}, name=holder)
+    assert call(op, {name: 7}, name=holder).status_code == 400
+    assert ok(op, {name: value}, name=holder)[f"{kind}s"][0][field] == shown
+
+
+@probe("create_user create_group change_user change_group group_info policy_info delete_user delete_group delete_policy", "name")
+def _(op: str, name: str) -> None:
+    kind, named = op.removesuffix("_info").split("_")[-1], fresh()
+    is_creation = op.startswith("create")
+    assert call(op, name=named).status_code == (200 if is_creation else 404)
+    if not is_creation:
+        ok(*(("set_policy", allowing(SCOPE)) if kind == "policy" else (f"create_{kind}",)), name=named)
+    assert call(op, name=named).status_code == (409 if is_creation else 200)
+
+
+CONDITION = {"IpAddress": {"aws:SourceIp": "192.0.2.0/24"}, "Bool": {"aws:SecureTransport": "true"}}
+ASKED_VERSION = new_version("explained")["version_id"]
+ONE_VERSION = {"Effect": "Allow", "Action": "s3:GetObjectVersion", "Resource": "arn:aws:s3:::locks/explained", "Condition": CONDITION}
+QUESTION = {".access_key_id": ok("create_key", {".policy": json.dumps({"Statement": ONE_VERSION})})["access_key_id"], ".action": "GetObject",
+            ".bucket": "locks", ".key": "explained", ".version": ASKED_VERSION, ".address": "192.0.2.7", ".tls": True}
+
+
+@probe("explain_access", " ".join(QUESTION))
+def _(op: str, name: str) -> None:
+    other = {".action": "PutObjectTagging", ".bucket": "probed", ".key": "other", ".address": "198.51.100.7", ".tls": False}.get(name)
+    assert [ok(op, question)["allowed"] for question in (QUESTION, QUESTION | {name: other})] == [True, False]
 
 
 @probe("delete_role delete_provider", "name")
