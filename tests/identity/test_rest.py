@@ -23,7 +23,7 @@ MANAGING_ROUTES = [
 
 def over_grpc(site, key):
     """The status with which gRPC answers this key's question about the cluster."""
-    host, path = site.cluster.rest_endpoints[0].removeprefix("http://"), "/holdfast.v1.Cluster/Status"
+    host, path = site.cluster.rest_endpoints[0].removeprefix("http://"), "/holdfast.v1.Cluster/View"
     request = AWSRequest("POST", f"http://{host}{path}", headers={"X-Amz-Content-SHA256": "UNSIGNED-PAYLOAD"})
     SigV4Auth(credentials_of(key), "s3", "us-east-1").add_auth(request)
     with grpc.insecure_channel(host) as channel:

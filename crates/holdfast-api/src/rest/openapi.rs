@@ -42,11 +42,11 @@ const GRANT: &str = "grant";
         (name = "buckets", description = "Buckets and their settings"),
         (name = "objects", description = "Objects and their metadata"),
         (name = "transfers", description = "Direct transfers from and to the nodes that store the data"),
-        (name = "replication", description = "Keeping a copy of a bucket in another store. Needs the admin token or the root key"),
-        (name = "imports", description = "Filling buckets from other S3 stores. Needs the admin token or the root key"),
-        (name = "backups", description = "Backups and restores. They need the admin token or the root key"),
+        (name = "replication", description = "Keeping a copy of a bucket in another store. Needs an operator"),
+        (name = "imports", description = "Filling buckets from other S3 stores. Needs an operator"),
+        (name = "backups", description = "Backups and restores. They need an operator"),
         (name = "cluster", description = "Members, layout, location of keys, events, statistics and repair"),
-        (name = "keys", description = "Access keys. Need the admin token or the root key"),
+        (name = "keys", description = "Access keys, users, groups, policies and roles. They need an operator"),
         (name = "health", description = "Health checks and metrics. Need no credentials"),
     ),
     components(schemas(ProblemJson, EventJson, View, SampledRequest)),
@@ -100,8 +100,9 @@ fn add_security_schemes(document: &mut openapi::OpenApi) {
         "Authorization",
         "AWS Signature Version 4 with an access key: `AWS4-HMAC-SHA256 Credential=…, SignedHeaders=…, Signature=…`. \
          Service `s3`, any region. Requires `x-amz-date` and `x-amz-content-sha256`, which is the hash of the body or \
-         `UNSIGNED-PAYLOAD`. Only the root key may manage access keys, maintenance and repairs. A key with a \
-         policy may use only the routes about buckets and objects.",
+         `UNSIGNED-PAYLOAD`. Only operators may manage access keys, maintenance and repairs: the admin token, the \
+         root key, and the keys without a policy of a user whose policy allows `admin:*`. Any other key with a policy \
+         or a user may use only the routes about buckets and objects.",
     );
     components.add_security_scheme(SIGNED, SecurityScheme::ApiKey(ApiKey::Header(signed)));
     let grant = ApiKeyValue::with_description(

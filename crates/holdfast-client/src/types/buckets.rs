@@ -192,15 +192,14 @@ pub struct OwnershipAnswer {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 #[serde(deny_unknown_fields)]
 pub struct OwnershipChange {
-    /// The new owner. Empty: none. Needs the admin token or the root key
+    /// The new owner. Empty: none. Needs an operator
     #[serde(skip_serializing_if = "Option::is_none")]
     pub user: Option<String>,
     /// `ObjectWriter` and `BucketOwnerPreferred` turn ACLs on. `BucketOwnerEnforced` turns them off, and
     /// removes that of the bucket
     #[serde(skip_serializing_if = "Option::is_none")]
     pub object_ownership: Option<String>,
-    /// Lets requests without a signature write where the bucket's policy or ACL allows it. Needs the admin
-    /// token or the root key
+    /// Lets requests without a signature write where the bucket's policy or ACL allows it. Needs an operator
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unsigned_writes: Option<bool>,
     /// For each of `read`, `write`, `read_acp`, `write_acp` and `full_control`: users, `group:AllUsers` or

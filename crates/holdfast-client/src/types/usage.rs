@@ -31,7 +31,7 @@ pub struct TopLoad {
 #[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
 pub struct LoadRates {
     pub name: String,
-    /// The name that an access key was given. Only the admin token and the root key get it
+    /// The name that an access key was given. Only operators get it
     pub label: Option<String>,
     pub requests_per_s: f64,
     /// Requests answered with a 4xx status

@@ -17,7 +17,7 @@ use crate::rest::{App, By};
 /// Get fingerprints of stored secrets
 ///
 /// Covers access keys other than the root key, webhooks, remotes and OpenID Connect providers. Each answer has a new
-/// salt. Needs the admin token or the root key.
+/// salt. Needs an operator.
 #[utoipa::path(
     get, path = "/v1/secrets/fingerprints", operation_id = "secret_fingerprints", tag = "keys",
     responses((status = 200, description = "The fingerprints", body = SecretFingerprints), NotThisNode, ReadFaults)

@@ -40,7 +40,7 @@ pub(crate) struct AccessKeyPath {
 
 /// List access keys
 ///
-/// Returns no secrets. Needs the admin token or the root key. A user's key without a policy gets the keys of that user.
+/// Returns no secrets. Needs an operator. A user's key without a policy gets the keys of that user.
 #[utoipa::path(
     get, path = "/v1/keys", operation_id = "list_keys", tag = "keys",
     responses((status = 200, description = "All access keys", body = Keys), ReadFaults)
@@ -62,8 +62,7 @@ pub(crate) async fn list(State(app): App, axum::Extension(caller): By) -> ApiRes
 
 /// Create an access key
 ///
-/// Only this response contains the secret. An id is never used twice, not even that of a deleted key. Needs the admin
-/// token or the root key. A user's key without a policy may create keys for that user, which expire no later than itself.
+/// Only this response contains the secret. An id is never used twice, not even that of a deleted key. Needs an operator. A user's key without a policy may create keys for that user, which expire no later than itself.
 #[utoipa::path(
     post, path = "/v1/keys", operation_id = "create_key", tag = "keys",
     request_body(content = Option<NewKey>, example = json!({"name": "laptop"})),

@@ -49,9 +49,6 @@ async fn policy_list(
             Ok(translation) => {
                 shown.makes_operator = translation.admin == AdminRights::All;
                 shown.warnings = translation.notes;
-                if stored.dialect == Dialect::Aws {
-                    shown.warnings.extend(translation.policy.warnings());
-                }
             }
             Err(error) => shown.warnings.push(format!(
                 "this server cannot read the policy, so upgrade it or replace the policy: {}",

@@ -2,12 +2,13 @@
 
 use axum::body::Body;
 use axum::extract::{Path, State};
-use holdfast_client::types::access::{NewRole, RoleJson, RoleList};
-use holdfast_client::types::status::Success;
+use holdfast_client::types::identity::{RoleDefinition, RoleDetails, RoleDetailsList};
 use holdfast_node::cluster::ClusterClient;
-use holdfast_objects::access::policy_review::role_warnings;
 use holdfast_objects::access::sts::roles::{self, StoredRole};
+use holdfast_objects::admin::role_changes::{review_role, set_role};
+use holdfast_objects::backend::Backend;
 use holdfast_objects::backend::oidc::providers;
+use holdfast_objects::server::Operator;
 use holdfast_s3::model::names::ACCOUNT;
 use holdfast_s3::sts::{DURATION_S_MAX, NAME_RULE, is_name};
 use http::StatusCode;
@@ -37,57 +38,66 @@ impl NameInPath {
     }
 }
 
-fn role_list(roles: impl IntoIterator<Item = (String, StoredRole)>) -> SortedJson<RoleList> {
-    let roles = roles.into_iter().map(|(name, role)| RoleJson {
-        arn: format!("arn:aws:iam::{ACCOUNT}:role/{name}"),
-        name,
-        warnings: role_warnings(&role.policy),
-        policy: role.policy,
-        trusts: role.trusted.into_keys().collect(),
-        duration_s_max: role.duration_s_max,
-        until: role.until_s.map(|until_s| time(until_s * 1000)),
-    });
-    SortedJson(RoleList {
-        status: Success::Success,
-        roles: roles.collect(),
-    })
+async fn role_list(
+    backend: &Backend,
+    operator: Operator,
+    roles: Vec<(String, StoredRole)>,
+) -> ApiResult<SortedJson<RoleDetailsList>> {
+    let mut list = RoleDetailsList::default();
+    for (name, mut role) in roles {
+        let mut shown = RoleDetails::default();
+        shown.warnings = review_role(backend, operator, &mut role).await?;
+        shown.arn = format!("arn:aws:iam::{ACCOUNT}:role/{name}");
+        (shown.name, shown.policy) = (name, role.policy);
+        shown.policies = role.policies.into_keys().collect();
+        shown.trusts = role.trusted.into_keys().collect();
+        shown.duration_s_max = role.duration_s_max;
+        shown.until = role.until_s.map(|until_s| time(until_s * 1000));
+        list.roles.push(shown);
+    }
+    Ok(SortedJson(list))
 }
 
 /// List the roles
 #[utoipa::path(
     get, path = "/v1/roles", operation_id = "list_roles", tag = "keys",
-    responses((status = 200, description = "All roles", body = RoleList), ReadFaults)
+    responses((status = 200, description = "All roles", body = RoleDetailsList), ReadFaults)
 )]
-pub(crate) async fn list(State(app): App, caller: By) -> ApiResult<SortedJson<RoleList>> {
+pub(crate) async fn list(State(app): App, caller: By) -> ApiResult<SortedJson<RoleDetailsList>> {
     let operator = caller.require_operator()?;
     let stored = roles::list(app.backend.client_for(operator), "").await?;
-    Ok(role_list(
-        stored.into_iter().filter_map(|(name, role)| Some((name, role?))),
-    ))
+    let live = stored.into_iter().filter_map(|(name, role)| Some((name, role?))).collect();
+    role_list(&app.backend, operator, live).await
 }
 
 /// Create or replace a role
 ///
-/// Once answered, the change also holds for temporary keys that were issued before.
+/// Once answered, the change also holds for temporary keys that were issued before. A request without `policies` is
+/// refused if the role has some.
 #[utoipa::path(
-    put, path = "/v1/roles/{name}", operation_id = "set_role", tag = "keys", params(NameInPath), request_body = NewRole,
-    responses((status = 200, description = "The role", body = RoleList), BadRequest, AnyConflict, WriteFaults)
+    put, path = "/v1/roles/{name}", operation_id = "set_role", tag = "keys", params(NameInPath),
+    request_body = RoleDefinition,
+    responses(
+        (status = 200, description = "The role", body = RoleDetailsList),
+        BadRequest, NoSuchName, AnyConflict, WriteFaults,
+    )
 )]
 pub(crate) async fn set(
     State(app): App,
     caller: By,
     Path(name): Path<NameInPath>,
     body: Body,
-) -> ApiResult<SortedJson<RoleList>> {
+) -> ApiResult<SortedJson<RoleDetailsList>> {
     let operator = caller.require_operator()?;
-    let (name, mut new) = (name.checked()?, document::<NewRole>(body).await?);
+    let (name, mut new) = (name.checked()?, document::<RoleDefinition>(body).await?);
     let until_s = new.allows.until.take().as_deref().map(until_s).transpose()?;
-    let Some(policy) = policy_of(new.allows, &app.backend)? else {
+    let policy = policy_of(new.allows, &app.backend)?;
+    if policy.is_none() && new.policies.as_ref().is_none_or(Vec::is_empty) {
         return Err(Problem::bad_request(
             "the role allows nothing",
             "give it rights or a policy",
         ));
-    };
+    }
     let duration_s_max = new.duration_s_max.unwrap_or(DURATION_S);
     if !(1..=DURATION_S_MAX).contains(&duration_s_max) {
         return Err(Problem::bad_request(
@@ -97,13 +107,20 @@ pub(crate) async fn set(
     }
     check_trusted(app.backend.client_for(operator), &new.trusts).await?;
     let role = StoredRole {
-        policy: policy.to_string(),
+        policy: policy.as_deref().unwrap_or_default().to_owned(),
+        policies: [].into(),
         trusted: new.trusts.into_iter().map(|who| (who, String::new())).collect(),
+        trusted_lives: [].into(),
         duration_s_max,
         until_s,
     };
-    roles::set(&app.backend, operator, &name, role.clone()).await?;
-    Ok(role_list([(name, role)]))
+    let role = set_role(&app.backend, operator, &name, role, new.policies).await?;
+    if !role.policies.is_empty() {
+        let names = Vec::from_iter(role.policies.keys().map(String::as_str)).join(", ");
+        caller.source.audit(|record| record.detail = format!("policies {names:.2048}"));
+    }
+    let answer = role_list(&app.backend, operator, vec![(name, role)]).await;
+    answer.map_err(Problem::with_unknown_state)
 }
 
 async fn check_trusted(client: &ClusterClient, names: &[String]) -> ApiResult<()> {
@@ -132,13 +149,13 @@ async fn check_trusted(client: &ClusterClient, names: &[String]) -> ApiResult<()
 /// Temporary keys lose the role for good.
 #[utoipa::path(
     delete, path = "/v1/roles/{name}", operation_id = "delete_role", tag = "keys", params(NameInPath),
-    responses((status = 200, description = "An empty list", body = RoleList), BadRequest, NoSuchName, AnyConflict, WriteFaults)
+    responses((status = 200, description = "An empty list", body = RoleDetailsList), BadRequest, NoSuchName, AnyConflict, WriteFaults)
 )]
 pub(crate) async fn delete(
     State(app): App,
     caller: By,
     Path(name): Path<NameInPath>,
-) -> ApiResult<SortedJson<RoleList>> {
+) -> ApiResult<SortedJson<RoleDetailsList>> {
     let operator = caller.require_operator()?;
     if !roles::delete(&app.backend, operator, &name.checked()?).await? {
         return Err(Problem::new(
@@ -148,5 +165,5 @@ pub(crate) async fn delete(
             "see `holdfast role list`",
         ));
     }
-    Ok(role_list([]))
+    Ok(SortedJson(RoleDetailsList::default()))
 }

@@ -31,7 +31,7 @@ pub(crate) struct SecretPath {
 
 /// List secrets
 ///
-/// Returns no values. Needs the admin token or the root key.
+/// Returns no values. Needs an operator.
 #[utoipa::path(
     get, path = "/v1/secrets", operation_id = "list_secrets", tag = "keys",
     responses((status = 200, description = "All secrets", body = SecretList), NotThisNode, ReadFaults)
@@ -56,7 +56,7 @@ pub(crate) async fn list(State(app): App, caller: By) -> ApiResult<SortedJson<Se
 /// Replace a secret
 ///
 /// Takes some seconds. Every node and gateway then refuses the old value, and the sessions, grants
-/// and links that were made with it. Needs the admin token or the root key.
+/// and links that were made with it. Needs an operator.
 #[utoipa::path(
     post, path = "/v1/secrets/{name}/replace", operation_id = "replace_secret", tag = "keys", params(SecretPath),
     request_body(content = Option<NewSecret>),

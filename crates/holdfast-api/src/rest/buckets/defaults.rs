@@ -42,7 +42,7 @@ pub(crate) async fn read(State(app): App) -> ApiResult<SortedJson<DefaultsJson>>
 /// Change the defaults of buckets
 ///
 /// `ObjectWriter` and `BucketOwnerPreferred` turn ACLs on in buckets that are created later. The other defaults also
-/// hold for existing buckets. Needs the admin token or the root key.
+/// hold for existing buckets. Needs an operator.
 #[utoipa::path(
     put, path = "/v1/cluster/bucket-defaults", operation_id = "change_bucket_defaults", tag = "cluster",
     request_body(content = Option<DefaultsChange>, example = json!({"object_ownership": "ObjectWriter"})),

@@ -318,7 +318,7 @@ async fn make(app: &super::RestState, caller: &Caller, settings: NewSettings) ->
 
 /// Delete an empty bucket
 ///
-/// A bucket with a quota needs the admin token or the root key.
+/// A bucket with a quota needs an operator.
 #[utoipa::path(
     delete, path = "/v1/buckets/{bucket}", operation_id = "delete_bucket", tag = "buckets", params(InBucket),
     responses(

@@ -14,7 +14,7 @@ use crate::rest::App;
 /// Declare that the cluster's clock is right
 ///
 /// Ends the finding `clock_jumped`. Objects and audit records then expire, and retentions end, by the present time.
-/// Needs the admin token or the root key.
+/// Needs an operator.
 #[utoipa::path(
     post, path = "/v1/cluster/accept-clock", operation_id = "accept_clock", tag = "cluster",
     responses((status = 200, description = "The cluster trusts its clock", body = AcceptedClock))

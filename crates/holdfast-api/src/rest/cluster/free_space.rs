@@ -15,8 +15,7 @@ use crate::rest::App;
 ///
 /// Skips the hour for which deleted and overwritten objects stay for their readers, so running
 /// downloads of them may break. Every member must still confirm that it does not need the data.
-/// Covers what was deleted so far of the keys that this node stores: ask every node. Needs the admin
-/// token or the root key.
+/// Covers what was deleted so far of the keys that this node stores: ask every node. Needs an operator.
 #[utoipa::path(
     post, path = "/v1/free-space", operation_id = "free_space", tag = "cluster",
     responses((status = 202, description = "The node has begun", body = FreeingSpace))

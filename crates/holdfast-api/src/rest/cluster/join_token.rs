@@ -13,7 +13,7 @@ use crate::rest::{App, By};
 /// Make a join token
 ///
 /// A node that joins gets all keys of the cluster. The token ends after a day, or when the secret
-/// `token-key` is replaced. Needs the admin token or the root key.
+/// `token-key` is replaced. Needs an operator.
 #[utoipa::path(
     post, path = "/v1/cluster/join-token", operation_id = "create_join_token", tag = "cluster",
     responses((status = 200, description = "The token", body = JoinInvitation), NotThisNode)

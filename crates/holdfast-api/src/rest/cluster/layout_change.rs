@@ -28,7 +28,7 @@ const BODY_WITHIN: Duration = Duration::from_secs(2);
 
 /// Get the roles of the members and the progress of a change
 ///
-/// Needs the admin token or the root key.
+/// Needs an operator.
 #[utoipa::path(
     get, path = "/v1/layout/status", operation_id = "layout_status", tag = "cluster",
     responses((status = 200, description = "Members and progress", body = LayoutStatus), NotThisNode)
@@ -101,8 +101,7 @@ fn bucket_copies(layout: &Layout, (name, row): NamedBucket<'_>) -> BucketCopies 
 
 /// Preview a change of the members, of a bucket's copies, or of an erasure code
 ///
-/// Changes nothing. A replaced member that is down is added to `remove`. Needs the admin token or
-/// the root key.
+/// Changes nothing. A replaced member that is down is added to `remove`. Needs an operator.
 #[utoipa::path(
     post, path = "/v1/layout/preview", operation_id = "preview_layout", tag = "cluster", request_body = ChangeRequest,
     responses(
@@ -126,7 +125,7 @@ pub(crate) async fn preview(State(app): App, caller: By, body: Body) -> ApiResul
 /// Change the members, a bucket's copies, or an erasure code
 ///
 /// Takes the `change` of a preview, and returns when the members have chosen the new layout. The
-/// data move afterwards. Needs the admin token or the root key.
+/// data move afterwards. Needs an operator.
 #[utoipa::path(
     post, path = "/v1/layout/apply", operation_id = "apply_layout", tag = "cluster", request_body = ChangeRequest,
     responses(

@@ -33,7 +33,7 @@ pub(crate) struct LostQuery {
 ///
 /// Their records exist, but no node has an intact copy of some chunk, or their master key was given up. The
 /// list has what reads and repairs have found, in pages of 1,000, without what was written again or
-/// deleted since. In a bucket with versions, each lost version is listed until it is removed by its id. Needs the admin token or the root key.
+/// deleted since. In a bucket with versions, each lost version is listed until it is removed by its id. Needs an operator.
 #[utoipa::path(
     get, path = "/v1/lost-objects", operation_id = "list_lost_objects", tag = "cluster", params(LostQuery),
     responses((status = 200, description = "A page", body = LostPage), BadRequest, ReadFaults)

@@ -41,8 +41,7 @@ pub(crate) struct MemberPath {
 
 /// Ask whether a member may be stopped
 ///
-/// Changes nothing. Members that are down, damaged or in maintenance count as stopped, too. Needs the admin
-/// token or the root key.
+/// Changes nothing. Members that are down, damaged or in maintenance count as stopped, too. Needs an operator.
 #[utoipa::path(
     get, path = "/v1/cluster/members/{member}/maintenance", operation_id = "preview_maintenance", tag = "cluster",
     params(MemberPath),
@@ -63,8 +62,7 @@ pub(crate) async fn preview_maintenance(
 
 /// Put a member in maintenance
 ///
-/// All members learn that it is down on purpose. This lasts until somebody ends it. Needs the admin
-/// token or the root key.
+/// All members learn that it is down on purpose. This lasts until somebody ends it. Needs an operator.
 #[utoipa::path(
     post, path = "/v1/cluster/members/{member}/maintenance", operation_id = "begin_maintenance", tag = "cluster",
     params(MemberPath),

@@ -18,7 +18,7 @@ use crate::rest::{App, By, RestState};
 
 /// Propose the safest step after a failure
 ///
-/// Changes nothing. Needs the admin token or the root key.
+/// Changes nothing. Needs an operator.
 #[utoipa::path(
     get, path = "/v1/cluster/recovery", operation_id = "recovery", tag = "cluster",
     responses(
@@ -62,8 +62,7 @@ async fn previewed(app: &RestState, chosen: RecoveryPlan) -> ApiResult<RecoveryP
 
 /// Carry out a proposed recovery
 ///
-/// Acts only if the cluster would still propose the same step. The data move afterwards. Needs the admin token or
-/// the root key.
+/// Acts only if the cluster would still propose the same step. The data move afterwards. Needs an operator.
 #[utoipa::path(
     post, path = "/v1/cluster/recovery", operation_id = "recover", tag = "cluster", request_body = RecoveryRequest,
     responses(

@@ -21,8 +21,7 @@ const HOST_BYTES_MAX: usize = 253;
 
 /// Rename a host
 ///
-/// All its members get the new host, also those that are down. They keep their own names, and no data move. Needs the
-/// admin token or the root key.
+/// All its members get the new host, also those that are down. They keep their own names, and no data move. Needs an operator.
 #[utoipa::path(
     post, path = "/v1/layout/rename-host", operation_id = "rename_host", tag = "cluster", request_body = HostRenaming,
     responses(

@@ -67,7 +67,7 @@ pub(crate) struct RepairBegun {
 /// Start a repair of the node
 ///
 /// The node reads all its data, compares it with every other member, and repairs what is damaged or
-/// missing. If a repair is running, the request joins it. Needs the admin token or the root key.
+/// missing. If a repair is running, the request joins it. Needs an operator.
 #[utoipa::path(
     post, path = "/v1/repair", operation_id = "begin_repair", tag = "cluster", params(RepairQuery),
     responses((status = 202, description = "The repair is running", body = RepairBegun), BadRequest)
@@ -112,7 +112,7 @@ async fn audit_afterwards(backend: Arc<Backend>, operator: Operator, number: u64
 
 /// Get the progress of the repair, or the result of the last one
 ///
-/// Needs the admin token or the root key.
+/// Needs an operator.
 #[utoipa::path(
     get, path = "/v1/repair", operation_id = "repair_report", tag = "cluster",
     responses((status = 200, description = "Progress or result of the repair", body = RepairAnswer))

@@ -58,8 +58,7 @@ pub(crate) struct RecoveryQuery {
 
 /// Count the orphans on a node
 ///
-/// Orphans are objects that nodes took while they could not hear that the bucket was deleted. Needs
-/// the admin token or the root key, like all requests about orphans.
+/// Orphans are objects that nodes took while they could not hear that the bucket was deleted. Needs an operator, like all requests about orphans.
 #[utoipa::path(
     get, path = "/v1/orphans", operation_id = "count_orphans", tag = "buckets",
     responses((status = 200, description = "The orphans on this node", body = OrphanCounts), NotThisNode, ReadFaults)
