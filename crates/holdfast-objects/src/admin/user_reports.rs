@@ -32,7 +32,10 @@ pub async fn report_all(backend: &Backend, operator: Operator) -> IdentityResult
     let mut buckets = by_user(backend.client.buckets().await?);
     let mut quotas = HashMap::new();
     for (setting, text) in backend.client.settings(SETTING_PREFIX).await? {
-        quotas.insert(setting[SETTING_PREFIX.len()..].to_owned(), UserQuota::parse(Some(&text))?);
+        quotas.insert(
+            setting[SETTING_PREFIX.len()..].to_owned(),
+            UserQuota::parse(Some(&text))?,
+        );
     }
     let mut reports = Vec::with_capacity(users.len());
     for (name, user) in users {
@@ -40,7 +43,11 @@ pub async fn report_all(backend: &Backend, operator: Operator) -> IdentityResult
         let quota = quotas.remove(&name).unwrap_or_default();
         reports.push(report(backend, name.into(), user, quota, owned).boxed());
     }
-    stream::iter(reports).buffered(USERS_AT_ONCE).boxed().try_collect().await
+    stream::iter(reports)
+        .buffered(USERS_AT_ONCE)
+        .boxed()
+        .try_collect()
+        .await
 }
 
 /// For an operator, and for a key of this user that has no policy: the figures cover all the user's buckets, which a

@@ -33,13 +33,17 @@ pub(crate) async fn ask(State(app): App, caller: By, body: Body) -> ApiResult<So
         bucket: asked.bucket.as_deref().unwrap_or_default(),
         key: asked.key.as_deref().unwrap_or_default(),
         version: asked.version.as_deref(),
-        address: address
-            .map_err(|_| Problem::bad_request("`address` is no IP address", "write it like 192.0.2.7, without a port"))?,
+        address: address.map_err(|_| {
+            Problem::bad_request("`address` is no IP address", "write it like 192.0.2.7, without a port")
+        })?,
         is_tls: asked.tls,
     };
     caller.source.audit(|record| {
         record.subject = format!("{:.128}", question.key_id);
-        record.detail = format!("{:.64} on {:.63}/{:.1024}", question.action, question.bucket, question.key);
+        record.detail = format!(
+            "{:.64} on {:.63}/{:.1024}",
+            question.action, question.bucket, question.key
+        );
     });
     let found = Box::pin(explain(&app.authenticator.verifier, operator, &question)).await?;
     let mut answer = AccessExplanation::default();

@@ -61,7 +61,12 @@ impl ChangeNotes {
     }
 
     /// `verbs` are for the references that were added, and for those that were removed.
-    pub(super) fn references(&mut self, verbs: [&str; 2], before: &BTreeMap<String, u64>, after: &BTreeMap<String, u64>) {
+    pub(super) fn references(
+        &mut self,
+        verbs: [&str; 2],
+        before: &BTreeMap<String, u64>,
+        after: &BTreeMap<String, u64>,
+    ) {
         for (verb, these, others) in [(verbs[0], after, before), (verbs[1], before, after)] {
             let only = these.iter().filter(|(name, stamp)| others.get(*name) != Some(*stamp));
             self.names(verb, only.map(|(name, _)| name.as_str()).collect());

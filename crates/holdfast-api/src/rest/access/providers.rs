@@ -51,7 +51,9 @@ fn provider_json(from: providers::ProviderConfig) -> ProviderDetails {
     shown
 }
 
-fn provider_list(providers: impl IntoIterator<Item = (String, providers::ProviderConfig)>) -> SortedJson<ProviderDetailsList> {
+fn provider_list(
+    providers: impl IntoIterator<Item = (String, providers::ProviderConfig)>,
+) -> SortedJson<ProviderDetailsList> {
     let mut list = ProviderDetailsList::default();
     for (name, config) in providers {
         list.providers.insert(name, provider_json(config));
@@ -133,7 +135,9 @@ pub(crate) async fn set(
         return Err(unusable("it has no public keys for signatures"));
     }
     if config.groups_name_policies {
-        caller.source.audit(|record| "groups name policies".clone_into(&mut record.detail));
+        caller
+            .source
+            .audit(|record| "groups name policies".clone_into(&mut record.detail));
     }
     providers::set(&app.backend, operator, &name, Some(&config)).await?;
     Ok(provider_list([(name, config)]))

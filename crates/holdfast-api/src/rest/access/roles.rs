@@ -66,7 +66,10 @@ async fn role_list(
 pub(crate) async fn list(State(app): App, caller: By) -> ApiResult<SortedJson<RoleDetailsList>> {
     let operator = caller.require_operator()?;
     let stored = roles::list(app.backend.client_for(operator), "").await?;
-    let live = stored.into_iter().filter_map(|(name, role)| Some((name, role?))).collect();
+    let live = stored
+        .into_iter()
+        .filter_map(|(name, role)| Some((name, role?)))
+        .collect();
     role_list(&app.backend, operator, live).await
 }
 
@@ -117,7 +120,9 @@ pub(crate) async fn set(
     let role = set_role(&app.backend, operator, &name, role, new.policies).await?;
     if !role.policies.is_empty() {
         let names = Vec::from_iter(role.policies.keys().map(String::as_str)).join(", ");
-        caller.source.audit(|record| record.detail = format!("policies {names:.2048}"));
+        caller
+            .source
+            .audit(|record| record.detail = format!("policies {names:.2048}"));
     }
     let answer = role_list(&app.backend, operator, vec![(name, role)]).await;
     answer.map_err(Problem::with_unknown_state)

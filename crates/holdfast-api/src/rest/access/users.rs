@@ -62,7 +62,12 @@ fn user_list(reports: Vec<UserReport>) -> SortedJson<UserDetailsList> {
 }
 
 /// The answer to a change, which is stored by now.
-async fn changed(backend: &Backend, operator: Operator, name: &str, user: StoredUser) -> ApiResult<SortedJson<UserDetailsList>> {
+async fn changed(
+    backend: &Backend,
+    operator: Operator,
+    name: &str,
+    user: StoredUser,
+) -> ApiResult<SortedJson<UserDetailsList>> {
     match report_one(backend, operator, name, user).await {
         Ok(report) => Ok(user_list(vec![report])),
         Err(error) => Err(Problem::from(error).with_unknown_state()),
@@ -183,7 +188,9 @@ pub(crate) async fn change(
         boundary: wanted.boundary.map(|text| (!text.is_empty()).then_some(text)),
         labels: None,
     };
-    let user = Identities::of(&app.backend, operator).change_user(&name, &change).await?;
+    let user = Identities::of(&app.backend, operator)
+        .change_user(&name, &change)
+        .await?;
     let mut notes = ChangeNotes::default();
     note_changes(&mut notes, &user.before, &user.after);
     notes.record(&caller);
@@ -195,7 +202,12 @@ fn note_changes(notes: &mut ChangeNotes, before: &StoredUser, after: &StoredUser
     notes.grants(&before.grants, &after.grants);
     notes.references(["joined", "left"], &before.groups, &after.groups);
     if before.boundary != after.boundary {
-        notes.add(after.boundary.as_ref().map_or("removed the boundary", |_| "set a boundary"));
+        notes.add(
+            after
+                .boundary
+                .as_ref()
+                .map_or("removed the boundary", |_| "set a boundary"),
+        );
     }
 }
 

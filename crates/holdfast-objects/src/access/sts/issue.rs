@@ -134,7 +134,12 @@ impl WantedKey<'_> {
     }
 
     /// A token with those of the roles that are wanted, and that trust one of the client's names.
-    fn token(&self, origin: KeyOrigin, stored: &[(String, Option<StoredRole>)], names: &[(String, u64)]) -> SessionToken {
+    fn token(
+        &self,
+        origin: KeyOrigin,
+        stored: &[(String, Option<StoredRole>)],
+        names: &[(String, u64)],
+    ) -> SessionToken {
         let now_s = unix_ms() / 1000;
         let (mut roles, mut duration_s) = (Vec::new(), self.duration_s);
         for (name, role) in stored {
