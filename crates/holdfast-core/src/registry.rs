@@ -37,6 +37,9 @@ pub type PastCopies = Vec<(BucketId, u8)>;
 /// The longest value of a setting. With its name, it fits an inline body.
 pub const SETTING_BYTES_MAX: usize = 30 * 1024;
 
+/// The beginning of the setting of each user. Nodes look it up to keep older gateways from its keys (rule I7).
+pub const USER_PREFIX: &str = "user/";
+
 /// A named text that only the layers above the core understand, such as the CORS rules of a bucket.
 #[derive(Clone, PartialEq, Eq)]
 pub struct StoredSetting {
@@ -295,6 +298,18 @@ impl Registry {
     #[must_use]
     pub fn setting(&self, name: &str) -> Option<&Arc<str>> {
         self.settings.get(name)?.value.as_ref()
+    }
+
+    /// All access keys, including the deleted ones.
+    pub fn stored_access_keys(&self) -> impl Iterator<Item = &AccessKey> {
+        self.keys.values()
+    }
+
+    /// Names and values of the settings whose names have this prefix, by name.
+    pub fn settings<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a Arc<str>)> {
+        (self.settings.values_from(prefix))
+            .take_while(move |setting| setting.name.starts_with(prefix))
+            .filter_map(|setting| Some((setting.name.as_str(), setting.value.as_ref()?)))
     }
 
     /// All entries, including the deleted ones.

@@ -34,6 +34,7 @@ pub fn add_key(server: &Server, id: &str, user: Option<&str>, actions: &[&str], 
         user: user.map(Into::into),
         boundary: None,
         expires_s: None,
+        identity: None,
     };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let created = server.memory.client().create_access_key_once(key);

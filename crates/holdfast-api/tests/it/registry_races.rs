@@ -86,6 +86,7 @@ async fn no_change_of_a_key_is_lost() {
         user: None,
         boundary: None,
         expires_s: None,
+        identity: None,
     };
     client.create_access_key_once(key).await.unwrap();
     let append = |key: Option<AccessKey>| {

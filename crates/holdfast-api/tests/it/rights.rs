@@ -26,6 +26,7 @@ fn with_key() -> Server {
         user: None,
         boundary: None,
         expires_s: None,
+        identity: None,
     };
     let runtime = tokio::runtime::Runtime::new().unwrap();
     runtime

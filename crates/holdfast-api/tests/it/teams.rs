@@ -37,6 +37,7 @@ pub fn add_key(server: &Server, id: &str, user: Option<&str>, statements: Option
         user: user.map(Into::into),
         boundary: None,
         expires_s: None,
+        identity: None,
     };
     block_on(server.memory.client().create_access_key_once(key)).unwrap();
 }

@@ -266,6 +266,17 @@ pub struct AccessKey {
     pub boundary: Option<Arc<str>>,
     /// From this Unix second on, the key is refused like a disabled one.
     pub expires_s: Option<u64>,
+    /// `None` counts as both stamps being 0. Programs below format level 7 refuse a key with `Some` (rule I7).
+    pub identity: Option<KeyIdentity>,
+}
+
+/// Ties an access key to one life of its id and of its user's name (rule I4). A first life has the stamp 0.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct KeyIdentity {
+    pub stamp: u64,
+    pub user_stamp: u64,
+    /// JSON that only the layers above the core understand, such as the key's description.
+    pub details: Option<Arc<str>>,
 }
 
 impl AccessKey {
@@ -278,7 +289,22 @@ impl AccessKey {
     /// Whether programs below format level 5 would give the key more rights, or misread its id in a ticket.
     #[must_use]
     pub fn needs_versions_level(&self) -> bool {
-        self.boundary.is_some() || self.expires_s.is_some() || self.id.contains(NEWER_ID_CHARACTERS)
+        self.boundary.is_some()
+            || self.expires_s.is_some()
+            || self.identity.is_some()
+            || self.id.contains(NEWER_ID_CHARACTERS)
+    }
+
+    /// Tells this key from earlier ones with its id.
+    #[must_use]
+    pub fn stamp(&self) -> u64 {
+        self.identity.as_ref().map_or(0, |identity| identity.stamp)
+    }
+
+    /// The stamp that its user had when the key was made.
+    #[must_use]
+    pub fn user_stamp(&self) -> u64 {
+        self.identity.as_ref().map_or(0, |identity| identity.user_stamp)
     }
 }
 

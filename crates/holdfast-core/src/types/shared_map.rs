@@ -51,6 +51,16 @@ impl<K, V> SharedMap<K, V> {
         slot.ok().map(|slot| &self.pages[index][slot].1)
     }
 
+    /// The values from this key on, in the order of their keys.
+    pub(crate) fn values_from(&self, key: &str) -> impl Iterator<Item = &V>
+    where
+        K: Borrow<str>,
+    {
+        let (index, Ok(slot) | Err(slot)) = self.find(key);
+        let entries = self.pages.iter().skip(index).flat_map(|page| page.iter());
+        entries.skip(slot).map(|(_, value)| value)
+    }
+
     pub(crate) fn contains_key(&self, key: &K) -> bool
     where
         K: Ord,

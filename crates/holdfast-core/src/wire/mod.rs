@@ -27,6 +27,9 @@ pub const FORMAT_LEVEL: u16 = EVIDENCE_LEVEL;
 /// The level of release 0.4.0, which has messages and settings that older members would drop or ignore.
 pub const EVIDENCE_LEVEL: u16 = 7;
 
+/// The first level with users, groups and named policies (rule I7).
+pub const IDENTITY_LEVEL: u16 = EVIDENCE_LEVEL;
+
 /// The first level with versions, locks and amendments (rule V12).
 pub const VERSIONS_LEVEL: u16 = 5;
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use holdfast_core::registry::{RegistryEntry, StoredSetting};
 use holdfast_core::types::bucket::{
-    AccessKey, Bucket, BucketAccess, BucketOwnership, BucketSettings, BucketState, Conflict, KeyState,
+    AccessKey, Bucket, BucketAccess, BucketOwnership, BucketSettings, BucketState, Conflict, KeyIdentity, KeyState,
 };
 use holdfast_core::types::content::{BodyForm, Content, Manifest, ManifestPart, Revision, SiblingKind, StoredBody};
 use holdfast_core::types::context::Context;
@@ -301,9 +301,22 @@ fn access_key() -> BoxedStrategy<RegistryEntry> {
         shared_text(),
         proptest::option::of(number()),
     );
-    (text(), text(), text(), number(), state, limits)
+    let identity = (number(), number(), shared_text()).prop_map(|(stamp, user_stamp, details)| KeyIdentity {
+        stamp,
+        user_stamp,
+        details,
+    });
+    (
+        text(),
+        text(),
+        text(),
+        number(),
+        state,
+        limits,
+        proptest::option::of(identity),
+    )
         .prop_map(
-            |(id, secret, name, created_ms, state, (policy, user, boundary, expires_s))| {
+            |(id, secret, name, created_ms, state, (policy, user, boundary, expires_s), identity)| {
                 RegistryEntry::Key(AccessKey {
                     id,
                     secret,
@@ -314,6 +327,7 @@ fn access_key() -> BoxedStrategy<RegistryEntry> {
                     user,
                     boundary,
                     expires_s,
+                    identity,
                 })
             },
         )

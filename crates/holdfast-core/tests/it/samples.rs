@@ -6,7 +6,7 @@ use holdfast_core::chord::{ChordPeer, Hop};
 use holdfast_core::registry::{RegistryEntry, StoredSetting};
 use holdfast_core::types::announcement::{Announcement, FormerActor, PriorKnowledge};
 use holdfast_core::types::bucket::{
-    AccessKey, Bucket, BucketAccess, BucketOwnership, BucketSettings, BucketState, Conflict, KeyState,
+    AccessKey, Bucket, BucketAccess, BucketOwnership, BucketSettings, BucketState, Conflict, KeyIdentity, KeyState,
 };
 use holdfast_core::types::content::{BodyForm, Content, Manifest, ManifestPart, SiblingKind, StoredBody};
 use holdfast_core::types::context::Context;
@@ -227,6 +227,7 @@ pub fn access_key() -> AccessKey {
         user: None,
         boundary: None,
         expires_s: None,
+        identity: None,
     }
 }
 
@@ -249,6 +250,14 @@ pub fn entries() -> Vec<(&'static str, EntryRow)> {
         boundary: Some("[]".into()),
         expires_s: Some(1_800_000_000),
         ..access_key()
+    };
+    let stamped = AccessKey {
+        identity: Some(KeyIdentity {
+            stamp: 1,
+            user_stamp: 2,
+            details: Some("{}".into()),
+        }),
+        ..of_user.clone()
     };
     let setting = StoredSetting {
         name: "name".into(),
@@ -306,6 +315,7 @@ pub fn entries() -> Vec<(&'static str, EntryRow)> {
         ),
         ("entry-key-user", row(RegistryEntry::Key(of_user), Bytes::new())),
         ("entry-key-boundary", row(RegistryEntry::Key(bounded), Bytes::new())),
+        ("entry-key-identity", row(RegistryEntry::Key(stamped), Bytes::new())),
         ("entry-setting", row(RegistryEntry::Setting(setting), Bytes::new())),
         ("entry-key", row(RegistryEntry::Key(access_key()), Bytes::new())),
         (

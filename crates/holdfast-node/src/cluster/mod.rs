@@ -97,6 +97,11 @@ pub trait RequestHandler: Send + Sync + 'static {
         true
     }
 
+    /// A number that changes whenever a covered row changes or ceases to be covered. `None`: nothing counts that.
+    fn registry_version(&self) -> Option<u64> {
+        None
+    }
+
     /// Tries to renew that lease, for less than a second. Returns whether it did.
     async fn renew_lease(&self) -> bool {
         false

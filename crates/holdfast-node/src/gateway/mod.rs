@@ -190,6 +190,10 @@ impl RequestHandler for Inner {
         self.lease.cache.is_covered(row_key)
     }
 
+    fn registry_version(&self) -> Option<u64> {
+        Some(self.lease.cache.version())
+    }
+
     async fn renew_lease(&self) -> bool {
         let link = self.link();
         let Some(nodes) = link.connections.get() else {

@@ -59,6 +59,8 @@ struct Kept {
     lease: Option<(Instant, RegistryDigest)>,
     /// When a change was last reported. A read that began earlier may have missed it.
     invalidated_at: Option<Instant>,
+    /// Grows whenever a covered row may have changed. An evicted row needs no step, because its change is still reported.
+    version: u64,
 }
 
 /// Registry entries that this gateway has read.
@@ -77,6 +79,10 @@ impl RegistryCache {
 
     pub(super) fn digest(&self) -> Option<RegistryDigest> {
         self.0.read().lease.map(|(_, digest)| digest)
+    }
+
+    pub(super) fn version(&self) -> u64 {
+        self.0.read().version
     }
 
     pub(super) fn is_covered(&self, row_key: &str) -> bool {
@@ -122,6 +128,9 @@ impl RegistryCache {
         }
         let is_covered = known.is_some_and(|known| known.coverage == Coverage::Covered)
             || kept.lease.is_some() && kept.invalidated_at < Some(as_of);
+        if known.is_some_and(|known| known.entry != *entry) {
+            kept.version += 1;
+        }
         if let RegistryEntry::Bucket(bucket) = entry
             && kept.buckets.bucket(&bucket.name).is_none_or(|known| **known != *bucket)
         {
@@ -156,6 +165,7 @@ impl RegistryCache {
             changed.iter().for_each(|row_key| kept.invalidate(row_key, now));
         } else {
             kept.invalidated_at = Some(now);
+            kept.version += 1;
             for row in kept.rows.values_mut().filter(|row| row.coverage == Coverage::Covered) {
                 (row.as_of, row.coverage) = (row.current_at(kept.lease), Coverage::Uncovered);
             }
@@ -177,6 +187,7 @@ impl KeptRow {
 impl Kept {
     fn invalidate(&mut self, row_key: &str, now: Instant) {
         self.invalidated_at = self.invalidated_at.max(Some(now));
+        self.version += 1;
         if let Some(row) = self.rows.get_mut(row_key) {
             (row.as_of, row.coverage) = (row.as_of.max(now), Coverage::Outdated);
             if let RegistryEntry::Bucket(bucket) = &row.entry {
@@ -216,6 +227,7 @@ mod tests {
             user: None,
             boundary: None,
             expires_s: None,
+            identity: None,
         }
     }
 

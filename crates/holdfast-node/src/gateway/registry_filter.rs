@@ -2,12 +2,13 @@
 //!
 //! **Invariants.** No secret of an access key and no value of a setting under `secret/` goes to a
 //! gateway. A gateway changes no such setting. A row that this version cannot decode passes in
-//! neither direction.
+//! neither direction. A gateway that knows no users sees each key with an identity as disabled (rule I7).
 //!
 //! **Weak:** a gateway of format level 1 needs the secrets of access keys, and gets them. Every
 //! holder of the first gateway token can pass for one.
 
 use holdfast_core::registry::RegistryEntry;
+use holdfast_core::types::bucket::KeyState;
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::ids::{BucketId, SYSTEM_BUCKET};
 use holdfast_core::wire::format::rows::{EntryRow, decode_entry_row, encode_entry_with};
@@ -53,7 +54,7 @@ pub(crate) fn may_read(row_key: &str) -> bool {
 }
 
 /// The answer to a read of the registry, as a gateway may see it.
-pub(crate) fn without_secrets(mut answer: Answer, needs_key_secrets: bool) -> Option<Answer> {
+pub(crate) fn without_secrets(mut answer: Answer, needs_key_secrets: bool, knows_users: bool) -> Option<Answer> {
     match &mut answer {
         Answer::Got(got) => {
             for (_, body) in &mut got.bodies {
@@ -62,6 +63,13 @@ pub(crate) fn without_secrets(mut answer: Answer, needs_key_secrets: bool) -> Op
                 match &mut row.entry {
                     RegistryEntry::Setting(setting) if is_secret => {
                         setting.value = setting.value.as_deref().map(|value| secret_fingerprint(value).into());
+                    }
+                    // A row that it cannot decode would fail its lists of keys, and leave it with the key that it has cached.
+                    RegistryEntry::Key(key) if key.identity.is_some() && !knows_users => {
+                        (key.identity, key.secret) = (None, secret_fingerprint(&key.secret));
+                        if key.state == KeyState::Enabled {
+                            key.state = KeyState::Disabled;
+                        }
                     }
                     RegistryEntry::Key(key) if !needs_key_secrets => key.secret = secret_fingerprint(&key.secret),
                     _ => continue,

@@ -83,7 +83,9 @@ impl Core {
                     // Requests are judged by the registry at once, so a killed process must not lose it.
                     inner.engine.write_out(store.last_write());
                     if !inner.engine.has_failed() {
-                        *inner.registry.write() = node.registry();
+                        let mut registry = inner.registry.write();
+                        inner.registry_version.fetch_add(1, Ordering::SeqCst);
+                        *registry = node.registry();
                     }
                 }
                 Effect::LayoutChanged(layout) => {

@@ -121,6 +121,8 @@ struct Inner {
     next_token: AtomicU64,
     layout: watch::Sender<Arc<Layout>>,
     registry: RwLock<Arc<Registry>>,
+    /// Counts the changes of `registry`, under its lock.
+    registry_version: AtomicU64,
     registry_changes: watch::Sender<()>,
     leases: leases::NodeLeases,
     /// Unreadable registry rows that the log has reported.
@@ -205,6 +207,7 @@ impl RunningNode {
             runtime: tokio::runtime::Handle::current(),
             layout: watch::Sender::new(node.layout().clone()),
             registry: RwLock::new(node.registry()),
+            registry_version: AtomicU64::new(0),
             registry_changes: watch::Sender::new(()),
             leases: leases::NodeLeases::new(had != StoreHistory::Never),
             entries_unreadable: AtomicU64::new(0),

@@ -82,6 +82,10 @@ impl RequestHandler for Inner {
         *self.leases.start.read()
     }
 
+    fn registry_version(&self) -> Option<u64> {
+        Some(self.registry_version.load(Ordering::SeqCst))
+    }
+
     async fn renew_lease(&self) -> bool {
         self.renew_own_lease().await
     }

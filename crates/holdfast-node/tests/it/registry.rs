@@ -188,6 +188,7 @@ pub fn key(number: u128) -> AccessKey {
         user: None,
         boundary: None,
         expires_s: None,
+        identity: None,
     }
 }
 

@@ -66,7 +66,7 @@ fn could_allow(
     if caller.principal.is_empty() && !is_for_strangers(bucket, wanted) {
         return false;
     }
-    let is_guest = bucket.map_or(caller.user.is_some(), |bucket| caller.is_guest_in(bucket));
+    let is_guest = caller.is_guest_in_any(bucket);
     match (keys_could_allow(backend, caller, name, wanted), bucket) {
         (true, _) if !is_guest => true,
         (false, _) if caller.user.is_some() => false,
@@ -77,13 +77,7 @@ fn could_allow(
 fn keys_could_allow(backend: &Backend, caller: &Caller, name: &str, wanted: WantedAction<'_>) -> bool {
     let resource = wanted.resource(name);
     let request = caller.request(wanted, &resource);
-    let could_allow = |text: &Arc<str>| {
-        let policy = backend.policies.get(text, PolicyHolder::AccessKey);
-        policy.is_ok_and(|policy| policy.could_allow(&request))
-    };
-    !caller.principal.is_empty()
-        && (caller.policies.as_ref()).is_none_or(|texts| texts.iter().any(could_allow))
-        && caller.limiting_policies().all(could_allow)
+    !caller.principal.is_empty() && caller.policies_pass(&backend.policies, &request, AccessPolicy::could_allow)
 }
 
 fn bucket_could_allow(backend: &Backend, caller: &Caller, bucket: &Bucket, wanted: WantedAction<'_>) -> bool {
@@ -125,9 +119,10 @@ pub async fn could_mean(
     let Some((is_user, name)) = holder(in_host).await else {
         return false;
     };
-    let is_callers = is_user == caller.user.is_some() && name == caller.user.as_deref().unwrap_or(&caller.principal);
+    let tenant = caller.bucket_owner();
+    let is_callers = is_user == tenant.is_some() && name == tenant.unwrap_or(&caller.principal);
     let is_operators = !is_user && (name == ADMIN || root_key_id == Some(&name));
-    let is_given_to_caller = is_operators && caller.user.is_none() && is_in_scope(backend, caller, in_host);
+    let is_given_to_caller = is_operators && tenant.is_none() && is_in_scope(backend, caller, in_host);
     (!caller.principal.is_empty() && (is_callers || is_given_to_caller))
         || (!in_path.is_empty() && holder(in_path).await == Some((is_user, name)))
 }

@@ -20,6 +20,7 @@ use super::admin_token::{self, admin_key_id, wrong_token};
 use super::key_makers::makers_of;
 use super::tickets::LONG_REQUESTS;
 use super::{Caller, RequestSource, key_signatures, link_keys, sts};
+use crate::backend::identity::resolution::Lockout;
 use crate::backend::{Backend, BackendConfig};
 use crate::error::{OperationError, RequestError, RequestResult};
 use crate::server::Operator;
@@ -77,17 +78,24 @@ impl Authenticator {
         // An unknown id is not recorded, because it may be a secret that was pasted into the wrong field.
         source.audit(|record| record.claimed_key = key.as_ref().map(|key| key.id.clone()).unwrap_or_default());
         // Disabled, expired, deleted and unknown keys get one error, so nobody learns which ids existed.
-        let key = key.filter(|key| key.is_active(unix_ms() / 1000)).ok_or_else(|| {
+        let unknown = || {
             ErrorCode::InvalidAccessKeyId
                 .because("The AWS Access Key Id you provided does not exist in our records.")
                 .with("AWSAccessKeyId", &signature.key_id)
-        })?;
+        };
+        let key = key.filter(|key| key.is_active(unix_ms() / 1000)).ok_or_else(unknown)?;
+        let holder = self.key_holder(&key, source).await?;
+        if holder.as_ref().is_err_and(Lockout::disables_key) {
+            return Err(unknown().into());
+        }
         let payload = key_signatures::verify(&self.backend.client, &key, signature).await?;
-        Ok((self.key_holder(&key, source).await?, payload))
+        // Only the holder of the secret may learn the names of its user's groups and policies.
+        let caller = holder.map_err(|lockout| SignerError::LockedOut(lockout.to_string()))?;
+        Ok((caller, payload))
     }
 
     /// The client that signs in with the secret of an access key. `None` if the id or the secret is wrong, or the key is
-    /// not active. `audited` is the request, whose audit record gets the id if such a key exists.
+    /// not active or locked out. `audited` is the request, whose audit record gets the id if such a key exists.
     pub async fn secret_holder(
         &self,
         key_id: &str,
@@ -103,19 +111,28 @@ impl Authenticator {
         let key = key.filter(|key| key.is_active(unix_ms() / 1000) && has_secret(key));
         let Some(key) = key else { return Ok(None) };
         // No policy applies to signing in, so the source of the request does not matter.
-        self.key_holder(&key, RequestSource::default()).await.map(Some)
+        Ok(self.key_holder(&key, RequestSource::default()).await?.ok())
     }
 
-    /// The client that has proved to have this key.
-    pub(crate) async fn key_holder(&self, key: &AccessKey, source: RequestSource) -> Result<Caller, ReadFault> {
-        Ok(Caller {
-            makers: makers_of(&self.backend.client, key).await?,
-            ..Caller::of_key(key, self.root_key_id.as_ref() == Some(&key.id), source)
-        })
+    /// The client that has this key, unless the key's user, or one of its groups or policies, locks it out (rule I3).
+    pub(crate) async fn key_holder(
+        &self,
+        key: &AccessKey,
+        source: RequestSource,
+    ) -> Result<Result<Caller, Lockout>, ReadFault> {
+        let client = &self.backend.client;
+        let makers = makers_of(client, key).await?;
+        let rights = self.backend.identities.rights_of(client, key).await?;
+        Ok(rights.map(|rights| {
+            let mut caller = Caller::of_key(key, rights, source);
+            caller.makers = makers;
+            caller.manages_keys |= self.root_key_id.as_ref() == Some(&key.id);
+            caller
+        }))
     }
 
     /// The client with this [`Caller::subject`], with the rights that it has now. `None` if its key is
-    /// disabled, expired or deleted.
+    /// disabled, expired, deleted or locked out.
     pub(crate) async fn resume(&self, subject: &str, source: RequestSource) -> Result<Option<Caller>, ReadFault> {
         if let Some(token) = subject.strip_prefix(sts::rights::SUBJECT_PREFIX) {
             return self.resume_temporary(token, source).await;
@@ -129,7 +146,7 @@ impl Authenticator {
         let Some(key) = key.filter(|key| key.is_active(unix_ms() / 1000)) else {
             return Ok(None);
         };
-        self.key_holder(&key, source).await.map(Some)
+        Ok(self.key_holder(&key, source).await?.ok())
     }
 
     /// The name of the secret with which a subject authenticates. `None` if the cluster stores none.
@@ -224,14 +241,17 @@ impl Caller {
         }
     }
 
-    /// Whether it has a policy or a user. Such a client may learn nothing about the cluster.
-    pub const fn is_limited(&self) -> bool {
-        self.has_policy() || self.user.is_some()
+    /// Whether it has a policy or a user, and is no operator. Such a client may learn nothing about the cluster.
+    pub fn is_limited(&self) -> bool {
+        !self.manages_keys && (self.has_key_policy() || self.user.is_some())
     }
 
-    /// Whether it has a stored key with all rights of a user.
-    pub const fn manages_own_keys(&self) -> bool {
-        self.user.is_some() && self.temporary.is_none() && !self.has_policy()
+    /// Whether it has a stored key with all rights of a user. The user's policies also bind the keys that it makes.
+    pub fn manages_own_keys(&self) -> bool {
+        self.user.is_some()
+            && self.temporary.is_none()
+            && !self.has_key_policy()
+            && (self.user_rights.as_ref()).is_none_or(|rights| rights.may_manage_own_keys())
     }
 
     /// Refuses a client that may not operate the cluster.
@@ -258,6 +278,8 @@ impl Caller {
 /// Why a signature could not be verified.
 pub enum SignerError {
     Refused(S3Error),
+    /// The signature is right, but a group or a policy of the key's user is disabled or missing (rule I3).
+    LockedOut(String),
     Unread(ReadFault),
 }
 
@@ -277,6 +299,9 @@ impl From<SignerError> for S3Error {
     fn from(error: SignerError) -> Self {
         match error {
             SignerError::Refused(error) => error,
+            SignerError::LockedOut(why) => {
+                ErrorCode::AccessDenied.because(format!("Every request is refused, because {why}. Ask an operator."))
+            }
             SignerError::Unread(fault) => OperationError::Read(fault).into(),
         }
     }
@@ -286,6 +311,12 @@ impl From<SignerError> for RequestError {
     fn from(error: SignerError) -> Self {
         match error {
             SignerError::Refused(error) => unverified(error),
+            SignerError::LockedOut(why) => Self::refused(
+                StatusCode::FORBIDDEN,
+                "denied",
+                why,
+                "ask an operator to run `holdfast why`",
+            ),
             SignerError::Unread(fault) => fault.into(),
         }
     }

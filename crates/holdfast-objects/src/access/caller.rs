@@ -16,14 +16,18 @@ use holdfast_s3::model::write_conditions::WriteConditions;
 use holdfast_s3::policy::{ObjectTags, PolicyRequest, RequestSteps, judged_action};
 use holdfast_s3::request::ListingScope;
 use holdfast_s3::signature::SignatureFacts;
+use holdfast_s3::sts::denials_in;
 use http::header::{REFERER, USER_AGENT};
 use http::{HeaderMap, HeaderValue};
 
 use super::AuditTrail;
+use super::recorder::Recorder;
 use super::sts::rights::TemporaryKey;
 use super::write_facts::WriteFacts;
 use crate::attributes::{Attributes, s3_lock};
 use crate::backend::hooks::WritingClient;
+use crate::backend::identity::resolution::{NamedPolicy, UserRights};
+use crate::backend::identity::rows::UserKind;
 use crate::error::{BackendResult, OperationError};
 use crate::names::request_id::log_id_text;
 use crate::names::versions::is_possible;
@@ -33,6 +37,8 @@ use crate::server::Operator;
 const BUCKET_NAME_BYTES_MAX: usize = 63;
 
 /// The client of a request. Other crates get one with rights only from an `Authenticator`, and cannot change its rights.
+///
+/// Only `Caller::assume_roles` may turn a client into one that acts as roles. It keeps what must still bind it.
 #[derive(Clone, Default, Debug)]
 pub struct Caller {
     /// An access key id, or `admin`. Empty: the request is not signed.
@@ -41,14 +47,22 @@ pub struct Caller {
     pub(crate) is_admin_token: bool,
     /// Whether it may manage access keys, mark members and repair nodes.
     pub(crate) manages_keys: bool,
-    /// The user to whose buckets it is limited.
+    /// The user of its access key.
     pub(crate) user: Option<Arc<str>>,
+    /// What the row of that user gives. `None`: there is no user, or it is a tenant without a row.
+    pub(crate) user_rights: Option<Arc<UserRights>>,
+    /// The rights of the user whose key has assumed its roles. Only their denials and their boundary count.
+    pub(crate) parent_rights: Option<Arc<UserRights>>,
+    /// Tells its access key from earlier ones with that id (rule I4).
+    pub(crate) key_stamp: u64,
     /// The principals of the keys that made its key, separated by spaces. `None`: an operator made it.
     pub(crate) makers: Option<Arc<str>>,
     /// The names of the roles that it has assumed.
     pub(crate) roles: Vec<Arc<str>>,
     /// Its own policies, of which one must allow a request. `None`: it needs none.
     pub(crate) policies: Option<Vec<Arc<str>>>,
+    /// The named policies of its roles or of its token's groups, which count like `policies`.
+    pub(crate) role_policies: Vec<Arc<NamedPolicy>>,
     /// The policy of a temporary key, which must allow every request, too.
     pub(crate) session_policy: Option<Arc<str>>,
     /// The boundary of its access key, which must allow every request as well.
@@ -58,6 +72,8 @@ pub struct Caller {
     pub(crate) token_issued_s: Option<u64>,
     /// The claims of its ID token, each with its values. Policies read them as `jwt:NAME`.
     pub(crate) claims: Vec<(String, Vec<String>)>,
+    /// `None` unless an operator has asked why a request is refused.
+    pub(crate) recorder: Option<Arc<Recorder>>,
     pub source: RequestSource,
 }
 
@@ -315,6 +331,25 @@ impl Caller {
         self.user.as_deref()
     }
 
+    /// `None` if it has no user.
+    pub fn user_kind(&self) -> Option<UserKind> {
+        let kind = self.user_rights.as_ref().map_or(UserKind::Tenant, |rights| rights.kind);
+        self.user.is_some().then_some(kind)
+    }
+
+    /// The owner of the buckets that it creates, and in which it is no guest. `None` unless its user is a tenant.
+    pub fn bucket_owner(&self) -> Option<&str> {
+        self.user().filter(|_| self.user_kind() == Some(UserKind::Tenant))
+    }
+
+    pub(crate) fn user_stamp(&self) -> u64 {
+        self.user_rights.as_ref().map_or(0, |rights| rights.stamp)
+    }
+
+    pub(crate) const fn key_stamp(&self) -> u64 {
+        self.key_stamp
+    }
+
     pub fn roles(&self) -> &[Arc<str>] {
         &self.roles
     }
@@ -331,12 +366,15 @@ impl Caller {
         }
     }
 
-    /// The client that has proved to have this key.
-    pub(crate) fn of_key(key: &AccessKey, is_root: bool, source: RequestSource) -> Self {
+    /// The client that has proved to have this key, with the rights of the key's user.
+    pub(crate) fn of_key(key: &AccessKey, user_rights: Option<Arc<UserRights>>, source: RequestSource) -> Self {
+        let is_operator = user_rights.as_ref().is_some_and(|rights| rights.is_operator());
         Self {
             principal: key.id.clone(),
-            manages_keys: is_root,
+            manages_keys: is_operator && key.policy.is_none() && key.boundary.is_none(),
             user: key.user.clone(),
+            user_rights,
+            key_stamp: key.stamp(),
             policies: key.policy.clone().map(|policy| vec![policy]),
             boundary: key.boundary.clone(),
             source,
@@ -344,13 +382,35 @@ impl Caller {
         }
     }
 
-    pub const fn has_policy(&self) -> bool {
-        self.policies.is_some() || self.session_policy.is_some() || self.boundary.is_some()
-    }
-
-    /// The policies that grant nothing themselves, and of which each must allow a request.
-    pub(crate) fn limiting_policies(&self) -> impl Iterator<Item = &Arc<str>> {
-        self.session_policy.iter().chain(&self.boundary)
+    /// This client as it acts in these roles, with their own and their named policies. It loses its user and all that
+    /// it was allowed, but keeps every `Deny` and boundary of its key and its user. `has_access_key` is false for the
+    /// holder of an ID token.
+    pub(crate) fn assume_roles(
+        self,
+        roles: Vec<Arc<str>>,
+        mut policies: Vec<Arc<str>>,
+        role_policies: Vec<Arc<NamedPolicy>>,
+        has_access_key: bool,
+    ) -> Self {
+        // A key's expiry is a `Deny` in its policy, and must also apply to the roles that it has assumed.
+        let own = self.policies.iter().flatten();
+        policies.extend(own.filter_map(|policy| denials_in(policy).map(Arc::from)));
+        Self {
+            // The role must not inherit what bucket policies allow to the parent key.
+            principal: if has_access_key {
+                format!("role/{}", self.principal)
+            } else {
+                self.principal
+            },
+            makers: (self.makers).map(|makers| format!("role/{}", makers.replace(' ', " role/")).into()),
+            roles,
+            policies: Some(policies),
+            role_policies,
+            parent_rights: self.user_rights,
+            boundary: self.boundary,
+            source: self.source,
+            ..Self::default()
+        }
     }
 
     pub fn request<'a>(&'a self, wanted: WantedAction<'a>, resource: &'a str) -> PolicyRequest<'a> {

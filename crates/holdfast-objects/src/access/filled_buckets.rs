@@ -1,14 +1,15 @@
 //! Keeps clients out of the buckets that a restore or another cluster fills, and decides who may fill a replica.
 //!
-//! **Invariant**: only the root key, and a key whose own policy names the replication actions, can write versions with
+//! **Invariant**: only an operator, and a key whose own policy names the replication actions, can write versions with
 //! dates and locks of their choice. Only operators set such policies, because `admin/own_keys.rs` refuses them to
 //! users. A wildcard such as `s3:*`, a missing policy, a bucket policy and an ACL do not suffice, because applications
-//! have those.
+//! have those. Neither do the policies of a user, which all keys that it makes would share.
 
 use std::sync::Arc;
 
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::import::ImportState;
+use holdfast_s3::policy::dialect::Dialect;
 use holdfast_s3::policy::{PolicyHolder, PolicyRequest, is_on_object};
 
 use super::rights::authorize;
@@ -57,7 +58,15 @@ pub(crate) fn require_replicator(
         let policy = backend.policies.get(text, PolicyHolder::AccessKey);
         policy.is_ok_and(|policy| policy.allows_replication(&request))
     };
-    if caller.manages_keys || caller.policies.iter().flatten().any(names_it) {
+    // A translation may spell out what a wildcard has matched.
+    let mut of_roles = caller
+        .role_policies
+        .iter()
+        .filter(|policy| policy.dialect == Dialect::Aws);
+    if caller.manages_keys
+        || caller.policies.iter().flatten().any(names_it)
+        || of_roles.any(|policy| policy.translation.policy.allows_replication(&request))
+    {
         return Ok(());
     }
     Err(caller.denied(name, wanted).followed_by(&format!(

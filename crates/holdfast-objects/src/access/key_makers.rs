@@ -16,9 +16,12 @@ pub(crate) const SETTING_PREFIX: &str = "key-makers/";
 /// Holds the 1,020 keys that a user may use up by default, even if each has made the next, and fits into a setting.
 const MAKERS_BYTES_MAX: usize = 24 << 10;
 
-/// The makers of a key, separated by spaces. Only a key with a user and a random id can have any.
+/// The makers of a key, separated by spaces. Only a key of a user can have any, and only with a random id unless the
+/// user has a row. Operators make the keys that have their user's name, and those whose id is used again.
 pub(crate) async fn makers_of(client: &ClusterClient, key: &AccessKey) -> Result<Option<Arc<str>>, ReadFault> {
-    if key.user.is_none() || !is_key_id(&key.id) {
+    let could_be_own =
+        |user: &str| key.stamp() == 0 && (is_key_id(&key.id) || (key.identity.is_some() && user != key.id));
+    if !key.user.as_deref().is_some_and(could_be_own) {
         return Ok(None);
     }
     // The box keeps this lookup from enlarging the future of every request.

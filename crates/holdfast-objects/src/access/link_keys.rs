@@ -19,7 +19,8 @@ impl Authenticator {
         let backend = self.backend();
         // A load balancer may hand the link to a member of an older release, which knows only access keys.
         if backend.server.node().is_some() && backend.server.view().has_outdated_member() {
-            let id = if sharer.manages_keys {
+            // An operator with a user must not share more than its policies allow.
+            let id = if sharer.manages_keys && sharer.user.is_none() {
                 self.root_key_id.as_deref().unwrap_or_default()
             } else {
                 sharer.subject()

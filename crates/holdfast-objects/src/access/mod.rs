@@ -5,7 +5,9 @@
 //! The operations demand the result of such a check: an [`OpenBucket`] or an [`Operator`](crate::server::Operator).
 //! `audited.rs` tells the audit log who the client is, and which keys it has touched. [`keys`] stores access keys.
 //! `filled_buckets.rs` keeps clients out of replicas and of buckets that are being restored. `sign_in.rs` has what a
-//! front end reads before its client is authenticated.
+//! front end reads before its client is authenticated. [`identity`] names users, groups and named policies,
+//! `caller_policies.rs` combines a caller's policies, and [`explain`] says why a request is refused, from the notes of
+//! `recorder.rs`.
 
 mod admin_token;
 mod admission;
@@ -13,7 +15,10 @@ pub mod audit_record;
 pub(crate) mod audited;
 pub mod authentication;
 mod caller;
+mod caller_policies;
+pub mod explain;
 mod filled_buckets;
+pub mod identity;
 pub(crate) mod key_makers;
 mod key_signatures;
 pub mod keys;
@@ -21,6 +26,7 @@ pub(crate) mod link_keys;
 mod open_bucket;
 pub(crate) mod open_object;
 pub mod policy_review;
+mod recorder;
 pub(crate) mod rights;
 mod sign_in;
 pub(crate) mod strangers;

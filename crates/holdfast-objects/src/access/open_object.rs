@@ -187,10 +187,15 @@ impl PendingRuling<'_> {
             let is_granted = acls
                 .as_ref()
                 .is_some_and(|(permission, acls)| acls.of(sibling).allows(caller.as_grantee(bucket), *permission));
-            match rule(
-                wanted,
-                changed.as_ref().map(|changed| changed.of(sibling)).unwrap_or_default(),
-            )? {
+            let tags = changed.as_ref().map(|changed| changed.of(sibling)).unwrap_or_default();
+            let ruling = rule(wanted, tags)?;
+            if let Some(recorder) = &caller.recorder
+                && ruling == Ruling::LeftToAcl
+                && acls.is_some()
+            {
+                recorder.note_acl("the object's ACL", is_granted);
+            }
+            match ruling {
                 Ruling::Allowed => {}
                 Ruling::LeftToAcl if is_granted => {}
                 _ => return Err(caller.denied(&bucket.name, wanted)),

@@ -94,7 +94,10 @@ pub async fn key_warnings(backend: &Backend, key: &AccessKey) -> Vec<String> {
     let Some((user, policy)) = key.user.as_ref().zip(policy) else {
         return warnings;
     };
-    let caller = Caller::of_key(key, false, RequestSource::default());
+    let Ok(Ok(rights)) = backend.identities.rights_of(&backend.client, key).await else {
+        return warnings;
+    };
+    let caller = Caller::of_key(key, rights, RequestSource::default());
     let recipe = if policy.reads_user_name() {
         ", as \"Home folders\" in docs/reference/policy-language.md shows"
     } else {
@@ -105,10 +108,13 @@ pub async fn key_warnings(backend: &Backend, key: &AccessKey) -> Vec<String> {
         if let Ok(Some(bucket)) = backend.client.bucket(name).await
             && !could_admit(backend, &caller, &bucket)
         {
+            let hand_over = caller
+                .bucket_owner()
+                .map(|_| format!(", or hand the bucket over with `holdfast bucket owner {name} {user}`"));
             warnings.push(format!(
                 "the key will be refused in {name}, which {user} does not own and which grants {user} nothing; \
-                 allow arn:aws:iam:::user/{user} in the bucket's policy{recipe}, or hand the bucket over with \
-                 `holdfast bucket owner {name} {user}`"
+                 allow arn:aws:iam:::user/{user} in the bucket's policy{recipe}{}",
+                hand_over.unwrap_or_default()
             ));
         }
     }

@@ -5,6 +5,9 @@
 //! a bucket allows its user everything. A request that names a version needs the action for versions, such as
 //! `GetObjectVersion`, and no ACL allows the removal of one.
 //!
+//! If a user has a row, one of its policies must allow the request, too (rule I1). A shared user counts as the owner of
+//! the buckets that have none.
+//!
 //! **Invariant**: a front end gets a bucket only by saying who wants to do what with it. A refusal is
 //! the same whether or not an object exists, unless the client may write it.
 
@@ -22,8 +25,9 @@ use holdfast_s3::policy::public_access::PublicAccessBlock;
 use holdfast_s3::policy::{AccessPolicy, Permission, PolicyHolder, PolicyRequest};
 
 use super::audited::AuditedKey;
+use super::caller_policies::{AskedPolicy, PolicySource};
 use super::filled_buckets::require_open;
-use super::strangers::is_for_strangers;
+use super::strangers::{is_for_strangers, why_not_for_strangers};
 use super::write_facts::write_facts;
 use super::write_grants::require_own_siblings;
 use super::{Caller, OpenBucket, WantedAction};
@@ -75,7 +79,15 @@ fn rule_by_acl(caller: &Caller, bucket: &Bucket, wanted: WantedAction<'_>) -> Ru
     let is_granted = |permission: &AclPermission| acl_of(&bucket.access).allows(caller.as_grantee(bucket), *permission);
     let stored = bucket.access.ownership.acl.as_deref();
     let may_replace_all = || !caller.principal.is_empty() && stored.is_some_and(Acl::lets_writers_replace_all);
-    match AclPermission::on_bucket(wanted.judged_action()).filter(is_granted) {
+    let needed = AclPermission::on_bucket(wanted.judged_action());
+    let granted = needed.filter(is_granted);
+    if let Some(recorder) = &caller.recorder
+        && needed.is_some()
+        && ownership_of(&bucket.access).has_acls()
+    {
+        recorder.note_acl("the bucket's ACL", granted.is_some());
+    }
+    match granted {
         None => Ruling::LeftToAcl,
         Some(AclPermission::Write) if !may_replace_all() => Ruling::OwnObjectsOnly,
         Some(_) => Ruling::Allowed,
@@ -111,9 +123,27 @@ impl Caller {
         }
     }
 
-    /// Whether the caller has a user who does not own the bucket.
+    /// Whether the caller has a user, and the bucket is not among those that this user creates.
     pub(crate) fn is_guest_in(&self, bucket: &Bucket) -> bool {
-        self.user.is_some() && self.user != bucket.access.ownership.user
+        self.user.is_some() && self.bucket_owner() != bucket.access.ownership.user.as_deref()
+    }
+
+    /// Like [`Self::is_guest_in`]. A tenant is a guest in a bucket that does not exist, as in one without an owner.
+    pub(super) fn is_guest_in_any(&self, bucket: Option<&Bucket>) -> bool {
+        bucket.map_or(self.bucket_owner().is_some(), |bucket| self.is_guest_in(bucket))
+    }
+
+    fn ask_policy(&self, policy: AskedPolicy<'_>, request: &PolicyRequest<'_>) -> Permission {
+        match &self.recorder {
+            Some(recorder) => recorder.ask(policy, request),
+            None => policy.parsed.permission(request),
+        }
+    }
+
+    fn note_overruling(&self, why: &'static str) {
+        if let Some(recorder) = &self.recorder {
+            recorder.amend(|judgement| judgement.overruled_by = Some(why));
+        }
     }
 }
 
@@ -268,41 +298,61 @@ pub(crate) fn rule(
     wanted: WantedAction<'_>,
 ) -> BackendResult<Ruling> {
     let wanted = wanted.in_bucket(bucket);
+    if let Some(recorder) = &caller.recorder {
+        recorder.begin(wanted.judged_action());
+    }
+    let mut ruling = rule_on_action(backend, caller, name, bucket, wanted)?;
+    if let Some(recorder) = &caller.recorder {
+        recorder.amend(|judgement| judgement.ruling = Some(ruling));
+    }
+    // Tools ask whether a bucket exists before they create it.
+    if ruling == Ruling::LeftToAcl && bucket.is_none() && caller.user.is_some() {
+        let creation = WantedAction {
+            key: "",
+            ..wanted.also("CreateBucket")
+        };
+        // A user's creation of a bucket is never left to an ACL, so this recurses only once.
+        if rule(backend, caller, name, None, creation)? == Ruling::Allowed {
+            ruling = Ruling::Allowed;
+        }
+    }
+    Ok(ruling)
+}
+
+fn rule_on_action(
+    backend: &Backend,
+    caller: &Caller,
+    name: &str,
+    bucket: Option<&Bucket>,
+    wanted: WantedAction<'_>,
+) -> BackendResult<Ruling> {
     let is_unexpected = |(id, bucket): (&str, &Bucket)| !is_owner(backend, id, caller, bucket);
-    if wanted.expected_owner.zip(bucket).is_some_and(is_unexpected)
-        || (caller.principal.is_empty() && !is_for_strangers(bucket, wanted))
-    {
+    if wanted.expected_owner.zip(bucket).is_some_and(is_unexpected) {
         return Ok(Ruling::Denied);
     }
-    // A bucket policy must not be able to keep the operator from changing that policy, or a setting that nobody else
-    // may change.
+    if caller.principal.is_empty() && !is_for_strangers(bucket, wanted) {
+        caller.note_overruling(why_not_for_strangers(wanted));
+        return Ok(Ruling::Denied);
+    }
+    // A bucket policy must not be able to keep an operator from changing that policy, or a setting that nobody else
+    // may change. The policies of the operator's user still count.
     let is_about = |setting| wanted.action.ends_with(setting);
     if caller.manages_keys && (is_about("BucketPolicy") || is_about("ReplicationConfiguration")) {
-        return Ok(Ruling::Allowed);
+        caller.note_overruling("no bucket can keep an operator from its policy and its replication");
+        return Ok(match rule_by_policies(backend, caller, name, None, wanted)? {
+            Ruling::LeftToAcl => Ruling::Allowed,
+            ruling => ruling,
+        });
     }
-    let ruling = rule_by_policies(backend, caller, name, bucket, wanted)?;
-    if ruling != Ruling::LeftToAcl {
-        return Ok(ruling);
-    }
-    let is_allowed = match bucket {
-        Some(bucket) => return Ok(rule_by_acl(caller, bucket, wanted)),
-        // Tools ask whether a bucket exists before they create it.
-        None => {
-            caller.user.is_some()
-                && (name.is_empty()
-                    || rule_by_policies(
-                        backend,
-                        caller,
-                        name,
-                        None,
-                        WantedAction {
-                            key: "",
-                            ..wanted.also("CreateBucket")
-                        },
-                    )? == Ruling::LeftToAcl)
-        }
-    };
-    Ok(if is_allowed { Ruling::Allowed } else { ruling })
+    // A tenant creates and lists buckets by its own policies alone.
+    let needs_no_bucket = || caller.user.is_some() && (name.is_empty() || wanted.action == "CreateBucket");
+    Ok(
+        match (rule_by_policies(backend, caller, name, bucket, wanted)?, bucket) {
+            (Ruling::LeftToAcl, Some(bucket)) => rule_by_acl(caller, bucket, wanted),
+            (Ruling::LeftToAcl, None) if needs_no_bucket() => Ruling::Allowed,
+            (ruling, _) => ruling,
+        },
+    )
 }
 
 fn rule_by_policies(
@@ -313,55 +363,27 @@ fn rule_by_policies(
     wanted: WantedAction<'_>,
 ) -> BackendResult<Ruling> {
     let of_bucket = bucket.map_or(Ok(None), |bucket| policy_of(backend, bucket))?;
-    let is_unlimited = !caller.principal.is_empty() && caller.policies.is_none();
-    let mut by_caller = if is_unlimited {
-        Permission::Allowed
-    } else {
-        Permission::Unstated
-    };
-    let (mut by_bucket, mut by_limits) = (Permission::Unstated, Permission::Allowed);
-    if of_bucket.is_some() || caller.has_policy() {
+    let (mut by_caller, mut by_limits, mut by_bucket) =
+        (Permission::Allowed, Permission::Allowed, Permission::Unstated);
+    if of_bucket.is_some() || caller.has_policy() || caller.recorder.is_some() {
         let resource = wanted.resource(name);
         let request = PolicyRequest {
             cluster_id: backend.cluster_id(),
             region: &backend.region,
             ..caller.request(wanted, &resource)
         };
-        let ask = |text| {
-            backend
-                .policies
-                .get(text, PolicyHolder::AccessKey)
-                .map(|policy| policy.permission(&request))
-        };
-        for text in caller.policies.iter().flatten() {
-            by_caller = by_caller.max(ask(text)?);
-        }
-        for text in caller.limiting_policies() {
-            let permission = ask(text)?;
-            if permission != Permission::Allowed && by_limits != Permission::Denied {
-                by_limits = permission;
-            }
-        }
-
+        let answers = caller.ask_policies(&backend.policies, &request, &|policy, request| {
+            caller.ask_policy(policy, request)
+        })?;
+        (by_caller, by_limits) = (answers.own, answers.limits);
         if let Some((policy, bucket)) = of_bucket.zip(bucket) {
-            let makers = caller.makers.as_deref().unwrap_or_default();
-            let request = PolicyRequest { makers, ..request };
-            let as_role = |role: &Arc<str>| {
-                policy.permission(&PolicyRequest {
-                    role: Some(role),
-                    ..request
-                })
-            };
-            let by_roles = caller.roles.iter().map(as_role).max();
-            by_bucket = match by_roles.unwrap_or_else(|| policy.permission(&request)) {
-                Permission::Allowed if block_of(&bucket.access).restricts_public_buckets() && policy.is_public() => {
-                    Permission::Unstated
-                }
-                permission => permission,
-            };
+            by_bucket = ask_bucket(caller, bucket, &policy, &request);
         }
     }
-    let is_guest = bucket.map_or(caller.user.is_some(), |bucket| caller.is_guest_in(bucket));
+    if caller.principal.is_empty() {
+        by_caller = Permission::Unstated;
+    }
+    let is_guest = caller.is_guest_in_any(bucket);
     // A key without a user is a guest of a user, too, unless its own policies allow the request.
     let is_of_other_owner = is_guest
         || (by_caller == Permission::Unstated && bucket.is_some_and(|bucket| bucket.access.ownership.user.is_some()));
@@ -376,28 +398,46 @@ fn rule_by_policies(
     })
 }
 
+fn ask_bucket(caller: &Caller, bucket: &Bucket, parsed: &AccessPolicy, request: &PolicyRequest<'_>) -> Permission {
+    let policy = AskedPolicy {
+        source: PolicySource::Bucket(&bucket.name),
+        text: bucket.access.policy.as_deref().unwrap_or_default(),
+        parsed,
+    };
+    let makers = caller.makers.as_deref().unwrap_or_default();
+    let request = PolicyRequest { makers, ..*request };
+    let as_role = |role: &Arc<str>| {
+        let role = Some(&**role);
+        caller.ask_policy(policy, &PolicyRequest { role, ..request })
+    };
+    let by_roles = caller.roles.iter().map(as_role).max();
+    match by_roles.unwrap_or_else(|| caller.ask_policy(policy, &request)) {
+        Permission::Allowed if block_of(&bucket.access).restricts_public_buckets() && parsed.is_public() => {
+            if let Some(recorder) = &caller.recorder {
+                recorder.note_public_access_block();
+            }
+            Permission::Unstated
+        }
+        permission => permission,
+    }
+}
+
 /// Whether the client's own policies may allow something in the bucket.
 pub(crate) fn is_in_scope(backend: &Backend, caller: &Caller, name: &str) -> bool {
     let request = caller.request(WantedAction::on_bucket("ListBucket"), name);
-    let opens = |text| {
-        backend
-            .policies
-            .get(text, PolicyHolder::AccessKey)
-            .is_ok_and(|policy| policy.opens_bucket(&request))
-    };
-    caller.policies.as_ref().is_none_or(|texts| texts.iter().any(opens)) && caller.limiting_policies().all(opens)
+    caller.policies_pass(&backend.policies, &request, AccessPolicy::opens_bucket)
 }
 
-/// All buckets, or those of the client's user. Without `ListAllMyBuckets`, only those of them that
-/// its policies name or that it may list.
+/// All buckets, or those in which the client is no guest, unless it is an operator. Without `ListAllMyBuckets`, only
+/// those of them that its policies name or that it may list.
 pub async fn visible_buckets(backend: &Backend, caller: &Caller) -> BackendResult<Vec<Arc<Bucket>>> {
     let wanted = WantedAction::on_bucket("ListAllMyBuckets");
     let ruling = rule(backend, caller, "", None, wanted)?;
-    if ruling == Ruling::Denied {
+    if ruling == Ruling::Denied || !caller.may_list_buckets() {
         return Err(caller.denied("*", wanted));
     }
     let mut buckets = backend.client.buckets().await?;
-    buckets.retain(|bucket| !is_hidden(&bucket.name) && !caller.is_guest_in(bucket));
+    buckets.retain(|bucket| !is_hidden(&bucket.name) && (caller.manages_keys || !caller.is_guest_in(bucket)));
     buckets.retain(|bucket| {
         ruling == Ruling::Allowed || is_in_scope(backend, caller, &bucket.name) || may_list(backend, caller, bucket)
     });

@@ -72,6 +72,15 @@ pub(crate) fn is_for_strangers(bucket: Option<&Bucket>, wanted: WantedAction<'_>
             && !is_removal(wanted))
 }
 
+/// Why [`is_for_strangers`] is false, for an operator.
+pub(super) fn why_not_for_strangers(wanted: WantedAction<'_>) -> &'static str {
+    if WRITING_ACTIONS.contains(&wanted.action) && !is_copy(wanted) && !is_removal(wanted) {
+        "unsigned writes are off for this bucket, whatever its policy or ACL allows"
+    } else {
+        "only a signed request may do this, whatever a policy or an ACL allows"
+    }
+}
+
 fn is_removal(wanted: WantedAction<'_>) -> bool {
     wanted.action == "DeleteObject" && wanted.version.is_some()
 }

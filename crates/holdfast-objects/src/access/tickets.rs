@@ -1,8 +1,8 @@
 //! Tickets name the client in whatever outlives a request: sessions, grants, links and streams.
 //!
 //! A ticket is a [`Caller::subject`] with a stamp, which changes when the subject's secret or the token
-//! key is replaced. Until then it has no stamp, and earlier releases understand it. So a ticket proves
-//! nothing by itself: it must travel under a signature.
+//! key is replaced, and when the id of its key or the name of its user is used again (rule I4). Until then it has no
+//! stamp, and earlier releases understand it. So a ticket proves nothing by itself: it must travel under a signature.
 
 use holdfast_core::wire::request::ReadFault;
 use holdfast_node::cluster::secrets::TOKEN_KEY;
@@ -19,27 +19,27 @@ impl Authenticator {
     /// Call it right after the client was authenticated. A client that can delay the call, as by
     /// sending a body slowly, could get the stamp of a secret that it never had.
     pub async fn ticket(&self, caller: &Caller, purpose: &str) -> Result<String, ReadFault> {
-        self.ticket_of(caller.subject(), purpose).await
-    }
-
-    /// It is private, because a handler must not get the stamp of a subject that it has not authenticated.
-    async fn ticket_of(&self, subject: &str, purpose: &str) -> Result<String, ReadFault> {
-        let client = &self.backend().client;
+        let (client, subject) = (&self.backend().client, caller.subject());
         let replaced_ms = match self.secret_name(subject) {
             Some(name) => client.replaced_ms(&name).await?,
             None => None,
         };
+        let lives = match (caller.key_stamp(), caller.user_stamp()) {
+            (0, 0) => String::new(),
+            (key, user) => format!("/{key}/{user}"),
+        };
+        let is_first = replaced_ms.is_none() && lives.is_empty();
         // Without a stamp, the end of an id such as `ann@example.org` would be taken for one.
-        if replaced_ms.is_none() && !subject.contains('@') && client.setting(TOKEN_KEY).await?.is_none() {
+        if is_first && !subject.contains('@') && client.setting(TOKEN_KEY).await?.is_none() {
             return Ok(subject.to_owned());
         }
-        let stamped = format!("{} {subject}", replaced_ms.unwrap_or(0));
+        let stamped = format!("{}{lives} {subject}", replaced_ms.unwrap_or(0));
         let stamp = blake3::keyed_hash(&client.token_key(purpose).await?, stamped.as_bytes());
         Ok(format!("{subject}@{}", &stamp.to_hex()[..32]))
     }
 
-    /// The client of a ticket, with the rights that it has now. `None` if its key is disabled or
-    /// deleted, or a secret was replaced.
+    /// The client of a ticket, with the rights that it has now. `None` if its key is disabled, deleted or
+    /// locked out, or a secret was replaced.
     pub async fn redeem(
         &self,
         ticket: &str,
@@ -47,10 +47,12 @@ impl Authenticator {
         source: RequestSource,
     ) -> Result<Option<Caller>, ReadFault> {
         let subject = ticket.rsplit_once('@').map_or(ticket, |(subject, _)| subject);
-        // Hashes compare in constant time.
-        if blake3::hash(self.ticket_of(subject, purpose).await?.as_bytes()) != blake3::hash(ticket.as_bytes()) {
+        let Some(caller) = self.resume(subject, source).await? else {
             return Ok(None);
-        }
-        self.resume(subject, source).await
+        };
+        // Hashes compare in constant time.
+        let is_current =
+            blake3::hash(self.ticket(&caller, purpose).await?.as_bytes()) == blake3::hash(ticket.as_bytes());
+        Ok(is_current.then_some(caller))
     }
 }

@@ -3,13 +3,14 @@
 //!
 //! Nothing is read unless a policy has a condition on those.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::ids::UploadId;
 use holdfast_s3::configuration::encryption::BucketEncryption;
 use holdfast_s3::model::encryption::Encryption;
-use holdfast_s3::policy::PolicyHolder;
+use holdfast_s3::policy::{Permission, PolicyHolder, PolicyRequest};
 
 use super::rights::authorize;
 use super::{Caller, WantedAction};
@@ -62,10 +63,15 @@ pub(crate) async fn write_facts(
 }
 
 fn judges_new_objects(backend: &Backend, caller: &Caller, bucket: &Bucket) -> bool {
-    let judges = |text, holder| (backend.policies.get(text, holder)).is_ok_and(|policy| policy.judges_new_objects());
-    let mut of_caller = caller.policies.iter().flatten().chain(caller.limiting_policies());
-    of_caller.any(|text| judges(text, PolicyHolder::AccessKey))
-        || (bucket.access.policy.as_ref()).is_some_and(|text| judges(text, PolicyHolder::Bucket(&bucket.name)))
+    let is_asked = Cell::new(false);
+    // A policy that cannot be read fails the judgement that follows.
+    let _ = caller.ask_policies(&backend.policies, &PolicyRequest::default(), &|policy, _| {
+        is_asked.set(is_asked.get() || policy.parsed.judges_new_objects());
+        Permission::Unstated
+    });
+    let parse = |text| backend.policies.get(text, PolicyHolder::Bucket(&bucket.name));
+    is_asked.get()
+        || (bucket.access.policy.as_ref()).is_some_and(|text| parse(text).is_ok_and(|it| it.judges_new_objects()))
 }
 
 async fn read_write_facts(

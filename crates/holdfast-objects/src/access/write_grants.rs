@@ -4,7 +4,7 @@
 //! **Weak**: the owner is read when the request begins. An object that another client writes while
 //! the body of a put still arrives is replaced.
 
-use holdfast_core::types::bucket::Versioning;
+use holdfast_core::types::bucket::{Bucket, Versioning};
 use holdfast_core::types::ids::VersionId;
 use holdfast_core::types::record::Sibling;
 use holdfast_core::wire::request::WantedBodies;
@@ -12,6 +12,7 @@ use holdfast_s3::model::names::ANONYMOUS_ID;
 
 use super::{Caller, WantedAction};
 use crate::attributes::Attributes;
+use crate::backend::identity::rows::UserKind;
 use crate::backend::records::RecordRef;
 use crate::error::BackendResult;
 
@@ -21,6 +22,12 @@ impl Caller {
         self.user
             .as_deref()
             .or(self.principal.is_empty().then_some(ANONYMOUS_ID))
+    }
+
+    /// Like [`Self::writer_id`], but a shared user writes as the owner of a bucket in which it is no guest.
+    pub(crate) fn writer_id_in(&self, bucket: &Bucket) -> Option<&str> {
+        let is_as_owner = self.user_kind() == Some(UserKind::Shared) && !self.is_guest_in(bucket);
+        self.writer_id().filter(|_| !is_as_owner)
     }
 
     /// The name that is stored as the initiator of this client's uploads.

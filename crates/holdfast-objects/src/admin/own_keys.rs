@@ -231,6 +231,7 @@ mod tests {
             user: None,
             boundary: None,
             expires_s: None,
+            identity: None,
         };
         for (disabled, deleted, has_room) in [(1, 0, true), (2, 0, false), (1, 99, true), (1, 100, false)] {
             let stored = [

@@ -4,7 +4,7 @@
 //! [`records`] and [`configurations`] read and write what is stored of a key and of a bucket, without regard to the
 //! client. `hooks.rs` names the points at which a request meets the features, which keep their own state.
 //! `cluster_facts.rs` and `cluster_defaults.rs` have what other crates may read of the cluster without a proof of
-//! rights.
+//! rights. `identity` has the rows of users, groups and named policies, and resolves them.
 
 pub(crate) mod cluster_defaults;
 mod cluster_facts;
@@ -12,8 +12,9 @@ mod config;
 mod configuration_cache;
 pub mod configurations;
 pub(crate) mod hooks;
+pub(crate) mod identity;
 pub mod oidc;
-mod policy_cache;
+pub(crate) mod policy_cache;
 pub mod records;
 pub(crate) mod trusted_time;
 mod upload_cache;
@@ -42,6 +43,7 @@ use crate::server::{NodeControl, NotReady, Operator, PreferenceLists, Server, Sh
 use cluster_defaults::DefaultsCache;
 use configuration_cache::ConfigurationCache;
 use hooks::Hooks;
+use identity::cache::IdentityCache;
 use oidc::discovery::MetadataCache;
 use policy_cache::PolicyCache;
 use upload_cache::{EncryptedUploads, UploadHeaders};
@@ -67,6 +69,7 @@ pub struct Backend {
     pub providers: MetadataCache,
     readiness: SharedReadiness,
     pub(crate) policies: PolicyCache,
+    pub(crate) identities: IdentityCache,
     pub(crate) upload_headers: UploadHeaders,
     cluster_id: OnceLock<String>,
     pub region: String,
@@ -105,6 +108,7 @@ impl Backend {
             providers: MetadataCache::default(),
             readiness: SharedReadiness::default(),
             policies: PolicyCache::default(),
+            identities: IdentityCache::default(),
             upload_headers: UploadHeaders::default(),
             cluster_id: OnceLock::new(),
         }

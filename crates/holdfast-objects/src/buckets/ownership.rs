@@ -1,6 +1,6 @@
 //! Users and their buckets: creates a bucket, and sets its object ownership and ACL.
 //!
-//! A user is a name on access keys and buckets. It has no row of its own.
+//! A tenant owns the buckets that it creates. Those of a shared user have no owner.
 
 use std::sync::Arc;
 
@@ -12,11 +12,13 @@ use holdfast_s3::error::ErrorCode::{
     AccessControlListNotSupported, BucketAlreadyOwnedByYou, InvalidArgument, InvalidBucketAclWithObjectOwnership,
 };
 use holdfast_s3::model::acl::{Acl, AclPermission, Grantee, ObjectOwnership, RequestedAcl};
+use holdfast_s3::model::names::check_user_name;
 use holdfast_s3::policy::public_access::PublicAccessBlock;
 use http::HeaderMap;
 use tracing::warn;
 
 use super::versioning::{check_existing_bucket, check_new_bucket};
+use crate::access::identity::{Row, user_row};
 use crate::access::rights::{Ruling, acl_of, ownership_of};
 use crate::access::strangers::log_if_closed;
 use crate::access::{self, Caller, OpenBucket, WantedAction, block_of};
@@ -51,9 +53,20 @@ pub async fn set_default_ownership(backend: &Backend, _: Operator, new: ObjectOw
     Ok(())
 }
 
-/// Returns one of these names that no access key has as its user, if there is any.
-pub(crate) async fn unknown_user<'a>(backend: &Backend, mut names: Vec<&'a str>) -> BackendResult<Option<&'a str>> {
+/// Returns one of these names that is no user, if there is any. A user without a row exists while it has a key.
+pub(crate) async fn unknown_user<'a>(backend: &Backend, all: Vec<&'a str>) -> BackendResult<Option<&'a str>> {
     let has = |key: &AccessKey, name: &str| key.user.as_deref() == Some(name);
+    let mut names = Vec::new();
+    for name in all {
+        if check_user_name(name).is_err() {
+            return Ok(Some(name));
+        }
+        match user_row(&backend.client, name).await? {
+            Row::Live(_) => {}
+            Row::Deleted => return Ok(Some(name)),
+            Row::Unwritten => names.push(name),
+        }
+    }
     let registry = backend.client.registry();
     names.retain(|name| !registry.access_keys().any(|key| has(key, name)));
     if !names.is_empty() {
@@ -234,7 +247,7 @@ async fn first_ownership(
     wanted: WantedAction<'_>,
 ) -> BackendResult<BucketOwnership> {
     let mut access = BucketAccess::default();
-    access.ownership.user.clone_from(&caller.user);
+    access.ownership.user = caller.bucket_owner().map(Arc::from);
     let by_default = default_ownership(backend).await?;
     let named = wanted
         .headers

@@ -37,7 +37,7 @@ impl ObjectRef<'_> {
             requested.unwrap_or_default(),
             backend.owner_id(&bucket.access.ownership),
         );
-        let owner = match (ownership, caller.writer_id()) {
+        let owner = match (ownership, caller.writer_id_in(bucket)) {
             (ObjectOwnership::BucketOwnerEnforced, _) | (_, None) => Grantee::BucketOwner,
             (ObjectOwnership::BucketOwnerPreferred, _) if requested.gives_all_to(bucket_owner) => Grantee::BucketOwner,
             (_, Some(user)) => Grantee::Id(user.to_owned()),

@@ -93,6 +93,7 @@ pub(super) fn access_key(cx: &mut TaskContext<'_>, row_key: &str) -> (WrittenObj
         user: None,
         boundary: None,
         expires_s: None,
+        identity: None,
     }))
 }
 

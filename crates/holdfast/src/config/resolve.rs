@@ -226,6 +226,7 @@ fn first_key(settings: &NodeSettings) -> Result<Option<AccessKey>, Failure> {
         user: None,
         boundary: None,
         expires_s: None,
+        identity: None,
     }))
 }
 

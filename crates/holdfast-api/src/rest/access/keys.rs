@@ -368,6 +368,7 @@ fn key_of(new: NewKey, backend: &Backend) -> ApiResult<AccessKey> {
         user: new.user.map(Into::into),
         boundary: policy_of(boundary, backend)?,
         expires_s: new.expires.map(|text| future_s("expires", &text)).transpose()?,
+        identity: None,
     })
 }
 
@@ -396,6 +397,7 @@ mod tests {
             user: None,
             boundary: None,
             expires_s: None,
+            identity: None,
         };
         let shown = |key: &AccessKey| serde_json::to_value(key_json(key, Vec::new())).unwrap();
         assert_eq!(shown(&key).get("created"), None);

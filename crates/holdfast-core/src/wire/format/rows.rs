@@ -10,8 +10,8 @@ use bytes::Bytes;
 
 use crate::registry::{RegistryEntry, StoredSetting};
 use crate::types::bucket::{
-    AccessKey, Bucket, BucketAccess, BucketOwnership, BucketSettings, BucketState, BucketVersions, Conflict, KeyState,
-    Versioning,
+    AccessKey, Bucket, BucketAccess, BucketOwnership, BucketSettings, BucketState, BucketVersions, Conflict,
+    KeyIdentity, KeyState, Versioning,
 };
 use crate::types::codec::{DecodeError, Decoder, Encoder};
 use crate::types::content::{INLINE_BYTES_MAX, Manifest, ManifestPart};
@@ -88,12 +88,15 @@ pub fn encode_entry_with(entry: &RegistryEntry, extensions: &[u8]) -> Vec<u8> {
     match entry {
         RegistryEntry::Bucket(bucket) => write_bucket_entry(&mut writer, bucket),
         RegistryEntry::Key(key) if key.needs_versions_level() => {
-            writer.u8(9);
+            writer.u8(if key.identity.is_some() { 10 } else { 9 });
             write_access_key(&mut writer, key);
             key.policy.write(&mut writer);
             key.user.write(&mut writer);
             key.boundary.write(&mut writer);
             key.expires_s.write(&mut writer);
+            if let Some(identity) = &key.identity {
+                identity.write(&mut writer);
+            }
         }
         RegistryEntry::Key(key @ AccessKey { user: Some(user), .. }) => {
             writer.u8(6);
@@ -156,13 +159,14 @@ pub fn decode_entry_row(bytes: impl AsRef<[u8]>) -> Result<EntryRow, DecodeError
                 ..key
             })
         }
-        9 => {
+        9 | 10 => {
             let key = read_access_key(&mut reader)?;
             RegistryEntry::Key(AccessKey {
                 policy: Field::read(&mut reader)?,
                 user: Field::read(&mut reader)?,
                 boundary: Field::read(&mut reader)?,
                 expires_s: Field::read(&mut reader)?,
+                identity: (kind == 10).then(|| Field::read(&mut reader)).transpose()?,
                 ..key
             })
         }
@@ -173,7 +177,7 @@ pub fn decode_entry_row(bytes: impl AsRef<[u8]>) -> Result<EntryRow, DecodeError
             });
         }
     };
-    if matches!(&entry, RegistryEntry::Key(key) if key.needs_versions_level() != (kind == 9)) {
+    if matches!(&entry, RegistryEntry::Key(key) if key.needs_versions_level() != matches!(kind, 9 | 10)) {
         return Err(DecodeError::NotCanonical { what: "access key" });
     }
     let extensions = reader.bytes("extensions", EXTENSIONS_BYTES_MAX)?;
@@ -224,6 +228,24 @@ impl Field for Arc<str> {
 
     fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
         from.text("policy", INLINE_BYTES_MAX).map(Self::from)
+    }
+}
+
+impl Field for KeyIdentity {
+    const BYTES_MIN: usize = 17;
+
+    fn write(&self, to: &mut Encoder) {
+        to.u64(self.stamp);
+        to.u64(self.user_stamp);
+        self.details.write(to);
+    }
+
+    fn read(from: &mut Decoder<'_>) -> Result<Self, DecodeError> {
+        Ok(Self {
+            stamp: from.u64()?,
+            user_stamp: from.u64()?,
+            details: Field::read(from)?,
+        })
     }
 }
 
@@ -557,5 +579,6 @@ fn read_access_key(from: &mut Decoder<'_>) -> Result<AccessKey, DecodeError> {
         user: None,
         boundary: None,
         expires_s: None,
+        identity: None,
     })
 }

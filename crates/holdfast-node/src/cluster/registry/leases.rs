@@ -59,6 +59,16 @@ impl ClusterClient {
         (lease != Lease::Ended || self.await_lease().boxed().await) && self.inner.handler.is_covered(row_key)
     }
 
+    /// While this number stays the same, so do all values that [`Self::leased_setting`] has returned since it was
+    /// taken. `None`: the lease of the registry has ended. This does not renew it, whereas every lookup of a key does.
+    #[must_use]
+    pub fn leased_version(&self) -> Option<u64> {
+        if self.registry_lease() == Lease::Ended {
+            return None;
+        }
+        self.inner.handler.registry_version()
+    }
+
     fn registry_lease(&self) -> Lease {
         Lease::since(self.inner.handler.lease_start())
     }

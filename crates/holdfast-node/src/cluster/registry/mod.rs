@@ -2,7 +2,7 @@
 //! coordinate them.
 //!
 //! The rows are `buckets` (listed by `bucket_list`), `access_keys` and `settings` (kept by `pins`). `leases` says how
-//! long a cached row is trusted, and `lookups` reads the rows that are unknown or expired.
+//! long a cached row is trusted, `lookups` reads the rows that are unknown or expired, and `scans` goes through many.
 
 pub(super) mod access_keys;
 pub(super) mod bucket_list;
@@ -10,6 +10,7 @@ pub(super) mod buckets;
 pub(super) mod leases;
 pub(super) mod lookups;
 pub(super) mod pins;
+mod scans;
 mod settings;
 
 use std::time::Instant;

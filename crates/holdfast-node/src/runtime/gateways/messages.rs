@@ -12,6 +12,7 @@ use holdfast_core::node::Input;
 use holdfast_core::registry::{RegistryEntry, system_settings};
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::ids::NodeId;
+use holdfast_core::wire::IDENTITY_LEVEL;
 use holdfast_core::wire::effect::Effect;
 use holdfast_core::wire::format::message::decode;
 use holdfast_core::wire::format::rows::encode_entry_with;
@@ -119,7 +120,7 @@ impl RunningNode {
             Answer::WriteFailed(WriteError { state, fault })
         };
         let answer = match &mut request.what {
-            Request::Put(put) => match self.prepare_row(put).await {
+            Request::Put(put) => match self.prepare_row(&hello, put).await {
                 Ok(()) => return self.inner.feed(Input::Peer(hello.node, envelope)),
                 Err(fault) => refused(fault),
             },
@@ -143,14 +144,24 @@ impl RunningNode {
             return Answer::ReadFailed(ReadFault::Overloaded);
         };
         let needs_key_secrets = hello.is_of_level_1() && !hello.gateway_terms().expires();
-        registry_filter::without_secrets(answer, needs_key_secrets).unwrap_or(Answer::ReadFailed(ReadFault::Damaged))
+        registry_filter::without_secrets(answer, needs_key_secrets, knows_users(hello))
+            .unwrap_or(Answer::ReadFailed(ReadFault::Damaged))
     }
 
     /// Refuses a row that no gateway may write, and puts the secret back into a key. The ETag stays,
     /// because a hash of the row with the fingerprint tells rows apart as well.
-    async fn prepare_row(&self, put: &mut Put) -> Result<(), WriteFault> {
+    async fn prepare_row(&self, hello: &Hello, put: &mut Put) -> Result<(), WriteFault> {
         let mut row = registry_filter::permitted_row(put).ok_or(WriteFault::Damaged)?;
         self.check_locks(&row).await?;
+        if let RegistryEntry::Key(key) = &row.entry
+            && !knows_users(hello)
+        {
+            // Such a gateway would write the key without its identity, and then accept it whatever its user may do.
+            let needs_identity = self.client.needs_identity(key).await;
+            if needs_identity.map_err(|_| WriteFault::Overloaded)? {
+                return Err(WriteFault::NeedsUpgrade);
+            }
+        }
         put.settings = system_settings(self.layout().serving().count());
         if let (RegistryEntry::Key(key), PutValue::Object { body, .. }) = (&mut row.entry, &mut put.value)
             && is_withheld(&key.secret)
@@ -163,4 +174,9 @@ impl RunningNode {
         }
         Ok(())
     }
+}
+
+/// Whether a gateway judges keys by the rows of their users (rule I7).
+const fn knows_users(gateway: &Hello) -> bool {
+    gateway.format_levels.1 >= IDENTITY_LEVEL
 }

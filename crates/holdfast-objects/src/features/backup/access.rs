@@ -285,6 +285,7 @@ impl SavedKey {
             user,
             boundary,
             expires_s,
+            identity: _,
         } = key;
         let is_enabled = match state {
             KeyState::Enabled => true,
@@ -330,6 +331,7 @@ impl SavedKey {
             user: self.user.as_deref().map(Arc::from),
             boundary: self.boundary.as_deref().map(Arc::from),
             expires_s: self.expires_s,
+            identity: None,
         }
     }
 }

@@ -361,5 +361,6 @@ fn deleted_key(id: &str) -> AccessKey {
         user: None,
         boundary: None,
         expires_s: None,
+        identity: None,
     }
 }

@@ -1,0 +1,266 @@
+//! Combines the policies that a caller brings: those of its key, its user, its roles and its session (rule I1).
+//!
+//! **Invariant**: every question about them goes through [`Caller::ask_policies`], so none can overlook one.
+
+use std::fmt;
+use std::sync::Arc;
+
+use holdfast_s3::policy::dialect::Dialect;
+use holdfast_s3::policy::{AccessPolicy, Permission, PolicyHolder, PolicyRequest};
+
+use super::Caller;
+use crate::backend::identity::resolution::{HeldPolicy, NamedPolicy, UserRights};
+use crate::backend::policy_cache::PolicyCache;
+use crate::error::BackendResult;
+
+/// Whose policy is asked.
+#[derive(Clone, Copy)]
+pub(super) enum PolicySource<'a> {
+    /// The policy of the access key, or of a role.
+    Own,
+    OfRole(&'a NamedPolicy),
+    OfUser(&'a HeldPolicy),
+    UserBoundary,
+    KeyBoundary,
+    Session,
+    Bucket(&'a str),
+}
+
+impl PolicySource<'_> {
+    /// Whether its text was translated from MinIO's dialect.
+    pub(super) fn is_translated(self) -> bool {
+        match self {
+            Self::OfRole(policy) => policy.dialect == Dialect::Minio,
+            Self::OfUser(held) => held.policy.dialect == Dialect::Minio,
+            _ => false,
+        }
+    }
+}
+
+impl fmt::Display for PolicySource<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Own => f.write_str("the key's own policy"),
+            Self::OfRole(policy) => write!(f, "the policy {}", policy.name),
+            Self::OfUser(held) => {
+                let inline = if held.is_inline { "inline " } else { "" };
+                write!(f, "the {inline}policy {}", held.policy.name)?;
+                (held.group.iter()).try_for_each(|group| write!(f, ", through the group {group}"))
+            }
+            Self::UserBoundary => f.write_str("the user's boundary"),
+            Self::KeyBoundary => f.write_str("the key's boundary"),
+            Self::Session => f.write_str("the session's policy"),
+            Self::Bucket(name) => write!(f, "the policy of the bucket {name}"),
+        }
+    }
+}
+
+/// One policy, as a question gets it.
+#[derive(Clone, Copy)]
+pub(super) struct AskedPolicy<'a> {
+    pub(super) source: PolicySource<'a>,
+    /// In AWS's dialect.
+    pub(super) text: &'a str,
+    pub(super) parsed: &'a AccessPolicy,
+}
+
+impl<'a> AskedPolicy<'a> {
+    fn named(source: PolicySource<'a>, policy: &'a NamedPolicy) -> Self {
+        Self {
+            source,
+            text: &policy.translation.text,
+            parsed: &policy.translation.policy,
+        }
+    }
+}
+
+/// What all policies of a caller say.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct CallerPermissions {
+    /// By the policies of its key or its roles. A bucket's policy may stand in for these, unless the key has a user.
+    pub(super) own: Permission,
+    /// By its user's policies, its boundaries and its session's policy, for which nothing can stand in.
+    pub(super) limits: Permission,
+}
+
+impl CallerPermissions {
+    fn narrow(&mut self, by: Permission) {
+        if by != Permission::Allowed && self.limits != Permission::Denied {
+            self.limits = by;
+        }
+    }
+}
+
+type Ask<'a> = dyn Fn(AskedPolicy<'_>, &PolicyRequest<'_>) -> Permission + 'a;
+
+impl Caller {
+    /// Whether any policy restricts it, be it only one of its user.
+    pub fn has_policy(&self) -> bool {
+        self.has_key_policy() || self.user_rights.as_ref().is_some_and(|rights| rights.is_restricted())
+    }
+
+    /// Whether a policy gives it less than its user has, or than the cluster has if it has no user.
+    pub(super) const fn has_key_policy(&self) -> bool {
+        self.needs_own_policy() || self.session_policy.is_some() || self.boundary.is_some()
+    }
+
+    const fn needs_own_policy(&self) -> bool {
+        self.policies.is_some() || !self.role_policies.is_empty()
+    }
+
+    /// MinIO's policies must name the listing of buckets, whereas with AWS's a client sees the buckets that they name.
+    pub(super) fn may_list_buckets(&self) -> bool {
+        let has_only_named = self.policies.as_ref().is_none_or(Vec::is_empty) && !self.role_policies.is_empty();
+        let by_roles = !has_only_named || self.role_policies.iter().any(|policy| policy.translation.lists_buckets);
+        by_roles && self.user_rights.as_ref().is_none_or(|rights| rights.lists_buckets())
+    }
+
+    /// Asks each of its policies, and combines the answers.
+    pub(super) fn ask_policies(
+        &self,
+        cache: &PolicyCache,
+        request: &PolicyRequest<'_>,
+        ask: &Ask<'_>,
+    ) -> BackendResult<CallerPermissions> {
+        let ask_text = |source: PolicySource<'static>, text: &Arc<str>| -> BackendResult<Permission> {
+            let parsed = &*cache.get(text, PolicyHolder::AccessKey)?;
+            Ok(ask(AskedPolicy { source, text, parsed }, request))
+        };
+        let mut answers = CallerPermissions {
+            own: if self.needs_own_policy() {
+                Permission::Unstated
+            } else {
+                Permission::Allowed
+            },
+            limits: Permission::Allowed,
+        };
+        for text in self.policies.iter().flatten() {
+            answers.own = answers.own.max(ask_text(PolicySource::Own, text)?);
+        }
+        for policy in &self.role_policies {
+            let asked = AskedPolicy::named(PolicySource::OfRole(policy), policy);
+            answers.own = answers.own.max(ask(asked, request));
+        }
+        if let Some(rights) = &self.user_rights {
+            answers.narrow(self.ask_user(rights, request, ask));
+        }
+        if (self.parent_rights.as_ref()).is_some_and(|rights| self.ask_user(rights, request, ask) == Permission::Denied)
+        {
+            answers.narrow(Permission::Denied);
+        }
+        let user = self.user_rights.as_ref().or(self.parent_rights.as_ref());
+        for (source, text) in [
+            (
+                PolicySource::UserBoundary,
+                user.and_then(|rights| rights.boundary.as_ref()),
+            ),
+            (PolicySource::KeyBoundary, self.boundary.as_ref()),
+            (PolicySource::Session, self.session_policy.as_ref()),
+        ] {
+            if let Some(text) = text {
+                answers.narrow(ask_text(source, text)?);
+            }
+        }
+        Ok(answers)
+    }
+
+    /// Whether its policies would allow a request if each allowed what passes a test. One that cannot be read allows
+    /// nothing.
+    pub(super) fn policies_pass(
+        &self,
+        cache: &PolicyCache,
+        request: &PolicyRequest<'_>,
+        test: fn(&AccessPolicy, &PolicyRequest<'_>) -> bool,
+    ) -> bool {
+        let answers = self.ask_policies(cache, request, &|policy, request| {
+            if test(policy.parsed, request) {
+                Permission::Allowed
+            } else {
+                Permission::Unstated
+            }
+        });
+        answers.is_ok_and(|answers| answers.own == Permission::Allowed && answers.limits == Permission::Allowed)
+    }
+
+    fn ask_user(&self, rights: &UserRights, request: &PolicyRequest<'_>, ask: &Ask<'_>) -> Permission {
+        // A role has no user, but its parent's denials may have `aws:username`. They also bind the keys that a key makes.
+        let request = PolicyRequest {
+            user: Some(&rights.name),
+            makers: self.makers.as_deref().unwrap_or_default(),
+            ..*request
+        };
+        let answers = rights.policies.iter().map(|held| {
+            // That policy must restrict nothing, even where the steps of a long batch have run out.
+            if held.is_full_access() && self.recorder.is_none() {
+                return Permission::Allowed;
+            }
+            ask(AskedPolicy::named(PolicySource::OfUser(held), &held.policy), &request)
+        });
+        answers.max().unwrap_or(Permission::Unstated)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_s3::policy::Permission::{Allowed, Denied, Unstated};
+
+    use super::*;
+    use crate::access::{RequestSource, WantedAction};
+    use crate::backend::identity::rows::StoredUser;
+    use crate::backend::identity::tests::{key, rights, user};
+
+    fn policy(effect: &str, action: &str, resource: &str) -> String {
+        format!(
+            r#"{{"Version":"2012-10-17","Statement":{{"Effect":"{effect}","Action":"s3:{action}","Resource":"arn:aws:s3:::{resource}"}}}}"#
+        )
+    }
+
+    fn caller(user: StoredUser, key_policy: Option<String>) -> Caller {
+        let mut key = key();
+        key.policy = key_policy.map(Into::into);
+        Caller::of_key(&key, rights(user, &key).unwrap(), RequestSource::default())
+    }
+
+    fn answers(caller: &Caller, action: &'static str, key: &str) -> (Permission, Permission) {
+        let wanted = WantedAction::on_object(action, key);
+        let resource = wanted.resource("b");
+        let request = caller.request(wanted, &resource);
+        let answers = caller.ask_policies(&PolicyCache::default(), &request, &|policy, request| {
+            policy.parsed.permission(request)
+        });
+        answers.map(|answers| (answers.own, answers.limits)).unwrap()
+    }
+
+    #[test]
+    fn a_keys_policy_only_narrows_its_users() {
+        let writer = caller(user(&[], &["readers"]), Some(policy("Allow", "PutObject", "*")));
+        assert_eq!(answers(&writer, "PutObject", "k"), (Allowed, Unstated));
+        assert_eq!(answers(&writer, "GetObject", "k"), (Unstated, Allowed));
+        assert_eq!(
+            answers(&caller(user(&[], &[]), None), "GetObject", "k"),
+            (Allowed, Unstated)
+        );
+    }
+
+    #[test]
+    fn a_role_keeps_only_the_denials_and_the_boundary_of_its_parents_user() {
+        let mut user = user(&["read-access"], &[]);
+        let denial = policy("Deny", "*", "b/${aws:username}");
+        user.grants.inline.insert("own".into(), denial);
+        user.boundary = Some(policy("Allow", "*", "b/a*"));
+        let of_role = vec![policy("Allow", "PutObject", "*").into()];
+        let role = caller(user, None).assume_roles(vec!["r".into()], of_role, Vec::new(), true);
+        assert_eq!(answers(&role, "PutObject", "a"), (Allowed, Allowed));
+        assert_eq!(answers(&role, "GetObject", "a"), (Unstated, Allowed));
+        assert_eq!(answers(&role, "PutObject", "ann"), (Allowed, Denied));
+        assert_eq!(answers(&role, "PutObject", "z"), (Allowed, Unstated));
+    }
+
+    #[test]
+    fn only_a_key_with_all_rights_of_an_operator_manages() {
+        let whole = caller(user(&["consoleAdmin"], &[]), None);
+        assert!(whole.manages_keys() && !whole.is_limited() && whole.bucket_owner().is_none());
+        let narrowed = caller(user(&["consoleAdmin"], &[]), Some(policy("Allow", "*", "*")));
+        assert!(!narrowed.manages_keys() && !narrowed.manages_own_keys() && narrowed.is_limited());
+    }
+}

@@ -1,0 +1,464 @@
+//! Answers "why was this refused?": sends an imagined request through the code that judges real ones, and words what
+//! `recorder.rs` has noted on the way. It changes nothing.
+//!
+//! **Weak**: the imagined request has no headers and no signature, and one action. A real one may need several, as a
+//! copy does. Quotas and object locks are not rights, and are not considered. Temporary keys are not stored, so they
+//! cannot be asked about.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use holdfast_core::types::bucket::{Bucket, KeyState};
+use holdfast_node::clock::unix_ms;
+use holdfast_s3::admin::chosen_keys::TEMPORARY_ID_PREFIX;
+use holdfast_s3::model::versions::VersionName;
+use holdfast_s3::policy::{Permission, action_named, is_on_object, plain_action};
+
+use super::filled_buckets::require_replicator;
+use super::open_object::open_object;
+use super::recorder::{Finding, Judgement, Layer, Recorder};
+use super::rights::{Ruling, authorize, block_of, unjudged_bucket, visible_buckets};
+use super::{Authenticator, Caller, RequestSource, WantedAction};
+use crate::backend::Backend;
+use crate::backend::identity::resolution::Lockout;
+use crate::backend::identity::rows::KeyDetails;
+use crate::error::{BackendResult, OperationError, RequestError, RequestResult};
+use crate::server::Operator;
+
+/// What S3 takes for a listing that does not limit its keys.
+const LISTED_KEYS: u64 = 1_000;
+
+pub struct Question<'a> {
+    /// Empty: the request is not signed.
+    pub key_id: &'a str,
+    /// With or without `s3:`.
+    pub action: &'a str,
+    pub bucket: &'a str,
+    /// For a listing, its prefix.
+    pub key: &'a str,
+    pub version: Option<&'a str>,
+    pub address: Option<IpAddr>,
+    pub is_tls: bool,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Explanation {
+    pub is_allowed: bool,
+    /// One sentence.
+    pub summary: String,
+    pub what_to_do: Option<String>,
+    pub steps: Vec<Step>,
+}
+
+/// What one policy, ACL or rule says.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Step {
+    /// Such as "the policy readers, through the group staff".
+    pub source: String,
+    pub outcome: Outcome,
+    pub decides: bool,
+    /// As JSON, in AWS's dialect.
+    pub statement: Option<String>,
+    pub note: Option<String>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Outcome {
+    Allows,
+    Denies,
+    Silent,
+}
+
+pub async fn explain(verifier: &Authenticator, _: Operator, question: &Question<'_>) -> RequestResult<Explanation> {
+    let (backend, action) = (verifier.backend(), checked_action(question)?);
+    let version = question.version.map(VersionName::parse).transpose();
+    let version = version.map_err(OperationError::from)?;
+    let wanted = wanted_action(action, question.key, version.as_ref())?;
+    let (mut caller, is_translated) = match caller_of(verifier, question).await? {
+        Ok(found) => found,
+        Err(refusal) => return Ok(refusal),
+    };
+    let recorder = Arc::new(Recorder::default());
+    caller.recorder = Some(recorder.clone());
+    let name = if action == "ListAllMyBuckets" {
+        ""
+    } else {
+        question.bucket
+    };
+    let bucket = match name {
+        "" => None,
+        name => unjudged_bucket(backend, &caller, name).await?,
+    };
+    let judged = Box::pin(judge(backend, &caller, name, bucket.as_deref(), wanted)).await;
+    let refusal = match judged {
+        Ok(()) => None,
+        Err(fault @ OperationError::Read(_)) => return Err(fault.into()),
+        Err(refusal) => Some(refusal),
+    };
+    // An object's tags lead to a second judgement of the same action, which replaces the first.
+    let is_asked = |judgement: &Judgement| plain_action(judgement.action) == plain_action(action);
+    let mut judgement = recorder.take().into_iter().rfind(is_asked);
+    let findings = judgement.iter_mut().flat_map(|judgement| &mut judgement.findings);
+    for finding in findings.filter(|finding| is_translated && finding.layer == Layer::Key) {
+        let note = "The policy was given in MinIO's dialect, so statements are those of its translation.";
+        finding.notes.push(note.to_owned());
+    }
+    let case = Case {
+        caller: &caller,
+        bucket: bucket.as_deref(),
+        refusal,
+    };
+    Ok(case.explanation(judgement))
+}
+
+fn checked_action(question: &Question<'_>) -> RequestResult<&'static str> {
+    let action = action_named(question.action).ok_or_else(|| {
+        RequestError::bad_request(
+            format!("{:.64} is no action of S3", question.action),
+            "name one action as policies do, such as s3:GetObject or s3:ListBucket",
+        )
+    })?;
+    let missing = if question.bucket.is_empty() && action != "ListAllMyBuckets" {
+        "a bucket"
+    } else if question.key.is_empty() && is_on_object(action) {
+        "the key of an object"
+    } else {
+        return Ok(action);
+    };
+    Err(RequestError::bad_request(
+        format!("s3:{action} needs {missing}"),
+        "name it, as in hf://BUCKET/KEY",
+    ))
+}
+
+fn wanted_action<'a>(
+    action: &'static str,
+    key: &'a str,
+    version: Option<&'a VersionName>,
+) -> RequestResult<WantedAction<'a>> {
+    Ok(match action {
+        "ListBucket" | "ListBucketVersions" => WantedAction::list(key, "", LISTED_KEYS).also(action),
+        _ if !is_on_object(action) => WantedAction::on_bucket(action),
+        _ if version.is_none() && plain_action(action) != action => {
+            return Err(RequestError::bad_request(
+                format!("s3:{action} needs the id of a version"),
+                "name the version, or ask about the action without Version",
+            ));
+        }
+        _ => WantedAction::on_object(plain_action(action), key).at(version),
+    })
+}
+
+/// The caller, and whether its key's policy was translated from MinIO's dialect. Otherwise why the key is refused.
+async fn caller_of(
+    verifier: &Authenticator,
+    question: &Question<'_>,
+) -> RequestResult<Result<(Caller, bool), Explanation>> {
+    let (id, mut source) = (question.key_id, RequestSource::default());
+    (source.address, source.is_tls) = (question.address, question.is_tls);
+    if id.is_empty() {
+        return Ok(Ok((Caller::anonymous(source), false)));
+    }
+    let of_key = |why: &str, what_to_do: &str| Ok(Err(locked_out("the access key", why, what_to_do.to_owned())));
+    let Some(key) = verifier.backend().client.access_key(id).await? else {
+        if id.starts_with(TEMPORARY_ID_PREFIX) {
+            return Err(RequestError::bad_request(
+                "this looks like a temporary key, whose rights are in its session token",
+                "ask about the access key that it came from, and see `holdfast role list`",
+            ));
+        }
+        return of_key("no access key has this id", "compare the id with `holdfast key list`");
+    };
+    if key.state != KeyState::Enabled {
+        return of_key("the key is disabled", &format!("run `holdfast key enable {id}`"));
+    }
+    if !key.is_active(unix_ms() / 1000) {
+        return of_key("the key has expired", "make a new one with `holdfast key create`");
+    }
+    let user = key.user.as_deref().unwrap_or_default();
+    Ok(match verifier.key_holder(&key, source).await? {
+        Ok(caller) => Ok((caller, KeyDetails::of(&key).minio_policy.is_some())),
+        Err(lockout) => Err(locked_out(
+            &format!("the user {user}"),
+            &lockout.to_string(),
+            remedy(&lockout, user),
+        )),
+    })
+}
+
+fn remedy(lockout: &Lockout, user: &str) -> String {
+    match lockout {
+        Lockout::DisabledUser => format!("run `holdfast user enable {user}`"),
+        Lockout::DeletedUser => {
+            "make a new key, because a later user of that name does not get the old ones".to_owned()
+        }
+        Lockout::DisabledGroup(group) => {
+            format!("run `holdfast group enable {group}`, or `holdfast group remove {group} {user}`")
+        }
+        Lockout::MissingGroup(group) => format!("run `holdfast group remove {group} {user}`"),
+        Lockout::MissingPolicy { name, group } => match group {
+            Some(group) => format!("run `holdfast policy detach {name} --group {group}`"),
+            None => format!("run `holdfast policy detach {name} --user {user}`"),
+        },
+    }
+}
+
+fn locked_out(source: &str, why: &str, what_to_do: String) -> Explanation {
+    Explanation {
+        is_allowed: false,
+        summary: format!("Every request is refused, because {why}."),
+        what_to_do: Some(what_to_do),
+        steps: vec![Step::deciding(source, Outcome::Denies)],
+    }
+}
+
+/// Does what the operation for this action does before it acts.
+async fn judge(
+    backend: &Backend,
+    caller: &Caller,
+    name: &str,
+    bucket: Option<&Bucket>,
+    wanted: WantedAction<'_>,
+) -> BackendResult<()> {
+    match wanted.action {
+        "ListAllMyBuckets" if !caller.principal.is_empty() => visible_buckets(backend, caller).await.map(drop),
+        "CreateBucket" => {
+            authorize(backend, caller, name, None, wanted)?;
+            match bucket {
+                Some(bucket) if caller.is_guest_in(bucket) => Err(OperationError::BucketTaken(name.to_owned())),
+                Some(_) => authorize(backend, caller, name, bucket, wanted).map(drop),
+                None => Ok(()),
+            }
+        }
+        "ReplicateObject" | "ReplicateDelete" => require_replicator(backend, caller, name, bucket, wanted),
+        _ => {
+            let object = open_object(backend, caller, name, wanted).await?;
+            object.judge(None).await.map(drop)
+        }
+    }
+}
+
+impl Step {
+    fn deciding(source: &str, outcome: Outcome) -> Self {
+        Self {
+            source: source.to_owned(),
+            outcome,
+            decides: true,
+            statement: None,
+            note: None,
+        }
+    }
+
+    fn of(finding: &Finding, decides: bool) -> Self {
+        Self {
+            source: finding.source.clone(),
+            outcome: match finding.permission {
+                Permission::Allowed => Outcome::Allows,
+                Permission::Denied => Outcome::Denies,
+                Permission::Unstated => Outcome::Silent,
+            },
+            decides,
+            statement: finding.statement.as_ref().map(|(_, statement)| statement.clone()),
+            note: (!finding.notes.is_empty()).then(|| finding.notes.join(" ")),
+        }
+    }
+}
+
+/// What has decided a request.
+struct Cause {
+    /// Completes "because".
+    why: String,
+    what_to_do: Option<String>,
+    decider: Decider,
+}
+
+enum Decider {
+    /// The finding with this index.
+    Finding(usize),
+    /// All findings of a layer, by their silence.
+    Layer(Layer),
+    /// Something that is neither a policy nor an ACL.
+    Rule(&'static str),
+}
+
+impl Cause {
+    fn new(decider: Decider, why: impl Into<String>, what_to_do: Option<String>) -> Self {
+        Self {
+            why: why.into(),
+            what_to_do,
+            decider,
+        }
+    }
+
+    fn by_finding(findings: &[Finding], index: usize, verb: &str, what_to_do: Option<String>) -> Self {
+        let Finding { source, statement, .. } = &findings[index];
+        let number = statement.as_ref().map(|(number, _)| format!("statement {number} of "));
+        // A source that names a group has a comma, which needs its counterpart.
+        let comma = if source.contains(',') { "," } else { "" };
+        let why = format!("{}{source}{comma} {verb} it", number.unwrap_or_default());
+        Self::new(Decider::Finding(index), why, what_to_do)
+    }
+}
+
+/// A request that has been judged.
+struct Case<'a> {
+    caller: &'a Caller,
+    bucket: Option<&'a Bucket>,
+    refusal: Option<OperationError>,
+}
+
+impl Case<'_> {
+    fn explanation(&self, judgement: Option<Judgement>) -> Explanation {
+        let is_allowed = self.refusal.is_none();
+        let cause = match (&judgement, &self.refusal) {
+            (Some(judgement), None) => self.cause_of_allowance(judgement),
+            (Some(judgement), Some(refusal)) => self.cause_of_refusal(judgement, refusal),
+            (None, Some(refusal)) => Self::beyond_rights(refusal),
+            (None, None) => Cause::new(Decider::Rule("the access key"), "nothing restricts it", None),
+        };
+        let findings = judgement.map(|judgement| judgement.findings).unwrap_or_default();
+        let step = |(index, finding): (usize, &Finding)| {
+            let decides = match cause.decider {
+                Decider::Finding(deciding) => index == deciding,
+                Decider::Layer(layer) => finding.layer == layer,
+                Decider::Rule(_) => false,
+            };
+            Step::of(finding, decides)
+        };
+        let mut steps: Vec<Step> = findings.iter().enumerate().map(step).collect();
+        let (verdict, outcome) = if is_allowed {
+            ("Allowed", Outcome::Allows)
+        } else {
+            ("Refused", Outcome::Denies)
+        };
+        if let Decider::Rule(source) = cause.decider {
+            steps.push(Step::deciding(source, outcome));
+        }
+        let mut unknown: Vec<&str> = (findings.iter().flat_map(|it| &it.unknown_facts).map(String::as_str)).collect();
+        unknown.sort_unstable();
+        unknown.dedup();
+        let caveat = match unknown.join(", ") {
+            facts if facts.is_empty() => facts,
+            facts => format!("; a real request may fare otherwise, since the question does not give {facts}"),
+        };
+        Explanation {
+            is_allowed,
+            summary: format!("{verdict}, because {}{caveat}.", cause.why.trim_end_matches('.')),
+            what_to_do: cause.what_to_do,
+            steps,
+        }
+    }
+
+    fn is_guest(&self) -> bool {
+        self.bucket.is_some_and(|bucket| self.caller.is_guest_in(bucket))
+    }
+
+    fn cause_of_allowance(&self, judgement: &Judgement) -> Cause {
+        if let Some(why) = judgement.overruled_by {
+            return Cause::new(Decider::Rule("the rule for operators"), why, None);
+        }
+        if judgement.action == "ListAllMyBuckets" && judgement.ruling != Some(Ruling::Allowed) {
+            let why = "a key without s3:ListAllMyBuckets still sees the buckets that its policies name";
+            return Cause::new(Decider::Rule("the rule for the list of buckets"), why, None);
+        }
+        let findings = &judgement.findings;
+        let mut allowing = (0..findings.len()).filter(|index| findings[*index].permission == Permission::Allowed);
+        // A guest needs the bucket's consent. Otherwise the broadest grant is named, which the others only narrow.
+        let deciding = if self.is_guest() {
+            allowing.next_back()
+        } else {
+            allowing.min_by_key(|index| match findings[*index].layer {
+                Layer::User => 0,
+                Layer::Key => 1,
+                Layer::Bucket => 2,
+                Layer::Boundary => 3,
+            })
+        };
+        match deciding {
+            Some(index) => Cause::by_finding(findings, index, "allows", None),
+            None if self.caller.user.is_some() && self.bucket.is_some() => {
+                let why = "the key has no policy, and its user owns the bucket";
+                Cause::new(Decider::Rule("the bucket's owner"), why, None)
+            }
+            None => Cause::new(Decider::Rule("the access key"), "the key has no policy", None),
+        }
+    }
+
+    fn cause_of_refusal(&self, judgement: &Judgement, refusal: &OperationError) -> Cause {
+        let (findings, action) = (&judgement.findings, judgement.action);
+        if matches!(refusal, OperationError::NoSuchBucket(_)) {
+            return Self::beyond_rights(refusal);
+        }
+        if let Some(why) = judgement
+            .overruled_by
+            .filter(|_| judgement.ruling == Some(Ruling::Denied))
+        {
+            let what_to_do = "sign the request; for a drop box, see `holdfast bucket set --unsigned-writes`";
+            let decider = Decider::Rule("the rule for unsigned requests");
+            return Cause::new(decider, why, Some(what_to_do.to_owned()));
+        }
+        if let Some(index) = findings.iter().position(|it| it.permission == Permission::Denied) {
+            let what_to_do = "change or remove that statement, because no Allow outweighs a Deny";
+            return Cause::by_finding(findings, index, "denies", Some(what_to_do.to_owned()));
+        }
+        match judgement.ruling {
+            Some(Ruling::OutOfScope | Ruling::LeftToAcl) => self.cause_of_silence(findings, action),
+            Some(Ruling::OwnerOnly) => {
+                let why = "only the owner of a bucket may read or change its policy, whatever that policy allows";
+                Cause::new(Decider::Rule("the bucket's owner"), why, None)
+            }
+            _ => Self::beyond_rights(refusal),
+        }
+    }
+
+    /// Names the first layer of rule I1 that has not allowed the request.
+    fn cause_of_silence(&self, findings: &[Finding], action: &str) -> Cause {
+        let allows = |layer| (findings.iter()).any(|it| it.layer == layer && it.permission == Permission::Allowed);
+        let (user, allow_it) = (self.caller.user().unwrap_or_default(), format!("allow s3:{action}"));
+        if let Some(rights) = self.caller.user_rights.as_ref().filter(|_| !allows(Layer::User)) {
+            let what_to_do = Some(format!(
+                "{allow_it} in a policy, and run `holdfast policy attach POLICY --user {user}`"
+            ));
+            if rights.policies.is_empty() {
+                let why = format!("the user {user} has no policy");
+                return Cause::new(Decider::Rule("the key's user"), why, what_to_do);
+            }
+            let why = format!("no policy of the user {user} or of its groups allows it");
+            return Cause::new(Decider::Layer(Layer::User), why, what_to_do);
+        }
+        let is_silent = |it: &Finding, layer| it.layer == layer && it.permission == Permission::Unstated;
+        let narrowing = |it: &Finding| is_silent(it, Layer::Key) || is_silent(it, Layer::Boundary);
+        if let Some(index) = findings.iter().position(narrowing) {
+            return Cause::by_finding(findings, index, "does not allow", Some(format!("{allow_it} there")));
+        }
+        let Some(bucket) = self.bucket else {
+            let what_to_do = "check the bucket's name, and sign the request".to_owned();
+            return Cause::new(Decider::Rule("the bucket"), "there is no such bucket", Some(what_to_do));
+        };
+        let who = match (user, bucket.access.ownership.user.as_deref()) {
+            ("", _) => "the request is not signed".to_owned(),
+            (_, Some(owner)) => format!("the bucket belongs to {owner} instead of {user}"),
+            (_, None) => format!("the tenant {user} does not own the bucket"),
+        };
+        let block = block_of(&bucket.access);
+        let blocked = if block.restricts_public_buckets() || block.ignores_public_acls() {
+            " (its public access block ignores what is public)"
+        } else {
+            ""
+        };
+        let principal = match user {
+            "" => "\"*\"".to_owned(),
+            user => format!("arn:aws:iam:::user/{user}"),
+        };
+        Cause::new(
+            Decider::Rule("the bucket's owner"),
+            format!("{who}, and neither the bucket's policy nor an ACL allows it{blocked}"),
+            Some(format!("{allow_it} to {principal} in the bucket's policy")),
+        )
+    }
+
+    /// The policies allow the request, or were not asked. The error itself names the cause, such as a replica.
+    fn beyond_rights(refusal: &OperationError) -> Cause {
+        Cause::new(Decider::Rule("the bucket and the object"), refusal.to_string(), None)
+    }
+}

@@ -1,0 +1,27 @@
+//! Users, groups and named policies, as administration and front ends name them (rules I1 to I7).
+//!
+//! They are defined in `backend/identity`, because the `Backend` holds their cache.
+
+use std::sync::Arc;
+
+use holdfast_core::wire::request::ReadFault;
+
+use crate::backend::Backend;
+
+pub(crate) use crate::backend::identity::resolution::NamedPolicy;
+pub(crate) use crate::backend::identity::rows::{
+    GROUP_PREFIX, POLICY_PREFIX, USER_PREFIX, group_row, policy_row, user_row,
+};
+pub use crate::backend::identity::rows::{
+    Grants, KeyDetails, Labels, Row, StoredGroup, StoredPolicy, StoredUser, UserKind,
+};
+
+/// A parsed policy. `None` if there is none of this name, or if it has another stamp than the given one.
+pub(crate) async fn named_policy(
+    backend: &Backend,
+    name: &str,
+    stamp: Option<u64>,
+) -> Result<Option<Arc<NamedPolicy>>, ReadFault> {
+    let policy = backend.identities.policy(&backend.client, name).await?;
+    Ok(policy.filter(|policy| stamp.is_none_or(|stamp| stamp == policy.stamp)))
+}

@@ -1,0 +1,251 @@
+//! The settings `user/NAME`, `group/NAME` and `policy/NAME`, and the details of an access key.
+//!
+//! **Invariant**: a row with an unknown field cannot be read, so what a later release restricts is never ignored. A
+//! deleted row leaves a tombstone, by which the next life of its name knows that it needs a new stamp (rule I4).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use holdfast_core::types::bucket::AccessKey;
+use holdfast_core::wire::request::ReadFault;
+use holdfast_node::cluster::ClusterClient;
+use holdfast_s3::policy::built_in::{FULL_ACCESS, built_in};
+use holdfast_s3::policy::dialect::Dialect;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+
+pub(crate) const USER_PREFIX: &str = holdfast_core::registry::USER_PREFIX;
+pub(crate) const GROUP_PREFIX: &str = "group/";
+pub(crate) const POLICY_PREFIX: &str = "policy/";
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum UserKind {
+    /// Owns its buckets, and is a guest in all others.
+    Tenant,
+    /// Works in the buckets without an owner, and creates such buckets.
+    Shared,
+}
+
+/// What people have noted on a row. It never affects rights.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Labels {
+    /// The path of AWS's IAM API. Empty means `/`.
+    pub path: String,
+    pub description: String,
+    pub tags: BTreeMap<String, String>,
+}
+
+/// The policies of a user or a group.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Grants {
+    /// The names of attached policies, each with its stamp.
+    pub policies: BTreeMap<String, u64>,
+    /// The names of inline policies, each with its text in AWS's dialect.
+    pub inline: BTreeMap<String, String>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct StoredPolicy {
+    pub stamp: u64,
+    /// As it was sent (rule I5).
+    pub text: String,
+    #[serde(with = "dialect_name")]
+    pub dialect: Dialect,
+    pub labels: Labels,
+    pub created_ms: u64,
+    pub updated_ms: u64,
+    /// The token of a deletion that is looking for references. It does not affect rights.
+    pub deletion: Option<u64>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct StoredGroup {
+    pub stamp: u64,
+    pub is_enabled: bool,
+    pub grants: Grants,
+    pub labels: Labels,
+    pub created_ms: u64,
+    pub updated_ms: u64,
+    /// The token of a deletion that is looking for members. It does not affect rights.
+    pub deletion: Option<u64>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct StoredUser {
+    pub stamp: u64,
+    pub kind: UserKind,
+    pub is_enabled: bool,
+    pub grants: Grants,
+    /// The names of its groups, each with its stamp.
+    pub groups: BTreeMap<String, u64>,
+    /// A policy in AWS's dialect that must allow every request of the user's keys, too.
+    pub boundary: Option<String>,
+    pub labels: Labels,
+    pub created_ms: u64,
+    pub updated_ms: u64,
+}
+
+impl StoredUser {
+    /// What a user without a row is (rule I2).
+    #[must_use]
+    pub fn implied_tenant() -> Self {
+        Self {
+            stamp: 0,
+            kind: UserKind::Tenant,
+            is_enabled: true,
+            grants: Grants {
+                policies: BTreeMap::from([(FULL_ACCESS.to_owned(), 0)]),
+                inline: BTreeMap::new(),
+            },
+            groups: BTreeMap::new(),
+            boundary: None,
+            labels: Labels::default(),
+            created_ms: 0,
+            updated_ms: 0,
+        }
+    }
+}
+
+impl StoredPolicy {
+    /// The policy that this name has without a row.
+    #[must_use]
+    pub fn built_in(name: &str) -> Option<Self> {
+        built_in(name).map(|policy| Self {
+            stamp: 0,
+            text: policy.text.to_owned(),
+            dialect: policy.dialect,
+            labels: Labels::default(),
+            created_ms: 0,
+            updated_ms: 0,
+            deletion: None,
+        })
+    }
+}
+
+/// What the registry has under a name.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Row<T> {
+    Unwritten,
+    /// The tombstone `null`.
+    Deleted,
+    Live(T),
+}
+
+impl<T> Row<T> {
+    pub(crate) fn decode(value: Option<&str>) -> Result<Self, ReadFault>
+    where
+        T: DeserializeOwned,
+    {
+        let Some(text) = value else {
+            return Ok(Self::Unwritten);
+        };
+        let row: Option<T> = serde_json::from_str(text).map_err(|_| ReadFault::Damaged)?;
+        Ok(row.map_or(Self::Deleted, Self::Live))
+    }
+
+    pub fn live(self) -> Option<T> {
+        match self {
+            Self::Live(row) => Some(row),
+            Self::Unwritten | Self::Deleted => None,
+        }
+    }
+}
+
+impl Row<StoredPolicy> {
+    pub(super) fn or_built_in(self, name: &str) -> Self {
+        match self {
+            Self::Unwritten => StoredPolicy::built_in(name).map_or(Self::Unwritten, Self::Live),
+            written => written,
+        }
+    }
+}
+
+pub(crate) async fn user_row(client: &ClusterClient, name: &str) -> Result<Row<StoredUser>, ReadFault> {
+    Row::decode(client.setting(&[USER_PREFIX, name].concat()).await?.as_deref())
+}
+
+pub(crate) async fn group_row(client: &ClusterClient, name: &str) -> Result<Row<StoredGroup>, ReadFault> {
+    Row::decode(client.setting(&[GROUP_PREFIX, name].concat()).await?.as_deref())
+}
+
+/// A built-in policy counts as live.
+pub(crate) async fn policy_row(client: &ClusterClient, name: &str) -> Result<Row<StoredPolicy>, ReadFault> {
+    let value = client.setting(&[POLICY_PREFIX, name].concat()).await?;
+    Ok(Row::<StoredPolicy>::decode(value.as_deref())?.or_built_in(name))
+}
+
+/// What an access key has beyond the fields that the core knows. It never affects rights.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct KeyDetails {
+    pub description: String,
+    /// The text in MinIO's dialect from which the key's policy was translated.
+    pub minio_policy: Option<String>,
+}
+
+impl KeyDetails {
+    #[must_use]
+    pub fn of(key: &AccessKey) -> Self {
+        let text = key.identity.as_ref().and_then(|identity| identity.details.as_deref());
+        text.and_then(|text| serde_json::from_str(text).ok())
+            .unwrap_or_default()
+    }
+
+    /// Empty details give the key no identity, so that older releases can still read it (rule I7).
+    pub fn store_in(&self, key: &mut AccessKey) {
+        let text = (*self != Self::default()).then(|| Arc::<str>::from(json!(self).to_string()));
+        if text.is_some() || key.identity.is_some() {
+            key.identity.get_or_insert_default().details = text;
+        }
+    }
+}
+
+mod dialect_name {
+    use holdfast_s3::policy::dialect::Dialect;
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(dialect: &Dialect, to: S) -> Result<S::Ok, S::Error> {
+        to.serialize_str(dialect.name())
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Dialect, D::Error> {
+        Dialect::from_name(&String::deserialize(from)?).ok_or_else(|| D::Error::custom("unknown dialect"))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const USER: &str = r#"{"stamp":7,"kind":"shared","is_enabled":true,"grants":{"policies":{"p":0},"inline":{}},"groups":{"g":9},"boundary":null,"labels":{"path":"","description":"","tags":{}},"created_ms":1,"updated_ms":2}"#;
+    const GROUP: &str = r#"{"stamp":9,"is_enabled":false,"grants":{"policies":{},"inline":{"i":"{}"}},"labels":{"path":"/a/","description":"d","tags":{"k":"v"}},"created_ms":1,"updated_ms":2,"deletion":3}"#;
+    const POLICY: &str = r#"{"stamp":0,"text":"{}","dialect":"minio","labels":{"path":"","description":"","tags":{}},"created_ms":1,"updated_ms":2,"deletion":null}"#;
+
+    fn rewritten<T: Serialize + DeserializeOwned>(text: &str) -> String {
+        serde_json::to_string(&Row::<T>::decode(Some(text)).unwrap().live()).unwrap()
+    }
+
+    #[test]
+    fn rows_keep_their_stored_form() {
+        assert_eq!(rewritten::<StoredUser>(USER), USER);
+        assert_eq!(rewritten::<StoredGroup>(GROUP), GROUP);
+        assert_eq!(rewritten::<StoredPolicy>(POLICY), POLICY);
+        assert_eq!(Row::<StoredUser>::decode(Some("null")), Ok(Row::Deleted));
+    }
+
+    #[test]
+    fn a_row_of_a_later_release_cannot_be_read() {
+        let user = USER.replacen('{', r#"{"until_s":1,"#, 1);
+        assert_eq!(Row::<StoredUser>::decode(Some(&user)), Err(ReadFault::Damaged));
+        let policy = POLICY.replace("minio", "other");
+        assert_eq!(Row::<StoredPolicy>::decode(Some(&policy)), Err(ReadFault::Damaged));
+    }
+}
