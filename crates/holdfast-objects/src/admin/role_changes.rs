@@ -72,7 +72,7 @@ async fn references_to(
     }
     let mut references = BTreeMap::new();
     for name in names {
-        check_policy_name(&name).map_err(|error| IdentityError::Invalid(error.message.to_string()))?;
+        check_policy_name(&name).map_err(|error| IdentityError::Invalid(error.message))?;
         backend.require_level(IDENTITY_LEVEL)?;
         let stamp = Identities::of(backend, operator).policy(&name).await?.stamp;
         references.insert(name, stamp);

@@ -56,7 +56,7 @@ pub async fn report_by_name(backend: &Backend, caller: &Caller, name: &str) -> I
     if caller.has_policy() || caller.user() != Some(name) {
         caller.require_operator()?;
     }
-    check_user_name(name).map_err(|error| IdentityError::Invalid(error.message.to_string()))?;
+    check_user_name(name).map_err(|error| IdentityError::Invalid(error.message))?;
     let user = Identities::of(backend, Operator::CHECKED).user(name).await?;
     report_one(backend, Operator::CHECKED, name, user).await
 }

@@ -47,7 +47,9 @@ pub(crate) struct AccessKeyPath {
 )]
 pub(crate) async fn list(State(app): App, axum::Extension(caller): By) -> ApiResult<SortedJson<Keys>> {
     let keys = if let Ok(operator) = caller.require_key_manager() {
-        app.backend.client_for(operator).access_keys().await?
+        let root = app.backend.client_for(operator).root_key().await?;
+        let stored = Identities::of(&app.backend, operator).keys().await?;
+        [root].into_iter().chain(stored).collect()
     } else {
         KeyOwner::of(&app.backend, &caller)?.list().await?
     };
@@ -62,7 +64,8 @@ pub(crate) async fn list(State(app): App, axum::Extension(caller): By) -> ApiRes
 
 /// Create an access key
 ///
-/// Only this response contains the secret. An id is never used twice, not even that of a deleted key. Needs an operator. A user's key without a policy may create keys for that user, which expire no later than itself.
+/// Only this response contains the secret. The id of a deleted key may be used again, but nothing of that key returns.
+/// Needs an operator. A user's key without a policy may create keys for that user, which expire no later than itself.
 #[utoipa::path(
     post, path = "/v1/keys", operation_id = "create_key", tag = "keys",
     request_body(content = Option<NewKey>, example = json!({"name": "laptop"})),
