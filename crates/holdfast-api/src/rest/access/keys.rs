@@ -11,9 +11,11 @@ use holdfast_node::cluster::ClusterClient;
 use holdfast_node::random::random_u128;
 use holdfast_objects::access::Caller;
 use holdfast_objects::access::authentication::revocation;
-use holdfast_objects::access::keys::{create_key, edit_key, is_user_name, new_secret};
+use holdfast_objects::access::identity::UserKind;
+use holdfast_objects::access::keys::{edit_key, new_secret};
 use holdfast_objects::access::policy_review::{key_policy_warnings, key_warnings, made_keys_warning};
 use holdfast_objects::access::tickets::LONG_REQUESTS;
+use holdfast_objects::admin::identity::Identities;
 use holdfast_objects::admin::own_keys::KeyOwner;
 use holdfast_objects::backend::Backend;
 use holdfast_s3::admin::chosen_keys::check_chosen_key;
@@ -78,33 +80,11 @@ pub(crate) async fn create(State(app): App, axum::Extension(caller): By, body: B
     let Ok(operator) = caller.require_key_manager() else {
         return created(&app.backend, &caller, create_own(&app, &caller, body).await?).await;
     };
-    let new: NewKey = document(body).await?;
-    let has_chosen_id = new.access_key_id.is_some();
-    let mut key = key_of(new, &app.backend)?;
+    let key = key_of(document(body).await?, &app.backend)?;
     if let Some(user) = &key.user {
         check_user(app.backend.client_for(operator), user).await?;
     }
-    let id = &key.id;
-    if has_chosen_id && (key.user.as_deref() == Some(id) || is_user_name(&app.backend, id).await?) {
-        let message = format!("{id} is the name of a user, and policies name users and keys alike");
-        return Err(Problem::new(
-            StatusCode::CONFLICT,
-            "key_exists",
-            message,
-            "choose another id",
-        ));
-    }
-    if !has_chosen_id && !key.needs_versions_level() {
-        key = app.backend.client_for(operator).create_access_key_once(key).await?;
-    } else if !create_key(&app.backend, operator, &key).await? {
-        let message = format!("the cluster has or had an access key with the id {id}");
-        return Err(Problem::new(
-            StatusCode::CONFLICT,
-            "key_exists",
-            message,
-            "choose another id",
-        ));
-    }
+    let key = Identities::of(&app.backend, operator).create_key(key).await?;
     created(&app.backend, &caller, key).await
 }
 
@@ -116,8 +96,9 @@ async fn create_own(app: &RestState, caller: &Caller, body: Body) -> ApiResult<A
     let new: NewKey = document(body).await?;
     let caller = verifier.redeem(&ticket, LONG_REQUESTS, caller.source.clone()).await?;
     let caller = caller.ok_or_else(revocation)?;
-    // A chosen id could be one that a policy or a role names, and its refusal would reveal the ids of others.
-    if new.access_key_id.is_some() || new.secret_access_key.is_some() {
+    // The refusal of a chosen id would reveal the ids of others, and tenants are strangers to each other (rule I6).
+    let chooses = new.access_key_id.is_some() || new.secret_access_key.is_some();
+    if chooses && caller.user_kind() != Some(UserKind::Shared) {
         caller.require_operator()?;
     }
     let key = key_of(new, &app.backend)?;
@@ -184,10 +165,11 @@ pub(crate) async fn delete(state: App, caller: By, id: Path<AccessKeyPath>) -> A
     changed(&state.backend, &id.id, deleted).await
 }
 
-/// Policies name users and access keys in the same way, so no user may be named like a key.
+/// Policies name users and access keys in the same way, so a user may be named only like a key of its own.
 async fn check_user(client: &ClusterClient, name: &str) -> ApiResult<()> {
     check_user_name(name)?;
-    if client.access_key(name).await?.is_some() {
+    let namesake = client.access_key(name).await?;
+    if namesake.is_some_and(|key| key.user.as_deref() != Some(name)) {
         return Err(Problem::bad_request(
             format!("{name} is the id of an access key"),
             "choose another name for the user",

@@ -15,7 +15,9 @@ use super::issue::names_of;
 use super::roles;
 use super::token::{KeyOrigin, SessionToken, secret_of};
 use crate::access::authentication::SignerError;
+use crate::access::identity::NamedPolicy;
 use crate::access::{Authenticator, Caller, RequestSource};
+use crate::backend::Backend;
 use crate::backend::oidc::providers;
 
 /// The subject of a temporary key is this prefix followed by its token.
@@ -76,7 +78,7 @@ impl Authenticator {
         })
     }
 
-    /// `None` if the token has lost its parent, its provider or its last role.
+    /// `None` if the token has lost its parent, its provider, its last role or a named policy.
     async fn token_holder(
         &self,
         token: SessionToken,
@@ -84,6 +86,9 @@ impl Authenticator {
         source: RequestSource,
     ) -> Result<Option<Caller>, ReadFault> {
         let client = &self.backend().client;
+        let none = CarriedClaims::default();
+        let details = token.details.as_ref();
+        let claims = details.and_then(|details| details.claims.as_ref()).unwrap_or(&none);
         let (mut caller, parent_names) = match &token.origin {
             KeyOrigin::Parent(ticket) => {
                 let Some(parent) = self.redeem(ticket, PARENT_TICKETS, source).await? else {
@@ -103,11 +108,15 @@ impl Authenticator {
                 {
                     return Ok(None);
                 }
+                let Some(role_policies) = named_by_groups(self.backend(), &token, claims).await? else {
+                    return Ok(None);
+                };
                 let principal = format!("{name}:{subject}");
                 (
                     Caller {
                         principal,
                         policies: Some(Vec::new()),
+                        role_policies,
                         source,
                         ..Caller::default()
                     },
@@ -115,27 +124,11 @@ impl Authenticator {
                 )
             }
         };
-        let none = CarriedClaims::default();
-        let details = token.details.as_ref();
-        let claims = details.and_then(|details| details.claims.as_ref()).unwrap_or(&none);
         if !token.roles.is_empty() {
-            let (mut held, mut policies) = (Vec::new(), Vec::new());
-            for [name, stamp] in &token.roles {
-                // A key may have left the user that the role trusts.
-                let is_its_own = |who: &String| parent_names.as_ref().is_none_or(|names| names.contains(who));
-                if let Some(role) = roles::get(client, name).await?
-                    && role.is_open(unix_ms() / 1000)
-                    && role.trusted.iter().any(|(who, its)| its == stamp && is_its_own(who))
-                    // An access key has no claims, so none is unknown.
-                    && (parent_names.is_some() || claims.suffice_for(&role.policy))
-                {
-                    held.push(name.as_str().into());
-                    policies.push(role.policy.into());
-                }
-            }
-            if held.is_empty() {
+            let Some(held) = HeldRoles::of(self.backend(), &token, parent_names.as_deref(), claims).await? else {
                 return Ok(None);
-            }
+            };
+            let mut policies = held.policies;
             // A key's expiry is a `Deny` in its policy, and must also apply to the roles that it has assumed.
             policies.extend(
                 caller
@@ -154,7 +147,8 @@ impl Authenticator {
                 makers: caller
                     .makers
                     .map(|makers| format!("role/{}", makers.replace(' ', " role/")).into()),
-                roles: held,
+                roles: held.names,
+                role_policies: [caller.role_policies, held.named_policies].concat(),
                 policies: Some(policies),
                 boundary: caller.boundary,
                 source: caller.source,
@@ -178,6 +172,67 @@ impl Authenticator {
     }
 }
 
+/// The roles that a token still has, and their policies.
+#[derive(Default)]
+struct HeldRoles {
+    names: Vec<Arc<str>>,
+    policies: Vec<Arc<str>>,
+    named_policies: Vec<Arc<NamedPolicy>>,
+}
+
+impl HeldRoles {
+    /// `parent_names` is `None` for a key from a provider. The result is `None` if no role is left, or if one has lost
+    /// a named policy.
+    async fn of(
+        backend: &Backend,
+        token: &SessionToken,
+        parent_names: Option<&[(String, u64)]>,
+        claims: &CarriedClaims,
+    ) -> Result<Option<Self>, ReadFault> {
+        let mut held = Self::default();
+        for [name, stamp] in &token.roles {
+            let Some(role) = roles::get(&backend.client, name).await? else {
+                continue;
+            };
+            let is_trusted = match parent_names {
+                // A key may have left the user that the role trusts.
+                Some(names) => names.iter().any(|(who, life)| role.trust_in(who, *life) == Some(stamp)),
+                None => role.trusted.values().any(|its| its == stamp),
+            };
+            if !is_trusted || !role.is_open(unix_ms() / 1000) {
+                continue;
+            }
+            let Some(named) = roles::resolve(backend, &role.policies).await? else {
+                return Ok(None);
+            };
+            // An access key has no claims, so none is unknown.
+            if parent_names.is_some() || (claims.suffice_for(&role.policy) && suffice_for_all(claims, &named)) {
+                held.names.push(name.as_str().into());
+                held.named_policies.extend(named);
+                if !role.policy.is_empty() {
+                    held.policies.push(role.policy.into());
+                }
+            }
+        }
+        Ok((!held.names.is_empty()).then_some(held))
+    }
+}
+
+/// The policies that the groups of a provider's token have named. `None` if one is gone, or now needs a claim that the
+/// key does not carry. Without that policy, the key might miss a `Deny`.
+async fn named_by_groups(
+    backend: &Backend,
+    token: &SessionToken,
+    claims: &CarriedClaims,
+) -> Result<Option<Vec<Arc<NamedPolicy>>>, ReadFault> {
+    let named = roles::resolve(backend, &token.named_policies).await?;
+    Ok(named.filter(|named| suffice_for_all(claims, named)))
+}
+
+fn suffice_for_all(claims: &CarriedClaims, policies: &[Arc<NamedPolicy>]) -> bool {
+    (policies.iter()).all(|policy| claims.suffice_for(&policy.translation.text))
+}
+
 impl Caller {
     /// This time, or the end of the client's temporary key if that comes first.
     pub fn at_most_until_s(&self, until_s: u64) -> u64 {
@@ -193,6 +248,6 @@ fn has_expired(token: &SessionToken) -> bool {
 
 fn ended() -> SignerError {
     AccessDenied
-        .because("The temporary key has lost its access key, role or provider. Ask for a new one.")
+        .because("The temporary key has lost its access key, role, policy or provider. Ask for a new one.")
         .into()
 }
