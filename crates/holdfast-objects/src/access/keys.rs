@@ -1,41 +1,138 @@
-//! Creates and changes stored access keys.
+//! Finds, creates and changes stored access keys, and tells which of them still belong to their users.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use holdfast_core::types::bucket::{AccessKey, KeyState, is_valid_key_id};
+use holdfast_core::types::bucket::{AccessKey, Bucket, KeyState, is_valid_key_id};
+use holdfast_core::wire::IDENTITY_LEVEL;
+use holdfast_core::wire::request::ReadFault;
 use holdfast_node::cluster::{ClusterClient, is_secret_of};
 use holdfast_node::random::random_u128;
+use holdfast_s3::error::ErrorCode::InvalidArgument;
+use holdfast_s3::model::acl::Acl;
+use holdfast_s3::model::names::check_user_name;
 use holdfast_s3::policy::PolicyHolder;
+use parking_lot::Mutex;
 
+use super::identity::{KeyDetails, Row, StoredUser, UserKind, user_row};
 use crate::backend::Backend;
 use crate::error::BackendResult;
 use crate::server::Operator;
 
+/// The stamps of a key and of its user.
+pub(crate) fn stamps_of(key: &AccessKey) -> (u64, u64) {
+    (key.identity.as_ref()).map_or((0, 0), |identity| (identity.stamp, identity.user_stamp))
+}
+
+/// Whether a key was made for the user that has this row now, and not for an earlier one of its name (rule I4).
+pub(crate) fn belongs_to(key: &AccessKey, row: &Row<StoredUser>) -> bool {
+    match row {
+        Row::Unwritten => stamps_of(key).1 == 0,
+        Row::Deleted => false,
+        Row::Live(user) => stamps_of(key).1 == user.stamp && (key.identity.is_some() || user.kind == UserKind::Tenant),
+    }
+}
+
+/// Whether neither the key nor its user was deleted.
+pub(crate) async fn is_alive(client: &ClusterClient, key: &AccessKey) -> Result<bool, ReadFault> {
+    match &key.user {
+        _ if key.state == KeyState::Deleted => Ok(false),
+        Some(user) => Ok(belongs_to(key, &user_row(client, user).await?)),
+        None => Ok(true),
+    }
+}
+
+/// The key with this id, unless it or its user was deleted.
+pub(crate) async fn live_key(client: &ClusterClient, id: &str) -> Result<Option<AccessKey>, ReadFault> {
+    let Some(key) = client.access_key(id).await? else {
+        return Ok(None);
+    };
+    Ok(is_alive(client, &key).await?.then_some(key))
+}
+
+/// The keys that `is_wanted` accepts, among all stored ones including the deleted. It copies no others.
+///
+/// It has every key of a user, because their creation waits for the leases. A new key without a user may be missing.
+pub(crate) async fn keys_where(
+    backend: &Backend,
+    is_wanted: &(dyn Fn(&AccessKey) -> bool + Sync),
+) -> Result<Vec<AccessKey>, ReadFault> {
+    // Older members do not wait for the leases.
+    if backend.require_level(IDENTITY_LEVEL).is_err() {
+        let mut keys = backend.client.stored_access_keys().await?;
+        keys.retain(is_wanted);
+        return Ok(keys);
+    }
+    let found = Mutex::new(Vec::new());
+    let collect = |key: &AccessKey| {
+        if is_wanted(key) {
+            found.lock().push(key.clone());
+        }
+        false
+    };
+    backend.client.any_access_key(&collect).await?;
+    Ok(found.into_inner())
+}
+
+/// Whether a user with this name has a row or a key.
+pub(crate) async fn is_user(client: &ClusterClient, name: &str) -> Result<bool, ReadFault> {
+    if check_user_name(name).is_err() {
+        return Ok(false);
+    }
+    let row = user_row(client, name).await?;
+    let is_its_key = |key: &AccessKey| key.user.as_deref() == Some(name) && key.state != KeyState::Deleted;
+    match row {
+        Row::Unwritten => client.any_access_key(&is_its_key).await,
+        Row::Deleted => Ok(false),
+        Row::Live(_) => Ok(true),
+    }
+}
+
 /// Whether a user has this name, or once had it and still owns a bucket or has rights in one. Policies name users and
 /// keys alike, so a key with that id would get the user's rights.
 pub async fn is_user_name(backend: &Backend, name: &str) -> BackendResult<bool> {
-    let keys = backend.client.access_keys().await?;
-    if keys.iter().any(|key| key.user.as_deref() == Some(name)) {
+    if is_user(&backend.client, name).await? {
         return Ok(true);
     }
-    if keys.iter().any(|key| key.id == name) {
+    if live_key(&backend.client, name).await?.is_some() {
         return Ok(false);
     }
-    Ok(backend.client.buckets().await?.iter().any(|bucket| {
-        let parse = |text| backend.policies.get(text, PolicyHolder::Bucket(&bucket.name)).ok();
-        let policy = bucket.access.policy.as_ref().and_then(parse);
-        bucket.access.ownership.user.as_deref() == Some(name)
-            || policy.is_some_and(|policy| policy.named_users().iter().any(|named| named == name))
-    }))
+    let buckets = backend.client.buckets().await?;
+    Ok(buckets.iter().any(|bucket| names_client(backend, bucket, name)))
 }
 
-/// Stores a key that has a chosen id, a boundary or an expiry. It works on all nodes and gateways when this returns.
-/// `false`: the cluster has or had a key with this id, which stays as it is.
-pub async fn create_key(backend: &Backend, _: Operator, key: &AccessKey) -> BackendResult<bool> {
-    store_new_key(backend, key).await
+/// Whether a bucket has this user or key as its owner, as a principal of its policy, or in its ACL.
+pub(crate) fn names_client(backend: &Backend, bucket: &Bucket, name: &str) -> bool {
+    let parse = |text| backend.policies.get(text, PolicyHolder::Bucket(&bucket.name)).ok();
+    let (policy, ownership) = (bucket.access.policy.as_ref().and_then(parse), &bucket.access.ownership);
+    ownership.user.as_deref() == Some(name)
+        || policy.is_some_and(|policy| policy.named_users().iter().any(|named| named == name))
+        || Acl::stored(ownership.acl.as_deref()).named_ids().contains(&name)
 }
 
-/// Like [`create_key`], for code that has judged its client itself.
+/// Refuses a shared user as the owner of a bucket (rule I1).
+pub(crate) async fn require_tenant(backend: &Backend, name: &str) -> BackendResult<()> {
+    let user = user_row(&backend.client, name).await?.live();
+    if user.is_some_and(|user| user.kind == UserKind::Shared) {
+        let message = format!(
+            "Here {name} is a shared user, which works in the buckets without an owner and cannot own one. Give the \
+             bucket to a tenant, or to nobody."
+        );
+        return Err(InvalidArgument.because(message).into());
+    }
+    Ok(())
+}
+
+/// Called when an operator sets a key's state, policy, expiry or user, so that the key's user cannot undo that.
+pub(crate) fn end_self_management(key: &mut AccessKey) {
+    let mut details = KeyDetails::of(key);
+    if details.is_self_managed {
+        details.is_self_managed = false;
+        details.store_in(key);
+    }
+}
+
+/// Stores a key as it is. It works on all nodes and gateways when this returns. `false`: the cluster has or had a key
+/// with this id, which stays as it is.
 pub(crate) async fn store_new_key(backend: &Backend, key: &AccessKey) -> BackendResult<bool> {
     backend.require_versions_level()?;
     if backend.client.root_key().await?.id == key.id {
@@ -47,14 +144,27 @@ pub(crate) async fn store_new_key(backend: &Backend, key: &AccessKey) -> Backend
     Ok(stored.is_some_and(|stored| stored.created_ms == key.created_ms && is_secret_of(&stored, &key.secret)))
 }
 
-/// `None`: the key does not exist. A deleted key never returns, whichever change races with this one.
+/// Changes the state or the limits of a key. `None`: the key does not exist. A deleted key never returns, whichever change
+/// races with this one.
 pub async fn edit_key(
     backend: &Backend,
     _: Operator,
     id: &str,
     edit: impl Fn(&mut AccessKey) + Send + Sync,
 ) -> BackendResult<Option<AccessKey>> {
-    edit_stored_key(&backend.client, id, edit).await
+    if live_key(&backend.client, id).await?.is_none() {
+        return Ok(None);
+    }
+    let edit_as_operator = |key: &mut AccessKey| {
+        let old_policy = key.policy.clone();
+        edit(key);
+        end_self_management(key);
+        let mut details = KeyDetails::of(key);
+        if key.policy != old_policy && details.minio_policy.take().is_some() {
+            details.store_in(key);
+        }
+    };
+    edit_stored_key(&backend.client, id, edit_as_operator).await
 }
 
 /// Like [`edit_key`], for code that has judged its client itself.

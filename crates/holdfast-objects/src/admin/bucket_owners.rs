@@ -1,10 +1,11 @@
-//! Gives a bucket to another user, if that user's quota and the audit log allow it.
+//! Gives a bucket to another user, if that user is a tenant, and its quota and the audit log allow it.
 
 use std::sync::Arc;
 
 use holdfast_core::types::bucket::{Bucket, BucketAccess};
 use holdfast_s3::error::ErrorCode::InvalidArgument;
 
+use crate::access::keys::require_tenant;
 use crate::backend::Backend;
 use crate::buckets::ownership::require_users;
 use crate::error::BackendResult;
@@ -21,6 +22,7 @@ pub async fn give_bucket(
 ) -> BackendResult<BucketAccess> {
     require_users(backend, user.into_iter().collect()).await?;
     if let Some(user) = user {
+        require_tenant(backend, user).await?;
         require_no_audit_target(backend, bucket, user).await?;
         require_room_for_bucket(backend, bucket, user).await?;
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 use holdfast_core::wire::request::{StateChange, WriteError, WriteFault};
+use holdfast_node::cluster::ClusterClient;
 use holdfast_node::cluster::secrets::TOKEN_KEY;
 use holdfast_s3::admin::secret_names::{ADMIN_TOKEN, CERTIFICATES, CLUSTER_SECRET, GATEWAY_TOKEN, ROOT_KEY};
 use http::StatusCode;
@@ -13,7 +14,7 @@ use tracing::warn;
 
 use super::shared_keys;
 use crate::access::authentication::key_secret_name;
-use crate::access::keys::{edit_stored_key, new_secret};
+use crate::access::keys::{edit_stored_key, new_secret, stamps_of};
 use crate::access::link_keys::SHARE_LINKS;
 use crate::backend::Backend;
 use crate::encryption::key_report::{KeyReplacement, MasterKeyReport};
@@ -92,8 +93,10 @@ pub async fn list(backend: &Backend, _: Operator) -> RequestResult<Vec<SecretInf
     });
     let registry = backend.client.registry();
     let of_keys = registry.access_keys().filter_map(|key| {
-        Some(SecretInfo {
-            replaced_ms: Some(*replaced.get(&key_secret_name(&key.id))?),
+        let replaced_ms = *replaced.get(&key_secret_name(&key.id))?;
+        // The note of a reused id may be about the earlier key.
+        (stamps_of(key).0 == 0 || replaced_ms >= key.created_ms).then(|| SecretInfo {
+            replaced_ms: Some(replaced_ms),
             name: key.id.clone(),
             progress: None,
             about: format!("the secret of the access key {}", key.name),
@@ -174,11 +177,16 @@ async fn replace_named(backend: &Backend, change: SecretChange, members: MemberK
         id => {
             let key = edit_stored_key(client, id, |key| key.secret.clone_from(&secret)).await?;
             access_key_id = Some(key.ok_or_else(|| no_such_secret(id))?.id);
-            client.note_replaced(&key_secret_name(id)).await.map_err(unfinished)?;
+            end_sessions(client, id).await?;
             Some(secret)
         }
     };
     Ok(ReplacedSecret { value, access_key_id })
+}
+
+/// Ends the sessions, links and temporary keys of an access key. Call it once the key's old secret is refused.
+pub(super) async fn end_sessions(client: &ClusterClient, id: &str) -> RequestResult<()> {
+    client.note_replaced(&key_secret_name(id)).await.map_err(unfinished)
 }
 
 async fn replace_master_key(backend: &Backend, replacement: KeyReplacement, members: MemberKeys) -> RequestResult<()> {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use holdfast_core::types::bucket::Bucket;
+use holdfast_core::types::bucket::{AccessKey, Bucket, KeyState};
 use holdfast_core::types::import::ImportState;
 use holdfast_core::wire::request::ReadFault;
 use holdfast_node::cluster::{CreateBucket, CreateBucketOutcome};
@@ -21,6 +21,8 @@ use super::count_refusal;
 use super::meters::StoredUsage;
 use super::usage::usage_of;
 use crate::access::Caller;
+use crate::access::identity::{Row, StoredUser, USER_PREFIX};
+use crate::access::keys::keys_where;
 use crate::backend::Backend;
 use crate::error::{BackendResult, OperationError};
 use crate::features::FeatureState;
@@ -162,17 +164,26 @@ async fn confirmed_buckets_of(backend: &Backend, user: &str) -> BackendResult<Ve
     Ok(buckets)
 }
 
-/// Every user that has a key, a bucket or a quota.
+/// Every user that has a row, a key, a bucket or a quota, unless it was deleted.
 pub async fn all_users(backend: &Backend) -> BackendResult<UserBuckets> {
     let mut users = by_user(backend.client.buckets().await?);
-    for key in backend.client.access_keys().await? {
+    let is_of_user = |key: &AccessKey| key.user.is_some() && key.state != KeyState::Deleted;
+    for key in keys_where(backend, &is_of_user).await? {
         if let Some(user) = key.user {
             users.entry(user).or_default();
         }
     }
-    for (name, _) in backend.client.settings(SETTING_PREFIX).await? {
+    for (name, _) in backend.client.leased_settings(SETTING_PREFIX).await? {
         if let Some(user) = name.strip_prefix(SETTING_PREFIX) {
             users.entry(user.into()).or_default();
+        }
+    }
+    for (name, text) in backend.client.leased_settings(USER_PREFIX).await? {
+        let user = &name[USER_PREFIX.len()..];
+        if Row::<StoredUser>::decode(Some(&*text))?.live().is_some() {
+            users.entry(user.into()).or_default();
+        } else {
+            users.remove(user);
         }
     }
     Ok(users)

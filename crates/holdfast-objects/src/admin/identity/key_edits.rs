@@ -1,0 +1,93 @@
+//! Makes and edits an access key in memory, and checks what a client has chosen for it.
+
+use holdfast_core::types::bucket::{AccessKey, KeyState, is_valid_key_id, key_id};
+use holdfast_node::clock::unix_ms;
+use holdfast_node::random::random_u128;
+use holdfast_s3::admin::chosen_keys::check_chosen_key;
+use holdfast_s3::model::names::check_user_name;
+use holdfast_s3::policy::dialect::translate_for_key;
+
+use super::edits::{check_description, check_text};
+use super::error::{IdentityError, IdentityResult};
+use crate::access::identity::KeyDetails;
+use crate::access::keys::new_secret;
+
+const NAME_CHARS_MAX: usize = 256;
+
+/// A change of an access key. It has no `Debug`, because it may hold a secret.
+#[derive(Clone, Default)]
+pub struct KeyChange {
+    pub secret: Option<String>,
+    pub is_enabled: Option<bool>,
+    pub name: Option<String>,
+    pub description: Option<String>,
+    /// The key's own policy, in MinIO's dialect. `Some(None)` removes the policy, whichever dialect it has.
+    pub minio_policy: Option<Option<String>>,
+    pub expires_s: Option<Option<u64>>,
+}
+
+/// An enabled key that is not stored yet. A missing id or secret is drawn at random.
+pub fn new_key(id: Option<String>, secret: Option<String>, user: Option<&str>) -> IdentityResult<AccessKey> {
+    user.map_or(Ok(()), check_user_name).map_err(IdentityError::invalid)?;
+    let key = AccessKey {
+        id: id.unwrap_or_else(|| key_id(random_u128())),
+        secret: secret.unwrap_or_else(new_secret),
+        name: String::new(),
+        created_ms: unix_ms(),
+        state: KeyState::Enabled,
+        policy: None,
+        user: user.map(Into::into),
+        boundary: None,
+        expires_s: None,
+        identity: None,
+    };
+    check_credentials(&key.id, &key.secret)?;
+    Ok(key)
+}
+
+pub(super) fn check_credentials(id: &str, secret: &str) -> IdentityResult<()> {
+    check_chosen_key(id, secret, is_valid_key_id).map_err(|why| IdentityError::Invalid(why.to_owned()))
+}
+
+impl KeyChange {
+    /// Edits a stored key, or fills a new one. After an error the key may be edited in part.
+    pub fn apply(&self, key: &mut AccessKey) -> IdentityResult<()> {
+        let mut details = KeyDetails::of(key);
+        if let Some(secret) = &self.secret {
+            check_credentials(&key.id, secret)?;
+            key.secret.clone_from(secret);
+        }
+        match self.is_enabled {
+            Some(true) => key.state = KeyState::Enabled,
+            Some(false) => key.state = KeyState::Disabled,
+            None => {}
+        }
+        if let Some(name) = &self.name {
+            check_text("the name of a key", name, NAME_CHARS_MAX)?;
+            key.name.clone_from(name);
+        }
+        if let Some(description) = &self.description {
+            check_description(description)?;
+            details.description.clone_from(description);
+        }
+        if let Some(text) = &self.minio_policy {
+            let translated = text.as_deref().map(translate_for_key).transpose();
+            key.policy = translated.map_err(IdentityError::malformed)?.map(Into::into);
+            details.minio_policy.clone_from(text);
+        }
+        if let Some(expires_s) = self.expires_s {
+            if expires_s.is_some_and(|expires_s| expires_s <= unix_ms() / 1_000) {
+                let why = "the expiry is in the past; choose a later time, or disable the key to end it now";
+                return Err(IdentityError::Invalid(why.to_owned()));
+            }
+            key.expires_s = expires_s;
+        }
+        details.store_in(key);
+        Ok(())
+    }
+
+    /// Whether the change sets the key's state, policy or expiry.
+    pub(super) const fn sets_limits(&self) -> bool {
+        self.is_enabled.is_some() || self.minio_policy.is_some() || self.expires_s.is_some()
+    }
+}

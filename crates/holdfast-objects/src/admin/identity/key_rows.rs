@@ -1,0 +1,185 @@
+//! Writes the rows of access keys so that they agree with the rows of their users, whichever change comes first.
+//!
+//! A change of a key writes the key and then reads its user. A change of a user writes the user and then reads its keys.
+//! Each write holds everywhere when it returns, so at least one of two racing changes sees the other, and repairs the key.
+//!
+//! **Invariant**: a key has the stamp of the user for which it was asked, so it never works for a later one (rule I4).
+
+use futures_util::future::try_join_all;
+use holdfast_core::types::bucket::{AccessKey, KeyState, is_key_id};
+use holdfast_core::wire::IDENTITY_LEVEL;
+use holdfast_node::cluster::is_secret_of;
+use parking_lot::Mutex;
+
+use super::error::{IdentityError, IdentityResult, Kind, unfinished};
+use super::rows;
+use crate::access::identity::{Row, StoredUser, user_row};
+use crate::access::key_makers;
+use crate::access::keys::{belongs_to, is_alive, is_user, keys_where, stamps_of};
+use crate::backend::Backend;
+use crate::error::RequestError;
+
+/// Each write waits for all members, so several run at once.
+const WRITES_AT_ONCE: usize = 8;
+
+/// Whether a new key may take the id of a deleted one.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(in crate::admin) enum DeletedId {
+    Refuse,
+    Reuse,
+}
+
+pub(super) fn named_like_user(id: &str) -> IdentityError {
+    let message = format!("{id} is the name of a user, and policies name users and keys alike");
+    RequestError::conflict("key_exists", message, "choose another id").into()
+}
+
+/// Stores a new key, which has the stamp of its user already.
+pub(in crate::admin) async fn insert(
+    backend: &Backend,
+    key: AccessKey,
+    deleted_id: DeletedId,
+) -> IdentityResult<AccessKey> {
+    let (client, id) = (&backend.client, key.id.as_str());
+    let taken = || IdentityError::Exists(Kind::Key, id.to_owned());
+    let is_plain = is_key_id(id) && !key.needs_versions_level() && key.identity.is_none();
+    if key.identity.is_some() {
+        backend.require_level(IDENTITY_LEVEL)?;
+    } else if !is_plain {
+        backend.require_versions_level()?;
+    }
+    if client.root_key().await?.id == id {
+        return Err(taken());
+    }
+    let mut stored = if is_plain && key.user.is_none() {
+        // Servers look up an unknown id of this form, and no user's change depends on the key, so no lease is awaited.
+        client.create_access_key_once(key.clone()).await?
+    } else {
+        let create = |stored: Option<AccessKey>| stored.is_none().then(|| key.clone());
+        client.change_access_key(id, create).await?.ok_or_else(taken)?
+    };
+    // A retried round finds its own write, so only the stored key tells whether the id was free.
+    let is_own_write = stored.state != KeyState::Deleted
+        && stored.created_ms >= key.created_ms
+        && is_same_life(&stored, &key)
+        && is_secret_of(&stored, &key.secret);
+    if !is_own_write {
+        let may_reuse = deleted_id == DeletedId::Reuse && backend.require_level(IDENTITY_LEVEL).is_ok();
+        if !may_reuse || is_alive(client, &stored).await? {
+            return Err(taken());
+        }
+        stored = replace_dead(backend, &stored, key.clone()).await?;
+    }
+    // A user of this name may have been created meanwhile.
+    if !is_key_id(id) && key.user.as_deref() != Some(id) && is_user(client, id).await? {
+        delete(backend, &stored).await.map_err(unfinished)?;
+        return Err(named_like_user(id));
+    }
+    settle(backend, stored).await
+}
+
+/// The new stamp ends the sessions, links and role trusts of the dead key (rule I4).
+async fn replace_dead(backend: &Backend, dead: &AccessKey, mut key: AccessKey) -> IdentityResult<AccessKey> {
+    // Only operators reuse an id, so the new key has no makers.
+    key_makers::forget(&backend.client, &key.id).await?;
+    key.identity.get_or_insert_default().stamp = rows::later_stamp();
+    let replace = |stored: Option<AccessKey>| {
+        let is_dead = stored.is_some_and(|stored| stored.state == KeyState::Deleted || is_same_life(&stored, dead));
+        is_dead.then(|| key.clone())
+    };
+    let stored = backend.client.change_access_key(&key.id, replace).await?;
+    (stored.filter(|stored| is_same_life(stored, &key))).ok_or_else(|| IdentityError::Exists(Kind::Key, key.id.clone()))
+}
+
+/// Follows the write that has given a key to its user. The key is deleted if that user has gone meanwhile.
+pub(super) async fn settle(backend: &Backend, key: AccessKey) -> IdentityResult<AccessKey> {
+    let Some(user) = key.user.clone() else { return Ok(key) };
+    let row = user_row(&backend.client, &user).await;
+    let row = row.map_err(|fault| unfinished(fault.into()))?;
+    let aligned = align(backend, &key, &row).await.map_err(unfinished)?;
+    aligned.ok_or_else(|| IdentityError::NoSuch(Kind::User, user.to_string()))
+}
+
+/// Follows a write of a user's row. Returns whether the user's name had any key that is not deleted.
+pub(super) async fn align_keys(backend: &Backend, user: &str) -> IdentityResult<bool> {
+    let is_its_key = |key: &AccessKey| key.state != KeyState::Deleted && key.user.as_deref() == Some(user);
+    let keys = keys_where(backend, &is_its_key).await?;
+    if keys.is_empty() {
+        return Ok(false);
+    }
+    // The row is read after the keys, so none of them can belong to a later user than the row's.
+    let row = rows::confirmed::<StoredUser>(backend, user).await?;
+    for batch in keys.chunks(WRITES_AT_ONCE) {
+        let mut writes = Vec::new();
+        for key in batch {
+            writes.push(align(backend, key, &row));
+        }
+        try_join_all(writes).await?;
+    }
+    Ok(true)
+}
+
+/// Deletes a key of an earlier user, and rewrites one of a user with a row so that older gateways refuse it (rule I7).
+/// `None`: the key is gone.
+async fn align(backend: &Backend, key: &AccessKey, row: &Row<StoredUser>) -> IdentityResult<Option<AccessKey>> {
+    let add_identity = |key: &mut AccessKey| -> IdentityResult<()> {
+        key.identity.get_or_insert_default();
+        Ok(())
+    };
+    let aligned = if !belongs_to(key, row) {
+        delete(backend, key).await.map(|_| None)
+    } else if key.identity.is_none() && matches!(row, Row::Live(_)) {
+        edit(backend, key, &add_identity).await.map(Some)
+    } else {
+        Ok(Some(key.clone()))
+    };
+    match aligned {
+        Err(IdentityError::NoSuch(..)) => Ok(None),
+        aligned => aligned,
+    }
+}
+
+pub(in crate::admin) async fn delete(backend: &Backend, seen: &AccessKey) -> IdentityResult<AccessKey> {
+    let delete = |key: &mut AccessKey| -> IdentityResult<()> {
+        key.state = KeyState::Deleted;
+        Ok(())
+    };
+    edit(backend, seen, &delete).await
+}
+
+/// Edits the key that the caller has seen. `NoSuch`: it was deleted, replaced or given to another user since.
+pub(in crate::admin) async fn edit(
+    backend: &Backend,
+    seen: &AccessKey,
+    edit: &(dyn Fn(&mut AccessKey) -> IdentityResult<()> + Sync),
+) -> IdentityResult<AccessKey> {
+    let missing = || IdentityError::NoSuch(Kind::Key, seen.id.clone());
+    let edited = |stored: Option<&AccessKey>| -> IdentityResult<AccessKey> {
+        let stored = stored.filter(|key| key.state != KeyState::Deleted && is_same_life(key, seen));
+        let mut key = stored.ok_or_else(missing)?.clone();
+        let had_identity = key.identity.is_some();
+        edit(&mut key)?;
+        if key.identity.is_some() && !had_identity {
+            backend.require_level(IDENTITY_LEVEL)?;
+        } else if key.needs_versions_level() && !seen.needs_versions_level() {
+            backend.require_versions_level()?;
+        }
+        Ok(key)
+    };
+    let outcome = Mutex::new(Err::<AccessKey, _>(missing()));
+    let attempt = |stored: Option<AccessKey>| -> Option<AccessKey> {
+        let mut outcome = outcome.lock();
+        // A retried round may find its own write.
+        if !outcome.as_ref().is_ok_and(|last| stored.as_ref() == Some(last)) {
+            *outcome = edited(stored.as_ref());
+        }
+        let new = outcome.as_ref().ok();
+        new.filter(|new| stored.as_ref() != Some(*new)).cloned()
+    };
+    Box::pin(backend.client.change_access_key(&seen.id, attempt)).await?;
+    outcome.into_inner()
+}
+
+fn is_same_life(one: &AccessKey, other: &AccessKey) -> bool {
+    stamps_of(one) == stamps_of(other) && one.user == other.user
+}

@@ -1,0 +1,237 @@
+//! An operator's changes of access keys, and MinIO's kind of user, which has a key of its own name.
+//!
+//! **Invariant**: a key of a deleted user counts as deleted, even while its row says otherwise (rule I4).
+
+use std::collections::BTreeMap;
+
+use holdfast_core::types::bucket::{AccessKey, KeyIdentity, KeyState, is_key_id};
+use holdfast_node::cluster::is_secret_of;
+use holdfast_s3::model::names::check_user_name;
+
+use super::edits::Change;
+use super::error::{IdentityError, IdentityResult, Kind, unfinished};
+use super::key_edits::{KeyChange, check_credentials, new_key};
+use super::key_rows::{self, DeletedId, named_like_user};
+use super::{Identities, rows};
+use crate::access::identity::{Row, StoredUser, USER_PREFIX, UserKind};
+use crate::access::keys::{belongs_to, end_self_management, is_user, is_user_name, keys_where, live_key};
+use crate::admin::secrets::end_sessions;
+use crate::error::RequestError;
+
+impl Identities<'_> {
+    /// All keys but the root key, as a majority knows them.
+    pub async fn keys(&self) -> IdentityResult<Vec<AccessKey>> {
+        let client = &self.backend.client;
+        let mut keys = client.stored_access_keys().await?;
+        let mut users = BTreeMap::new();
+        for (name, text) in client.leased_settings(USER_PREFIX).await? {
+            let row = Row::<StoredUser>::decode(Some(&*text))?;
+            users.insert(name[USER_PREFIX.len()..].to_owned(), row);
+        }
+        keys.retain(|key| {
+            let row = key.user.as_deref().and_then(|user| users.get(user));
+            key.state != KeyState::Deleted && row.is_none_or(|row| belongs_to(key, row))
+        });
+        Ok(keys)
+    }
+
+    /// A user that does not exist has no keys.
+    pub async fn keys_of(&self, user: &str) -> IdentityResult<Vec<AccessKey>> {
+        let row = rows::leased::<StoredUser>(self.backend, user).await?;
+        let is_its_key = |key: &AccessKey| {
+            key.user.as_deref() == Some(user) && key.state != KeyState::Deleted && belongs_to(key, &row)
+        };
+        Ok(keys_where(self.backend, &is_its_key).await?)
+    }
+
+    /// The root key is not found here.
+    pub async fn key(&self, id: &str) -> IdentityResult<AccessKey> {
+        let client = &self.backend.client;
+        let (key, root) = (live_key(client, id).await?, client.root_key().await?);
+        (key.filter(|key| key.id != root.id)).ok_or_else(|| IdentityError::NoSuch(Kind::Key, id.to_owned()))
+    }
+
+    /// Stores a key, which may take the id of a deleted one. A user that does not exist becomes a tenant.
+    pub async fn create_key(&self, key: AccessKey) -> IdentityResult<AccessKey> {
+        self.create_with_user(key, DeletedId::Reuse).await
+    }
+
+    /// Like [`Self::create_key`], for imports: an id that the cluster has ever had is refused.
+    pub async fn create_key_once(&self, key: AccessKey) -> IdentityResult<AccessKey> {
+        self.create_with_user(key, DeletedId::Refuse).await
+    }
+
+    /// Like [`Self::create_key`], for a user that the caller has read. If that user is deleted meanwhile, the key is
+    /// refused instead of founding a tenant.
+    pub async fn create_key_of(&self, user: &StoredUser, mut key: AccessKey) -> IdentityResult<AccessKey> {
+        self.require_free_id(&key, user.kind == UserKind::Shared).await?;
+        stamp_for(&mut key, Some(user));
+        Box::pin(key_rows::insert(self.backend, key, DeletedId::Reuse)).await
+    }
+
+    async fn create_with_user(&self, mut key: AccessKey, deleted_id: DeletedId) -> IdentityResult<AccessKey> {
+        let name = key.user.clone();
+        let mut is_shared = false;
+        if let Some(name) = &name {
+            check_user_name(name).map_err(IdentityError::invalid)?;
+            let user = rows::leased::<StoredUser>(self.backend, name).await?.live();
+            is_shared = user.is_some_and(|user| user.kind == UserKind::Shared);
+        }
+        // The id is checked first, so that a refused key founds no tenant.
+        self.require_free_id(&key, is_shared).await?;
+        let user = self.user_or_new_tenant(name.as_deref()).await?;
+        stamp_for(&mut key, user.as_ref());
+        Box::pin(key_rows::insert(self.backend, key, deleted_id)).await
+    }
+
+    async fn require_free_id(&self, key: &AccessKey, is_of_shared_user: bool) -> IdentityResult<()> {
+        let (client, id) = (&self.backend.client, key.id.as_str());
+        check_credentials(id, &key.secret)?;
+        let names_user = if key.user.as_deref() == Some(id) {
+            !is_of_shared_user
+        } else if is_key_id(id) {
+            // Nearly all such ids are random, which is not worth a listing of the buckets.
+            is_user(client, id).await?
+        } else {
+            is_user_name(self.backend, id).await?
+        };
+        if names_user {
+            return Err(named_like_user(id));
+        }
+        if !is_key_id(id) && live_key(client, id).await?.is_some() {
+            return Err(IdentityError::Exists(Kind::Key, id.to_owned()));
+        }
+        Ok(())
+    }
+
+    async fn user_or_new_tenant(&self, name: Option<&str>) -> IdentityResult<Option<StoredUser>> {
+        let Some(name) = name else { return Ok(None) };
+        check_user_name(name).map_err(IdentityError::invalid)?;
+        let row = rows::leased::<StoredUser>(self.backend, name).await?;
+        let user = match row {
+            Row::Live(user) => user,
+            Row::Deleted => Box::pin(self.user_or_create(name, UserKind::Tenant, &Change::default())).await?,
+            Row::Unwritten => {
+                // Earlier releases have accepted names that are reserved now, and those tenants still get keys.
+                if let Err(refusal) = self.require_free_name(name).await
+                    && !(matches!(refusal, IdentityError::Invalid(_)) && self.is_implied(name).await?)
+                {
+                    return Err(refusal);
+                }
+                StoredUser::implied_tenant()
+            }
+        };
+        Ok(Some(user))
+    }
+
+    /// Creates a user, or returns the one of this kind that has the name.
+    async fn user_or_create(&self, name: &str, kind: UserKind, change: &Change) -> IdentityResult<StoredUser> {
+        let is_shared = kind == UserKind::Shared;
+        match self.create_user(name, kind, change).await {
+            Err(exists @ IdentityError::Exists(..)) => {
+                let user = rows::confirmed::<StoredUser>(self.backend, name).await?.live();
+                (user.filter(|user| (user.kind == UserKind::Shared) == is_shared)).ok_or(exists)
+            }
+            created => created,
+        }
+    }
+
+    /// Creates a shared user and the key of the same name, as MinIO's `add-user` does. A repeat replaces the secret and
+    /// the user's state, and keeps its policies. A tenant of this name is refused.
+    pub async fn put_user_with_key(&self, name: &str, secret: &str, is_enabled: bool) -> IdentityResult<StoredUser> {
+        let key = new_key(Some(name.to_owned()), Some(secret.to_owned()), Some(name))?;
+        let state = Change {
+            is_enabled: Some(is_enabled),
+            ..Change::default()
+        };
+        let mut user = Box::pin(self.user_or_create(name, UserKind::Shared, &state)).await?;
+        // A user is disabled before its secret is replaced, and enabled afterwards, so a crash lets no wrong secret in.
+        if user.is_enabled && !is_enabled {
+            user = self.change_user(name, &state).await?.after;
+        }
+        Box::pin(self.put_key(&user, key)).await.map_err(unfinished)?;
+        if !user.is_enabled && is_enabled {
+            user = self.change_user(name, &state).await.map_err(unfinished)?.after;
+        }
+        Ok(user)
+    }
+
+    async fn put_key(&self, user: &StoredUser, key: AccessKey) -> IdentityResult<()> {
+        let taken = match self.create_key_of(user, key.clone()).await {
+            Err(taken @ IdentityError::Exists(..)) => taken,
+            created => return created.map(drop),
+        };
+        let old = live_key(&self.backend.client, &key.id).await?;
+        let old = old.filter(|old| old.user == key.user).ok_or(taken)?;
+        if is_secret_of(&old, &key.secret) {
+            return Ok(());
+        }
+        // A repeat with the new secret ends no session, so they are also ended first, in case the last step fails.
+        end_sessions(&self.backend.client, &key.id).await?;
+        let change = KeyChange {
+            secret: Some(key.secret),
+            ..KeyChange::default()
+        };
+        self.change_seen_key(&old, &change).await.map(drop)
+    }
+
+    /// A change with a secret ends the key's sessions, links and temporary keys.
+    pub async fn change_key(&self, id: &str, change: &KeyChange) -> IdentityResult<AccessKey> {
+        let seen = self.changeable_key(id).await?;
+        self.change_seen_key(&seen, change).await
+    }
+
+    async fn change_seen_key(&self, seen: &AccessKey, change: &KeyChange) -> IdentityResult<AccessKey> {
+        let edit = |key: &mut AccessKey| {
+            if change.sets_limits() {
+                end_self_management(key);
+            }
+            change.apply(key)
+        };
+        let key = key_rows::edit(self.backend, seen, &edit).await?;
+        if change.secret.is_some() {
+            end_sessions(&self.backend.client, &key.id).await?;
+        }
+        Ok(key)
+    }
+
+    /// Gives a key to a user, or to none. A user that does not exist becomes a tenant.
+    pub async fn set_key_user(&self, id: &str, user: Option<&str>) -> IdentityResult<AccessKey> {
+        let seen = self.changeable_key(id).await?;
+        if seen.user.as_deref() == Some(id) && user != Some(id) {
+            let why = format!("the key {id} has the name of its user, so it cannot leave that user");
+            return Err(IdentityError::Invalid(why));
+        }
+        let row = self.user_or_new_tenant(user).await?;
+        let give = |key: &mut AccessKey| -> IdentityResult<()> {
+            key.user = user.map(Into::into);
+            end_self_management(key);
+            stamp_for(key, row.as_ref());
+            Ok(())
+        };
+        let key = key_rows::edit(self.backend, &seen, &give).await?;
+        key_rows::settle(self.backend, key).await
+    }
+
+    pub async fn delete_key(&self, id: &str) -> IdentityResult<AccessKey> {
+        let seen = self.changeable_key(id).await?;
+        key_rows::delete(self.backend, &seen).await
+    }
+
+    async fn changeable_key(&self, id: &str) -> IdentityResult<AccessKey> {
+        if self.backend.client.root_key().await?.id == id {
+            let message = "the root key cannot be disabled or deleted, and takes no policy or user";
+            let advice = "use another access key for this client";
+            return Err(RequestError::conflict("root_key", message.to_owned(), advice).into());
+        }
+        self.key(id).await
+    }
+}
+
+/// Binds a key to this life of its user. A key that needs no identity gets none, so that older releases accept it.
+fn stamp_for(key: &mut AccessKey, user: Option<&StoredUser>) {
+    let row = user.filter(|user| **user != StoredUser::implied_tenant());
+    let mut identity = key.identity.take().unwrap_or_default();
+    identity.user_stamp = row.map_or(0, |user| user.stamp);
+    key.identity = (row.is_some() || identity != KeyIdentity::default()).then_some(identity);
+}

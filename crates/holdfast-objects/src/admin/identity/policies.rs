@@ -1,0 +1,149 @@
+//! Stores, lists and deletes named policies. The built-in ones exist without a row.
+
+use std::collections::BTreeMap;
+
+use holdfast_node::clock::unix_ms;
+use holdfast_s3::limits::POLICY_BYTES_MAX;
+use holdfast_s3::policy::built_in::{BUILT_IN, FULL_ACCESS, READ_ACCESS, built_in};
+use holdfast_s3::policy::dialect::{Dialect, translate};
+
+use super::edits::check_labels;
+use super::error::{IdentityError, IdentityResult, Kind};
+use super::references::{delete_marked, mark, require_unused};
+use super::{Identities, IfExists, rows};
+use crate::access::identity::{Labels, Row, StoredGroup, StoredPolicy, StoredUser};
+use crate::access::sts::roles;
+
+/// The names of those that a policy is attached to.
+#[derive(Clone, Default, PartialEq, Eq, Debug)]
+pub struct PolicyUses {
+    pub users: Vec<String>,
+    pub groups: Vec<String>,
+    pub roles: Vec<String>,
+}
+
+impl Identities<'_> {
+    /// All policies by name, with the built-in ones.
+    pub async fn policies(&self) -> IdentityResult<Vec<(String, StoredPolicy)>> {
+        let mut policies = BTreeMap::new();
+        for name in BUILT_IN.iter().map(|policy| policy.name) {
+            policies.extend(StoredPolicy::built_in(name).map(|policy| (name.to_owned(), policy)));
+        }
+        policies.extend(rows::all::<StoredPolicy>(self.backend).await?);
+        Ok(policies.into_iter().collect())
+    }
+
+    pub async fn policy(&self, name: &str) -> IdentityResult<StoredPolicy> {
+        let stored = rows::leased::<StoredPolicy>(self.backend, name).await?.live();
+        (stored.or_else(|| StoredPolicy::built_in(name))).ok_or_else(|| rows::missing::<StoredPolicy>(name))
+    }
+
+    /// Creates a policy, or replaces its text for all who hold it. `None` keeps its labels.
+    pub async fn put_policy(
+        &self,
+        name: &str,
+        text: &str,
+        dialect: Dialect,
+        labels: Option<Labels>,
+        if_exists: IfExists,
+    ) -> IdentityResult<StoredPolicy> {
+        // Tenants without a row rely on the first, and tools that know AWS on both.
+        if [FULL_ACCESS, READ_ACCESS].contains(&name) {
+            return Err(IdentityError::BuiltIn(name.to_owned()));
+        }
+        if text.len() > POLICY_BYTES_MAX {
+            let why = format!("a policy may have at most {POLICY_BYTES_MAX} bytes");
+            return Err(IdentityError::LimitExceeded(why));
+        }
+        translate(text, dialect).map_err(IdentityError::malformed)?;
+        labels.as_ref().map_or(Ok(()), check_labels)?;
+        match self.policy(name).await {
+            Err(IdentityError::NoSuch(..)) => rows::require_room::<StoredPolicy>(self.backend, name).await?,
+            found => drop(found?),
+        }
+        let (now_ms, later_stamp) = (unix_ms(), rows::later_stamp());
+        let put = |row: Row<StoredPolicy>| -> IdentityResult<Row<StoredPolicy>> {
+            let stamp = if matches!(row, Row::Deleted) { later_stamp } else { 0 };
+            let old = row.live().or_else(|| StoredPolicy::built_in(name));
+            if old.is_some() && if_exists == IfExists::Refuse {
+                return Err(IdentityError::Exists(Kind::Policy, name.to_owned()));
+            }
+            let mut new = old.clone().unwrap_or_else(|| StoredPolicy {
+                stamp,
+                text: String::new(),
+                dialect,
+                labels: Labels::default(),
+                created_ms: now_ms,
+                updated_ms: now_ms,
+                deletion: None,
+            });
+            (new.text, new.dialect) = (text.to_owned(), dialect);
+            new.labels = labels.clone().unwrap_or(new.labels);
+            if old.as_ref() != Some(&new) {
+                new.updated_ms = now_ms;
+            }
+            Ok(Row::Live(new))
+        };
+        rows::live(
+            rows::change::<StoredPolicy>(self.backend, name, &put).await?.after,
+            name,
+        )
+    }
+
+    /// Deletes a policy that no user, group or role has.
+    pub async fn delete_policy(&self, name: &str) -> IdentityResult<()> {
+        if built_in(name).is_some() {
+            return Err(IdentityError::BuiltIn(name.to_owned()));
+        }
+        let stamp = self.policy(name).await?.stamp;
+        // The first check only spares a policy that is in use the write of a mark.
+        self.require_unattached(name).await?;
+        let token = mark::<StoredPolicy>(self.backend, name, stamp).await?;
+        self.require_unattached(name).await?;
+        delete_marked::<StoredPolicy>(self.backend, name, token).await
+    }
+
+    async fn require_unattached(&self, name: &str) -> IdentityResult<()> {
+        let users = rows::all::<StoredUser>(self.backend).await?;
+        let uses = self.uses_with(users).await?.remove(name).unwrap_or_default();
+        let mut holders = Vec::new();
+        for (kind, names) in [("user", uses.users), ("group", uses.groups), ("role", uses.roles)] {
+            holders.extend(names.iter().map(|name| format!("the {kind} {name}")));
+        }
+        require_unused(Kind::Policy, name, &holders)
+    }
+
+    /// Has an entry for every policy. A reference to an earlier policy of the same name does not count.
+    pub async fn policy_uses(&self) -> IdentityResult<BTreeMap<String, PolicyUses>> {
+        let users = self.users().await?;
+        self.uses_with(users).await
+    }
+
+    async fn uses_with(&self, users: Vec<(String, StoredUser)>) -> IdentityResult<BTreeMap<String, PolicyUses>> {
+        let groups = rows::all::<StoredGroup>(self.backend).await?;
+        let roles = roles::list(&self.backend.client, "").await?;
+        let mut all = BTreeMap::new();
+        for (name, policy) in self.policies().await? {
+            all.insert(name, (policy.stamp, PolicyUses::default()));
+        }
+        let mut count = |holder: &str, held: &BTreeMap<String, u64>, list: fn(&mut PolicyUses) -> &mut Vec<String>| {
+            for (name, stamp) in held {
+                if let Some((_, uses)) = all.get_mut(name).filter(|entry| entry.0 == *stamp) {
+                    list(uses).push(holder.to_owned());
+                }
+            }
+        };
+        for (name, user) in &users {
+            count(name, &user.grants.policies, |uses| &mut uses.users);
+        }
+        for (name, group) in &groups {
+            count(name, &group.grants.policies, |uses| &mut uses.groups);
+        }
+        for (name, role) in &roles {
+            if let Some(role) = role {
+                count(name, &role.policies, |uses| &mut uses.roles);
+            }
+        }
+        Ok(all.into_iter().map(|(name, (_, uses))| (name, uses)).collect())
+    }
+}

@@ -1,0 +1,184 @@
+//! Lets the deletion of a policy or a group race with a change that attaches it, without a transaction (rule I3).
+//!
+//! A deletion marks the row with a token, looks for references, and writes the tombstone only if the token is still
+//! there. A change writes its reference, reads the target from a majority, and clears any mark. So either the deletion
+//! finds the reference, or it has lost its token, or the change finds the tombstone and takes its reference back.
+//!
+//! **Weak**: a crash before the reference is taken back leaves it dangling. That refuses its holder's requests until an
+//! operator detaches the name.
+
+use std::collections::BTreeMap;
+
+use holdfast_node::random::random_u64;
+use holdfast_s3::policy::built_in::built_in;
+
+use super::Changed;
+use super::edits::{Change, Targets};
+use super::error::{IdentityError, IdentityResult, Kind, unfinished};
+use super::rows::{self, Stored};
+use crate::access::identity::{Row, StoredGroup, StoredPolicy};
+use crate::backend::Backend;
+
+/// An error names this many holders of a policy, or members of a group.
+const NAMED_HOLDERS_MAX: usize = 5;
+
+/// A row that others refer to.
+pub(super) trait Target: Stored {
+    fn stamp(&self) -> u64;
+    fn mark(&mut self) -> &mut Option<u64>;
+}
+
+impl Target for StoredPolicy {
+    fn stamp(&self) -> u64 {
+        self.stamp
+    }
+
+    fn mark(&mut self) -> &mut Option<u64> {
+        &mut self.deletion
+    }
+}
+
+impl Target for StoredGroup {
+    fn stamp(&self) -> u64 {
+        self.stamp
+    }
+
+    fn mark(&mut self) -> &mut Option<u64> {
+        &mut self.deletion
+    }
+}
+
+/// Checks a change, and looks up the policies and groups that it attaches.
+pub(super) async fn targets_of(backend: &Backend, change: &Change) -> IdentityResult<Targets> {
+    change.check()?;
+    let mut targets = Targets::default();
+    for name in change.policies.wanted() {
+        let stamp = match built_in(name) {
+            Some(_) => 0,
+            None => rows::live(rows::leased::<StoredPolicy>(backend, name).await?, name)?.stamp,
+        };
+        targets.policies.insert(name.to_owned(), stamp);
+    }
+    for name in change.groups.wanted() {
+        let group = rows::live(rows::leased::<StoredGroup>(backend, name).await?, name)?;
+        targets.groups.insert(name.to_owned(), group.stamp);
+    }
+    Ok(targets)
+}
+
+/// Keeps a policy from being deleted, after a reference to it was written. `NoSuch`: the reference must be taken back.
+pub async fn confirm_policy(backend: &Backend, name: &str, stamp: u64) -> IdentityResult<()> {
+    if built_in(name).is_some() {
+        return Ok(());
+    }
+    confirm::<StoredPolicy>(backend, name, stamp).await
+}
+
+async fn confirm<T: Target>(backend: &Backend, name: &str, stamp: u64) -> IdentityResult<()> {
+    let same_life = |row: Row<T>| {
+        let target = row.live().filter(|target| target.stamp() == stamp);
+        target.ok_or_else(|| rows::missing::<T>(name))
+    };
+    if same_life(rows::confirmed(backend, name).await?)?.mark().is_none() {
+        return Ok(());
+    }
+    let clear = |row: Row<T>| -> IdentityResult<Row<T>> {
+        let mut target = same_life(row)?;
+        *target.mark() = None;
+        Ok(Row::Live(target))
+    };
+    rows::change::<T>(backend, name, &clear).await.map(drop)
+}
+
+/// The targets that were deleted while they were being attached.
+async fn lost_targets(backend: &Backend, targets: &Targets) -> IdentityResult<Targets> {
+    let is_lost = |confirmed: IdentityResult<()>| match confirmed {
+        Ok(()) => Ok(false),
+        Err(IdentityError::NoSuch(..)) => Ok(true),
+        Err(error) => Err(unfinished(error)),
+    };
+    let mut lost = Targets::default();
+    for (name, &stamp) in &targets.policies {
+        if is_lost(confirm_policy(backend, name, stamp).await)? {
+            lost.policies.insert(name.clone(), stamp);
+        }
+    }
+    for (name, &stamp) in &targets.groups {
+        if is_lost(confirm::<StoredGroup>(backend, name, stamp).await)? {
+            lost.groups.insert(name.clone(), stamp);
+        }
+    }
+    Ok(lost)
+}
+
+/// Completes a change that has written references. If a target has gone, the whole change is undone, because the rest of
+/// it could allow what the lost policy was to deny. If the row was changed since, `detach` removes only the lost targets.
+pub(super) async fn confirm_or_undo<T: Stored>(
+    backend: &Backend,
+    name: &str,
+    changed: &Changed<Option<T>>,
+    targets: &Targets,
+    detach: fn(&mut T, &Targets),
+) -> IdentityResult<()> {
+    let lost = lost_targets(backend, targets).await?;
+    let refusal = match (lost.policies.keys().next(), lost.groups.keys().next()) {
+        (Some(policy), _) => IdentityError::NoSuch(Kind::Policy, policy.clone()),
+        (_, Some(group)) => IdentityError::NoSuch(Kind::Group, group.clone()),
+        (None, None) => return Ok(()),
+    };
+    let undo = |row: Row<T>| -> IdentityResult<Row<T>> {
+        Ok(match row {
+            Row::Live(now) if Some(&now) == changed.after.as_ref() => {
+                changed.before.clone().map_or(Row::Deleted, Row::Live)
+            }
+            Row::Live(mut now) => {
+                detach(&mut now, &lost);
+                Row::Live(now)
+            }
+            gone => gone,
+        })
+    };
+    rows::change::<T>(backend, name, &undo).await.map_err(unfinished)?;
+    Err(refusal)
+}
+
+pub(super) fn remove_references(references: &mut BTreeMap<String, u64>, lost: &BTreeMap<String, u64>) {
+    references.retain(|name, stamp| lost.get(name) != Some(&*stamp));
+}
+
+/// Begins a deletion, and returns its token. It keeps the token of a concurrent or crashed deletion: references that were
+/// confirmed before that token are stored by now, and later ones clear it.
+pub(super) async fn mark<T: Target>(backend: &Backend, name: &str, stamp: u64) -> IdentityResult<u64> {
+    let token = random_u64();
+    let mark = |row: Row<T>| -> IdentityResult<Row<T>> {
+        let target = row.live().filter(|target| target.stamp() == stamp);
+        let mut target = target.ok_or_else(|| rows::missing::<T>(name))?;
+        target.mark().get_or_insert(token);
+        Ok(Row::Live(target))
+    };
+    let mut marked = rows::live(rows::change::<T>(backend, name, &mark).await?.after, name)?;
+    Ok(marked.mark().unwrap_or(token))
+}
+
+/// Ends a deletion that has found no reference since it got its token.
+pub(super) async fn delete_marked<T: Target>(backend: &Backend, name: &str, token: u64) -> IdentityResult<()> {
+    let delete = |row: Row<T>| -> IdentityResult<Row<T>> {
+        if row.live().is_some_and(|mut target| *target.mark() != Some(token)) {
+            require_unused(T::KIND, name, &["a change that is in progress".to_owned()])?;
+        }
+        Ok(Row::Deleted)
+    };
+    rows::change::<T>(backend, name, &delete).await.map(drop)
+}
+
+/// Refuses a deletion unless `holders` is empty. Each reads like `the user ada`.
+pub(super) fn require_unused(kind: Kind, name: &str, holders: &[String]) -> IdentityResult<()> {
+    let (named, others) = holders.split_at(holders.len().min(NAMED_HOLDERS_MAX));
+    let by = match (named.len(), others.len()) {
+        (0, _) => return Ok(()),
+        (_, 0) => named.join(", "),
+        (_, more) => format!("{} and {more} more", named.join(", ")),
+    };
+    let name = name.to_owned();
+    Err(IdentityError::InUse { kind, name, by })
+}

@@ -1,0 +1,165 @@
+//! Reads and changes the rows of users, groups and named policies.
+//!
+//! **Invariant**: an edit runs again if another change comes first, and a retried round may find its own write. The
+//! caller gets the outcome of the attempt that took effect.
+
+use std::sync::Arc;
+
+use holdfast_core::registry::SETTING_BYTES_MAX;
+use holdfast_core::wire::IDENTITY_LEVEL;
+use holdfast_node::random::random_u64;
+use holdfast_s3::error::S3Result;
+use holdfast_s3::limits::{GROUPS_MAX, POLICIES_MAX, USERS_MAX};
+use holdfast_s3::model::names::{check_group_name, check_policy_name, check_user_name};
+use parking_lot::Mutex;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use serde_json::json;
+
+use super::Changed;
+use super::error::{IdentityError, IdentityResult, Kind};
+use crate::access::identity::{GROUP_PREFIX, POLICY_PREFIX, Row, StoredGroup, StoredPolicy, StoredUser, USER_PREFIX};
+use crate::backend::Backend;
+
+const TOMBSTONE: &str = "null";
+
+/// The value of a setting. `None`: it has none.
+type Text = Option<Arc<str>>;
+
+/// What a row can hold.
+pub(super) trait Stored: Clone + PartialEq + Serialize + DeserializeOwned + Send + Sync {
+    const KIND: Kind;
+    const PREFIX: &'static str;
+    const COUNT_MAX: usize;
+    const CHECK_NAME: fn(&str) -> S3Result<()>;
+}
+
+impl Stored for StoredUser {
+    const KIND: Kind = Kind::User;
+    const PREFIX: &'static str = USER_PREFIX;
+    const COUNT_MAX: usize = USERS_MAX;
+    const CHECK_NAME: fn(&str) -> S3Result<()> = check_user_name;
+}
+
+impl Stored for StoredGroup {
+    const KIND: Kind = Kind::Group;
+    const PREFIX: &'static str = GROUP_PREFIX;
+    const COUNT_MAX: usize = GROUPS_MAX;
+    const CHECK_NAME: fn(&str) -> S3Result<()> = check_group_name;
+}
+
+impl Stored for StoredPolicy {
+    const KIND: Kind = Kind::Policy;
+    const PREFIX: &'static str = POLICY_PREFIX;
+    const COUNT_MAX: usize = POLICIES_MAX;
+    const CHECK_NAME: fn(&str) -> S3Result<()> = check_policy_name;
+}
+
+pub(super) fn missing<T: Stored>(name: &str) -> IdentityError {
+    IdentityError::NoSuch(T::KIND, name.to_owned())
+}
+
+/// A malformed name has no row, and must not become the key of a read.
+fn setting_of<T: Stored>(name: &str) -> IdentityResult<String> {
+    (T::CHECK_NAME)(name).map_err(|_| missing::<T>(name))?;
+    Ok([T::PREFIX, name].concat())
+}
+
+/// The row as this server's lease has it. Every change waits for the leases, so it has all that have returned.
+pub(super) async fn leased<T: Stored>(backend: &Backend, name: &str) -> IdentityResult<Row<T>> {
+    let setting = setting_of::<T>(name)?;
+    let text = backend.client.setting(&setting).await?;
+    Ok(Row::<T>::decode(text.as_deref())?)
+}
+
+/// The row as a majority has it now.
+pub(super) async fn confirmed<T: Stored>(backend: &Backend, name: &str) -> IdentityResult<Row<T>> {
+    let setting = setting_of::<T>(name)?;
+    let text = backend.client.confirmed_setting(&setting).await?;
+    Ok(Row::<T>::decode(text.as_deref())?)
+}
+
+/// All rows that are not deleted, by name.
+pub(super) async fn all<T: Stored>(backend: &Backend) -> IdentityResult<Vec<(String, T)>> {
+    let mut rows = Vec::new();
+    for (name, text) in backend.client.leased_settings(T::PREFIX).await? {
+        let row = Row::<T>::decode(Some(&*text))?.live();
+        rows.extend(row.map(|row| (name[T::PREFIX.len()..].to_owned(), row)));
+    }
+    Ok(rows)
+}
+
+/// Refuses a new row whose name is malformed, or that the cluster has no room for.
+pub(super) async fn require_room<T: Stored>(backend: &Backend, name: &str) -> IdentityResult<()> {
+    (T::CHECK_NAME)(name).map_err(IdentityError::invalid)?;
+    backend.require_level(IDENTITY_LEVEL)?;
+    let is_live = |text: &str| text != TOMBSTONE;
+    if backend.client.count_settings(T::PREFIX, &is_live).await? >= T::COUNT_MAX {
+        let (kind, count_max) = (T::KIND, T::COUNT_MAX);
+        let why = format!("there is no room for another {kind}, because a cluster may have at most {count_max}");
+        return Err(IdentityError::LimitExceeded(why));
+    }
+    Ok(())
+}
+
+/// The stamp of a name that has been used before. Only a name's first life has the stamp 0 (rule I4).
+pub(super) fn later_stamp() -> u64 {
+    random_u64().max(1)
+}
+
+/// Replaces a row by what `edit` makes of it. An error of `edit` leaves the row as it is.
+pub(super) async fn change<T: Stored>(
+    backend: &Backend,
+    name: &str,
+    edit: &(dyn Fn(Row<T>) -> IdentityResult<Row<T>> + Sync),
+) -> IdentityResult<Changed<Row<T>>> {
+    let edit_text = |stored: Option<&Arc<str>>| -> IdentityResult<Text> {
+        let text = match edit(Row::<T>::decode(stored.map(|text| &**text))?)? {
+            Row::Unwritten => return Ok(stored.cloned()),
+            Row::Deleted => TOMBSTONE.to_owned(),
+            Row::Live(row) => json!(row).to_string(),
+        };
+        if text.len() > SETTING_BYTES_MAX {
+            return Err(IdentityError::LimitExceeded(format!(
+                "the {} {name} would take more than {SETTING_BYTES_MAX} bytes with its policy texts and tags",
+                T::KIND
+            )));
+        }
+        Ok(Some(text.into()))
+    };
+    let setting = setting_of::<T>(name)?;
+    let changed = Box::pin(change_text(backend, &setting, &edit_text)).await?;
+    Ok(Changed {
+        before: Row::<T>::decode(changed.before.as_deref())?,
+        after: Row::<T>::decode(changed.after.as_deref())?,
+    })
+}
+
+async fn change_text(
+    backend: &Backend,
+    setting: &str,
+    edit: &(dyn Fn(Option<&Arc<str>>) -> IdentityResult<Text> + Sync),
+) -> IdentityResult<Changed<Text>> {
+    backend.require_level(IDENTITY_LEVEL)?;
+    // `change_setting` calls `attempt` before it succeeds, so this first value is never returned.
+    let outcome = Mutex::new(Err::<Changed<Text>, _>(IdentityError::Invalid(String::new())));
+    let attempt = |stored: Option<&Arc<str>>| -> Text {
+        let mut outcome = outcome.lock();
+        let is_own_write = outcome.as_ref().is_ok_and(|last| last.after.as_ref() == stored);
+        if !is_own_write {
+            let before = stored.cloned();
+            *outcome = edit(stored).map(|after| Changed { before, after });
+        }
+        match &*outcome {
+            Ok(changed) => changed.after.clone(),
+            Err(_) => stored.cloned(),
+        }
+    };
+    backend.client.change_setting(setting, attempt).await?;
+    outcome.into_inner()
+}
+
+/// The value that a row must have.
+pub(super) fn live<T: Stored>(row: Row<T>, name: &str) -> IdentityResult<T> {
+    row.live().ok_or_else(|| missing::<T>(name))
+}
