@@ -48,7 +48,9 @@ pub use registry::buckets::{CreateBucket, CreateBucketOutcome};
 pub use registry::leases::LeaseStats;
 pub use registry::pins::{CLUSTER_KEYS, NAMED_KEYS};
 pub(crate) use withheld_secrets::is_recent_day;
-pub use withheld_secrets::{SecretAnswer, SecretQuestion, is_secret_of, is_withheld, secret_fingerprint};
+pub use withheld_secrets::{
+    FORWARDED_BYTES_MAX, ForwardedRequests, SecretAnswer, SecretQuestion, is_secret_of, is_withheld, secret_fingerprint,
+};
 
 /// A cached row of the registry is trusted for this long after a majority was asked (rule B4). Earlier
 /// releases wait this long after a change, so it must not grow.
@@ -219,6 +221,8 @@ struct Inner {
     anonymous_lookups: RowLookups,
     leases: Leases,
     listed_buckets: ListedBuckets,
+    /// `None` until the front ends have started.
+    forwarded: RwLock<Option<Weak<dyn ForwardedRequests>>>,
     commit_within_ms: u64,
 }
 
@@ -236,6 +240,7 @@ impl ClusterClient {
             anonymous_lookups: RowLookups::default(),
             leases: Leases::default(),
             listed_buckets: ListedBuckets::default(),
+            forwarded: RwLock::default(),
             commit_within_ms: config.commit_within_ms,
         };
         Self { inner: Arc::new(inner) }

@@ -3,10 +3,14 @@
 //! Nodes replace each secret by its fingerprint. A gateway asks a node for the first HMAC of
 //! SigV4, which is good for one day in every region. A signature that such a key cannot check is
 //! checked by a node. The row of the key is leased like any other, so revocation does not depend on this.
+//! A request that is encrypted with the secret is forwarded to a node as a whole.
 //!
 //! **Weak:** fingerprints and day keys let a thief test guesses of a secret, as any signature does.
 
+use std::sync::{Arc, Weak};
+
 use aws_lc_rs::hmac::{self, HMAC_SHA1_FOR_LEGACY_USE_ONLY, HMAC_SHA256};
+use futures_util::future::BoxFuture;
 use holdfast_core::registry::{RegistryEntry, access_key_row_key};
 use holdfast_core::types::bucket::AccessKey;
 use holdfast_core::types::ids::BucketId;
@@ -24,6 +28,8 @@ const FINGERPRINT_PREFIX: &str = "\0fingerprint:";
 /// A presigned URL lives for seven days. Both bounds leave room for clocks that differ.
 const DAY_KEY_PAST_S: u64 = (7 * 24 + 1) * 3600;
 const DAY_KEY_FUTURE_S: u64 = 3600;
+/// Limits a forwarded request and its answer. Each must fit into the head of a frame, with the other fields.
+pub const FORWARDED_BYTES_MAX: usize = 7 << 20;
 
 /// Whether this stands for a secret that only nodes have. It must never sign or verify.
 #[must_use]
@@ -67,6 +73,8 @@ pub enum SecretQuestion {
     Verify { scope: String, text: String, mac: Vec<u8> },
     /// The signature of a read from the source of this bucket. It concerns the secret of a remote, not of a key.
     Sign(BucketId, SourceRead),
+    /// A request for the node's [`ForwardedRequests`]. It may change the cluster, so it is sent only once.
+    Forward(Vec<u8>),
 }
 
 #[derive(Clone, PartialEq, Eq)]
@@ -76,13 +84,19 @@ pub enum SecretAnswer {
     Verified,
     DayKey([u8; 32]),
     Signed(ReadSignature),
+    Forwarded(Vec<u8>),
+}
+
+/// The front end that carries out the requests that gateways forward. Only it knows what their bytes mean.
+pub trait ForwardedRequests: Send + Sync {
+    fn answer(self: Arc<Self>, request: Vec<u8>) -> BoxFuture<'static, Vec<u8>>;
 }
 
 impl SecretQuestion {
     pub(crate) fn answer(&self, secret: &str, now_s: u64) -> SecretAnswer {
         match self {
             Self::DayKey(day) if is_recent_day(*day, now_s) => SecretAnswer::DayKey(day_key(secret, &day.to_string())),
-            Self::DayKey(_) | Self::Sign(..) => SecretAnswer::No,
+            Self::DayKey(_) | Self::Sign(..) | Self::Forward(_) => SecretAnswer::No,
             Self::Verify { scope, text, mac } => {
                 let key = match scope.as_str() {
                     "" => hmac::Key::new(HMAC_SHA1_FOR_LEGACY_USE_ONLY, secret.as_bytes()),
@@ -98,6 +112,19 @@ impl ClusterClient {
     /// Asks about the secret of a key that [`is_withheld`].
     pub async fn ask_about_secret(&self, key: &AccessKey, question: SecretQuestion) -> Result<SecretAnswer, ReadFault> {
         self.inner.handler.ask_about_secret(key, question).await
+    }
+
+    /// The reference is weak, because the front end holds this client.
+    pub fn serve_forwarded(&self, front_end: Weak<dyn ForwardedRequests>) {
+        *self.inner.forwarded.write() = Some(front_end);
+    }
+
+    pub(crate) async fn answer_forwarded(&self, request: Vec<u8>) -> SecretAnswer {
+        let front_end = self.inner.forwarded.read().as_ref().and_then(Weak::upgrade);
+        match front_end {
+            Some(front_end) => SecretAnswer::Forwarded(front_end.answer(request).await),
+            None => SecretAnswer::No,
+        }
     }
 
     /// On a node: the secret of this key, if it has this fingerprint. The node's own copy comes

@@ -248,7 +248,7 @@ impl ClusterLink {
     }
 
     /// Asks one node after another until the caller gives up. The node that answered last comes
-    /// first, so a frozen node delays few questions.
+    /// first, so a frozen node delays few questions. A forwarded request goes to one node, chosen at random.
     pub(super) async fn ask_about_secret(
         &self,
         key_id: &str,
@@ -264,11 +264,16 @@ impl ClusterLink {
             question,
         };
         let (begun, mut from) = (Instant::now(), self.last_answered.load(Ordering::Relaxed));
+        let (is_repeatable, mut is_sent) = (!matches!(message.question, SecretQuestion::Forward(_)), false);
+        if !is_repeatable {
+            from = random_u64();
+        }
         loop {
             match connections.next_of_level(message.level(), NodeId(from)) {
+                _ if is_sent && !is_repeatable => {}
                 Some(node) => {
                     connections.send(node, message.encode(), Bytes::new());
-                    from = node.0.wrapping_add(1);
+                    (from, is_sent) = (node.0.wrapping_add(1), true);
                 }
                 None if begun.elapsed() > CONNECTED_WITHIN => return Err(self.unavailable()),
                 None => {}

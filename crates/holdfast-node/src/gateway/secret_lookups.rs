@@ -54,6 +54,10 @@ impl SecretLookups {
         key: &AccessKey,
         question: SecretQuestion,
     ) -> Result<SecretAnswer, ReadFault> {
+        if matches!(question, SecretQuestion::Forward(_)) {
+            // The front end limits their number and their time. In a queue here, users would delay operators.
+            return Box::pin(link.ask_about_secret("", "", question)).await;
+        }
         let SecretQuestion::DayKey(day) = question else {
             return in_time(in_turn(
                 &self.signature_turns,

@@ -2,10 +2,10 @@
 //! connections that carry the core's messages, and differ from those in their first byte.
 
 use holdfast_core::types::ids::BucketId;
-use holdfast_core::wire::VERSIONS_LEVEL;
+use holdfast_core::wire::{EVIDENCE_LEVEL, VERSIONS_LEVEL};
 
 use crate::cluster::remotes::{ReadSignature, SourceRead};
-use crate::cluster::{SecretAnswer, SecretQuestion};
+use crate::cluster::{FORWARDED_BYTES_MAX, SecretAnswer, SecretQuestion};
 use crate::encoding::{FieldReader, Malformed, put_bytes};
 
 const FIRST_BYTE: u8 = 0xf0;
@@ -38,6 +38,7 @@ impl QuestionMessage {
         match self.question {
             SecretQuestion::DayKey(_) | SecretQuestion::Verify { .. } => KEY_QUESTIONS_LEVEL,
             SecretQuestion::Sign(..) => VERSIONS_LEVEL,
+            SecretQuestion::Forward(_) => EVIDENCE_LEVEL,
         }
     }
 
@@ -63,6 +64,10 @@ impl QuestionMessage {
                 put_bytes(&mut out, read.key.as_bytes());
                 put_pairs(&mut out, &read.query);
                 put_pairs(&mut out, &read.headers);
+            }
+            SecretQuestion::Forward(request) => {
+                out.push(3);
+                put_bytes(&mut out, request);
             }
         }
         out
@@ -91,6 +96,7 @@ impl QuestionMessage {
                         headers: read_pairs(&mut fields)?,
                     },
                 ),
+                3 => SecretQuestion::Forward(fields.bytes(FORWARDED_BYTES_MAX)?.to_vec()),
                 _ => return Err(Malformed),
             },
         })
@@ -129,6 +135,10 @@ pub(crate) fn encode_answer(number: u64, answer: &SecretAnswer) -> Vec<u8> {
                 put_bytes(&mut out, token.as_bytes());
             }
         }
+        SecretAnswer::Forwarded(answer) => {
+            out.push(4);
+            put_bytes(&mut out, answer);
+        }
     }
     out
 }
@@ -154,6 +164,10 @@ pub(super) fn decode_answer(head: &[u8]) -> Result<(u64, SecretAnswer), Malforme
                 }),
             ))
         }
+        4 => Ok((
+            number,
+            SecretAnswer::Forwarded(fields.bytes(FORWARDED_BYTES_MAX)?.to_vec()),
+        )),
         _ => Err(Malformed),
     }
 }
@@ -188,6 +202,23 @@ mod tests {
             all.extend(bytes);
         }
         crate::golden::check("gateway-secret-messages", &all);
+    }
+
+    #[test]
+    fn a_forwarded_request_and_its_answer_keep_their_format() {
+        let message = QuestionMessage {
+            number: 7,
+            key_id: String::new(),
+            fingerprint: String::new(),
+            question: SecretQuestion::Forward(b"ab".to_vec()),
+        };
+        let bytes = message.encode();
+        assert_eq!(&bytes[17..], b"\x03\x02\0\0\0ab");
+        assert_eq!(QuestionMessage::decode(&bytes), Ok(message));
+        let answer = SecretAnswer::Forwarded(b"c".to_vec());
+        let bytes = encode_answer(7, &answer);
+        assert_eq!(&bytes[9..], b"\x04\x01\0\0\0c");
+        assert!(decode_answer(&bytes) == Ok((7, answer)));
     }
 
     #[test]

@@ -6,5 +6,6 @@ pub mod bucket_owners;
 pub mod identity;
 pub mod orphans;
 pub mod own_keys;
+pub mod sealed_requests;
 pub mod secrets;
 mod shared_keys;

@@ -100,6 +100,8 @@ impl RunningNode {
         let answer = if let SecretQuestion::Sign(bucket, read) = &message.question {
             let signature = self.client.sign_for_gateway(*bucket, read).await;
             signature.map(|signature| signature.map_or(SecretAnswer::No, SecretAnswer::Signed))
+        } else if let SecretQuestion::Forward(request) = &message.question {
+            Ok(self.client.answer_forwarded(request.clone()).await)
         } else {
             let secret = self.client.withheld_secret(&message.key_id, &message.fingerprint).await;
             secret.map(|secret| secret.map_or(SecretAnswer::No, |secret| message.question.answer(&secret, unix_s())))

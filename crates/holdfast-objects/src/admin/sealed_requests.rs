@@ -1,0 +1,50 @@
+//! What a front end needs for requests that are encrypted with the secret of their client, as those of MinIO's admin
+//! API are. A node has that secret. A gateway does not, and forwards the request to a node (decision 84).
+
+use std::sync::Weak;
+use std::time::Duration;
+
+use holdfast_core::types::bucket::AccessKey;
+use holdfast_node::cluster::{ForwardedRequests, SecretAnswer, SecretQuestion};
+use holdfast_s3::error::ErrorCode::ServiceUnavailable;
+
+use crate::access::Caller;
+use crate::access::authentication::revocation;
+use crate::backend::Backend;
+use crate::error::{OperationError, RequestResult};
+
+/// Leaves a node the time to work through its whole queue of sealed requests.
+const FORWARDED_WITHIN: Duration = Duration::from_secs(30);
+
+/// On a node: the secret of the stored key that the client has proved to have.
+pub async fn own_secret(backend: &Backend, caller: &Caller) -> RequestResult<String> {
+    backend.require_node("secrets of access keys")?;
+    Ok(own_key(backend, caller).await?.secret)
+}
+
+/// On a gateway: has one node carry out a request, and returns its answer.
+pub async fn forward(backend: &Backend, caller: &Caller, request: Vec<u8>) -> RequestResult<Vec<u8>> {
+    let key = own_key(backend, caller).await?;
+    let asking = backend.client.ask_about_secret(&key, SecretQuestion::Forward(request));
+    let message = match tokio::time::timeout(FORWARDED_WITHIN, asking).await {
+        Ok(Ok(SecretAnswer::Forwarded(answer))) => return Ok(answer),
+        Ok(Ok(_)) => "The node to which this gateway forwarded the request is still starting. Send it again.",
+        Ok(Err(fault)) => return Err(fault.into()),
+        Err(_) => "A node did not answer this gateway in time, and may have made the change. Send the request again.",
+    };
+    Err(OperationError::from(ServiceUnavailable.because(message)).into())
+}
+
+/// Names the front end that answers what gateways [`forward`] to this node.
+pub fn serve_forwarded(backend: &Backend, front_end: Weak<dyn ForwardedRequests>) {
+    backend.client.serve_forwarded(front_end);
+}
+
+async fn own_key(backend: &Backend, caller: &Caller) -> RequestResult<AccessKey> {
+    // The principal of these clients may be the id of a key whose secret they do not have.
+    if caller.is_admin_token || caller.temporary.is_some() {
+        return Err(revocation());
+    }
+    let key = backend.client.access_key(&caller.principal).await?;
+    key.ok_or_else(revocation)
+}
