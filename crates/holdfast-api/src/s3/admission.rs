@@ -5,15 +5,18 @@
 //! no `100 Continue` is sent for one, before `access::admit` has authorized its request.
 
 use std::net::IpAddr;
+use std::sync::LazyLock;
 
 use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::Tenant;
+use holdfast_node::peer::LogLimiter;
 use holdfast_objects::access::{self, Caller, RequestSource, RightsDependOn, WantedAction};
 use holdfast_objects::error::OperationError;
 use holdfast_s3::body::{BodyKind, DeclaredBody};
 use holdfast_s3::error::S3Result;
 use holdfast_s3::model::versions::VersionName;
 use holdfast_s3::operation::S3Operation;
+use holdfast_s3::operation::minio::{USE_IMPORT, replication_header};
 use holdfast_s3::operation::table::{EXPECTED_OWNER, OperationRow};
 use holdfast_s3::policy::action_of;
 use holdfast_s3::request::S3Head;
@@ -24,7 +27,6 @@ use http_body::Body as _;
 use super::S3App;
 use super::body::{self, DecodedBody};
 use super::memory_budget::Reservation;
-use super::minio::log_replication_attempt;
 use crate::http::{RequestBody, RequestInfo};
 
 /// What is known about a request before it is authenticated.
@@ -214,5 +216,15 @@ impl S3App {
         }
         let parsed = self.backend.fairness.costly.compute(tenant, parse).await;
         parsed.ok_or(OperationError::ShuttingDown)?
+    }
+}
+
+/// MinIO shows only `FAILED` for a refused replication, and its HEAD gets no message, so the log must give the reason.
+fn log_replication_attempt(request: &S3Head) {
+    static LIMITER: LazyLock<LogLimiter> = LazyLock::new(LogLimiter::default);
+    if replication_header(request).is_some()
+        && let Some(left_out) = LIMITER.allow("replication")
+    {
+        tracing::warn!(bucket = request.bucket, left_out, "{USE_IMPORT}");
     }
 }

@@ -57,6 +57,7 @@ use crate::http::{
 use admission::{Arrival, ParsedRequest};
 use dispatch::Call;
 use memory_budget::MemoryBudget;
+use minio::MinioAdmin;
 
 /// The S3 service.
 pub struct S3App {
@@ -64,6 +65,7 @@ pub struct S3App {
     endpoint: S3Endpoint,
     account: Account,
     authenticator: Authenticator,
+    minio_admin: Arc<MinioAdmin>,
     rest_port: OtherPort,
     website_hosts: WebsiteHosts,
     /// This server's CORS rules for buckets that have none of their own. `None`: the cluster's default applies.
@@ -81,6 +83,7 @@ impl S3App {
     pub fn new(config: &ApiConfig, backend: Arc<Backend>) -> Self {
         let host_of = |url: &String| Some(url.parse::<Uri>().ok()?.host()?.to_ascii_lowercase());
         let advertised = [&config.s3_advertise, &config.rest_advertise];
+        let authenticator = Authenticator::new(&config.for_backend(), Arc::clone(&backend));
         Self {
             endpoint: S3Endpoint {
                 base_domains: config.base_domains.clone(),
@@ -93,7 +96,8 @@ impl S3App {
                 user: None,
                 region: config.region.clone(),
             },
-            authenticator: Authenticator::new(&config.for_backend(), Arc::clone(&backend)),
+            minio_admin: MinioAdmin::start(authenticator.clone()),
+            authenticator,
             backend,
             rest_port: OtherPort::rest(config),
             website_hosts: config.website_hosts.clone(),
@@ -214,8 +218,11 @@ impl S3App {
             }
             return Ok(Box::pin(self.sts(&request.head, source, body, log)).await);
         }
-        if let Some(response) = self.answer_as_minio(&request, connection, log.note()).await? {
+        if let Some(response) = self.answer_as_minio(&request, connection, log.note())? {
             return Ok(response);
+        }
+        if self.is_minio_admin(&request).await {
+            return Ok(Box::pin(self.serve_minio_admin(&request, source, body, connection, log.note())).await);
         }
         log.note().set_target(&request.bucket, &request.key);
         let arrival = |name| {

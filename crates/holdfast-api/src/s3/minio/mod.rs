@@ -2,45 +2,39 @@
 //!
 //! Their paths are also those of objects in a bucket named `minio`. So a probe counts only without a
 //! signature, and the admin API only from MinIO's admin client or while there is no such bucket.
+//!
+//! The admin API only translates to users, groups, policies, keys, quotas and webhooks (decision 84). `admission`
+//! authenticates a request, `calls` names its handler, and `service` runs that, with the help of `sealing` and `queue`
+//! if a body is encrypted.
 
-use std::sync::LazyLock;
+mod admission;
+mod calls;
+mod errors;
+mod input;
+mod policies;
+mod queue;
+mod sealing;
+mod service;
+mod service_accounts;
+mod settings;
+mod users;
 
-use axum::Json;
 use axum::body::Body;
-use axum::response::IntoResponse;
-use holdfast_node::peer::LogLimiter;
 use holdfast_objects::server::NotReady;
 use holdfast_s3::error::ErrorCode::{NotImplemented, ServiceUnavailable};
 use holdfast_s3::error::S3Result;
-use holdfast_s3::operation::minio::{USE_IMPORT, replication_header};
 use holdfast_s3::request::S3Head;
-use http::header::USER_AGENT;
 use http::{Method, Response};
 
 use super::S3App;
 use crate::http::{ConnectionInfo, RequestInfo};
+pub(super) use service::MinioAdmin;
 
 const BUCKET: &str = "minio";
-const REPLICATE: &str = "holdfast bucket set BUCKET --replicate-to REMOTE/BUCKET";
-
-/// Maps a word in the name of a MinIO admin call to the Holdfast command that does the same.
-const COMMANDS: [(&str, &str); 11] = [
-    ("remote-target", REPLICATE),
-    ("replication", REPLICATE),
-    ("quota", "holdfast bucket set BUCKET --quota SIZE"),
-    ("idp-config", "holdfast oidc"),
-    ("polic", "holdfast key rights"),
-    ("user", "holdfast key"),
-    ("account", "holdfast key"),
-    ("access-key", "holdfast key"),
-    ("group", "holdfast role"),
-    ("heal", "holdfast repair"),
-    ("info", "holdfast cluster status"),
-];
 
 impl S3App {
-    /// Returns `None` if the request is an ordinary S3 request.
-    pub(super) async fn answer_as_minio(
+    /// Answers probes, and refuses to listen for events. Returns `None` for any other request.
+    pub(super) fn answer_as_minio(
         &self,
         request: &S3Head,
         connection: &ConnectionInfo,
@@ -62,18 +56,6 @@ impl S3App {
             note.identify("Health", None);
             return self.probe(probe, request, connection).map(Some);
         }
-        let versioned = request
-            .key
-            .strip_prefix("admin/v")
-            .and_then(|rest| rest.split_once('/'));
-        let Some((_, call)) = versioned.filter(|(version, _)| version.parse::<u8>().is_ok()) else {
-            return Ok(None);
-        };
-        let is_admin_client = request.header(USER_AGENT).is_some_and(|agent| agent.contains("madmin"));
-        if is_admin_client || matches!(Box::pin(self.backend.has_bucket(BUCKET)).await, Ok(false)) {
-            note.identify("MinioAdmin", None);
-            return Ok(Some(no_admin_api(call)));
-        }
         Ok(None)
     }
 
@@ -92,25 +74,4 @@ impl S3App {
             (_, Err(reason)) => Err(ServiceUnavailable.because(format!("Not ready: {reason}; {}.", reason.advice()))),
         }
     }
-}
-
-/// MinIO shows only `FAILED` for a refused replication, and its HEAD gets no message, so the log must give the reason.
-pub(super) fn log_replication_attempt(request: &S3Head) {
-    static LIMITER: LazyLock<LogLimiter> = LazyLock::new(LogLimiter::default);
-    if replication_header(request).is_some()
-        && let Some(left_out) = LIMITER.allow("replication")
-    {
-        tracing::warn!(bucket = request.bucket, left_out, "{USE_IMPORT}");
-    }
-}
-
-/// An error as madmin-go decodes it. mc prints the message.
-fn no_admin_api(call: &str) -> Response<Body> {
-    let known = COMMANDS.iter().find(|(word, _)| call.contains(word));
-    let command = known.map_or("holdfast --help", |(_, command)| command);
-    let error = serde_json::json!({
-        "Code": NotImplemented.name(),
-        "Message": format!("This is Holdfast, which does not have MinIO's admin API. Use `{command}`"),
-    });
-    (NotImplemented.status(), Json(error)).into_response()
 }

@@ -1,0 +1,256 @@
+//! Translates MinIO's calls about quotas, webhooks and the server itself.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use holdfast_node::clock::unix_ms;
+use holdfast_objects::access::{self, OpenBucket, WantedAction};
+use holdfast_objects::buckets::counts::count_buckets;
+use holdfast_objects::buckets::set_configuration;
+use holdfast_objects::features::audit::target::require_not_target;
+use holdfast_objects::features::events::webhooks::{self, Webhook};
+use holdfast_s3::configuration::quota::{QUOTA, Quota};
+use holdfast_s3::error::ErrorCode::NotImplemented;
+use holdfast_s3::sts::{NAME_RULE, is_name};
+use serde::Deserialize;
+use serde_json::{Map, json};
+
+use super::errors::{AdminError, AdminResult};
+use super::input::{CallInput, Reply};
+
+/// Buckets that are not counted by then are missing from the sums.
+const COUNTED_WITHIN: Duration = Duration::from_secs(5);
+/// The id in the ARN of a target without a name.
+const DEFAULT_TARGET: &str = "_";
+/// The keys of MinIO's `notify_webhook`. Those of the queue have no effect, because the cluster queues events itself.
+const WEBHOOK_KEYS: [&str; 8] = [
+    "enable",
+    "endpoint",
+    "auth_token",
+    "client_cert",
+    "client_key",
+    "queue_dir",
+    "queue_limit",
+    "comment",
+];
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct NewQuota {
+    quota: u64,
+    /// The newer name of `quota`.
+    size: u64,
+    quotatype: String,
+}
+
+pub(super) async fn set_quota(input: &CallInput<'_>) -> Reply {
+    input.caller.require_operator()?;
+    let new = input.json::<NewQuota>()?;
+    let bytes = Some(if new.size > 0 { new.size } else { new.quota }).filter(|bytes| *bytes > 0);
+    if bytes.is_some() && new.quotatype != "hard" {
+        return Err(AdminError::invalid(
+            "The type of the quota is unknown. Send the quotatype hard",
+        ));
+    }
+    let (name, wanted) = (input.required("bucket")?, WantedAction::on_bucket(QUOTA.put_action));
+    input.audit(name, &format!("{} bytes", bytes.unwrap_or(0)));
+    let bucket = access::open_bucket(input.backend, input.caller, name, wanted).await?;
+    // MinIO has no limit of objects, so this call keeps it.
+    let objects = stored_quota(input, &bucket).await?.objects;
+    let limits = [("Bytes", bytes), ("Objects", objects)].into_iter();
+    let limits = Map::from_iter(limits.filter_map(|(field, limit)| Some((field.to_owned(), json!(limit?)))));
+    let document = (!limits.is_empty()).then(|| QUOTA.document_of(&json!(limits).to_string()));
+    let document = document.transpose()?;
+    set_configuration(input.backend, &bucket, QUOTA, document.as_deref()).await?;
+    Ok(String::new())
+}
+
+pub(super) async fn quota(input: &CallInput<'_>) -> Reply {
+    let (name, wanted) = (input.required("bucket")?, WantedAction::on_bucket(QUOTA.get_action));
+    let bucket = access::open_bucket_for_operator(input.backend, input.caller, name, wanted).await?;
+    let quota = match stored_quota(input, &bucket).await?.bytes {
+        Some(bytes) => json!({ "quota": bytes, "size": bytes, "quotatype": "hard" }),
+        None => json!({ "quota": 0, "size": 0 }),
+    };
+    Ok(quota.to_string())
+}
+
+async fn stored_quota(input: &CallInput<'_>, bucket: &OpenBucket) -> AdminResult<Quota> {
+    match input.backend.configuration_document(bucket, QUOTA).await? {
+        Some(document) => Ok(*input.backend.parsed::<Quota>(document)?),
+        None => Ok(Quota::default()),
+    }
+}
+
+/// Sets or deletes a webhook, with the checks of its REST routes.
+pub(super) async fn set_config(input: &CallInput<'_>) -> Reply {
+    let (backend, operator) = (input.backend, input.caller.require_operator()?);
+    let (name, fields) = parse_webhook_line(&String::from_utf8_lossy(input.body))?;
+    let stored = webhooks::all(backend.client_for(operator))
+        .await?
+        .remove(&name)
+        .flatten();
+    match fields.get("enable").map_or("on", String::as_str) {
+        "on" | "true" => {
+            let webhook = changed_webhook(stored.unwrap_or_default(), &fields)?;
+            input.audit(&name, &webhook.origin());
+            webhooks::set(backend, operator, &name, &webhook).await?;
+        }
+        "off" | "false" => {
+            input.audit(&name, "delete the webhook");
+            require_not_target(backend, &name).await?;
+            if stored.is_some() {
+                webhooks::delete(backend.client_for(operator), operator, &name).await?;
+            }
+        }
+        _ => return Err(AdminError::invalid("The value of enable is unknown. Write on or off")),
+    }
+    Ok(String::new())
+}
+
+/// Reads `notify_webhook:NAME KEY=VALUE…`. mc drops the shell's quotes, so a value runs up to the next known key.
+/// No error quotes the line, because it may hold a token.
+fn parse_webhook_line(line: &str) -> AdminResult<(String, BTreeMap<&'static str, String>)> {
+    let mut words = line.trim().split(' ').filter(|word| !word.is_empty());
+    let target = words.next().unwrap_or_default();
+    let (subsystem, name) = target.split_once(':').unwrap_or((target, DEFAULT_TARGET));
+    if subsystem != "notify_webhook" || line.trim().contains('\n') {
+        let message = "This is Holdfast, which takes only one line of notify_webhook from MinIO's configuration. \
+                       For other settings, see `holdfast --help`";
+        return Err(NotImplemented.because(message).into());
+    }
+    if !is_name(name) {
+        return Err(AdminError::invalid(format!(
+            "A webhook's name has {NAME_RULE}. Choose another"
+        )));
+    }
+    let mut fields: Vec<(&'static str, String)> = Vec::new();
+    for word in words {
+        let pair = word.split_once('=');
+        let known = pair.and_then(|(key, value)| Some((WEBHOOK_KEYS.into_iter().find(|known| *known == key)?, value)));
+        if let Some((key, value)) = known {
+            fields.push((key, value.to_owned()));
+        } else if let Some((_, value)) = fields
+            .last_mut()
+            .filter(|last| matches!(last.0, "auth_token" | "comment"))
+        {
+            value.extend([" ", word]);
+        } else {
+            let keys = WEBHOOK_KEYS.join(", ");
+            return Err(AdminError::invalid(format!(
+                "A key of notify_webhook is unknown. Use only {keys}"
+            )));
+        }
+    }
+    let unquoted = |(key, value): (&'static str, String)| (key, value.trim_matches(['"', '\'']).to_owned());
+    Ok((name.to_owned(), fields.into_iter().map(unquoted).collect()))
+}
+
+fn changed_webhook(mut webhook: Webhook, fields: &BTreeMap<&'static str, String>) -> AdminResult<Webhook> {
+    let is_set = |key: &str| fields.get(key).is_some_and(|value| !value.is_empty());
+    if is_set("client_cert") || is_set("client_key") {
+        return Err(AdminError::invalid(
+            "Holdfast shows no client certificate. Give the webhook an auth_token",
+        ));
+    }
+    // A stored token cannot be read, so it must not follow the webhook to a new address either.
+    if let Some(url) = fields.get("endpoint").filter(|url| **url != webhook.url) {
+        (webhook.url, webhook.token, webhook.ca) = (url.clone(), None, None);
+    }
+    if let Some(token) = fields.get("auth_token") {
+        // The sender puts this scheme before every token.
+        let token = token.strip_prefix("Bearer ").unwrap_or(token);
+        webhook.token = (!token.is_empty()).then(|| token.to_owned());
+    }
+    match webhook.validate() {
+        Ok(()) => Ok(webhook),
+        Err(why) => Err(AdminError::invalid(format!(
+            "The webhook cannot be used: {why}. Check its endpoint and auth_token"
+        ))),
+    }
+}
+
+/// Scripts restart MinIO to apply its configuration. Here every change holds at once, so nothing restarts.
+pub(super) fn restart(input: &CallInput<'_>) -> Reply {
+    if input.required("action")? != "restart" {
+        let message = "This is Holdfast, which clients cannot stop or freeze. Send its process SIGTERM";
+        return Err(NotImplemented.because(message).into());
+    }
+    Ok("{}".to_owned())
+}
+
+pub(super) async fn server_info(input: &CallInput<'_>) -> Reply {
+    let buckets = input.backend.all_buckets().await?;
+    let counts = count_buckets(input.backend, &buckets, COUNTED_WITHIN).await;
+    let (total, view) = (counts.total(), input.backend.server.view());
+    let servers = view.members.iter().map(|member| {
+        let is_timed = member.up && member.since_ms > 0;
+        // Members do not report their releases.
+        let release = if member.id == view.node {
+            env!("CARGO_PKG_VERSION")
+        } else {
+            ""
+        };
+        json!({
+            "state": if member.up { "online" } else { "offline" },
+            "endpoint": if member.name.is_empty() { &member.address } else { &member.name },
+            "uptime": if is_timed { unix_ms().saturating_sub(member.since_ms) / 1_000 } else { 0 },
+            "version": format!("Holdfast {release}").trim_end(),
+        })
+    });
+    let info = json!({
+        "mode": "online",
+        "deploymentID": view.cluster,
+        "buckets": { "count": counts.counted.len() + counts.uncounted },
+        "objects": { "count": total.objects },
+        "usage": { "size": total.bytes },
+        "servers": Vec::from_iter(servers),
+    });
+    Ok(info.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The address and the token after a line has changed a webhook that had both.
+    fn changed(line: &str) -> Option<String> {
+        let stored = Webhook {
+            url: "http://old".to_owned(),
+            token: Some("kept".to_owned()),
+            ..Webhook::default()
+        };
+        let (name, fields) = parse_webhook_line(line).ok()?;
+        let webhook = changed_webhook(stored, &fields).ok()?;
+        Some(format!("{name} {} {}", webhook.url, webhook.token.unwrap_or_default()))
+    }
+
+    #[test]
+    fn a_line_changes_what_it_names_and_no_token_follows_a_new_address() {
+        for (line, expected) in [
+            (
+                "notify_webhook:a endpoint=http://new?x=1 auth_token=Bearer dG9r= queue_limit=9",
+                "a http://new?x=1 dG9r=",
+            ),
+            (
+                "notify_webhook comment=two words auth_token=\"new\" client_cert=\"\"",
+                "_ http://old new",
+            ),
+            ("notify_webhook:a endpoint=\"http://old\"", "a http://old kept"),
+            ("notify_webhook:a endpoint=http://new", "a http://new "),
+        ] {
+            assert_eq!(changed(line).as_deref(), Some(expected));
+        }
+        for refused in [
+            "notify_kafka:a brokers=b",
+            "notify_webhook:a/b endpoint=http://new",
+            "notify_webhook:a endpoint=file:///new",
+            "notify_webhook:a endpoint=http://new batch_size=3",
+            "notify_webhook:a client_cert=/cert",
+            "notify_webhook:a auth_token=Basic dG9r",
+            "notify_webhook:a comment=x\nidentity_ldap server_addr=b",
+        ] {
+            assert_eq!(changed(refused), None, "{refused}");
+        }
+    }
+}
