@@ -148,6 +148,13 @@ pub fn action_of(operation: &'static str) -> &'static str {
     found.map_or(operation, |(_, action)| action)
 }
 
+/// The action that a person means by its name or by that of an operation, in any case, with or without `s3:`.
+pub fn action_named(text: &str) -> Option<&'static str> {
+    let text = text.to_ascii_lowercase();
+    let name = text.strip_prefix("s3:").unwrap_or(&text);
+    (all().find(|action| action.eq_ignore_ascii_case(name))).or_else(|| meant_by(&format!("s3:{name}")))
+}
+
 /// Whether the resource of an action is an object, and not a bucket.
 pub fn is_on_object(action: &str) -> bool {
     action.contains("Object") && !action.contains("Bucket")
