@@ -23,7 +23,7 @@ impl Call {
         let all = access::visible_buckets(&self.app.backend, &self.caller).await?;
         let entries = all.iter().map(|bucket| (bucket.name.as_str(), bucket.created_ms));
         Ok(buckets::list(
-            &self.app.account_of(self.caller.user().map(Into::into)),
+            &self.app.account_of(self.caller.bucket_owner().map(Into::into)),
             &query,
             entries,
         ))

@@ -316,7 +316,7 @@ impl<'a> ReplicaAccess<'a> {
     pub async fn open(backend: &'a Backend, caller: &'a Caller, name: &str) -> BackendResult<Self> {
         let bucket = match access::unjudged_bucket(backend, caller, name).await? {
             Some(bucket) if is_or_was_replica(&bucket) => {
-                Some(without_copied_limits(backend, bucket, caller.user.as_deref()).await?)
+                Some(without_copied_limits(backend, bucket, caller.bucket_owner()).await?)
             }
             other => other,
         };
@@ -420,7 +420,7 @@ impl<'a> ReplicaAccess<'a> {
                 default_retention: None,
             };
             let changed = change_versioning(self.backend, &self.bucket, change).await?.into_row();
-            let changed = without_copied_limits(self.backend, changed, self.caller.user.as_deref()).await?;
+            let changed = without_copied_limits(self.backend, changed, self.caller.bucket_owner()).await?;
             self.bucket = OpenBucket::unchecked(changed);
         }
         self.note_contact().await;
