@@ -380,3 +380,22 @@ impl Registry {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn settings_are_found_by_prefix_across_pages() {
+        let mut registry = Registry::default();
+        for (kind, number) in ["group", "user", "users"]
+            .into_iter()
+            .flat_map(|kind| (0..300).map(move |n| (kind, n)))
+        {
+            let (name, value) = (format!("{kind}/{number:03}"), (number != 7).then(|| "{}".into()));
+            registry.apply(RegistryEntry::Setting(StoredSetting { name, value }));
+        }
+        let counts = ["a", "user/", "user/29", "user/299", "z"].map(|prefix| registry.settings(prefix).count());
+        assert_eq!(counts, [0, 299, 10, 1, 0]);
+    }
+}

@@ -8,7 +8,7 @@
 //! holder of the first gateway token can pass for one.
 
 use holdfast_core::registry::RegistryEntry;
-use holdfast_core::types::bucket::KeyState;
+use holdfast_core::types::bucket::{AccessKey, KeyState};
 use holdfast_core::types::content::StoredBody;
 use holdfast_core::types::ids::{BucketId, SYSTEM_BUCKET};
 use holdfast_core::wire::format::rows::{EntryRow, decode_entry_row, encode_entry_with};
@@ -64,13 +64,7 @@ pub(crate) fn without_secrets(mut answer: Answer, needs_key_secrets: bool, knows
                     RegistryEntry::Setting(setting) if is_secret => {
                         setting.value = setting.value.as_deref().map(|value| secret_fingerprint(value).into());
                     }
-                    // A row that it cannot decode would fail its lists of keys, and leave it with the key that it has cached.
-                    RegistryEntry::Key(key) if key.identity.is_some() && !knows_users => {
-                        (key.identity, key.secret) = (None, secret_fingerprint(&key.secret));
-                        if key.state == KeyState::Enabled {
-                            key.state = KeyState::Disabled;
-                        }
-                    }
+                    RegistryEntry::Key(key) if key.identity.is_some() && !knows_users => show_as_disabled(key),
                     RegistryEntry::Key(key) if !needs_key_secrets => key.secret = secret_fingerprint(&key.secret),
                     _ => continue,
                 }
@@ -84,6 +78,14 @@ pub(crate) fn without_secrets(mut answer: Answer, needs_key_secrets: bool, knows
         _ => {}
     }
     Some(answer)
+}
+
+/// A row that an older gateway cannot decode would fail its lists of keys, and leave it with the key that it has cached.
+fn show_as_disabled(key: &mut AccessKey) {
+    (key.identity, key.secret) = (None, secret_fingerprint(&key.secret));
+    if key.state == KeyState::Enabled {
+        key.state = KeyState::Disabled;
+    }
 }
 
 /// The row that this put writes, if it is one that a gateway may write.

@@ -17,7 +17,7 @@ use holdfast_s3::policy::{Permission, action_named, is_on_object, plain_action};
 use super::filled_buckets::require_replicator;
 use super::open_object::open_object;
 use super::recorder::{Finding, Judgement, Layer, Recorder};
-use super::rights::{Ruling, authorize, block_of, unjudged_bucket, visible_buckets};
+use super::rights::{Ruling, authorize, block_of, ownership_of, unjudged_bucket, visible_buckets};
 use super::{Authenticator, Caller, RequestSource, WantedAction};
 use crate::backend::Backend;
 use crate::backend::identity::resolution::Lockout;
@@ -363,6 +363,13 @@ impl Case<'_> {
         }
         let findings = &judgement.findings;
         let mut allowing = (0..findings.len()).filter(|index| findings[*index].permission == Permission::Allowed);
+        let has_acls = self
+            .bucket
+            .is_some_and(|bucket| ownership_of(&bucket.access).has_acls());
+        if judgement.ruling != Some(Ruling::Allowed) && plain_action(judgement.action) == "PutObjectAcl" && !has_acls {
+            let why = "ACLs are off, so that this changes nothing, and s3:PutObject suffices";
+            return Cause::new(Decider::Rule("the bucket's object ownership"), why, None);
+        }
         // A guest needs the bucket's consent. Otherwise the broadest grant is named, which the others only narrow.
         let deciding = if self.is_guest() {
             allowing.next_back()

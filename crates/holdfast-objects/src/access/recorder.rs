@@ -144,9 +144,10 @@ impl Finding {
             unknown_facts: Vec::new(),
         };
         let permission_by = |statement: &Value| {
-            let version = document.get("Version").cloned();
             let mut alone = json!({ "Statement": [statement] });
-            version.into_iter().for_each(|version| alone["Version"] = version);
+            if let Some(version) = document.get("Version") {
+                alone["Version"] = version.clone();
+            }
             let request = PolicyRequest {
                 steps: None,
                 ..*request

@@ -16,7 +16,7 @@ use holdfast_core::wire::request::ReadFault;
 use holdfast_node::cluster::ClusterClient;
 use parking_lot::RwLock;
 
-use super::resolution::{KeyRights, NamedPolicy, ParsedRow, References, ResolvedUser};
+use super::resolution::{NamedPolicy, ParsedRow, References, ResolvedUser, RightsOfKey};
 use super::rows::{GROUP_PREFIX, POLICY_PREFIX, Row, StoredGroup, StoredPolicy, StoredUser, USER_PREFIX};
 
 /// Enough for the greatest number of users, unless many have inline policies.
@@ -51,7 +51,7 @@ type Parsed<T> = Result<Row<Arc<T>>, ReadFault>;
 
 impl IdentityCache {
     /// The rights of this key's user, or why the key is locked out.
-    pub(crate) async fn rights_of(&self, client: &ClusterClient, key: &AccessKey) -> Result<KeyRights, ReadFault> {
+    pub(crate) async fn rights_of(&self, client: &ClusterClient, key: &AccessKey) -> Result<RightsOfKey, ReadFault> {
         let Some(name) = &key.user else { return Ok(Ok(None)) };
         // The version is taken before the rows. If one changes in between, the result is kept under an outdated version.
         let version = client.leased_version();
@@ -77,7 +77,7 @@ impl IdentityCache {
         RowReader::new(self, client).policy(name).await
     }
 
-    fn known_rights(&self, name: &str, version: u64, key: &AccessKey) -> Option<KeyRights> {
+    fn known_rights(&self, name: &str, version: u64, key: &AccessKey) -> Option<RightsOfKey> {
         let kept = self.0.read();
         let (resolved_at, user) = kept.users.get(name)?;
         (*resolved_at == version).then(|| user.rights_of_key(key))

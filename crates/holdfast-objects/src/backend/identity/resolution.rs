@@ -187,13 +187,13 @@ impl fmt::Display for Lockout {
 }
 
 /// The rights of a key's user. `None`: it has no user, or a tenant without a row.
-pub(crate) type KeyRights = Result<Option<Arc<UserRights>>, Lockout>;
+pub(crate) type RightsOfKey = Result<Option<Arc<UserRights>>, Lockout>;
 
 /// What the registry says of a user's name.
 pub(super) struct ResolvedUser {
     stamp: u64,
     kind: UserKind,
-    rights: KeyRights,
+    rights: RightsOfKey,
 }
 
 impl ResolvedUser {
@@ -207,7 +207,7 @@ impl ResolvedUser {
     }
 
     /// Refuses a key of another life of the name (rule I4). A key without an identity can only be a tenant's.
-    pub(super) fn rights_of_key(&self, key: &AccessKey) -> KeyRights {
+    pub(super) fn rights_of_key(&self, key: &AccessKey) -> RightsOfKey {
         if key.user_stamp() != self.stamp || (key.identity.is_none() && self.kind != UserKind::Tenant) {
             return Err(Lockout::DeletedUser);
         }
@@ -219,7 +219,7 @@ impl ResolvedUser {
     }
 }
 
-fn rights_of(name: &Arc<str>, user: &ParsedRow<StoredUser>, found: &References) -> KeyRights {
+fn rights_of(name: &Arc<str>, user: &ParsedRow<StoredUser>, found: &References) -> RightsOfKey {
     let row = &user.row;
     if !row.is_enabled {
         return Err(Lockout::DisabledUser);

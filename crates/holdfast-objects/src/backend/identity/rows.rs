@@ -54,7 +54,6 @@ pub struct StoredPolicy {
     pub stamp: u64,
     /// As it was sent (rule I5).
     pub text: String,
-    #[serde(with = "dialect_name")]
     pub dialect: Dialect,
     pub labels: Labels,
     pub created_ms: u64,
@@ -204,20 +203,6 @@ impl KeyDetails {
         if text.is_some() || key.identity.is_some() {
             key.identity.get_or_insert_default().details = text;
         }
-    }
-}
-
-mod dialect_name {
-    use holdfast_s3::policy::dialect::Dialect;
-    use serde::de::Error;
-    use serde::{Deserialize, Deserializer, Serializer};
-
-    pub(super) fn serialize<S: Serializer>(dialect: &Dialect, to: S) -> Result<S::Ok, S::Error> {
-        to.serialize_str(dialect.name())
-    }
-
-    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<Dialect, D::Error> {
-        Dialect::from_name(&String::deserialize(from)?).ok_or_else(|| D::Error::custom("unknown dialect"))
     }
 }
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use holdfast_core::types::bucket::{AccessKey, KeyIdentity, KeyState};
 use holdfast_s3::policy::dialect::Dialect;
 
-use super::resolution::{KeyRights, Lockout, NamedPolicy, ParsedRow, References, ResolvedUser};
+use super::resolution::{Lockout, NamedPolicy, ParsedRow, References, ResolvedUser, RightsOfKey};
 use super::rows::{Grants, Labels, Row, StoredGroup, StoredPolicy, StoredUser, UserKind};
 
 const NO_ADMIN: &str = r#"{"Version":"2012-10-17","Statement":[{"Effect":"Deny","Action":["admin:DeleteUser"]}]}"#;
@@ -75,11 +75,11 @@ fn references() -> References {
     found
 }
 
-fn resolved(row: &Row<Arc<ParsedRow<StoredUser>>>, key: &AccessKey) -> KeyRights {
+fn resolved(row: &Row<Arc<ParsedRow<StoredUser>>>, key: &AccessKey) -> RightsOfKey {
     ResolvedUser::new(&"ann".into(), row, &references()).rights_of_key(key)
 }
 
-pub(crate) fn rights(user: StoredUser, key: &AccessKey) -> KeyRights {
+pub(crate) fn rights(user: StoredUser, key: &AccessKey) -> RightsOfKey {
     let parsed = ParsedRow::new(user, |row| &row.grants).unwrap();
     resolved(&Row::Live(Arc::new(parsed)), key)
 }
