@@ -8,7 +8,7 @@ use holdfast_node::clock::unix_ms;
 use holdfast_s3::error::ErrorCode::{AccessDenied, ExpiredToken, InvalidToken};
 use holdfast_s3::response::sts::IssuedKey;
 use holdfast_s3::signature::{Signature, SignedPayload};
-use holdfast_s3::sts::{DURATION_S_MAX, denials_in};
+use holdfast_s3::sts::DURATION_S_MAX;
 
 use super::claims::CarriedClaims;
 use super::issue::names_of;
@@ -128,32 +128,8 @@ impl Authenticator {
             let Some(held) = HeldRoles::of(self.backend(), &token, parent_names.as_deref(), claims).await? else {
                 return Ok(None);
             };
-            let mut policies = held.policies;
-            // A key's expiry is a `Deny` in its policy, and must also apply to the roles that it has assumed.
-            policies.extend(
-                caller
-                    .policies
-                    .iter()
-                    .flatten()
-                    .filter_map(|policy| denials_in(policy).map(Arc::from)),
-            );
-            caller = Caller {
-                // The role must not inherit what bucket policies allow to the parent key.
-                principal: if parent_names.is_some() {
-                    format!("role/{}", caller.principal)
-                } else {
-                    caller.principal
-                },
-                makers: caller
-                    .makers
-                    .map(|makers| format!("role/{}", makers.replace(' ', " role/")).into()),
-                roles: held.names,
-                role_policies: [caller.role_policies, held.named_policies].concat(),
-                policies: Some(policies),
-                boundary: caller.boundary,
-                source: caller.source,
-                ..Caller::default()
-            };
+            let named = [std::mem::take(&mut caller.role_policies), held.named_policies].concat();
+            caller = caller.assume_roles(held.names, held.policies, named, parent_names.is_some());
         }
         let subject = [SUBJECT_PREFIX, text].concat();
         Ok(Some(Caller {
