@@ -180,13 +180,16 @@ pub(crate) async fn policy_row(client: &ClusterClient, name: &str) -> Result<Row
     Ok(Row::<StoredPolicy>::decode(value.as_deref())?.or_built_in(name))
 }
 
-/// What an access key has beyond the fields that the core knows. It never affects rights.
+/// What an access key has beyond the fields that the core knows. No request is judged by it.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct KeyDetails {
     pub description: String,
     /// The text in MinIO's dialect from which the key's policy was translated.
     pub minio_policy: Option<String>,
+    /// Whether its user made it, and no operator has set its state, policy or expiry since. Only then may the user lift them.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_self_managed: bool,
 }
 
 impl KeyDetails {
