@@ -18,17 +18,12 @@ use crate::backend::Backend;
 use crate::error::BackendResult;
 use crate::server::Operator;
 
-/// The stamps of a key and of its user.
-pub(crate) fn stamps_of(key: &AccessKey) -> (u64, u64) {
-    (key.identity.as_ref()).map_or((0, 0), |identity| (identity.stamp, identity.user_stamp))
-}
-
 /// Whether a key was made for the user that has this row now, and not for an earlier one of its name (rule I4).
 pub(crate) fn belongs_to(key: &AccessKey, row: &Row<StoredUser>) -> bool {
     match row {
-        Row::Unwritten => stamps_of(key).1 == 0,
+        Row::Unwritten => key.user_stamp() == 0,
         Row::Deleted => false,
-        Row::Live(user) => stamps_of(key).1 == user.stamp && (key.identity.is_some() || user.kind == UserKind::Tenant),
+        Row::Live(user) => key.user_stamp() == user.stamp && (key.identity.is_some() || user.kind == UserKind::Tenant),
     }
 }
 

@@ -1,23 +1,29 @@
-//! Lets a user list, create and delete its own access keys.
+//! Lets a user list, create, change and delete its own access keys.
 //!
 //! **Invariant**: rights never grow. Only a key with all rights of its user manages keys. A new key gets that user, so
 //! its policy can only narrow it, and it expires no later than its creator. Its policy must not allow replication,
 //! which a key without a policy lacks, and the policies of buckets and roles judge it as its creator, too
-//! (`access/key_makers.rs`). A key of another user is treated as absent.
+//! (`access/key_makers.rs`). Its id was never used, and nothing names it. A change lifts a limit or replaces a secret
+//! only where the client could have created the resulting key. A key of another user is treated as absent.
 //!
 //! **Weak**: a new key keeps its rights when its creator is disabled or gets a policy. Servers do not coordinate, so
-//! each can create one key too many if all do so at the same moment.
+//! each can create one key too many if all do so at the same moment. A shared user can find out whether an id is taken.
 
 use std::sync::Arc;
 
-use holdfast_core::types::bucket::{AccessKey, KeyState};
+use holdfast_core::types::bucket::{AccessKey, Bucket, KeyState, is_key_id};
 use holdfast_s3::sts::denials_in;
 use http::StatusCode;
 use tracing::info;
 
+use super::identity::key_rows::{self, DeletedId};
+use super::identity::{IdentityError, IdentityResult, KeyChange, Kind};
+use super::secrets::end_sessions;
 use crate::access::authentication::revocation;
-use crate::access::keys::{edit_stored_key, store_new_key};
+use crate::access::identity::{KeyDetails, UserKind};
+use crate::access::keys::{is_user, keys_where, live_key, names_client};
 use crate::access::policy_review::could_replicate;
+use crate::access::sts::roles;
 use crate::access::{Caller, key_makers};
 use crate::backend::Backend;
 use crate::error::{BackendResult, RequestError, RequestResult};
@@ -31,6 +37,7 @@ const DELETED_PER_KEY_MAX: u64 = 50;
 /// A client that may manage the keys of its user.
 pub struct KeyOwner<'a> {
     backend: &'a Backend,
+    caller: &'a Caller,
     user: &'a Arc<str>,
     /// The id of the client's own key.
     key_id: &'a str,
@@ -42,6 +49,7 @@ impl<'a> KeyOwner<'a> {
         match &caller.user {
             Some(user) if caller.manages_own_keys() => Ok(Self {
                 backend,
+                caller,
                 user,
                 key_id: &caller.principal,
             }),
@@ -59,41 +67,44 @@ impl<'a> KeyOwner<'a> {
         Ok(keys)
     }
 
-    /// Stores a key for the user. Its id and its secret must be random ones.
+    /// `None`: the user has no such key.
+    pub async fn get(&self, id: &str) -> RequestResult<Option<AccessKey>> {
+        let key = live_key(&self.backend.client, id).await?;
+        Ok(key.filter(|key| self.owns(key)))
+    }
+
+    /// Stores a key for the user. Only a shared user may choose its id (rule I6).
     pub async fn create(&self, mut key: AccessKey) -> RequestResult<AccessKey> {
         if key.user.as_ref().is_some_and(|user| user != self.user) {
             return Err(denied("a user may create only its own keys", "leave out the user"));
         }
-        if could_replicate(self.backend, &key) {
-            return Err(denied(
-                "only an operator may give a key the right to replicate, because the user's own keys lack it",
-                "ask the operator, or leave out that right",
-            ));
+        let is_shared = self.caller.user_kind() == Some(UserKind::Shared);
+        if !is_shared && !is_key_id(&key.id) {
+            return Err(denied("a tenant cannot choose the id of its key", "leave out the id"));
         }
+        self.require_no_replication(&key)?;
         let turn = FeatureState::of(self.backend)
             .usage_meters
             .new_keys
             .of(self.user.clone());
         let _turn = turn.lock().await;
         let keys_max = self.require_permitted().await?;
-        self.require_not_singled_out().await?;
-        let stored = self.stored().await?;
-        require_room(self.user, &stored, keys_max)?;
-        // The request may have waited for its turn, so the creator is checked once more.
-        let is_creator = |own: &&AccessKey| {
-            own.id == self.key_id && own.state == KeyState::Enabled && own.policy.is_none() && own.boundary.is_none()
-        };
-        let creator = stored.iter().find(is_creator).ok_or_else(revocation)?;
-        key.expires_s = key.expires_s.into_iter().chain(creator.expires_s).min();
+        let buckets = self.backend.client.buckets().await?;
+        self.require_not_singled_out(&buckets)?;
+        require_room(self.user, &self.stored().await?, keys_max)?;
+        Box::pin(self.require_unused_id(&key.id, &buckets)).await?;
+        let creator = self.own_key().await?;
+        key.expires_s = earlier(key.expires_s, creator.expires_s);
         key.user = Some(self.user.clone());
-        self.store_makers(&key, creator).await?;
-        if !store_new_key(self.backend, &key).await? {
-            return Err(RequestError::conflict(
-                "key_exists",
-                "the new id is taken".to_owned(),
-                "try again",
-            ));
+        // Without an identity, the key of a tenant that has no row still works on older nodes and gateways.
+        if key.identity.is_some() || self.caller.user_rights.is_some() {
+            let mut details = KeyDetails::of(&key);
+            details.is_self_managed = true;
+            key.identity.get_or_insert_default().user_stamp = self.caller.user_stamp();
+            details.store_in(&mut key);
         }
+        self.store_makers(&key, &creator).await?;
+        let key = Box::pin(key_rows::insert(self.backend, key, DeletedId::Refuse)).await?;
         info!(
             user = &**self.user,
             key = key.id,
@@ -103,9 +114,54 @@ impl<'a> KeyOwner<'a> {
         Ok(key)
     }
 
+    /// The client's key as it is now, because the request may have waited since it was authenticated.
+    async fn own_key(&self) -> RequestResult<AccessKey> {
+        let is_unchanged = |own: &AccessKey| {
+            own.stamp() == self.caller.key_stamp()
+                && own.state == KeyState::Enabled
+                && own.policy.is_none()
+                && own.boundary.is_none()
+        };
+        self.get(self.key_id).await?.filter(is_unchanged).ok_or_else(revocation)
+    }
+
+    fn require_no_replication(&self, key: &AccessKey) -> RequestResult<()> {
+        if could_replicate(self.backend, key) {
+            return Err(denied(
+                "only an operator may give a key the right to replicate, because the user's own keys lack it",
+                "ask the operator, or leave out that right",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Whoever has an id gets what policies and roles give to it. All refusals read alike, so that they reveal little.
+    /// A chosen id may look like a random one, so every id is checked.
+    async fn require_unused_id(&self, id: &str, buckets: &[Arc<Bucket>]) -> RequestResult<()> {
+        let client = &self.backend.client;
+        let trusts = [format!("key:{id}"), format!("user:{id}")];
+        let has_id = |key: &AccessKey| key.id == id;
+        let is_used = id == &**self.user
+            || id == self.backend.cluster_id()
+            || id == client.root_key().await?.id
+            || client.any_access_key(&has_id).await?
+            || is_user(client, id).await?
+            || buckets.iter().any(|bucket| names_client(self.backend, bucket, id));
+        if is_used {
+            return Err(id_taken());
+        }
+        let all_roles = roles::list(client, "").await?;
+        let mut live_roles = all_roles.iter().filter_map(|(_, role)| role.as_ref());
+        if live_roles.any(|role| trusts.iter().any(|who| role.trusted.contains_key(who))) {
+            return Err(id_taken());
+        }
+        Ok(())
+    }
+
     async fn store_makers(&self, key: &AccessKey, creator: &AccessKey) -> RequestResult<()> {
         self.backend.require_versions_level()?;
-        let earlier = key_makers::makers_of(&self.backend.client, creator).await?;
+        let client = &self.backend.client;
+        let earlier = key_makers::makers_of(client, creator).await?;
         let makers = earlier.map_or_else(|| creator.id.clone(), |earlier| format!("{} {earlier}", creator.id));
         if !key_makers::can_store(&makers) {
             return Err(RequestError::conflict(
@@ -114,7 +170,49 @@ impl<'a> KeyOwner<'a> {
                 "ask with a key that the operator has made",
             ));
         }
-        Ok(key_makers::store(&self.backend.client, &key.id, &makers).await?)
+        key_makers::store(client, &key.id, &makers).await?;
+        // Another client may have chosen the same id, and our key must not be judged by that client's makers.
+        if key_makers::makers_of(client, key).await?.as_deref() != Some(makers.as_str()) {
+            return Err(id_taken());
+        }
+        Ok(())
+    }
+
+    /// Changes a key of the user. Each key may be renamed, disabled or limited further. Its secret may be replaced, and
+    /// a limit lifted, only if the client's key is among its makers and no operator has set its limits.
+    pub async fn change(&self, id: &str, change: &KeyChange) -> IdentityResult<AccessKey> {
+        self.require_permitted().await?;
+        self.require_other_key(id)?;
+        let seen = self.get(id).await?;
+        let seen = seen.ok_or_else(|| IdentityError::NoSuch(Kind::Key, id.to_owned()))?;
+        let makers = key_makers::makers_of(&self.backend.client, &seen).await?;
+        let own = self.own_key().await?;
+        let is_maker = makers.is_some_and(|makers| makers.split(' ').any(|maker| maker == self.key_id));
+        let edit = |key: &mut AccessKey| -> IdentityResult<()> {
+            let old = key.clone();
+            change.apply(key)?;
+            if key.policy != old.policy {
+                self.require_no_replication(key)?;
+            }
+            if change.secret.is_some() || lifts_limit(&old, key) {
+                if !is_maker || !KeyDetails::of(&old).is_self_managed {
+                    return Err(not_self_managed(id).into());
+                }
+                key.expires_s = earlier(key.expires_s, own.expires_s);
+            }
+            Ok(())
+        };
+        let key = key_rows::edit(self.backend, &seen, &edit).await?;
+        if change.secret.is_some() {
+            end_sessions(&self.backend.client, id).await?;
+        }
+        info!(
+            user = &**self.user,
+            key = id,
+            by = self.key_id,
+            "a user changed an access key"
+        );
+        Ok(key)
     }
 
     /// Deletes a key of the user. `None`: the user has no such key.
@@ -122,37 +220,43 @@ impl<'a> KeyOwner<'a> {
         self.require_permitted().await?;
         // Until all members are upgraded, the operator has no way to forbid this.
         self.backend.require_versions_level()?;
+        self.require_other_key(id)?;
+        // Reading first keeps a user from starting Paxos rounds on the keys of others.
+        let Some(seen) = self.get(id).await? else {
+            return Ok(None);
+        };
+        match key_rows::delete(self.backend, &seen).await {
+            Ok(key) => Ok(Some(key)),
+            Err(IdentityError::NoSuch(..)) => Ok(None),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    fn require_other_key(&self, id: &str) -> RequestResult<()> {
         if id == self.key_id {
-            let message = "a user cannot delete the key with which it asks, because that could lock it out";
+            let message =
+                "a user cannot delete the key with which it asks, or change it, because that could lock it out";
             return Err(RequestError::conflict(
                 "key_in_use",
                 message.to_owned(),
                 "ask with another key",
             ));
         }
-        // Reading first keeps a user from starting Paxos rounds on the keys of others.
-        let found = self.backend.client.access_key(id).await?;
-        if !found.is_some_and(|key| self.owns(&key)) {
-            return Ok(None);
+        if id == &**self.user {
+            let message = "only an operator may change or delete the key that has the user's name";
+            return Err(denied(message, "ask the operator"));
         }
-        let delete = |key: &mut AccessKey| {
-            if self.owns(key) {
-                key.state = KeyState::Deleted;
-            }
-        };
-        let changed = edit_stored_key(&self.backend.client, id, delete).await?;
-        Ok(changed.filter(|key| self.owns(key)))
+        Ok(())
     }
 
     fn owns(&self, key: &AccessKey) -> bool {
-        key.user.as_ref() == Some(self.user)
+        key.user.as_ref() == Some(self.user) && key.user_stamp() == self.caller.user_stamp()
     }
 
     /// The keys of the user, including deleted ones.
     async fn stored(&self) -> RequestResult<Vec<AccessKey>> {
-        let mut keys = self.backend.client.stored_access_keys().await?;
-        keys.retain(|key| self.owns(key));
-        Ok(keys)
+        let is_own = |key: &AccessKey| self.owns(key);
+        Ok(keys_where(self.backend, &is_own).await?)
     }
 
     /// Returns how many keys the user may have.
@@ -168,10 +272,9 @@ impl<'a> KeyOwner<'a> {
 
     /// A bucket's policy may deny something to one key by its id. On a server of release 0.3.0, a new key would
     /// escape that statement.
-    async fn require_not_singled_out(&self) -> RequestResult<()> {
+    fn require_not_singled_out(&self, buckets: &[Arc<Bucket>]) -> RequestResult<()> {
         let spellings = [format!("/{}\"", self.key_id), format!("\"{}\"", self.key_id)];
         let names_key = |text: &str| spellings.iter().any(|spelling| text.contains(spelling));
-        let buckets = self.backend.client.buckets().await?;
         // JSON may spell an id with escapes, which `denials_in` resolves. Other policies need not be parsed.
         let mut suspects = (buckets.iter().filter_map(|bucket| bucket.access.policy.as_deref()))
             .filter(|policy| names_key(policy) || policy.contains('\\'));
@@ -211,6 +314,31 @@ fn require_room(user: &str, stored: &[AccessKey], keys_max: u64) -> RequestResul
     Ok(())
 }
 
+/// The earlier of two expiries, where `None` means never.
+fn earlier(one_s: Option<u64>, other_s: Option<u64>) -> Option<u64> {
+    one_s.into_iter().chain(other_s).min()
+}
+
+/// Policies are not compared by what they allow, so every replacement of one counts as lifting it.
+fn lifts_limit(old: &AccessKey, new: &AccessKey) -> bool {
+    (old.state != KeyState::Enabled && new.state == KeyState::Enabled)
+        || (old.policy.is_some() && new.policy != old.policy)
+        || earlier(old.expires_s, new.expires_s) != new.expires_s
+}
+
+fn not_self_managed(id: &str) -> RequestError {
+    let message = format!(
+        "the key {id} was not made with your key, or an operator has set its limits, so you may only rename it, limit it \
+         further or delete it"
+    );
+    denied(message, "create another key, or ask the operator")
+}
+
+fn id_taken() -> RequestError {
+    let message = "the new id is taken, or a policy or a role names it";
+    RequestError::conflict("key_exists", message.to_owned(), "choose another id")
+}
+
 fn denied(message: impl Into<String>, what_to_do: &'static str) -> RequestError {
     RequestError::refused(StatusCode::FORBIDDEN, "denied", message.into(), what_to_do)
 }
@@ -218,6 +346,27 @@ fn denied(message: impl Into<String>, what_to_do: &'static str) -> RequestError 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_a_wider_state_policy_or_expiry_lifts_a_limit() {
+        let open = crate::admin::identity::new_key(None, None, None).unwrap();
+        let limits: [fn(&mut AccessKey); 3] = [
+            |key| key.state = KeyState::Disabled,
+            |key| key.policy = Some("{}".into()),
+            |key| key.expires_s = Some(9),
+        ];
+        for limit in limits {
+            let mut limited = open.clone();
+            limit(&mut limited);
+            assert!(lifts_limit(&limited, &open));
+            assert!(!lifts_limit(&open, &limited) && !lifts_limit(&limited, &limited));
+        }
+        let until = |expires_s| AccessKey {
+            expires_s: Some(expires_s),
+            ..open.clone()
+        };
+        assert!(lifts_limit(&until(8), &until(9)) && !lifts_limit(&until(9), &until(8)));
+    }
 
     #[test]
     fn live_and_deleted_keys_are_bounded() {

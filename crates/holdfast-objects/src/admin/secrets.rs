@@ -14,7 +14,7 @@ use tracing::warn;
 
 use super::shared_keys;
 use crate::access::authentication::key_secret_name;
-use crate::access::keys::{edit_stored_key, new_secret, stamps_of};
+use crate::access::keys::{edit_stored_key, new_secret};
 use crate::access::link_keys::SHARE_LINKS;
 use crate::backend::Backend;
 use crate::encryption::key_report::{KeyReplacement, MasterKeyReport};
@@ -95,7 +95,7 @@ pub async fn list(backend: &Backend, _: Operator) -> RequestResult<Vec<SecretInf
     let of_keys = registry.access_keys().filter_map(|key| {
         let replaced_ms = *replaced.get(&key_secret_name(&key.id))?;
         // The note of a reused id may be about the earlier key.
-        (stamps_of(key).0 == 0 || replaced_ms >= key.created_ms).then(|| SecretInfo {
+        (key.stamp() == 0 || replaced_ms >= key.created_ms).then(|| SecretInfo {
             replaced_ms: Some(replaced_ms),
             name: key.id.clone(),
             progress: None,

@@ -13,6 +13,8 @@ use crate::access::identity::KeyDetails;
 use crate::access::keys::new_secret;
 
 const NAME_CHARS_MAX: usize = 256;
+/// A row has at most 32 KiB, and this leaves room for a key's other fields.
+const TEXTS_BYTES_MAX: usize = 29 << 10;
 
 /// A change of an access key. It has no `Debug`, because it may hold a secret.
 #[derive(Clone, Default)]
@@ -83,6 +85,14 @@ impl KeyChange {
             key.expires_s = expires_s;
         }
         details.store_in(key);
+        let details = key.identity.as_ref().and_then(|identity| identity.details.as_ref());
+        let texts = key.policy.iter().chain(&key.boundary).chain(details);
+        if details.is_some() && texts.map(|text| text.len()).sum::<usize>() > TEXTS_BYTES_MAX {
+            return Err(IdentityError::LimitExceeded(format!(
+                "a key's policy, its translation and its boundary may have {TEXTS_BYTES_MAX} bytes together, so give \
+                 the user a named policy instead"
+            )));
+        }
         Ok(())
     }
 

@@ -14,8 +14,7 @@ use parking_lot::Mutex;
 use super::error::{IdentityError, IdentityResult, Kind, unfinished};
 use super::rows;
 use crate::access::identity::{Row, StoredUser, user_row};
-use crate::access::key_makers;
-use crate::access::keys::{belongs_to, is_alive, is_user, keys_where, stamps_of};
+use crate::access::keys::{belongs_to, is_alive, is_user, keys_where};
 use crate::backend::Backend;
 use crate::error::RequestError;
 
@@ -78,10 +77,8 @@ pub(in crate::admin) async fn insert(
     settle(backend, stored).await
 }
 
-/// The new stamp ends the sessions, links and role trusts of the dead key (rule I4).
+/// The new stamp ends the sessions, links and role trusts of the dead key (rule I4), and voids its makers.
 async fn replace_dead(backend: &Backend, dead: &AccessKey, mut key: AccessKey) -> IdentityResult<AccessKey> {
-    // Only operators reuse an id, so the new key has no makers.
-    key_makers::forget(&backend.client, &key.id).await?;
     key.identity.get_or_insert_default().stamp = rows::later_stamp();
     let replace = |stored: Option<AccessKey>| {
         let is_dead = stored.is_some_and(|stored| stored.state == KeyState::Deleted || is_same_life(&stored, dead));
@@ -181,5 +178,5 @@ pub(in crate::admin) async fn edit(
 }
 
 fn is_same_life(one: &AccessKey, other: &AccessKey) -> bool {
-    stamps_of(one) == stamps_of(other) && one.user == other.user
+    one.stamp() == other.stamp() && one.user == other.user && one.user_stamp() == other.user_stamp()
 }
