@@ -256,14 +256,15 @@ impl Caller {
 
     /// Refuses a client that may not operate the cluster.
     pub fn require_operator(&self) -> RequestResult<Operator> {
-        self.must_be_admin("only the admin token and the root key may do this")
+        self.must_be_admin("only the admin token and the root key may do this, and users who are operators")
     }
 
     /// Refuses a client that may not manage access keys.
     pub fn require_key_manager(&self) -> RequestResult<Operator> {
-        self.must_be_admin("only the admin token and the root key may manage access keys")
+        self.must_be_admin("only the admin token and the root key may manage access keys, and users who are operators")
     }
 
+    /// Clients of release 0.3.0 recognise the refusal by its first words, which therefore stay.
     fn must_be_admin(&self, refusal: &'static str) -> RequestResult<Operator> {
         if self.manages_keys {
             return Ok(Operator::CHECKED);

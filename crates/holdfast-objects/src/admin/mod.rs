@@ -7,5 +7,7 @@ pub mod identity;
 pub mod orphans;
 pub mod own_keys;
 pub mod sealed_requests;
+pub mod role_changes;
 pub mod secrets;
 mod shared_keys;
+pub mod user_reports;

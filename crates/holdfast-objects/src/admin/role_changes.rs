@@ -110,7 +110,7 @@ async fn life_of(backend: &Backend, who: &str) -> RequestResult<Option<u64>> {
         },
         Some(("key", id)) => {
             let key = backend.client.access_key(id).await?;
-            Some(key.and_then(|key| key.identity).map_or(0, |identity| identity.stamp))
+            Some(key.map_or(0, |key| key.stamp()))
         }
         _ => Some(0),
     })

@@ -1,17 +1,17 @@
 //! Reports users with their rights, their limits and what they store.
 //!
-//! **Invariant**: the report of all users reads each kind of row once, and that of one user reads no other user's row.
+//! **Invariant**: the report of all users reads each kind of row once. It reads more only for users that have warnings.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use futures_util::{FutureExt, StreamExt, TryStreamExt, stream};
+use futures_util::{FutureExt, StreamExt, stream};
 use holdfast_core::types::bucket::Bucket;
 use holdfast_s3::model::names::check_user_name;
 
 use super::identity::{Identities, IdentityError, IdentityResult};
 use crate::access::Caller;
-use crate::access::identity::{StoredUser, UserKind};
+use crate::access::identity::{Grants, StoredUser, UserKind, user_row};
 use crate::backend::Backend;
 use crate::features::quotas::usage::usage_of;
 use crate::features::quotas::users::{SETTING_PREFIX, UserQuota, UserUsage, by_user, user_quota};
@@ -26,49 +26,102 @@ pub struct UserReport {
     pub warnings: Vec<String>,
 }
 
+/// The stamps of the policies that exist, and of the enabled groups that have policies, of which none is missing.
+struct SoundRows {
+    policies: HashMap<String, u64>,
+    groups: HashMap<String, u64>,
+}
+
+impl SoundRows {
+    async fn read(identities: Identities<'_>) -> IdentityResult<Self> {
+        let (mut policies, mut groups) = (HashMap::new(), HashMap::new());
+        for (name, policy) in identities.policies().await? {
+            policies.insert(name, policy.stamp);
+        }
+        for (name, group) in identities.groups().await? {
+            if group.is_enabled && group.grants != Grants::default() && has_all(&policies, &group.grants.policies) {
+                groups.insert(name, group.stamp);
+            }
+        }
+        Ok(Self { policies, groups })
+    }
+
+    /// Whether the user is sure to have no warning.
+    fn suffice_for(&self, user: &StoredUser) -> bool {
+        (user.grants != Grants::default() || !user.groups.is_empty())
+            && has_all(&self.policies, &user.grants.policies)
+            && has_all(&self.groups, &user.groups)
+    }
+}
+
+fn has_all(stamps: &HashMap<String, u64>, references: &BTreeMap<String, u64>) -> bool {
+    references.iter().all(|(name, stamp)| stamps.get(name) == Some(stamp))
+}
+
 /// All users, sorted by name.
 pub async fn report_all(backend: &Backend, operator: Operator) -> IdentityResult<Vec<UserReport>> {
-    let users = Identities::of(backend, operator).users().await?;
+    let identities = Identities::of(backend, operator);
+    let (users, sound) = (identities.users().await?, SoundRows::read(identities).await?);
     let mut buckets = by_user(backend.client.buckets().await?);
     let mut quotas = HashMap::new();
-    for (setting, text) in backend.client.settings(SETTING_PREFIX).await? {
-        quotas.insert(
-            setting[SETTING_PREFIX.len()..].to_owned(),
-            UserQuota::parse(Some(&text))?,
-        );
+    for (setting, text) in backend.client.leased_settings(SETTING_PREFIX).await? {
+        let quota = UserQuota::parse(Some(&text))?;
+        quotas.insert(setting[SETTING_PREFIX.len()..].to_owned(), quota);
     }
     let mut reports = Vec::with_capacity(users.len());
     for (name, user) in users {
         let owned = buckets.remove(name.as_str()).unwrap_or_default();
         let quota = quotas.remove(&name).unwrap_or_default();
-        reports.push(report(backend, name.into(), user, quota, owned).boxed());
+        let warnings = if sound.suffice_for(&user) {
+            Vec::new()
+        } else {
+            identities.warnings(&user).await?
+        };
+        reports.push(report(backend, name.into(), user, quota, owned, warnings).boxed());
     }
-    stream::iter(reports)
-        .buffered(USERS_AT_ONCE)
-        .boxed()
-        .try_collect()
-        .await
+    Ok(stream::iter(reports).buffered(USERS_AT_ONCE).boxed().collect().await)
 }
 
-/// For an operator, and for a key of this user that has no policy: the figures cover all the user's buckets, which a
-/// policy may hide from the key.
+/// For an operator, and for a key that has all rights of this user. A tenant must have no policy either, because the
+/// figures cover all its buckets, which a policy may hide.
 pub async fn report_by_name(backend: &Backend, caller: &Caller, name: &str) -> IdentityResult<UserReport> {
-    if caller.has_policy() || caller.user() != Some(name) {
-        caller.require_operator()?;
+    let is_shared = caller.user_kind() == Some(UserKind::Shared) && caller.manages_own_keys();
+    if !caller.manages_keys() && caller.user() == Some(name) && (is_shared || !caller.has_policy()) {
+        let row = user_row(&backend.client, name).await?;
+        let mut user = row.live().unwrap_or_else(StoredUser::implied_tenant);
+        // The boundary of an imported user names the buckets of others.
+        user.boundary = None;
+        return report_with(backend, name, user, Vec::new()).await;
     }
+    let operator = caller.require_operator()?;
     check_user_name(name).map_err(|error| IdentityError::Invalid(error.message))?;
-    let user = Identities::of(backend, Operator::CHECKED).user(name).await?;
-    report_one(backend, Operator::CHECKED, name, user).await
+    let user = Identities::of(backend, operator).user(name).await?;
+    report_one(backend, operator, name, user).await
 }
 
 /// For a user whose row was just read or written.
-pub async fn report_one(backend: &Backend, _: Operator, name: &str, user: StoredUser) -> IdentityResult<UserReport> {
+pub async fn report_one(
+    backend: &Backend,
+    operator: Operator,
+    name: &str,
+    user: StoredUser,
+) -> IdentityResult<UserReport> {
+    let warnings = Identities::of(backend, operator).warnings(&user).await?;
+    report_with(backend, name, user, warnings).await
+}
+
+async fn report_with(
+    backend: &Backend,
+    name: &str,
+    user: StoredUser,
+    warnings: Vec<String>,
+) -> IdentityResult<UserReport> {
     let owned = match user.kind {
         UserKind::Tenant => by_user(backend.client.buckets().await?).remove(name),
         UserKind::Shared => None,
     };
     let quota = user_quota(backend, name).await?;
-    report(backend, name.into(), user, quota, owned.unwrap_or_default()).await
+    Ok(report(backend, name.into(), user, quota, owned.unwrap_or_default(), warnings).await)
 }
 
 async fn report(
@@ -77,13 +130,13 @@ async fn report(
     user: StoredUser,
     quota: UserQuota,
     buckets: Vec<Arc<Bucket>>,
-) -> IdentityResult<UserReport> {
+    warnings: Vec<String>,
+) -> UserReport {
     let usage = UserUsage {
         name,
         quota,
         buckets: buckets.len(),
         used: usage_of(backend, &buckets).await,
     };
-    let warnings = Identities::of(backend, Operator::CHECKED).warnings(&user).await?;
-    Ok(UserReport { user, usage, warnings })
+    UserReport { user, usage, warnings }
 }

@@ -7,7 +7,6 @@ use holdfast_client::types::access::{Key, KeyChanged, KeyCreated, KeyRights, Key
 use holdfast_client::types::status::Success;
 use holdfast_core::types::bucket::{AccessKey, KeyState, is_valid_key_id, key_id};
 use holdfast_node::clock::unix_ms;
-use holdfast_node::cluster::ClusterClient;
 use holdfast_node::random::random_u128;
 use holdfast_objects::access::Caller;
 use holdfast_objects::access::authentication::revocation;
@@ -15,7 +14,7 @@ use holdfast_objects::access::identity::UserKind;
 use holdfast_objects::access::keys::{edit_key, new_secret};
 use holdfast_objects::access::policy_review::{key_policy_warnings, key_warnings, made_keys_warning};
 use holdfast_objects::access::tickets::LONG_REQUESTS;
-use holdfast_objects::admin::identity::Identities;
+use holdfast_objects::admin::identity::{Identities, IdentityError, IdentityResult, Kind};
 use holdfast_objects::admin::own_keys::KeyOwner;
 use holdfast_objects::backend::Backend;
 use holdfast_s3::admin::chosen_keys::check_chosen_key;
@@ -81,9 +80,6 @@ pub(crate) async fn create(State(app): App, axum::Extension(caller): By, body: B
         return created(&app.backend, &caller, create_own(&app, &caller, body).await?).await;
     };
     let key = key_of(document(body).await?, &app.backend)?;
-    if let Some(user) = &key.user {
-        check_user(app.backend.client_for(operator), user).await?;
-    }
     let key = Identities::of(&app.backend, operator).create_key(key).await?;
     created(&app.backend, &caller, key).await
 }
@@ -158,24 +154,11 @@ pub(crate) async fn enable(state: App, caller: By, id: Path<AccessKeyPath>) -> A
     )
 )]
 pub(crate) async fn delete(state: App, caller: By, id: Path<AccessKeyPath>) -> ApiResult<SortedJson<KeyChanged>> {
-    if caller.manages_keys() {
-        return change(state, caller, id, |key| key.state = KeyState::Deleted).await;
-    }
-    let deleted = KeyOwner::of(&state.backend, &caller)?.delete(&id.id).await?;
+    let deleted = match caller.require_key_manager() {
+        Ok(operator) => if_it_exists(Identities::of(&state.backend, operator).delete_key(&id.id).await)?,
+        Err(_) => KeyOwner::of(&state.backend, &caller)?.delete(&id.id).await?,
+    };
     changed(&state.backend, &id.id, deleted).await
-}
-
-/// Policies name users and access keys in the same way, so a user may be named only like a key of its own.
-async fn check_user(client: &ClusterClient, name: &str) -> ApiResult<()> {
-    check_user_name(name)?;
-    let namesake = client.access_key(name).await?;
-    if namesake.is_some_and(|key| key.user.as_deref() != Some(name)) {
-        return Err(Problem::bad_request(
-            format!("{name} is the id of an access key"),
-            "choose another name for the user",
-        ));
-    }
-    Ok(())
 }
 
 /// Give an access key to a user
@@ -194,9 +177,12 @@ pub(crate) async fn replace_user(
 ) -> ApiResult<SortedJson<KeyChanged>> {
     let operator = caller.require_key_manager()?;
     let KeyUser { user } = document(body).await?;
-    check_user(state.backend.client_for(operator), &user).await?;
+    check_user_name(&user)?;
     caller.source.audit(|record| record.detail = format!("user {user}"));
-    change(state, caller, id, |key| key.user = Some(user.as_str().into())).await
+    let given = Identities::of(&state.backend, operator)
+        .set_key_user(&id.id, Some(&user))
+        .await;
+    changed(&state.backend, &id.id, if_it_exists(given)?).await
 }
 
 /// Take an access key from its user
@@ -207,7 +193,9 @@ pub(crate) async fn replace_user(
     responses((status = 200, description = "Removed", body = KeyChanged), NoSuchKey, AnyConflict, WriteFaults)
 )]
 pub(crate) async fn remove_user(state: App, caller: By, id: Path<AccessKeyPath>) -> ApiResult<SortedJson<KeyChanged>> {
-    change(state, caller, id, |key| key.user = None).await
+    let identities = Identities::of(&state.backend, caller.require_key_manager()?);
+    let taken = identities.set_key_user(&id.id, None).await;
+    changed(&state.backend, &id.id, if_it_exists(taken)?).await
 }
 
 /// Replace the policy of an access key
@@ -272,6 +260,14 @@ async fn change(
         ));
     }
     changed(&app.backend, &id, edit_key(&app.backend, operator, &id, edit).await?).await
+}
+
+/// Leaves a missing key to [`changed`], whose refusal older clients know.
+fn if_it_exists(result: IdentityResult<AccessKey>) -> ApiResult<Option<AccessKey>> {
+    match result {
+        Err(IdentityError::NoSuch(Kind::Key, _)) => Ok(None),
+        other => Ok(Some(other?)),
+    }
 }
 
 async fn changed(backend: &Backend, id: &str, key: Option<AccessKey>) -> ApiResult<SortedJson<KeyChanged>> {

@@ -108,7 +108,7 @@ impl Authenticator {
                 {
                     return Ok(None);
                 }
-                let Some(role_policies) = named_by_groups(self.backend(), &token, claims).await? else {
+                let Some(role_policies) = Box::pin(named_by_groups(self.backend(), &token, claims)).await? else {
                     return Ok(None);
                 };
                 let principal = format!("{name}:{subject}");
@@ -125,7 +125,8 @@ impl Authenticator {
             }
         };
         if !token.roles.is_empty() {
-            let Some(held) = HeldRoles::of(self.backend(), &token, parent_names.as_deref(), claims).await? else {
+            let held = Box::pin(HeldRoles::of(self.backend(), &token, parent_names.as_deref(), claims));
+            let Some(held) = held.await? else {
                 return Ok(None);
             };
             let named = [std::mem::take(&mut caller.role_policies), held.named_policies].concat();

@@ -69,7 +69,7 @@ impl UserQuota {
         self.keys.unwrap_or(KEYS_DEFAULT)
     }
 
-    fn parse(stored: Option<&Arc<str>>) -> BackendResult<Self> {
+    pub(crate) fn parse(stored: Option<&Arc<str>>) -> BackendResult<Self> {
         let quota = stored.map_or_else(|| Ok(Self::default()), |text| serde_json::from_str(text));
         Ok(quota.map_err(|_| ReadFault::Damaged)?)
     }
