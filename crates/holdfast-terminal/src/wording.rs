@@ -18,6 +18,15 @@ pub fn amount(count: u64, noun: &str) -> String {
     format!("{} {noun}{}", grouped(count), if count == 1 { "" } else { "s" })
 }
 
+/// `a, b`, or `a, b, c, d, e and 995 more`. A long list would bury the rest of a message.
+pub fn some_of(names: &[String]) -> String {
+    const NAMED_MAX: usize = 5;
+    match names.split_at_checked(NAMED_MAX) {
+        Some((named, others @ [_, ..])) => format!("{} and {} more", named.join(", "), grouped(others.len() as u64)),
+        _ => names.join(", "),
+    }
+}
+
 /// An estimate is rough, so it gets one unit.
 pub fn rough_duration(seconds: u64) -> String {
     match seconds {

@@ -3,12 +3,13 @@
 //! **Invariant**: a change of rights is marked unless it can be shown to be narrower.
 
 use holdfast_client::types::versions::{RetentionModeJson, VersioningState};
+use holdfast_terminal::wording::some_of;
 use serde_json::Value;
 
 use super::description::BucketDescription;
-use super::difference::{EntryAction, EntryDifference, allowed_buckets, is_public_acl, is_public_policy, statements};
+use super::difference::{ChangedReference, EntryAction, EntryDifference, allowed_buckets, is_public_acl, is_public_policy, statements};
 use super::grammar::{DEFAULT_COPIES, NO_ACLS};
-use super::short_forms::scope_of;
+use super::short_forms::{may_allow_more, scope_of};
 use super::state::{Section, strings};
 use super::values::{named_code, retention_days};
 
@@ -20,7 +21,12 @@ type Candidates = Vec<(bool, &'static str)>;
 
 pub fn cautions(entry: &EntryDifference) -> Vec<String> {
     let candidates = match (entry.section, entry.action) {
-        (Section::Keys, EntryAction::Delete) => vec![(true, "IRREVERSIBLE: its id can never be used again")],
+        (Section::Keys, EntryAction::Delete) => {
+            vec![(true, "IRREVERSIBLE: its secret, temporary keys and links stop working")]
+        }
+        (Section::Users, EntryAction::Delete) => {
+            vec![(true, "IRREVERSIBLE: the roles that trust it will not trust a later user of this name")]
+        }
         (Section::Webhooks, EntryAction::Delete) => {
             vec![(true, "DELETES DATA: the events that wait for it are dropped")]
         }
@@ -40,7 +46,11 @@ pub fn cautions(entry: &EntryDifference) -> Vec<String> {
             .concat()
         }
         (Section::Keys, _) => entry.of_key(),
-        (Section::Users, _) => vec![(entry.drops("quota") || entry.drops("quota_objects"), NO_QUOTA)],
+        (Section::Users | Section::Groups, _) => entry.of_user_or_group(),
+        (Section::Policies, _) => vec![(
+            entry.edits("dialect") || may_allow_more(&entry.old["policy"], &entry.new["policy"]),
+            WIDER,
+        )],
         (Section::Roles, _) => entry.of_role(),
         (Section::Oidc, _) => entry.of_provider(),
         (Section::Webhooks | Section::Remotes, _) => vec![(
@@ -54,8 +64,12 @@ pub fn cautions(entry: &EntryDifference) -> Vec<String> {
              declare the bucket with owner = \"{user}\", or use another one"
         )
     });
+    let operators = (!entry.new_operators.is_empty()).then(|| {
+        let users = some_of(&entry.new_operators);
+        format!("OPENS ACCESS: as a new operator, {users} may manage the whole cluster")
+    });
     let applying = candidates.into_iter().filter(|(applies, _)| *applies);
-    applying.map(|(_, text)| text.to_owned()).chain(owners).collect()
+    applying.map(|(_, text)| text.to_owned()).chain(owners).chain(operators).collect()
 }
 
 impl EntryDifference {
@@ -82,6 +96,10 @@ impl EntryDifference {
             (
                 self.sets("unsigned_writes_follow_policy"),
                 "OPENS ACCESS: a bucket policy that an operator sets can let anybody write without a key",
+            ),
+            (
+                self.sets("admin_apis"),
+                "OPENS ACCESS: operators can manage users and keys through the S3 port",
             ),
         ]
     }
@@ -164,13 +182,45 @@ impl EntryDifference {
         ]
     }
 
+    /// Whether it gains a policy or group that allows something, or loses one that denies something.
+    fn has_wider_references(&self) -> bool {
+        let widens = |one: &ChangedReference| if one.is_added { one.allows } else { one.denies };
+        self.references.iter().any(widens)
+    }
+
+    fn of_user_or_group(&self) -> Candidates {
+        let (old, new) = (&self.old["inline_policies"], &self.new["inline_policies"]);
+        let inline = |all: &Value, effect: &str| {
+            let policies = all.as_object().into_iter().flatten();
+            let all = policies.flat_map(|(_, policy)| statements(policy));
+            Value::from_iter(all.filter(|statement| statement["Effect"] == effect))
+        };
+        let is_wider = self.has_wider_references()
+            || has_more(&inline(new, "Allow"), &inline(old, "Allow"))
+            || has_more(&inline(old, "Deny"), &inline(new, "Deny"))
+            || may_allow_more(&self.old["boundary"], &self.new["boundary"]);
+        let is_new = self.action == EntryAction::Create;
+        vec![
+            (is_wider && !is_new, WIDER),
+            (
+                is_wider && is_new && self.new["kind"] == "shared",
+                "OPENS ACCESS: the user gets rights in buckets that have no owner",
+            ),
+            (self.drops("disabled"), "OPENS ACCESS: the keys that it has blocked work again"),
+            (self.drops("quota") || self.drops("quota_objects"), NO_QUOTA),
+        ]
+    }
+
     fn of_role(&self) -> Candidates {
         let (old, new) = (&self.old, &self.new);
         let ends_later =
             self.drops("until") || (self.replaces("until") && new["until"].as_str() > old["until"].as_str());
         let lasts_longer = self.edits("max_duration") && new["max_duration"].as_u64() > old["max_duration"].as_u64();
+        // Unlike a key, a role without a policy of its own has only the rights of its named policies.
+        let gains = self.has_wider_references() || (old["policy"].is_null() && self.sets("policy"));
+        let gains = gains && self.action == EntryAction::Change;
         vec![
-            (may_allow_more(&old["policy"], &new["policy"]), WIDER),
+            (gains || may_allow_more(&old["policy"], &new["policy"]), WIDER),
             (
                 self.extends("trust"),
                 "OPENS ACCESS: whoever is newly trusted gets the rights of the role",
@@ -182,7 +232,7 @@ impl EntryDifference {
         ]
     }
 
-    /// A new provider gives no rights until a role trusts it.
+    /// A new provider gives no rights until a role trusts it, or its groups name policies.
     fn of_provider(&self) -> Candidates {
         let identity = ["issuer", "client_id", "groups_claim", "keys", "ca"];
         let accepts_more = identity.iter().any(|field| self.changes(field))
@@ -193,6 +243,9 @@ impl EntryDifference {
         vec![(
             self.action == EntryAction::Change && accepts_more,
             "OPENS ACCESS: sign-ins that were refused may be accepted",
+        ), (
+            self.sets("groups_name_policies"),
+            "OPENS ACCESS: whoever can name a group at the provider gets the policy of that name",
         )]
     }
 
@@ -364,26 +417,4 @@ fn is_replaced<T: Default + PartialEq>(old: &T, new: &T) -> bool {
 fn has_more(list: &Value, other: &Value) -> bool {
     let is_in_other = |item| other.as_array().is_some_and(|other| other.contains(item));
     !list.as_array().into_iter().flatten().all(is_in_other)
-}
-
-/// Only short forms can be shown to be narrower, so any other new policy counts as wider. Null sets no limit.
-fn may_allow_more(old: &Value, new: &Value) -> bool {
-    if old.is_null() || old == new {
-        return false;
-    }
-    let (Some(old), Some(new)) = (scope_of(old), scope_of(new)) else {
-        return true;
-    };
-    let had = |field: &str, item: &str| strings(&old[field]).iter().any(|known| known == item);
-    let had_right = |right: &String| had("rights", right) || (had("rights", "admin") && right != "replicate");
-    let keeps = |limit: &str, is_within: &dyn Fn(&Value) -> bool| {
-        old[limit].is_null() || (!new[limit].is_null() && is_within(&new[limit]))
-    };
-    let old_prefix = old["prefix"].as_str().unwrap_or_default();
-    let is_narrower = strings(&new["rights"]).iter().all(had_right)
-        && keeps("buckets", &|buckets| strings(buckets).iter().all(|name| had("buckets", name)))
-        && keeps("prefix", &|prefix| prefix.as_str().is_some_and(|prefix| prefix.starts_with(old_prefix)))
-        // Both times are in UTC and in whole seconds, so their texts sort as they do.
-        && keeps("until", &|until| until.as_str() <= old["until"].as_str());
-    !is_narrower
 }

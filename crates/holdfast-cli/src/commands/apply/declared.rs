@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use holdfast_remote::is_remote_name;
-use holdfast_s3::model::names::{check_bucket_name, check_user_name};
+use holdfast_s3::model::names::{check_bucket_name, check_group_name, check_policy_name, check_user_name};
 use holdfast_s3::sts::is_name;
 use holdfast_terminal::input::policy_file;
 use holdfast_terminal::input::secret_file;
@@ -183,6 +183,8 @@ fn check_entry(section: Section, name: &str, given: &Value) -> Result<(), Wrong>
             "1 to 256 characters, without control characters",
         ),
         Section::Users => (check_user_name(name).is_ok(), "1 to 63 letters, digits or _.@+-"),
+        Section::Groups => (check_group_name(name).is_ok(), "1 to 128 letters, digits or _.@+=-"),
+        Section::Policies => (check_policy_name(name).is_ok(), "1 to 128 letters, digits or _.@+=-"),
         Section::Remotes => (is_remote_name(name), "1 to 64 letters, digits or -_."),
         _ => (is_name(name), "1 to 64 letters, digits or _+=,.@-"),
     };

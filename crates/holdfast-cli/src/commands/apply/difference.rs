@@ -1,19 +1,20 @@
 //! Compares a file with a cluster. This is pure: it neither sends a request nor judges whether a change is possible.
 //!
 //! **Invariant**: without pruning, nothing changes that the file does not name. Pruning looks only at the tables that
-//! the file has.
+//! the file has, and keeps a user, group or named policy that is still in use afterwards.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_client::types::versions::VersioningState;
 use holdfast_s3::model::acl::NamedGrants;
+use holdfast_s3::policy::built_in::built_in;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 use serde_json::{Value, json};
 
 use super::description::BucketDescription;
 use super::grammar::{FieldLife, FieldSpec, NO_ACLS, OPERATOR_FIELDS, default_of, defaults, fields_of};
-use super::short_forms::{ARN, take};
-use super::state::{Entries, Entry, LiveState, Mistake, Section, Sections};
+use super::short_forms::{ARN, scope_of, take};
+use super::state::{Entries, Entry, LiveState, Mistake, Section, Sections, strings};
 use super::values::list;
 use crate::commands::objects::sync::path_filter::matches;
 
@@ -44,6 +45,21 @@ pub struct EntryDifference {
     pub unset: BTreeMap<&'static str, String>,
     /// The buckets that it declares or reaches and whose owner the file does not name, each with that user.
     pub unnamed_owners: BTreeMap<String, String>,
+    /// `identities::relate` fills in this and the next field.
+    pub references: Vec<ChangedReference>,
+    /// The users that this change makes operators.
+    pub new_operators: Vec<String>,
+}
+
+/// A named policy or a group that a user, group or role gains or loses.
+pub struct ChangedReference {
+    /// The field that lists it.
+    pub list: &'static str,
+    pub name: String,
+    pub is_added: bool,
+    /// Whether it has a statement with `Allow`, before or afterwards.
+    pub allows: bool,
+    pub denies: bool,
 }
 
 impl EntryDifference {
@@ -95,9 +111,75 @@ pub fn compare(declared: &Sections, live: &LiveState, prunes: bool) -> Result<Ve
         }
         let matched: BTreeSet<&str> = matched.into_values().collect();
         let others = existing.iter().filter(|(name, _)| !matched.contains(name.as_str()));
-        all.extend(others.filter_map(|(name, old)| undeclared(section, name, old, prunes)));
+        let (uses, deletes_users) = (uses(section, &all, live), declares_identities(declared));
+        for (name, old) in others {
+            let used_by = uses.get(name).filter(|_| prunes);
+            if section == Section::Users && (used_by.is_some() || !deletes_users) {
+                let limits = compare_entry(section, name, &Entry::from(json!({})), Some(old), prunes, true);
+                if limits.has_work() || !limits.not_in_file.is_empty() {
+                    all.push(limits);
+                    continue;
+                }
+            }
+            let is_listed = match section {
+                Section::Users => deletes_users,
+                Section::Policies => built_in(name).is_none(),
+                _ => true,
+            };
+            all.extend(is_listed.then(|| undeclared(section, name, old, used_by, prunes)));
+        }
     }
     if mistakes.is_empty() { Ok(all) } else { Err(mistakes) }
+}
+
+/// In a file of release 0.3.0, `[users]` lists only quotas, so pruning by such a file must not delete a user.
+fn declares_identities(declared: &Sections) -> bool {
+    let mut users = declared.get(&Section::Users).into_iter().flatten();
+    declared.contains_key(&Section::Groups)
+        || declared.contains_key(&Section::Policies)
+        || users.any(|(_, user)| user.fields["kind"].is_string())
+}
+
+pub type FieldsByName<'a> = BTreeMap<&'a str, &'a Value>;
+
+/// The fields that the entries of a section have after these changes. Keys are named by their ids, where known.
+pub fn afterwards<'a>(changes: &'a [EntryDifference], live: &'a LiveState, section: Section) -> FieldsByName<'a> {
+    let existing = live.sections.get(&section).into_iter().flatten();
+    let mut all = FieldsByName::from_iter(existing.map(|(name, entry)| (name.as_str(), &entry.fields)));
+    let of_section = || changes.iter().filter(|entry| entry.section == section);
+    // A new key may have the name that is the id of a pruned one, so the deletions come first.
+    for entry in of_section().filter(|entry| entry.action == EntryAction::Delete) {
+        all.remove(entry.name.as_str());
+    }
+    for entry in of_section().filter(|entry| entry.action != EntryAction::Delete) {
+        let id = entry.new["id"].as_str().filter(|_| section == Section::Keys);
+        all.insert(id.unwrap_or(&entry.name), &entry.new);
+    }
+    all
+}
+
+/// The names of a section that other entries still refer to after these changes, each with the title of one of those.
+fn uses(section: Section, changes: &[EntryDifference], live: &LiveState) -> BTreeMap<String, String> {
+    let referring: &[(Section, &str)] = match section {
+        Section::Users => &[(Section::Keys, "user"), (Section::Buckets, "owner")],
+        Section::Groups => &[(Section::Users, "groups")],
+        Section::Policies => &[
+            (Section::Users, "policies"),
+            (Section::Groups, "policies"),
+            (Section::Roles, "policies"),
+        ],
+        _ => &[],
+    };
+    let mut uses = BTreeMap::new();
+    for &(other, field) in referring {
+        for (name, fields) in afterwards(changes, live, other) {
+            let one = fields[field].as_str().map(str::to_owned);
+            for target in strings(&fields[field]).into_iter().chain(one) {
+                uses.entry(target).or_insert_with(|| other.title(name));
+            }
+        }
+    }
+    uses
 }
 
 /// Any user can create a bucket under a name that an operator is about to declare, and then read what is written there.
@@ -204,6 +286,10 @@ fn compare_entry(
         // No route renames a key, and its name means nothing to the cluster.
         Section::Keys if live.is_some() => drop(take(&mut wanted, "name")),
         Section::Keys if wanted.get("name").is_none() => wanted["name"] = json!(name),
+        // `rights` stands for a policy in AWS's dialect, also if it replaces one in MinIO's.
+        Section::Policies if wanted["policy"] != old["policy"] && scope_of(&wanted["policy"]).is_some() => {
+            imply(&mut wanted, "dialect", json!("aws"));
+        }
         _ => {}
     }
     let (mut new, mut not_in_file) = (old.clone(), Vec::new());
@@ -230,9 +316,11 @@ fn compare_entry(
         kept_because: None,
         unset: declared.unset.clone(),
         unnamed_owners: BTreeMap::new(),
+        references: Vec::new(),
+        new_operators: Vec::new(),
     };
-    // A user is only a name on keys, so it is not created.
-    if live.is_none() && section != Section::Users {
+    // A user without a declared kind is not created: its first key implies it.
+    if live.is_none() && (section != Section::Users || difference.changes("kind")) {
         difference.action = EntryAction::Create;
     } else if difference.changed_fields().next().is_none() {
         difference.action = EntryAction::Unchanged;
@@ -297,13 +385,10 @@ fn add_implied_fields(name: &str, wanted: &mut Value, old: &BucketDescription) {
     }
 }
 
-fn undeclared(section: Section, name: &str, live: &Entry, prunes: bool) -> Option<EntryDifference> {
-    if section == Section::Users {
-        let limits = compare_entry(section, name, &Entry::from(json!({})), Some(live), prunes, true);
-        return (limits.has_work() || !limits.not_in_file.is_empty()).then_some(limits);
-    }
-    let is_deleted = prunes && live.kept_because.is_none();
-    Some(EntryDifference {
+fn undeclared(section: Section, name: &str, live: &Entry, used_by: Option<&String>, prunes: bool) -> EntryDifference {
+    let kept_because = (live.kept_because.clone()).or_else(|| used_by.map(|title| format!("{title} refers to it")));
+    let is_deleted = prunes && kept_because.is_none();
+    EntryDifference {
         section,
         name: name.to_owned(),
         action: if is_deleted {
@@ -314,10 +399,12 @@ fn undeclared(section: Section, name: &str, live: &Entry, prunes: bool) -> Optio
         old: live.fields.clone(),
         new: live.fields.clone(),
         not_in_file: Vec::new(),
-        kept_because: live.kept_because.clone().filter(|_| prunes),
+        kept_because: kept_because.filter(|_| prunes),
         unset: BTreeMap::new(),
         unnamed_owners: BTreeMap::new(),
-    })
+        references: Vec::new(),
+        new_operators: Vec::new(),
+    }
 }
 
 pub fn is_public_policy(bucket: &str, policy: &Value) -> bool {

@@ -16,6 +16,7 @@ use holdfast_terminal::wording::grouped;
 use serde_json::json;
 
 use super::difference::{EntryAction, EntryDifference};
+use super::grammar::LAYOUT_FIELDS;
 use super::preview::action_word;
 use super::requests;
 use super::state::Section;
@@ -47,12 +48,11 @@ pub fn layout_change<'a>(all: impl IntoIterator<Item = &'a EntryDifference>) -> 
 
 /// A new bucket is created with its copies, but only the layout has its code.
 fn changes_layout(entry: &EntryDifference) -> bool {
-    let fields: &[&str] = match entry.action {
-        EntryAction::Change => &["copies", "erasure", "throttle", "autopilot"],
-        EntryAction::Create => &["erasure"],
-        _ => &[],
-    };
-    fields.iter().any(|field| entry.changes(field))
+    match entry.action {
+        EntryAction::Change => entry.changes("copies") || LAYOUT_FIELDS.iter().any(|field| entry.changes(field)),
+        EntryAction::Create => entry.changes("erasure"),
+        _ => false,
+    }
 }
 
 /// Entries are told apart by their address: a pruned key is named by its id, which may be the name of a declared one.
@@ -123,7 +123,7 @@ impl Execution<'_> {
         for phase in phases {
             // All webhooks share one row of the registry, and so do all providers.
             let has_own_row =
-                |planned: &EntrySteps<'_>| matches!(planned.entry.section, Section::Buckets | Section::Keys);
+                |planned: &EntrySteps<'_>| matches!(planned.entry.section, Section::Buckets | Section::Keys | Section::Users | Section::Groups | Section::Policies);
             let at_once = if phase.iter().all(has_own_row) {
                 ENTRIES_AT_ONCE
             } else {

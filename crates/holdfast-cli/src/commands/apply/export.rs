@@ -11,6 +11,7 @@ use holdfast_text::escape::escape_control_in_json;
 use serde_json::{Value, json};
 
 use super::grammar::{FieldKind, FieldLife, default_of, fields_of};
+use super::identities::is_as_built_in;
 use super::live::LiveReader;
 use super::short_forms::written;
 use super::state::{Entries, Entry, LiveState, Section, toml_key};
@@ -18,7 +19,7 @@ use crate::connection::RestArgs;
 
 const HEAD: &str = "# Written by `holdfast export`. `holdfast apply FILE` makes a cluster match it.";
 
-/// Print the buckets, keys and settings as a file for `apply`, without secrets
+/// Print the buckets, keys, users and settings as a file for `apply`, without secrets
 ///
 /// The file is TOML, or JSON with --json. With the key of a user, it has that user's buckets.
 #[derive(Args, Debug)]
@@ -60,6 +61,7 @@ pub fn file_of(live: &LiveState) -> (String, Value) {
             Section::Keys => key_tables(entries),
             _ => entries.iter().map(|(name, entry)| (name.as_str(), entry)).collect(),
         };
+        tables.retain(|(name, entry)| section != Section::Policies || !is_as_built_in(name, &entry.fields));
         tables.sort_by_key(|(name, _)| *name);
         // An empty table tells `--prune` that there shall be none of these.
         tree[section.name()] = json!({});

@@ -12,6 +12,7 @@ use holdfast_s3::configuration::logging::LOGGING;
 use holdfast_s3::configuration::notification::NOTIFICATION;
 use holdfast_s3::configuration::replication::REPLICATION;
 use holdfast_s3::configuration::website::WEBSITE;
+use holdfast_s3::policy::built_in::FULL_ACCESS;
 use serde_json::{Value, json};
 
 use super::state::Section;
@@ -51,6 +52,8 @@ pub enum FieldKind {
     /// A certificate or a key set.
     FileText,
     Policy,
+    /// A table of policies by name.
+    InlinePolicies,
     Configuration(&'static ConfigurationKind),
     Tags,
     Acl,
@@ -110,17 +113,17 @@ const CLUSTER: &[FieldSpec] = &[
     field("drop_leading_slashes", Kind::Flag, Kept),
     field("unsigned_writes_follow_policy", Kind::Flag, Kept),
     field("ignore_read_events", Kind::Flag, Kept),
+    field("admin_apis", Kind::Flag, Kept),
 ];
 
-/// The fields of the cluster that `holdfast cluster defaults` changes. The others are part of the layout.
-pub const DEFAULTS_FIELDS: [&str; 6] = [
-    "object_ownership",
-    "cors_origins",
-    "ignore_acl_headers",
-    "drop_leading_slashes",
-    "unsigned_writes_follow_policy",
-    "ignore_read_events",
-];
+/// The fields of the cluster that are part of its layout.
+pub const LAYOUT_FIELDS: [&str; 3] = ["autopilot", "throttle", "erasure"];
+
+/// The other fields of the cluster, which `holdfast cluster defaults` changes.
+pub fn defaults_fields() -> impl Iterator<Item = &'static str> {
+    let names = CLUSTER.iter().map(|field| field.name);
+    names.filter(|name| !LAYOUT_FIELDS.contains(name))
+}
 
 const AUDIT: &[FieldSpec] = &[
     field("enabled", Kind::Flag, Kept),
@@ -196,14 +199,39 @@ const KEY: &[FieldSpec] = &[
 ];
 
 const USER: &[FieldSpec] = &[
+    field("kind", Kind::Word(&["shared", "tenant"]), Fixed),
+    field("disabled", Kind::Flag, Kept),
+    field("groups", Kind::Set, Kept),
+    field("policies", Kind::Set, Kept),
+    field("inline_policies", Kind::InlinePolicies, Kept),
+    field("boundary", Kind::Policy, Kept),
     field("quota", Kind::Size, Pruned),
     field("quota_objects", Kind::Count, Pruned),
     field("max_buckets", Kind::Count, Pruned),
     field("max_keys", Kind::Count, Kept),
 ];
 
+const GROUP: &[FieldSpec] = &[
+    field("disabled", Kind::Flag, Kept),
+    field("policies", Kind::Set, Kept),
+    field("inline_policies", Kind::InlinePolicies, Kept),
+];
+
+/// The fields that decide the rights of a user or group. One request changes them together.
+pub const IDENTITY_FIELDS: [&str; 5] = ["disabled", "groups", "policies", "inline_policies", "boundary"];
+
+const POLICY: &[FieldSpec] = &[
+    field("description", Kind::Text, Pruned),
+    field("dialect", Kind::Word(&["aws", "minio"]), Kept),
+    field("rights", Kind::ShortForm, Kept),
+    field("buckets", Kind::ShortForm, Kept),
+    field("prefix", Kind::ShortForm, Kept),
+    field("policy", Kind::Policy, Kept),
+];
+
 const ROLE: &[FieldSpec] = &[
     field("trust", Kind::Set, Kept),
+    field("policies", Kind::Set, Kept),
     field("rights", Kind::ShortForm, Kept),
     field("buckets", Kind::ShortForm, Kept),
     field("prefix", Kind::ShortForm, Kept),
@@ -218,6 +246,7 @@ const PROVIDER: &[FieldSpec] = &[
     field("client_secret", Kind::Secret, Pruned),
     field("console", Kind::Flag, Pruned),
     field("groups_claim", Kind::Text, Pruned),
+    field("groups_name_policies", Kind::Flag, Pruned),
     field("scopes", Kind::List, Pruned),
     field("other_origins", Kind::List, Pruned),
     field("trusted_clients", Kind::List, Pruned),
@@ -252,7 +281,9 @@ pub const fn fields_of(section: Section) -> &'static [FieldSpec] {
         Section::Buckets => BUCKET,
         Section::Keys => KEY,
         Section::Users => USER,
+        Section::Groups => GROUP,
         Section::Roles => ROLE,
+        Section::Policies => POLICY,
         Section::Oidc => PROVIDER,
         Section::Webhooks => WEBHOOK,
         Section::Remotes => REMOTE,
@@ -260,10 +291,11 @@ pub const fn fields_of(section: Section) -> &'static [FieldSpec] {
     }
 }
 
-/// The fields without which an entry cannot exist.
-pub const fn required_fields(section: Section) -> &'static [&'static str] {
+/// The fields without which an entry cannot exist. That depends on its other `fields`.
+pub fn required_fields(section: Section, fields: &Value) -> &'static [&'static str] {
     match section {
-        Section::Roles => &["policy"],
+        Section::Roles if fields["policies"].is_null() => &["policy"],
+        Section::Policies => &["policy"],
         Section::Oidc => &["issuer", "client_id"],
         Section::Webhooks => &["url"],
         Section::Remotes => &["url", "id", "secret"],
@@ -286,6 +318,8 @@ pub fn default_of(field: &str, fields: &Value) -> Value {
         "sloppy" if fields["mode"] != "strict" => json!(true),
         "reads" => json!(true),
         "keep" => json!(KEEP_DAYS_DEFAULT),
+        "policies" if fields["kind"] == "tenant" => json!([FULL_ACCESS]),
+        "dialect" => json!("aws"),
         "max_keys" => json!(20),
         "max_duration" => json!(12 * 3600),
         "backlog_max" => json!(100_000),

@@ -13,6 +13,7 @@ mod difference;
 mod execution;
 pub mod export;
 mod grammar;
+mod identities;
 mod live;
 mod preview;
 mod progress;
@@ -43,7 +44,7 @@ use crate::connection::RestArgs;
 /// More mistakes are only counted, so that the first ones stay on the screen.
 const MISTAKES_SHOWN_MAX: usize = 10;
 
-/// Make the buckets, keys and settings of the cluster match a file, after a preview
+/// Make the buckets, keys, users and settings of the cluster match a file, after a preview
 ///
 /// `holdfast export` writes such a file. What the file leaves out stays as it is, unless --prune is
 /// given. Without an admin token, the command uses AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
@@ -80,7 +81,8 @@ pub async fn run(args: ApplyArgs, json: bool) -> Result<(), Failure> {
         json,
     };
     let live = reader.read().await?;
-    let all = difference::compare(&declared, &live, args.prune).map_err(refusal)?;
+    let mut all = difference::compare(&declared, &live, args.prune).map_err(refusal)?;
+    identities::relate(&mut all, &live);
     let mistakes = checks::mistakes(&all, &declared, &live, Timestamp::now());
     if !mistakes.is_empty() {
         return Err(refusal(mistakes));

@@ -53,7 +53,7 @@ pub fn expand(section: Section, name: &str, fields: &mut Value) -> Result<(), (&
                 fields[LIFECYCLE.name] = other_rules;
             }
         }
-        Section::Keys | Section::Roles => {
+        Section::Keys | Section::Roles | Section::Policies => {
             let mut scope = json!({});
             for limit in limits_of(section) {
                 let Some(value) = take(fields, limit) else { continue };
@@ -74,7 +74,7 @@ pub fn expand(section: Section, name: &str, fields: &mut Value) -> Result<(), (&
 pub const fn limits_of(section: Section) -> &'static [&'static str] {
     match section {
         Section::Keys => &["buckets", "prefix", "until"],
-        Section::Roles => &["buckets", "prefix"],
+        Section::Roles | Section::Policies => &["buckets", "prefix"],
         _ => &[],
     }
 }
@@ -244,7 +244,7 @@ pub fn written(section: Section, name: &str, field: &FieldSpec, value: &Value) -
     let guesses = match (section, field.name) {
         (Section::Keys, "policy") if value.is_null() => vec![vec![("rights", json!("all"))]],
         _ if value.is_null() => Vec::new(),
-        (Section::Keys | Section::Roles, "policy") => guess_rights(value),
+        (Section::Keys | Section::Roles | Section::Policies, "policy") => guess_rights(value),
         (Section::Buckets, "policy") => {
             let prefix = after(&value["Statement"][0]["Resource"], &format!("{ARN}{name}/"));
             let given = [json!(true), json!(prefix.trim_end_matches('*'))];
@@ -282,6 +282,28 @@ pub fn scope_of(policy: &Value) -> Option<Value> {
         life: FieldLife::Kept,
     };
     Some(Value::from_iter(written(Section::Keys, "", &field, policy))).filter(|scope| scope["rights"].is_array())
+}
+
+/// Only short forms can be shown to be narrower, so any other new policy counts as wider. Null sets no limit.
+pub fn may_allow_more(old: &Value, new: &Value) -> bool {
+    if old.is_null() || old == new {
+        return false;
+    }
+    let (Some(old), Some(new)) = (scope_of(old), scope_of(new)) else {
+        return true;
+    };
+    let had = |field: &str, item: &str| strings(&old[field]).iter().any(|known| known == item);
+    let had_right = |right: &String| had("rights", right) || (had("rights", "admin") && right != "replicate");
+    let keeps = |limit: &str, is_within: &dyn Fn(&Value) -> bool| {
+        old[limit].is_null() || (!new[limit].is_null() && is_within(&new[limit]))
+    };
+    let old_prefix = old["prefix"].as_str().unwrap_or_default();
+    let is_narrower = strings(&new["rights"]).iter().all(had_right)
+        && keeps("buckets", &|buckets| strings(buckets).iter().all(|name| had("buckets", name)))
+        && keeps("prefix", &|prefix| prefix.as_str().is_some_and(|prefix| prefix.starts_with(old_prefix)))
+        // Both times are in UTC and in whole seconds, so their texts sort as they do.
+        && keeps("until", &|until| until.as_str() <= old["until"].as_str());
+    !is_narrower
 }
 
 /// Reads the limits from where a ready-made policy has them, and combines them with each set of rights.

@@ -8,7 +8,8 @@ use std::collections::BTreeMap;
 use holdfast_text::escape::escape_control_in_json;
 use serde_json::Value;
 
-/// A top-level table of the file.
+/// A top-level table of the file. Tables are compared in this order, so a key comes before its user, a user before its
+/// groups, and all of them before their policies.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum Section {
     Cluster,
@@ -16,7 +17,9 @@ pub enum Section {
     Buckets,
     Keys,
     Users,
+    Groups,
     Roles,
+    Policies,
     Oidc,
     Webhooks,
     Remotes,
@@ -24,13 +27,15 @@ pub enum Section {
 }
 
 impl Section {
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 12] = [
         Self::Cluster,
         Self::Audit,
         Self::Buckets,
         Self::Keys,
         Self::Users,
+        Self::Groups,
         Self::Roles,
+        Self::Policies,
         Self::Oidc,
         Self::Webhooks,
         Self::Remotes,
@@ -44,7 +49,9 @@ impl Section {
             Self::Buckets => "buckets",
             Self::Keys => "keys",
             Self::Users => "users",
+            Self::Groups => "groups",
             Self::Roles => "roles",
+            Self::Policies => "policies",
             Self::Oidc => "oidc",
             Self::Webhooks => "webhooks",
             Self::Remotes => "remotes",

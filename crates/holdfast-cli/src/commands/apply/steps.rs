@@ -4,7 +4,10 @@
 //! allows. Each step writes only fields that the file names, so that a second run completes an interrupted one.
 //!
 //! **Weak**: a key that is new or gets another user has its rights before the bucket policies of the same file restrict
-//! them, unless the file also gives it a policy.
+//! them, unless the file also gives it a policy. A named policy that both allows and denies is attached and detached
+//! whole, so its `Allow` may act a moment before the `Deny` of another such policy, or a moment after it.
+
+use std::collections::BTreeSet;
 
 use holdfast_s3::configuration::compatibility::COMPATIBILITY;
 use holdfast_s3::configuration::cors::CORS;
@@ -21,10 +24,10 @@ use holdfast_s3::policy::public_access::SWITCHES;
 use serde_json::{Value, json};
 
 use super::description::BucketDescription;
-use super::difference::{EntryAction, EntryDifference, is_public_acl, is_public_policy, statements};
-use super::grammar::DEFAULTS_FIELDS;
-use super::short_forms::joined_lifecycle;
-use super::state::{Section, or_null};
+use super::difference::{ChangedReference, EntryAction, EntryDifference, is_public_acl, is_public_policy, statements};
+use super::grammar::{IDENTITY_FIELDS, defaults_fields};
+use super::short_forms::{joined_lifecycle, may_allow_more};
+use super::state::{Section, or_null, strings};
 use super::values::tag_set;
 
 /// How many buckets a user without a limit may own.
@@ -44,6 +47,12 @@ pub enum ChangeStep {
     /// The user of a key, or the owner of a bucket.
     User,
     Enabled(bool),
+    /// Creates a user or group.
+    CreateIdentity,
+    /// Gives a user or group these values, in those of its fields that the file changes.
+    Grants(Value),
+    /// Stores this policy, in this dialect, as a named one.
+    NamedPolicy(Value, Value),
     /// With this limit on buckets.
     UserQuota(Value),
     UserKeyLimit,
@@ -85,24 +94,40 @@ pub fn phases(all: &[EntryDifference]) -> Vec<Vec<EntrySteps<'_>>> {
     let delete =
         |entry: &EntryDifference| Vec::from_iter((entry.action == EntryAction::Delete).then_some(ChangeStep::Delete));
     let defaults = |entry: &EntryDifference| {
-        let has_work = DEFAULTS_FIELDS.iter().any(|field| entry.changes(field));
+        let has_work = defaults_fields().any(|field| entry.changes(field));
         Vec::from_iter(has_work.then_some(ChangeStep::Set))
     };
+    let rights = [Section::Keys, Section::Users, Section::Groups, Section::Roles, Section::Policies, Section::Oidc];
+    let changes_rights = |entry: &&EntryDifference| entry.has_work() && rights.contains(&entry.section);
+    let policy_waits = waits || all.iter().filter(changes_rights).count() > 1;
+    let create = |entry: &EntryDifference| Vec::from_iter((entry.action == EntryAction::Create).then_some(ChangeStep::CreateIdentity));
+    let holders = [Section::Groups, Section::Users];
     vec![
         phase(&[Section::Roles], &delete),
         phase(&[Section::Cluster], &defaults),
         phase(&[Section::EncryptionKeys, Section::Webhooks, Section::Remotes], &set),
+        phase(&[Section::Policies], &|policy| policy_steps(policy, policy_waits).0),
+        phase(&[Section::Groups], &create),
+        phase(&holders, &|holder| grants_steps(holder, 0)),
+        // A key of a user that does not exist yet would imply a tenant.
+        phase(&[Section::Users], &create),
         phase(&[Section::Keys], &|key| key_steps(key, waits).0),
         phase(&[Section::Users], &|user| user_steps(user).0),
         phase(&[Section::Buckets], &bucket_steps),
         phase(&[Section::Buckets], &logging_steps),
         phase(&[Section::Audit], &set),
         phase(&[Section::Users], &|user| user_steps(user).1),
+        phase(&holders, &|holder| grants_steps(holder, 1)),
+        phase(&holders, &|holder| grants_steps(holder, 2)),
         phase(&[Section::Keys], &|key| key_steps(key, waits).1),
         phase(&[Section::Oidc], &set),
         phase(&[Section::Roles], &set),
         phase(&[Section::Buckets, Section::Keys], &delete),
         phase(&[Section::Oidc, Section::Webhooks, Section::Remotes], &delete),
+        phase(&[Section::Policies], &|policy| policy_steps(policy, policy_waits).1),
+        phase(&[Section::Users], &delete),
+        phase(&[Section::Groups], &delete),
+        phase(&[Section::Policies], &delete),
     ]
 }
 
@@ -130,12 +155,7 @@ fn key_steps(key: &EntryDifference, waits: bool) -> (Vec<ChangeStep>, Vec<Change
         before.push(ChangeStep::Secret);
     }
     if old != new && (waits || key.changes("user")) {
-        let interim = match (old, new) {
-            (Value::Null, only) | (only, Value::Null) => only.clone(),
-            _ => Some(narrower_than_both(old, new))
-                .filter(Value::is_object)
-                .unwrap_or_else(deny_all),
-        };
+        let interim = interim_limit(old, new);
         after.extend((interim != *new).then(|| ChangeStep::Policy(new.clone())));
         before.extend((interim != *old).then_some(ChangeStep::Policy(interim)));
     } else if old != new {
@@ -148,6 +168,74 @@ fn key_steps(key: &EntryDifference, waits: bool) -> (Vec<ChangeStep>, Vec<Change
         after.push(ChangeStep::Enabled(true));
     }
     (before, after)
+}
+
+/// A key's policy or a boundary that allows only what both allow. Null sets no limit.
+fn interim_limit(old: &Value, new: &Value) -> Value {
+    match (old, new) {
+        (Value::Null, only) | (only, Value::Null) => only.clone(),
+        _ => Some(narrower_than_both(old, new))
+            .filter(Value::is_object)
+            .unwrap_or_else(deny_all),
+    }
+}
+
+/// The steps before all other rights change, and those afterwards. With `waits`, the policy gains nothing before then.
+fn policy_steps(policy: &EntryDifference, waits: bool) -> (Vec<ChangeStep>, Vec<ChangeStep>) {
+    let (old, new) = (&policy.old["policy"], &policy.new["policy"]);
+    let last = vec![ChangeStep::NamedPolicy(new.clone(), policy.new["dialect"].clone())];
+    let interim = match policy.action {
+        EntryAction::Delete => return (Vec::new(), Vec::new()),
+        EntryAction::Create => return (last, Vec::new()),
+        _ if !waits => return (last, Vec::new()),
+        // The statements of two dialects cannot stand in one text.
+        _ if policy.changes("dialect") => return (vec![ChangeStep::NamedPolicy(deny_all(), json!("aws"))], last),
+        _ if !may_allow_more(old, new) => return (last, Vec::new()),
+        _ if !may_allow_more(new, old) => return (Vec::new(), last),
+        _ => Some(narrower_than_both(old, new))
+            .filter(Value::is_object)
+            .unwrap_or_else(allow_nothing),
+    };
+    if interim == *new {
+        return (last, Vec::new());
+    }
+    let first = (interim != *old).then(|| ChangeStep::NamedPolicy(interim, policy.new["dialect"].clone()));
+    (Vec::from_iter(first), last)
+}
+
+/// The step of an existing user or group in one of three stages. Stage 0 only takes rights away. Stage 1 adds the
+/// policies and groups that deny something but also allow something. Only then stage 2 adds the other rights and lifts
+/// the old denials, so a `Deny` that moves between a user and its group always holds.
+fn grants_steps(holder: &EntryDifference, stage: usize) -> Vec<ChangeStep> {
+    let (old, new) = (&holder.old, &holder.new);
+    if holder.action != EntryAction::Change || !IDENTITY_FIELDS.iter().any(|field| holder.changes(field)) {
+        return Vec::new();
+    }
+    let grants = |fields: &Value| Value::from_iter(IDENTITY_FIELDS.map(|field| (field, fields[field].clone())));
+    let narrowed = |is_due: fn(&ChangedReference) -> bool| {
+        let mut fields = grants(old);
+        for one in holder.references.iter().filter(|one| is_due(one)) {
+            let mut names = BTreeSet::from_iter(strings(&fields[one.list]));
+            names.retain(|name| *name != one.name);
+            names.extend(one.is_added.then(|| one.name.clone()));
+            fields[one.list] = or_null(json!(names));
+        }
+        let (of_old, of_new) = (&old["inline_policies"], &new["inline_policies"]);
+        let inline = [of_old, of_new].into_iter().filter_map(Value::as_object).flatten();
+        let inline = inline.map(|(name, _)| (name.clone(), narrower_than_both(&of_old[name], &of_new[name])));
+        fields["inline_policies"] = or_null(inline.filter(|(_, policy)| !policy.is_null()).collect());
+        fields["boundary"] = interim_limit(&old["boundary"], &new["boundary"]);
+        fields["disabled"] = or_null(json!(old["disabled"] == true || new["disabled"] == true));
+        fields
+    };
+    let states = [
+        grants(old),
+        narrowed(|one| if one.is_added { !one.allows } else { !one.denies }),
+        narrowed(|one| if one.is_added { !one.allows || one.denies } else { !one.denies }),
+        grants(new),
+    ];
+    let next = &states[stage + 1];
+    Vec::from_iter((states[stage] != *next).then(|| ChangeStep::Grants(next.clone())))
 }
 
 /// A lower limit on buckets comes afterwards, because it would keep the user from getting its declared buckets.
@@ -304,6 +392,13 @@ fn interim_block(name: &str, old: &BucketDescription, new: &BucketDescription) -
 
 fn deny_all() -> Value {
     json!({ "Version": "2012-10-17", "Statement": [{ "Effect": "Deny", "Action": "*", "Resource": "*" }] })
+}
+
+/// A policy needs a statement. A `Deny` would also end what the other policies of its users allow.
+fn allow_nothing() -> Value {
+    let never = json!({ "DateLessThan": { "aws:CurrentTime": "2000-01-01T00:00:00Z" } });
+    let statement = json!({ "Effect": "Allow", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::*", "Condition": never });
+    json!({ "Version": "2012-10-17", "Statement": [statement] })
 }
 
 /// A policy with what both allow, and with what either denies. It is null if no statement is left.

@@ -122,6 +122,7 @@ pub fn parse(kind: FieldKind, given: &Value) -> Result<Value, Wrong> {
             ("it is not the address of a store".to_owned(), advice.to_owned())
         }),
         FieldKind::Policy => policy(given),
+        FieldKind::InlinePolicies => inline_policies(given),
         FieldKind::Configuration(kind) => configuration(kind, given),
         FieldKind::Tags => tags(given),
         FieldKind::Acl => acl(given),
@@ -266,6 +267,17 @@ fn policy(given: &Value) -> Result<Value, Wrong> {
         Ok(_) => Err(unusable(given, ADVICE)),
         Err(why) => wrong(format!("the policy is not valid JSON: {why}"), ADVICE),
     }
+}
+
+fn inline_policies(given: &Value) -> Result<Value, Wrong> {
+    let Some(all) = given.as_object().filter(|all| !all.contains_key("Statement")) else {
+        return Err(unusable(given, "write a table with a name for each policy, or false"));
+    };
+    let mut parsed = serde_json::Map::new();
+    for (name, given) in all {
+        parsed.insert(name.clone(), policy(given)?);
+    }
+    Ok(or_null(parsed.into()))
 }
 
 /// The document as the cluster will return it.

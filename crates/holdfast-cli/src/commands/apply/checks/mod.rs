@@ -5,6 +5,7 @@
 //! **Weak**: some refusals depend on more than settings, such as an OpenID provider that does not answer.
 
 mod buckets;
+mod identities;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,13 +14,15 @@ use holdfast_remote::{WebhookError, WebhookSender};
 use holdfast_s3::admin::audit::KEEP_DAYS_MAX;
 use holdfast_s3::admin::chosen_keys::check_chosen_key;
 use holdfast_s3::configuration::cors::default_origins;
+use holdfast_s3::policy::built_in::BUILT_IN;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 use holdfast_terminal::input::duration::DAY_S;
 use jiff::Timestamp;
 use serde_json::Value;
 
+use self::identities::is_shared;
 use super::description::BucketDescription;
-use super::difference::{EntryAction, EntryDifference};
+use super::difference::{EntryAction, EntryDifference, FieldsByName, afterwards};
 use super::grammar::{FieldKind, FieldLife, fields_of, required_fields};
 use super::short_forms::{limits_of, scope_of};
 use super::state::{Entry, LiveState, Mistake, OTHER_SECRET, Section, Sections, null_limit, strings, suggestion};
@@ -27,10 +30,11 @@ use super::values::{refused, written};
 
 /// A suggestion compares a name with all others, so only the first mistakes get one.
 const SUGGESTIONS_MAX: usize = 20;
+const POLICY_ADVICE: &str = "correct it; docs/reference/policy-language.md has the grammar";
 
 pub fn mistakes(all: &[EntryDifference], declared: &Sections, live: &LiveState, now: Timestamp) -> Vec<Mistake> {
     let (names, mut mistakes) = (names_afterwards(all, live), Vec::new());
-    let buckets = buckets_afterwards(all, live);
+    let (buckets, users) = (buckets_afterwards(all, live), afterwards(all, live, Section::Users));
     let cluster = all.iter().find(|entry| entry.section == Section::Cluster);
     let default_erasure = cluster.map_or(&live.default_erasure, |cluster| &cluster.new["erasure"]);
     for entry in all.iter().filter(|entry| entry.action != EntryAction::Delete) {
@@ -54,25 +58,26 @@ pub fn mistakes(all: &[EntryDifference], declared: &Sections, live: &LiveState, 
             continue;
         }
         check.fields(now);
-        if entry.action == EntryAction::Create && matches!(entry.section, Section::Keys | Section::Roles) {
+        if entry.action == EntryAction::Create && matches!(entry.section, Section::Keys | Section::Roles | Section::Users) {
             check.null_limits(&declared[&entry.section][&entry.name]);
         }
         match entry.section {
             Section::Buckets => {
                 let (old, new) = &entry.bucket();
                 check.bucket(old, new, live.is_operator);
+                check.bucket_owner(&users);
                 check.codes(old, new, default_erasure.as_str(), live);
                 // A user's new bucket has no owner yet, and all buckets of a user get the same.
                 if live.is_operator {
                     check.log_target(old, new, &buckets);
                 }
             }
-            Section::Keys => check.key(live),
+            Section::Keys => check.key(live, &users),
             Section::Roles => check.role(),
             Section::Webhooks => check.webhook(),
-            Section::Users if !live.sections[&Section::Users].contains_key(&entry.name) => {
-                check.reference("", Section::Users, &entry.name);
-            }
+            Section::Users => check.user(),
+            Section::Groups => check.grants(),
+            Section::Policies => check.named_policy(),
             Section::Oidc
                 if entry.new["issuer"]
                     .as_str()
@@ -130,12 +135,8 @@ type Names = BTreeMap<Section, BTreeSet<String>>;
 
 fn names_afterwards(all: &[EntryDifference], live: &LiveState) -> Names {
     let mut names = Names::new();
-    let mut users = BTreeMap::new();
     for (section, entries) in &live.sections {
         names.insert(*section, entries.keys().cloned().collect());
-    }
-    for (id, key) in live.sections.get(&Section::Keys).into_iter().flatten() {
-        users.insert(id.as_str(), &key.fields["user"]);
     }
     for entry in all {
         let is_key = entry.section == Section::Keys;
@@ -143,15 +144,19 @@ fn names_afterwards(all: &[EntryDifference], live: &LiveState) -> Names {
         let of_section = names.entry(entry.section).or_default();
         if entry.action == EntryAction::Delete {
             of_section.remove(name);
-            users.remove(if is_key { name } else { "" });
         } else {
             of_section.extend((!is_key || entry.new["id"].is_string()).then(|| name.to_owned()));
-            users.extend(is_key.then_some((name, &entry.new["user"])));
         }
+    }
+    if let Some(policies) = names.get_mut(&Section::Policies) {
+        policies.extend(BUILT_IN.iter().map(|policy| policy.name.to_owned()));
     }
     if let Some(ids) = names.get_mut(&Section::Keys) {
         ids.extend(live.root_key_id.clone());
-        let users = users.into_values().filter_map(Value::as_str);
+        let keys = afterwards(all, live, Section::Keys).into_values();
+        let mut users = afterwards(all, live, Section::Users);
+        users.retain(|_, user| !user["kind"].is_null());
+        let users = users.into_keys().chain(keys.filter_map(|key| key["user"].as_str()));
         names.insert(Section::Users, users.map(str::to_owned).collect());
     }
     names
@@ -201,7 +206,7 @@ impl EntryCheck<'_> {
         let (why, mut advice) = match section {
             Section::Users => (
                 format!("no key will belong to the user {name}"),
-                format!("declare a key with user = \"{name}\""),
+                format!("declare a key with user = \"{name}\", or [{}] with its kind", section.title(name)),
             ),
             Section::Keys => (
                 format!("no key will have the id {name}"),
@@ -233,7 +238,7 @@ impl EntryCheck<'_> {
             } else if field.kind.is_secret() && needs_secret && *new == OTHER_SECRET {
                 let why = "the cluster takes this entry only whole, and its secret cannot be read back";
                 self.refuse(name, why, format!("add {name}_env or {name}_file"));
-            } else if new.is_null() && required_fields(entry.section).contains(&name) {
+            } else if new.is_null() && required_fields(entry.section, &entry.new).contains(&name) {
                 let advice = match field.kind {
                     FieldKind::Policy => "add a list of rights, or a policy".to_owned(),
                     FieldKind::Secret => format!("add {name}_env or {name}_file"),
@@ -247,7 +252,7 @@ impl EntryCheck<'_> {
             let follows_copies = name.ends_with("_quorum") && entry.changes("copies");
             if field.life == FieldLife::Fixed && entry.action == EntryAction::Change && !follows_copies {
                 let old = written(field.kind, &entry.old[name]).to_string();
-                let advice = "keep that value, or declare a new bucket or key under another name and id";
+                let advice = "keep that value, or declare a new bucket, key or user under another name and id";
                 self.refuse(name, format!("it is fixed at creation, and is {old:.80}"), advice);
             }
             match field.kind {
@@ -259,13 +264,13 @@ impl EntryCheck<'_> {
                 {
                     self.refuse(name, "this time has passed", "choose a later one, or remove the entry");
                 }
-                FieldKind::Policy if !new.is_null() => self.policy(name),
+                FieldKind::Policy if !new.is_null() && entry.section != Section::Policies => self.policy(name),
                 _ => {}
             }
         }
     }
 
-    /// Null leaves a field of an existing key or role as it is, but a new one would have no limit.
+    /// Null leaves a field of an existing key, role or user as it is, but a new one would have no limit.
     fn null_limits(&mut self, declared: &Entry) {
         for &field in &declared.nulls {
             let limit = match field {
@@ -300,7 +305,7 @@ impl EntryCheck<'_> {
             Err(error) => self.refuse(
                 field,
                 refused(error).0,
-                "correct it; docs/reference/policy-language.md has the grammar",
+                POLICY_ADVICE,
             ),
         }
     }
@@ -334,10 +339,11 @@ impl EntryCheck<'_> {
         }
     }
 
-    fn key(&mut self, live: &LiveState) {
+    fn key(&mut self, live: &LiveState, users: &FieldsByName<'_>) {
         let (entry, new) = (self.entry, &self.entry.new);
         let (id, secret) = (new["id"].as_str(), new["secret"].as_str());
         if entry.action == EntryAction::Create {
+            let is_named_as_its_shared_user = new["id"] == new["user"] && is_shared(users, &new["user"]);
             // The function checks both at once, so each is tried with a valid partner.
             if let Some(Err(why)) = id.map(|id| check_chosen_key(id, "a valid secret", is_valid_key_id)) {
                 self.refuse("id", why, "choose another, or leave it out");
@@ -347,7 +353,7 @@ impl EntryCheck<'_> {
                     "it is the root key, which cannot be declared",
                     "remove this entry",
                 );
-            } else if id.is_some_and(|id| self.exists(Section::Users, id)) {
+            } else if id.is_some_and(|id| self.exists(Section::Users, id)) && !is_named_as_its_shared_user {
                 self.refuse(
                     "id",
                     "it is the name of a user, and policies name both alike",
@@ -375,6 +381,7 @@ impl EntryCheck<'_> {
     }
 
     fn role(&mut self) {
+        self.grants();
         let new = &self.entry.new;
         if new["max_duration"].as_u64() > Some(7 * DAY_S) {
             self.refuse(
