@@ -7,10 +7,13 @@ use holdfast_terminal::failure::Failure;
 use holdfast_terminal::local_node::{FindLocalNode, LocalNode};
 use holdfast_terminal::runtime::client_runtime;
 
+use crate::commands::access::group::{self, GroupCommand};
 use crate::commands::access::key::{self, KeyCommand};
 use crate::commands::access::oidc::{self, OidcCommand};
+use crate::commands::access::policy::{self, PolicyCommand};
 use crate::commands::access::role::{self, RoleCommand};
 use crate::commands::access::user::{self, UserCommand};
+use crate::commands::access::why::{self, WhyArgs};
 use crate::commands::apply::export::{self, ExportArgs};
 use crate::commands::apply::{self, ApplyArgs};
 use crate::commands::audit::{self, AuditArgs};
@@ -74,9 +77,16 @@ pub enum ClientCommand {
     /// Manage access keys
     #[command(subcommand)]
     Key(KeyCommand),
-    /// List the users with what they store, or set the quota of one
+    /// Manage users and their quotas
     #[command(subcommand)]
     User(UserCommand),
+    /// Manage groups of users
+    #[command(subcommand)]
+    Group(GroupCommand),
+    /// Manage named policies, and attach them to users and groups
+    #[command(subcommand)]
+    Policy(PolicyCommand),
+    Why(Box<WhyArgs>),
     /// List the secrets of the cluster, or replace one
     #[command(subcommand)]
     Secret(SecretCommand),
@@ -141,6 +151,9 @@ async fn run_client(command: ClientCommand, json: bool) -> Result<(), Failure> {
         ClientCommand::Key(command) => key::run(command, json).await,
         ClientCommand::Secret(command) => secrets::run(command, json).await,
         ClientCommand::User(command) => user::run(command, json).await,
+        ClientCommand::Group(command) => group::run(command, json).await,
+        ClientCommand::Policy(command) => policy::run(command, json).await,
+        ClientCommand::Why(args) => why::run(*args, json).await,
         ClientCommand::Role(command) => role::run(command, json).await,
         ClientCommand::Oidc(command) => oidc::run(command, json).await,
         ClientCommand::EncryptionKey(command) => encryption_key::run(command, json).await,

@@ -4,7 +4,7 @@ use std::str::FromStr;
 
 use holdfast_client::HfUri;
 use holdfast_client::uri::{SCHEMES, UriError};
-use holdfast_s3::model::names::{check_bucket_name, check_user_name};
+use holdfast_s3::model::names::{check_bucket_name, check_group_name, check_policy_name, check_user_name};
 
 use crate::input::byte_size::ByteSize;
 
@@ -51,6 +51,18 @@ pub fn bucket_name(text: &str) -> Result<String, &'static str> {
 /// Reads an argument that is the name of a user.
 pub fn user_name(text: &str) -> Result<String, String> {
     check_user_name(text).map_err(|error| error.message)?;
+    Ok(text.to_owned())
+}
+
+/// Reads an argument that is the name of a group.
+pub fn group_name(text: &str) -> Result<String, String> {
+    check_group_name(text).map_err(|error| error.message)?;
+    Ok(text.to_owned())
+}
+
+/// Reads an argument that is the name of a policy.
+pub fn policy_name(text: &str) -> Result<String, String> {
+    check_policy_name(text).map_err(|error| error.message)?;
     Ok(text.to_owned())
 }
 

@@ -2,6 +2,7 @@
 
 use std::path::Path;
 
+use holdfast_s3::policy::dialect::{Dialect, translate};
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 use holdfast_text::text_file;
 use serde_json::Value;
@@ -13,12 +14,27 @@ const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// The text of a valid policy. The path `-` is standard input.
 pub fn read(path: &Path, holder: PolicyHolder<'_>) -> Result<String, Failure> {
-    policy_in(&text(path)?, holder).map_err(|why| {
-        Failure::usage(
-            format!("{}: {}", path.display(), why.trim_end_matches('.')),
-            "correct the file; docs/reference/policy-language.md has examples and the grammar",
-        )
-    })
+    policy_in(&text(path)?, holder).map_err(|why| invalid(path, &why))
+}
+
+/// Like [`read`], for a named policy.
+pub fn read_named(path: &Path, dialect: Dialect) -> Result<String, Failure> {
+    let text = unwrapped(&text(path)?).map_err(|why| invalid(path, &why))?;
+    let Err(error) = translate(&text, dialect) else {
+        return Ok(text);
+    };
+    let failure = invalid(path, &error.message);
+    if translate(&text, Dialect::Minio).is_ok() {
+        return Err(failure.with_advice("add --dialect minio if the policy was written for MinIO, or correct the file"));
+    }
+    Err(failure)
+}
+
+fn invalid(path: &Path, why: &str) -> Failure {
+    Failure::usage(
+        format!("{}: {}", path.display(), why.trim_end_matches('.')),
+        "correct the file; docs/reference/policy-language.md has examples and the grammar",
+    )
 }
 
 /// The text of a policy or of another small document.
@@ -41,6 +57,13 @@ pub fn text(path: &Path) -> Result<String, Failure> {
 }
 
 fn policy_in(file: &str, holder: PolicyHolder<'_>) -> Result<String, String> {
+    let text = unwrapped(file)?;
+    AccessPolicy::parse(&text, holder).map_err(|error| error.message)?;
+    Ok(text)
+}
+
+/// The policy's own text, also if the file is the saved output of a command.
+fn unwrapped(file: &str) -> Result<String, String> {
     let mut text = AccessPolicy::text_of(file.as_bytes())
         .map_err(|error| error.message)?
         .to_owned();
@@ -61,7 +84,6 @@ fn policy_in(file: &str, holder: PolicyHolder<'_>) -> Result<String, String> {
         }
         _ => {}
     }
-    AccessPolicy::parse(&text, holder).map_err(|error| error.message)?;
     Ok(text)
 }
 

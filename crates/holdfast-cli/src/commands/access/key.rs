@@ -1,11 +1,14 @@
 //! `key`: creates, lists, disables and deletes access keys. The root key cannot be disabled.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
 use holdfast_client::field;
 use holdfast_client::rest::{RestAnswer, RestClient};
 use holdfast_client::types::access::{Key, KeyCreated, KeyRights, KeyUser, NewKey};
+use holdfast_client::types::identity::UserDetails;
+use holdfast_s3::policy::built_in::FULL_ACCESS;
 use holdfast_terminal::failure::{Changes, Failure};
 use holdfast_terminal::input::arguments::user_name;
 use holdfast_terminal::input::secret_file;
@@ -33,7 +36,7 @@ pub enum KeyCommand {
         /// The key gets the secret in this file, which is not printed
         #[arg(long = "secret-file", value_name = "FILE")]
         secret_file: Option<PathBuf>,
-        /// The key belongs to this user, who owns the buckets that it creates and sees no others
+        /// The key belongs to this user, and has its rights. A new name becomes a tenant, who owns the buckets that it creates and sees no others
         #[arg(long, value_parser = user_name)]
         user: Option<String>,
         #[command(flatten)]
@@ -126,37 +129,7 @@ pub async fn run(command: KeyCommand, json: bool) -> Result<(), Failure> {
         }
         KeyCommand::Rights(args) => key_rights::run(&args, &mut out).await?,
         KeyCommand::User(args) => set_user(&args, &mut out).await?,
-        KeyCommand::List { rest } => {
-            let answer = rest.client_or_key()?.keys().await?;
-            let mut rows = table(&["access key", "name", "state", "created", "rights", "user"]);
-            for key in field!(answer.keys).items() {
-                if json {
-                    out.line("", || key.json().clone())?;
-                    continue;
-                }
-                let of_key = |warning| format!("{}: {warning}", key.access_key_id);
-                print_warnings(&key.warnings.iter().map(of_key).collect::<Vec<_>>());
-                // The root key is as old as the cluster, and the date of that is not kept.
-                let created = key
-                    .created
-                    .as_deref()
-                    .map_or_else(|| "at founding".to_owned(), short_date);
-                let unlimited = key.user.as_ref().map_or("all", |_| "own buckets");
-                let rights = key.policy.as_ref().or(key.boundary.as_ref());
-                let rights = rights.map_or(unlimited, |_| "limited").to_owned();
-                rows.add([
-                    key.access_key_id.clone(),
-                    key.name.clone(),
-                    state_of(&key),
-                    created,
-                    rights,
-                    key.user.clone().unwrap_or_default(),
-                ]);
-            }
-            if !json {
-                out.lines(rows, || Value::Null)?;
-            }
-        }
+        KeyCommand::List { rest } => list(&rest.client_or_key()?, &mut out).await?,
         KeyCommand::Disable { id, rest } => {
             print_warnings(&rest.client()?.disable_key(&id).await?.key.warnings);
             print_state(&id, "disabled", &mut out)?;
@@ -214,6 +187,54 @@ async fn create(rest: &RestClient, new: NewKey, limits: Option<KeyRights>) -> Re
         .changes(changes));
     }
     Ok(created)
+}
+
+async fn list(rest: &RestClient, out: &mut Printer) -> Result<(), Failure> {
+    let answer = rest.keys().await?;
+    if out.is_json() {
+        return field!(answer.keys).items().try_for_each(|key| out.line("", || key.json().clone()));
+    }
+    let tenants = unrestricted_tenants(rest, &answer.keys).await;
+    let mut rows = table(&["access key", "name", "state", "created", "rights", "user"]);
+    for key in &answer.keys {
+        let of_key = |warning| format!("{}: {warning}", key.access_key_id);
+        print_warnings(&key.warnings.iter().map(of_key).collect::<Vec<_>>());
+        // The root key is as old as the cluster, and the date of that is not kept.
+        let created = key.created.as_deref().map_or_else(|| "at founding".to_owned(), short_date);
+        let rights = match &key.user {
+            _ if key.policy.is_some() || key.boundary.is_some() => "limited",
+            Some(user) if tenants.contains(user) => "own buckets",
+            Some(_) => "as its user",
+            None => "all",
+        };
+        rows.add([
+            key.access_key_id.clone(),
+            key.name.clone(),
+            state_of(key),
+            created,
+            rights.to_owned(),
+            key.user.clone().unwrap_or_default(),
+        ]);
+    }
+    out.lines(rows, || Value::Null)
+}
+
+/// The users of these keys that may do everything in buckets of their own. A failure only makes a column less precise.
+async fn unrestricted_tenants(rest: &RestClient, keys: &[Key]) -> BTreeSet<String> {
+    let names: BTreeSet<&str> = keys.iter().filter_map(|key| key.user.as_deref()).collect();
+    let answer = match names.first() {
+        None => return BTreeSet::new(),
+        // A user sees only its own keys, and may ask only about itself.
+        Some(only) if names.len() == 1 => rest.user_in_detail(only).await,
+        Some(_) => rest.users_in_detail().await,
+    };
+    let is_unrestricted = |user: &UserDetails| {
+        let has_other_rules = !user.groups.is_empty() || !user.inline_policies.is_empty() || user.boundary.is_some();
+        // An older server names no kind, and restricts no user.
+        user.kind.is_empty() || (!user.is_shared() && user.is_enabled() && user.policies == [FULL_ACCESS] && !has_other_rules)
+    };
+    let users = answer.map(|answer| answer.into_typed().users).unwrap_or_default();
+    users.into_iter().filter(is_unrestricted).map(|user| user.name).collect()
 }
 
 /// The state of a key, with its expiry.

@@ -16,7 +16,7 @@ use serde_json::json;
 use crate::connection::RestArgs;
 
 #[derive(ValueEnum, Clone, Copy, Debug)]
-enum RightArg {
+pub enum RightArg {
     /// Get and list objects. Also called read-only
     #[value(alias = "read-only")]
     Read,
@@ -40,6 +40,16 @@ impl RightArg {
             Self::Admin => &[RightName::Admin],
             Self::Replicate => &[RightName::Replicate],
         }
+    }
+}
+
+/// Without buckets, the rights hold in all of them.
+pub fn scoped_rights(rights: &[RightArg], buckets: &[String], prefix: Option<String>) -> KeyRights {
+    KeyRights {
+        rights: Some(rights.iter().flat_map(|right| right.rest_names()).copied().collect()),
+        buckets: (!buckets.is_empty()).then(|| buckets.to_vec()),
+        prefix,
+        ..KeyRights::default()
     }
 }
 
@@ -74,17 +84,8 @@ impl KeyLimitArgs {
             }));
         }
         Ok((!self.rights.is_empty()).then(|| KeyRights {
-            policy: None,
-            rights: Some(
-                self.rights
-                    .iter()
-                    .flat_map(|right| right.rest_names())
-                    .copied()
-                    .collect(),
-            ),
-            buckets: (!self.bucket.is_empty()).then(|| self.bucket.clone()),
-            prefix: self.prefix.clone(),
             until: self.until.map(Moment::rfc_3339),
+            ..scoped_rights(&self.rights, &self.bucket, self.prefix.clone())
         }))
     }
 }
@@ -96,7 +97,7 @@ pub struct KeyRightsArgs {
     id: String,
     #[command(flatten)]
     limits: KeyLimitArgs,
-    /// Remove the key's policy, boundary and expiry, so that it has all rights in all buckets, or in those of its user
+    /// Remove the key's policy, boundary and expiry, so that it has all rights in all buckets, or all rights of its user
     #[arg(long, conflicts_with_all = ["rights", "bucket", "prefix", "until", "policy"])]
     all: bool,
     #[command(flatten)]
@@ -122,9 +123,12 @@ pub async fn run(args: &KeyRightsArgs, out: &mut Printer) -> Result<(), Failure>
     };
     print_warnings(&key.warnings);
     let policy = key.policy.as_deref();
-    let whose = key.user.as_ref().map(|user| format!(" of {user}")).unwrap_or_default();
+    let unlimited = match &key.user {
+        Some(user) => format!("all rights of {user}, which `holdfast user show {user}` lists"),
+        None => "all rights in all buckets".to_owned(),
+    };
     let mut text = policy.map_or_else(
-        || format!("{id} has no policy: it has all rights in all buckets{whose}"),
+        || format!("{id} has no policy: it has {unlimited}"),
         policy_file::indented,
     );
     let mut fields = json!({ "access_key_id": id, "policy": policy });

@@ -4,13 +4,14 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use holdfast_client::field;
-use holdfast_client::types::access::ProviderJson;
+use holdfast_client::types::identity::ProviderDetails;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::policy_file;
 use holdfast_terminal::input::secret_file::read_argument;
 use holdfast_terminal::print::{Printer, print_warnings, table};
 use serde_json::{Value, json};
 
+use crate::commands::access::release;
 use crate::connection::RestArgs;
 
 #[derive(Subcommand, Debug)]
@@ -45,6 +46,9 @@ pub struct ProviderArgs {
     /// The claim that lists groups, for example realm_access.roles. Default: groups
     #[arg(long, value_name = "CLAIM")]
     groups_claim: Option<String>,
+    /// Each group in a token gives the named policy of the same name, so whoever names groups there decides rights here
+    #[arg(long)]
+    groups_name_policies: bool,
     /// Offer the provider on the console's sign-in page
     #[arg(long)]
     console: bool,
@@ -76,14 +80,15 @@ pub async fn run(command: OidcCommand, json: bool) -> Result<(), Failure> {
     match command {
         OidcCommand::Set(args) => set(&args, &mut out).await?,
         OidcCommand::List { rest } => {
-            let answer = rest.client()?.providers().await?;
-            let mut rows = table(&["provider", "issuer", "client id", "console"]);
+            let answer = rest.client()?.providers_in_detail().await?;
+            let mut rows = table(&["provider", "issuer", "client id", "console", "groups name policies"]);
             for (name, provider) in field!(answer.providers).entries() {
                 if json {
                     out.line("", || json!({ "name": name, "provider": provider.json() }))?;
                 }
-                let console = if provider.console { "yes" } else { "no" };
-                rows.add([name, &provider.issuer, &provider.client_id, console].map(str::to_owned));
+                let flags = [provider.console, provider.groups_name_policies];
+                let [console, names_policies] = flags.map(|is_on| if is_on { "yes" } else { "no" });
+                rows.add([name, &provider.issuer, &provider.client_id, console, names_policies].map(str::to_owned));
             }
             if !json {
                 out.lines(rows, || Value::Null)?;
@@ -103,25 +108,31 @@ pub async fn run(command: OidcCommand, json: bool) -> Result<(), Failure> {
 
 async fn set(args: &ProviderArgs, out: &mut Printer) -> Result<(), Failure> {
     let name = &args.name;
-    let provider = ProviderJson {
-        issuer: args.issuer.clone(),
-        client_id: args.client_id.clone(),
-        client_secret: args.client_secret.clone(),
-        groups_claim: args.groups_claim.clone(),
-        console: args.console,
-        scopes: args.scopes.clone(),
-        other_origins: args.other_origin.clone(),
-        ca: args.provider_ca.as_deref().map(read).transpose()?,
-        trusted_clients: args.trust_client.clone(),
-        keys: args.keys_file.as_deref().map(read).transpose()?,
-    };
-    let answer = args.rest.client()?.set_provider(name, &provider).await?;
+    let mut provider = ProviderDetails::default();
+    provider.issuer.clone_from(&args.issuer);
+    provider.client_id.clone_from(&args.client_id);
+    provider.client_secret.clone_from(&args.client_secret);
+    provider.groups_claim.clone_from(&args.groups_claim);
+    provider.groups_name_policies = args.groups_name_policies;
+    provider.console = args.console;
+    provider.scopes.clone_from(&args.scopes);
+    provider.other_origins.clone_from(&args.other_origin);
+    provider.ca = args.provider_ca.as_deref().map(read).transpose()?;
+    provider.trusted_clients.clone_from(&args.trust_client);
+    provider.keys = args.keys_file.as_deref().map(read).transpose()?;
+    let rest = args.rest.client()?;
+    if args.groups_name_policies {
+        release::require_for("--groups-name-policies", &rest).await?;
+    }
+    let answer = rest.define_provider(name, &provider).await?;
     let stored = field!(answer.providers)
         .entries()
         .find_map(|(its_name, stored)| (its_name == name).then(|| stored.json()));
-    let mut next = format!(
-        "{name} is set. Give a group rights with: holdfast role set ROLE --trust group:{name}:GROUP --rights read"
-    );
+    let mut next = if args.groups_name_policies {
+        format!("{name} is set. Give a group rights with: holdfast policy set GROUP --rights read")
+    } else {
+        format!("{name} is set. Give a group rights with: holdfast role set ROLE --trust group:{name}:GROUP --rights read")
+    };
     if args.console {
         next += &format!("\nAt the provider, allow the redirect URI https://YOUR-CONSOLE/console/sign-in/{name}");
     }

@@ -2,19 +2,21 @@
 
 use clap::{ArgGroup, Subcommand};
 use holdfast_client::field;
-use holdfast_client::types::access::NewRole;
+use holdfast_client::types::identity::RoleDefinition;
 use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::arguments::policy_name;
 use holdfast_terminal::input::duration;
 use holdfast_terminal::print::{Printer, print_warnings, short_date, table};
 use serde_json::{Value, json};
 
 use crate::commands::access::key_rights::KeyLimitArgs;
+use crate::commands::access::release;
 use crate::connection::RestArgs;
 
 #[derive(Subcommand, Debug)]
 pub enum RoleCommand {
     /// Create a role or replace all of it, and print its ARN
-    #[command(group(ArgGroup::new("allows").args(["rights", "policy"]).required(true)))]
+    #[command(group(ArgGroup::new("allows").args(["rights", "policy", "attach"]).required(true).multiple(true)))]
     Set {
         /// Name of the role
         name: String,
@@ -23,13 +25,16 @@ pub enum RoleCommand {
         trust: Vec<String>,
         #[command(flatten)]
         limits: KeyLimitArgs,
+        /// The name of a policy that it has, too. Can be repeated
+        #[arg(long, value_name = "POLICY", value_delimiter = ',', value_parser = policy_name)]
+        attach: Vec<String>,
         /// How long its temporary keys and console sessions last at most, up to 7d. Default: 12h
         #[arg(long, value_name = "TIME", value_parser = duration::seconds)]
         max_duration: Option<u64>,
         #[command(flatten)]
         rest: RestArgs,
     },
-    /// List all roles. --json adds their policies
+    /// List all roles. --json adds their own policies
     #[command(visible_alias = "ls")]
     List {
         #[command(flatten)]
@@ -52,30 +57,34 @@ pub async fn run(command: RoleCommand, json: bool) -> Result<(), Failure> {
             name,
             trust,
             limits,
+            attach,
             max_duration,
             rest,
         } => {
-            // The command line requires either --rights or --policy.
-            let role = NewRole {
-                allows: limits.rights()?.unwrap_or_default(),
-                trusts: trust,
-                duration_s_max: max_duration,
-            };
-            let answer = rest.client()?.set_role(&name, &role).await?;
+            let mut role = RoleDefinition::default();
+            role.allows = limits.rights()?.unwrap_or_default();
+            let rest = rest.client()?;
+            if !attach.is_empty() {
+                release::require_for("--attach", &rest).await?;
+            }
+            role.policies = Some(attach);
+            role.trusts = trust;
+            role.duration_s_max = max_duration;
+            let answer = rest.define_role(&name, &role).await?;
             for role in field!(answer.roles).items() {
                 print_warnings(&role.warnings);
                 out.line(&role.arn, || role.json().clone())?;
             }
         }
         RoleCommand::List { rest } => {
-            let answer = rest.client()?.roles().await?;
-            let mut rows = table(&["role", "trusts", "ends"]);
+            let answer = rest.client()?.roles_in_detail().await?;
+            let mut rows = table(&["role", "trusts", "ends", "named policies"]);
             for role in field!(answer.roles).items() {
                 if json {
                     out.line("", || role.json().clone())?;
                 }
                 let ends = role.until.as_deref().map_or_else(|| "never".to_owned(), short_date);
-                rows.add([role.name.clone(), role.trusts.join(", "), ends]);
+                rows.add([role.name.clone(), role.trusts.join(", "), ends, role.policies.join(", ")]);
             }
             if !json {
                 out.lines(rows, || Value::Null)?;

@@ -10,7 +10,7 @@ use holdfast_terminal::print::{Printer, note};
 use holdfast_text::escape::escape_control_in_json;
 use serde_json::{Value, json};
 
-use super::grammar::{FieldKind, FieldLife, default_of, fields_of};
+use super::grammar::{FieldKind, FieldLife, default_of, fields_of, needs_identities};
 use super::identities::is_as_built_in;
 use super::live::LiveReader;
 use super::short_forms::written;
@@ -69,7 +69,7 @@ pub fn file_of(live: &LiveState) -> (String, Value) {
             text += &format!("\n\n[{}]", section.name());
         }
         for (name, entry) in tables {
-            let written = written_fields(section, name, entry, live.is_operator, &mut variables);
+            let written = written_fields(section, name, entry, live, &mut variables);
             text += &format!("\n\n[{}]", section.title(name));
             if let Some(origin) = entry.fields["origin"].as_str() {
                 text += &format!("\n# Its URL begins with {origin}");
@@ -103,20 +103,21 @@ fn written_fields(
     section: Section,
     name: &str,
     entry: &Entry,
-    is_operator: bool,
+    live: &LiveState,
     variables: &mut BTreeSet<String>,
 ) -> Vec<(String, Value)> {
     let (fields, mut all) = (&entry.fields, Vec::new());
     for field in fields_of(section) {
         let value = &fields[field.name];
         let is_left_out = match (section, field.name) {
+            _ if live.lacks_identities && needs_identities(section, field.name) => true,
             (Section::Cluster, _) | (Section::Audit, "enabled") => false,
             // A log that is off has no options.
             (Section::Audit, _) => fields["enabled"].is_null(),
             // Without a variable, another cluster draws a new secret.
             (Section::Keys, "secret") => true,
             (Section::Keys, "name") => value == name,
-            (Section::Buckets, "owner") if !is_operator => true,
+            (Section::Buckets, "owner") if !live.is_operator => true,
             _ if entry.denied.contains(&field.name) => true,
             // These kinds cannot be written as `false`.
             _ if matches!(

@@ -291,6 +291,14 @@ pub const fn fields_of(section: Section) -> &'static [FieldSpec] {
     }
 }
 
+/// Whether only a server with groups and named policies knows this field.
+pub fn needs_identities(section: Section, field: &str) -> bool {
+    match section {
+        Section::Users => field == "kind" || IDENTITY_FIELDS.contains(&field),
+        _ => ["admin_apis", "policies", "groups_name_policies"].contains(&field),
+    }
+}
+
 /// The fields without which an entry cannot exist. That depends on its other `fields`.
 pub fn required_fields(section: Section, fields: &Value) -> &'static [&'static str] {
     match section {

@@ -2,11 +2,12 @@
 //!
 //! **Invariant**: no secret leaves the cluster. A declared secret is compared with a salted fingerprint.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::{StreamExt, TryStreamExt, stream};
 use holdfast_client::rest::{KeySelection, RestClient};
 use holdfast_client::types::buckets::{BucketJson, DeclaredQuorums};
+use holdfast_client::types::identity::{DISABLED, SHARED, TENANT, UserDetails};
 use holdfast_client::types::versions::{VersioningJson, VersioningState};
 use holdfast_client::{Error, ErrorKind};
 use holdfast_s3::configuration::compatibility::COMPATIBILITY;
@@ -20,6 +21,7 @@ use holdfast_s3::configuration::replication::REPLICATION;
 use holdfast_s3::configuration::tags::BUCKET_TAGS;
 use holdfast_s3::configuration::website::WEBSITE;
 use holdfast_s3::configuration::{BucketProperty, ConfigurationKind, KINDS};
+use holdfast_s3::policy::built_in::FULL_ACCESS;
 use holdfast_terminal::failure::{Exit, Failure};
 use holdfast_terminal::print::note;
 use holdfast_terminal::wording::amount;
@@ -32,6 +34,7 @@ use super::progress::CountProgress;
 use super::short_forms::split_lifecycle;
 use super::state::{Entries, Entry, LiveState, OTHER_SECRET, Section, Sections, or_null};
 use super::values::{configuration, time};
+use crate::commands::access::release::too_old;
 
 /// Hides the round trips, and stays far below a node's limit on the requests of one tenant.
 const BUCKETS_AT_ONCE: usize = 8;
@@ -68,12 +71,19 @@ impl LiveReader<'_> {
                     Failure::new(what, "keep only buckets in it, or set HOLDFAST_ADMIN_TOKEN").exit(Exit::Denied),
                 );
             }
-            // Other sections are read to check the names that refer to them. Users take long, and follow from keys.
-            if !is_operator || (section == Section::Users && !self.wants(section)) {
+            // Other sections are read to check the names that refer to them.
+            if !is_operator || (section == Section::Users && !self.needs_users()) {
                 continue;
             }
             match self.section(section, &mut live).await {
                 Ok(entries) => drop(live.sections.insert(section, entries)),
+                Err(error) if error.has_code("no_such_resource") && matches!(section, Section::Groups | Section::Policies) => {
+                    live.lacks_identities = true;
+                    let in_file = self.declared.and_then(|file| file.get(&section));
+                    if in_file.is_some_and(|entries| !entries.is_empty()) {
+                        return Err(too_old());
+                    }
+                }
                 Err(error) if is_unsupported(&error) && !self.wants(section) => {}
                 Err(error) => return Err(error.into()),
             }
@@ -100,25 +110,20 @@ impl LiveReader<'_> {
         self.declared.is_none_or(|declared| declared.contains_key(&section))
     }
 
+    /// Reading users takes long, because their buckets are measured. Most files need only the names that keys have.
+    fn needs_users(&self) -> bool {
+        let mut keys = self.declared.and_then(|file| file.get(&Section::Keys)).into_iter().flatten();
+        [Section::Users, Section::Groups, Section::Policies].into_iter().any(|section| self.wants(section))
+            // Only the key of a shared user may have the user's name as its id.
+            || keys.any(|(_, key)| key.fields["id"].is_string() && key.fields["id"] == key.fields["user"])
+    }
+
     async fn section(&self, section: Section, live: &mut LiveState) -> Result<Entries, Error> {
         let (rest, mut entries) = (self.rest, Entries::new());
         let mut add = |name: String, fields: Value| drop(entries.insert(name, Entry::from(fields)));
         let trimmed = |text: Option<String>| json!(text.as_deref().map(str::trim));
         match section {
-            Section::Cluster if self.wants(section) => {
-                let (layout, defaults) = (rest.layout_status().await?, rest.cluster_defaults().await?);
-                let or_off = |number: u64| (number > 0).then_some(number);
-                let fields = json!({
-                    "autopilot": or_off(layout.replace_after_s), "throttle": or_off(layout.move_bytes_per_s),
-                    "erasure": layout.default_erasure, "object_ownership": defaults.object_ownership,
-                    "cors_origins": or_null(json!(defaults.cors_origins)),
-                    "ignore_acl_headers": or_null(json!(defaults.ignore_acl_headers)),
-                    "drop_leading_slashes": or_null(json!(defaults.drop_leading_slashes)),
-                    "unsigned_writes_follow_policy": or_null(json!(defaults.unsigned_writes_follow_policy)),
-                    "ignore_read_events": or_null(json!(defaults.ignore_read_events)),
-                });
-                add(String::new(), fields);
-            }
+            Section::Cluster if self.wants(section) => add(String::new(), self.cluster().await?),
             Section::Cluster | Section::Buckets => {}
             Section::Audit => add(String::new(), self.audit().await?),
             Section::Keys => {
@@ -137,30 +142,46 @@ impl LiveReader<'_> {
                 }
             }
             Section::Users => {
-                for user in rest.users().await?.into_typed().users {
+                for user in rest.users_in_detail().await?.into_typed().users {
+                    add(user.name.clone(), user_fields(user));
+                }
+            }
+            Section::Groups => {
+                for group in rest.groups().await?.into_typed().groups {
                     let fields = json!({
-                        "quota": user.quota.bytes, "quota_objects": user.quota.objects,
-                        "max_buckets": user.quota.buckets, "max_keys": user.keys_max,
+                        "disabled": or_null(json!(group.state == DISABLED)), "policies": name_set(group.policies),
+                        "inline_policies": inline_policies(group.inline_policies),
                     });
-                    add(user.name, fields);
+                    add(group.name, fields);
+                }
+            }
+            Section::Policies => {
+                for named in rest.policies().await?.into_typed().policies {
+                    let description = Some(named.description.trim()).filter(|text| !text.is_empty());
+                    let fields = json!({
+                        "description": description, "dialect": named.dialect, "policy": policy(Some(&named.policy)),
+                    });
+                    add(named.name, fields);
                 }
             }
             Section::Roles => {
-                for role in rest.roles().await?.into_typed().roles {
+                for role in rest.roles_in_detail().await?.into_typed().roles {
                     let fields = json!({
                         "trust": or_null(json!(role.trusts)), "max_duration": role.duration_s_max,
-                        "until": role.until.as_deref().and_then(time), "policy": policy(Some(&role.policy)),
+                        "until": role.until.as_deref().and_then(time), "policies": name_set(role.policies),
+                        "policy": policy(Some(role.policy.as_str()).filter(|text| !text.is_empty())),
                     });
                     add(role.name, fields);
                 }
             }
             Section::Oidc => {
-                for (name, provider) in rest.providers().await?.into_typed().providers {
+                for (name, provider) in rest.providers_in_detail().await?.into_typed().providers {
                     let fields = json!({
                         "issuer": provider.issuer, "client_id": provider.client_id,
                         "console": or_null(json!(provider.console)), "groups_claim": provider.groups_claim,
                         "scopes": or_null(json!(provider.scopes)), "other_origins": or_null(json!(provider.other_origins)),
                         "trusted_clients": or_null(json!(provider.trusted_clients)),
+                        "groups_name_policies": or_null(json!(provider.groups_name_policies)),
                         "ca": trimmed(provider.ca), "keys": trimmed(provider.keys),
                     });
                     add(name, fields);
@@ -195,6 +216,21 @@ impl LiveReader<'_> {
             }
         }
         Ok(entries)
+    }
+
+    async fn cluster(&self) -> Result<Value, Error> {
+        let (layout, defaults) = (self.rest.layout_status().await?, self.rest.cluster_defaults().await?);
+        let or_off = |number: u64| (number > 0).then_some(number);
+        Ok(json!({
+            "autopilot": or_off(layout.replace_after_s), "throttle": or_off(layout.move_bytes_per_s),
+            "erasure": layout.default_erasure, "object_ownership": defaults.object_ownership,
+            "cors_origins": or_null(json!(defaults.cors_origins)),
+            "ignore_acl_headers": or_null(json!(defaults.ignore_acl_headers)),
+            "drop_leading_slashes": or_null(json!(defaults.drop_leading_slashes)),
+            "unsigned_writes_follow_policy": or_null(json!(defaults.unsigned_writes_follow_policy)),
+            "ignore_read_events": or_null(json!(defaults.ignore_read_events)),
+            "admin_apis": or_null(json!(defaults.admin_apis)),
+        }))
     }
 
     async fn audit(&self) -> Result<Value, Error> {
@@ -453,6 +489,28 @@ fn keep_audit_target(live: &mut LiveState) {
             target.kept_because = Some("it receives the audit log".to_owned());
         }
     }
+}
+
+fn user_fields(mut user: UserDetails) -> Value {
+    let (kind, is_enabled) = (if user.is_shared() { SHARED } else { TENANT }, user.is_enabled());
+    // An older server names no kind, and restricts no user.
+    if user.kind.is_empty() {
+        user.policies = vec![FULL_ACCESS.to_owned()];
+    }
+    json!({
+        "kind": kind, "disabled": or_null(json!(!is_enabled)), "groups": name_set(user.groups),
+        "policies": name_set(user.policies), "inline_policies": inline_policies(user.inline_policies),
+        "boundary": policy(user.boundary.as_deref()), "quota": user.quota.bytes, "quota_objects": user.quota.objects,
+        "max_buckets": user.quota.buckets, "max_keys": user.keys_max,
+    })
+}
+
+fn name_set(names: Vec<String>) -> Value {
+    or_null(json!(BTreeSet::from_iter(names)))
+}
+
+fn inline_policies(texts: BTreeMap<String, String>) -> Value {
+    or_null(texts.into_iter().map(|(name, text)| (name, policy(Some(&text)))).collect())
 }
 
 /// A text that is no JSON stays a text, so that it cannot pass for "no policy".

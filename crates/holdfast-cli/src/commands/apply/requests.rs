@@ -1,14 +1,16 @@
 //! Sends the request of one step.
 
+use std::collections::BTreeMap;
 use std::num::NonZeroU64;
 
 use holdfast_client::Error;
 use holdfast_client::rest::RestClient;
 use holdfast_client::types::access::{
-    KeyCreated, KeyLimit, KeyRights, KeyUser, NewKey, NewRole, ProviderJson, UserQuotaJson,
+    KeyCreated, KeyLimit, KeyRights, KeyUser, NewKey, UserQuotaJson,
 };
 use holdfast_client::types::audit::AuditOptions;
 use holdfast_client::types::buckets::{DefaultsChange, NewBucket, NewBucketPolicy, NewConfiguration, OwnershipChange};
+use holdfast_client::types::identity::{DISABLED, ENABLED, GroupChange, NewGroup, NewPolicy, NewUser, ProviderDetails, RoleDefinition, UserChange};
 use holdfast_client::types::remotes::RemoteDefinition;
 use holdfast_client::types::secrets::NewSecret;
 use holdfast_client::types::webhooks::WebhookJson;
@@ -52,6 +54,11 @@ pub async fn send(
     let (new, mut outcome) = (&entry.new, StepOutcome::default());
     match (entry.section, step) {
         (_, ChangeStep::Set) => outcome.warnings = set(rest, entry).await?,
+        (Section::Users, ChangeStep::Delete) => match rest.delete_user(name).await {
+            // A tenant that only its keys implied has gone with them.
+            Err(error) if error.has_code("no_such_user") => {}
+            answer => outcome.warnings = answer?.into_typed().warnings,
+        },
         (section, ChangeStep::Delete) => delete(rest, section, name).await?,
         (Section::Buckets, step) => outcome.warnings = change_bucket(rest, entry, step).await?,
         (_, ChangeStep::CreateKey(policy)) => {
@@ -92,6 +99,19 @@ pub async fn send(
         }),
         (_, ChangeStep::Enabled(true)) => drop(rest.enable_key(name).await?),
         (_, ChangeStep::Enabled(false)) => drop(rest.disable_key(name).await?),
+        (_, ChangeStep::CreateIdentity) => outcome.warnings = create_identity(rest, entry).await?,
+        (_, ChangeStep::Grants(grants)) => outcome.warnings = change_grants(rest, entry, grants).await?,
+        (_, ChangeStep::NamedPolicy(policy, dialect)) => {
+            let mut named = NewPolicy::default();
+            named.allows = rights(policy);
+            named.dialect = text(dialect);
+            named.description = (entry.changes("description")).then(|| text(&new["description"]).unwrap_or_default());
+            let policies = rest.set_policy(name, &named).await?.into_typed().policies;
+            // Warnings about an interim text would name statements that the file does not have.
+            if *policy == new["policy"] {
+                outcome.warnings = policies.into_iter().flat_map(|policy| policy.warnings).collect();
+            }
+        }
         (_, ChangeStep::UserQuota(buckets)) => {
             let quota = UserQuotaJson {
                 bytes: new["quota"].as_u64(),
@@ -109,6 +129,58 @@ pub async fn send(
     Ok(outcome)
 }
 
+fn state(fields: &Value) -> String {
+    (if fields["disabled"] == true { DISABLED } else { ENABLED }).to_owned()
+}
+
+async fn create_identity(rest: &RestClient, entry: &EntryDifference) -> Result<Vec<String>, Error> {
+    let (name, new) = (&entry.name, &entry.new);
+    let inline = new["inline_policies"].as_object().into_iter().flatten();
+    let inline: BTreeMap<_, _> = inline.map(|(name, policy)| (name.clone(), policy.to_string())).collect();
+    if entry.section == Section::Groups {
+        let mut group = NewGroup::default();
+        group.state = Some(state(new));
+        group.policies = strings(&new["policies"]);
+        group.inline_policies = inline;
+        return Ok(rest.create_group(name, &group).await?.into_typed().warnings);
+    }
+    let mut user = NewUser::default();
+    user.kind = text(&new["kind"]);
+    user.state = Some(state(new));
+    user.policies = strings(&new["policies"]);
+    user.inline_policies = inline;
+    user.groups = strings(&new["groups"]);
+    user.boundary = document(&new["boundary"]);
+    Ok(rest.create_user(name, &user).await?.into_typed().warnings)
+}
+
+/// Sends the values of `grants` for the fields and the inline policies that the file changes.
+async fn change_grants(rest: &RestClient, entry: &EntryDifference, grants: &Value) -> Result<Vec<String>, Error> {
+    let list = |field: &str| entry.changes(field).then(|| strings(&grants[field]));
+    let state = entry.changes("disabled").then(|| state(grants));
+    let [old, new, next] = [&entry.old, &entry.new, grants].map(|fields| &fields["inline_policies"]);
+    let mut inline = BTreeMap::new();
+    for (name, _) in [old, new].into_iter().filter_map(Value::as_object).flatten() {
+        if old[name] != new[name] {
+            inline.insert(name.clone(), document(&next[name]));
+        }
+    }
+    if entry.section == Section::Groups {
+        let mut change = GroupChange::default();
+        change.state = state;
+        change.policies = list("policies");
+        change.inline_policies = inline;
+        return Ok(rest.change_group(&entry.name, &change).await?.into_typed().warnings);
+    }
+    let mut change = UserChange::default();
+    change.state = state;
+    change.policies = list("policies");
+    change.inline_policies = inline;
+    change.groups = list("groups");
+    change.boundary = (entry.changes("boundary")).then(|| document(&grants["boundary"]).unwrap_or_default());
+    Ok(rest.change_user(&entry.name, &change).await?.into_typed().warnings)
+}
+
 async fn set(rest: &RestClient, entry: &EntryDifference) -> Result<Vec<String>, Error> {
     let (name, new) = (&entry.name, &entry.new);
     let required = |field: &str| text(&new[field]).unwrap_or_default();
@@ -123,6 +195,7 @@ async fn set(rest: &RestClient, entry: &EntryDifference) -> Result<Vec<String>, 
             change.drop_leading_slashes = flag("drop_leading_slashes");
             change.unsigned_writes_follow_policy = flag("unsigned_writes_follow_policy");
             change.ignore_read_events = flag("ignore_read_events");
+            change.admin_apis = flag("admin_apis");
             rest.change_cluster_defaults(&change).await?;
         }
         Section::Audit if new["enabled"].is_null() => drop(rest.disable_audit().await?),
@@ -161,33 +234,31 @@ async fn set(rest: &RestClient, entry: &EntryDifference) -> Result<Vec<String>, 
             rest.define_remote(name, &remote).await?;
         }
         Section::Oidc => {
-            let provider = ProviderJson {
-                issuer: required("issuer"),
-                client_id: required("client_id"),
-                client_secret: text(&new["client_secret"]),
-                groups_claim: text(&new["groups_claim"]),
-                console: new["console"] == true,
-                scopes: strings(&new["scopes"]),
-                other_origins: strings(&new["other_origins"]),
-                ca: text(&new["ca"]),
-                trusted_clients: strings(&new["trusted_clients"]),
-                keys: text(&new["keys"]),
-            };
-            rest.set_provider(name, &provider).await?;
+            let mut provider = ProviderDetails::default();
+            provider.issuer = required("issuer");
+            provider.client_id = required("client_id");
+            provider.client_secret = text(&new["client_secret"]);
+            provider.groups_claim = text(&new["groups_claim"]);
+            provider.groups_name_policies = new["groups_name_policies"] == true;
+            provider.console = new["console"] == true;
+            provider.scopes = strings(&new["scopes"]);
+            provider.other_origins = strings(&new["other_origins"]);
+            provider.ca = text(&new["ca"]);
+            provider.trusted_clients = strings(&new["trusted_clients"]);
+            provider.keys = text(&new["keys"]);
+            rest.define_provider(name, &provider).await?;
         }
         Section::Roles => {
-            let role = NewRole {
-                allows: KeyRights {
-                    until: text(&new["until"]),
-                    ..rights(&new["policy"])
-                },
-                trusts: strings(&new["trust"]),
-                duration_s_max: new["max_duration"].as_u64(),
-            };
-            let roles = rest.set_role(name, &role).await?.into_typed().roles;
+            let mut role = RoleDefinition::default();
+            role.allows = rights(&new["policy"]);
+            role.allows.until = text(&new["until"]);
+            role.policies = Some(strings(&new["policies"]));
+            role.trusts = strings(&new["trust"]);
+            role.duration_s_max = new["max_duration"].as_u64();
+            let roles = rest.define_role(name, &role).await?.into_typed().roles;
             return Ok(roles.into_iter().flat_map(|role| role.warnings).collect());
         }
-        Section::Buckets | Section::Keys | Section::Users => unreachable!("these change field by field"),
+        Section::Buckets | Section::Keys | Section::Users | Section::Groups | Section::Policies => unreachable!("these have steps of their own"),
     }
     Ok(Vec::new())
 }
@@ -196,12 +267,14 @@ async fn delete(rest: &RestClient, section: Section, name: &str) -> Result<(), E
     match section {
         Section::Buckets => rest.delete_bucket(name).await,
         Section::Keys => rest.delete_key(name).await.map(drop),
+        Section::Groups => rest.delete_group(name).await.map(drop),
+        Section::Policies => rest.delete_policy(name).await.map(drop),
         Section::Roles => rest.delete_role(name).await.map(drop),
         Section::Oidc => rest.delete_provider(name).await.map(drop),
         Section::Webhooks => rest.delete_webhook(name).await.map(drop),
         Section::Remotes => rest.delete_remote(name).await.map(drop),
         Section::Cluster | Section::Audit | Section::Users | Section::EncryptionKeys => {
-            unreachable!("these are never deleted")
+            unreachable!("a user has a request of its own, and the others are never deleted")
         }
     }
 }

@@ -121,6 +121,8 @@ pub struct LiveState {
     pub sections: Sections,
     /// Whether the client has the admin token or the root key.
     pub is_operator: bool,
+    /// Whether the server's release has no groups and named policies yet.
+    pub lacks_identities: bool,
     /// The root key is no entry, because nothing of it can be changed.
     pub root_key_id: Option<String>,
     /// The default erasure code. Only an operator who asks a node learns this and the next field.

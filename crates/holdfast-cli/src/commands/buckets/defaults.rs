@@ -1,4 +1,5 @@
 //! `cluster defaults`: whether new buckets have ACLs, and where all buckets are more lenient than AWS's.
+//! It also turns the admin APIs of MinIO and AWS on and off.
 
 use clap::Args;
 use clap::builder::{PossibleValuesParser, TypedValueParser};
@@ -8,10 +9,11 @@ use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::arguments::OFF;
 use holdfast_terminal::print::{Printer, escape_control};
 
+use crate::commands::access::release;
 use crate::commands::buckets::ownership::{AclsArg, acl_state};
 use crate::connection::RestArgs;
 
-/// Show or change the defaults of buckets: ACLs, CORS, leading slashes, unsigned writes and events
+/// Show or change the defaults: ACLs, CORS, leading slashes, unsigned writes, events and admin APIs
 #[derive(Args, Debug)]
 pub struct ClusterDefaultsArgs {
     /// Turn ACLs on or off in buckets that are created later
@@ -32,6 +34,9 @@ pub struct ClusterDefaultsArgs {
     /// Let S3 store a notification rule without the events of reads that it names, as `mc event add` needs
     #[arg(long, value_name = "STATE", value_parser = on_or_off())]
     ignore_read_events: Option<bool>,
+    /// Let the S3 port serve MinIO's admin API and AWS's IAM API, for `mc admin`, `aws iam` and Terraform
+    #[arg(long, value_name = "STATE", value_parser = on_or_off())]
+    admin_apis: Option<bool>,
     /// Do not ask before ACLs are turned on, or before unsigned writes follow policies
     #[arg(short, long)]
     yes: bool,
@@ -57,6 +62,10 @@ pub async fn run(args: ClusterDefaultsArgs, json: bool) -> Result<(), Failure> {
     change.drop_leading_slashes = args.drop_leading_slashes;
     change.unsigned_writes_follow_policy = args.unsigned_writes_follow_policy;
     change.ignore_read_events = args.ignore_read_events;
+    change.admin_apis = args.admin_apis;
+    if args.admin_apis.is_some() {
+        release::require_for("--admin-apis", &rest).await?;
+    }
     if ownership.is_some_and(|ownership| ownership.has_acls()) && !args.yes {
         confirm(
             "clients can then make new buckets and their objects public by an ACL",
@@ -111,6 +120,11 @@ fn in_words(defaults: &DefaultsJson) -> String {
             defaults.ignore_read_events,
             "a notification rule that also names events of reads is stored without those",
             "a notification rule that names events of reads is refused",
+        ),
+        choose(
+            defaults.admin_apis,
+            "the S3 port serves MinIO's admin API and AWS's IAM API",
+            "MinIO's admin API and AWS's IAM API are off",
         ),
     ];
     lines.join("\n")

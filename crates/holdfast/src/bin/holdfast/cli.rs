@@ -86,6 +86,22 @@ mod tests {
     }
 
     #[test]
+    fn rights_that_could_be_misread_are_refused() {
+        for line in [
+            "holdfast policy set p",
+            "holdfast policy set p --file p.json --bucket photos",
+            "holdfast policy set p --rights read --dialect minio",
+            "holdfast policy attach p",
+            "holdfast policy detach p --user ada --group staff",
+            "holdfast role set r --trust user:ada",
+            "holdfast role set r --trust user:ada --attach p --bucket photos",
+            "holdfast role set r --trust user:ada --rights read --policy p.json",
+        ] {
+            assert!(Cli::try_parse_from(line.split(' ')).is_err(), "{line}");
+        }
+    }
+
+    #[test]
     fn what_scripts_rely_on_parses() {
         for line in [
             "holdfast dev --nodes 3 --data D --port-base 9000 --env-file F --detach",
@@ -104,6 +120,14 @@ mod tests {
             "holdfast import status --watch --json",
             "holdfast import finish --leave-out photos/a --allow-deletions",
             "holdfast import check old --bodies",
+            "holdfast user create ada --tenant --policy a --policy b --group staff",
+            "holdfast group add staff ada bob --yes",
+            "holdfast policy set p --file p.json --dialect minio",
+            "holdfast policy set p --rights read,write --bucket photos --prefix a/",
+            "holdfast policy attach p q --group staff",
+            "holdfast role set r --trust user:ada --attach p",
+            "holdfast role set r --trust user:ada --attach p --rights read",
+            "holdfast why anonymous s3:GetObject hf://photos/a --from ::1 --tls",
         ] {
             assert!(Cli::try_parse_from(line.split(' ')).is_ok(), "{line}");
         }

@@ -15,7 +15,7 @@ const GROUPS: [(&str, &str); 8] = [
     ("Backups and other stores", "backup restore replication import remote"),
     (
         "Access and secrets",
-        "key user role oidc audit secret encryption-key authority",
+        "key user group policy why role oidc audit secret encryption-key authority",
     ),
     ("Your shell", "env shell completions"),
 ];

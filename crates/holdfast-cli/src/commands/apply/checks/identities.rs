@@ -7,13 +7,21 @@ use holdfast_s3::policy::dialect::{Dialect, translate};
 use serde_json::Value;
 
 use super::{EntryCheck, POLICY_ADVICE};
+use crate::commands::access::release::UPGRADE_ADVICE;
 use crate::commands::apply::difference::FieldsByName;
-use crate::commands::apply::grammar::IDENTITY_FIELDS;
+use crate::commands::apply::grammar::{IDENTITY_FIELDS, needs_identities};
 use crate::commands::apply::identities::dialect_of;
 use crate::commands::apply::state::{Section, strings};
 use crate::commands::apply::values::refused;
 
 impl EntryCheck<'_> {
+    pub(super) fn fields_of_a_later_release(&mut self) {
+        let entry = self.entry;
+        if let Some(field) = entry.changed_fields().find(|field| needs_identities(entry.section, field.name)) {
+            self.refuse(field.name, "the server runs a release that does not know this field", UPGRADE_ADVICE);
+        }
+    }
+
     pub(super) fn named_policy(&mut self) {
         let entry = self.entry;
         if [FULL_ACCESS, READ_ACCESS].contains(&entry.name.as_str()) {

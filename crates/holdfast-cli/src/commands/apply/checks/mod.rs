@@ -58,6 +58,9 @@ pub fn mistakes(all: &[EntryDifference], declared: &Sections, live: &LiveState, 
             continue;
         }
         check.fields(now);
+        if live.lacks_identities {
+            check.fields_of_a_later_release();
+        }
         if entry.action == EntryAction::Create && matches!(entry.section, Section::Keys | Section::Roles | Section::Users) {
             check.null_limits(&declared[&entry.section][&entry.name]);
         }

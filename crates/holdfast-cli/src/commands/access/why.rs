@@ -1,0 +1,193 @@
+//! `why`: says whether a key may do something, and names the statement that decides.
+//!
+//! The server judges the request with the code for real ones. This module only reads the question and lays out the answer.
+
+use std::net::IpAddr;
+
+use clap::Args;
+use holdfast_client::HfUri;
+use holdfast_client::types::identity::{ALLOWS, AccessExplanation, AccessQuestion, AccessStep, DENIES};
+use holdfast_s3::policy::{action_names, action_named, is_on_object};
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::policy_file;
+use holdfast_terminal::print::{Printer, escape_control};
+
+use crate::commands::access::release::or_too_old;
+use crate::connection::RestArgs;
+
+/// Stands for a request without a signature. No key may have this id.
+const ANONYMOUS: &str = "anonymous";
+/// The only action that requests use without a bucket.
+const LIST_BUCKETS: &str = "ListAllMyBuckets";
+/// No action is longer. Comparing a longer text with all names would only cost time.
+const ACTION_CHARS_MAX: usize = 64;
+
+/// Explain why a request is allowed or refused, without making it
+///
+/// For example: holdfast why KEY-ID GetObject hf://photos/cat.jpg. The exit code is 0 for both
+/// verdicts, and --json has the field allowed.
+#[derive(Args, Debug)]
+pub struct WhyArgs {
+    /// Id of the access key; or anonymous, for a request without a signature
+    #[arg(value_name = "KEY-ID", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    key_id: String,
+    /// An action of a policy, such as s3:GetObject, PutObject or ListBucket; or an operation, such as HeadObject
+    action: String,
+    /// The object or the bucket. For a listing, the key is its prefix
+    #[arg(value_name = "hf://BUCKET[/KEY]")]
+    target: Option<HfUri>,
+    /// The request names this version of the object
+    #[arg(long, value_name = "ID", requires = "target")]
+    version_id: Option<String>,
+    /// The request comes from this IP address
+    #[arg(long, value_name = "ADDRESS")]
+    from: Option<IpAddr>,
+    /// The request comes over TLS
+    #[arg(long)]
+    tls: bool,
+    #[command(flatten)]
+    rest: RestArgs,
+}
+
+/// Runs `why`.
+pub async fn run(args: WhyArgs, json: bool) -> Result<(), Failure> {
+    let action = action_in(&args.action)?;
+    check_target(action, args.target.as_ref())?;
+    let mut question = AccessQuestion::default();
+    question.access_key_id = (args.key_id != ANONYMOUS).then(|| args.key_id.clone());
+    question.action = format!("s3:{action}");
+    question.bucket = args.target.as_ref().map(|uri| uri.bucket.clone());
+    question.key = args.target.as_ref().map(|uri| uri.key.clone()).filter(|key| !key.is_empty());
+    question.version.clone_from(&args.version_id);
+    question.address = args.from.map(|address| address.to_string());
+    question.tls = args.tls;
+    let answer = args.rest.client()?.explain(&question).await.map_err(or_too_old)?;
+    let target = args.target.map(|uri| format!(" on {uri}")).unwrap_or_default();
+    let request = format!("s3:{action}{target} by {}", args.key_id);
+    let mut out = Printer::new(json);
+    out.lines(in_words(&answer, &request), || answer.json().clone())?;
+    out.finish()
+}
+
+fn action_in(text: &str) -> Result<&'static str, Failure> {
+    let lower: String = text.trim().to_lowercase().chars().take(ACTION_CHARS_MAX).collect();
+    let name = lower.strip_prefix("s3:").unwrap_or(&lower);
+    action_named(name).ok_or_else(|| {
+        let distance = |known: &str| strsim::damerau_levenshtein(&known.to_lowercase(), name);
+        let advice = match action_names().map(|known| (distance(known), known)).min() {
+            Some((distance, nearest)) if distance <= name.len().div_ceil(3) => format!("did you mean {nearest}?"),
+            _ => "name one action, such as GetObject, PutObject, DeleteObject or ListBucket".to_owned(),
+        };
+        Failure::usage(format!("there is no action {text:.ACTION_CHARS_MAX$}"), advice)
+    })
+}
+
+fn check_target(action: &str, target: Option<&HfUri>) -> Result<(), Failure> {
+    if is_on_object(action) && target.is_none_or(|uri| uri.key.is_empty()) {
+        let what = format!("{action} is an action on an object");
+        return Err(Failure::usage(what, "name one as hf://BUCKET/KEY; it need not exist"));
+    }
+    if target.is_none() && action != LIST_BUCKETS {
+        let what = format!("{action} is an action on a bucket");
+        return Err(Failure::usage(what, "name one as hf://BUCKET"));
+    }
+    Ok(())
+}
+
+/// The verdict, what decides it, the other sources, and what to do.
+fn in_words(explanation: &AccessExplanation, request: &str) -> String {
+    let verdict = if explanation.allowed { "ALLOWED" } else { "REFUSED" };
+    let mut lines = vec![format!("{verdict}: {request}"), explanation.summary.clone()];
+    for step in explanation.steps.iter().filter(|step| step.decides) {
+        lines.extend([String::new(), format!("Decided by {}", step.source)]);
+        lines.extend(step.note.iter().map(|note| format!("  {note}")));
+        let statement = step.statement.as_deref().map(policy_file::indented).unwrap_or_default();
+        lines.extend(statement.lines().map(|line| format!("  {line}")));
+    }
+    let others = explanation.steps.iter().filter(|step| !step.decides);
+    let others: Vec<String> = others.map(briefly).collect();
+    if !others.is_empty() {
+        let is_decided = others.len() < explanation.steps.len();
+        let heading = if is_decided { "Also checked:" } else { "Checked:" };
+        lines.extend([String::new(), heading.to_owned()].into_iter().chain(others));
+    }
+    if let Some(advice) = &explanation.what_to_do {
+        lines.extend([String::new(), format!("What to do: {advice}")]);
+    }
+    let escaped: Vec<_> = lines.iter().map(|line| escape_control(line)).collect();
+    escaped.join("\n")
+}
+
+fn briefly(step: &AccessStep) -> String {
+    let outcome = match step.outcome.as_str() {
+        ALLOWS => "allows",
+        DENIES => "denies",
+        _ => "no match",
+    };
+    let note = step.note.as_ref().map(|note| format!(": {note}")).unwrap_or_default();
+    format!("  {outcome:8}  {}{note}", step.source)
+}
+
+#[cfg(test)]
+mod tests {
+    use holdfast_client::rest::RestAnswer;
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn an_action_may_have_any_case_a_prefix_or_the_name_of_an_operation() {
+        for text in ["s3:GetObject", "GetObject", "S3:GETOBJECT", " getobject", "HeadObject"] {
+            assert_eq!(action_in(text), Ok("GetObject"), "{text}");
+        }
+        assert_eq!(action_in("listobjectsv2"), Ok("ListBucket"));
+    }
+
+    #[test]
+    fn a_misspelled_action_gets_the_nearest_one() {
+        let advice = |text: &str| action_in(text).expect_err("unknown").advice;
+        assert_eq!(advice("s3:GetObjcet"), "did you mean GetObject?");
+        for text in ["", "s3:*", "read", &"ü".repeat(100_000)] {
+            assert!(advice(text).starts_with("name one action"), "{text:.20}");
+        }
+    }
+
+    #[test]
+    fn an_action_needs_its_kind_of_target() {
+        let (bucket, object) = (HfUri::new("photos", ""), HfUri::new("photos", "a"));
+        let targets = [None, Some(&bucket), Some(&object)];
+        let accepted = |action| targets.map(|target| check_target(action, target).is_ok());
+        assert_eq!(accepted("GetObject"), [false, false, true]);
+        assert_eq!(accepted("ListBucket"), [false, true, true]);
+        assert_eq!(accepted(LIST_BUCKETS), [true; 3]);
+    }
+
+    #[test]
+    fn the_verdict_comes_first_then_the_deciding_statement_and_no_name_adds_a_line() {
+        let answer = json!({
+            "status": "success", "allowed": false, "summary": "A policy denies it.", "what_to_do": "detach it",
+            "steps": [
+                { "source": "the policy all", "outcome": "allows", "decides": false, "statement": "{}" },
+                { "source": "the policy none", "outcome": "denies", "decides": true, "statement": r#"{"Effect":"Deny"}"# },
+                { "source": "the bucket", "outcome": "silent", "decides": false, "note": "it has no policy" },
+            ],
+        });
+        let answer = RestAnswer::<AccessExplanation>::from_json(answer).expect("readable");
+        let expected = [
+            "REFUSED: a\\x0aALLOWED",
+            "A policy denies it.",
+            "",
+            "Decided by the policy none",
+            "  {",
+            "    \"Effect\": \"Deny\"",
+            "  }",
+            "",
+            "Also checked:",
+            "  allows    the policy all",
+            "  no match  the bucket: it has no policy",
+            "",
+            "What to do: detach it",
+        ];
+        assert_eq!(in_words(&answer, "a\nALLOWED"), expected.join("\n"));
+    }
+}
