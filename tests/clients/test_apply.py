@@ -414,6 +414,68 @@ def test_wider_rights_and_another_owner_get_a_caution(site):
         assert "abc belongs to the user alice" in caution
 
 
+TEAM = """
+    [policies.editors]
+    rights = ["read", "write"]
+    buckets = ["photos"]
+    [groups.design]
+    policies = ["editors"]
+    [users.ada]
+    kind = "shared"
+    groups = ["design"]
+    [keys.ada]
+    id = "ada"
+    user = "ada"
+    secret_env = "BACKUP_SECRET"
+    [buckets.photos]
+"""
+
+
+@pytest.mark.soak
+@one_node
+def test_a_team_is_declared_changed_and_pruned(site):
+    apply(site, TEAM, **SECRETS)
+    ada = client(site, "ada", SECRETS["BACKUP_SECRET"])
+    ada.put_object(Bucket="photos", Key="a", Body=b"a")
+    assert site.result("user", "show", "ada")["kind"] == "shared"
+    apply(site, TEAM, "--check", "--prune", **SECRETS)
+    apply(site, site.holdfast("export").stdout, "--check", "--prune")
+    assert list(exported(site)["policies"]) == ["editors"], "built-in policies are left out"
+
+    keep = {"Statement": [{"Effect": "Deny", "Action": "s3:DeleteObject", "Resource": "*"}]}
+    changed = {
+        "policies": {"editors": {"rights": ["write"], "buckets": ["photos"], "description": "Uploads"}},
+        "users": {"ada": {"inline_policies": {"keep": keep}}, "idle": {"kind": "tenant", "policies": False}},
+        "roles": {"guest": {"trust": ["user:ada"], "policies": ["read-access"]}},
+        "cluster": {"admin_apis": True},
+    }
+    apply(site, json.dumps(changed))
+    apply(site, json.dumps(changed), "--check")
+    apply(site, site.holdfast("export").stdout, "--check", "--prune")
+    ada.put_object(Bucket="photos", Key="b", Body=b"b")
+    assert [error_code(call, Bucket="photos", Key="a") for call in (ada.get_object, ada.delete_object)] == ["AccessDenied"] * 2
+    assert "as a new operator, ada" in apply(site, '[groups.design]\npolicies = ["consoleAdmin"]', "--dry-run").stdout
+
+    tables = "[users]\n[groups]\n[policies]\n"
+    assert "users.ada: not in the file, but keys.ada refers to it" in apply(site, tables, "--prune", "--yes").stdout
+    assert list(exported(site)["users"]) == ["ada"]
+    apply(site, tables + "[keys]\n[roles]\n", "--prune", "--yes")
+    after = exported(site)
+    assert [after[table] for table in ("users", "groups", "policies", "keys", "roles")] == [{}] * 5
+
+
+@pytest.mark.soak
+@one_node
+def test_a_file_without_kinds_makes_tenants_and_prunes_no_user(site):
+    site.holdfast("user", "create", "ada")
+    text = '[keys.laptop]\nuser = "alice"\n[users.alice]\nquota = "1GB"\n'
+    apply(site, text, "--prune", "--yes")
+    apply(site, text, "--check", "--prune")
+    users = exported(site)["users"]
+    assert (users["alice"]["kind"], users["alice"]["policies"], users["alice"]["quota"]) == ("tenant", ["full-access"], "1GB")
+    assert users["ada"]["kind"] == "shared"
+
+
 @pytest.mark.soak
 @one_node
 def test_an_export_finds_drift_from_the_defaults(site):

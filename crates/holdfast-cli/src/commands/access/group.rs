@@ -91,7 +91,12 @@ pub async fn run(command: GroupCommand, json: bool) -> Result<(), Failure> {
                     out.line("", || group.json().clone())?;
                 }
                 let policies = some_of(&policy_names(&group.policies, &group.inline_policies));
-                rows.add([group.name.clone(), group.state.clone(), policies, some_of(&group.members)]);
+                rows.add([
+                    group.name.clone(),
+                    group.state.clone(),
+                    policies,
+                    some_of(&group.members),
+                ]);
             }
             if !json {
                 out.lines(rows, || Value::Null)?;
@@ -99,7 +104,11 @@ pub async fn run(command: GroupCommand, json: bool) -> Result<(), Failure> {
         }
         GroupCommand::Show(args) => {
             let answer = args.rest.client()?.group(&args.name).await.map_err(or_too_old)?;
-            print(&answer, &answer.groups.first().map(in_words).unwrap_or_default(), &mut out)?;
+            print(
+                &answer,
+                &answer.groups.first().map(in_words).unwrap_or_default(),
+                &mut out,
+            )?;
         }
         GroupCommand::Add { members, yes } => {
             let groups = vec![members.group.clone()];
@@ -119,7 +128,10 @@ pub async fn run(command: GroupCommand, json: bool) -> Result<(), Failure> {
         GroupCommand::Enable(args) => set_state(&args, ENABLED, &mut out).await?,
         GroupCommand::Delete(GroupArgs { name, rest }) => {
             print_warnings(&rest.client()?.delete_group(&name).await.map_err(or_too_old)?.warnings);
-            out.line(format!("deleted {name}"), || json!({ "name": name, "state": "deleted" }))?;
+            out.line(
+                format!("deleted {name}"),
+                || json!({ "name": name, "state": "deleted" }),
+            )?;
         }
     }
     out.finish()
@@ -146,10 +158,13 @@ async fn change_members(args: &MemberArgs, change: &UserChange, out: &mut Printe
     let (rest, group, is_member) = (args.rest.client()?, &args.group, !change.join.is_empty());
     let relation = if is_member { "is in" } else { "is not in" };
     for (index, user) in args.users.iter().enumerate() {
-        let answer = rest.change_user(user, change).await.map_err(|error| match &args.users[..index] {
-            [] => or_too_old(error),
-            done => or_too_old(error).changes(Changes::Partial(format!("done for {}", some_of(done)))),
-        })?;
+        let answer = rest
+            .change_user(user, change)
+            .await
+            .map_err(|error| match &args.users[..index] {
+                [] => or_too_old(error),
+                done => or_too_old(error).changes(Changes::Partial(format!("done for {}", some_of(done)))),
+            })?;
         print_warnings(&answer.warnings);
         out.line(
             format!("{user} {relation} {group}"),

@@ -192,7 +192,9 @@ async fn create(rest: &RestClient, new: NewKey, limits: Option<KeyRights>) -> Re
 async fn list(rest: &RestClient, out: &mut Printer) -> Result<(), Failure> {
     let answer = rest.keys().await?;
     if out.is_json() {
-        return field!(answer.keys).items().try_for_each(|key| out.line("", || key.json().clone()));
+        return field!(answer.keys)
+            .items()
+            .try_for_each(|key| out.line("", || key.json().clone()));
     }
     let tenants = unrestricted_tenants(rest, &answer.keys).await;
     let mut rows = table(&["access key", "name", "state", "created", "rights", "user"]);
@@ -200,7 +202,10 @@ async fn list(rest: &RestClient, out: &mut Printer) -> Result<(), Failure> {
         let of_key = |warning| format!("{}: {warning}", key.access_key_id);
         print_warnings(&key.warnings.iter().map(of_key).collect::<Vec<_>>());
         // The root key is as old as the cluster, and the date of that is not kept.
-        let created = key.created.as_deref().map_or_else(|| "at founding".to_owned(), short_date);
+        let created = key
+            .created
+            .as_deref()
+            .map_or_else(|| "at founding".to_owned(), short_date);
         let rights = match &key.user {
             _ if key.policy.is_some() || key.boundary.is_some() => "limited",
             Some(user) if tenants.contains(user) => "own buckets",
@@ -231,10 +236,15 @@ async fn unrestricted_tenants(rest: &RestClient, keys: &[Key]) -> BTreeSet<Strin
     let is_unrestricted = |user: &UserDetails| {
         let has_other_rules = !user.groups.is_empty() || !user.inline_policies.is_empty() || user.boundary.is_some();
         // An older server names no kind, and restricts no user.
-        user.kind.is_empty() || (!user.is_shared() && user.is_enabled() && user.policies == [FULL_ACCESS] && !has_other_rules)
+        user.kind.is_empty()
+            || (!user.is_shared() && user.is_enabled() && user.policies == [FULL_ACCESS] && !has_other_rules)
     };
     let users = answer.map(|answer| answer.into_typed().users).unwrap_or_default();
-    users.into_iter().filter(is_unrestricted).map(|user| user.name).collect()
+    users
+        .into_iter()
+        .filter(is_unrestricted)
+        .map(|user| user.name)
+        .collect()
 }
 
 /// The state of a key, with its expiry.

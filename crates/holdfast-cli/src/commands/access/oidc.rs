@@ -131,7 +131,9 @@ async fn set(args: &ProviderArgs, out: &mut Printer) -> Result<(), Failure> {
     let mut next = if args.groups_name_policies {
         format!("{name} is set. Give a group rights with: holdfast policy set GROUP --rights read")
     } else {
-        format!("{name} is set. Give a group rights with: holdfast role set ROLE --trust group:{name}:GROUP --rights read")
+        format!(
+            "{name} is set. Give a group rights with: holdfast role set ROLE --trust group:{name}:GROUP --rights read"
+        )
     };
     if args.console {
         next += &format!("\nAt the provider, allow the redirect URI https://YOUR-CONSOLE/console/sign-in/{name}");

@@ -139,7 +139,10 @@ pub async fn run(command: PolicyCommand, json: bool) -> Result<(), Failure> {
         PolicyCommand::Detach(args) => change_holder(&args, Vec::new(), args.policies.clone(), &mut out).await?,
         PolicyCommand::Delete(PolicyNameArgs { name, rest }) => {
             print_warnings(&rest.client()?.delete_policy(&name).await.map_err(or_too_old)?.warnings);
-            out.line(format!("deleted {name}"), || json!({ "name": name, "state": "deleted" }))?;
+            out.line(
+                format!("deleted {name}"),
+                || json!({ "name": name, "state": "deleted" }),
+            )?;
         }
     }
     out.finish()
@@ -149,7 +152,12 @@ pub async fn run(command: PolicyCommand, json: bool) -> Result<(), Failure> {
 async fn present_policy(rest: &RestClient, name: &str) -> Result<PolicyJson, Failure> {
     match rest.policy(name).await {
         Err(error) if error.has_code("no_such_policy") => Ok(PolicyJson::default()),
-        answer => Ok(answer.map_err(or_too_old)?.into_typed().policies.pop().unwrap_or_default()),
+        answer => Ok(answer
+            .map_err(or_too_old)?
+            .into_typed()
+            .policies
+            .pop()
+            .unwrap_or_default()),
     }
 }
 
@@ -228,7 +236,11 @@ async fn change_holder(
 /// Groups come first, because a list of thousands of users is cut short.
 fn holders(policy: &PolicyJson) -> Vec<String> {
     let mut all = Vec::new();
-    for (kind, names) in [("group", &policy.groups), ("role", &policy.roles), ("user", &policy.users)] {
+    for (kind, names) in [
+        ("group", &policy.groups),
+        ("role", &policy.roles),
+        ("user", &policy.users),
+    ] {
         all.extend(names.iter().map(|name| format!("{kind} {name}")));
     }
     all

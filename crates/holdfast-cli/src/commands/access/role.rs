@@ -84,7 +84,12 @@ pub async fn run(command: RoleCommand, json: bool) -> Result<(), Failure> {
                     out.line("", || role.json().clone())?;
                 }
                 let ends = role.until.as_deref().map_or_else(|| "never".to_owned(), short_date);
-                rows.add([role.name.clone(), role.trusts.join(", "), ends, role.policies.join(", ")]);
+                rows.add([
+                    role.name.clone(),
+                    role.trusts.join(", "),
+                    ends,
+                    role.policies.join(", "),
+                ]);
             }
             if !json {
                 out.lines(rows, || Value::Null)?;

@@ -140,7 +140,10 @@ async fn delete(args: &UserArgs, yes: bool, out: &mut Printer) -> Result<(), Fai
         )?;
     }
     print_warnings(&rest.delete_user(name).await.map_err(or_too_old)?.warnings);
-    out.line(format!("deleted {name}"), || json!({ "name": name, "state": "deleted" }))
+    out.line(
+        format!("deleted {name}"),
+        || json!({ "name": name, "state": "deleted" }),
+    )
 }
 
 async fn key_ids(rest: &RestClient, user: &str) -> Result<Vec<String>, Failure> {
@@ -178,14 +181,15 @@ fn print_table(
     markers: Option<ListedMarkers>,
     out: &mut Printer,
 ) -> Result<(), Failure> {
-    let mut rows = table(&["user", "buckets", "objects", "size", "kind", "state", "groups", "policies"]);
+    let mut rows = table(&[
+        "user", "buckets", "objects", "size", "kind", "state", "groups", "policies",
+    ]);
     for user in field!(answer.users).items() {
         if out.is_json() {
             out.line("", || ListedMarkers::add_to(markers.as_ref(), user.json().clone()))?;
         }
         let ([buckets, objects, size], [kind, state]) = (usage(&user), kind_and_state(&user).map(str::to_owned));
-        // An empty cell would shift the policies into the column of the groups for tools such as awk.
-        let groups = if user.groups.is_empty() { "-".to_owned() } else { some_of(&user.groups) };
+        let groups = some_of(&user.groups);
         let policies = some_of(&policy_names(&user.policies, &user.inline_policies));
         rows.add([user.name.clone(), buckets, objects, size, kind, state, groups, policies]);
     }

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use clap::Args;
 use holdfast_client::HfUri;
 use holdfast_client::types::identity::{ALLOWS, AccessExplanation, AccessQuestion, AccessStep, DENIES};
-use holdfast_s3::policy::{action_names, action_named, is_on_object};
+use holdfast_s3::policy::{action_named, action_names, is_on_object};
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::policy_file;
 use holdfast_terminal::print::{Printer, escape_control};
@@ -57,7 +57,11 @@ pub async fn run(args: WhyArgs, json: bool) -> Result<(), Failure> {
     question.access_key_id = (args.key_id != ANONYMOUS).then(|| args.key_id.clone());
     question.action = format!("s3:{action}");
     question.bucket = args.target.as_ref().map(|uri| uri.bucket.clone());
-    question.key = args.target.as_ref().map(|uri| uri.key.clone()).filter(|key| !key.is_empty());
+    question.key = args
+        .target
+        .as_ref()
+        .map(|uri| uri.key.clone())
+        .filter(|key| !key.is_empty());
     question.version.clone_from(&args.version_id);
     question.address = args.from.map(|address| address.to_string());
     question.tls = args.tls;

@@ -7,7 +7,9 @@ use holdfast_terminal::wording::some_of;
 use serde_json::Value;
 
 use super::description::BucketDescription;
-use super::difference::{ChangedReference, EntryAction, EntryDifference, allowed_buckets, is_public_acl, is_public_policy, statements};
+use super::difference::{
+    ChangedReference, EntryAction, EntryDifference, allowed_buckets, is_public_acl, is_public_policy, statements,
+};
 use super::grammar::{DEFAULT_COPIES, NO_ACLS};
 use super::short_forms::{may_allow_more, scope_of};
 use super::state::{Section, strings};
@@ -25,7 +27,10 @@ pub fn cautions(entry: &EntryDifference) -> Vec<String> {
             vec![(true, "IRREVERSIBLE: its secret, temporary keys and links stop working")]
         }
         (Section::Users, EntryAction::Delete) => {
-            vec![(true, "IRREVERSIBLE: the roles that trust it will not trust a later user of this name")]
+            vec![(
+                true,
+                "IRREVERSIBLE: the roles that trust it will not trust a later user of this name",
+            )]
         }
         (Section::Webhooks, EntryAction::Delete) => {
             vec![(true, "DELETES DATA: the events that wait for it are dropped")]
@@ -69,7 +74,11 @@ pub fn cautions(entry: &EntryDifference) -> Vec<String> {
         format!("OPENS ACCESS: as a new operator, {users} may manage the whole cluster")
     });
     let applying = candidates.into_iter().filter(|(applies, _)| *applies);
-    applying.map(|(_, text)| text.to_owned()).chain(owners).chain(operators).collect()
+    applying
+        .map(|(_, text)| text.to_owned())
+        .chain(owners)
+        .chain(operators)
+        .collect()
 }
 
 impl EntryDifference {
@@ -206,7 +215,10 @@ impl EntryDifference {
                 is_wider && is_new && self.new["kind"] == "shared",
                 "OPENS ACCESS: the user gets rights in buckets that have no owner",
             ),
-            (self.drops("disabled"), "OPENS ACCESS: the keys that it has blocked work again"),
+            (
+                self.drops("disabled"),
+                "OPENS ACCESS: the keys that it has blocked work again",
+            ),
             (self.drops("quota") || self.drops("quota_objects"), NO_QUOTA),
         ]
     }
@@ -240,13 +252,16 @@ impl EntryDifference {
                 .iter()
                 .any(|list| self.extends(list))
             || self.sets("console");
-        vec![(
-            self.action == EntryAction::Change && accepts_more,
-            "OPENS ACCESS: sign-ins that were refused may be accepted",
-        ), (
-            self.sets("groups_name_policies"),
-            "OPENS ACCESS: whoever can name a group at the provider gets the policy of that name",
-        )]
+        vec![
+            (
+                self.action == EntryAction::Change && accepts_more,
+                "OPENS ACCESS: sign-ins that were refused may be accepted",
+            ),
+            (
+                self.sets("groups_name_policies"),
+                "OPENS ACCESS: whoever can name a group at the provider gets the policy of that name",
+            ),
+        ]
     }
 
     fn of_code(&self) -> Candidates {

@@ -122,8 +122,12 @@ impl Execution<'_> {
     async fn all_phases(&self, phases: &[Vec<EntrySteps<'_>>], all: &[EntryDifference]) -> Result<(), Failure> {
         for phase in phases {
             // All webhooks share one row of the registry, and so do all providers.
-            let has_own_row =
-                |planned: &EntrySteps<'_>| matches!(planned.entry.section, Section::Buckets | Section::Keys | Section::Users | Section::Groups | Section::Policies);
+            let has_own_row = |planned: &EntrySteps<'_>| {
+                matches!(
+                    planned.entry.section,
+                    Section::Buckets | Section::Keys | Section::Users | Section::Groups | Section::Policies
+                )
+            };
             let at_once = if phase.iter().all(has_own_row) {
                 ENTRIES_AT_ONCE
             } else {

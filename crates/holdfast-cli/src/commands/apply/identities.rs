@@ -16,7 +16,10 @@ use super::state::{LiveState, Section, strings};
 pub fn relate(all: &mut [EntryDifference], live: &LiveState) {
     let (before, after) = (IdentityView::of(&[], live), IdentityView::of(all, live));
     let mut operators = new_operators(all, &before, &after);
-    let references: Vec<_> = all.iter().map(|entry| changed_references(entry, &before, &after)).collect();
+    let references: Vec<_> = all
+        .iter()
+        .map(|entry| changed_references(entry, &before, &after))
+        .collect();
     for (entry, references) in all.iter_mut().zip(references) {
         entry.references = references;
         entry.new_operators = operators.remove(&entry.title()).unwrap_or_default();
@@ -24,7 +27,10 @@ pub fn relate(all: &mut [EntryDifference], live: &LiveState) {
 }
 
 pub fn dialect_of(policy: &Value) -> Dialect {
-    policy["dialect"].as_str().and_then(Dialect::from_name).unwrap_or_default()
+    policy["dialect"]
+        .as_str()
+        .and_then(Dialect::from_name)
+        .unwrap_or_default()
 }
 
 fn built_in_fields(policy: &BuiltInPolicy) -> Value {
@@ -35,7 +41,11 @@ fn built_in_fields(policy: &BuiltInPolicy) -> Value {
 /// Whether it is a built-in policy that nobody has overwritten. Every cluster has these, so a file need not name them.
 pub fn is_as_built_in(name: &str, fields: &Value) -> bool {
     let original = built_in(name).map(built_in_fields);
-    original.is_some_and(|original| ["dialect", "policy"].iter().all(|field| original[field] == fields[field]))
+    original.is_some_and(|original| {
+        ["dialect", "policy"]
+            .iter()
+            .all(|field| original[field] == fields[field])
+    })
 }
 
 /// What a policy, or a group with all its policies, does to a user who has it.
@@ -128,7 +138,9 @@ impl<'a> IdentityView<'a> {
             }
         }
         let inline = fields["inline_policies"].as_object().into_iter().flatten();
-        inline.fold(effects, |effects, (_, policy)| effects.and(Effects::of_statements(policy)))
+        inline.fold(effects, |effects, (_, policy)| {
+            effects.and(Effects::of_statements(policy))
+        })
     }
 
     /// Rule I6.

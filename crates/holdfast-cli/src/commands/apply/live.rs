@@ -77,7 +77,9 @@ impl LiveReader<'_> {
             }
             match self.section(section, &mut live).await {
                 Ok(entries) => drop(live.sections.insert(section, entries)),
-                Err(error) if error.has_code("no_such_resource") && matches!(section, Section::Groups | Section::Policies) => {
+                Err(error)
+                    if error.has_code("no_such_resource") && matches!(section, Section::Groups | Section::Policies) =>
+                {
                     live.lacks_identities = true;
                     let in_file = self.declared.and_then(|file| file.get(&section));
                     if in_file.is_some_and(|entries| !entries.is_empty()) {
@@ -112,7 +114,11 @@ impl LiveReader<'_> {
 
     /// Reading users takes long, because their buckets are measured. Most files need only the names that keys have.
     fn needs_users(&self) -> bool {
-        let mut keys = self.declared.and_then(|file| file.get(&Section::Keys)).into_iter().flatten();
+        let mut keys = self
+            .declared
+            .and_then(|file| file.get(&Section::Keys))
+            .into_iter()
+            .flatten();
         [Section::Users, Section::Groups, Section::Policies].into_iter().any(|section| self.wants(section))
             // Only the key of a shared user may have the user's name as its id.
             || keys.any(|(_, key)| key.fields["id"].is_string() && key.fields["id"] == key.fields["user"])
@@ -510,7 +516,12 @@ fn name_set(names: Vec<String>) -> Value {
 }
 
 fn inline_policies(texts: BTreeMap<String, String>) -> Value {
-    or_null(texts.into_iter().map(|(name, text)| (name, policy(Some(&text)))).collect())
+    or_null(
+        texts
+            .into_iter()
+            .map(|(name, text)| (name, policy(Some(&text))))
+            .collect(),
+    )
 }
 
 /// A text that is no JSON stays a text, so that it cannot pass for "no policy".

@@ -5,12 +5,12 @@ use std::num::NonZeroU64;
 
 use holdfast_client::Error;
 use holdfast_client::rest::RestClient;
-use holdfast_client::types::access::{
-    KeyCreated, KeyLimit, KeyRights, KeyUser, NewKey, UserQuotaJson,
-};
+use holdfast_client::types::access::{KeyCreated, KeyLimit, KeyRights, KeyUser, NewKey, UserQuotaJson};
 use holdfast_client::types::audit::AuditOptions;
 use holdfast_client::types::buckets::{DefaultsChange, NewBucket, NewBucketPolicy, NewConfiguration, OwnershipChange};
-use holdfast_client::types::identity::{DISABLED, ENABLED, GroupChange, NewGroup, NewPolicy, NewUser, ProviderDetails, RoleDefinition, UserChange};
+use holdfast_client::types::identity::{
+    DISABLED, ENABLED, GroupChange, NewGroup, NewPolicy, NewUser, ProviderDetails, RoleDefinition, UserChange,
+};
 use holdfast_client::types::remotes::RemoteDefinition;
 use holdfast_client::types::secrets::NewSecret;
 use holdfast_client::types::webhooks::WebhookJson;
@@ -136,7 +136,9 @@ fn state(fields: &Value) -> String {
 async fn create_identity(rest: &RestClient, entry: &EntryDifference) -> Result<Vec<String>, Error> {
     let (name, new) = (&entry.name, &entry.new);
     let inline = new["inline_policies"].as_object().into_iter().flatten();
-    let inline: BTreeMap<_, _> = inline.map(|(name, policy)| (name.clone(), policy.to_string())).collect();
+    let inline: BTreeMap<_, _> = inline
+        .map(|(name, policy)| (name.clone(), policy.to_string()))
+        .collect();
     if entry.section == Section::Groups {
         let mut group = NewGroup::default();
         group.state = Some(state(new));
@@ -258,7 +260,9 @@ async fn set(rest: &RestClient, entry: &EntryDifference) -> Result<Vec<String>, 
             let roles = rest.define_role(name, &role).await?.into_typed().roles;
             return Ok(roles.into_iter().flat_map(|role| role.warnings).collect());
         }
-        Section::Buckets | Section::Keys | Section::Users | Section::Groups | Section::Policies => unreachable!("these have steps of their own"),
+        Section::Buckets | Section::Keys | Section::Users | Section::Groups | Section::Policies => {
+            unreachable!("these have steps of their own")
+        }
     }
     Ok(Vec::new())
 }

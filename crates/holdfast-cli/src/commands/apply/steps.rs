@@ -97,10 +97,19 @@ pub fn phases(all: &[EntryDifference]) -> Vec<Vec<EntrySteps<'_>>> {
         let has_work = defaults_fields().any(|field| entry.changes(field));
         Vec::from_iter(has_work.then_some(ChangeStep::Set))
     };
-    let rights = [Section::Keys, Section::Users, Section::Groups, Section::Roles, Section::Policies, Section::Oidc];
+    let rights = [
+        Section::Keys,
+        Section::Users,
+        Section::Groups,
+        Section::Roles,
+        Section::Policies,
+        Section::Oidc,
+    ];
     let changes_rights = |entry: &&EntryDifference| entry.has_work() && rights.contains(&entry.section);
     let policy_waits = waits || all.iter().filter(changes_rights).count() > 1;
-    let create = |entry: &EntryDifference| Vec::from_iter((entry.action == EntryAction::Create).then_some(ChangeStep::CreateIdentity));
+    let create = |entry: &EntryDifference| {
+        Vec::from_iter((entry.action == EntryAction::Create).then_some(ChangeStep::CreateIdentity))
+    };
     let holders = [Section::Groups, Section::Users];
     vec![
         phase(&[Section::Roles], &delete),
@@ -188,6 +197,8 @@ fn policy_steps(policy: &EntryDifference, waits: bool) -> (Vec<ChangeStep>, Vec<
         EntryAction::Delete => return (Vec::new(), Vec::new()),
         EntryAction::Create => return (last, Vec::new()),
         _ if !waits => return (last, Vec::new()),
+        // The file may not name the text, so a second run could not restore it after an interim one.
+        _ if old == new && policy.changes("dialect") => return (Vec::new(), last),
         // The statements of two dialects cannot stand in one text.
         _ if policy.changes("dialect") => return (vec![ChangeStep::NamedPolicy(deny_all(), json!("aws"))], last),
         _ if !may_allow_more(old, new) => return (last, Vec::new()),
@@ -231,7 +242,13 @@ fn grants_steps(holder: &EntryDifference, stage: usize) -> Vec<ChangeStep> {
     let states = [
         grants(old),
         narrowed(|one| if one.is_added { !one.allows } else { !one.denies }),
-        narrowed(|one| if one.is_added { !one.allows || one.denies } else { !one.denies }),
+        narrowed(|one| {
+            if one.is_added {
+                !one.allows || one.denies
+            } else {
+                !one.denies
+            }
+        }),
         grants(new),
     ];
     let next = &states[stage + 1];
@@ -397,7 +414,8 @@ fn deny_all() -> Value {
 /// A policy needs a statement. A `Deny` would also end what the other policies of its users allow.
 fn allow_nothing() -> Value {
     let never = json!({ "DateLessThan": { "aws:CurrentTime": "2000-01-01T00:00:00Z" } });
-    let statement = json!({ "Effect": "Allow", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::*", "Condition": never });
+    let statement =
+        json!({ "Effect": "Allow", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::*", "Condition": never });
     json!({ "Version": "2012-10-17", "Statement": [statement] })
 }
 

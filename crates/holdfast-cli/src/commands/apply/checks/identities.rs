@@ -17,8 +17,15 @@ use crate::commands::apply::values::refused;
 impl EntryCheck<'_> {
     pub(super) fn fields_of_a_later_release(&mut self) {
         let entry = self.entry;
-        if let Some(field) = entry.changed_fields().find(|field| needs_identities(entry.section, field.name)) {
-            self.refuse(field.name, "the server runs a release that does not know this field", UPGRADE_ADVICE);
+        if let Some(field) = entry
+            .changed_fields()
+            .find(|field| needs_identities(entry.section, field.name))
+        {
+            self.refuse(
+                field.name,
+                "the server runs a release that does not know this field",
+                UPGRADE_ADVICE,
+            );
         }
     }
 
@@ -58,7 +65,11 @@ impl EntryCheck<'_> {
             ("groups", Section::Groups, USER_GROUPS_MAX),
         ] {
             if strings(&entry.new[list]).len() > count_max {
-                self.refuse(list, format!("it may have {count_max} names at most"), "combine some of them");
+                self.refuse(
+                    list,
+                    format!("it may have {count_max} names at most"),
+                    "combine some of them",
+                );
             }
             for added in entry.references.iter().filter(|one| one.is_added && one.list == list) {
                 self.reference(list, section, &added.name);

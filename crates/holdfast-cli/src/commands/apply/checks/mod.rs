@@ -61,7 +61,9 @@ pub fn mistakes(all: &[EntryDifference], declared: &Sections, live: &LiveState, 
         if live.lacks_identities {
             check.fields_of_a_later_release();
         }
-        if entry.action == EntryAction::Create && matches!(entry.section, Section::Keys | Section::Roles | Section::Users) {
+        if entry.action == EntryAction::Create
+            && matches!(entry.section, Section::Keys | Section::Roles | Section::Users)
+        {
             check.null_limits(&declared[&entry.section][&entry.name]);
         }
         match entry.section {
@@ -209,7 +211,10 @@ impl EntryCheck<'_> {
         let (why, mut advice) = match section {
             Section::Users => (
                 format!("no key will belong to the user {name}"),
-                format!("declare a key with user = \"{name}\", or [{}] with its kind", section.title(name)),
+                format!(
+                    "declare a key with user = \"{name}\", or [{}] with its kind",
+                    section.title(name)
+                ),
             ),
             Section::Keys => (
                 format!("no key will have the id {name}"),
@@ -305,11 +310,7 @@ impl EntryCheck<'_> {
                 }
             }
             Ok(_) => {}
-            Err(error) => self.refuse(
-                field,
-                refused(error).0,
-                POLICY_ADVICE,
-            ),
+            Err(error) => self.refuse(field, refused(error).0, POLICY_ADVICE),
         }
     }
 

@@ -13,9 +13,11 @@ use super::grammar::{FieldKind, fields_of};
 use super::source::Source;
 use super::state::{Entry, LiveState, Section, Sections};
 use super::steps::{ChangeStep, phases};
-use super::{cautions, checks, declared, export};
+use super::{cautions, checks, declared, export, identities};
 
-const EXAMPLE: &str = include_str!("../../../../../deploy/declared.toml");
+mod users;
+
+const EXAMPLE: &str = include_str!("../../../../../../deploy/declared.toml");
 
 fn source(text: &str) -> Source {
     Source::parse("f".to_owned(), text.to_owned(), Path::new("")).expect("valid syntax")
@@ -43,7 +45,10 @@ fn cluster(text: &str) -> LiveState {
 }
 
 fn difference(before: &str, after: &str, prunes: bool) -> Vec<EntryDifference> {
-    compare(&file(after), &cluster(before), prunes).expect("comparable")
+    let live = cluster(before);
+    let mut all = compare(&file(after), &live, prunes).expect("comparable");
+    identities::relate(&mut all, &live);
+    all
 }
 
 fn actions(all: &[EntryDifference]) -> Vec<(&str, EntryAction)> {
@@ -274,7 +279,8 @@ fn marks(before: &str, after: &str) -> String {
 /// All that a dry run refuses, a line for each mistake.
 fn refusals(live: &LiveState, text: &str) -> String {
     let mistakes = declared::read(&source(text), &|_| None).map(|declared| {
-        let all = compare(&declared, live, false).expect("comparable");
+        let mut all = compare(&declared, live, false).expect("comparable");
+        identities::relate(&mut all, live);
         checks::mistakes(&all, &declared, live, jiff::Timestamp::UNIX_EPOCH)
     });
     let (Ok(mistakes) | Err(mistakes)) = mistakes;
@@ -372,6 +378,12 @@ fn what_opens_access_or_ends_a_protection_is_marked_and_its_reverse_is_not() {
             "without a key",
         ),
         ("users.bob.quota", "'1TB'", "false", "quota ends"),
+        ("cluster.admin_apis", "false", "true", "through the S3 port"),
+        ("oidc.p.groups_name_policies", "false", "true", "policy of that name"),
+        ("roles.r.policies", "false", "['read-access']", "may allow"),
+        ("groups.g.policies", "false", "['read-access']", "may allow"),
+        ("groups.g.disabled", "true", "false", "work again"),
+        ("policies.p.rights", "['read']", "['read', 'write']", "may allow"),
         ("audit.reads", "true", "false", "no longer recorded"),
         ("oidc.p.trusted_clients", "[]", "['other']", "sign-ins"),
     ] {

@@ -1,0 +1,168 @@
+//! Files with users, groups and named policies against invented clusters.
+
+use serde_json::{Value, json};
+
+use super::{actions, cluster, difference, marks, refusals, steps};
+use crate::commands::apply::difference::EntryAction::{Delete, NotInFile, Unchanged};
+use crate::commands::apply::steps::{ChangeStep, phases};
+
+const TEAM: &str = "
+    policies.editors = { rights = ['write'], buckets = ['abc'] }
+    policies.keep.policy.Statement = [{ Effect = 'Deny', Action = 's3:DeleteObject', Resource = '*' }]
+    groups.design.policies = ['editors']
+    users.ada = { kind = 'shared', groups = ['design'], policies = ['keep'] }
+    keys.laptop = { id = 'laptop', user = 'ada' }
+";
+
+/// The entry of each step, in their order.
+fn order(before: &str, after: &str, prunes: bool) -> Vec<String> {
+    let all = difference(before, after, prunes);
+    let mut titles = Vec::new();
+    for planned in phases(&all).into_iter().flatten() {
+        titles.extend(planned.steps.iter().map(|_| planned.entry.title()));
+    }
+    titles
+}
+
+#[test]
+fn an_entry_is_created_before_and_deleted_after_those_that_refer_to_it() {
+    assert_eq!(refusals(&cluster(""), TEAM), "");
+    let created = order("", TEAM, false);
+    assert_eq!(
+        created,
+        [
+            "policies.editors",
+            "policies.keep",
+            "groups.design",
+            "users.ada",
+            "keys.laptop"
+        ]
+    );
+    let deleted = order(TEAM, "[keys]\n[users]\n[groups]\n[policies]", true);
+    // The key is disabled first.
+    assert_eq!(deleted[..2], ["keys.laptop"; 2]);
+    assert_eq!(
+        deleted[2..],
+        ["users.ada", "groups.design", "policies.editors", "policies.keep"]
+    );
+}
+
+#[test]
+fn pruning_keeps_what_is_in_use() {
+    let all = difference(TEAM, "[users]\n[groups]\n[policies]", true);
+    let reasons = Vec::from_iter(all.iter().map(|entry| entry.kept_because.as_deref()));
+    let referring =
+        ["keys.laptop", "users.ada", "groups.design", "users.ada"].map(|title| format!("{title} refers to it"));
+    assert_eq!(reasons, Vec::from_iter(referring.iter().map(|why| Some(why.as_str()))));
+    assert!(all.iter().all(|entry| entry.action == NotInFile));
+}
+
+#[test]
+fn a_file_that_lists_only_quotas_neither_creates_nor_deletes_nor_detaches() {
+    let before = "[users]\nada.kind = 'shared'\nbob = { kind = 'tenant', policies = ['read-access'] }";
+    assert_eq!(actions(&difference(before, "[users.bob]", true)), [("bob", Unchanged)]);
+    let pruned = difference(before, "users.bob.kind = 'tenant'", true);
+    assert_eq!(actions(&pruned), [("bob", Unchanged), ("ada", Delete)]);
+    let found = steps("", "keys.k.user = 'eve'\nusers.eve.quota = 5");
+    assert!(
+        matches!(found[..], [ChangeStep::CreateKey(_), ChangeStep::UserQuota(_)]),
+        "{found:?}"
+    );
+}
+
+#[test]
+fn a_denial_that_moves_between_a_user_and_its_group_always_holds() {
+    let moved = "groups.design.policies = ['editors', 'keep']\nusers.ada.policies = false";
+    assert_eq!(order(TEAM, moved, false), ["groups.design", "users.ada"]);
+    let before = TEAM
+        .replace(", policies = ['keep']", "")
+        .replace("['editors']", "['editors', 'keep']");
+    assert_eq!(order(&before, TEAM, false), ["users.ada", "groups.design"]);
+}
+
+#[test]
+fn a_user_loses_its_old_rights_before_it_gets_new_ones() {
+    let found = steps(TEAM, "users.ada = { groups = false, policies = ['read-access'] }");
+    let [ChangeStep::Grants(first), ChangeStep::Grants(last)] = &found[..] else {
+        panic!("{found:?}");
+    };
+    assert_eq!((&first["groups"], &first["policies"]), (&Value::Null, &json!(["keep"])));
+    assert_eq!(last["policies"], json!(["read-access"]));
+}
+
+#[test]
+fn a_policy_narrows_before_it_is_attached_and_widens_after_it_is_detached() {
+    let editors = |rights: &str| format!("policies.editors = {{ {rights} }}\ngroups.design.policies = false");
+    let wider = editors("rights = ['read', 'write']");
+    assert_eq!(order(TEAM, &wider, false), ["groups.design", "policies.editors"]);
+    let narrower = "policies.editors = { rights = ['write'], buckets = ['abc'], prefix = 'a/' }
+        users.bob = { kind = 'shared', policies = ['editors'] }";
+    assert_eq!(order(TEAM, narrower, false), ["policies.editors", "users.bob"]);
+    let found = steps(TEAM, &editors("rights = ['read'], buckets = ['other']"));
+    let [
+        ChangeStep::NamedPolicy(interim, _),
+        ChangeStep::Grants(_),
+        ChangeStep::NamedPolicy(..),
+    ] = &found[..]
+    else {
+        panic!("{found:?}");
+    };
+    let interim = interim.to_string();
+    assert!(
+        ["abc", "other", "Deny"].iter().all(|word| !interim.contains(word)),
+        "{interim}"
+    );
+}
+
+#[test]
+fn losing_a_denial_is_marked_and_losing_a_right_is_not() {
+    assert!(marks(TEAM, "users.ada.policies = false").contains("may allow"));
+    assert_eq!(marks(TEAM, "users.ada.groups = false"), "");
+}
+
+#[test]
+fn each_way_to_a_new_operator_is_marked() {
+    let of_policy = "[policies.editors]\ndialect = 'minio'
+        policy = { Version = '2012-10-17', Statement = [{ Effect = 'Allow', Action = ['admin:*'] }] }";
+    let of_user = "users.ada.policies = ['consoleAdmin']";
+    for text in [of_user, "groups.design.policies = ['consoleAdmin']", of_policy] {
+        assert_eq!(
+            marks(TEAM, text).matches("as a new operator, ada ").count(),
+            1,
+            "{text}"
+        );
+    }
+    let bounded = "users.ada.boundary.Statement = [{ Effect = 'Allow', Action = 's3:*', Resource = '*' }]";
+    assert!(!marks(TEAM, &format!("{of_user}\n{bounded}")).contains("operator"));
+    let before = format!("users.ada.kind = 'shared'\n{of_user}\n{bounded}");
+    assert!(marks(&before, "users.ada.boundary = false").contains("operator"));
+}
+
+#[test]
+fn a_dry_run_refuses_what_the_server_would_of_users() {
+    let mut live = cluster(TEAM);
+    for (text, why) in [
+        ("users.bob.policies = ['editors']", "needs its kind"),
+        ("users.ada.kind = 'tenant'", "fixed at creation"),
+        ("users.ada.groups = ['desing']", "groups.desing will not exist"),
+        ("roles.r.policies = ['editor']", "policies.editor will not exist"),
+        (
+            "groups.design.inline_policies.a = { Statement = 1 }",
+            "inline_policies: a: ",
+        ),
+        ("policies.full-access.rights = ['read']", "cannot be changed"),
+        ("policies.p.description = 'x'", "policies.p.policy: it is missing"),
+        ("buckets.abc.owner = 'ada'", "cannot own buckets"),
+        ("keys.k = { id = 'bob', user = 'bob' }", "the name of a user"),
+    ] {
+        assert!(refusals(&live, text).contains(why), "{text}: {}", refusals(&live, text));
+    }
+    for text in [
+        "keys.k = { id = 'ada', user = 'ada' }",
+        "roles.r.policies = ['readwrite']",
+    ] {
+        assert_eq!(refusals(&live, text), "");
+    }
+    live.lacks_identities = true;
+    assert!(refusals(&live, "users.bob.kind = 'shared'").contains("does not know this field"));
+}
