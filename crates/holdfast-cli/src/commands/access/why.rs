@@ -102,18 +102,27 @@ fn check_target(action: &str, target: Option<&HfUri>) -> Result<(), Failure> {
 fn in_words(explanation: &AccessExplanation, request: &str) -> String {
     let verdict = if explanation.allowed { "ALLOWED" } else { "REFUSED" };
     let mut lines = vec![format!("{verdict}: {request}"), explanation.summary.clone()];
-    for step in explanation.steps.iter().filter(|step| step.decides) {
-        lines.extend([String::new(), format!("Decided by {}", step.source)]);
-        lines.extend(step.note.iter().map(|note| format!("  {note}")));
-        let statement = step.statement.as_deref().map(policy_file::indented).unwrap_or_default();
-        lines.extend(statement.lines().map(|line| format!("  {line}")));
-    }
-    let others = explanation.steps.iter().filter(|step| !step.decides);
-    let others: Vec<String> = others.map(briefly).collect();
-    if !others.is_empty() {
-        let is_decided = others.len() < explanation.steps.len();
-        let heading = if is_decided { "Also checked:" } else { "Checked:" };
-        lines.extend([String::new(), heading.to_owned()].into_iter().chain(others));
+    let is_decided = explanation.steps.iter().any(|step| step.decides);
+    let others = if is_decided { "Also checked:" } else { "Checked:" };
+    for (decides, heading) in [(true, "Decided by:"), (false, others)] {
+        let mut steps = explanation
+            .steps
+            .iter()
+            .filter(|step| step.decides == decides)
+            .peekable();
+        if steps.peek().is_some() {
+            lines.extend([String::new(), heading.to_owned()]);
+        }
+        for step in steps {
+            lines.push(briefly(step));
+            if let Some(statement) = step.statement.as_deref().filter(|_| decides) {
+                lines.extend(
+                    policy_file::indented(statement)
+                        .lines()
+                        .map(|line| format!("    {line}")),
+                );
+            }
+        }
     }
     if let Some(advice) = &explanation.what_to_do {
         lines.extend([String::new(), format!("What to do: {advice}")]);
@@ -181,10 +190,11 @@ mod tests {
             "REFUSED: a\\x0aALLOWED",
             "A policy denies it.",
             "",
-            "Decided by the policy none",
-            "  {",
-            "    \"Effect\": \"Deny\"",
-            "  }",
+            "Decided by:",
+            "  denies    the policy none",
+            "    {",
+            "      \"Effect\": \"Deny\"",
+            "    }",
             "",
             "Also checked:",
             "  allows    the policy all",

@@ -107,19 +107,16 @@ pub fn phases(all: &[EntryDifference]) -> Vec<Vec<EntrySteps<'_>>> {
     ];
     let changes_rights = |entry: &&EntryDifference| entry.has_work() && rights.contains(&entry.section);
     let policy_waits = waits || all.iter().filter(changes_rights).count() > 1;
-    let create = |entry: &EntryDifference| {
-        Vec::from_iter((entry.action == EntryAction::Create).then_some(ChangeStep::CreateIdentity))
-    };
     let holders = [Section::Groups, Section::Users];
     vec![
         phase(&[Section::Roles], &delete),
         phase(&[Section::Cluster], &defaults),
         phase(&[Section::EncryptionKeys, Section::Webhooks, Section::Remotes], &set),
         phase(&[Section::Policies], &|policy| policy_steps(policy, policy_waits).0),
-        phase(&[Section::Groups], &create),
+        phase(&[Section::Groups], &creation_steps),
         phase(&holders, &|holder| grants_steps(holder, 0)),
         // A key of a user that does not exist yet would imply a tenant.
-        phase(&[Section::Users], &create),
+        phase(&[Section::Users], &creation_steps),
         phase(&[Section::Keys], &|key| key_steps(key, waits).0),
         phase(&[Section::Users], &|user| user_steps(user).0),
         phase(&[Section::Buckets], &bucket_steps),
@@ -212,6 +209,19 @@ fn policy_steps(policy: &EntryDifference, waits: bool) -> (Vec<ChangeStep>, Vec<
     }
     let first = (interim != *old).then(|| ChangeStep::NamedPolicy(interim, policy.new["dialect"].clone()));
     (Vec::from_iter(first), last)
+}
+
+/// The steps of a new user or group.
+fn creation_steps(holder: &EntryDifference) -> Vec<ChangeStep> {
+    if holder.action != EntryAction::Create {
+        return Vec::new();
+    }
+    let mut steps = vec![ChangeStep::CreateIdentity];
+    // The cluster gives full access to a new tenant that names no policy. It must lose that before it has a key.
+    if holder.new["kind"] == "tenant" && holder.new["policies"].is_null() {
+        steps.push(ChangeStep::Grants(holder.new.clone()));
+    }
+    steps
 }
 
 /// The step of an existing user or group in one of three stages. Stage 0 only takes rights away. Stage 1 adds the

@@ -71,6 +71,12 @@ fn a_file_that_lists_only_quotas_neither_creates_nor_deletes_nor_detaches() {
 }
 
 #[test]
+fn a_tenant_without_policies_loses_its_full_access_before_it_has_a_key() {
+    let text = "users.eve = { kind = 'tenant', policies = false }\nkeys.k.user = 'eve'";
+    assert_eq!(order("", text, false), ["users.eve", "users.eve", "keys.k"]);
+}
+
+#[test]
 fn a_denial_that_moves_between_a_user_and_its_group_always_holds() {
     let moved = "groups.design.policies = ['editors', 'keep']\nusers.ada.policies = false";
     assert_eq!(order(TEAM, moved, false), ["groups.design", "users.ada"]);
