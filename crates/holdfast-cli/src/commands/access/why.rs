@@ -1,6 +1,6 @@
 //! `why`: says whether a key may do something, and names the statement that decides.
 //!
-//! The server judges the request with the code for real ones. This module only reads the question and lays out the answer.
+//! The server judges the request with the code for real ones. This module reads the question and prints the answer.
 
 use std::net::IpAddr;
 
