@@ -138,7 +138,8 @@ pub fn plain_action(action: &str) -> &str {
     found.map_or(action, |(plain, _)| plain)
 }
 
-pub(crate) fn all() -> impl Iterator<Item = &'static str> {
+/// The names of all actions on buckets and objects, without `s3:`.
+pub fn all() -> impl Iterator<Item = &'static str> {
     ACTIONS.split_ascii_whitespace()
 }
 

@@ -47,7 +47,7 @@ use crate::policy::principal::Principal;
 use crate::policy::review::Findings;
 use crate::signature::SignatureFacts;
 
-pub use actions::{action_named, action_of, is_on_object, judged_action, plain_action};
+pub use actions::{action_named, action_of, all as action_names, is_on_object, judged_action, plain_action};
 pub use pattern::RequestSteps;
 
 /// A policy is public if its networks together have more IPv4 addresses than four of the size /8.
