@@ -82,16 +82,17 @@ pub async fn report_all(backend: &Backend, operator: Operator) -> IdentityResult
     Ok(stream::iter(reports).buffered(USERS_AT_ONCE).boxed().collect().await)
 }
 
-/// For an operator, and for a key that has all rights of this user. A tenant must have no policy either, because the
-/// figures cover all its buckets, which a policy may hide.
+/// For an operator, and for a key of this user that has no policy of its own.
 pub async fn report_by_name(backend: &Backend, caller: &Caller, name: &str) -> IdentityResult<UserReport> {
-    let is_shared = caller.user_kind() == Some(UserKind::Shared) && caller.manages_own_keys();
-    if !caller.manages_keys() && caller.user() == Some(name) && (is_shared || !caller.has_policy()) {
+    if !caller.manages_keys() && caller.user() == Some(name) && (caller.manages_own_keys() || !caller.has_policy()) {
         let row = user_row(&backend.client, name).await?;
         let mut user = row.live().unwrap_or_else(StoredUser::implied_tenant);
         // The boundary of an imported user names the buckets of others.
         user.boundary = None;
-        return report_with(backend, name, user, Vec::new()).await;
+        let mut report = report_with(backend, name, user, Vec::new()).await?;
+        // The figures cover all the user's buckets, which the user's policies may hide.
+        report.usage.used = report.usage.used.filter(|_| !caller.has_policy());
+        return Ok(report);
     }
     let operator = caller.require_operator()?;
     check_user_name(name).map_err(|error| IdentityError::Invalid(error.message))?;

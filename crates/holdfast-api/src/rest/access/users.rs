@@ -93,8 +93,8 @@ pub(crate) async fn list(State(app): App, caller: By) -> ApiResult<SortedJson<Us
 
 /// Get a user
 ///
-/// Needs an operator, or a key of this user that has no policy. A tenant must have no policy but `full-access`. Only
-/// operators get the boundary.
+/// Needs an operator, or a key of this user that has no policy. Such a key gets no boundary, and no figures
+/// if policies restrict its user.
 #[utoipa::path(
     get, path = "/v1/users/{name}", operation_id = "user_info", tag = "keys", params(UserInPath),
     responses((status = 200, description = "The user", body = UserDetailsList), BadRequest, NoSuchName, ReadFaults)
