@@ -276,7 +276,7 @@ pub async fn require_deletable(backend: &Backend, caller: &Caller, bucket: &Buck
     }
     let refusal = |why: &str| {
         let name = &bucket.name;
-        let message = format!("the bucket {name} {why}, so only the admin token or the root key may delete it");
+        let message = format!("the bucket {name} {why}, so only an operator such as the root key may delete it");
         Err(OperationError::denied(ErrorReason::BucketProtected, message))
     };
     let quota = backend.rules_of::<Quota>(bucket).await?;

@@ -41,7 +41,8 @@ pub async fn change_replication(
         return Ok(());
     }
     if !caller.manages_keys {
-        let refusal = "only the admin token and the root key may change the replication of a bucket";
+        let refusal =
+            "only the admin token and the root key may change the replication of a bucket, and users who are operators";
         return Err(OperationError::Denied(refusal.into()));
     }
     if backend.server.node().is_none() {
