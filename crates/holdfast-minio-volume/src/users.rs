@@ -5,6 +5,8 @@
 use std::collections::BTreeMap;
 
 use holdfast_s3::encoding::binary::from_base64;
+use holdfast_s3::policy::built_in::BUILT_IN;
+use holdfast_s3::policy::dialect::Dialect;
 use serde_json::{Value, json};
 
 use crate::flaw::{FlawKind, VolumeFlaw};
@@ -26,14 +28,6 @@ const KINDS: [(&str, &str, &str, Conversion); 7] = [
     ("stsuser_mappings.json", "policydb/sts-users/", ".json", Some),
 ];
 
-/// The policies that MinIO has without storing them, with their actions of S3.
-const BUILT_IN: [(&str, &[&str]); 4] = [
-    ("consoleAdmin", &["admin:*", "s3:*"]),
-    ("readwrite", &["s3:*"]),
-    ("readonly", &["s3:GetBucketLocation", "s3:GetObject"]),
-    ("writeonly", &["s3:PutObject"]),
-];
-
 impl MinioVolume {
     /// The text of each file of an export, by its name. `None`: MinIO had no key but its root's.
     pub fn users(&self) -> Result<Option<BTreeMap<&'static str, String>>, VolumeFlaw> {
@@ -41,9 +35,9 @@ impl MinioVolume {
         for (file, folder, suffix, convert) in KINDS {
             let (prefix, mut entities) = (format!("{DIRECTORY}{folder}"), json!({}));
             if file == "policies.json" {
-                for (name, actions) in BUILT_IN {
-                    let statement = json!({ "Effect": "Allow", "Action": actions, "Resource": ["arn:aws:s3:::*"] });
-                    entities[name] = json!({ "Version": "2012-10-17", "Statement": [statement] });
+                // MinIO has these without storing them.
+                for policy in BUILT_IN.iter().filter(|policy| policy.dialect == Dialect::Minio) {
+                    entities[policy.name] = serde_json::from_str(policy.text).unwrap_or_default();
                 }
             }
             for (key, versions) in KeyWalk::new(self, SYSTEM, &prefix) {

@@ -18,7 +18,7 @@ use indicatif::ProgressBar;
 use serde_json::json;
 
 use crate::commands::import::minio_admin::MinioAdmin;
-use crate::commands::import::minio_keys::KeyImport;
+use crate::commands::import::minio_keys::{IamExport, KeyImport};
 use crate::commands::import::named_keys::NamedKeys;
 use crate::commands::import::plan::{BucketAction, BucketImport, ClusterInventory, Omission, Planner};
 use crate::commands::import::preview::{ACLS_REFUSED, MINIO_DIFFERENCES, Preview};
@@ -57,7 +57,7 @@ pub struct BeginArgs {
     /// The name here of the one --bucket, if its own is taken or not valid
     #[arg(long = "as", value_name = "NEW", value_parser = bucket_name, requires = "buckets")]
     pub(super) new_name: Option<String>,
-    /// Also import MinIO's users and service accounts, from the file of `mc admin cluster iam export`
+    /// Also import MinIO's users, groups, policies and service accounts, from the file of `mc admin cluster iam export`
     #[arg(long, value_name = "FILE")]
     pub(super) keys: Option<PathBuf>,
     /// Only show the preview
@@ -130,7 +130,7 @@ pub(super) struct ImportSource {
     pub store: StoreReader,
     pub remote: RemoteDefinition,
     pub buckets: Vec<String>,
-    pub keys: Option<KeyImport>,
+    pub keys: Option<IamExport>,
     /// The id of a key that works at the source. If no user has it, it is the root's.
     pub working_key_id: String,
 }
@@ -142,8 +142,8 @@ pub(super) struct PlannedImport {
     pub omissions: Vec<Omission>,
     pub notes: Vec<String>,
     pub is_volume: bool,
+    pub keys: Option<KeyImport>,
     remote: String,
-    keys: Option<KeyImport>,
     also: NamedKeys,
     s3: Option<S3Client>,
 }
@@ -158,7 +158,7 @@ pub async fn run(args: BeginArgs, json: bool) -> Result<(), Failure> {
         ));
     }
     let rest = args.connection().client()?;
-    let keys = args.keys.as_deref().map(KeyImport::read).transpose()?;
+    let keys = args.keys.as_deref().map(IamExport::read).transpose()?;
     let RemoteStore { s3, remote } = remotes::open(&rest, args.source()).await?;
     let store = StoreReader::new(args.source(), s3);
     let source = ImportSource {
@@ -211,7 +211,7 @@ impl PlannedImport {
                 let mut closed = cluster.buckets_not_from(&store.name, &at_source);
                 // A `Deny` in a key's policy names the old bucket, and would not bind under the new name.
                 closed.extend(new_name.filter(|new| names_here != buckets && !closed.contains(new)));
-                Some(keys.for_cluster(&working_key_id, &closed))
+                Some(KeyImport::plan(keys, rest, &working_key_id, &closed).await?)
             }
             None => None,
         };
@@ -296,10 +296,12 @@ impl PlannedImport {
         }
         if let Some(keys) = &self.keys {
             let done = keys.apply(rest).await.map_err(interrupted)?;
-            out.line(
-                &done,
-                || json!({ "keys": { "created": done.created, "taken": done.taken } }),
-            )?;
+            out.line(&done, || {
+                json!({ "keys": {
+                    "created": done.created, "taken": done.taken,
+                    "users": done.users, "groups": done.groups, "policies": done.policies,
+                } })
+            })?;
             out.flush()?;
         }
         let running: Vec<String> = (self.plans.iter())

@@ -98,7 +98,9 @@ pub(super) fn translate(
             let values = texts(values)
                 .into_iter()
                 .map(|value| translate_variables(&value, subject));
-            let values = values.collect::<Result<Vec<_>, _>>()?;
+            let mut values = values.collect::<Result<Vec<_>, _>>()?;
+            // Imports compare translations, and the order of values means nothing.
+            values.sort_unstable();
             let if_missing = for_all || operator.contains("Not") || (operator == "Null" && values == ["true"]);
             let name = match subject {
                 Subject::AnyUser if is_claim(key) && (for_all || is_among(STRINGS)) => key.as_str(),

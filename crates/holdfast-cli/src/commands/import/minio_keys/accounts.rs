@@ -1,55 +1,159 @@
-//! Turns MinIO's users and service accounts into access keys.
+//! Turns MinIO's users into shared users with a key of the same name, and service accounts into further keys.
 //!
-//! **Invariant**: every key gets a policy, and is enabled only if MinIO would serve it.
+//! An account that cannot have a user here becomes a *plain key*: one without a user, whose own policy joins all that
+//! applied to it in MinIO.
+//!
+//! **Invariant**: a key is usable only if MinIO would serve it, and every plain key has a policy. A user that the
+//! cluster already has gets keys only if it has the same policies and groups, as after an interrupted import.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_client::types::access::NewKey;
+use holdfast_client::types::identity::{NewGroup, NewUser, UserDetails};
 use holdfast_core::types::bucket::is_valid_key_id;
 use holdfast_s3::admin::chosen_keys::check_chosen_key;
+use holdfast_s3::error::S3Result;
+use holdfast_s3::limits::{ATTACHED_POLICIES_MAX, USER_GROUPS_MAX};
+use holdfast_s3::model::names::check_user_name;
+use holdfast_s3::policy::dialect::{
+    AdminRights, boundary_without, narrow_policy, translate_for_key, translate_for_name,
+};
 use jiff::Timestamp;
-use serde_json::json;
 
-use super::export::{AttachedPolicies, IamExport, ServiceAccount};
-use super::policy::{KeyPolicy, boundary_without};
+use super::catalog::{Attachments, Catalog, PolicyWrite, are_same, state};
+use super::export::{IamExport, MinioUser, ServiceAccount};
+use super::inventory::IdentityInventory;
 
 /// The longest name of a key.
 const NAME_CHARS_MAX: usize = 256;
 const EXPIRED: &str = "it has expired";
+/// In MinIO's dialect.
+const ALLOW_ALL: &str = r#"{"Statement":[{"Effect":"Allow","Action":"s3:*","Resource":"*"}]}"#;
+const DENY_ALL: &str = r#"{"Version":"2012-10-17","Statement":[{"Effect":"Deny","Action":"s3:*","Resource":"*"}]}"#;
 
-/// The keys to create, and what the preview says about them.
+/// What an import creates, in this order, and what the preview says about it.
 #[derive(Default)]
-pub(super) struct KeyPlan {
-    pub keys: Vec<NewKey>,
+pub(super) struct IdentityPlan {
+    pub policies: Vec<PolicyWrite>,
+    pub groups: Vec<(String, NewGroup)>,
+    pub users: Vec<(String, NewUser)>,
+    pub keys: Vec<PlannedKey>,
     pub notes: BTreeSet<String>,
     /// The ids that become no key, apart from those that have expired. The notes have the reasons.
     pub left_out: Vec<String>,
 }
 
-/// The translated policy of a MinIO user or service account, and whether its key must be disabled.
-struct Rights {
-    policy: String,
-    /// It is disabled in MinIO, which needs no note.
-    is_off: bool,
-    /// Why it is disabled here, although it is not in MinIO.
-    flaw: Option<String>,
+pub(super) struct PlannedKey {
+    pub id: String,
+    pub new: NewKey,
+    /// The key or its user is disabled.
+    pub is_off: bool,
+    /// Why it is not created.
+    pub obstacle: Option<Obstacle>,
 }
 
-impl KeyPlan {
-    /// `source_key` is the id of a key that works in MinIO, if one is known.
-    pub fn of(export: &IamExport, source_key: Option<&str>, now: Timestamp) -> Self {
-        let mut plan = Self::default();
-        for (id, user) in &export.users {
-            let rights = plan.rights_of_user(export, id, &[]);
-            plan.add(id, &user.secret_key, id, rights, NewKey::default());
-        }
-        for (id, account) in &export.service_accounts {
-            if let Err(why) = plan.add_service_account(export, id, account, source_key, now) {
-                plan.notes.insert(format!("the key {id} is left out: {why}"));
-                plan.left_out.extend((why != EXPIRED).then(|| id.clone()));
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Obstacle {
+    /// The cluster had the key or its user.
+    Deleted,
+    /// The cluster has a key or user that an earlier run may have created.
+    Alike,
+    /// The id belongs to somebody else.
+    Foreign,
+}
+
+/// What an import knows apart from the export.
+pub(super) struct Circumstances<'a> {
+    pub cluster: &'a IdentityInventory,
+    /// The id of a key that works in MinIO. If no user has it, it is the root's.
+    pub source_key: &'a str,
+    /// The cluster's buckets that MinIO's policies were not written for. A pattern such as `*` would open them.
+    pub closed_buckets: &'a [&'a str],
+    pub now: Timestamp,
+}
+
+/// What a key gets from its user or its parent.
+#[derive(Clone, Default)]
+struct Inheritance {
+    /// Has `user` or, for a plain key, `policy`.
+    key: NewKey,
+    /// The user's own state disables the key.
+    is_user_off: bool,
+    /// Why the key is disabled here, although it is not in MinIO.
+    flaw: Option<String>,
+    /// The boundary against the closed buckets goes on the key, because no user has it.
+    needs_boundary: bool,
+    obstacle: Option<Obstacle>,
+}
+
+struct Planner<'a> {
+    export: &'a IamExport,
+    given: &'a Circumstances<'a>,
+    catalog: Catalog<'a>,
+    /// The groups of each user.
+    memberships: BTreeMap<&'a str, BTreeSet<&'a str>>,
+    /// The boundary against the closed buckets.
+    boundary: Option<S3Result<String>>,
+    /// What the new users refer to.
+    needed: Attachments<'a>,
+    plan: IdentityPlan,
+}
+
+impl IdentityPlan {
+    pub fn of<'a>(export: &'a IamExport, given: &'a Circumstances<'a>) -> Self {
+        let mut planner = Planner {
+            export,
+            given,
+            catalog: Catalog::of(export, given.cluster),
+            memberships: BTreeMap::new(),
+            boundary: (!given.closed_buckets.is_empty()).then(|| boundary_without(None, given.closed_buckets)),
+            needed: Attachments::default(),
+            plan: Self::default(),
+        };
+        for (name, group) in &export.groups {
+            for member in group.members.iter().flatten() {
+                planner.memberships.entry(member).or_default().insert(name);
             }
         }
-        let external = export.external_policies.len();
+        let mut parents = BTreeMap::new();
+        for (name, user) in &export.users {
+            let inheritance = planner.add_user(name, user);
+            planner.add_key(name, &user.secret_key, name, inheritance.clone());
+            parents.insert(name.as_str(), inheritance);
+        }
+        for (id, account) in &export.service_accounts {
+            if let Err(why) = planner.add_service_account(id, account, parents.get(account.parent.as_str())) {
+                planner.note(format!("the key {id} is left out: {why}"));
+                planner.plan.left_out.extend((why != EXPIRED).then(|| id.clone()));
+            }
+        }
+        planner.finish()
+    }
+}
+
+impl<'a> Planner<'a> {
+    fn note(&mut self, text: String) {
+        self.plan.notes.insert(text);
+    }
+
+    fn finish(self) -> IdentityPlan {
+        let mut plan = self.plan;
+        if self.given.cluster.awaits_upgrade {
+            plan.notes.insert(
+                "not all members are upgraded, so each account becomes a key with a policy of its own, for good. To \
+                 keep users, groups and named policies, finish the upgrade first"
+                    .to_owned(),
+            );
+        } else {
+            (plan.policies, plan.groups) = self.catalog.writes(self.needed, &mut plan.notes);
+        }
+        if self.boundary.is_some() && plan.keys.iter().any(|key| key.obstacle.is_none()) {
+            plan.notes.insert(format!(
+                "the boundary of each user or key denies the buckets here that do not come from this remote: {}",
+                self.given.closed_buckets.join(", ")
+            ));
+        }
+        let external = self.export.external_policies.len();
         if external > 0 {
             plan.notes.insert(format!(
                 "identities of LDAP or OpenID Connect are left out ({external} with a policy); see `holdfast oidc` and \
@@ -59,67 +163,136 @@ impl KeyPlan {
         plan
     }
 
-    /// Keeps all keys out of buckets that MinIO's policies were not written for. The keys have no user, so a pattern
-    /// such as `*` would open them.
-    pub fn close_buckets(&mut self, buckets: &[&str]) {
-        if buckets.is_empty() || self.keys.is_empty() {
-            return;
-        }
-        self.notes.insert(format!(
-            "each key's boundary denies the buckets here that do not come from this remote: {}",
-            buckets.join(", ")
-        ));
-        for key in &mut self.keys {
-            match boundary_without(key.boundary.as_deref(), buckets) {
-                Ok(boundary) => key.boundary = Some(boundary),
-                Err(why) => {
-                    key.disabled = true;
-                    self.notes.insert(format!(
-                        "the key {} is disabled: its boundary cannot deny the other buckets ({why}), so its policy may \
-                         open them",
-                        key.access_key_id.as_deref().unwrap_or_default()
-                    ));
-                }
-            }
+    /// The policies and groups that are attached to a user directly.
+    fn attachments(&self, user: &str) -> Attachments<'a> {
+        Attachments {
+            policies: self.catalog.existing(self.export.user_policies.get(user)),
+            groups: self.memberships.get(user).cloned().unwrap_or_default(),
         }
     }
 
-    fn rights_of_user(&mut self, export: &IamExport, user: &str, more_groups: &[String]) -> Rights {
-        let mut attached = Vec::from_iter(export.user_policies.get(user));
-        let mut flaw = None;
-        for (name, group) in &export.groups {
-            if !group.members.iter().flatten().any(|member| member == user) && !more_groups.contains(name) {
-                continue;
-            }
-            if group.status == "enabled" {
-                attached.extend(export.group_policies.get(name));
-            } else {
-                flaw = Some(format!("MinIO refuses all members of the disabled group {name}"));
-            }
+    /// The names of all policies that apply, and the flaw of one. It adds their notes to the preview.
+    fn applying(&mut self, attached: &Attachments<'a>) -> (BTreeSet<&'a str>, Option<String>) {
+        let (mut names, mut flaw) = (attached.policies.clone(), None);
+        for group in &attached.groups {
+            names.extend(&self.catalog.groups[*group].policies);
         }
-        let mut policy = KeyPolicy::of_user(user);
-        for name in BTreeSet::from_iter(attached.into_iter().flat_map(AttachedPolicies::names)) {
-            // MinIO skips the name of a policy that was deleted.
-            if let Some(json) = export.policies.get(name) {
-                policy.add(&format!("the policy {name}"), json, &mut self.notes);
+        for name in &names {
+            let narrowed = &self.catalog.policies[*name].narrowed;
+            self.plan.notes.extend(narrowed.notes.iter().cloned());
+            flaw = flaw.or_else(|| narrowed.flaw.clone());
+        }
+        (names, flaw)
+    }
+
+    fn disabled_group(&self, attached: &Attachments<'a>) -> Option<&'a str> {
+        let mut names = attached.groups.iter().copied();
+        names.find(|name| !self.catalog.groups[*name].is_enabled)
+    }
+
+    /// Why an account with a valid key cannot be a user here.
+    fn why_no_user(&self, name: &str, attached: &Attachments<'a>) -> Option<&'static str> {
+        let cluster = self.given.cluster;
+        let of_groups = attached.groups.iter().map(|it| &self.catalog.groups[*it].policies);
+        let mut lists = of_groups.chain([&attached.policies]);
+        if check_user_name(name).is_err() {
+            Some("the name of a user has at most 63 characters")
+        } else if attached.groups.len() > USER_GROUPS_MAX || lists.any(|list| list.len() > ATTACHED_POLICIES_MAX) {
+            Some("it has more groups or policies than a user may have")
+        } else if (cluster.users.get(name)).map_or(cluster.keys.contains_key(name), |here| !here.is_shared()) {
+            Some("a key or a tenant here has that name")
+        } else {
+            None
+        }
+    }
+
+    /// Plans the user if it is new, and returns what its keys inherit.
+    fn add_user(&mut self, name: &str, user: &MinioUser) -> Inheritance {
+        let (cluster, attached) = (self.given.cluster, self.attachments(name));
+        if cluster.awaits_upgrade || check_chosen_key(name, &user.secret_key, is_valid_key_id).is_err() {
+            return self.plain(name, &attached);
+        }
+        if let Some(why) = self.why_no_user(name, &attached) {
+            self.note(format!(
+                "{name} becomes no user, so its new keys get policies of their own: {why}"
+            ));
+            return self.plain(name, &attached);
+        }
+        let (policies, mut flaw) = self.applying(&attached);
+        let mut new = NewUser::default();
+        new.policies = self.catalog.policies_here(&attached.policies);
+        new.groups = self.catalog.groups_here(&attached.groups);
+        match self.boundary.clone().transpose() {
+            Ok(boundary) => new.boundary = boundary,
+            Err(error) => flaw = Some(open_buckets_flaw(&error.message)),
+        }
+        let is_enabled = user.status == "enabled" && flaw.is_none();
+        new.state = Some(state(is_enabled));
+        let mut inheritance = Inheritance {
+            key: NewKey {
+                user: Some(name.to_owned()),
+                ..NewKey::default()
+            },
+            is_user_off: !is_enabled || self.disabled_group(&attached).is_some(),
+            ..Inheritance::default()
+        };
+        if let Some(here) = cluster.users.get(name) {
+            // The user stays as it is, so a key that is still missing takes the limits that the user lacks.
+            inheritance.obstacle = (!has_same_rights(here, &new)).then_some(Obstacle::Alike);
+            inheritance.key.disabled = here.is_enabled() && !is_enabled;
+            inheritance.needs_boundary = here.boundary != new.boundary;
+        } else if cluster.deleted.users.contains(name) || cluster.deleted.keys.contains(name) {
+            inheritance.obstacle = Some(Obstacle::Deleted);
+        } else {
+            if let Some(why) = flaw {
+                self.note(format!("the user {name} is disabled: {why}"));
             }
+            let admin = policies.iter().map(|policy| self.catalog.policies[*policy].admin).max();
+            if admin == Some(AdminRights::All) {
+                self.note(operator_note(name, new.boundary.is_some(), inheritance.is_user_off));
+            }
+            self.needed.policies.extend(attached.policies);
+            self.needed.groups.extend(attached.groups);
+            self.plan.users.push((name.to_owned(), new));
         }
-        let (policy, policy_flaw) = policy.finish();
-        Rights {
-            policy,
-            is_off: export.users.get(user).is_none_or(|user| user.status != "enabled"),
-            flaw: policy_flaw.or(flaw),
-        }
+        inheritance
+    }
+
+    /// The rights of MinIO's user `name`, for a plain key.
+    fn plain(&mut self, name: &str, attached: &Attachments<'a>) -> Inheritance {
+        let (policies, flaw) = self.applying(attached);
+        let texts = Vec::from_iter(
+            policies
+                .iter()
+                .map(|it| self.catalog.policies[*it].narrowed.text.as_str()),
+        );
+        let closed = self.disabled_group(attached);
+        let closed = closed.map(|group| format!("MinIO refuses all members of the disabled group {group}"));
+        let mut inheritance = Inheritance::plain(translate_for_name(&texts, name), flaw.or(closed));
+        inheritance.key.disabled = self.export.users.get(name).is_none_or(|user| user.status != "enabled");
+        inheritance
+    }
+
+    /// The export does not name MinIO's root. A parent that it lacks may be a former root, whose accounts have no
+    /// rights. A key that works in MinIO and is not in the export can only be the present root.
+    fn root_rights(&mut self, id: &str, parent: &str) -> Inheritance {
+        self.note(format!(
+            "the key {id} of MinIO's root may use buckets, but not manage keys or the cluster"
+        ));
+        let why = format!(
+            "its parent {parent} is neither a user nor the remote's key, so it may be a former root. For a directory, \
+             --minio-root names the present root"
+        );
+        let flaw = (self.given.source_key != parent).then_some(why);
+        Inheritance::plain(translate_for_name(&[ALLOW_ALL], parent), flaw)
     }
 
     /// An error says why the account is left out.
     fn add_service_account(
         &mut self,
-        export: &IamExport,
         id: &str,
-        account: &ServiceAccount,
-        source_key: Option<&str>,
-        now: Timestamp,
+        account: &'a ServiceAccount,
+        of_parent: Option<&Inheritance>,
     ) -> Result<(), String> {
         let parent = account.parent.as_str();
         if account.has_external_parent() {
@@ -131,81 +304,126 @@ impl KeyPlan {
         let expires = expires.map_err(|_| "its expiry is not a time")?;
         // MinIO writes 1970 or the year 1 for an account that never expires.
         let expires = expires.filter(|time| *time > Timestamp::UNIX_EPOCH);
-        if expires.is_some_and(|time| time <= now) {
+        if expires.is_some_and(|time| time <= self.given.now) {
             return Err(EXPIRED.to_owned());
         }
         // MinIO 2023-08 enforces an expiry, but does not export it.
         if account.expiration.is_none() {
-            self.notes.insert(format!(
+            self.note(format!(
                 "the key {id} never expires here, because the export does not say whether it does in MinIO. If `mc admin \
                  user svcacct info ALIAS {id}` shows an expiry, run `holdfast key disable {id}` by then"
-));
+            ));
         }
-        let mut rights = if export.users.contains_key(parent) {
-            self.rights_of_user(export, parent, account.groups.as_deref().unwrap_or_default())
-        } else {
-            self.rights_of_root(id, parent, source_key)
+        let mut attached = self.attachments(parent);
+        let count = attached.groups.len();
+        let own_groups = account.groups.iter().flatten().map(String::as_str);
+        (attached.groups).extend(own_groups.filter(|name| self.catalog.groups.contains_key(name)));
+        let mut rights = match of_parent {
+            None => self.root_rights(id, parent),
+            // MinIO adds the account's own groups to its parent's, which a user's key cannot do.
+            Some(of_parent) if attached.groups.len() > count => Inheritance {
+                obstacle: of_parent.obstacle,
+                ..self.plain(parent, &attached)
+            },
+            Some(of_parent) => of_parent.clone(),
         };
-        rights.is_off |= !matches!(account.status.as_str(), "on" | "enabled");
-        let mut key = NewKey {
-            expires: expires.map(|time| time.to_string()),
-            ..NewKey::default()
-        };
+        rights.key.disabled |= !matches!(account.status.as_str(), "on" | "enabled");
+        rights.key.expires = expires.map(|time| time.to_string());
         if let Some(json) = account.own_policy() {
-            let mut own = KeyPolicy::of_user(parent);
-            own.add(&format!("the policy of the key {id}"), json, &mut self.notes);
-            let (own, flaw) = own.finish();
-            key.boundary = Some(std::mem::replace(&mut rights.policy, own));
-            rights.flaw = rights.flaw.or(flaw);
+            let own = narrow_policy(&format!("the policy of the key {id}"), json);
+            self.plan.notes.extend(own.notes);
+            let translated = match rights.key.user {
+                Some(_) => translate_for_key(&own.text),
+                None => translate_for_name(&[&own.text], parent),
+            };
+            let own = Inheritance::plain(translated, own.flaw);
+            rights.key.boundary = std::mem::replace(&mut rights.key.policy, own.key.policy);
+            rights.flaw = rights.flaw.or(own.flaw);
         }
         let name = match account.name.as_deref() {
             None | Some("") => format!("of {parent}"),
             Some(name) => format!("{name}, of {parent}"),
         };
-        self.add(id, &account.secret_key, &name, rights, key);
+        self.add_key(id, &account.secret_key, &name, rights);
         Ok(())
     }
 
-    /// The export does not name MinIO's root. A parent that it lacks may be a former root, whose accounts have no
-    /// rights. A key that works in MinIO and is not in the export can only be the present root.
-    fn rights_of_root(&mut self, id: &str, parent: &str, source_key: Option<&str>) -> Rights {
-        let mut all = KeyPolicy::of_user(parent);
-        let json = json!({ "Statement": { "Effect": "Allow", "Action": "s3:*", "Resource": "*" } });
-        all.add("", &json, &mut self.notes);
-        self.notes.insert(format!(
-            "the key {id} of MinIO's root may use buckets, but not manage keys or the cluster"
-        ));
-        let why = format!(
-            "its parent {parent} is neither a user nor the remote's key, so it may be a former root. For a directory, \
-             --minio-root names the present root"
-        );
-        Rights {
-            policy: all.finish().0,
-            is_off: false,
-            flaw: (source_key != Some(parent)).then_some(why),
-        }
-    }
-
-    fn add(&mut self, id: &str, secret: &str, name: &str, rights: Rights, key: NewKey) {
+    fn add_key(&mut self, id: &str, secret: &str, name: &str, rights: Inheritance) {
         if let Err(why) = check_chosen_key(id, secret, is_valid_key_id) {
-            self.notes.insert(format!("the key {id} is left out: {why}"));
-            self.left_out.push(id.to_owned());
+            self.note(format!("the key {id} is left out: {why}"));
+            self.plan.left_out.push(id.to_owned());
             return;
         }
-        if let Some(why) = &rights.flaw {
-            self.notes.insert(format!("the key {id} is disabled: {why}"));
+        let (mut new, mut flaw, cluster) = (rights.key, rights.flaw, self.given.cluster);
+        new.name = name
+            .chars()
+            .filter(|it| !it.is_control())
+            .take(NAME_CHARS_MAX)
+            .collect();
+        (new.access_key_id, new.secret_access_key) = (Some(id.to_owned()), Some(secret.to_owned()));
+        if rights.needs_boundary && self.boundary.is_some() {
+            match boundary_without(new.boundary.as_deref(), self.given.closed_buckets) {
+                Ok(boundary) => new.boundary = Some(boundary),
+                Err(error) => flaw = Some(open_buckets_flaw(&error.message)),
+            }
         }
-        self.keys.push(NewKey {
-            name: name
-                .chars()
-                .filter(|it| !it.is_control())
-                .take(NAME_CHARS_MAX)
-                .collect(),
-            access_key_id: Some(id.to_owned()),
-            secret_access_key: Some(secret.to_owned()),
-            policy: Some(rights.policy),
-            disabled: rights.is_off || rights.flaw.is_some(),
-            ..key
+        let obstacle = match cluster.keys.get(id) {
+            Some(name_here) if *name_here == new.name => Some(Obstacle::Alike),
+            Some(_) => Some(Obstacle::Foreign),
+            None if cluster.deleted.keys.contains(id) => Some(Obstacle::Deleted),
+            None if cluster.users.contains_key(id) && new.user.as_deref() != Some(id) => Some(Obstacle::Foreign),
+            None => rights.obstacle,
+        };
+        new.disabled |= flaw.is_some();
+        if let Some(why) = flaw.filter(|_| obstacle.is_none()) {
+            self.note(format!("the key {id} is disabled: {why}"));
+        }
+        self.plan.keys.push(PlannedKey {
+            id: id.to_owned(),
+            is_off: new.disabled || rights.is_user_off,
+            new,
+            obstacle,
         });
     }
+}
+
+impl Inheritance {
+    fn plain(policy: S3Result<String>, flaw: Option<String>) -> Self {
+        let (policy, flaw) = match policy {
+            Ok(text) => (text, flaw),
+            Err(error) => {
+                let why = format!("it gets no rights, because its policy is refused ({})", error.message);
+                (DENY_ALL.to_owned(), Some(why))
+            }
+        };
+        Self {
+            key: NewKey {
+                policy: Some(policy),
+                ..NewKey::default()
+            },
+            flaw,
+            needs_boundary: true,
+            ..Self::default()
+        }
+    }
+}
+
+fn has_same_rights(here: &UserDetails, new: &NewUser) -> bool {
+    here.inline_policies.is_empty() && are_same(&here.policies, &new.policies) && are_same(&here.groups, &new.groups)
+}
+
+fn open_buckets_flaw(why: &str) -> String {
+    format!("its boundary cannot deny the other buckets ({why}), so its policies may open them")
+}
+
+fn operator_note(name: &str, has_boundary: bool, is_off: bool) -> String {
+    if has_boundary {
+        return format!("the user {name} administers MinIO, but is no operator here while it has a boundary");
+    }
+    let when = if is_off {
+        ", once it and its groups are enabled"
+    } else {
+        ""
+    };
+    format!("the user {name} becomes an operator{when}: its keys without a policy manage this whole cluster")
 }

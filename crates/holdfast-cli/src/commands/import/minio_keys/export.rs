@@ -18,15 +18,15 @@ const DIRECTORY: &str = "iam-assets";
 
 /// The entities by their names. It holds secrets, so it has no `Debug`.
 #[derive(Default)]
-pub(super) struct IamExport {
-    pub policies: BTreeMap<String, Value>,
-    pub users: BTreeMap<String, MinioUser>,
-    pub groups: BTreeMap<String, MinioGroup>,
-    pub service_accounts: BTreeMap<String, ServiceAccount>,
-    pub user_policies: BTreeMap<String, AttachedPolicies>,
-    pub group_policies: BTreeMap<String, AttachedPolicies>,
+pub struct IamExport {
+    pub(super) policies: BTreeMap<String, Value>,
+    pub(super) users: BTreeMap<String, MinioUser>,
+    pub(super) groups: BTreeMap<String, MinioGroup>,
+    pub(super) service_accounts: BTreeMap<String, ServiceAccount>,
+    pub(super) user_policies: BTreeMap<String, AttachedPolicies>,
+    pub(super) group_policies: BTreeMap<String, AttachedPolicies>,
     /// The policies of users of LDAP and OpenID Connect.
-    pub external_policies: BTreeMap<String, AttachedPolicies>,
+    pub(super) external_policies: BTreeMap<String, AttachedPolicies>,
 }
 
 #[derive(Deserialize)]
@@ -86,6 +86,7 @@ impl ServiceAccount {
 }
 
 impl IamExport {
+    /// Reads the zip file, or its unpacked directory.
     pub fn read(path: &Path) -> Result<Self, Failure> {
         let export = if path.is_dir() {
             let directory = Some(path.join(DIRECTORY))
@@ -108,7 +109,12 @@ impl IamExport {
         })
     }
 
-    pub fn unpack(file: impl Read + Seek) -> Result<Self, String> {
+    /// Takes the text of each file of an export, by its name.
+    pub fn of_texts(files: &BTreeMap<&str, String>) -> Result<Self, String> {
+        Self::from_files(&mut |name| files.get(name).cloned().ok_or_else(|| io::ErrorKind::NotFound.into()))
+    }
+
+    pub(super) fn unpack(file: impl Read + Seek) -> Result<Self, String> {
         let mut archive = ZipArchive::new(file).map_err(|error| error.to_string())?;
         Self::from_files(&mut |name| {
             text_file::read_from(archive.by_name(&format!("{DIRECTORY}/{name}"))?, FILE_BYTES_MAX)
@@ -116,7 +122,7 @@ impl IamExport {
     }
 
     /// Every file that can hold a `Deny` or lead to one must be there, or a key would get more rights than it had.
-    pub fn from_files(read: &mut impl FnMut(&str) -> io::Result<String>) -> Result<Self, String> {
+    fn from_files(read: &mut impl FnMut(&str) -> io::Result<String>) -> Result<Self, String> {
         Ok(Self {
             policies: entities(read, "policies.json")?,
             users: entities(read, "users.json")?,

@@ -1,89 +1,87 @@
-//! Imports MinIO's users, service accounts, groups and policies as access keys with the same ids and secrets.
+//! Imports MinIO's users, groups and policies as such, and its users and service accounts as access keys with the same
+//! ids and secrets.
 //!
-//! **Invariant**: rights never grow (rule M10), and a key that the cluster has or had is never changed.
+//! **Invariants.** Rights never grow (rule M10). A user, key, group or policy that the cluster has or had is neither
+//! changed nor revived. Each is created whole and after all that it refers to, so a repeat completes an import.
 //!
-//! **Weak**: Holdfast has no groups, so each key gets a copy of its groups' policies. The export does not show whether
-//! MinIO leaves its decisions to an authorization plugin.
+//! **Weak**: the export does not show whether MinIO leaves its decisions to an authorization plugin.
 
 mod accounts;
-mod actions;
-mod conditions;
+mod catalog;
 mod export;
-mod policy;
-mod statement;
+mod inventory;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
-use std::path::Path;
-use std::{fmt, io};
+use std::fmt;
 
-use accounts::KeyPlan;
-use export::IamExport;
+use accounts::{Circumstances, IdentityPlan, Obstacle, PlannedKey};
+use catalog::PolicyWrite;
+pub use export::IamExport;
 use futures_util::{StreamExt, stream};
+use holdfast_client::Error;
 use holdfast_client::rest::RestClient;
-use holdfast_client::types::access::NewKey;
+use holdfast_client::types::identity::NewPolicy;
+use holdfast_s3::policy::dialect::Dialect;
 use holdfast_terminal::failure::{Changes, Failure};
 use holdfast_text::escape::escape_control;
+use inventory::IdentityInventory;
 use jiff::Timestamp;
-pub use policy::narrow_bucket_policy;
 
-/// Keys that are created at a time. Each creation waits for all nodes, and for seconds if one is down.
+/// Creations at a time. Each waits for all nodes, and for seconds if one is down.
 const CREATIONS_MAX: usize = 8;
 
 const DIFFERENCES: &str = "a key may see more names of buckets and attributes of objects than in MinIO, and \
                            conditions on encryption see a bucket's default; see \"What still differs\" in \
                            docs/operate/minio-keys.md";
 
-/// An export of MinIO, and the keys that it becomes.
+/// An export of MinIO, and what it becomes in one cluster.
 pub struct KeyImport {
     export: IamExport,
-    plan: KeyPlan,
+    plan: IdentityPlan,
+    awaits_upgrade: bool,
 }
 
 /// What an import of keys did.
 #[derive(Default, Debug)]
 pub struct KeysCreated {
     pub created: usize,
-    /// The ids that a key, a deleted key or a user has already.
+    /// The ids that were left alone, because the cluster has or had them or their users.
     pub taken: Vec<String>,
+    pub users: usize,
+    pub groups: usize,
+    pub policies: usize,
 }
 
 impl KeyImport {
-    /// Reads the zip file of `mc admin cluster iam export`, or its unpacked directory.
-    pub fn read(path: &Path) -> Result<Self, Failure> {
-        let export = IamExport::read(path)?;
-        let plan = KeyPlan::of(&export, None, Timestamp::now());
-        Ok(Self { export, plan })
-    }
-
-    /// Takes the text of each file of an export, by its name.
-    pub fn of_files(files: &BTreeMap<&str, String>) -> Result<Self, String> {
-        let mut read = |name: &str| {
-            files
-                .get(name)
-                .cloned()
-                .ok_or_else(|| io::Error::from(io::ErrorKind::NotFound))
+    /// `source_key` is the key with which the remote is read. If that is MinIO's root, the root's service accounts are
+    /// enabled. `closed_buckets` are those of the cluster that do not come from the remote.
+    pub async fn plan(
+        export: IamExport,
+        rest: &RestClient,
+        source_key: &str,
+        closed_buckets: &[&str],
+    ) -> Result<Self, Failure> {
+        let cluster = IdentityInventory::read(rest).await?;
+        let given = Circumstances {
+            cluster: &cluster,
+            source_key,
+            closed_buckets,
+            now: Timestamp::now(),
         };
-        let export = IamExport::from_files(&mut read)?;
-        let plan = KeyPlan::of(&export, None, Timestamp::now());
-        Ok(Self { export, plan })
-    }
-
-    /// Names the key with which the remote is read. If that is MinIO's root, the root's service accounts are enabled.
-    /// `closed_buckets` are those of the cluster that do not come from the remote.
-    pub fn for_cluster(self, source_key: &str, closed_buckets: &[&str]) -> Self {
-        let mut plan = KeyPlan::of(&self.export, Some(source_key), Timestamp::now());
-        plan.close_buckets(closed_buckets);
-        Self { plan, ..self }
+        let plan = IdentityPlan::of(&export, &given);
+        Ok(Self {
+            export,
+            plan,
+            awaits_upgrade: cluster.awaits_upgrade,
+        })
     }
 
     pub fn summary(&self) -> String {
-        let counted = |count: usize, noun: &str| format!("{count} {noun}{}", if count == 1 { "" } else { "s" });
         format!(
             "{} ({} disabled), from {}, {} and {}",
             counted(self.plan.keys.len(), "access key"),
-            self.plan.keys.iter().filter(|key| key.disabled).count(),
+            self.plan.keys.iter().filter(|key| key.is_off).count(),
             counted(self.export.users.len(), "user"),
             counted(self.export.service_accounts.len(), "service account"),
             counted(self.export.groups.len(), "group"),
@@ -96,44 +94,106 @@ impl KeyImport {
         notes.map(|note| escape_control(note).into_owned()).collect()
     }
 
-    /// The ids that cannot become keys, and those of which `is_taken` holds. It gets a key's id and name.
-    pub fn staying_behind(&self, is_taken: &dyn Fn(&str, &str) -> bool) -> Vec<String> {
-        let mut ids = self.plan.left_out.clone();
-        for key in &self.plan.keys {
-            let id = key.access_key_id.as_deref().unwrap_or_default();
-            if is_taken(id, &key.name) {
-                ids.push(format!("{id} (its id is taken here)"));
-            }
-        }
-        ids
+    /// The ids that cannot become keys, and those that are taken. `is_repeated`: an earlier run may have created keys.
+    ///
+    /// **Weak**: secrets cannot be compared, so a repeated run takes a key with the same id and name for its own.
+    pub fn staying_behind(&self, is_repeated: bool) -> Vec<String> {
+        let is_taken = |key: &&PlannedKey| {
+            key.obstacle == Some(Obstacle::Foreign) || (key.obstacle == Some(Obstacle::Alike) && !is_repeated)
+        };
+        let taken = self.plan.keys.iter().filter(is_taken);
+        let taken = taken.map(|key| format!("{} (its id is taken here)", key.id));
+        self.plan.left_out.iter().cloned().chain(taken).collect()
     }
 
-    /// Creates the keys whose ids are free. It can be repeated.
+    /// Creates what the plan found missing. After a failure, a new plan continues.
     pub async fn apply(&self, rest: &RestClient) -> Result<KeysCreated, Failure> {
-        let creations = stream::iter(&self.plan.keys).map(|key| async move { (key, rest.create_key(key).await) });
-        let mut creations = creations.buffered(CREATIONS_MAX);
-        let mut done = KeysCreated::default();
-        while let Some((NewKey { access_key_id, .. }, answer)) = creations.next().await {
-            let id = access_key_id.clone().unwrap_or_default();
-            match answer {
-                Ok(_) => done.created += 1,
-                Err(error) if error.has_code("key_exists") => done.taken.push(id),
-                Err(error) => {
-                    let mut failure = Failure::from(error);
-                    failure.what = format!("the key {id} cannot be created: {}", failure.what);
-                    let changes = "some keys may have been created; it is safe to run the command again";
-                    return Err(failure.changes(Changes::Partial(changes.to_owned())));
-                }
+        let plan = &self.plan;
+        let policies = stream::iter(&plan.policies).map(|it| async move { (&it.name, write_policy(rest, it).await) });
+        let mut policies = policies.buffered(CREATIONS_MAX);
+        while let Some((name, answer)) = policies.next().await {
+            answer.map_err(|error| interrupted("policy", name, error))?;
+        }
+        let groups = stream::iter(&plan.groups)
+            .map(|(name, new)| async move { (name, rest.create_group_once(name, new).await) });
+        let mut groups = groups.buffered(CREATIONS_MAX);
+        while let Some((name, answer)) = groups.next().await {
+            answer.map_err(|error| interrupted("group", name, error))?;
+        }
+        let users =
+            stream::iter(&plan.users).map(|(name, new)| async move { (name, rest.create_user_once(name, new).await) });
+        let mut users = users.buffered(CREATIONS_MAX);
+        while let Some((name, answer)) = users.next().await {
+            answer.map_err(|error| interrupted("user", name, error))?;
+        }
+        let mut done = KeysCreated {
+            users: plan.users.len(),
+            groups: plan.groups.len(),
+            policies: plan.policies.len(),
+            ..KeysCreated::default()
+        };
+        let keys = stream::iter(&plan.keys).map(|key| async move { (&key.id, self.create_key(rest, key).await) });
+        let mut keys = keys.buffered(CREATIONS_MAX);
+        while let Some((id, answer)) = keys.next().await {
+            if answer.map_err(|error| interrupted("key", id, error))? {
+                done.created += 1;
+            } else {
+                done.taken.push(id.clone());
             }
         }
         Ok(done)
+    }
+
+    /// Returns whether the id was free.
+    async fn create_key(&self, rest: &RestClient, key: &PlannedKey) -> Result<bool, Error> {
+        let answer = match key.obstacle {
+            Some(_) => return Ok(false),
+            // Until the upgrade has ended, no member reuses an id, and the older ones do not know the option.
+            None if self.awaits_upgrade => rest.create_key(&key.new).await,
+            None => rest.create_key_once(&key.new).await,
+        };
+        match answer {
+            Err(error) if error.has_code("key_exists") => Ok(false),
+            answer => answer.map(|_| true),
+        }
+    }
+}
+
+async fn write_policy(rest: &RestClient, policy: &PolicyWrite) -> Result<(), Error> {
+    let mut new = NewPolicy::default();
+    new.allows.policy = Some(policy.text.clone());
+    new.dialect = Some(Dialect::Minio.name().to_owned());
+    if policy.overwrites {
+        rest.set_policy(&policy.name, &new).await?;
+    } else {
+        rest.create_policy_once(&policy.name, &new).await?;
+    }
+    Ok(())
+}
+
+fn interrupted(kind: &str, name: &str, error: Error) -> Failure {
+    let mut failure = Failure::from(error);
+    failure.what = format!("the {kind} {name} cannot be created: {}", failure.what);
+    let changes = "some users and keys may have been created; it is safe to run the command again";
+    failure.changes(Changes::Partial(changes.to_owned()))
+}
+
+fn counted(count: usize, noun: &str) -> String {
+    match (count, noun) {
+        (1, _) => format!("1 {noun}"),
+        (_, "policy") => format!("{count} policies"),
+        _ => format!("{count} {noun}s"),
     }
 }
 
 impl fmt::Display for KeysCreated {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let plural = if self.created == 1 { "" } else { "s" };
-        write!(f, "created {} access key{plural}", self.created)?;
+        write!(f, "created {}", counted(self.created, "access key"))?;
+        for (count, noun) in [(self.users, "user"), (self.groups, "group"), (self.policies, "policy")] {
+            if count > 0 {
+                write!(f, ", {}", counted(count, noun))?;
+            }
+        }
         if !self.taken.is_empty() {
             write!(
                 f,

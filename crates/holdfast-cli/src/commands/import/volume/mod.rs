@@ -76,10 +76,7 @@ pub(super) async fn run(args: BeginArgs, json: bool) -> Result<(), Failure> {
     };
     // A volume without buckets leaves no trace of an earlier run.
     let is_repeated = imports.iter().any(is_of_volume) || surveys.is_empty() || !args.except.is_empty();
-    let (keys, mut users_omission) = users::read(&args, &volume)?;
-    if let Some(keys) = &keys {
-        users_omission = users::staying_behind(&rest, keys, &keys_here, is_repeated).await?;
-    }
+    let (keys, users_omission) = users::read(&args, &volume)?;
     let (store, remote) = serve(&args, volume, surveys.clone()).await?;
     let s3 = RemoteStore::new(&name, remote.clone())?.s3;
     let reader = StoreReader::new(&name, s3.clone());
@@ -95,7 +92,8 @@ pub(super) async fn run(args: BeginArgs, json: bool) -> Result<(), Failure> {
     let importing = async {
         let mut planned = PlannedImport::new(&args, &rest, source).await?;
         planned.is_volume = true;
-        planned.omissions.extend(users_omission);
+        let some_users = (planned.keys.as_ref()).and_then(|keys| users::staying_behind(keys, is_repeated));
+        planned.omissions.extend(users_omission.or(some_users));
         planned.notes.retain(|note| !(has_root && note == ROOT_NOT_IMPORTED));
         if args.listen.is_none() && !args.keep_serving {
             planned.notes.push(requirements::GATEWAYS.to_owned());

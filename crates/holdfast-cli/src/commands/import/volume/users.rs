@@ -1,11 +1,9 @@
 //! Reads the users of a directory, and names those that stay behind.
 
-use holdfast_client::rest::RestClient;
-use holdfast_client::types::access::Key;
 use holdfast_minio_volume::MinioVolume;
 use holdfast_terminal::failure::Failure;
 
-use crate::commands::import::minio_keys::KeyImport;
+use crate::commands::import::minio_keys::{IamExport, KeyImport};
 use crate::commands::import::plan::Omission;
 use crate::commands::import::start::BeginArgs;
 
@@ -13,13 +11,13 @@ const ALL_WORD: &str = "users";
 const SOME_WORD: &str = "some-users";
 
 /// The access keys to import, or why MinIO's stay behind.
-pub(super) fn read(args: &BeginArgs, volume: &MinioVolume) -> Result<(Option<KeyImport>, Option<Omission>), Failure> {
+pub(super) fn read(args: &BeginArgs, volume: &MinioVolume) -> Result<(Option<IamExport>, Option<Omission>), Failure> {
     if let Some(path) = &args.keys {
-        return Ok((Some(KeyImport::read(path)?), None));
+        return Ok((Some(IamExport::read(path)?), None));
     }
     let read = match volume.users() {
         Ok(None) => return Ok((None, None)),
-        Ok(Some(files)) => KeyImport::of_files(&files),
+        Ok(Some(files)) => IamExport::of_texts(&files),
         Err(flaw) => Err(flaw.to_string()),
     };
     let what = match read {
@@ -35,21 +33,10 @@ pub(super) fn read(args: &BeginArgs, volume: &MinioVolume) -> Result<(Option<Key
 }
 
 /// Names the single keys that cannot be created. `is_repeated`: an earlier run may have created keys.
-///
-/// **Weak**: secrets cannot be compared, so a repeated run takes a key with the same id and name for its own.
-pub(super) async fn staying_behind(
-    rest: &RestClient,
-    keys: &KeyImport,
-    keys_here: &[Key],
-    is_repeated: bool,
-) -> Result<Option<Omission>, Failure> {
-    let users_here = rest.users().await?.into_typed().users;
-    let ids = keys.staying_behind(&|id, name| {
-        let is_other_key = |key: &Key| key.access_key_id == id && !(is_repeated && key.name == name);
-        keys_here.iter().any(is_other_key) || users_here.iter().any(|user| user.name == id)
-    });
-    Ok((!ids.is_empty()).then(|| Omission {
+pub(super) fn staying_behind(keys: &KeyImport, is_repeated: bool) -> Option<Omission> {
+    let ids = keys.staying_behind(is_repeated);
+    (!ids.is_empty()).then(|| Omission {
         word: SOME_WORD.to_owned(),
         what: format!("these users and service accounts: {}", ids.join(", ")),
-    }))
+    })
 }

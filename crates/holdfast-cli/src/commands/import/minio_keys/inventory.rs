@@ -1,0 +1,49 @@
+//! The users, groups, policies and keys that the cluster has or had before an import.
+
+use std::collections::BTreeMap;
+
+use holdfast_client::rest::RestClient;
+use holdfast_client::types::cluster::Member;
+use holdfast_client::types::identity::{DeletedNames, GroupJson, PolicyJson, UserDetails};
+use holdfast_core::wire::IDENTITY_LEVEL;
+use holdfast_terminal::failure::Failure;
+
+#[derive(Default)]
+pub(super) struct IdentityInventory {
+    /// A member runs a release without shared users. Then only `keys` and `users` are known.
+    pub awaits_upgrade: bool,
+    /// The name for people of each key, by its id.
+    pub keys: BTreeMap<String, String>,
+    pub users: BTreeMap<String, UserDetails>,
+    pub groups: BTreeMap<String, GroupJson>,
+    pub policies: BTreeMap<String, PolicyJson>,
+    pub deleted: DeletedNames,
+}
+
+impl IdentityInventory {
+    pub async fn read(rest: &RestClient) -> Result<Self, Failure> {
+        let members = rest.cluster().await?.into_typed().members;
+        let is_old = |member: &Member| {
+            member
+                .facts
+                .as_ref()
+                .is_some_and(|facts| facts.format_level < IDENTITY_LEVEL)
+        };
+        let keys = rest.keys().await?.into_typed().keys;
+        let users = rest.users_in_detail().await?.into_typed().users;
+        let mut inventory = Self {
+            awaits_upgrade: members.iter().any(is_old),
+            keys: keys.into_iter().map(|key| (key.access_key_id, key.name)).collect(),
+            users: users.into_iter().map(|user| (user.name.clone(), user)).collect(),
+            ..Self::default()
+        };
+        if !inventory.awaits_upgrade {
+            let groups = rest.groups().await?.into_typed().groups;
+            inventory.groups = groups.into_iter().map(|group| (group.name.clone(), group)).collect();
+            let policies = rest.policies().await?.into_typed().policies;
+            inventory.policies = policies.into_iter().map(|it| (it.name.clone(), it)).collect();
+            inventory.deleted = rest.deleted_names().await?.into_typed();
+        }
+        Ok(inventory)
+    }
+}
