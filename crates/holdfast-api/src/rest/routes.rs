@@ -160,6 +160,7 @@ handlers! {
     portable::export_bodies,
     portable::restore_versions,
     portable::return_versions,
+    access::deleted_names::list,
     access::encryption_keys::list,
     access::encryption_keys::create,
     access::encryption_keys::delete,

@@ -3,7 +3,7 @@
 //! The types of [`access`](super::access) for users, roles and providers were released without room for more fields.
 //! Their twins here read and write the same documents, and have their names in the OpenAPI document.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -273,6 +273,19 @@ pub struct UserDetailsList {
     pub users: Vec<UserDetails>,
     /// What the operator should know about the change
     pub warnings: Vec<String>,
+}
+
+/// The names and ids that were deleted, and have not been used again
+#[derive(Default, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "openapi", derive(utoipa::ToSchema))]
+#[non_exhaustive]
+pub struct DeletedNames {
+    pub status: Success,
+    pub users: BTreeSet<String>,
+    pub groups: BTreeSet<String>,
+    pub policies: BTreeSet<String>,
+    /// Ids of access keys
+    pub keys: BTreeSet<String>,
 }
 
 /// The rights of a role, and the clients that may assume it

@@ -11,11 +11,13 @@ use holdfast_s3::model::names::check_group_name;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
+use super::deleted_names::ReuseQuery;
 use super::identity_requests::{ChangeNotes, adding, adding_inline, enables, state_name};
 use crate::http::document;
 use crate::json::SortedJson;
 use crate::problem::{ApiResult, Problem};
 use crate::rest::problem_responses::{AnyConflict, BadRequest, NoSuchName, ReadFaults, WriteFaults};
+use crate::rest::query::Query;
 use crate::rest::{App, By};
 
 #[derive(Deserialize, IntoParams)]
@@ -102,7 +104,7 @@ pub(crate) async fn read(
 ///
 /// It is refused if the group exists. Users join it by `PATCH /v1/users/{name}`.
 #[utoipa::path(
-    put, path = "/v1/groups/{name}", operation_id = "create_group", tag = "keys", params(GroupInPath),
+    put, path = "/v1/groups/{name}", operation_id = "create_group", tag = "keys", params(GroupInPath, ReuseQuery),
     request_body(content = Option<NewGroup>, example = json!({"policies": ["read-access"]})),
     responses(
         (status = 200, description = "The group", body = GroupList),
@@ -112,10 +114,11 @@ pub(crate) async fn read(
 pub(crate) async fn create(
     State(app): App,
     caller: By,
+    Query(query): Query<ReuseQuery>,
     Path(name): Path<GroupInPath>,
     body: Body,
 ) -> ApiResult<SortedJson<GroupList>> {
-    let identities = Identities::of(&app.backend, caller.require_operator()?);
+    let identities = Identities::of(&app.backend, caller.require_operator()?).reusing_names(query.reuses());
     let (name, new) = (name.checked()?, document::<NewGroup>(body).await?);
     let change = Change {
         is_enabled: enables(new.state.as_deref())?,

@@ -23,11 +23,13 @@ use http::StatusCode;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
+use super::deleted_names::ReuseQuery;
 use super::key_rights::{future_s, policy_of};
 use crate::http::document;
 use crate::json::{SortedJson, time};
 use crate::problem::{ApiResult, Problem};
 use crate::rest::problem_responses::{AnyConflict, BadRequest, NoSuchKey, ReadFaults, WriteFaults};
+use crate::rest::query::Query;
 use crate::rest::{App, By, RestState};
 
 /// The access key in a path.
@@ -68,19 +70,25 @@ pub(crate) async fn list(State(app): App, axum::Extension(caller): By) -> ApiRes
 /// Only this response contains the secret. The id of a deleted key may be used again, but nothing of that key returns.
 /// Needs an operator. A user's key without a policy may create keys for that user, which expire no later than itself.
 #[utoipa::path(
-    post, path = "/v1/keys", operation_id = "create_key", tag = "keys",
+    post, path = "/v1/keys", operation_id = "create_key", tag = "keys", params(ReuseQuery),
     request_body(content = Option<NewKey>, example = json!({"name": "laptop"})),
     responses(
         (status = 201, description = "The access key and its secret", body = KeyCreated),
         BadRequest, AnyConflict, WriteFaults,
     )
 )]
-pub(crate) async fn create(State(app): App, axum::Extension(caller): By, body: Body) -> ApiResult {
+pub(crate) async fn create(
+    State(app): App,
+    axum::Extension(caller): By,
+    Query(query): Query<ReuseQuery>,
+    body: Body,
+) -> ApiResult {
     let Ok(operator) = caller.require_key_manager() else {
         return created(&app.backend, &caller, create_own(&app, &caller, body).await?).await;
     };
     let key = key_of(document(body).await?, &app.backend)?;
-    let key = Identities::of(&app.backend, operator).create_key(key).await?;
+    let identities = Identities::of(&app.backend, operator).reusing_names(query.reuses());
+    let key = identities.create_key(key).await?;
     created(&app.backend, &caller, key).await
 }
 

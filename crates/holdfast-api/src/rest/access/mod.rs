@@ -1,6 +1,7 @@
 //! The routes that say who may use the cluster and read its data: access keys and their rights, users,
 //! groups, named policies, roles, providers, secrets and encryption keys.
 
+pub(super) mod deleted_names;
 pub(super) mod encryption_keys;
 pub(super) mod explain;
 pub(super) mod fingerprints;

@@ -5,10 +5,13 @@ use serde_json::json;
 
 use crate::error::Error;
 use crate::rest::{Call, RestAnswer, RestClient};
+use crate::types::access::{KeyCreated, NewKey};
 use crate::types::identity::{
-    AccessExplanation, AccessQuestion, GroupChange, GroupList, NewGroup, NewPolicy, NewUser, PolicyList,
+    AccessExplanation, AccessQuestion, DeletedNames, GroupChange, GroupList, NewGroup, NewPolicy, NewUser, PolicyList,
     ProviderDetails, ProviderDetailsList, RoleDefinition, RoleDetailsList, UserChange, UserDetailsList,
 };
+
+const NO_REUSE: &[(&str, &str)] = &[("reuse", "false")];
 
 impl RestClient {
     /// The named policies, with the built-in ones.
@@ -75,6 +78,35 @@ impl RestClient {
     /// Deletes a user that owns no bucket, with its keys and its quota.
     pub async fn delete_user(&self, name: &str) -> Result<RestAnswer<UserDetailsList>, Error> {
         self.ask(Call::new(Method::DELETE, &["users", name])).await
+    }
+
+    /// The names and ids that the methods ending in `_once` refuse, although nothing has them.
+    pub async fn deleted_names(&self) -> Result<RestAnswer<DeletedNames>, Error> {
+        self.ask(Call::new(Method::GET, &["deleted-names"])).await
+    }
+
+    /// Fails with the code `policy_exists` if the cluster has or had a policy of this name.
+    pub async fn create_policy_once(&self, name: &str, policy: &NewPolicy) -> Result<RestAnswer<PolicyList>, Error> {
+        self.ask(Call::new(Method::PUT, &["policies", name]).query(NO_REUSE).json(policy))
+            .await
+    }
+
+    /// Like [`RestClient::create_group`], but the name of a deleted group is refused, too.
+    pub async fn create_group_once(&self, name: &str, group: &NewGroup) -> Result<RestAnswer<GroupList>, Error> {
+        self.ask(Call::new(Method::PUT, &["groups", name]).query(NO_REUSE).json(group))
+            .await
+    }
+
+    /// Like [`RestClient::create_user`], but the name of a deleted user is refused, too.
+    pub async fn create_user_once(&self, name: &str, user: &NewUser) -> Result<RestAnswer<UserDetailsList>, Error> {
+        self.ask(Call::new(Method::PUT, &["users", name]).query(NO_REUSE).json(user))
+            .await
+    }
+
+    /// Like [`RestClient::create_key`], but the id of a deleted key and the name of a deleted user are refused.
+    pub async fn create_key_once(&self, new: &NewKey) -> Result<RestAnswer<KeyCreated>, Error> {
+        self.ask(Call::new(Method::POST, &["keys"]).query(NO_REUSE).json(new))
+            .await
     }
 
     /// Like [`RestClient::roles`], with their named policies.

@@ -38,8 +38,8 @@ impl Identities<'_> {
         let create = |row: Row<StoredGroup>| -> IdentityResult<Row<StoredGroup>> {
             let stamp = match row {
                 Row::Unwritten => 0,
-                Row::Deleted => later_stamp,
-                Row::Live(_) => return Err(exists()),
+                Row::Deleted if self.reuses_names => later_stamp,
+                Row::Deleted | Row::Live(_) => return Err(exists()),
             };
             let empty = StoredGroup {
                 stamp,

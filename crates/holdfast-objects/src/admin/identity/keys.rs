@@ -53,12 +53,12 @@ impl Identities<'_> {
 
     /// Stores a key, which may take the id of a deleted one. A user that does not exist becomes a tenant.
     pub async fn create_key(&self, key: AccessKey) -> IdentityResult<AccessKey> {
-        self.create_with_user(key, DeletedId::Reuse).await
-    }
-
-    /// Like [`Self::create_key`], for imports: an id that the cluster has ever had is refused.
-    pub async fn create_key_once(&self, key: AccessKey) -> IdentityResult<AccessKey> {
-        self.create_with_user(key, DeletedId::Refuse).await
+        let deleted_id = if self.reuses_names {
+            DeletedId::Reuse
+        } else {
+            DeletedId::Refuse
+        };
+        self.create_with_user(key, deleted_id).await
     }
 
     /// Like [`Self::create_key`], for a user that the caller has read. If that user is deleted meanwhile, the key is

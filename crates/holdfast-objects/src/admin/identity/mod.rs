@@ -17,11 +17,13 @@ mod references;
 mod rows;
 
 // Layer: the calls of front ends.
+mod deleted;
 mod groups;
 mod keys;
 mod policies;
 mod users;
 
+pub use deleted::Tombstones;
 pub use edits::{Change, NameChange};
 pub use error::{IdentityError, IdentityResult, Kind};
 pub use key_edits::{KeyChange, new_key};
@@ -55,10 +57,20 @@ pub struct Changed<T> {
 #[derive(Clone, Copy)]
 pub struct Identities<'a> {
     backend: &'a Backend,
+    reuses_names: bool,
 }
 
 impl<'a> Identities<'a> {
     pub const fn of(backend: &'a Backend, _: Operator) -> Self {
-        Self { backend }
+        Self {
+            backend,
+            reuses_names: true,
+        }
+    }
+
+    /// With `false`, a deleted name or id counts as taken, so that a repeated import revives nothing.
+    #[must_use]
+    pub const fn reusing_names(self, reuses_names: bool) -> Self {
+        Self { reuses_names, ..self }
     }
 }

@@ -63,9 +63,10 @@ impl Identities<'_> {
         }
         let (now_ms, later_stamp) = (unix_ms(), rows::later_stamp());
         let put = |row: Row<StoredPolicy>| -> IdentityResult<Row<StoredPolicy>> {
-            let stamp = if matches!(row, Row::Deleted) { later_stamp } else { 0 };
+            let was_deleted = matches!(row, Row::Deleted);
+            let stamp = if was_deleted { later_stamp } else { 0 };
             let old = row.live().or_else(|| StoredPolicy::built_in(name));
-            if old.is_some() && if_exists == IfExists::Refuse {
+            if (old.is_some() && if_exists == IfExists::Refuse) || (was_deleted && !self.reuses_names) {
                 return Err(IdentityError::Exists(Kind::Policy, name.to_owned()));
             }
             let mut new = old.clone().unwrap_or_else(|| StoredPolicy {

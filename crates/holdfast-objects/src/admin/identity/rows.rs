@@ -3,6 +3,7 @@
 //! **Invariant**: an edit runs again if another change comes first, and a retried round may find its own write. The
 //! caller gets the outcome of the attempt that took effect.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use holdfast_core::registry::SETTING_BYTES_MAX;
@@ -87,6 +88,15 @@ pub(super) async fn all<T: Stored>(backend: &Backend) -> IdentityResult<Vec<(Str
         rows.extend(row.map(|row| (name[T::PREFIX.len()..].to_owned(), row)));
     }
     Ok(rows)
+}
+
+/// The names of the deleted rows of one kind.
+pub(super) async fn deleted(backend: &Backend, prefix: &str) -> IdentityResult<BTreeSet<String>> {
+    let mut names = BTreeSet::new();
+    for (name, text) in backend.client.leased_settings(prefix).await? {
+        names.extend((&*text == TOMBSTONE).then(|| name[prefix.len()..].to_owned()));
+    }
+    Ok(names)
 }
 
 /// Refuses a new row whose name is malformed, or that the cluster has no room for.

@@ -92,8 +92,9 @@ impl Identities<'_> {
         let create = |row: Row<StoredUser>| -> IdentityResult<Row<StoredUser>> {
             let stamp = match row {
                 Row::Unwritten if is_first_life => 0,
-                Row::Unwritten | Row::Deleted => later_stamp,
-                Row::Live(_) => return Err(IdentityError::Exists(Kind::User, name.to_owned())),
+                Row::Unwritten => later_stamp,
+                Row::Deleted if self.reuses_names => later_stamp,
+                Row::Deleted | Row::Live(_) => return Err(IdentityError::Exists(Kind::User, name.to_owned())),
             };
             Ok(Row::Live(StoredUser { stamp, ..new.clone() }))
         };

@@ -1,0 +1,30 @@
+//! Lists the names that were deleted, so that an import can plan around them.
+
+use std::collections::BTreeSet;
+
+use holdfast_core::types::bucket::KeyState;
+
+use super::error::IdentityResult;
+use super::{Identities, rows};
+use crate::access::identity::{GROUP_PREFIX, POLICY_PREFIX, USER_PREFIX};
+
+/// The names and ids that were deleted, and have not been used again.
+pub struct Tombstones {
+    pub users: BTreeSet<String>,
+    pub groups: BTreeSet<String>,
+    pub policies: BTreeSet<String>,
+    pub keys: BTreeSet<String>,
+}
+
+impl Identities<'_> {
+    pub async fn tombstones(&self) -> IdentityResult<Tombstones> {
+        let mut keys = self.backend.client.stored_access_keys().await?;
+        keys.retain(|key| key.state == KeyState::Deleted);
+        Ok(Tombstones {
+            keys: keys.into_iter().map(|key| key.id).collect(),
+            users: rows::deleted(self.backend, USER_PREFIX).await?,
+            groups: rows::deleted(self.backend, GROUP_PREFIX).await?,
+            policies: rows::deleted(self.backend, POLICY_PREFIX).await?,
+        })
+    }
+}
