@@ -41,6 +41,7 @@ POLICIES = {
         statement("Allow", "*", "home/*", Condition={"StringEquals": {"aws:username": "networks"}}),
         statement("Deny", "DeleteObject", "*", Condition={"Bool": {"aws:SecureTransport": "false"}}),
     ],
+    "deny-star": [ALL, {**statement("Deny", "", "secret/*"), "Action": ["*"]}],
     "allow-by-tag": [statement("Allow", "GetObject", "plain/*", Condition=TAGGED)],
     "deny-by-tag": [ALL, statement("Deny", "GetObject", "secret/*", Condition=TAGGED)],
 }
@@ -49,7 +50,7 @@ ANN = "ann@example.org"
 # The keys that lose a right, each with the line of the preview that says so.
 NARROWED = {
     "allow-by-tag": "the policy allow-by-tag loses an Allow",
-    "deny-by-tag": "the key deny-by-tag is disabled",
+    "deny-by-tag": "the user deny-by-tag is disabled",
     "no-secrets": "the policy no-secrets has a Deny of s3:ListBucket",
     "with:colon": "the key with:colon is left out",
 }
@@ -173,12 +174,14 @@ def test_every_key_gets_the_answers_of_minio_or_a_named_refusal(minio, cluster, 
         fill(root)
         answers.append({key: allowed_requests(store.s3(key, SECRET), root) for key in ids})
     there, here = answers
-    assert {key for key in ids if not there[key]} == {"new", "homes", "diagnostics", "off", "of-off", "former", "stopped-of-ann"}
+    without_rights = {"new", "homes", "deny-star", "diagnostics", "off", "of-off", "former", "stopped-of-ann"}
+    assert {key for key in ids if not there[key]} == without_rights
     assert {key: here[key] - there[key] for key in ids if here[key] - there[key]} == {}
     lost = {key: there[key] - here[key] for key in ids if there[key] - here[key]}
     assert lost.keys() == NARROWED.keys(), lost
     assert all(line in preview for line in NARROWED.values())
     assert "in the policy networks, a condition on aws:SourceIp" in preview and "What still differs" in preview
+    assert "the user consoleAdmin becomes an operator" in preview
 
 
 @pytest.mark.soak
@@ -205,6 +208,61 @@ def test_a_repeated_import_revives_no_key(minio, holdfast, work):
     again = holdfast("import", "old", "--keys", "old-iam-info.zip", "--yes").stdout
     assert "created 0 access keys" in again and "deleted, disabled" in again
     assert holdfast("key", "list").stdout == keys
+
+
+def add_team(minio, work):
+    """Ann has the policy `team` through the group `staff`, and a service account."""
+    minio.s3().create_bucket(Bucket="plain")
+    minio.s3().put_object(Bucket="plain", Key="file", Body=b"x")
+    minio.mc("admin", "policy", "create", "old", "team", write_policy(work, "team", [statement("Allow", "GetObject", "plain/*")]))
+    minio.mc("admin", "user", "add", "old", "ann", SECRET)
+    minio.mc("admin", "group", "add", "old", "staff", "ann")
+    minio.mc("admin", "policy", "attach", "old", "team", "--group", "staff")
+    minio.mc("admin", "user", "svcacct", "add", "old", "ann", "--access-key", "of-ann", "--secret-key", SECRET)
+
+
+def identities(holdfast):
+    return [holdfast(noun, "list").stdout for noun in ("user", "group", "policy", "key")]
+
+
+@pytest.mark.soak
+def test_groups_and_policies_stay_shared_and_a_repeat_undoes_no_change(minio, cluster, holdfast, work):
+    add_team(minio, work)
+    assert "created 2 access keys, 1 user, 1 group, 1 policy" in import_keys(minio, holdfast, work)
+    clients = [store_of(cluster, minio).s3(key, SECRET) for key in ("ann", "of-ann")]
+    assert [is_allowed(s3.delete_object, Bucket="plain", Key="new") for s3 in clients] == [False, False]
+    wider = write_policy(work, "wider", [statement("Allow", "*", "plain/*")])
+    holdfast("policy", "set", "team", "--file", wider, "--dialect", "minio")
+    assert [is_allowed(s3.delete_object, Bucket="plain", Key="new") for s3 in clients] == [True, True]
+    for deletion in [None, ("user", "ann"), ("group", "staff"), ("policy", "team")]:
+        if deletion:
+            holdfast(deletion[0], "delete", deletion[1])
+        before = identities(holdfast)
+        assert "created 0 access keys;" in holdfast("import", "old", "--keys", "old-iam-info.zip", "--yes").stdout
+        assert identities(holdfast) == before, deletion
+
+
+@pytest.mark.soak
+def test_a_policy_or_group_with_another_meaning_is_not_adopted(minio, cluster, holdfast, work):
+    add_team(minio, work)
+    holdfast("policy", "set", "team", "--rights", "admin")
+    holdfast("group", "create", "staff", "--policy", "team")
+    before = holdfast("policy", "show", "team").stdout
+    preview = import_keys(minio, holdfast, work)
+    assert "the policy team is called team-minio here" in preview and "the group staff is called staff-minio here" in preview
+    assert holdfast("policy", "show", "team").stdout == before
+    ann = store_of(cluster, minio).s3("ann", SECRET)
+    assert is_allowed(ann.get_object, Bucket="plain", Key="file") and not is_allowed(ann.delete_object, Bucket="plain", Key="file")
+
+
+@pytest.mark.soak
+def test_an_import_that_stopped_before_the_keys_is_completed(minio, cluster, holdfast, work):
+    add_team(minio, work)
+    holdfast("policy", "set", "team", "--file", work / "team.json", "--dialect", "minio")
+    holdfast("group", "create", "staff", "--policy", "team")
+    holdfast("user", "create", "ann", "--group", "staff")
+    assert "created 2 access keys\n" in import_keys(minio, holdfast, work)
+    assert is_allowed(store_of(cluster, minio).s3("of-ann", SECRET).get_object, Bucket="plain", Key="file")
 
 
 @pytest.mark.soak

@@ -44,13 +44,14 @@ const CHILD_VARIABLE: &str = "HOLDFAST_ENDS_WITH_PARENT";
 const RETRY_MIN: Duration = Duration::from_secs(1);
 const RETRY_MAX: Duration = Duration::from_secs(600);
 /// Lines with these words are warnings, because a filter that hides the progress must still show what stays behind.
-const WARNING_WORDS: [&str; 7] = [
+const WARNING_WORDS: [&str; 8] = [
     "--leave-out",
     "left out",
     "left alone",
     "stay behind",
     "not imported: ",
     "is disabled",
+    "becomes an operator",
     "warning: ",
 ];
 

@@ -260,7 +260,9 @@ impl<'a> Planner<'a> {
 
     /// The rights of MinIO's user `name`, for a plain key.
     fn plain(&mut self, name: &str, attached: &Attachments<'a>) -> Inheritance {
-        let (policies, flaw) = self.applying(attached);
+        let mut enabled = attached.clone();
+        enabled.groups.retain(|group| self.catalog.groups[*group].is_enabled);
+        let (policies, flaw) = self.applying(&enabled);
         let texts = Vec::from_iter(
             policies
                 .iter()

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_client::rest::RestClient;
-use holdfast_client::types::cluster::Member;
+use holdfast_client::types::cluster::MemberJson;
 use holdfast_client::types::identity::{DeletedNames, GroupJson, PolicyJson, UserDetails};
 use holdfast_core::wire::IDENTITY_LEVEL;
 use holdfast_terminal::failure::Failure;
@@ -23,7 +23,7 @@ pub(super) struct IdentityInventory {
 impl IdentityInventory {
     pub async fn read(rest: &RestClient) -> Result<Self, Failure> {
         let members = rest.cluster().await?.into_typed().members;
-        let is_old = |member: &Member| {
+        let is_old = |member: &MemberJson| {
             member
                 .facts
                 .as_ref()

@@ -169,7 +169,7 @@ fn before_the_upgrade_keys_get_the_rights_and_the_state_of_their_users() {
     assert!(creates_only_keys(&plan) && has_note(&plan, "not all members are upgraded"));
     let may = |id: &str, action: &str| allows(key(&plan, id).new.policy.as_ref(), action, "one/a");
     assert!(may("ann", "GetObject") && may("ann", "PutObject") && !may("ann", "DeleteObject"));
-    assert!(!may("new", "GetObject") && !may("of-ann", "PutObject"));
+    assert!(!may("new", "GetObject") && !may("bob", "PutObject") && !may("of-ann", "PutObject"));
     assert_eq!(key(&plan, "of-ann").new.boundary, key(&plan, "ann").new.policy);
     let disabled = plan.keys.iter().filter(|key| key.new.disabled).map(|key| &*key.id);
     assert_eq!(Vec::from_iter(disabled), ["bob", "eve", "of-eve", "of-root"]);
