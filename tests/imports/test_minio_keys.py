@@ -234,9 +234,9 @@ def test_groups_and_policies_stay_shared_and_a_repeat_undoes_no_change(minio, cl
     wider = write_policy(work, "wider", [statement("Allow", "*", "plain/*")])
     holdfast("policy", "set", "team", "--file", wider, "--dialect", "minio")
     assert [is_allowed(s3.delete_object, Bucket="plain", Key="new") for s3 in clients] == [True, True]
-    for deletion in [None, ("user", "ann"), ("group", "staff"), ("policy", "team")]:
+    for deletion in ["", "user delete ann --yes", "group delete staff", "policy delete team"]:
         if deletion:
-            holdfast(deletion[0], "delete", deletion[1])
+            holdfast(*deletion.split())
         before = identities(holdfast)
         assert "created 0 access keys;" in holdfast("import", "old", "--keys", "old-iam-info.zip", "--yes").stdout
         assert identities(holdfast) == before, deletion
