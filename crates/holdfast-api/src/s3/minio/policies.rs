@@ -77,6 +77,12 @@ pub(super) async fn attach(input: &CallInput<'_>, is_attach: bool) -> Reply {
             ));
         }
     };
+    // MinIO refuses this, so a script's later steps would otherwise run with other rights than there.
+    if let Holder::Group(name) = holder
+        && !input.identities()?.group(name).await?.is_enabled
+    {
+        return Err(AdminError::invalid("The group is disabled. Enable it first"));
+    }
     let mut change = NameChange::default();
     let (names, field) = if is_attach {
         (&mut change.add, "policiesAttached")

@@ -89,7 +89,6 @@ impl<'a> ManagedKeys<'a> {
 
     async fn get(&self, id: &str) -> AdminResult<AccessKey> {
         let key = match self {
-            Self::All { root_id, .. } if root_id == id => None,
             Self::All { identities, .. } => Some(identities.key(id).await?),
             Self::Own(owner) => owner.get(id).await?,
         };
@@ -150,12 +149,11 @@ pub(super) async fn add(input: &CallInput<'_>) -> Reply {
         return Err(AdminError::key_not_allowed(message));
     }
     let key = match &keys {
+        ManagedKeys::All { identities, .. } if is_of_root => identities.create_key(key).await?,
         ManagedKeys::All { identities, .. } => {
-            // Otherwise a misspelled name would become a tenant.
-            if !is_of_root {
-                identities.user(parent).await?;
-            }
-            identities.create_key(key).await?
+            // Through `create_key`, a misspelled name would become a tenant.
+            let user = identities.user(parent).await?;
+            identities.create_key_of(&user, key).await?
         }
         ManagedKeys::Own(owner) => owner.create(key).await?,
     };
