@@ -107,7 +107,8 @@ def test_a_compose_file(name, image, minio_image, work):
         for start in STARTS:
             with services.up() as store:
                 assert bucket_names(store.s3()) == BUCKETS[name]
-                assert_keeps_objects(store.s3(), "app", start)
+                key = ("backend", "another-password") if name == "init-container" else ()
+                assert_keeps_objects(store.s3(*key), "app", start)
                 assert fetch("GET", f"{store.url}/app/kept/1").status == 403
 
 

@@ -1,4 +1,4 @@
-# The most common set-up: a named volume, a health check by curl, and a second container that creates the bucket.
+# The most common set-up: a named volume, a health check by curl, and a second container that creates the bucket and its user.
 services:
   minio:
     image: $IMAGE
@@ -18,6 +18,8 @@ services:
     image: $MC_IMAGE
     depends_on:
       minio: { condition: service_healthy }
-    entrypoint: sh -c "mc alias set store http://minio:9000 operator a-password-for-tests && mc mb --ignore-existing store/app"
+    entrypoint: >-
+      sh -c "mc alias set store http://minio:9000 operator a-password-for-tests && mc mb --ignore-existing store/app &&
+      mc admin user add store backend another-password && mc admin policy attach store readwrite --user backend"
 volumes:
   objects:

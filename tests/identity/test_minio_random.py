@@ -1,0 +1,170 @@
+"""Seeded random admin commands go to real MinIO and to Holdfast, each followed by S3 requests of every key.
+
+Holdfast must never allow more. Where it allows less, or answers a command differently, the cause must be one of `DIFFERENCES`.
+"""
+
+import json
+import random
+from collections import Counter
+from itertools import count
+from pathlib import Path
+
+import pytest
+from minio_clients import Admin, as_minio, document, error_of, is_allowed
+
+pytestmark = [pytest.mark.soak, pytest.mark.cluster(nodes=1)]
+
+MANUAL = Path(__file__).parents[2] / "docs/reference/minio.md"
+# Each is a sentence of the manual.
+DISABLED_GROUP = "A disabled group refuses every request of its members."
+KEPT_POLICY = "An update without a policy keeps the policy"
+OWN_KEYS = "A user's own keys follow Holdfast's rules."
+DIFFERENCES = (DISABLED_GROUP, KEPT_POLICY, OWN_KEYS)
+
+STEPS = 120
+USERS, GROUPS, OWN_POLICIES = ["ann", "bob", "eve"], ["staff", "guests"], ["first", "second", "third"]
+POLICIES = [*OWN_POLICIES, "readwrite", "readonly", "writeonly"]
+SECRETS = ["first-password", "second-password"]
+ACTIONS = ["s3:*", "s3:GetObject", "s3:PutObject", "s3:DeleteObject", "s3:ListBucket"]
+RESOURCES = [["*"], ["red", "red/*"], ["blue", "blue/*"], ["red", "red/public/*"], ["blue", "blue/${aws:username}/*"]]
+OBJECTS = [("red", "public/a"), ("red", "private/a"), ("blue", "ann/a")]
+# Only the latest service accounts are chosen and probed, so that a step's time has a bound.
+ACCOUNTS_MAX = 5
+
+
+class Comparison:
+    """Both stores, with MinIO first, and what is needed to explain their differences."""
+
+    def __init__(self, stores, seed):
+        self.stores, self.random, self.numbers = stores, random.Random(seed), count()
+        self.roots, self.clients = [Admin(store) for store in stores], {}
+        self.secrets, self.parents, self.limited, self.kept_policies = {}, {}, set(), set()
+        self.history, self.seen = [], Counter()
+
+    def both(self, method, *arguments, **options):
+        """Makes a call with both root keys, and returns whether it has succeeded."""
+        self.history.append(f"{method} {arguments} {options}")
+        expected, found = (error_of(getattr(root, method), *arguments, **options) for root in self.roots)
+        assert found.get("Code") == expected.get("Code"), self.story(f"MinIO: {expected}, Holdfast: {found}")
+        return not found
+
+    def story(self, end):
+        return "\n".join([*self.history, end])
+
+    def policy(self):
+        def statement():
+            resources = [f"arn:aws:s3:::{resource}" for resource in self.random.choice(RESOURCES)]
+            return self.random.choice(["Allow"] * 3 + ["Deny"]), self.random.sample(ACTIONS, 2), resources
+
+        return document(*(statement() for _ in range(self.random.randint(1, 3))))
+
+    def accounts(self):
+        return list(self.parents)[-ACCOUNTS_MAX:]
+
+    def add_user(self, user):
+        secret = self.random.choice(SECRETS)
+        if self.both("user_add", user, secret):
+            self.secrets[user] = secret
+
+    def add_account(self, user, is_own):
+        key_id, policy = f"account-{next(self.numbers)}", self.random.choice([None, self.policy()])
+        fields = {"accessKey": key_id, "secretKey": SECRETS[0], "targetUser": user} | ({"policy": policy} if policy else {})
+        if is_own:
+            self.history.append(f"{user} adds {fields}")
+            errors = [error_of(Admin(store, user, self.secrets[user]).add_account, **fields) for store in self.stores]
+            assert all(error.get("Status", 403) == 403 for error in errors), self.story(str(errors))
+            if errors.count({}) == 1:
+                # The stores must keep the same keys.
+                self.roots[errors.index({})].delete_service_account(key_id)
+                self.seen[OWN_KEYS] += 1
+            if any(errors):
+                return
+        elif not self.both("add_account", **fields):
+            return
+        self.secrets[key_id], self.parents[key_id] = SECRETS[0], user
+        self.limited |= {key_id} if policy else set()
+
+    def update_account(self, key_id):
+        change = self.random.choice([{"status": "on"}, {"status": "off"}, {"name": "renamed"}, {"policy": self.policy()}])
+        if not self.both("update_service_account", access_key=key_id, **change):
+            return
+        if "policy" in change:
+            self.limited.add(key_id)
+            self.kept_policies.discard(key_id)
+        elif key_id in self.limited:
+            self.kept_policies.add(key_id)
+
+    def command(self):
+        choice, both = self.random.choice, self.both
+        user, group, account = choice(USERS), choice(GROUPS), choice(self.accounts() or ["never-made"])
+        holder, names = choice([{"user": user}, {"group": group}]), self.random.sample(POLICIES, self.random.randint(1, 2))
+        weighted = [
+            (3, lambda: self.add_user(user)),
+            (2, lambda: both(choice(["user_enable", "user_disable"]), user)),
+            (1, lambda: both("user_remove", user)),
+            (3, lambda: both("group_add", group, self.random.sample(USERS, self.random.randint(0, 2)))),
+            (2, lambda: both("group_remove", group, choice([None, [user]]))),
+            (2, lambda: both(choice(["group_enable", "group_enable", "group_disable"]), group)),
+            (3, lambda: both("policy_add", choice(OWN_POLICIES), policy=self.policy())),
+            (1, lambda: both("policy_remove", choice(OWN_POLICIES))),
+            (5, lambda: both("attach_policy", names, **holder)),
+            (2, lambda: both("detach_policy", names, **holder)),
+            (1, lambda: both("policy_set", ",".join(names), **holder)),
+            (3, lambda: self.add_account(user, is_own=choice([False, True]))),
+            (2, lambda: self.update_account(account)),
+            (1, lambda: both("delete_service_account", account)),
+        ]
+        weights, commands = zip(*weighted, strict=True)
+        self.random.choices(commands, weights)[0]()
+
+    def allowed(self, index, key):
+        if (index, key) not in self.clients:
+            self.clients[index, key] = self.stores[index].s3(*key)
+        s3, requests = self.clients[index, key], {}
+        for bucket, name in OBJECTS:
+            requests[f"get {bucket}/{name}"] = is_allowed(s3.get_object, Bucket=bucket, Key=name)
+            requests[f"put {bucket}/{name}"] = is_allowed(s3.put_object, Bucket=bucket, Key=f"{name}-new")
+            requests[f"delete {bucket}/{name}"] = is_allowed(s3.delete_object, Bucket=bucket, Key=f"{name}-new")
+        requests |= {f"list {bucket}": is_allowed(s3.list_objects_v2, Bucket=bucket) for bucket in ("red", "blue")}
+        return {request for request, outcome in requests.items() if outcome}
+
+    def cause_of_fewer_rights(self, key_id):
+        if key_id in self.kept_policies:
+            return KEPT_POLICY
+        minio = self.roots[0]
+        groups = json.loads(minio.user_info(self.parents.get(key_id, key_id))).get("memberOf", [])
+        return DISABLED_GROUP if any(json.loads(minio.group_info(group))["status"] == "disabled" for group in groups) else None
+
+    def compare_rights(self):
+        for key_id in [*USERS, *self.accounts()]:
+            expected, found = (self.allowed(index, (key_id, self.secrets[key_id])) for index in range(2))
+            assert found <= expected, self.story(f"only Holdfast allows {key_id} to {sorted(found - expected)}")
+            if found == expected:
+                self.seen["equal, and some allowed" if found else "equal, and none allowed"] += 1
+                continue
+            cause = self.cause_of_fewer_rights(key_id)
+            assert cause, self.story(f"only MinIO allows {key_id} to {sorted(expected - found)}")
+            self.seen[cause] += 1
+
+
+@pytest.mark.parametrize("seed", range(4))
+def test_holdfast_never_allows_more_than_minio(site, minio, seed):
+    comparison = Comparison([minio, as_minio(site)], seed)
+    for s3 in (store.s3() for store in comparison.stores):
+        for bucket in ("red", "blue"):
+            s3.create_bucket(Bucket=bucket)
+        for bucket, name in OBJECTS:
+            s3.put_object(Bucket=bucket, Key=name, Body=b"kelp")
+    for user, policy in zip(USERS, OWN_POLICIES, strict=True):
+        comparison.add_user(user)
+        assert comparison.both("policy_add", policy, policy=comparison.policy())
+        assert comparison.both("attach_policy", [policy], user=user)
+    for _ in range(STEPS):
+        comparison.command()
+        comparison.compare_rights()
+    print(comparison.seen)
+    assert comparison.seen["equal, and some allowed"] > STEPS / 4, "the run has compared too few rights"
+
+
+def test_the_manual_has_each_difference():
+    assert [sentence for sentence in DIFFERENCES if sentence not in MANUAL.read_text()] == []
