@@ -22,8 +22,7 @@ pytestmark = [pytest.mark.soak, pytest.mark.cluster(nodes=1)]
 
 SECRET = "a-password-for-tests"
 READ_APP = document(("Allow", ["s3:GetObject"], ["arn:aws:s3:::app/*"]))
-# MinIO prints what Holdfast does not have, and either prints the time.
-UNCOMPARED = {"updatedAt", "UpdateDate", "CreateDate", "timestamp", "provider", "authentication", "stsKeys"}
+TIMES = {"updatedAt", "UpdateDate", "CreateDate", "timestamp"}
 
 INIT_SCRIPT = f"""
     mb --ignore-existing root/app
@@ -84,12 +83,15 @@ def comparable(value):
     if isinstance(value, dict) and value.get("status") == "error":
         return value["error"]["cause"]["error"].get("Code")
     if isinstance(value, dict):
-        return {name: comparable(field) for name, field in value.items() if name not in UNCOMPARED and field}
+        return {name: comparable(field) for name, field in value.items() if name not in TIMES and field}
     return value
 
 
 def printed(store, line):
     done = mc(store, line, "--json")
+    if re.search("(svcacct|accesskey) ls", line) and done.returncode == 0:
+        # MinIO 2025-01-20 lists keys without the fields that its clients know by now.
+        return sorted(re.findall(r'"(user|accessKey)":"(.*?)"', done.stdout))
     return done.returncode, comparable([json.loads(text) for text in done.stdout.splitlines()])
 
 
@@ -188,9 +190,11 @@ def run_with_minio_py(store):
         error_of(ann.user_add, "bob", SECRET),
         error_of(ann.add_account, targetUser=store.access_key),
     ]
-    reports = [root.user_list(), root.group_info("staff"), root.policy_info("read-app"), ann.list_service_account("ann")]
-    # MinIO writes the epoch without milliseconds.
-    reports = [comparable(json.loads(report.replace(".000Z", "Z"))) for report in reports]
+    reports = [root.user_list(), root.group_info("staff"), root.policy_info("read-app"), ann.get_service_account("ann-reader")]
+    *reports, account = map(json.loads, reports)
+    reports += [json.loads(account["policy"]), {name: account[name] for name in ("parentUser", "accountStatus", "description")}]
+    reports += [account["accessKey"] for account in json.loads(ann.list_service_account("ann"))["accounts"]]
+    reports = [comparable(report) for report in reports]
     quota = json.loads(root.bucket_quota_get("app"))["quota"]
     return [error.get("Code") for error in errors], reports, quota, rights(store, "ann"), rights(store, "ann-reader")
 
@@ -233,20 +237,23 @@ def test_bodies_of_several_fragments_pass_a_gateway_both_ways(site, holdfast, al
     site.holdfast("audit", "enable")
     with site.gateway() as url:
         root, secret = Admin(through(holdfast, url)), holdfast.secret_key
-        policy = document(("Allow", ["s3:GetObject"], [f"arn:aws:s3:::app/{number}/{'x' * 200}" for number in range(80)]))
-        text = json.dumps({"accessKey": "long-policy", "secretKey": SECRET, "policy": policy})
+        text = json.dumps({"accessKey": "padded", "secretKey": SECRET, "policy": READ_APP})
         sealed = sealed_with(algorithm, text.ljust(40_000), secret, monkeypatch)
         for damaged in (sealed[: 41 + 16_400], sealed[:-1], text.encode()):
             assert error_of(root.send, "PUT", "add-service-account", damaged)["Code"] == "XMinioAdminInvalidArgument"
         assert error_of(root.send, "PUT", "add-service-account", sealed * 2)["Code"] == "MaxMessageLengthExceeded"
         created = json.loads(crypto.decrypt(root.send("PUT", "add-service-account", sealed), secret))
         assert created["credentials"]["secretKey"] == SECRET
-        answer = root.get_service_account("long-policy")
-        assert len(answer) > 16_384 and json.loads(json.loads(answer)["policy"]) == policy
+        assert rights(holdfast, "padded") == ["get"]
+        names = [f"user-{number:058}" for number in range(150)]
+        for name in names:
+            site.rest("PUT", f"/v1/users/{name}", {})
+        answer = root.user_list()
+        assert len(answer) > 16_384 and sorted(json.loads(answer)) == names
 
         assert error_of(root.config_set, "notify_webhook:app", {"endpoint": "http://127.0.0.1"})["Status"] == 501
         log = wait_for_status(lambda: site.holdfast("audit", "--json").stdout, lambda log: "SetConfigKV" in log)
-    (record,) = [record for record in map(json.loads, log.splitlines()) if record.get("subject") == "long-policy"]
+    (record,) = [record for record in map(json.loads, log.splitlines()) if record.get("subject") == "padded"]
     assert (record["operation"], record["principal"], record["status"]) == ("AddServiceAccount", holdfast.access_key, 200)
     assert SECRET not in log
 
