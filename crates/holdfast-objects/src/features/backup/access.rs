@@ -1,5 +1,5 @@
-//! The document in which a backup keeps access keys, quotas, roles, providers, webhooks, remotes and the names of
-//! encryption keys. It has secrets, but none of the cluster's own.
+//! The document in which a backup keeps users, groups, policies, access keys, quotas, roles, providers, webhooks,
+//! remotes and the names of encryption keys. It has secrets, but none of the cluster's own.
 //!
 //! **Invariant**: archives store these types as JSON, so a change needs a new format number. The conversions name every
 //! field of what the cluster stores, so that a new one does not compile until somebody has decided about it.
@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::num::NonZeroU64;
 use std::sync::Arc;
 
-use holdfast_core::types::bucket::{AccessKey, KeyState, is_valid_key_id};
+use holdfast_core::types::bucket::{AccessKey, is_valid_key_id};
 use holdfast_node::cluster::remotes::{REMOTE_SECRETS, Remote, RemoteAddress};
-use holdfast_node::cluster::{CLUSTER_KEYS, NAMED_KEYS, is_withheld};
+use holdfast_node::cluster::{CLUSTER_KEYS, NAMED_KEYS};
 use holdfast_remote::is_remote_name;
 use holdfast_s3::model::acl::ObjectOwnership;
-use holdfast_s3::model::names::check_user_name;
+use holdfast_s3::model::names::{check_policy_name, check_user_name};
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 use holdfast_s3::sts::is_name;
 use serde::{Deserialize, Serialize};
@@ -21,7 +21,8 @@ use serde_json::Value;
 
 use super::definition::SettingValues;
 use super::format::{ClusterIdentity, FORMAT, invalid_document, parse_document};
-use crate::access::key_makers;
+use super::identities::{Fingerprints, IdentityRows, References, SavedIdentities, Stamps};
+use super::saved_keys::SavedKey;
 use crate::access::sts::roles::{self, StoredRole};
 use crate::backend::ClusterDefaults;
 use crate::backend::cluster_defaults::DEFAULTS_SETTING;
@@ -33,9 +34,6 @@ use crate::error::{BackendResult, RequestResult};
 use crate::features::events::webhooks::{self, WEBHOOKS_SETTING, Webhook};
 use crate::features::quotas::users::{self, UserQuota};
 use crate::features::remotes::RemoteOptions;
-
-/// The longest name or secret of a key. A name may have 256 characters of four bytes.
-const KEY_TEXT_BYTES_MAX: usize = 1024;
 
 /// In the maps, `None` stands for what was deleted. A restore marks it as deleted, too, so that an older backup cannot
 /// bring it back (rule M9).
@@ -57,6 +55,9 @@ pub(super) struct SavedAccess {
     /// Absent if all are off, so that release 0.3.0 can restore such a backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(super) bucket_defaults: Option<SavedDefaults>,
+    /// Release 0.3.0 refuses a document with this field, and so cannot restore a user's key as a tenant's.
+    #[serde(default, skip_serializing_if = "SavedIdentities::is_empty")]
+    pub(super) identities: SavedIdentities,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -67,22 +68,8 @@ pub(super) struct SavedDefaults {
     drop_leading_slashes: bool,
     unsigned_writes_follow_policy: bool,
     ignore_read_events: bool,
-}
-
-#[derive(Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(super) struct SavedKey {
-    pub(super) secret: String,
-    name: String,
-    created_ms: u64,
-    is_enabled: bool,
-    pub(super) policy: Option<String>,
-    pub(super) user: Option<String>,
-    pub(super) boundary: Option<String>,
-    expires_s: Option<u64>,
-    /// Release 0.3.0 refuses a document with this field, and so cannot restore the key without its limits.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(super) makers: Option<String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    admin_apis: bool,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -99,7 +86,10 @@ pub(super) struct SavedQuota {
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SavedRole {
+    /// Empty if it has only named ones.
     pub(super) policy: String,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(super) policies: References,
     /// Without their stamps, because a cluster accepts only the temporary keys that it has issued.
     pub(super) trusts: BTreeSet<String>,
     duration_s_max: u64,
@@ -109,10 +99,12 @@ pub(super) struct SavedRole {
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct SavedProvider {
-    pub(super) issuer: String,
-    pub(super) client_id: String,
+    issuer: String,
+    client_id: String,
     client_secret: Option<String>,
     groups_claim: Option<String>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) groups_name_policies: bool,
     console: bool,
     scopes: Vec<String>,
     other_origins: Vec<String>,
@@ -171,10 +163,11 @@ impl SavedAccess {
             (name, SavedEncryptionKey { serves_unsigned })
         });
         let all_webhooks = webhooks::parse(value(WEBHOOKS_SETTING))?.into_iter();
+        let rows = IdentityRows::of(values)?;
         let mut saved = Self {
             format: FORMAT,
             origin: origin.clone(),
-            keys: keys.into_iter().map(|key| SavedKey::of(key, values)).collect(),
+            keys: BTreeMap::new(),
             user_quotas: BTreeMap::new(),
             roles: BTreeMap::new(),
             providers: under(values, providers::DELETED_PREFIX)
@@ -188,7 +181,16 @@ impl SavedAccess {
             default_key_serves_unsigned: value(CLUSTER_KEYS).is_some() && value(DEFAULT_KEY_SIGNED_ONLY).is_none(),
             default_object_ownership: value(DEFAULT_OWNERSHIP_SETTING).map(ToString::to_string),
             bucket_defaults: None,
+            identities: rows.saved(),
         };
+        let (rights, mut key_stamps) = (Fingerprints::of(&saved.identities), Stamps::new());
+        for key in keys {
+            let (id, is_orphan) = (key.id.clone(), rows.is_orphan(&key));
+            key_stamps.insert(id.clone(), key.stamp());
+            saved
+                .keys
+                .insert(id, SavedKey::of(key, values, &rights).filter(|_| !is_orphan));
+        }
         if let Some(text) = value(DEFAULTS_SETTING) {
             saved.bucket_defaults = Some(SavedDefaults::of(ClusterDefaults::decode(Some(text))?));
         }
@@ -197,7 +199,9 @@ impl SavedAccess {
         }
         for (name, text) in under(values, roles::PREFIX) {
             let role: Option<StoredRole> = parse_setting(text)?;
-            saved.roles.insert(name, role.map(SavedRole::of));
+            saved
+                .roles
+                .insert(name, role.map(|role| SavedRole::of(role, &rows, &key_stamps)));
         }
         // A provider that was set again after its deletion replaces the mark.
         for (name, provider) in providers::parse(value(providers::SETTING))? {
@@ -217,8 +221,14 @@ impl SavedAccess {
 
     fn check_names(&self) -> Result<(), String> {
         let keys = self.keys.iter();
-        let mut wrong_keys =
-            keys.filter(|(id, key)| !is_valid_key_id(id) || key.as_ref().is_some_and(SavedKey::is_wrong));
+        // Without the row of its user, such a key would be restored as an unrestricted tenant's.
+        let lacks_user = |key: &SavedKey| {
+            let user = key.user.as_ref().and_then(|user| self.identities.users.get(user));
+            key.user_rights.is_some() && user.is_none()
+        };
+        let is_wrong = |key: &SavedKey| key.is_wrong() || lacks_user(key);
+        let mut wrong_keys = keys.filter(|(id, key)| !is_valid_key_id(id) || key.as_ref().is_some_and(is_wrong));
+        let mut of_roles = self.roles.values().flatten().flat_map(|role| role.policies.keys());
         let names = (self.roles.keys().chain(self.providers.keys()))
             .chain(self.webhooks.keys())
             .chain(self.encryption_keys.keys());
@@ -226,6 +236,8 @@ impl SavedAccess {
             wrong_keys.next().map(|(id, _)| id),
             names.into_iter().find(|name| !is_name(name)),
             self.user_quotas.keys().find(|user| check_user_name(user).is_err()),
+            self.identities.wrong_name(),
+            of_roles.find(|name| check_policy_name(name).is_err()),
             self.remotes.keys().find(|name| !is_remote_name(name)),
             (self.default_object_ownership.as_ref()).filter(|name| ObjectOwnership::from_name(name).is_err()),
         ];
@@ -233,14 +245,28 @@ impl SavedAccess {
         wrong.map_or(Ok(()), |name| Err(format!("no cluster can have stored {name:?} so")))
     }
 
+    /// Whether it has anything that members below format level 7 would refuse or ignore (rule I7).
+    pub(super) fn needs_identity_level(&self) -> bool {
+        !self.identities.is_empty()
+            || self
+                .keys
+                .values()
+                .flatten()
+                .any(|key| key.restored("", None).identity.is_some())
+            || self.roles.values().flatten().any(|role| !role.policies.is_empty())
+            || self.providers.values().flatten().any(|it| it.groups_name_policies)
+    }
+
     /// Refuses a policy that this release cannot parse, because every request of its holder would fail.
     pub(super) fn check_policies(&self) -> RequestResult<()> {
         let of_keys = self.keys.values().flatten();
         let of_keys = of_keys.flat_map(|key| key.policy.iter().chain(&key.boundary));
-        for policy in of_keys.chain(self.roles.values().flatten().map(|role| &role.policy)) {
+        let roles = self.roles.values().flatten();
+        let with_text = roles.filter(|role| !role.policy.is_empty() || role.policies.is_empty());
+        for policy in of_keys.chain(with_text.map(|role| &role.policy)) {
             AccessPolicy::stored(policy, PolicyHolder::AccessKey).map_err(|error| invalid_document(error.message))?;
         }
-        Ok(())
+        self.identities.check_policies()
     }
 }
 
@@ -252,6 +278,7 @@ impl SavedDefaults {
             drop_leading_slashes,
             unsigned_writes_follow_policy,
             ignore_read_events,
+            admin_apis,
         } = defaults;
         Self {
             cors_origins,
@@ -259,6 +286,7 @@ impl SavedDefaults {
             drop_leading_slashes,
             unsigned_writes_follow_policy,
             ignore_read_events,
+            admin_apis,
         }
     }
 
@@ -269,69 +297,7 @@ impl SavedDefaults {
             drop_leading_slashes: self.drop_leading_slashes,
             unsigned_writes_follow_policy: self.unsigned_writes_follow_policy,
             ignore_read_events: self.ignore_read_events,
-        }
-    }
-}
-
-impl SavedKey {
-    fn of(key: AccessKey, values: &SettingValues) -> (String, Option<Self>) {
-        let AccessKey {
-            id,
-            secret,
-            name,
-            created_ms,
-            state,
-            policy,
-            user,
-            boundary,
-            expires_s,
-            identity: _,
-        } = key;
-        let is_enabled = match state {
-            KeyState::Enabled => true,
-            KeyState::Disabled => false,
-            KeyState::Deleted => return (id, None),
-        };
-        let makers = values.get(&[key_makers::SETTING_PREFIX, &id].concat());
-        let saved = Self {
-            secret,
-            name,
-            created_ms,
-            is_enabled,
-            policy: policy.as_deref().map(str::to_owned),
-            user: user.as_deref().map(str::to_owned),
-            boundary: boundary.as_deref().map(str::to_owned),
-            expires_s,
-            makers: makers.and_then(Option::as_deref).map(str::to_owned),
-        };
-        (id, Some(saved))
-    }
-
-    /// This accepts more than the creation of a key does, because earlier releases have accepted more.
-    pub(super) fn is_wrong(&self) -> bool {
-        !(1..=KEY_TEXT_BYTES_MAX).contains(&self.secret.len())
-            || is_withheld(&self.secret)
-            || !self.makers.as_deref().is_none_or(key_makers::can_store)
-            || self.name.len() > KEY_TEXT_BYTES_MAX
-            || self.user.as_ref().is_some_and(|user| check_user_name(user).is_err())
-    }
-
-    pub(super) fn restored(&self, id: &str) -> AccessKey {
-        AccessKey {
-            id: id.to_owned(),
-            secret: self.secret.clone(),
-            name: self.name.clone(),
-            created_ms: self.created_ms,
-            state: if self.is_enabled {
-                KeyState::Enabled
-            } else {
-                KeyState::Disabled
-            },
-            policy: self.policy.as_deref().map(Arc::from),
-            user: self.user.as_deref().map(Arc::from),
-            boundary: self.boundary.as_deref().map(Arc::from),
-            expires_s: self.expires_s,
-            identity: None,
+            admin_apis: self.admin_apis,
         }
     }
 }
@@ -366,25 +332,44 @@ impl SavedQuota {
 }
 
 impl SavedRole {
-    fn of(role: StoredRole) -> Self {
+    /// Leaves out the trusts that have ended, because a restored user or key of that name would get them (rule I4).
+    fn of(role: StoredRole, rows: &IdentityRows, key_stamps: &Stamps) -> Self {
         let StoredRole {
             policy,
+            policies,
             trusted,
+            trusted_lives,
             duration_s_max,
             until_s,
         } = role;
+        let still_holds = |who: &String| {
+            let life = match who.split_once(':') {
+                Some(("user", name)) => rows.user_stamp(name),
+                Some(("key", id)) => Some(key_stamps.get(id).copied().unwrap_or(0)),
+                _ => Some(0),
+            };
+            life == Some(trusted_lives.get(who).copied().unwrap_or(0))
+        };
         Self {
             policy,
-            trusts: trusted.into_keys().collect(),
+            policies: rows.policy_references(&policies),
+            trusts: trusted.into_keys().filter(still_holds).collect(),
             duration_s_max,
             until_s,
         }
     }
 
-    pub(super) fn restored(&self) -> StoredRole {
+    /// `users` has the stamps here of the backup's users that have a row.
+    pub(super) fn restored(&self, policies: Stamps, users: &Stamps) -> StoredRole {
+        let later_life = |who: &String| {
+            let stamp = *users.get(who.strip_prefix("user:")?)?;
+            (stamp != 0).then(|| (who.clone(), stamp))
+        };
         StoredRole {
             policy: self.policy.clone(),
+            policies,
             trusted: self.trusts.iter().map(|who| (who.clone(), String::new())).collect(),
+            trusted_lives: self.trusts.iter().filter_map(later_life).collect(),
             duration_s_max: self.duration_s_max,
             until_s: self.until_s,
         }
@@ -400,6 +385,7 @@ impl SavedProvider {
             client_id,
             client_secret,
             groups_claim,
+            groups_name_policies,
             console,
             scopes,
             other_origins,
@@ -412,6 +398,7 @@ impl SavedProvider {
             client_id,
             client_secret,
             groups_claim,
+            groups_name_policies,
             console,
             scopes,
             other_origins,
@@ -422,12 +409,17 @@ impl SavedProvider {
         }
     }
 
+    pub(super) fn takes_tokens_of(&self, other: &ProviderConfig) -> bool {
+        self.issuer == other.issuer && self.client_id == other.client_id
+    }
+
     pub(super) fn restored(&self) -> ProviderConfig {
         ProviderConfig {
             issuer: self.issuer.clone(),
             client_id: self.client_id.clone(),
             client_secret: self.client_secret.clone(),
             groups_claim: self.groups_claim.clone(),
+            groups_name_policies: self.groups_name_policies,
             console: self.console,
             scopes: self.scopes.clone(),
             other_origins: self.other_origins.clone(),

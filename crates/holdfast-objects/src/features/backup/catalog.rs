@@ -6,6 +6,7 @@ use holdfast_node::cluster::NAMED_KEYS;
 use holdfast_node::cluster::remotes::{REMOTE_ADDRESSES, REMOTE_SECRETS, REPLICATION_ORDERS};
 use holdfast_s3::configuration::{BucketProperty, ConfigurationKind, KINDS};
 
+use crate::access::identity::{GROUP_PREFIX, POLICY_PREFIX, USER_PREFIX};
 use crate::access::key_makers;
 use crate::access::sts::roles;
 use crate::backend::cluster_defaults::DEFAULTS_SETTING;
@@ -25,8 +26,11 @@ const KEPT: &[&str] = &[
     DEFAULTS_SETTING,
     DEFAULT_KEY_SIGNED_ONLY,
     DEFAULT_OWNERSHIP_SETTING,
+    GROUP_PREFIX,
     NAMED_KEYS,
+    POLICY_PREFIX,
     REMOTE_SECRETS,
+    USER_PREFIX,
     WEBHOOKS_SETTING,
     key_makers::SETTING_PREFIX,
     providers::DELETED_PREFIX,

@@ -2,17 +2,21 @@
 //!
 //! **Invariants.** A copy has a boundary that confines it to the replicas for which it was copied. That boundary names the
 //! origin's cluster, and a key without such a boundary is never changed. No copy is ever enabled again by this module.
+//! Users are not copied, so a key is copied only if its user has the same rights in both clusters.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use holdfast_core::types::bucket::{AccessKey, KeyState, is_valid_key_id};
+use holdfast_core::wire::IDENTITY_LEVEL;
+use holdfast_node::random::random_u64;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 use serde_json::{Value, json};
 
-use super::access::SavedKey;
 use super::export::RegistryContents;
 use super::format::invalid_document;
+use super::identities::{Fingerprints, IdentityRows};
 use super::restore_access::{ambiguous_name, names_in_use};
+use super::saved_keys::SavedKey;
 use super::translation::Translation;
 use crate::access::key_makers;
 use crate::backend::Backend;
@@ -25,6 +29,14 @@ pub(super) struct AccessKeyCopy {
 }
 
 impl AccessKeyCopy {
+    fn with_state(old: &AccessKey, state: KeyState) -> Self {
+        Self {
+            old: Some(old.clone()),
+            new: AccessKey { state, ..old.clone() },
+            makers: None,
+        }
+    }
+
     pub(super) fn conflict(&self) -> Option<String> {
         let old = self.old.as_ref().filter(|old| old.policy != self.new.policy)?;
         let is_copied = old
@@ -36,6 +48,9 @@ impl AccessKeyCopy {
 
     pub(super) async fn store(&self, backend: &Backend) -> RequestResult<()> {
         let id = &self.new.id;
+        if self.new.identity.is_some() {
+            backend.require_level(IDENTITY_LEVEL)?;
+        }
         if let Some(makers) = &self.makers {
             key_makers::store(&backend.client, id, makers).await?;
         }
@@ -95,6 +110,7 @@ fn confined(boundary: Option<&str>, id: &str, scope: &BTreeSet<String>) -> Optio
 fn copy_of(
     id: &str,
     saved: &mut SavedKey,
+    user_stamp: Option<u64>,
     scope: &BTreeSet<String>,
     translation: &Translation<'_>,
 ) -> RequestResult<AccessKey> {
@@ -107,6 +123,8 @@ fn copy_of(
         return Err(invalid_document(format!("the key {id:?} is malformed")));
     }
     saved.boundary = boundary;
+    // Only the origin changes a copy. The text in MinIO's dialect was not translated, and a row has little room.
+    (saved.is_self_managed, saved.minio_policy) = (false, None);
     let parse = |text: &str| {
         AccessPolicy::stored(text, PolicyHolder::AccessKey)
             .map_err(|error| refusal(id, &format!("cannot get its rights here: {}", error.message)))
@@ -121,7 +139,24 @@ fn copy_of(
     {
         return Err(refusal(id, "may replicate, so it could write to the replica"));
     }
-    Ok(saved.restored(id))
+    Ok(saved.restored(id, user_stamp))
+}
+
+fn other_user(id: &str, user: &str) -> RequestError {
+    RequestError::conflict(
+        "not_copied",
+        format!("the key {id} belongs to {user}, whose kind, state, groups or policies differ at the replica"),
+        "give the user the same ones in both clusters, as `holdfast apply` does, or leave this key out",
+    )
+}
+
+/// If the origin has used the id again, a new stamp ends the sessions and trusts of the earlier copy (rule I4).
+fn keep_life(old: &AccessKey, new: &mut AccessKey) {
+    if old.created_ms != new.created_ms {
+        new.identity.get_or_insert_default().stamp = random_u64().max(1);
+    } else if old.stamp() != 0 {
+        new.identity.get_or_insert_default().stamp = old.stamp();
+    }
 }
 
 /// Returns the keys that must change. In `offered`, `None` is a key that the origin has deleted.
@@ -133,16 +168,11 @@ pub(super) fn plan_keys(
     warnings: &mut Vec<String>,
 ) -> RequestResult<Vec<AccessKeyCopy>> {
     let (arn, mut copies) = (format!("arn:aws:s3:::{bucket}"), Vec::new());
-    for key in here.keys.iter().filter(|key| key.state != KeyState::Deleted) {
+    let rows = IdentityRows::of(&here.values)?;
+    let is_live = |key: &AccessKey| key.state != KeyState::Deleted && !rows.is_orphan(key);
+    for key in here.keys.iter().filter(|key| is_live(key)) {
         match (scope_of_copy(key, translation), offered.get(&key.id)) {
-            (Some(_), Some(None)) => copies.push(AccessKeyCopy {
-                old: Some(key.clone()),
-                new: AccessKey {
-                    state: KeyState::Deleted,
-                    ..key.clone()
-                },
-                makers: None,
-            }),
+            (Some(_), Some(None)) => copies.push(AccessKeyCopy::with_state(key, KeyState::Deleted)),
             // Skipping it would leave rights in force that the origin may have revoked.
             (Some(scope), None) if scope.contains(&arn) && key.state == KeyState::Enabled => {
                 let message = format!("the key {} was copied earlier, and would not be updated", key.id);
@@ -156,6 +186,7 @@ pub(super) fn plan_keys(
         }
     }
     let (users, ids) = names_in_use(here, translation.to);
+    let rights = Fingerprints::of(&rows.saved());
     for (id, mut saved) in offered.into_iter().filter_map(|(id, saved)| Some((id, saved?))) {
         if translation.renaming.is_some() {
             return Err(refusal(
@@ -164,15 +195,32 @@ pub(super) fn plan_keys(
             ));
         }
         let old = here.keys.iter().find(|key| key.id == id);
+        let user = saved.user.clone().unwrap_or_default();
+        let user_stamp = rows.user_stamp(&user).filter(|_| rows.users.contains_key(&user));
+        let is_ambiguous = ambiguous_name(&id, &saved, user_stamp.is_some(), &users, &ids).is_some();
         let scope = match old {
-            Some(old) => scope_of_copy(old, translation).filter(|_| old.state != KeyState::Deleted),
-            None if ids.contains(id.as_str()) || ambiguous_name(&id, &saved, &users, &ids).is_some() => None,
+            _ if rows.user_stamp(&user).is_none() => None,
+            Some(old) => scope_of_copy(old, translation).filter(|_| is_live(old)),
+            None if ids.contains(id.as_str()) || is_ambiguous => None,
             None => Some(BTreeSet::new()),
         };
         let mut scope =
             scope.ok_or_else(|| refusal(&id, "collides with a key or user that the replica's cluster has or had"))?;
+        if saved.user_rights.as_ref() != rights.users.get(&user) {
+            // A refusal would leave an earlier copy with rights that the origin has revoked.
+            let old = old.ok_or_else(|| other_user(&id, &user))?;
+            warnings.push(format!(
+                "the key {id} is disabled at the replica, because {user} has other rights there"
+            ));
+            let is_enabled = old.state == KeyState::Enabled;
+            copies.extend(is_enabled.then(|| AccessKeyCopy::with_state(old, KeyState::Disabled)));
+            continue;
+        }
         scope.extend([arn.clone(), format!("{arn}/*")]);
-        let mut new = copy_of(&id, &mut saved, &scope, translation)?;
+        let mut new = copy_of(&id, &mut saved, user_stamp, &scope, translation)?;
+        if let Some(old) = old {
+            keep_life(old, &mut new);
+        }
         if new.state == KeyState::Enabled && old.is_some_and(|old| old.state == KeyState::Disabled) {
             new.state = KeyState::Disabled;
             warnings.push(format!(

@@ -24,6 +24,8 @@ use super::catalog::is_self_acting;
 use super::definition::BucketDefinition;
 use super::format::{ClusterIdentity, invalid_document};
 use super::translation::Translation;
+use crate::access::identity::USER_PREFIX;
+use crate::access::keys::require_tenant;
 use crate::access::{Caller, OpenBucket};
 use crate::backend::Backend;
 use crate::backend::oidc::parse_setting;
@@ -352,12 +354,16 @@ async fn missing_webhooks(backend: &Backend, kind: &ConfigurationKind, document:
     Ok(warnings)
 }
 
-/// Adapts policy and ACL to this cluster and to the bucket's name here. Returns warnings.
+/// Adapts policy and ACL to this cluster and to the bucket's name here. Returns warnings. Refuses an owner that is a
+/// shared user here.
 pub(super) async fn translate(
     backend: &Backend,
     name: &str,
     definition: &mut BucketDefinition,
 ) -> RequestResult<Vec<String>> {
+    if let Some(user) = &definition.user {
+        require_tenant(backend, user).await?;
+    }
     let (old, mut warnings) = (definition.name.as_str(), Vec::new());
     let mut translation = Translation {
         from: &definition.origin,
@@ -460,6 +466,9 @@ pub(super) fn review_access(name: &str, definition: &BucketDefinition, warnings:
 fn is_client(registry: &Registry, cluster: &ClusterIdentity, name: &str) -> bool {
     name == cluster.canonical_id
         || name == cluster.root_key_id
+        || registry
+            .setting(&[USER_PREFIX, name].concat())
+            .is_some_and(|row| &**row != "null")
         || (registry.access_keys()).any(|key| key.id == name || key.user.as_deref() == Some(name))
 }
 
