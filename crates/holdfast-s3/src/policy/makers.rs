@@ -1,7 +1,8 @@
 //! Judges a key that a user has made as each of its makers, too, so that a new id gains nothing (decision 63).
 //!
 //! **Invariant**: a statement denies what it would deny to any maker, and allows only what it would allow to all.
-//! The exception is a statement that spells out the key's id. Ids are random, so its author knew this very key.
+//! The exception is a statement that spells out the key's id. A user cannot choose an id that a policy has, so its
+//! author knew this very key.
 
 use super::condition::{Condition, Test};
 use super::keys::Fact;
