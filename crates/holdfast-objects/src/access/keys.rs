@@ -84,7 +84,7 @@ pub(crate) async fn is_user(client: &ClusterClient, name: &str) -> Result<bool, 
 
 /// Whether a user has this name, or once had it and still owns a bucket or has rights in one. Policies name users and
 /// keys alike, so a key with that id would get the user's rights.
-pub async fn is_user_name(backend: &Backend, name: &str) -> BackendResult<bool> {
+pub(crate) async fn is_user_name(backend: &Backend, name: &str) -> BackendResult<bool> {
     if is_user(&backend.client, name).await? {
         return Ok(true);
     }

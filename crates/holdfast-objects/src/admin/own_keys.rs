@@ -14,13 +14,14 @@ use std::sync::Arc;
 use holdfast_core::types::bucket::{AccessKey, Bucket, KeyState, is_key_id};
 use holdfast_s3::sts::denials_in;
 use http::StatusCode;
+use serde_json::Value;
 use tracing::info;
 
 use super::identity::key_rows::{self, DeletedId};
 use super::identity::{IdentityError, IdentityResult, KeyChange, Kind};
 use super::secrets::end_sessions;
 use crate::access::authentication::revocation;
-use crate::access::identity::{KeyDetails, UserKind};
+use crate::access::identity::{KeyDetails, UserKind, named_policy};
 use crate::access::keys::{is_user, keys_where, live_key, names_client};
 use crate::access::policy_review::could_replicate;
 use crate::access::sts::roles;
@@ -150,12 +151,21 @@ impl<'a> KeyOwner<'a> {
         if is_used {
             return Err(id_taken());
         }
-        let all_roles = roles::list(client, "").await?;
-        let mut live_roles = all_roles.iter().filter_map(|(_, role)| role.as_ref());
-        if live_roles.any(|role| trusts.iter().any(|who| role.trusted.contains_key(who))) {
-            return Err(id_taken());
+        let mut is_named =
+            (buckets.iter().filter_map(|bucket| bucket.access.policy.as_deref())).any(|policy| spells_id(policy, id));
+        if let Some(rights) = &self.caller.user_rights {
+            is_named |= (rights.policies.iter()).any(|held| spells_id(&held.policy.translation.text, id));
+            is_named |= rights.boundary.as_deref().is_some_and(|policy| spells_id(policy, id));
         }
-        Ok(())
+        for (_, role) in roles::list(client, "").await? {
+            let Some(role) = role else { continue };
+            is_named |= trusts.iter().any(|who| role.trusted.contains_key(who)) || spells_id(&role.policy, id);
+            for name in role.policies.keys() {
+                let policy = named_policy(self.backend, name, None).await?;
+                is_named |= policy.is_some_and(|policy| spells_id(&policy.translation.text, id));
+            }
+        }
+        if is_named { Err(id_taken()) } else { Ok(()) }
     }
 
     async fn store_makers(&self, key: &AccessKey, creator: &AccessKey) -> RequestResult<()> {
@@ -314,6 +324,18 @@ fn require_room(user: &str, stored: &[AccessKey], keys_max: u64) -> RequestResul
     Ok(())
 }
 
+/// Whether a policy has this id as a value or at the end of an ARN. A condition on it would apply to a key with that id,
+/// whatever it says of the key's makers. Conditions may ignore case, and JSON may have escapes.
+fn spells_id(policy: &str, id: &str) -> bool {
+    let parsed = policy
+        .contains('\\')
+        .then(|| serde_json::from_str::<Value>(policy).ok());
+    let unescaped = parsed.flatten().map(|policy| policy.to_string());
+    let text = unescaped.as_deref().unwrap_or(policy).to_ascii_lowercase();
+    let id = id.to_ascii_lowercase();
+    text.contains(&format!("\"{id}\"")) || text.contains(&format!("/{id}\""))
+}
+
 /// The earlier of two expiries, where `None` means never.
 fn earlier(one_s: Option<u64>, other_s: Option<u64>) -> Option<u64> {
     one_s.into_iter().chain(other_s).min()
@@ -366,6 +388,14 @@ mod tests {
             ..open.clone()
         };
         assert!(lifts_limit(&until(8), &until(9)) && !lifts_limit(&until(9), &until(8)));
+    }
+
+    #[test]
+    fn an_id_is_found_in_any_spelling() {
+        for policy in [r#"["robot"]"#, r#"["ROBOT"]"#, r#"["arn:aws:iam:::user/\u0072obot"]"#] {
+            assert!(spells_id(policy, "robot"), "{policy}");
+        }
+        assert!(!spells_id(r#"["robots", "my-robot"]"#, "robot"));
     }
 
     #[test]

@@ -126,11 +126,10 @@ impl Identities<'_> {
 
     /// Creates a user, or returns the one of this kind that has the name.
     async fn user_or_create(&self, name: &str, kind: UserKind, change: &Change) -> IdentityResult<StoredUser> {
-        let is_shared = kind == UserKind::Shared;
         match self.create_user(name, kind, change).await {
             Err(exists @ IdentityError::Exists(..)) => {
                 let user = rows::confirmed::<StoredUser>(self.backend, name).await?.live();
-                (user.filter(|user| (user.kind == UserKind::Shared) == is_shared)).ok_or(exists)
+                user.filter(|user| user.kind == kind).ok_or(exists)
             }
             created => created,
         }

@@ -23,6 +23,9 @@ mod keys;
 mod policies;
 mod users;
 
+#[cfg(test)]
+mod tests;
+
 pub use deleted::Tombstones;
 pub use edits::{Change, NameChange};
 pub use error::{IdentityError, IdentityResult, Kind};

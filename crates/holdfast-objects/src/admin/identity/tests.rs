@@ -1,0 +1,168 @@
+//! Stops changes of several rows halfway, as a crash or a race would, and checks what the next change makes of them.
+
+use holdfast_core::types::bucket::KeyState;
+use holdfast_s3::policy::dialect::Dialect;
+
+use super::references::{confirm_or_undo, delete_marked, mark, targets_of};
+use super::{Change, Changed, Identities, IdentityError, IfExists, KeyChange, Kind, new_key, rows};
+use crate::access::authentication::key_secret_name;
+use crate::access::identity::{Row, StoredPolicy, StoredUser, UserKind};
+use crate::access::{Caller, RequestSource};
+use crate::admin::own_keys::KeyOwner;
+use crate::backend::{Backend, BackendConfig};
+use crate::features;
+use crate::server::{MemoryNode, Operator};
+
+const READS: &str = r#"{"Version": "2012-10-17",
+    "Statement": [{"Effect": "Allow", "Action": ["s3:GetObject"], "Resource": ["arn:aws:s3:::*"]}]}"#;
+
+fn new_backend() -> Backend {
+    features::new_backend(MemoryNode::start("key", "secret"), &BackendConfig::default())
+}
+
+fn attaching(policies: &[&str]) -> Change {
+    let mut change = Change::default();
+    change.policies.add = policies.iter().map(|&name| name.to_owned()).collect();
+    change
+}
+
+async fn put_policy(all: Identities<'_>, name: &str) {
+    let put = all.put_policy(name, READS, Dialect::Aws, None, IfExists::Refuse);
+    put.await.unwrap();
+}
+
+async fn write_user(backend: &Backend, name: &str, row: Row<StoredUser>) {
+    let write = |_: Row<StoredUser>| Ok::<_, IdentityError>(row.clone());
+    rows::change::<StoredUser>(backend, name, &write).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_attachment_stops_a_deletion_that_has_missed_it() {
+    let backend = new_backend();
+    let all = Identities::of(&backend, Operator::CHECKED);
+    put_policy(all, "reads").await;
+    let token = mark::<StoredPolicy>(&backend, "reads", 0).await.unwrap();
+    all.create_group("staff", &attaching(&["reads"])).await.unwrap();
+    let deleted = delete_marked::<StoredPolicy>(&backend, "reads", token).await;
+    assert!(matches!(deleted, Err(IdentityError::InUse { .. })), "{deleted:?}");
+    assert_eq!(all.policy("reads").await.unwrap().deletion, None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_that_attaches_a_deleted_policy_is_undone_as_a_whole() {
+    let backend = new_backend();
+    let all = Identities::of(&backend, Operator::CHECKED);
+    put_policy(all, "reads").await;
+    let change = attaching(&["reads", "full-access"]);
+    let before = all
+        .create_user("ada", UserKind::Shared, &Change::default())
+        .await
+        .unwrap();
+    let targets = targets_of(&backend, &change).await.unwrap();
+    all.delete_policy("reads").await.unwrap();
+    put_policy(all, "reads").await;
+    let after = change.edit_user(&before, &targets, 1).unwrap();
+    write_user(&backend, "ada", Row::Live(after.clone())).await;
+    assert!(all.warnings(&after).await.unwrap()[0].contains("reads of the user was deleted"));
+    let changed = Changed {
+        before: Some(before.clone()),
+        after: Some(after),
+    };
+    let confirmed = confirm_or_undo::<StoredUser>(&backend, "ada", &changed, &targets, |_, _| ()).await;
+    assert!(matches!(confirmed, Err(IdentityError::NoSuch(Kind::Policy, _))));
+    assert_eq!(all.user("ada").await.unwrap(), before);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_keys_of_a_deleted_user_stay_dead_and_free_their_ids() {
+    let backend = new_backend();
+    let all = Identities::of(&backend, Operator::CHECKED);
+    let key = |id: &str, user: Option<&str>| new_key(Some(id.to_owned()), None, user).unwrap();
+    let first = all.put_user_with_key("ada", "first secret", true).await.unwrap();
+    all.create_key(key("robot", Some("ada"))).await.unwrap();
+    write_user(&backend, "ada", Row::Deleted).await;
+    assert!(all.keys().await.unwrap().is_empty());
+    assert!(all.set_key_user("robot", None).await.is_err());
+    assert_ne!(all.create_key(key("robot", None)).await.unwrap().stamp(), 0);
+    all.delete_user("ada").await.unwrap();
+    assert_eq!(backend.client.access_key("ada").await, Ok(None));
+    assert!(matches!(all.delete_user("ada").await, Err(IdentityError::NoSuch(..))));
+
+    let second = all.put_user_with_key("ada", "second secret", true).await.unwrap();
+    assert_ne!(second.stamp, first.stamp);
+    let late = all.create_key_of(&first, key("late", Some("ada"))).await;
+    assert!(matches!(late, Err(IdentityError::NoSuch(Kind::User, _))), "{late:?}");
+    assert_eq!(all.keys_of("ada").await.unwrap().len(), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_user_adopts_nothing_and_a_tenants_first_row_reaches_its_keys() {
+    let backend = new_backend();
+    let all = Identities::of(&backend, Operator::CHECKED);
+    let key = all.create_key(new_key(None, None, Some("ada")).unwrap()).await.unwrap();
+    assert_eq!(key.identity, None);
+    for name in ["ada", key.id.as_str(), "key", "admin", "anonymous"] {
+        assert!(
+            all.put_user_with_key(name, "a long secret", true).await.is_err(),
+            "{name}"
+        );
+        assert!(
+            all.create_user(name, UserKind::Tenant, &Change::default())
+                .await
+                .is_err(),
+            "{name}"
+        );
+    }
+    let disabled = StoredUser {
+        is_enabled: false,
+        ..StoredUser::implied_tenant()
+    };
+    write_user(&backend, "ada", Row::Live(disabled)).await;
+    all.change_user("ada", &Change::default()).await.unwrap();
+    assert!(all.key(&key.id).await.unwrap().identity.is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_new_secret_ends_the_sessions_of_a_user() {
+    let backend = new_backend();
+    let all = Identities::of(&backend, Operator::CHECKED);
+    for (secret, ends_sessions) in [("first secret", false), ("first secret", false), ("other secret", true)] {
+        all.put_user_with_key("ada", secret, true).await.unwrap();
+        let replaced_ms = backend.client.replaced_ms(&key_secret_name("ada")).await.unwrap();
+        assert_eq!(replaced_ms.is_some(), ends_sessions);
+        assert_eq!(all.key("ada").await.unwrap().secret, secret);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_user_lifts_its_own_limits_but_not_those_of_an_operator() {
+    let backend = new_backend();
+    let all = Identities::of(&backend, Operator::CHECKED);
+    all.put_user_with_key("ada", "a long secret", true).await.unwrap();
+    all.change_user("ada", &attaching(&["readwrite"])).await.unwrap();
+    let own = all.key("ada").await.unwrap();
+    let rights = backend.identities.rights_of(&backend.client, &own).await.unwrap();
+    let caller = Caller::of_key(&own, rights.ok().flatten(), RequestSource::default());
+    let owner = KeyOwner::of(&backend, &caller).unwrap();
+    let key = |id: &str| new_key(Some(id.to_owned()), None, None).unwrap();
+    let state = |is_enabled| KeyChange {
+        is_enabled: Some(is_enabled),
+        ..KeyChange::default()
+    };
+    owner.create(key("robot")).await.unwrap();
+    owner.change("robot", &state(false)).await.unwrap();
+    assert_eq!(
+        owner.change("robot", &state(true)).await.unwrap().state,
+        KeyState::Enabled
+    );
+    all.change_key("robot", &state(false)).await.unwrap();
+    assert!(owner.change("robot", &state(true)).await.is_err());
+    assert!(owner.delete("robot").await.unwrap().is_some());
+
+    all.create_user("bob", UserKind::Shared, &Change::default())
+        .await
+        .unwrap();
+    for id in ["robot", "ada", "bob", "key"] {
+        assert!(owner.create(key(id)).await.is_err(), "{id}");
+    }
+}
