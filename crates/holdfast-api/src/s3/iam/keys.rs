@@ -50,9 +50,10 @@ async fn named_key(call: &IamCall<'_>) -> IamResult<AccessKey> {
 
 pub(super) async fn create(call: &IamCall<'_>) -> IamResult<Elements> {
     // A key for an unknown name would imply a tenant with full access.
-    let user = existing_user(call).await?;
-    let key = new_key(None, None, Some(user))?;
-    let key = call.identities.create_key(key).await?;
+    let name = call.user_name()?;
+    let user = call.identities.user(name).await?;
+    let key = new_key(None, None, Some(name))?;
+    let key = call.identities.create_key_of(&user, key).await?;
     audit(call, &key);
     let mut created = elements(&key);
     created.push(("SecretAccessKey", Value::Text(key.secret)));
