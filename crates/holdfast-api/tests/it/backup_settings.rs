@@ -14,6 +14,8 @@ use crate::teams::{ROOT, add_key, block_on};
 
 const BUCKET: &str = include_str!("../golden/backup-bucket-1.json");
 const ACCESS: &str = include_str!("../golden/backup-access-1.json");
+/// The fields of the access document that only a cluster with users, groups or named policies writes.
+const IDENTITIES: &str = include_str!("../golden/backup-identities-1.json");
 const HOUR_MS: u64 = 3_600_000;
 
 fn golden(text: &str) -> Value {
@@ -96,6 +98,22 @@ fn the_golden_documents_are_restored_and_backed_up_again_without_loss() {
     assert_eq!(bucket["definition"], in_this_cluster(BUCKET));
     assert_eq!((&bucket["gap"], &settings["gaps"]), (&Value::Null, &json!([])));
     assert!(!settings.to_string().contains(SECRET));
+}
+
+#[test]
+fn the_golden_identities_are_restored_and_backed_up_again_without_loss() {
+    let server = Server::start();
+    let access = crate::provider::merged(quick_access(), &golden(IDENTITIES));
+    let added = restore_access(&server, &access)["added"].to_string();
+    assert!(added.contains("user ada") && added.contains("key robot"), "{added}");
+    assert_eq!(restore_access(&server, &access)["added"], json!([]));
+    let settings = get(&server, "backup/settings");
+    let fingerprint = settings["access"]["keys"]["ada"]["user_rights"].as_str().unwrap();
+    let expected = golden(&IDENTITIES.replace("FINGERPRINT", fingerprint));
+    for field in ["identities", "keys", "roles"] {
+        assert_eq!(settings["access"][field], expected[field], "{field}");
+    }
+    assert_eq!(settings["gaps"], json!([]));
 }
 
 #[test]

@@ -1,6 +1,6 @@
 //! An access key in a backup, or on its way to a replica.
 //!
-//! **Invariant**: release 0.3.0 refuses a key with a field that it does not know. Each limit that it would ignore is
+//! **Invariant**: release 0.3.0 refuses to restore a key with a field that it does not know. Each limit that it would ignore is
 //! such a field, and is absent from the keys that do not need it.
 
 use std::sync::Arc;
