@@ -16,7 +16,6 @@ pub enum Kind {
     Group,
     Policy,
     Key,
-    InlinePolicy,
 }
 
 /// Nothing has changed, unless [`IdentityError::Request`] says otherwise.
@@ -55,7 +54,6 @@ impl fmt::Display for Kind {
             Self::Group => "group",
             Self::Policy => "policy",
             Self::Key => "access key",
-            Self::InlinePolicy => "inline policy",
         })
     }
 }
@@ -98,11 +96,10 @@ impl From<IdentityError> for RequestError {
             E::NoSuch(Kind::User, _) => (missing, "no_such_user", "see `holdfast user list`"),
             E::NoSuch(Kind::Group, _) => (missing, "no_such_group", "see `holdfast group list`"),
             E::NoSuch(Kind::Policy, _) => (missing, "no_such_policy", "see `holdfast policy list`"),
-            E::NoSuch(Kind::InlinePolicy, _) => (missing, "no_such_policy", "show the user or group that holds it"),
             E::NoSuch(Kind::Key, _) => (missing, "no_such_key", "see `holdfast key list`"),
             E::Exists(Kind::User, _) => (conflict, "user_exists", "change that user, or choose another name"),
             E::Exists(Kind::Group, _) => (conflict, "group_exists", "change that group, or choose another name"),
-            E::Exists(Kind::Policy | Kind::InlinePolicy, _) => (conflict, "policy_exists", "choose another name"),
+            E::Exists(Kind::Policy, _) => (conflict, "policy_exists", "choose another name"),
             E::Exists(Kind::Key, _) => (conflict, "key_exists", "choose another id"),
             E::InUse { kind: Kind::User, .. } => (
                 conflict,
