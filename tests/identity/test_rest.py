@@ -112,7 +112,9 @@ def test_a_name_returns_without_the_keys_of_its_earlier_user(site):
     old = new_user(site, "ada", policies=["full-access"])
     assert site.rest("DELETE", "/v1/users/ada")["users"] == []
     site.rest("PUT", "/v1/users/ada", {"policies": ["read-access"]})
-    new = site.rest("POST", "/v1/keys", {"user": "ada", "access_key_id": old["access_key_id"]})
+    again = {"user": "ada", "access_key_id": old["access_key_id"]}
+    assert refusal(site, "POST", "keys", again) == (409, "key_exists")
+    new = site.rest("POST", "/v1/keys?reuse=true", again)
     assert (rights(site, old), rights(site, new)) == ("", "get secret")
     assert rights(site, site.rest("POST", "/v1/keys", {"user": "ada", "access_key_id": "ada"})) == "get secret"
     assert refusal(site, "POST", "keys", {"user": "ada", "access_key_id": "ada"}) == (409, "key_exists")

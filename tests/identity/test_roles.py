@@ -95,7 +95,7 @@ def test_a_trust_ends_with_the_life_of_its_user_or_key(site):
     role = {"trusts": ["key:robot", "user:ada"], "policies": ["read-access"]}
 
     def new_parents():
-        return [new_user(site, "ada", policies=["read-access"]), site.rest("POST", "/v1/keys", {"access_key_id": "robot"})]
+        return [new_user(site, "ada", policies=["read-access"]), site.rest("POST", "/v1/keys?reuse=true", {"access_key_id": "robot"})]
 
     parents = new_parents()
     for _ in range(2):

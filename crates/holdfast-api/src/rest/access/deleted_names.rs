@@ -13,20 +13,15 @@ use crate::rest::{App, By};
 
 #[derive(Deserialize, IntoParams)]
 #[into_params(parameter_in = Query)]
-pub(crate) struct ReuseQuery {
-    /// With `false`, the request is refused if the cluster has or had this name or id. Default: `true`
-    reuse: Option<bool>,
-}
-
-impl ReuseQuery {
-    pub(super) fn reuses(&self) -> bool {
-        self.reuse != Some(false)
-    }
+pub(crate) struct OnceQuery {
+    /// Refuse the request if the cluster has or had this name. Default: `false`
+    #[serde(default)]
+    pub(super) once: bool,
 }
 
 /// List the deleted names
 ///
-/// A request with `reuse=false` cannot take them.
+/// A request with `once=true` cannot take them.
 #[utoipa::path(
     get, path = "/v1/deleted-names", operation_id = "list_deleted_names", tag = "keys",
     responses((status = 200, description = "The names, sorted", body = DeletedNames), ReadFaults)

@@ -11,7 +11,7 @@ use holdfast_s3::model::names::check_group_name;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::deleted_names::ReuseQuery;
+use super::deleted_names::OnceQuery;
 use super::identity_requests::{ChangeNotes, adding, adding_inline, enables, state_name};
 use crate::http::document;
 use crate::json::SortedJson;
@@ -104,7 +104,7 @@ pub(crate) async fn read(
 ///
 /// It is refused if the group exists. Users join it by `PATCH /v1/users/{name}`.
 #[utoipa::path(
-    put, path = "/v1/groups/{name}", operation_id = "create_group", tag = "keys", params(GroupInPath, ReuseQuery),
+    put, path = "/v1/groups/{name}", operation_id = "create_group", tag = "keys", params(GroupInPath, OnceQuery),
     request_body(content = Option<NewGroup>, example = json!({"policies": ["read-access"]})),
     responses(
         (status = 200, description = "The group", body = GroupList),
@@ -114,11 +114,11 @@ pub(crate) async fn read(
 pub(crate) async fn create(
     State(app): App,
     caller: By,
-    Query(query): Query<ReuseQuery>,
+    Query(query): Query<OnceQuery>,
     Path(name): Path<GroupInPath>,
     body: Body,
 ) -> ApiResult<SortedJson<GroupList>> {
-    let identities = Identities::of(&app.backend, caller.require_operator()?).reusing_names(query.reuses());
+    let identities = Identities::of(&app.backend, caller.require_operator()?).reusing_names(!query.once);
     let (name, new) = (name.checked()?, document::<NewGroup>(body).await?);
     let change = Change {
         is_enabled: enables(new.state.as_deref())?,

@@ -23,7 +23,6 @@ use http::StatusCode;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::deleted_names::ReuseQuery;
 use super::key_rights::{future_s, policy_of};
 use crate::http::document;
 use crate::json::{SortedJson, time};
@@ -39,6 +38,17 @@ pub(crate) struct AccessKeyPath {
     /// Its id
     #[param(example = "HF7Q3XAMPLE0KEY01234")]
     id: String,
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct NewKeyQuery {
+    /// An operator's key may take the id of a deleted one. Nothing of that key returns. Default: `false`
+    #[serde(default)]
+    reuse: bool,
+    /// Refuse the request if `user` was deleted, instead of making a new tenant. Default: `false`
+    #[serde(default)]
+    once: bool,
 }
 
 /// List access keys
@@ -67,10 +77,10 @@ pub(crate) async fn list(State(app): App, axum::Extension(caller): By) -> ApiRes
 
 /// Create an access key
 ///
-/// Only this response contains the secret. The id of a deleted key may be used again, but nothing of that key returns.
+/// Only this response contains the secret. The id of a deleted key is refused, unless `reuse` is set.
 /// Needs an operator. A user's key without a policy may create keys for that user, which expire no later than itself.
 #[utoipa::path(
-    post, path = "/v1/keys", operation_id = "create_key", tag = "keys", params(ReuseQuery),
+    post, path = "/v1/keys", operation_id = "create_key", tag = "keys", params(NewKeyQuery),
     request_body(content = Option<NewKey>, example = json!({"name": "laptop"})),
     responses(
         (status = 201, description = "The access key and its secret", body = KeyCreated),
@@ -80,16 +90,28 @@ pub(crate) async fn list(State(app): App, axum::Extension(caller): By) -> ApiRes
 pub(crate) async fn create(
     State(app): App,
     axum::Extension(caller): By,
-    Query(query): Query<ReuseQuery>,
+    Query(query): Query<NewKeyQuery>,
     body: Body,
 ) -> ApiResult {
     let Ok(operator) = caller.require_key_manager() else {
         return created(&app.backend, &caller, create_own(&app, &caller, body).await?).await;
     };
     let key = key_of(document(body).await?, &app.backend)?;
-    let identities = Identities::of(&app.backend, operator).reusing_names(query.reuses());
-    let key = identities.create_key(key).await?;
-    created(&app.backend, &caller, key).await
+    let identities = Identities::of(&app.backend, operator).reusing_names(!query.once);
+    let stored = if query.reuse {
+        identities.create_key(key).await
+    } else {
+        identities.create_key_once(key).await
+    };
+    match stored {
+        Err(taken @ IdentityError::Exists(Kind::Key, _)) if !query.reuse => Err(Problem::new(
+            StatusCode::CONFLICT,
+            "key_exists",
+            taken.to_string(),
+            "choose another id. If that key was deleted, `holdfast key create --reuse-id` or `?reuse=true` takes its id",
+        )),
+        stored => created(&app.backend, &caller, stored?).await,
+    }
 }
 
 async fn create_own(app: &RestState, caller: &Caller, body: Body) -> ApiResult<AccessKey> {

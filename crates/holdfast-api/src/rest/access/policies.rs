@@ -13,7 +13,7 @@ use holdfast_s3::policy::dialect::{AdminRights, Dialect, translate};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::deleted_names::ReuseQuery;
+use super::deleted_names::OnceQuery;
 use super::key_rights::policy_of;
 use crate::http::document;
 use crate::json::SortedJson;
@@ -100,18 +100,18 @@ pub(crate) async fn read(
 ///
 /// Once answered, it holds for all users, groups and roles that have it, on every node and gateway.
 #[utoipa::path(
-    put, path = "/v1/policies/{name}", operation_id = "set_policy", tag = "keys", params(PolicyInPath, ReuseQuery),
+    put, path = "/v1/policies/{name}", operation_id = "set_policy", tag = "keys", params(PolicyInPath, OnceQuery),
     request_body(content = NewPolicy, example = json!({"allows": {"rights": ["read"], "buckets": ["photos"]}})),
     responses((status = 200, description = "The policy", body = PolicyList), BadRequest, AnyConflict, WriteFaults)
 )]
 pub(crate) async fn set(
     State(app): App,
     caller: By,
-    Query(query): Query<ReuseQuery>,
+    Query(query): Query<OnceQuery>,
     Path(name): Path<PolicyInPath>,
     body: Body,
 ) -> ApiResult<SortedJson<PolicyList>> {
-    let identities = Identities::of(&app.backend, caller.require_operator()?).reusing_names(query.reuses());
+    let identities = Identities::of(&app.backend, caller.require_operator()?).reusing_names(!query.once);
     let (name, new) = (name.checked()?, document::<NewPolicy>(body).await?);
     let dialect = new.dialect.as_deref().map_or(Some(Dialect::Aws), Dialect::from_name);
     let dialect = dialect.ok_or_else(|| Problem::bad_request("`dialect` is unknown", "write aws or minio"))?;
@@ -125,10 +125,10 @@ pub(crate) async fn set(
         };
         labels = Some(Labels { description, ..old });
     }
-    let if_exists = if query.reuses() {
-        IfExists::Replace
-    } else {
+    let if_exists = if query.once {
         IfExists::Refuse
+    } else {
+        IfExists::Replace
     };
     let stored = (identities.put_policy(&name, &text, dialect, labels, if_exists)).await?;
     let detail = format!("dialect {}: {text:.2048}", dialect.name());

@@ -15,7 +15,7 @@ use holdfast_s3::model::names::check_user_name;
 use serde::Deserialize;
 use utoipa::IntoParams;
 
-use super::deleted_names::ReuseQuery;
+use super::deleted_names::OnceQuery;
 use super::identity_requests::{ChangeNotes, adding, adding_inline, enables, state_name};
 use crate::http::document;
 use crate::json::SortedJson;
@@ -113,7 +113,7 @@ pub(crate) async fn read(
 ///
 /// It is refused if a user or an access key has this name. The user has no key yet.
 #[utoipa::path(
-    put, path = "/v1/users/{name}", operation_id = "create_user", tag = "keys", params(UserInPath, ReuseQuery),
+    put, path = "/v1/users/{name}", operation_id = "create_user", tag = "keys", params(UserInPath, OnceQuery),
     request_body(content = Option<NewUser>, example = json!({"policies": ["read-access"]})),
     responses(
         (status = 200, description = "The user", body = UserDetailsList),
@@ -123,7 +123,7 @@ pub(crate) async fn read(
 pub(crate) async fn create(
     State(app): App,
     caller: By,
-    Query(query): Query<ReuseQuery>,
+    Query(query): Query<OnceQuery>,
     Path(UserInPath { name }): Path<UserInPath>,
     body: Body,
 ) -> ApiResult<SortedJson<UserDetailsList>> {
@@ -143,7 +143,7 @@ pub(crate) async fn create(
         boundary: new.boundary.map(Some),
         labels: None,
     };
-    let identities = Identities::of(&app.backend, operator).reusing_names(query.reuses());
+    let identities = Identities::of(&app.backend, operator).reusing_names(!query.once);
     let user = identities.create_user(&name, kind, &change).await?;
     let without_rights = StoredUser {
         grants: Grants::default(),

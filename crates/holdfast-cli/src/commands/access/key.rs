@@ -33,6 +33,9 @@ pub enum KeyCommand {
         /// The key gets this id, so that clients of another store can keep theirs
         #[arg(long)]
         id: Option<String>,
+        /// The id may be that of a deleted key. Policies of buckets that name it then apply to the new key
+        #[arg(long, requires = "id")]
+        reuse_id: bool,
         /// The key gets the secret in this file, which is not printed
         #[arg(long = "secret-file", value_name = "FILE")]
         secret_file: Option<PathBuf>,
@@ -97,6 +100,7 @@ pub async fn run(command: KeyCommand, json: bool) -> Result<(), Failure> {
         KeyCommand::Create {
             name,
             id,
+            reuse_id,
             secret_file,
             user,
             limits,
@@ -109,7 +113,7 @@ pub async fn run(command: KeyCommand, json: bool) -> Result<(), Failure> {
                 secret_access_key: secret_file.as_deref().map(secret_file::read).transpose()?,
                 ..NewKey::default()
             };
-            let created = create(&rest.client_or_key()?, new, limits.rights()?).await?;
+            let created = create(&rest.client_or_key()?, new, limits.rights()?, reuse_id).await?;
             print_warnings(&created.key.warnings);
             let mut lines = format!(
                 "export AWS_ACCESS_KEY_ID={}",
@@ -146,7 +150,12 @@ pub async fn run(command: KeyCommand, json: bool) -> Result<(), Failure> {
     out.finish()
 }
 
-async fn create(rest: &RestClient, new: NewKey, limits: Option<KeyRights>) -> Result<RestAnswer<KeyCreated>, Failure> {
+async fn create(
+    rest: &RestClient,
+    new: NewKey,
+    limits: Option<KeyRights>,
+    reuses_id: bool,
+) -> Result<RestAnswer<KeyCreated>, Failure> {
     let is_limited = limits.is_some();
     let KeyRights {
         policy,
@@ -163,7 +172,11 @@ async fn create(rest: &RestClient, new: NewKey, limits: Option<KeyRights>) -> Re
         until,
         ..new
     };
-    let created = rest.create_key(&new).await?;
+    let created = if reuses_id {
+        rest.create_key_reusing_id(&new).await?
+    } else {
+        rest.create_key(&new).await?
+    };
     let differs = |chosen: &Option<String>, stored: &String| chosen.as_ref().is_some_and(|chosen| chosen != stored);
     let ignores_choice = differs(&new.access_key_id, &created.key.access_key_id)
         || differs(&new.secret_access_key, &created.secret_access_key);

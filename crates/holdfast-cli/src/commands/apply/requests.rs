@@ -73,7 +73,12 @@ pub async fn send(
                 disabled: new["disabled"] == true,
                 ..NewKey::default()
             };
-            let created = rest.create_key(&key).await?.into_typed();
+            // A shared user that returns needs the key of its name again.
+            let created = if key.user.is_some() && key.access_key_id == key.user {
+                rest.create_key_reusing_id(&key).await?.into_typed()
+            } else {
+                rest.create_key(&key).await?.into_typed()
+            };
             outcome.warnings.clone_from(&created.key.warnings);
             outcome.created_key = Some(created);
         }

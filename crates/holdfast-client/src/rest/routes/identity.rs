@@ -11,7 +11,7 @@ use crate::types::identity::{
     ProviderDetails, ProviderDetailsList, RoleDefinition, RoleDetailsList, UserChange, UserDetailsList,
 };
 
-const NO_REUSE: &[(&str, &str)] = &[("reuse", "false")];
+const ONCE: &[(&str, &str)] = &[("once", "true")];
 
 impl RestClient {
     /// The named policies, with the built-in ones.
@@ -87,26 +87,31 @@ impl RestClient {
 
     /// Fails with the code `policy_exists` if the cluster has or had a policy of this name.
     pub async fn create_policy_once(&self, name: &str, policy: &NewPolicy) -> Result<RestAnswer<PolicyList>, Error> {
-        self.ask(Call::new(Method::PUT, &["policies", name]).query(NO_REUSE).json(policy))
+        self.ask(Call::new(Method::PUT, &["policies", name]).query(ONCE).json(policy))
             .await
     }
 
     /// Like [`RestClient::create_group`], but the name of a deleted group is refused, too.
     pub async fn create_group_once(&self, name: &str, group: &NewGroup) -> Result<RestAnswer<GroupList>, Error> {
-        self.ask(Call::new(Method::PUT, &["groups", name]).query(NO_REUSE).json(group))
+        self.ask(Call::new(Method::PUT, &["groups", name]).query(ONCE).json(group))
             .await
     }
 
     /// Like [`RestClient::create_user`], but the name of a deleted user is refused, too.
     pub async fn create_user_once(&self, name: &str, user: &NewUser) -> Result<RestAnswer<UserDetailsList>, Error> {
-        self.ask(Call::new(Method::PUT, &["users", name]).query(NO_REUSE).json(user))
+        self.ask(Call::new(Method::PUT, &["users", name]).query(ONCE).json(user))
             .await
     }
 
-    /// Like [`RestClient::create_key`], but the id of a deleted key and the name of a deleted user are refused.
-    pub async fn create_key_once(&self, new: &NewKey) -> Result<RestAnswer<KeyCreated>, Error> {
-        self.ask(Call::new(Method::POST, &["keys"]).query(NO_REUSE).json(new))
+    /// Like [`RestClient::create_key`], but the key may take the id of a deleted one.
+    pub async fn create_key_reusing_id(&self, new: &NewKey) -> Result<RestAnswer<KeyCreated>, Error> {
+        self.ask(Call::new(Method::POST, &["keys"]).query(&[("reuse", "true")]).json(new))
             .await
+    }
+
+    /// Like [`RestClient::create_key`], but the name of a deleted user is refused, too.
+    pub async fn create_key_once(&self, new: &NewKey) -> Result<RestAnswer<KeyCreated>, Error> {
+        self.ask(Call::new(Method::POST, &["keys"]).query(ONCE).json(new)).await
     }
 
     /// Like [`RestClient::roles`], with their named policies.

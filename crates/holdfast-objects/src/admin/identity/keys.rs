@@ -53,12 +53,12 @@ impl Identities<'_> {
 
     /// Stores a key, which may take the id of a deleted one. A user that does not exist becomes a tenant.
     pub async fn create_key(&self, key: AccessKey) -> IdentityResult<AccessKey> {
-        let deleted_id = if self.reuses_names {
-            DeletedId::Reuse
-        } else {
-            DeletedId::Refuse
-        };
-        self.create_with_user(key, deleted_id).await
+        self.create_with_user(key, DeletedId::Reuse).await
+    }
+
+    /// Like [`Self::create_key`], but the id of a deleted key is refused. Repeated imports rely on that to revive none.
+    pub async fn create_key_once(&self, key: AccessKey) -> IdentityResult<AccessKey> {
+        self.create_with_user(key, DeletedId::Refuse).await
     }
 
     /// Like [`Self::create_key`], for a user that the caller has read. If that user is deleted meanwhile, the key is
@@ -69,15 +69,22 @@ impl Identities<'_> {
         Box::pin(key_rows::insert(self.backend, key, DeletedId::Reuse)).await
     }
 
+    /// The id is checked first, so that a refused key founds no tenant.
     async fn create_with_user(&self, mut key: AccessKey, deleted_id: DeletedId) -> IdentityResult<AccessKey> {
         let name = key.user.clone();
         let mut is_shared = false;
         if let Some(name) = &name {
             check_user_name(name).map_err(IdentityError::invalid)?;
-            let user = rows::leased::<StoredUser>(self.backend, name).await?.live();
-            is_shared = user.is_some_and(|user| user.kind == UserKind::Shared);
+            let row = rows::leased::<StoredUser>(self.backend, name).await?;
+            let has_id = |stored: &AccessKey| stored.id == key.id;
+            if matches!(row, Row::Deleted)
+                && deleted_id == DeletedId::Refuse
+                && self.backend.client.any_access_key(&has_id).await?
+            {
+                return Err(IdentityError::Exists(Kind::Key, key.id.clone()));
+            }
+            is_shared = row.live().is_some_and(|user| user.kind == UserKind::Shared);
         }
-        // The id is checked first, so that a refused key founds no tenant.
         self.require_free_id(&key, is_shared).await?;
         let user = self.user_or_new_tenant(name.as_deref()).await?;
         stamp_for(&mut key, user.as_ref());

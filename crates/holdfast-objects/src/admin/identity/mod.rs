@@ -71,7 +71,7 @@ impl<'a> Identities<'a> {
         }
     }
 
-    /// With `false`, a deleted name or id counts as taken, so that a repeated import revives nothing.
+    /// With `false`, the name of a deleted user, group or policy counts as taken, so that an import revives none.
     #[must_use]
     pub const fn reusing_names(self, reuses_names: bool) -> Self {
         Self { reuses_names, ..self }

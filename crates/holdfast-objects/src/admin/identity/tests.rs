@@ -166,3 +166,20 @@ async fn a_user_lifts_its_own_limits_but_not_those_of_an_operator() {
         assert!(owner.create(key(id)).await.is_err(), "{id}");
     }
 }
+
+/// The import of release 0.3.0 relies on this refusal, or its repeat would revive a deleted key.
+#[tokio::test(start_paused = true)]
+async fn a_deleted_id_is_refused_unless_its_reuse_is_asked_for() {
+    let backend = new_backend();
+    let all = Identities::of(&backend, Operator::CHECKED);
+    let key = || new_key(Some("robot".to_owned()), None, Some("ada")).unwrap();
+    all.create_key_once(key()).await.unwrap();
+    all.delete_user("ada").await.unwrap();
+    let refused = all.create_key_once(key()).await;
+    assert!(
+        matches!(refused, Err(IdentityError::Exists(Kind::Key, _))),
+        "{refused:?}"
+    );
+    assert!(all.user("ada").await.is_err());
+    assert_ne!(all.create_key(key()).await.unwrap().stamp(), 0);
+}

@@ -148,7 +148,7 @@ impl KeyImport {
     async fn create_key(&self, rest: &RestClient, key: &PlannedKey) -> Result<bool, Error> {
         let answer = match key.obstacle {
             Some(_) => return Ok(false),
-            // Until the upgrade has ended, no member reuses an id, and the older ones do not know the option.
+            // Until the upgrade has ended, no user can be deleted, and older members do not know the option.
             None if self.awaits_upgrade => rest.create_key(&key.new).await,
             None => rest.create_key_once(&key.new).await,
         };
