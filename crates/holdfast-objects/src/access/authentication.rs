@@ -17,6 +17,7 @@ use http::header::AUTHORIZATION;
 use http::request::Parts;
 
 use super::admin_token::{self, admin_key_id, wrong_token};
+use super::caller::KEY_NAMED_ADMIN;
 use super::key_makers::makers_of;
 use super::tickets::LONG_REQUESTS;
 use super::{Caller, RequestSource, key_signatures, link_keys, sts};
@@ -24,9 +25,6 @@ use crate::backend::identity::resolution::Lockout;
 use crate::backend::{Backend, BackendConfig};
 use crate::error::{OperationError, RequestError, RequestResult};
 use crate::server::Operator;
-
-/// How sessions and grants name an access key whose id is `admin`. No id contains a slash.
-const KEY_NAMED_ADMIN: &str = "key/admin";
 
 /// Verifies the credentials of a request.
 #[derive(Clone)]

@@ -8,6 +8,7 @@ use holdfast_core::types::ids::UploadId;
 use holdfast_core::types::lock::Lock;
 use holdfast_node::clock::unix_ms;
 use holdfast_node::cluster::Tenant;
+use holdfast_s3::admin::chosen_keys::ADMIN;
 use holdfast_s3::error::ErrorReason;
 use holdfast_s3::model::acl::RequestedAcl;
 use holdfast_s3::model::tags::Tags;
@@ -32,6 +33,9 @@ use crate::error::{BackendResult, OperationError};
 use crate::names::request_id::log_id_text;
 use crate::names::versions::is_possible;
 use crate::server::Operator;
+
+/// How sessions and grants name an access key whose id is `admin`. No id contains a slash.
+pub(super) const KEY_NAMED_ADMIN: &str = "key/admin";
 
 /// No bucket has a longer name.
 const BUCKET_NAME_BYTES_MAX: usize = 63;
@@ -323,6 +327,15 @@ impl Caller {
         &self.principal
     }
 
+    /// The id of the key, for a client that has a stored one.
+    pub(crate) fn key_id(&self) -> &str {
+        if self.principal == KEY_NAMED_ADMIN {
+            ADMIN
+        } else {
+            &self.principal
+        }
+    }
+
     pub const fn manages_keys(&self) -> bool {
         self.manages_keys
     }
@@ -370,7 +383,12 @@ impl Caller {
     pub(crate) fn of_key(key: &AccessKey, user_rights: Option<Arc<UserRights>>, source: RequestSource) -> Self {
         let is_operator = user_rights.as_ref().is_some_and(|rights| rights.is_operator());
         Self {
-            principal: key.id.clone(),
+            // Policies and logs must not take the user `admin` for the admin token.
+            principal: if key.id == ADMIN && key.user.is_some() {
+                KEY_NAMED_ADMIN.to_owned()
+            } else {
+                key.id.clone()
+            },
             manages_keys: is_operator && key.policy.is_none() && key.boundary.is_none(),
             user: key.user.clone(),
             user_rights,

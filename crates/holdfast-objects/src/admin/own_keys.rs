@@ -52,7 +52,7 @@ impl<'a> KeyOwner<'a> {
                 backend,
                 caller,
                 user,
-                key_id: &caller.principal,
+                key_id: caller.key_id(),
             }),
             _ => Err(denied(
                 "only the admin token and the root key may manage access keys, and a user may manage its own with a \

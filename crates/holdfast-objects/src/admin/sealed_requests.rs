@@ -45,6 +45,6 @@ async fn own_key(backend: &Backend, caller: &Caller) -> RequestResult<AccessKey>
     if caller.is_admin_token || caller.temporary.is_some() {
         return Err(revocation());
     }
-    let key = backend.client.access_key(&caller.principal).await?;
+    let key = backend.client.access_key(caller.key_id()).await?;
     key.ok_or_else(revocation)
 }

@@ -22,6 +22,23 @@ pub fn check_chosen_key(id: &str, secret: &str, is_valid_key_id: fn(&str) -> boo
     if [ADMIN, "anonymous", ANONYMOUS_ID].contains(&id) || is_temporary_id(id) {
         return Err("the id is reserved for the admin token, unsigned requests or temporary keys");
     }
+    check_secret(secret)
+}
+
+/// Like [`check_chosen_key`], but the user `admin` may have the key of its name, as many scripts for MinIO expect.
+pub fn check_key_of(
+    user: Option<&str>,
+    id: &str,
+    secret: &str,
+    is_valid_key_id: fn(&str) -> bool,
+) -> Result<(), &'static str> {
+    if id == ADMIN && user == Some(ADMIN) {
+        return check_secret(secret);
+    }
+    check_chosen_key(id, secret, is_valid_key_id)
+}
+
+fn check_secret(secret: &str) -> Result<(), &'static str> {
     if !(SECRET_BYTES_MIN..=SECRET_BYTES_MAX).contains(&secret.len()) || secret.contains(char::is_control) {
         return Err("a secret has 8 to 512 bytes and no control characters");
     }

@@ -17,7 +17,7 @@ use holdfast_objects::access::tickets::LONG_REQUESTS;
 use holdfast_objects::admin::identity::{Identities, IdentityError, IdentityResult, Kind};
 use holdfast_objects::admin::own_keys::KeyOwner;
 use holdfast_objects::backend::Backend;
-use holdfast_s3::admin::chosen_keys::check_chosen_key;
+use holdfast_s3::admin::chosen_keys::check_key_of;
 use holdfast_s3::model::names::check_user_name;
 use http::StatusCode;
 use serde::Deserialize;
@@ -349,11 +349,13 @@ fn key_of(new: NewKey, backend: &Backend) -> ApiResult<AccessKey> {
     let secret = new.secret_access_key.unwrap_or_else(new_secret);
     let advice = match id.as_str() {
         "admin" => {
-            "choose another. Only the root key can have this id: found the cluster with HOLDFAST_ROOT_ACCESS_KEY=admin"
+            "choose another. Only the root key can have this id: found the cluster with HOLDFAST_ROOT_ACCESS_KEY=admin. \
+             A shared user named admin can have it, too"
         }
         _ => "choose another, or omit it",
     };
-    check_chosen_key(&id, &secret, is_valid_key_id).map_err(|why| Problem::bad_request(why, advice))?;
+    check_key_of(new.user.as_deref(), &id, &secret, is_valid_key_id)
+        .map_err(|why| Problem::bad_request(why, advice))?;
     let rights = KeyRights {
         policy: new.policy,
         rights: new.rights,

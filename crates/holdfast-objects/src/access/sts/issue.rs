@@ -38,7 +38,7 @@ pub struct WantedKey<'a> {
 /// The names under which a role may trust an access key, each with the stamp of its present life (rule I4).
 pub(crate) fn names_of(parent: &Caller) -> Vec<(String, u64)> {
     let user = (parent.user.iter()).map(|user| (format!("user:{user}"), parent.user_stamp()));
-    let key = (format!("key:{}", parent.principal), parent.key_stamp());
+    let key = (format!("key:{}", parent.key_id()), parent.key_stamp());
     user.chain([key]).collect()
 }
 

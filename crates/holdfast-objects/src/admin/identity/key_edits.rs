@@ -3,7 +3,7 @@
 use holdfast_core::types::bucket::{AccessKey, KeyState, is_valid_key_id, key_id};
 use holdfast_node::clock::unix_ms;
 use holdfast_node::random::random_u128;
-use holdfast_s3::admin::chosen_keys::check_chosen_key;
+use holdfast_s3::admin::chosen_keys::check_key_of;
 use holdfast_s3::model::names::check_user_name;
 use holdfast_s3::policy::dialect::translate_for_key;
 
@@ -43,12 +43,13 @@ pub fn new_key(id: Option<String>, secret: Option<String>, user: Option<&str>) -
         expires_s: None,
         identity: None,
     };
-    check_credentials(&key.id, &key.secret)?;
+    check_credentials(&key, &key.secret)?;
     Ok(key)
 }
 
-pub(super) fn check_credentials(id: &str, secret: &str) -> IdentityResult<()> {
-    check_chosen_key(id, secret, is_valid_key_id).map_err(|why| IdentityError::Invalid(why.to_owned()))
+pub(super) fn check_credentials(key: &AccessKey, secret: &str) -> IdentityResult<()> {
+    check_key_of(key.user.as_deref(), &key.id, secret, is_valid_key_id)
+        .map_err(|why| IdentityError::Invalid(why.to_owned()))
 }
 
 impl KeyChange {
@@ -56,7 +57,7 @@ impl KeyChange {
     pub fn apply(&self, key: &mut AccessKey) -> IdentityResult<()> {
         let mut details = KeyDetails::of(key);
         if let Some(secret) = &self.secret {
-            check_credentials(&key.id, secret)?;
+            check_credentials(key, secret)?;
             key.secret.clone_from(secret);
         }
         match self.is_enabled {

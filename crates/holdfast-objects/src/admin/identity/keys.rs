@@ -93,7 +93,7 @@ impl Identities<'_> {
 
     async fn require_free_id(&self, key: &AccessKey, is_of_shared_user: bool) -> IdentityResult<()> {
         let (client, id) = (&self.backend.client, key.id.as_str());
-        check_credentials(id, &key.secret)?;
+        check_credentials(key, &key.secret)?;
         let names_user = if key.user.as_deref() == Some(id) {
             !is_of_shared_user
         } else if is_key_id(id) {
@@ -119,12 +119,7 @@ impl Identities<'_> {
             Row::Live(user) => user,
             Row::Deleted => Box::pin(self.user_or_create(name, UserKind::Tenant, &Change::default())).await?,
             Row::Unwritten => {
-                // Earlier releases have accepted names that are reserved now, and those tenants still get keys.
-                if let Err(refusal) = self.require_free_name(name).await
-                    && !(matches!(refusal, IdentityError::Invalid(_)) && self.is_implied(name).await?)
-                {
-                    return Err(refusal);
-                }
+                self.require_free_name(name).await?;
                 StoredUser::implied_tenant()
             }
         };

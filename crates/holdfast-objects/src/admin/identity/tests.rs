@@ -101,7 +101,7 @@ async fn a_new_user_adopts_nothing_and_a_tenants_first_row_reaches_its_keys() {
     let all = Identities::of(&backend, Operator::CHECKED);
     let key = all.create_key(new_key(None, None, Some("ada")).unwrap()).await.unwrap();
     assert_eq!(key.identity, None);
-    for name in ["ada", key.id.as_str(), "key", "admin", "anonymous"] {
+    for name in ["ada", key.id.as_str(), "key"] {
         assert!(
             all.put_user_with_key(name, "a long secret", true).await.is_err(),
             "{name}"
@@ -182,4 +182,38 @@ async fn a_deleted_id_is_refused_unless_its_reuse_is_asked_for() {
     );
     assert!(all.user("ada").await.is_err());
     assert_ne!(all.create_key(key()).await.unwrap().stamp(), 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn tenants_may_have_the_reserved_names_as_in_earlier_releases() {
+    let backend = new_backend();
+    let all = Identities::of(&backend, Operator::CHECKED);
+    assert!(
+        all.create_user("anonymous", UserKind::Shared, &Change::default())
+            .await
+            .is_err()
+    );
+    for name in ["admin", "anonymous"] {
+        all.create_key(new_key(None, None, Some(name)).unwrap()).await.unwrap();
+        assert!(
+            all.put_user_with_key(name, "a long secret", true).await.is_err(),
+            "{name}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_shared_user_admin_is_not_taken_for_the_admin_token() {
+    let backend = new_backend();
+    let all = Identities::of(&backend, Operator::CHECKED);
+    assert!(new_key(Some("admin".to_owned()), None, Some("ada")).is_err());
+    all.put_user_with_key("admin", "a long secret", true).await.unwrap();
+    all.change_user("admin", &attaching(&["readwrite"])).await.unwrap();
+    let own = all.key("admin").await.unwrap();
+    let rights = backend.identities.rights_of(&backend.client, &own).await.unwrap();
+    let caller = Caller::of_key(&own, rights.ok().flatten(), RequestSource::default());
+    assert_eq!((caller.principal(), caller.subject()), ("key/admin", "key/admin"));
+    assert!(!caller.manages_keys());
+    let owner = KeyOwner::of(&backend, &caller).unwrap();
+    owner.create(new_key(None, None, None).unwrap()).await.unwrap();
 }

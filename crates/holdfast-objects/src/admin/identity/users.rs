@@ -10,7 +10,6 @@ use std::collections::BTreeMap;
 
 use holdfast_core::types::bucket::{AccessKey, KeyState};
 use holdfast_node::clock::unix_ms;
-use holdfast_s3::admin::chosen_keys::ADMIN;
 use holdfast_s3::model::names::check_user_name;
 
 use super::edits::{Change, Targets};
@@ -56,25 +55,26 @@ impl Identities<'_> {
         Ok(buckets.iter().map(|it| format!("the bucket {}", it.name)).collect())
     }
 
-    /// Policies name users, keys, the admin token and unsigned requests alike, so their names must stay apart.
+    /// Policies name users and keys alike, so their names must stay apart.
     pub(super) async fn require_free_name(&self, name: &str) -> IdentityResult<()> {
         check_user_name(name).map_err(IdentityError::invalid)?;
         let key = live_key(&self.backend.client, name).await?;
-        let what = if key.is_some_and(|key| key.user.as_deref() != Some(name)) {
-            "is the id of an access key"
-        } else if [ADMIN, "anonymous"].contains(&name) {
-            "is reserved for the admin token or unsigned requests"
-        } else {
-            return Ok(());
-        };
-        let why = format!("{name} {what}, so choose another name for the user");
-        Err(IdentityError::Invalid(why))
+        if key.is_some_and(|key| key.user.as_deref() != Some(name)) {
+            let why = format!("{name} is the id of an access key, so choose another name for the user");
+            return Err(IdentityError::Invalid(why));
+        }
+        Ok(())
     }
 
     /// The user is enabled, unless `change` says otherwise. A tenant for which it names neither a policy nor a group gets
     /// `full-access` (rule I2).
     pub async fn create_user(&self, name: &str, kind: UserKind, change: &Change) -> IdentityResult<StoredUser> {
         check_user_name(name).map_err(IdentityError::invalid)?;
+        // The key of a shared user takes its name, and policies give this id to unsigned requests.
+        if kind == UserKind::Shared && name == "anonymous" {
+            let why = "anonymous is reserved for unsigned requests, so choose another name for the user";
+            return Err(IdentityError::Invalid(why.to_owned()));
+        }
         let targets = targets_of(self.backend, change).await?;
         let is_first_life = self.vacate(name).await?;
         rows::require_room::<StoredUser>(self.backend, name).await?;

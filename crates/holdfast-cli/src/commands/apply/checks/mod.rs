@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use holdfast_core::types::bucket::is_valid_key_id;
 use holdfast_remote::{WebhookError, WebhookSender};
 use holdfast_s3::admin::audit::KEEP_DAYS_MAX;
-use holdfast_s3::admin::chosen_keys::check_chosen_key;
+use holdfast_s3::admin::chosen_keys::{check_chosen_key, check_key_of};
 use holdfast_s3::configuration::cors::default_origins;
 use holdfast_s3::policy::built_in::BUILT_IN;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
@@ -348,8 +348,9 @@ impl EntryCheck<'_> {
         let (id, secret) = (new["id"].as_str(), new["secret"].as_str());
         if entry.action == EntryAction::Create {
             let is_named_as_its_shared_user = new["id"] == new["user"] && is_shared(users, &new["user"]);
+            let user = id.filter(|_| is_named_as_its_shared_user);
             // The function checks both at once, so each is tried with a valid partner.
-            if let Some(Err(why)) = id.map(|id| check_chosen_key(id, "a valid secret", is_valid_key_id)) {
+            if let Some(Err(why)) = id.map(|id| check_key_of(user, id, "a valid secret", is_valid_key_id)) {
                 self.refuse("id", why, "choose another, or leave it out");
             } else if id.is_some() && id == live.root_key_id.as_deref() {
                 self.refuse(
