@@ -174,10 +174,8 @@ fn name_and_id(mut entity: Value) -> Value {
 
 pub(super) async fn change_tags(call: &IamCall<'_>) -> IamResult<Elements> {
     let (name, policy) = changeable_policy(call).await?;
-    let labels = Some(call.edited(policy.labels));
-    (call.identities)
-        .put_policy(name, &policy.text, policy.dialect, labels, IfExists::Replace)
-        .await?;
+    let edit = |stored: &mut StoredPolicy| stored.labels = call.edited(stored.labels.clone());
+    call.identities.change_policy(name, &policy, &edit).await?;
     Ok(Vec::new())
 }
 
@@ -187,16 +185,15 @@ pub(super) async fn list_tags(call: &IamCall<'_>) -> IamResult<Elements> {
 }
 
 pub(super) async fn create_version(call: &IamCall<'_>) -> IamResult<Elements> {
-    let (name, _) = changeable_policy(call).await?;
+    let (name, seen) = changeable_policy(call).await?;
     if !call.request.is_true("SetAsDefault") {
         let message =
             "A policy has only one version on this server; nothing was changed. Replace it with SetAsDefault.";
         return Err(NotImplemented.because(message).into());
     }
     let text = call.request.text("PolicyDocument");
-    let policy = (call.identities)
-        .put_policy(name, text, Dialect::Aws, None, IfExists::Replace)
-        .await?;
+    let edit = |stored: &mut StoredPolicy| (stored.text, stored.dialect) = (text.to_owned(), Dialect::Aws);
+    let policy = call.identities.change_policy(name, &seen, &edit).await?;
     Ok(vec![("PolicyVersion", Value::Structure(version(&policy)))])
 }
 

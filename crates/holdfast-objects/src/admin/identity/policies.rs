@@ -47,15 +47,8 @@ impl Identities<'_> {
         labels: Option<Labels>,
         if_exists: IfExists,
     ) -> IdentityResult<StoredPolicy> {
-        // Tenants without a row rely on the first, and tools that know AWS on both.
-        if [FULL_ACCESS, READ_ACCESS].contains(&name) {
-            return Err(IdentityError::BuiltIn(name.to_owned()));
-        }
-        if text.len() > POLICY_BYTES_MAX {
-            let why = format!("a policy may have at most {POLICY_BYTES_MAX} bytes");
-            return Err(IdentityError::LimitExceeded(why));
-        }
-        translate(text, dialect).map_err(IdentityError::malformed)?;
+        require_changeable(name)?;
+        check_text(text, dialect)?;
         labels.as_ref().map_or(Ok(()), check_labels)?;
         match self.policy(name).await {
             Err(IdentityError::NoSuch(..)) => rows::require_room::<StoredPolicy>(self.backend, name).await?,
@@ -89,6 +82,33 @@ impl Identities<'_> {
             rows::change::<StoredPolicy>(self.backend, name, &put).await?.after,
             name,
         )
+    }
+
+    /// Edits the text or the labels of the policy that the caller has read, in one round, so that no concurrent change
+    /// is undone. `NoSuch`: that policy was deleted since.
+    pub async fn change_policy(
+        &self,
+        name: &str,
+        seen: &StoredPolicy,
+        edit: &(dyn Fn(&mut StoredPolicy) + Sync),
+    ) -> IdentityResult<StoredPolicy> {
+        require_changeable(name)?;
+        let now_ms = unix_ms();
+        let change = |row: Row<StoredPolicy>| -> IdentityResult<Row<StoredPolicy>> {
+            let old = row.live().or_else(|| StoredPolicy::built_in(name));
+            let old = old.filter(|old| old.stamp == seen.stamp);
+            let old = old.ok_or_else(|| rows::missing::<StoredPolicy>(name))?;
+            let mut new = old.clone();
+            edit(&mut new);
+            check_text(&new.text, new.dialect)?;
+            check_labels(&new.labels)?;
+            if new != old {
+                new.updated_ms = now_ms;
+            }
+            Ok(Row::Live(new))
+        };
+        let changed = rows::change::<StoredPolicy>(self.backend, name, &change).await?;
+        rows::live(changed.after, name)
     }
 
     /// Deletes a policy that no user, group or role has.
@@ -147,4 +167,20 @@ impl Identities<'_> {
         }
         Ok(all.into_iter().map(|(name, (_, uses))| (name, uses)).collect())
     }
+}
+
+/// Tenants without a row rely on `full-access`, and tools that know AWS also on `read-access`.
+fn require_changeable(name: &str) -> IdentityResult<()> {
+    if [FULL_ACCESS, READ_ACCESS].contains(&name) {
+        return Err(IdentityError::BuiltIn(name.to_owned()));
+    }
+    Ok(())
+}
+
+fn check_text(text: &str, dialect: Dialect) -> IdentityResult<()> {
+    if text.len() > POLICY_BYTES_MAX {
+        let why = format!("a policy may have at most {POLICY_BYTES_MAX} bytes");
+        return Err(IdentityError::LimitExceeded(why));
+    }
+    translate(text, dialect).map(drop).map_err(IdentityError::malformed)
 }

@@ -217,3 +217,20 @@ async fn the_shared_user_admin_is_not_taken_for_the_admin_token() {
     let owner = KeyOwner::of(&backend, &caller).unwrap();
     owner.create(new_key(None, None, None).unwrap()).await.unwrap();
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_late_change_of_a_policy_undoes_nothing_and_recreates_nothing() {
+    let backend = new_backend();
+    let all = Identities::of(&backend, Operator::CHECKED);
+    put_policy(all, "reads").await;
+    let (seen, denies) = (all.policy("reads").await.unwrap(), READS.replace("Allow", "Deny"));
+    let replace = all.put_policy("reads", &denies, Dialect::Aws, None, IfExists::Replace);
+    replace.await.unwrap();
+    let describe = |policy: &mut StoredPolicy| policy.labels.description = "late".to_owned();
+    let changed = all.change_policy("reads", &seen, &describe).await.unwrap();
+    assert_eq!((changed.text, &*changed.labels.description), (denies, "late"));
+    all.delete_policy("reads").await.unwrap();
+    assert!(all.change_policy("reads", &seen, &describe).await.is_err());
+    put_policy(all, "reads").await;
+    assert!(all.change_policy("reads", &seen, &describe).await.is_err());
+}
