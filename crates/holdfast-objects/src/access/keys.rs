@@ -16,7 +16,10 @@ use parking_lot::Mutex;
 use super::identity::{KeyDetails, Row, StoredUser, UserKind, user_row};
 use crate::backend::Backend;
 use crate::error::BackendResult;
-use crate::server::Operator;
+
+/// For the policy, the boundary and the details of a key that has details. A row should have at most 32 KiB, and a longer
+/// text cannot be decoded. Earlier releases have stored keys without details whose two policies are longer together.
+pub(crate) const KEY_TEXTS_BYTES_MAX: usize = 29 << 10;
 
 /// Whether a key was made for the user that has this row now, and not for an earlier one of its name (rule I4).
 pub(crate) fn belongs_to(key: &AccessKey, row: &Row<StoredUser>) -> bool {
@@ -139,30 +142,8 @@ pub(crate) async fn store_new_key(backend: &Backend, key: &AccessKey) -> Backend
     Ok(stored.is_some_and(|stored| stored.created_ms == key.created_ms && is_secret_of(&stored, &key.secret)))
 }
 
-/// Changes the state or the limits of a key. `None`: the key does not exist. A deleted key never returns, whichever change
-/// races with this one.
-pub async fn edit_key(
-    backend: &Backend,
-    _: Operator,
-    id: &str,
-    edit: impl Fn(&mut AccessKey) + Send + Sync,
-) -> BackendResult<Option<AccessKey>> {
-    if live_key(&backend.client, id).await?.is_none() {
-        return Ok(None);
-    }
-    let edit_as_operator = |key: &mut AccessKey| {
-        let old_policy = key.policy.clone();
-        edit(key);
-        end_self_management(key);
-        let mut details = KeyDetails::of(key);
-        if key.policy != old_policy && details.minio_policy.take().is_some() {
-            details.store_in(key);
-        }
-    };
-    edit_stored_key(&backend.client, id, edit_as_operator).await
-}
-
-/// Like [`edit_key`], for code that has judged its client itself.
+/// Changes a key, for code that has judged its client itself. `None`: the key does not exist. A deleted key never
+/// returns, whichever change races with this one.
 pub(crate) async fn edit_stored_key(
     client: &ClusterClient,
     id: &str,

@@ -11,7 +11,7 @@ use holdfast_node::random::random_u128;
 use holdfast_objects::access::Caller;
 use holdfast_objects::access::authentication::revocation;
 use holdfast_objects::access::identity::UserKind;
-use holdfast_objects::access::keys::{edit_key, new_secret};
+use holdfast_objects::access::keys::new_secret;
 use holdfast_objects::access::policy_review::{key_policy_warnings, key_warnings, made_keys_warning};
 use holdfast_objects::access::tickets::LONG_REQUESTS;
 use holdfast_objects::admin::identity::{Identities, IdentityError, IdentityResult, Kind};
@@ -280,16 +280,9 @@ async fn change(
     Path(AccessKeyPath { id }): Path<AccessKeyPath>,
     edit: impl Fn(&mut AccessKey) + Send + Sync,
 ) -> ApiResult<SortedJson<KeyChanged>> {
-    let operator = caller.require_key_manager()?;
-    if app.root_key_id.as_deref() == Some(id.as_str()) {
-        return Err(Problem::new(
-            StatusCode::CONFLICT,
-            "root_key",
-            "the root key cannot be disabled or deleted, and takes no policy or user",
-            "use another access key for this client",
-        ));
-    }
-    changed(&app.backend, &id, edit_key(&app.backend, operator, &id, edit).await?).await
+    let identities = Identities::of(&app.backend, caller.require_key_manager()?);
+    let edited = identities.limit_key(&id, &edit).await;
+    changed(&app.backend, &id, if_it_exists(edited)?).await
 }
 
 /// Leaves a missing key to [`changed`], whose refusal older clients know.

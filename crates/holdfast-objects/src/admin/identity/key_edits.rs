@@ -10,11 +10,9 @@ use holdfast_s3::policy::dialect::translate_for_key;
 use super::edits::{check_description, check_text};
 use super::error::{IdentityError, IdentityResult};
 use crate::access::identity::KeyDetails;
-use crate::access::keys::new_secret;
+use crate::access::keys::{KEY_TEXTS_BYTES_MAX, new_secret};
 
 const NAME_CHARS_MAX: usize = 256;
-/// A row has at most 32 KiB, and this leaves room for a key's other fields.
-const TEXTS_BYTES_MAX: usize = 29 << 10;
 
 /// A change of an access key. It has no `Debug`, because it may hold a secret.
 #[derive(Clone, Default)]
@@ -52,6 +50,22 @@ pub(super) fn check_credentials(key: &AccessKey, secret: &str) -> IdentityResult
         .map_err(|why| IdentityError::Invalid(why.to_owned()))
 }
 
+/// Refuses a key whose texts do not fit its row. An `old` key that is too large can still be disabled or shortened.
+pub(super) fn require_fit(key: &AccessKey, old: Option<&AccessKey>) -> IdentityResult<()> {
+    let texts_bytes = |key: &AccessKey| -> usize {
+        let details = key.identity.as_ref().and_then(|identity| identity.details.as_ref());
+        let texts = key.policy.iter().chain(&key.boundary).chain(details);
+        details.map_or(0, |_| texts.map(|text| text.len()).sum())
+    };
+    if texts_bytes(key) > old.map_or(0, texts_bytes).max(KEY_TEXTS_BYTES_MAX) {
+        return Err(IdentityError::LimitExceeded(format!(
+            "a key's policy, its translation, its boundary and its description may have {KEY_TEXTS_BYTES_MAX} bytes \
+             together, so give the user a named policy instead"
+        )));
+    }
+    Ok(())
+}
+
 impl KeyChange {
     /// Edits a stored key, or fills a new one. After an error the key may be edited in part.
     pub fn apply(&self, key: &mut AccessKey) -> IdentityResult<()> {
@@ -86,14 +100,6 @@ impl KeyChange {
             key.expires_s = expires_s;
         }
         details.store_in(key);
-        let details = key.identity.as_ref().and_then(|identity| identity.details.as_ref());
-        let texts = key.policy.iter().chain(&key.boundary).chain(details);
-        if details.is_some() && texts.map(|text| text.len()).sum::<usize>() > TEXTS_BYTES_MAX {
-            return Err(IdentityError::LimitExceeded(format!(
-                "a key's policy, its translation and its boundary may have {TEXTS_BYTES_MAX} bytes together, so give \
-                 the user a named policy instead"
-            )));
-        }
         Ok(())
     }
 

@@ -12,6 +12,7 @@ use holdfast_node::cluster::is_secret_of;
 use parking_lot::Mutex;
 
 use super::error::{IdentityError, IdentityResult, Kind, unfinished};
+use super::key_edits::require_fit;
 use super::rows;
 use crate::access::identity::{Row, StoredUser, user_row};
 use crate::access::keys::{belongs_to, is_alive, is_user, keys_where};
@@ -41,6 +42,7 @@ pub(in crate::admin) async fn insert(
 ) -> IdentityResult<AccessKey> {
     let (client, id) = (&backend.client, key.id.as_str());
     let taken = || IdentityError::Exists(Kind::Key, id.to_owned());
+    require_fit(&key, None)?;
     let is_plain = is_key_id(id) && !key.needs_versions_level() && key.identity.is_none();
     if key.identity.is_some() {
         backend.require_level(IDENTITY_LEVEL)?;
@@ -153,10 +155,11 @@ pub(in crate::admin) async fn edit(
     let missing = || IdentityError::NoSuch(Kind::Key, seen.id.clone());
     let edited = |stored: Option<&AccessKey>| -> IdentityResult<AccessKey> {
         let stored = stored.filter(|key| key.state != KeyState::Deleted && is_same_life(key, seen));
-        let mut key = stored.ok_or_else(missing)?.clone();
-        let had_identity = key.identity.is_some();
+        let old = stored.ok_or_else(missing)?;
+        let mut key = old.clone();
         edit(&mut key)?;
-        if key.identity.is_some() && !had_identity {
+        require_fit(&key, Some(old))?;
+        if key.identity.is_some() && old.identity.is_none() {
             backend.require_level(IDENTITY_LEVEL)?;
         } else if key.needs_versions_level() && !seen.needs_versions_level() {
             backend.require_versions_level()?;

@@ -13,7 +13,7 @@ use super::error::{IdentityError, IdentityResult, Kind, unfinished};
 use super::key_edits::{KeyChange, check_credentials, new_key};
 use super::key_rows::{self, DeletedId, named_like_user};
 use super::{Identities, rows};
-use crate::access::identity::{Row, StoredUser, USER_PREFIX, UserKind};
+use crate::access::identity::{KeyDetails, Row, StoredUser, USER_PREFIX, UserKind};
 use crate::access::keys::{belongs_to, end_self_management, is_user, is_user_name, keys_where, live_key};
 use crate::admin::secrets::end_sessions;
 use crate::error::RequestError;
@@ -194,6 +194,22 @@ impl Identities<'_> {
             end_sessions(&self.backend.client, &key.id).await?;
         }
         Ok(key)
+    }
+
+    /// Sets the state, the policy in AWS's dialect, the boundary or the expiry of a key.
+    pub async fn limit_key(&self, id: &str, limit: &(dyn Fn(&mut AccessKey) + Sync)) -> IdentityResult<AccessKey> {
+        let seen = self.changeable_key(id).await?;
+        let edit = |key: &mut AccessKey| -> IdentityResult<()> {
+            let old_policy = key.policy.clone();
+            limit(key);
+            end_self_management(key);
+            let mut details = KeyDetails::of(key);
+            if key.policy != old_policy && details.minio_policy.take().is_some() {
+                details.store_in(key);
+            }
+            Ok(())
+        };
+        key_rows::edit(self.backend, &seen, &edit).await
     }
 
     /// Gives a key to a user, or to none. A user that does not exist becomes a tenant.

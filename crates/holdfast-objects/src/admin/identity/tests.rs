@@ -1,6 +1,6 @@
 //! Stops changes of several rows halfway, as a crash or a race would, and checks what the next change makes of them.
 
-use holdfast_core::types::bucket::KeyState;
+use holdfast_core::types::bucket::{AccessKey, KeyState};
 use holdfast_s3::policy::dialect::Dialect;
 
 use super::references::{confirm_or_undo, delete_marked, mark, targets_of};
@@ -233,4 +233,31 @@ async fn a_late_change_of_a_policy_undoes_nothing_and_recreates_nothing() {
     assert!(all.change_policy("reads", &seen, &describe).await.is_err());
     put_policy(all, "reads").await;
     assert!(all.change_policy("reads", &seen, &describe).await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_texts_of_a_key_must_fit_its_row_on_every_path() {
+    let backend = new_backend();
+    let all = Identities::of(&backend, Operator::CHECKED);
+    let long = Some(format!("{READS:20000}").into());
+    let described = KeyChange {
+        description: Some("a robot".to_owned()),
+        ..KeyChange::default()
+    };
+    let is_too_long = |answer: Result<AccessKey, _>| matches!(answer, Err(IdentityError::LimitExceeded(_)));
+    let lengthen = |key: &mut AccessKey| {
+        key.policy.clone_from(&long);
+        key.boundary.clone_from(&long);
+    };
+    let [mut plain, mut detailed] = [(); 2].map(|()| new_key(None, None, None).unwrap());
+    // Earlier releases accept this key.
+    lengthen(&mut plain);
+    let id = all.create_key(plain).await.unwrap().id;
+    assert!(is_too_long(all.change_key(&id, &described).await));
+    described.apply(&mut detailed).unwrap();
+    let id = all.create_key(detailed.clone()).await.unwrap().id;
+    assert!(is_too_long(all.limit_key(&id, &lengthen).await));
+    lengthen(&mut detailed);
+    detailed.id = "other".to_owned();
+    assert!(is_too_long(all.create_key(detailed).await));
 }

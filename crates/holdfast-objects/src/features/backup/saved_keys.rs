@@ -14,6 +14,7 @@ use super::definition::SettingValues;
 use super::identities::Fingerprints;
 use crate::access::identity::KeyDetails;
 use crate::access::key_makers;
+use crate::access::keys::KEY_TEXTS_BYTES_MAX;
 
 /// The longest name or secret of a key. A name may have 256 characters of four bytes.
 const KEY_TEXT_BYTES_MAX: usize = 1024;
@@ -89,7 +90,9 @@ impl SavedKey {
 
     /// This accepts more than the creation of a key does, because earlier releases have accepted more.
     pub(super) fn is_wrong(&self) -> bool {
-        !(1..=KEY_TEXT_BYTES_MAX).contains(&self.secret.len())
+        let details = self.restored("", None).identity.and_then(|identity| identity.details);
+        details.is_some_and(|text| text.len() > KEY_TEXTS_BYTES_MAX)
+            || !(1..=KEY_TEXT_BYTES_MAX).contains(&self.secret.len())
             || is_withheld(&self.secret)
             || !self.makers.as_deref().is_none_or(key_makers::can_store)
             || self.name.len() > KEY_TEXT_BYTES_MAX
