@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use holdfast_core::types::bucket::{AccessKey, KeyState};
 use holdfast_node::clock::unix_ms;
 use holdfast_objects::access::identity::KeyDetails;
-use holdfast_objects::admin::identity::{Identities, KeyChange, new_key};
+use holdfast_objects::admin::identity::{Identities, IdentityError, KeyChange, new_key};
 use holdfast_objects::admin::own_keys::KeyOwner;
 use holdfast_s3::encoding::written_time::WrittenTime;
 use holdfast_s3::error::ErrorCode::AccessDenied;
@@ -78,12 +78,16 @@ impl<'a> ManagedKeys<'a> {
         Ok(Self::All { identities, root_id })
     }
 
-    async fn all(&self) -> AdminResult<Vec<AccessKey>> {
-        let mut keys = match self {
-            Self::All { identities, .. } => identities.keys().await?,
-            Self::Own(owner) => owner.list().await?,
+    /// The service accounts of one parent, or of all. Those of a user come from memory, because scripts ask for each.
+    async fn accounts(&self, parent: Option<&str>) -> AdminResult<Vec<AccessKey>> {
+        let mut keys = match (self, parent) {
+            (Self::All { identities, root_id }, Some(user)) if user != root_id.as_str() => {
+                identities.keys_of(user).await?
+            }
+            (Self::All { identities, .. }, _) => identities.keys().await?,
+            (Self::Own(owner), _) => owner.list().await?,
         };
-        keys.retain(is_service_account);
+        keys.retain(|key| is_service_account(key) && parent.is_none_or(|parent| self.parent_of(key) == parent));
         Ok(keys)
     }
 
@@ -172,9 +176,9 @@ pub(super) async fn info(input: &CallInput<'_>) -> Reply {
 
 pub(super) async fn list(input: &CallInput<'_>) -> Reply {
     let keys = ManagedKeys::of(input).await?;
-    let (parent, all) = (keys.parent(input, input.query.get("user"))?, keys.all().await?);
-    let accounts = all.iter().filter(|key| keys.parent_of(key) == parent);
-    let accounts = Vec::from_iter(accounts.map(|key| keys.describe(key)));
+    let parent = keys.parent(input, input.query.get("user"))?;
+    let accounts = keys.accounts(Some(parent)).await?;
+    let accounts = Vec::from_iter(accounts.iter().map(|key| keys.describe(key)));
     Ok(json!({ "accounts": accounts }).to_string())
 }
 
@@ -185,18 +189,27 @@ pub(super) async fn list_by_user(input: &CallInput<'_>) -> Reply {
     for &name in &named {
         keys.parent(input, Some(name))?;
     }
+    let wants_all = input.query.get("all") == Some("true");
     let mut by_user = BTreeMap::from([(own.to_owned(), Vec::<Value>::new())]);
     if let ManagedKeys::All { identities, root_id } = &keys {
-        let users = identities.users().await?.into_iter().map(|(name, _)| name);
-        by_user.extend(users.chain([root_id.clone()]).map(|name| (name, Vec::new())));
+        let mut users = vec![root_id.clone()];
+        match named[..] {
+            [name] if !wants_all => match identities.user(name).await {
+                Err(IdentityError::NoSuch(..)) => {}
+                found => users.push(found.map(|_| name.to_owned())?),
+            },
+            _ => users.extend(identities.users().await?.into_iter().map(|(name, _)| name)),
+        }
+        by_user.extend(users.into_iter().map(|name| (name, Vec::new())));
     }
-    if input.query.get("all") != Some("true") {
+    if !wants_all {
         by_user.retain(|name, _| named.contains(&name.as_str()) || (named.is_empty() && name == own));
     }
     // Temporary keys are not stored, so there are none to list.
     let list_type = input.query.get("listType").unwrap_or("all");
     if matches!(list_type, "all" | "svcacc-only") {
-        for key in keys.all().await? {
+        let only = by_user.keys().next().filter(|_| by_user.len() == 1).cloned();
+        for key in keys.accounts(only.as_deref()).await? {
             if let Some(accounts) = by_user.get_mut(keys.parent_of(&key)) {
                 accounts.push(keys.describe(&key));
             }

@@ -19,7 +19,7 @@ use crate::admin::secrets::end_sessions;
 use crate::error::RequestError;
 
 impl Identities<'_> {
-    /// All keys but the root key, as a majority knows them.
+    /// All keys but the root key. This asks a majority, because a lease may lack a new key that has no user.
     pub async fn keys(&self) -> IdentityResult<Vec<AccessKey>> {
         let client = &self.backend.client;
         let mut keys = client.stored_access_keys().await?;
@@ -35,8 +35,11 @@ impl Identities<'_> {
         Ok(keys)
     }
 
-    /// A user that does not exist has no keys.
+    /// From memory, where a lease allows it. A user that does not exist has no keys.
     pub async fn keys_of(&self, user: &str) -> IdentityResult<Vec<AccessKey>> {
+        if check_user_name(user).is_err() {
+            return Ok(Vec::new());
+        }
         let row = rows::leased::<StoredUser>(self.backend, user).await?;
         let is_its_key = |key: &AccessKey| {
             key.user.as_deref() == Some(user) && key.state != KeyState::Deleted && belongs_to(key, &row)

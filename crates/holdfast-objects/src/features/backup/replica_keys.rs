@@ -187,6 +187,7 @@ pub(super) fn plan_keys(
     }
     let (users, ids) = names_in_use(here, translation.to);
     let rights = Fingerprints::of(&rows.saved());
+    let by_id: BTreeMap<&str, &AccessKey> = here.keys.iter().map(|key| (key.id.as_str(), key)).collect();
     for (id, mut saved) in offered.into_iter().filter_map(|(id, saved)| Some((id, saved?))) {
         if translation.renaming.is_some() {
             return Err(refusal(
@@ -194,7 +195,7 @@ pub(super) fn plan_keys(
                 "cannot be copied, because the replica has another name than its origin",
             ));
         }
-        let old = here.keys.iter().find(|key| key.id == id);
+        let old = by_id.get(id.as_str()).copied();
         let user = saved.user.clone().unwrap_or_default();
         let user_stamp = rows.user_stamp(&user).filter(|_| rows.users.contains_key(&user));
         let is_ambiguous = ambiguous_name(&id, &saved, user_stamp.is_some(), &users, &ids).is_some();
