@@ -171,3 +171,13 @@ def test_an_older_server_is_named_as_the_cause(site):
             done = site.holdfast(*line.split(), "--rest-endpoint", f"http://127.0.0.1:{server.server_port}", check=False)
             assert done.returncode == 1 and "upgrade all nodes" in done.stderr, line
         server.shutdown()
+
+
+def test_a_boundary_limits_a_user_until_it_is_lifted(site, ada, tmp_path):
+    _, s3 = ada
+    file = tmp_path / "boundary.json"
+    file.write_text(json.dumps({"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "s3:GetObject", "Resource": "*"}]}))
+    site.holdfast("user", "set", "ada", "--boundary", str(file))
+    assert not is_allowed(s3.put_object)
+    site.holdfast("user", "set", "ada", "--boundary", "off")
+    assert is_allowed(s3.put_object)

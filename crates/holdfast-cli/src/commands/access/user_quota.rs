@@ -1,17 +1,23 @@
 //! `user set`: changes the limits of a user, and puts what it stores into words.
 
-use clap::Args;
-use holdfast_client::rest::RestAnswer;
-use holdfast_client::types::access::{KeyLimit, UserList, UserQuotaJson};
-use holdfast_client::types::identity::UserDetails;
-use holdfast_terminal::failure::Failure;
-use holdfast_terminal::input::arguments::{OrOff, count, size, user_name};
-use holdfast_terminal::input::byte_size::show_bytes;
+use std::path::PathBuf;
 
+use clap::Args;
+use holdfast_client::rest::{RestAnswer, RestClient};
+use holdfast_client::types::access::{KeyLimit, UserList, UserQuotaJson};
+use holdfast_client::types::identity::{UserChange, UserDetails};
+use holdfast_s3::policy::PolicyHolder;
+use holdfast_terminal::failure::Failure;
+use holdfast_terminal::input::arguments::{OrOff, count, or_off, size, user_name};
+use holdfast_terminal::input::byte_size::show_bytes;
+use holdfast_terminal::input::policy_file;
+
+use crate::commands::access::grants::confirm_operators;
+use crate::commands::access::release::or_too_old;
 use crate::commands::versions::markers::ListedMarkers;
 use crate::connection::RestArgs;
 
-/// Show or change the quota of a user, which covers all its buckets
+/// Show or change the quota of a user, which covers all its buckets, or set its boundary
 #[derive(Args, Debug)]
 pub struct UserSetArgs {
     /// Name of the user
@@ -29,6 +35,12 @@ pub struct UserSetArgs {
     /// The user may create its own keys up to this number; or default, which is 20. With 0, only operators manage them
     #[arg(long, value_name = "COUNT", value_parser = count_or_default)]
     max_keys: Option<OrOff<u64>>,
+    /// A file with a policy that must allow each request of the user, too; or off
+    #[arg(long, value_name = "FILE", value_parser = file_or_off)]
+    boundary: Option<OrOff<PathBuf>>,
+    /// Do not ask before the user becomes an operator by losing its boundary
+    #[arg(short, long)]
+    yes: bool,
     #[command(flatten)]
     rest: RestArgs,
 }
@@ -40,6 +52,10 @@ fn count_or_default(text: &str) -> Result<OrOff<u64>, &'static str> {
     }
     let count = text.trim().parse().map_err(|_| "write only digits, or default")?;
     Ok(OrOff(Some(count)))
+}
+
+fn file_or_off(text: &str) -> Result<OrOff<PathBuf>, String> {
+    or_off(text, |path| Ok(path.into()))
 }
 
 /// The quota is stored by now, so a failure only costs this figure.
@@ -56,6 +72,10 @@ pub async fn markers_of(args: &UserSetArgs) -> Option<ListedMarkers> {
 /// Limits that no flag names stay as they are.
 pub async fn set(args: &UserSetArgs) -> Result<RestAnswer<UserList>, Failure> {
     let rest = args.rest.client()?;
+    if let Some(OrOff(file)) = &args.boundary {
+        let read = |file: &PathBuf| policy_file::read(file, PolicyHolder::AccessKey);
+        set_boundary(&rest, args, file.as_ref().map(read).transpose()?).await?;
+    }
     let before = match args.max_keys {
         Some(OrOff(keys_max)) => rest.set_user_key_limit(&args.name, &KeyLimit { keys_max }).await?,
         None => rest.user(&args.name).await?,
@@ -71,6 +91,20 @@ pub async fn set(args: &UserSetArgs) -> Result<RestAnswer<UserList>, Failure> {
         buckets: limit(args.max_buckets, old.and_then(|old| old.buckets)),
     };
     Ok(rest.set_user_quota(&args.name, &quota).await?)
+}
+
+async fn set_boundary(rest: &RestClient, args: &UserSetArgs, text: Option<String>) -> Result<(), Failure> {
+    if text.is_none() && !args.yes {
+        // A boundary may be all that keeps a user from being an operator (rule I6).
+        let users = rest.user_in_detail(&args.name).await?.into_typed().users;
+        if let Some(user) = users.first().filter(|user| user.boundary.is_some()) {
+            confirm_operators(rest, &user.policies, &user.groups, &args.name).await?;
+        }
+    }
+    let mut change = UserChange::default();
+    change.boundary = Some(text.unwrap_or_default());
+    rest.change_user(&args.name, &change).await.map_err(or_too_old)?;
+    Ok(())
 }
 
 /// Its buckets, its objects and their size, each with its limit.
