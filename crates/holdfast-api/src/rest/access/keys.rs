@@ -10,7 +10,7 @@ use holdfast_node::clock::unix_ms;
 use holdfast_node::random::random_u128;
 use holdfast_objects::access::Caller;
 use holdfast_objects::access::authentication::revocation;
-use holdfast_objects::access::identity::UserKind;
+use holdfast_objects::access::identity::{KeyDetails, UserKind};
 use holdfast_objects::access::keys::new_secret;
 use holdfast_objects::access::policy_review::{key_policy_warnings, key_warnings, made_keys_warning};
 use holdfast_objects::access::tickets::LONG_REQUESTS;
@@ -19,6 +19,7 @@ use holdfast_objects::admin::own_keys::KeyOwner;
 use holdfast_objects::backend::Backend;
 use holdfast_s3::admin::chosen_keys::check_key_of;
 use holdfast_s3::model::names::check_user_name;
+use holdfast_s3::policy::dialect::translate_for_key;
 use http::StatusCode;
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -49,6 +50,9 @@ pub(crate) struct NewKeyQuery {
     /// Refuse the request if `user` was deleted, instead of making a new tenant. Default: `false`
     #[serde(default)]
     once: bool,
+    /// `policy` is in MinIO's dialect. The key gets its translation, and `mc admin` shows the text. Default: `false`
+    #[serde(default)]
+    minio_dialect: bool,
 }
 
 /// List access keys
@@ -94,9 +98,9 @@ pub(crate) async fn create(
     body: Body,
 ) -> ApiResult {
     let Ok(operator) = caller.require_key_manager() else {
-        return created(&app.backend, &caller, create_own(&app, &caller, body).await?).await;
+        return created(&app.backend, &caller, create_own(&app, &caller, &query, body).await?).await;
     };
-    let key = key_of(document(body).await?, &app.backend)?;
+    let key = key_of(document(body).await?, &query, &app.backend)?;
     let identities = Identities::of(&app.backend, operator).reusing_names(!query.once);
     let stored = if query.reuse {
         identities.create_key(key).await
@@ -114,7 +118,7 @@ pub(crate) async fn create(
     }
 }
 
-async fn create_own(app: &RestState, caller: &Caller, body: Body) -> ApiResult<AccessKey> {
+async fn create_own(app: &RestState, caller: &Caller, query: &NewKeyQuery, body: Body) -> ApiResult<AccessKey> {
     KeyOwner::of(&app.backend, caller)?;
     // A thief could delay the body until the stolen key is revoked, and then get a new one.
     let verifier = &app.authenticator.verifier;
@@ -127,7 +131,7 @@ async fn create_own(app: &RestState, caller: &Caller, body: Body) -> ApiResult<A
     if chooses && caller.user_kind() != Some(UserKind::Shared) {
         caller.require_operator()?;
     }
-    let key = key_of(new, &app.backend)?;
+    let key = key_of(new, query, &app.backend)?;
     Ok(KeyOwner::of(&app.backend, &caller)?.create(key).await?)
 }
 
@@ -331,7 +335,7 @@ fn key_json(key: &AccessKey, warnings: Vec<String>) -> Key {
 }
 
 /// Checks all that does not depend on other keys.
-fn key_of(new: NewKey, backend: &Backend) -> ApiResult<AccessKey> {
+fn key_of(new: NewKey, query: &NewKeyQuery, backend: &Backend) -> ApiResult<AccessKey> {
     if new.name.chars().count() > 256 || new.name.chars().any(char::is_control) {
         return Err(Problem::bad_request(
             "the name of a key must have at most 256 characters and no control characters",
@@ -349,8 +353,10 @@ fn key_of(new: NewKey, backend: &Backend) -> ApiResult<AccessKey> {
     };
     check_key_of(new.user.as_deref(), &id, &secret, is_valid_key_id)
         .map_err(|why| Problem::bad_request(why, advice))?;
+    let minio_policy = new.policy.clone().filter(|_| query.minio_dialect);
+    let translated = minio_policy.as_deref().map(translate_for_key).transpose()?;
     let rights = KeyRights {
-        policy: new.policy,
+        policy: translated.or(new.policy),
         rights: new.rights,
         buckets: new.buckets,
         prefix: new.prefix,
@@ -360,7 +366,7 @@ fn key_of(new: NewKey, backend: &Backend) -> ApiResult<AccessKey> {
         policy: new.boundary,
         ..KeyRights::default()
     };
-    Ok(AccessKey {
+    let mut key = AccessKey {
         id,
         secret,
         name: new.name,
@@ -375,7 +381,13 @@ fn key_of(new: NewKey, backend: &Backend) -> ApiResult<AccessKey> {
         boundary: policy_of(boundary, backend)?,
         expires_s: new.expires.map(|text| future_s("expires", &text)).transpose()?,
         identity: None,
-    })
+    };
+    let details = KeyDetails {
+        minio_policy,
+        ..KeyDetails::default()
+    };
+    details.store_in(&mut key);
+    Ok(key)
 }
 
 /// Removes all that limits a key, apart from its user.

@@ -114,6 +114,13 @@ impl RestClient {
         self.ask(Call::new(Method::POST, &["keys"]).query(ONCE).json(new)).await
     }
 
+    /// Like [`RestClient::create_key_once`], for a key whose policy is in MinIO's dialect.
+    pub async fn create_minio_key_once(&self, new: &NewKey) -> Result<RestAnswer<KeyCreated>, Error> {
+        let query = &[("once", "true"), ("minio_dialect", "true")];
+        self.ask(Call::new(Method::POST, &["keys"]).query(query).json(new))
+            .await
+    }
+
     /// Like [`RestClient::roles`], with their named policies.
     pub async fn roles_in_detail(&self) -> Result<RestAnswer<RoleDetailsList>, Error> {
         self.ask(Call::new(Method::GET, &["roles"])).await

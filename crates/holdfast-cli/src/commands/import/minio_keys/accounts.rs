@@ -26,6 +26,8 @@ use super::inventory::IdentityInventory;
 
 /// The longest name of a key.
 const NAME_CHARS_MAX: usize = 256;
+/// A key keeps MinIO's text only if that and its policies have at most this size together, so that they fit its row.
+const KEPT_TEXTS_BYTES_MAX: usize = 12 << 10;
 const EXPIRED: &str = "it has expired";
 /// In MinIO's dialect.
 const ALLOW_ALL: &str = r#"{"Statement":[{"Effect":"Allow","Action":"s3:*","Resource":"*"}]}"#;
@@ -46,6 +48,8 @@ pub(super) struct IdentityPlan {
 pub(super) struct PlannedKey {
     pub id: String,
     pub new: NewKey,
+    /// The text in MinIO's dialect of which the key's policy is the translation, for `mc admin` to show.
+    pub minio_policy: Option<String>,
     /// The key or its user is disabled.
     pub is_off: bool,
     /// Why it is not created.
@@ -77,6 +81,7 @@ pub(super) struct Circumstances<'a> {
 struct Inheritance {
     /// Has `user` or, for a plain key, `policy`.
     key: NewKey,
+    minio_policy: Option<String>,
     /// The user's own state disables the key.
     is_user_off: bool,
     /// Why the key is disabled here, although it is not in MinIO.
@@ -338,6 +343,7 @@ impl<'a> Planner<'a> {
                 Some(_) => translate_for_key(&own.text),
                 None => translate_for_name(&[&own.text], parent),
             };
+            rights.minio_policy = (rights.key.user.is_some() && translated.is_ok()).then(|| own.text.clone());
             let own = Inheritance::plain(translated, own.flaw);
             rights.key.boundary = std::mem::replace(&mut rights.key.policy, own.key.policy);
             rights.flaw = rights.flaw.or(own.flaw);
@@ -380,8 +386,11 @@ impl<'a> Planner<'a> {
         if let Some(why) = flaw.filter(|_| obstacle.is_none()) {
             self.note(format!("the key {id} is disabled: {why}"));
         }
+        let policies_bytes: usize = new.policy.iter().chain(&new.boundary).map(String::len).sum();
+        let is_small = |text: &String| text.len() + policies_bytes <= KEPT_TEXTS_BYTES_MAX;
         self.plan.keys.push(PlannedKey {
             id: id.to_owned(),
+            minio_policy: rights.minio_policy.filter(is_small),
             is_off: new.disabled || rights.is_user_off,
             new,
             obstacle,

@@ -150,6 +150,11 @@ impl KeyImport {
             Some(_) => return Ok(false),
             // Until the upgrade has ended, no user can be deleted, and older members do not know the option.
             None if self.awaits_upgrade => rest.create_key(&key.new).await,
+            None if key.minio_policy.is_some() => {
+                let mut new = key.new.clone();
+                new.policy.clone_from(&key.minio_policy);
+                rest.create_minio_key_once(&new).await
+            }
             None => rest.create_key_once(&key.new).await,
         };
         match answer {

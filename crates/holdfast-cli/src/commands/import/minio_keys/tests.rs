@@ -4,6 +4,7 @@ use std::io::{Cursor, Write};
 
 use holdfast_client::types::identity::{DISABLED, GroupJson, NewUser, PolicyJson, SHARED, UserDetails};
 use holdfast_s3::policy::built_in::BUILT_IN;
+use holdfast_s3::policy::dialect::translate_for_key;
 use holdfast_s3::policy::{AccessPolicy, Permission, PolicyHolder, PolicyRequest};
 use serde_json::{Value, json};
 use zip::ZipWriter;
@@ -151,6 +152,8 @@ fn users_groups_and_policies_stay_what_they_are() {
     assert!(
         allows(of_ann.policy.as_ref(), "GetObject", "one/a") && !allows(of_ann.policy.as_ref(), "PutObject", "one/a")
     );
+    let as_in_minio = key(&plan, "of-ann").minio_policy.as_deref().unwrap();
+    assert_eq!(translate_for_key(as_in_minio).ok(), of_ann.policy);
     assert_eq!(of_ann.expires.as_deref(), Some("2031-01-01T00:00:00Z"));
     let off = plan.keys.iter().filter(|key| key.is_off).map(|key| &*key.id);
     assert_eq!(Vec::from_iter(off), ["bob", "eve", "of-eve", "of-root"]);
