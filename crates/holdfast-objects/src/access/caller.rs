@@ -384,7 +384,7 @@ impl Caller {
         let is_operator = user_rights.as_ref().is_some_and(|rights| rights.is_operator());
         Self {
             // Policies and logs must not take the user `admin` for the admin token.
-            principal: if key.id == ADMIN && key.user.is_some() {
+            principal: if key.id == ADMIN && key.user.as_deref() == Some(ADMIN) {
                 KEY_NAMED_ADMIN.to_owned()
             } else {
                 key.id.clone()
