@@ -1,5 +1,6 @@
 """Temporary keys and named policies: those of the parent's user, of roles, and of the groups in a provider's token."""
 
+import json
 from urllib.parse import parse_qsl, urlsplit
 
 import pytest
@@ -61,6 +62,26 @@ def test_a_role_has_its_named_policies_as_they_are_now(site):
         assert rights(site, key) == rights(site, key, gateway) == "get put"
     assert site.rest("GET", "/v1/policies/team")["policies"][0]["roles"] == ["job"]
     assert refusal(site, "DELETE", "policies/team") == (409, "in_use")
+
+
+def test_named_policies_open_a_tenants_bucket_only_as_far_as_it_is_shared(site, provider):
+    tenant = site.rest("POST", "/v1/keys", {"user": "ten"})
+    s3 = client_of(site, tenant)
+    s3.create_bucket(Bucket="photos")
+    for name in ("cat", "secret"):
+        s3.put_object(Bucket="photos", Key=name, Body=b"kelp")
+    set_provider(site, provider, groups_name_policies=True)
+    site.rest("PUT", "/v1/roles/named", {"trusts": ["user:ten"], "policies": ["read-access"]})
+    site.rest("PUT", "/v1/roles/own", {"trusts": ["user:ten"], "allows": {"rights": ["read"]}})
+    keys = [web(site, provider.token({"groups": ["full-access"]})), *(assume(site, tenant, role) for role in ("named", "own"))]
+    assert [rights(site, key) for key in keys] == ["", "", "get secret"]
+    assert [len(client_of(site, key).list_buckets()["Buckets"]) for key in keys] == [0, 0, 1]
+
+    resources = ["arn:aws:s3:::photos/cat", "arn:aws:s3:::photos/new"]
+    shared = {"Effect": "Allow", "Principal": "*", "Action": ["s3:GetObject", "s3:PutObject"], "Resource": resources}
+    site.s3().delete_public_access_block(Bucket="photos")
+    s3.put_bucket_policy(Bucket="photos", Policy=json.dumps({"Version": "2012-10-17", "Statement": [shared]}))
+    assert [rights(site, key) for key in keys] == ["get put", "get", "get secret put"]
 
 
 def test_a_client_that_knows_no_named_policies_cannot_drop_those_of_a_role(site):

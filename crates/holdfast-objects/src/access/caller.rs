@@ -65,8 +65,10 @@ pub struct Caller {
     pub(crate) roles: Vec<Arc<str>>,
     /// Its own policies, of which one must allow a request. `None`: it needs none.
     pub(crate) policies: Option<Vec<Arc<str>>>,
-    /// The named policies of its roles or of its token's groups, which count like `policies`.
+    /// The named policies of its roles or of its token's groups, which open no tenant's bucket (rule I1).
     pub(crate) role_policies: Vec<Arc<NamedPolicy>>,
+    /// Whether all that it is allowed comes from `role_policies`. It is then judged like a shared user.
+    pub(crate) has_only_named_policies: bool,
     /// The policy of a temporary key, which must allow every request, too.
     pub(crate) session_policy: Option<Arc<str>>,
     /// The boundary of its access key, which must allow every request as well.
@@ -410,6 +412,7 @@ impl Caller {
         role_policies: Vec<Arc<NamedPolicy>>,
         has_access_key: bool,
     ) -> Self {
+        let has_only_named_policies = policies.is_empty() && !role_policies.is_empty();
         // A key's expiry is a `Deny` in its policy, and must also apply to the roles that it has assumed.
         let own = self.policies.iter().flatten();
         policies.extend(own.filter_map(|policy| denials_in(policy).map(Arc::from)));
@@ -424,6 +427,7 @@ impl Caller {
             roles,
             policies: Some(policies),
             role_policies,
+            has_only_named_policies,
             parent_rights: self.user_rights,
             boundary: self.boundary,
             source: self.source,

@@ -79,11 +79,21 @@ impl<'a> AskedPolicy<'a> {
 pub(super) struct CallerPermissions {
     /// By the policies of its key or its roles. A bucket's policy may stand in for these, unless the key has a user.
     pub(super) own: Permission,
+    /// By the named policies of its roles or of its token's groups.
+    named: Permission,
     /// By its user's policies, its boundaries and its session's policy, for which nothing can stand in.
     pub(super) limits: Permission,
 }
 
 impl CallerPermissions {
+    /// What its own and its named policies say. Like those of a shared user, named ones open no tenant's bucket.
+    pub(super) fn granted(self, is_tenants_bucket: bool) -> Permission {
+        match self.named {
+            Permission::Allowed if is_tenants_bucket => self.own,
+            named => self.own.max(named),
+        }
+    }
+
     fn narrow(&mut self, by: Permission) {
         if by != Permission::Allowed && self.limits != Permission::Denied {
             self.limits = by;
@@ -110,8 +120,8 @@ impl Caller {
 
     /// MinIO's policies must name the listing of buckets, whereas with AWS's a client sees the buckets that they name.
     pub(super) fn may_list_buckets(&self) -> bool {
-        let has_only_named = self.policies.as_ref().is_none_or(Vec::is_empty) && !self.role_policies.is_empty();
-        let by_roles = !has_only_named || self.role_policies.iter().any(|policy| policy.translation.lists_buckets);
+        let by_roles =
+            !self.has_only_named_policies || self.role_policies.iter().any(|policy| policy.translation.lists_buckets);
         by_roles && self.user_rights.as_ref().is_none_or(|rights| rights.lists_buckets())
     }
 
@@ -132,6 +142,7 @@ impl Caller {
             } else {
                 Permission::Allowed
             },
+            named: Permission::Unstated,
             limits: Permission::Allowed,
         };
         for text in self.policies.iter().flatten() {
@@ -139,7 +150,10 @@ impl Caller {
         }
         for policy in &self.role_policies {
             let asked = AskedPolicy::named(PolicySource::OfRole(policy), policy);
-            answers.own = answers.own.max(ask(asked, request));
+            answers.named = answers.named.max(ask(asked, request));
+        }
+        if self.has_only_named_policies {
+            answers.narrow(answers.named);
         }
         if let Some(rights) = &self.user_rights {
             answers.narrow(self.ask_user(rights, request, ask));
@@ -179,7 +193,8 @@ impl Caller {
                 Permission::Unstated
             }
         });
-        answers.is_ok_and(|answers| answers.own == Permission::Allowed && answers.limits == Permission::Allowed)
+        answers
+            .is_ok_and(|answers| answers.granted(false) == Permission::Allowed && answers.limits == Permission::Allowed)
     }
 
     fn ask_user(&self, rights: &UserRights, request: &PolicyRequest<'_>, ask: &Ask<'_>) -> Permission {
@@ -203,10 +218,11 @@ impl Caller {
 #[cfg(test)]
 mod tests {
     use holdfast_s3::policy::Permission::{Allowed, Denied, Unstated};
+    use holdfast_s3::policy::built_in::READ_ACCESS;
 
     use super::*;
     use crate::access::{RequestSource, WantedAction};
-    use crate::backend::identity::rows::StoredUser;
+    use crate::backend::identity::rows::{StoredPolicy, StoredUser};
     use crate::backend::identity::tests::{key, rights, user};
 
     fn policy(effect: &str, action: &str, resource: &str) -> String {
@@ -222,13 +238,19 @@ mod tests {
     }
 
     fn answers(caller: &Caller, action: &'static str, key: &str) -> (Permission, Permission) {
+        answers_in(false, caller, action, key)
+    }
+
+    fn answers_in(is_tenants: bool, caller: &Caller, action: &'static str, key: &str) -> (Permission, Permission) {
         let wanted = WantedAction::on_object(action, key);
         let resource = wanted.resource("b");
         let request = caller.request(wanted, &resource);
         let answers = caller.ask_policies(&PolicyCache::default(), &request, &|policy, request| {
             policy.parsed.permission(request)
         });
-        answers.map(|answers| (answers.own, answers.limits)).unwrap()
+        answers
+            .map(|answers| (answers.granted(is_tenants), answers.limits))
+            .unwrap()
     }
 
     #[test]
@@ -254,6 +276,24 @@ mod tests {
         assert_eq!(answers(&role, "GetObject", "a"), (Unstated, Allowed));
         assert_eq!(answers(&role, "PutObject", "ann"), (Allowed, Denied));
         assert_eq!(answers(&role, "PutObject", "z"), (Allowed, Unstated));
+    }
+
+    #[test]
+    fn named_policies_of_a_role_give_the_rights_of_a_shared_user() {
+        let text = StoredPolicy::built_in(READ_ACCESS).unwrap().text;
+        let named = NamedPolicy::parse(READ_ACCESS, 0, &text, Dialect::Aws).unwrap();
+        let role = |own: Vec<Arc<str>>| {
+            let parent = caller(user(&[], &[]), Some(policy("Deny", "DeleteObject", "*")));
+            parent.assume_roles(vec!["r".into()], own, vec![named.clone()], true)
+        };
+        let only_named = role(Vec::new());
+        assert_eq!(answers_in(false, &only_named, "GetObject", "k"), (Allowed, Allowed));
+        assert_eq!(answers_in(true, &only_named, "GetObject", "k"), (Unstated, Allowed));
+        // No bucket's policy can stand in for them.
+        assert_eq!(answers_in(false, &only_named, "PutObject", "k"), (Unstated, Unstated));
+        let with_own = role(vec![policy("Allow", "PutObject", "*").into()]);
+        assert_eq!(answers_in(true, &with_own, "PutObject", "k"), (Allowed, Allowed));
+        assert_eq!(answers_in(true, &with_own, "GetObject", "k"), (Unstated, Allowed));
     }
 
     #[test]

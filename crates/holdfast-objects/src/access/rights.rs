@@ -6,7 +6,7 @@
 //! `GetObjectVersion`, and no ACL allows the removal of one.
 //!
 //! If a user has a row, one of its policies must allow the request, too (rule I1). A shared user counts as the owner of
-//! the buckets that have none.
+//! the buckets that have none. The named policies of a role or a token open only those, too.
 //!
 //! **Invariant**: a front end gets a bucket only by saying who wants to do what with it. A refusal is
 //! the same whether or not an object exists, unless the client may write it.
@@ -123,9 +123,10 @@ impl Caller {
         }
     }
 
-    /// Whether the caller has a user, and the bucket is not among those that this user creates.
+    /// Whether the caller has a user or only named policies, and the bucket is not among those that it creates.
     pub(crate) fn is_guest_in(&self, bucket: &Bucket) -> bool {
-        self.user.is_some() && self.bucket_owner() != bucket.access.ownership.user.as_deref()
+        (self.user.is_some() || self.has_only_named_policies)
+            && self.bucket_owner() != bucket.access.ownership.user.as_deref()
     }
 
     /// Like [`Self::is_guest_in`]. A tenant is a guest in a bucket that does not exist, as in one without an owner.
@@ -363,6 +364,7 @@ fn rule_by_policies(
     wanted: WantedAction<'_>,
 ) -> BackendResult<Ruling> {
     let of_bucket = bucket.map_or(Ok(None), |bucket| policy_of(backend, bucket))?;
+    let is_tenants = bucket.is_some_and(|bucket| bucket.access.ownership.user.is_some());
     let (mut by_caller, mut by_limits, mut by_bucket) =
         (Permission::Allowed, Permission::Allowed, Permission::Unstated);
     if of_bucket.is_some() || caller.has_policy() || caller.recorder.is_some() {
@@ -375,7 +377,7 @@ fn rule_by_policies(
         let answers = caller.ask_policies(&backend.policies, &request, &|policy, request| {
             caller.ask_policy(policy, request)
         })?;
-        (by_caller, by_limits) = (answers.own, answers.limits);
+        (by_caller, by_limits) = (answers.granted(is_tenants), answers.limits);
         if let Some((policy, bucket)) = of_bucket.zip(bucket) {
             by_bucket = ask_bucket(caller, bucket, &policy, &request);
         }
@@ -385,8 +387,7 @@ fn rule_by_policies(
     }
     let is_guest = caller.is_guest_in_any(bucket);
     // A key without a user is a guest of a user, too, unless its own policies allow the request.
-    let is_of_other_owner = is_guest
-        || (by_caller == Permission::Unstated && bucket.is_some_and(|bucket| bucket.access.ownership.user.is_some()));
+    let is_of_other_owner = is_guest || (by_caller == Permission::Unstated && is_tenants);
     Ok(match (by_caller, by_limits, by_bucket) {
         (Permission::Denied, ..) | (_, Permission::Denied, _) | (.., Permission::Denied) => Ruling::Denied,
         (_, Permission::Unstated, _) => Ruling::OutOfScope,
@@ -439,7 +440,10 @@ pub async fn visible_buckets(backend: &Backend, caller: &Caller) -> BackendResul
     let mut buckets = backend.client.buckets().await?;
     buckets.retain(|bucket| !is_hidden(&bucket.name) && (caller.manages_keys || !caller.is_guest_in(bucket)));
     buckets.retain(|bucket| {
-        ruling == Ruling::Allowed || is_in_scope(backend, caller, &bucket.name) || may_list(backend, caller, bucket)
+        // A named policy of a role must not reveal the names of tenants' buckets.
+        let may_show = caller.role_policies.is_empty() || bucket.access.ownership.user.is_none();
+        (may_show && (ruling == Ruling::Allowed || is_in_scope(backend, caller, &bucket.name)))
+            || may_list(backend, caller, bucket)
     });
     Ok(buckets)
 }

@@ -116,6 +116,7 @@ impl Authenticator {
                     Caller {
                         principal,
                         policies: Some(Vec::new()),
+                        has_only_named_policies: !role_policies.is_empty(),
                         role_policies,
                         source,
                         ..Caller::default()

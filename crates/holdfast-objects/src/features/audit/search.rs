@@ -91,6 +91,7 @@ async fn own_bucket(backend: &Backend, caller: &Caller, name: &str) -> BackendRe
     let bucket = access::open_bucket(backend, caller, name, wanted).await?.into_row();
     // In a user's bucket, a key without a user is a guest unless it needs no help from the bucket's policy.
     let is_guest = match (&caller.user, &bucket.access.ownership.user) {
+        (None, Some(_)) if !caller.role_policies.is_empty() => true,
         (None, Some(_)) => access::rule(backend, caller, name, None, wanted)? != Ruling::Allowed,
         _ => caller.is_guest_in(&bucket),
     };
