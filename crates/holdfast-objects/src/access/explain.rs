@@ -14,6 +14,7 @@ use holdfast_s3::admin::chosen_keys::TEMPORARY_ID_PREFIX;
 use holdfast_s3::model::versions::VersionName;
 use holdfast_s3::policy::{Permission, action_named, is_on_object, plain_action};
 
+use super::audit_record::COPY_SOURCE;
 use super::filled_buckets::require_replicator;
 use super::open_object::open_object;
 use super::recorder::{Finding, Judgement, Layer, Recorder};
@@ -31,7 +32,7 @@ const LISTED_KEYS: u64 = 1_000;
 pub struct Question<'a> {
     /// Empty: the request is not signed.
     pub key_id: &'a str,
-    /// With or without `s3:`.
+    /// An action with or without `s3:`, or an operation as the audit log names it.
     pub action: &'a str,
     pub bucket: &'a str,
     /// For a listing, its prefix.
@@ -112,7 +113,8 @@ pub async fn explain(verifier: &Authenticator, _: Operator, question: &Question<
 }
 
 fn checked_action(question: &Question<'_>) -> RequestResult<&'static str> {
-    let action = action_named(question.action).ok_or_else(|| {
+    let of_copy = (question.action == COPY_SOURCE).then_some("GetObject");
+    let action = action_named(question.action).or(of_copy).ok_or_else(|| {
         RequestError::bad_request(
             format!("{:.64} is no action of S3", question.action),
             "name one action as policies do, such as s3:GetObject or s3:ListBucket",
@@ -467,5 +469,30 @@ impl Case<'_> {
     /// The policies allow the request, or were not asked. The error itself names the cause, such as a replica.
     fn beyond_rights(refusal: &OperationError) -> Cause {
         Cause::new(Decider::Rule("the bucket and the object"), refusal.to_string(), None)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_operation_of_the_audit_log_stands_for_its_action() {
+        let action_of = |action| {
+            let question = Question {
+                key_id: "",
+                action,
+                bucket: "b",
+                key: "k",
+                version: None,
+                address: None,
+                is_tls: false,
+            };
+            checked_action(&question).ok()
+        };
+        for operation in ["HeadObject", "GetObjectAttributes", COPY_SOURCE] {
+            assert_eq!(action_of(operation), Some("GetObject"), "{operation}");
+        }
+        assert_eq!(action_of("Fetch"), None);
     }
 }

@@ -153,7 +153,8 @@ pub fn action_of(operation: &'static str) -> &'static str {
 pub fn action_named(text: &str) -> Option<&'static str> {
     let text = text.to_ascii_lowercase();
     let name = text.strip_prefix("s3:").unwrap_or(&text);
-    (all().find(|action| action.eq_ignore_ascii_case(name))).or_else(|| meant_by(&format!("s3:{name}")))
+    // Operations come first, because `GetObjectAttributes` is also an action by which no request is judged.
+    meant_by(&format!("s3:{name}")).or_else(|| all().find(|action| action.eq_ignore_ascii_case(name)))
 }
 
 /// Whether the resource of an action is an object, and not a bucket.

@@ -22,16 +22,6 @@ import { go, paths } from "../router.js";
 /** A search stops at this many new rows, until the user asks for more. */
 const ROWS_AT_ONCE = 100;
 const COLUMNS = [["When", "break"], ["Who", "break optional"], ["What", "break"], ["Outcome", "optional"]];
-/**
- * The actions of the usual operations that policies know by another name.
- * @type {Record<string, string>}
- */
-const ACTIONS = {
-  HeadObject: "GetObject", GetObjectAttributes: "GetObject", CopySource: "GetObject", CopyObject: "PutObject", PostObject: "PutObject",
-  CreateMultipartUpload: "PutObject", UploadPart: "PutObject", UploadPartCopy: "PutObject", CompleteMultipartUpload: "PutObject",
-  DeleteObjects: "DeleteObject", HeadBucket: "ListBucket", ListObjects: "ListBucket", ListObjectsV2: "ListBucket", ListBuckets: "ListAllMyBuckets",
-  ListObjectVersions: "ListBucketVersions", ListMultipartUploads: "ListBucketMultipartUploads", ListParts: "ListMultipartUploadParts",
-};
 
 /** @type {(record: AuditRecord) => HTMLElement} */
 function outcome({ status }) {
@@ -64,7 +54,7 @@ function details(record) {
 function whyLink({ error, principal, claimed_key: claimed, roles, session, operation, bucket, key, version, address }, { isOperator, keyNames }) {
   const isForRights = ["AccessDenied", "denied"].includes(error ?? "") && (Boolean(bucket) || operation === "ListBuckets");
   const isKnown = principal ? keyNames.has(principal) && !roles?.length && !session : !claimed;
-  const href = paths.why({ access_key_id: principal, action: ACTIONS[operation] ?? operation, bucket, key, version, address });
+  const href = paths.why({ access_key_id: principal, action: operation, bucket, key, version, address });
   return isOperator && isForRights && isKnown && h("div", {}, h("a", { href }, "Why refused?"));
 }
 

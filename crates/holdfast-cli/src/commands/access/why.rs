@@ -153,6 +153,8 @@ mod tests {
         for text in ["s3:GetObject", "GetObject", "S3:GETOBJECT", " getobject", "HeadObject"] {
             assert_eq!(action_in(text), Ok("GetObject"), "{text}");
         }
+        assert_eq!(action_in("GetObjectAttributes"), Ok("GetObject"));
+        assert_eq!(action_in("PutBucketCors"), Ok("PutBucketCORS"));
         assert_eq!(action_in("listobjectsv2"), Ok("ListBucket"));
     }
 
