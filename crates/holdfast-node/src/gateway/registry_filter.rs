@@ -122,9 +122,67 @@ fn is_nodes_row(row_key: &str) -> bool {
 #[cfg(test)]
 mod tests {
     use holdfast_core::registry::{bucket_setting_name, setting_row_key};
+    use holdfast_core::types::bucket::KeyIdentity;
+    use holdfast_core::types::ids::{Dot, NodeId};
+    use holdfast_core::types::record::Record;
+    use holdfast_core::wire::request::GetOutcome;
 
     use super::*;
     use crate::cluster::remotes::{BucketSource, REMOTE_ADDRESSES, REMOTE_SECRETS, REPLICATION_ORDERS};
+
+    fn as_read(key: &AccessKey, needs_key_secrets: bool, knows_users: bool) -> AccessKey {
+        let body = encode_entry_with(&RegistryEntry::Key(key.clone()), &[]);
+        let got = GetOutcome {
+            record: Record::new(),
+            bodies: vec![(Dot::default(), body.into())],
+            coordinator: NodeId(1),
+            preference_list: Vec::new(),
+            clocks: Vec::new(),
+            down: Vec::new(),
+            stand_ins: Vec::new(),
+            holders_unheard: Vec::new(),
+        };
+        let Some(Answer::Got(got)) = without_secrets(Answer::Got(got), needs_key_secrets, knows_users) else {
+            panic!("the row was withheld");
+        };
+        let RegistryEntry::Key(key) = decode_entry_row(&got.bodies[0].1).unwrap().entry else {
+            panic!("the row is no key");
+        };
+        key
+    }
+
+    #[test]
+    fn a_gateway_that_knows_no_users_sees_their_keys_as_disabled() {
+        let key = |state, secret: &str, identity| AccessKey {
+            id: "anns-key".into(),
+            secret: secret.into(),
+            name: String::new(),
+            created_ms: 0,
+            state,
+            policy: None,
+            user: Some("ann".into()),
+            boundary: None,
+            expires_s: None,
+            identity,
+        };
+        let (withheld, identity) = (secret_fingerprint("secret"), || Some(KeyIdentity::default()));
+        for (stored, shown) in [
+            (KeyState::Enabled, KeyState::Disabled),
+            (KeyState::Deleted, KeyState::Deleted),
+        ] {
+            let of_user = key(stored, "secret", identity());
+            assert_eq!(as_read(&of_user, false, true), key(stored, &withheld, identity()));
+            for needs_key_secrets in [false, true] {
+                assert_eq!(as_read(&of_user, needs_key_secrets, false), key(shown, &withheld, None));
+            }
+        }
+        let released = key(KeyState::Enabled, "secret", None);
+        assert_eq!(
+            as_read(&released, false, false),
+            key(KeyState::Enabled, &withheld, None)
+        );
+        assert_eq!(as_read(&released, true, false), released);
+    }
 
     #[test]
     fn a_gateway_reads_remotes_without_their_secrets_and_changes_none() {
