@@ -42,8 +42,10 @@ POLICIES = {
         statement("Deny", "DeleteObject", "*", Condition={"Bool": {"aws:SecureTransport": "false"}}),
     ],
     "deny-star": [ALL, {**statement("Deny", "", "secret/*"), "Action": ["*"]}],
-    "allow-by-tag": [statement("Allow", "GetObject", "plain/*", Condition=TAGGED)],
-    "deny-by-tag": [ALL, statement("Deny", "GetObject", "secret/*", Condition=TAGGED)],
+    "get-by-tag": [statement("Allow", "GetObject", "plain/*", Condition=TAGGED)],
+    "no-get-by-tag": [ALL, statement("Deny", "GetObject", "home/*", Condition=TAGGED)],
+    "allow-by-tag": [statement("Allow", "*", "plain/*", Condition=TAGGED)],
+    "deny-by-tag": [ALL, statement("Deny", "*", "secret/*", Condition=TAGGED)],
 }
 CANNED = ["readonly", "writeonly", "readwrite", "consoleAdmin", "diagnostics"]
 ANN = "ann@example.org"

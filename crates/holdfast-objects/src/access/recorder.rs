@@ -10,7 +10,7 @@ use super::caller_policies::{AskedPolicy, PolicySource};
 use super::rights::Ruling;
 
 /// The beginnings of the condition keys, in lower case, whose values follow from a question.
-const KNOWN_FACTS: [&str; 14] = [
+const KNOWN_FACTS: [&str; 15] = [
     "aws:currenttime",
     "aws:epochtime",
     "aws:securetransport",
@@ -24,6 +24,7 @@ const KNOWN_FACTS: [&str; 14] = [
     "s3:prefix",
     "s3:versionid",
     "s3:existingobjecttag/",
+    "minio:existingobjecttag/",
     "jwt:",
 ];
 

@@ -8,7 +8,7 @@ use crate::encoding::time::iso_date;
 use crate::model::names::ACCOUNT;
 use crate::model::tags::Tags;
 use crate::policy::PolicyRequest;
-use crate::policy::keys::{ConditionKey, Fact};
+use crate::policy::keys::{ConditionKey, Fact, WriteFact};
 use crate::signature::AuthType;
 
 /// The user id and the account of a request that is not signed.
@@ -116,6 +116,7 @@ impl ConditionKey {
             Fact::Prefix => Values::of_option(listing.map(|listing| listing.prefix)),
             Fact::Delimiter => Values::of_option(listing.map(|listing| listing.delimiter).filter(|it| !it.is_empty())),
             Fact::MaxKeys => Values::of_option(listing.map(|listing| listing.keys_max.to_string())),
+            Fact::ObjectTag | Fact::Write(WriteFact::RequestTag) if self.lacks_exact_tag(request) => Values::MISSING,
             Fact::ObjectTag => request
                 .object_tags
                 .map_or(Values::MISSING, |tags| Values::of_tag(tags.ask(), self.suffix())),
@@ -123,6 +124,17 @@ impl ConditionKey {
             Fact::Write(fact) => fact.values(request, self.suffix()),
             Fact::Absent(_) => Values::MISSING,
         }
+    }
+
+    fn lacks_exact_tag(&self, request: &PolicyRequest<'_>) -> bool {
+        if !self.is_case_sensitive() {
+            return false;
+        }
+        let name = self.suffix();
+        if self.fact == Fact::ObjectTag {
+            return request.object_tags.is_some_and(|tags| !tags.ask().0.contains_key(name));
+        }
+        matches!(WriteFact::RequestTagKeys.values(request, ""), Values::Set(keys) if keys.iter().all(|key| key != name))
     }
 
     /// Its value as a variable. A key with several values has none.

@@ -168,6 +168,9 @@ const LATER_KEYS: &[Row] = &[
     ("s3:object-lock-retain-until-date", Fact::Write(WriteFact::LockUntil), Date, LOCK),
     ("s3:object-lock-remaining-retention-days", Fact::Write(WriteFact::LockDays), Number, LOCK),
     ("s3:object-lock-legal-hold", Fact::Write(WriteFact::LegalHold), OneOf("ON OFF"), LOCK),
+    // Translations from MinIO's dialect need these, because there the case of a tag's name counts.
+    ("minio:ExistingObjectTag/", Fact::ObjectTag, Text, TAGGED),
+    ("minio:RequestObjectTag/", Fact::Write(WriteFact::RequestTag), Text, TAG),
 ];
 
 /// Keys that no request has: their names, their actions, and what Holdfast lacks.
@@ -281,6 +284,11 @@ impl ConditionKey {
     /// The name of its tag or claim. Empty for other keys.
     pub(super) fn suffix(&self) -> &str {
         &self.name[self.suffix_at..]
+    }
+
+    /// Whether it names a tag only in the same case.
+    pub(super) fn is_case_sensitive(&self) -> bool {
+        (self.name.split_once(':')).is_some_and(|(service, _)| service.eq_ignore_ascii_case("minio"))
     }
 
     /// What it costs to find its value, in steps of a match. Some keys parse headers or compare tags.

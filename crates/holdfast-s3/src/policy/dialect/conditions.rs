@@ -1,11 +1,12 @@
 //! Translates the conditions and variables of MinIO's policies.
 //!
-//! **Invariant**: only what both stores evaluate alike is passed on. They differ on tags, for example: MinIO takes
-//! those of a put for the existing ones.
+//! **Invariant**: only what both stores evaluate alike is passed on. MinIO takes the tags of a write for the
+//! existing ones and the reverse, so a key for tags is passed on only with the actions for which it means what it says.
 
 use serde_json::{Map, Value};
 
 use super::actions::matches;
+use crate::policy::plain_action;
 
 const LISTINGS: &[&str] = &["ListBucket", "ListBucketVersions", "ListBucketMultipartUploads"];
 const PUTS: &[&str] = &["PutObject"];
@@ -15,6 +16,7 @@ const STRINGS_OR_NULL: &str = "StringEquals StringNotEquals StringLike StringNot
 const NUMBERS: &str = "NumericEquals NumericNotEquals NumericLessThan NumericLessThanEquals NumericGreaterThan \
     NumericGreaterThanEquals";
 const DATES: &str = "DateEquals DateNotEquals DateLessThan DateLessThanEquals DateGreaterThan DateGreaterThanEquals";
+const STRING_SETS: &str = "StringEquals StringLike ForAllValues:StringEquals ForAllValues:StringLike";
 
 /// Each key with its operators, and with the actions that have it. No actions: all have it.
 const SHARED_KEYS: &[(&str, &str, &[&str])] = &[
@@ -31,6 +33,17 @@ const SHARED_KEYS: &[(&str, &str, &[&str])] = &[
     ("s3:max-keys", NUMBERS, LISTINGS),
     ("s3:x-amz-server-side-encryption", STRINGS_OR_NULL, PUTS),
     ("s3:x-amz-server-side-encryption-aws-kms-key-id", STRINGS_OR_NULL, PUTS),
+];
+
+const READS_OF_TAGS: &str = "GetObject GetObjectTagging DeleteObjectTagging";
+const WRITES_OF_TAGS: &str = "PutObject PutObjectTagging";
+
+/// MinIO's key, ours, the operators, and the only actions that its statement may have. A tag's name follows a `/`.
+#[rustfmt::skip]
+const TAG_KEYS: [(&str, &str, &str, &str); 3] = [
+    ("s3:ExistingObjectTag/", "minio:ExistingObjectTag/", STRINGS_OR_NULL, READS_OF_TAGS),
+    ("s3:RequestObjectTag/", "minio:RequestObjectTag/", STRINGS_OR_NULL, WRITES_OF_TAGS),
+    ("s3:RequestObjectTagKeys", "s3:RequestObjectTagKeys", STRING_SETS, WRITES_OF_TAGS),
 ];
 
 /// Whose policy a statement is in.
@@ -57,6 +70,17 @@ fn is_claim(key: &str) -> bool {
 /// Whether only clients of an identity provider have this key.
 fn is_external(key: &str) -> bool {
     key.starts_with("jwt:") || key.starts_with("ldap:")
+}
+
+/// Our name for a key on tags, if both stores evaluate it alike with this operator and all these actions.
+fn tag_key(key: &str, operator: &str, actions: &[&str]) -> Option<String> {
+    let (start, tag) = key.split_at(key.find('/').map_or(key.len(), |slash| slash + 1));
+    let (_, ours, operators, its_actions) = TAG_KEYS.into_iter().find(|row| row.0 == start)?;
+    let is_among = |words: &str, word: &str| words.split_ascii_whitespace().any(|known| known == word);
+    let has_key = actions.iter().all(|action| is_among(its_actions, plain_action(action)));
+    // MinIO looks up a tag by a path, in which these parts may get lost.
+    let is_clean = tag.is_empty() || tag.split('/').all(|part| !matches!(part, "" | "." | ".."));
+    (has_key && is_clean && is_among(operators, operator)).then(|| [ours, tag].concat())
 }
 
 /// Translates the variables in a resource, or in a value of a condition.
@@ -102,7 +126,9 @@ pub(super) fn translate(
             // Imports compare translations, and the order of values means nothing.
             values.sort_unstable();
             let if_missing = for_all || operator.contains("Not") || (operator == "Null" && values == ["true"]);
+            let of_tag = tag_key(key, operator, actions);
             let name = match subject {
+                Subject::AnyUser | Subject::User(_) if of_tag.is_some() => of_tag.as_deref().unwrap_or_default(),
                 Subject::AnyUser if is_claim(key) && (for_all || is_among(STRINGS)) => key.as_str(),
                 _ if is_external(key) && (for_all || is_among(STRINGS)) => {
                     can_hold &= if_missing;

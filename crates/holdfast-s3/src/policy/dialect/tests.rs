@@ -7,8 +7,9 @@ use super::{
     translate_for_name,
 };
 use crate::error::{ErrorCode, S3Result};
+use crate::model::tags::Tags;
 use crate::policy::built_in::BUILT_IN;
-use crate::policy::{AccessPolicy, Permission, PolicyHolder, PolicyRequest};
+use crate::policy::{AccessPolicy, ObjectTags, Permission, PolicyHolder, PolicyRequest};
 
 fn statement(effect: &str, action: &str, path: &str) -> Value {
     json!({ "Effect": effect, "Action": [action], "Resource": [format!("arn:aws:s3:::{path}")] })
@@ -124,7 +125,7 @@ fn the_name_of_the_user_is_filled_in() {
 
 #[test]
 fn what_cannot_be_expressed_takes_rights_away() {
-    let tagged = json!({ "StringEquals": { "s3:ExistingObjectTag/kind": ["secret"] } });
+    let tagged = json!({ "StringEquals": { "s3:RequestObjectTag/kind": ["secret"] } });
     let (policy, flaw, notes) = translated(&[with(
         statement("Allow", "s3:GetObject", "one/*"),
         "Condition",
@@ -296,13 +297,56 @@ fn a_key_without_a_user_does_not_pass_a_deny_by_name() {
 }
 
 #[test]
+fn conditions_on_tags_heed_the_case_of_their_names() {
+    let when = |action: &str, operator: &str, key: &str, value: &str| {
+        with(
+            statement("Allow", action, "one/*"),
+            "Condition",
+            json!({ operator: { key: value } }),
+        )
+    };
+    let translation = named(&[
+        when("s3:GetObject", "StringEquals", "s3:ExistingObjectTag/kind", "open"),
+        when("s3:PutObject", "StringEquals", "s3:RequestObjectTag/kind", "open"),
+        when(
+            "s3:PutObjectTagging",
+            "ForAllValues:StringLike",
+            "s3:RequestObjectTagKeys",
+            "k*",
+        ),
+    ]);
+    let policy = translation.unwrap().policy;
+    let allowed_with = |name: &str, value: &str| {
+        let tags = Tags([(name.to_owned(), value.to_owned())].into());
+        let existing = ObjectTags::new(tags.clone());
+        ["GetObjectVersion", "PutObject", "PutObjectTagging"].map(|action| {
+            let request = PolicyRequest {
+                principal: Some("key"),
+                action,
+                resource: "one/a",
+                request_tags: Some(&tags),
+                object_tags: Some(&existing),
+                ..PolicyRequest::default()
+            };
+            policy.permission(&request) == Permission::Allowed
+        })
+    };
+    assert_eq!(allowed_with("kind", "open"), [true, true, true]);
+    assert_eq!(allowed_with("kind", "secret"), [false, false, true]);
+    assert_eq!(allowed_with("Kind", "open"), [false, false, false]);
+    for action in ["s3:*", "s3:PutObjectTagging"] {
+        assert!(named(&[when(action, "StringEquals", "s3:ExistingObjectTag/kind", "open")]).is_err());
+    }
+}
+
+#[test]
 fn what_cannot_be_expressed_is_refused_by_name() {
     let get = || statement("Allow", "s3:GetObject", "one/*");
-    let tagged = json!({ "StringEquals": { "s3:ExistingObjectTag/kind": "open" } });
+    let tagged = json!({ "StringEquals": { "s3:RequestObjectTag/kind": "open" } });
     let twice = json!({ "StringEquals": { "aws:userid": "ann", "aws:username": "bob" } });
     for (refused, name) in [
-        (with(get(), "Condition", tagged.clone()), "s3:ExistingObjectTag/kind"),
-        (with(get(), "condition", tagged), "s3:ExistingObjectTag/kind"),
+        (with(get(), "Condition", tagged.clone()), "s3:RequestObjectTag/kind"),
+        (with(get(), "condition", tagged), "s3:RequestObjectTag/kind"),
         (with(get(), "Condition", twice), "two conditions"),
         (with(get(), "effect", json!("Deny")), "Effect twice"),
         (with(get(), "Action", json!(["admin:*", "s3:*"])), "both admin: and s3:"),
