@@ -197,7 +197,7 @@ impl<'a> KeyOwner<'a> {
         let seen = seen.ok_or_else(|| IdentityError::NoSuch(Kind::Key, id.to_owned()))?;
         let makers = key_makers::makers_of(&self.backend.client, &seen).await?;
         let own = self.own_key().await?;
-        let is_maker = makers.is_some_and(|makers| makers.split(' ').any(|maker| maker == self.key_id));
+        let is_maker = makers.is_some_and(|makers| has_made(&own, &seen, &makers));
         let edit = |key: &mut AccessKey| -> IdentityResult<()> {
             let old = key.clone();
             change.apply(key)?;
@@ -334,6 +334,13 @@ fn spells_id(policy: &str, id: &str) -> bool {
     let text = unescaped.as_deref().unwrap_or(policy).to_ascii_lowercase();
     let id = id.to_ascii_lowercase();
     text.contains(&format!("\"{id}\"")) || text.contains(&format!("/{id}\""))
+}
+
+/// Makers are stored by id, so a key with a reused id must not pass for an earlier holder of that id (rule I4). It counts
+/// only as the direct maker of a younger key.
+fn has_made(own: &AccessKey, key: &AccessKey, makers: &str) -> bool {
+    let position = makers.split(' ').position(|maker| maker == own.id);
+    position.is_some_and(|position| own.stamp() == 0 || (position == 0 && own.created_ms < key.created_ms))
 }
 
 /// The earlier of two expiries, where `None` means never.
