@@ -2,64 +2,18 @@
 
 use serde_json::{Value, json};
 
-use crate::client::{Reply, exchange};
+use crate::credentials::Key;
 use crate::server::Server;
-use crate::sign::{Call, call};
+use crate::sign::call;
 use crate::teams::{ROOT, add_key, for_all, policy, rest_ok, set_policy, with_users};
-
-struct Key {
-    id: String,
-    secret: String,
-    token: Option<String>,
-}
 
 impl Key {
     fn named(id: &str) -> Self {
-        Self {
-            id: id.into(),
-            secret: id.into(),
-            token: None,
-        }
-    }
-
-    fn of(created: &Value) -> Self {
-        let [id, secret] = ["access_key_id", "secret_access_key"].map(|name| created[name].as_str().unwrap().into());
-        Self {
-            id,
-            secret,
-            token: None,
-        }
-    }
-
-    fn send(&self, server: &Server, mut call: Call) -> Reply {
-        (call.key, call.secret) = (self.id.clone(), self.secret.clone());
-        if let Some(token) = &self.token {
-            call = call.header("x-amz-security-token", token);
-        }
-        let port = if call.path.starts_with("/v1/") {
-            server.rest
-        } else {
-            server.s3
-        };
-        exchange(port, &call.bytes())
+        Self::new(id, id)
     }
 
     fn make(&self, server: &Server) -> Self {
         Self::of(&self.send(server, call("POST", "/v1/keys")).json())
-    }
-
-    fn temporary(&self, server: &Server, form: &str) -> Self {
-        let ask = Call {
-            service: "sts",
-            ..call("POST", "/").body(form)
-        };
-        let reply = self.send(server, ask.header("content-type", "application/x-www-form-urlencoded"));
-        let field = |name| reply.element(name).unwrap_or_else(|| panic!("{}", reply.text()));
-        Self {
-            id: field("AccessKeyId"),
-            secret: field("SecretAccessKey"),
-            token: Some(field("SessionToken")),
-        }
     }
 
     fn reads(&self, server: &Server) -> bool {

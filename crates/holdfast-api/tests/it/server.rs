@@ -1,9 +1,11 @@
 //! API servers on free ports. Dropping one stops it.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 
 use holdfast_api::frontends::Frontends;
 use holdfast_api::http::{ApiConfig, ShutdownSignal, TlsReloader};
+use holdfast_objects::backend::Backend;
 use holdfast_objects::server::MemoryNode;
 use tokio::runtime::Runtime;
 use tokio::sync::oneshot;
@@ -17,6 +19,7 @@ pub struct Server {
     pub s3: SocketAddr,
     pub rest: SocketAddr,
     pub memory: MemoryNode,
+    pub backend: Arc<Backend>,
     pub tls: Option<TlsReloader>,
     pub shutdown: ShutdownSignal,
     stop: Option<oneshot::Sender<()>>,
@@ -52,7 +55,7 @@ impl Server {
             frontends.rest_addresses()[0],
             frontends.tls_reloader(),
         );
-        let shutdown = frontends.shutdown_signal();
+        let (backend, shutdown) = (frontends.backend(), frontends.shutdown_signal());
         let (stop, stopped) = oneshot::channel();
         let serving = runtime.spawn(frontends.run(async {
             let _ = stopped.await;
@@ -61,12 +64,18 @@ impl Server {
             s3,
             rest,
             memory,
+            backend,
             tls,
             shutdown,
             stop: Some(stop),
             serving: Some(serving),
             runtime,
         }
+    }
+
+    /// Runs a call of the backend on the server's own runtime.
+    pub fn block_on<T>(&self, future: impl Future<Output = T>) -> T {
+        self.runtime.block_on(future)
     }
 
     /// Requests shutdown without waiting for it.
