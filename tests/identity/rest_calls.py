@@ -42,6 +42,27 @@ def send(site, key, method, path, document=None):
     return requests.request(method, request.url, data=body, headers=dict(request.headers), timeout=60)
 
 
+def status_at(endpoint, key, method, path):
+    """The status of a signed request to any port. It costs a tenth of a new boto3 client."""
+    request = AWSRequest(method, endpoint + path, data=b"")
+    S3SigV4Auth(credentials_of(key), "s3", "us-east-1").add_auth(request)
+    return requests.request(method, request.url, headers=dict(request.headers), timeout=60, allow_redirects=False).status_code
+
+
+def answer_of(site, node, method, path, document=None):
+    """The status and the document with which this node answers the admin token's request."""
+    body = None if document is None else json.dumps(document).encode()
+    with site.request(method, f"/v1/{path}", body, node, **{"Content-Type": "application/json"}) as answer:
+        return answer.status, json.load(answer)
+
+
+def temporary_key(endpoint, parent, role=None, **more):
+    """A key from STS, with the rights of this role or else of its parent."""
+    sts = client_of(None, parent, "sts", endpoint)
+    got = sts.assume_role(RoleArn=role or "arn:xxx:xxx:xxx:xxxx", RoleSessionName="test", **more)["Credentials"]
+    return {"access_key_id": got["AccessKeyId"], "secret_access_key": got["SecretAccessKey"], "session_token": got["SessionToken"]}
+
+
 def refusal(site, method, path, document=None):
     """The status and the error code with which the admin token's request is answered."""
     answer = send(site, None, method, path, document)
