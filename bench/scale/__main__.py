@@ -20,6 +20,7 @@ from scale.feature_costs import feature_costs
 from scale.figures import TABLE_HEAD, Figure, Skipped
 from scale.first_start import first_start
 from scale.garbage import garbage
+from scale.identities import identities
 from scale.imports import imports
 from scale.like_for_like import like_for_like
 from scale.listings import listings
@@ -42,6 +43,7 @@ BENCHMARKS: dict[str, Callable[[Options], Iterator[Figure]]] = {
     "feature-costs": feature_costs,
     "many-buckets": registry.many_buckets,
     "bucket-changes": registry.bucket_changes,
+    "identities": identities,
     "garbage": garbage,
     "versions": versions,
     "audit": audit,
@@ -66,7 +68,7 @@ BENCHMARKS: dict[str, Callable[[Options], Iterator[Figure]]] = {
     "simulated-disks": simulated_disks,
 }
 # These take long, and the page shows none of their figures.
-ONLY_BY_NAME = ("many-objects", "disk-use", "import", "backup", "replication", "disks-and-cores", "erasure")
+ONLY_BY_NAME = ("many-objects", "disk-use", "import", "backup", "replication", "disks-and-cores", "erasure", "identities")
 
 
 def sizes(text: str) -> tuple[int, ...]:
