@@ -46,14 +46,19 @@ impl Key {
         exchange(port, &self.signing(call).bytes())
     }
 
-    /// Sends a REST request, which has no body for `null`.
+    /// Sends a REST request, which has no body for `null`. The path may end in one query parameter.
     pub fn rest(&self, server: &Server, method: &'static str, path: &str, body: &Value) -> Reply {
         let body = if body.is_null() {
             String::new()
         } else {
             body.to_string()
         };
-        self.send(server, call(method, &format!("/v1/{path}")).body(body))
+        let (path, query) = path.split_once('?').unwrap_or((path, ""));
+        let mut call = call(method, &format!("/v1/{path}")).body(body);
+        if let Some((name, value)) = query.split_once('=') {
+            call = call.query(name, value);
+        }
+        self.send(server, call)
     }
 
     /// The head of a signed request, for tests that call the `Authenticator` without a socket.

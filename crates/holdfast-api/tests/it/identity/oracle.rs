@@ -219,8 +219,12 @@ impl Oracle {
         let by_bucket = of_bucket.is_some_and(|policy| says(policy, false));
         let by_key = key.policy.as_ref().is_none_or(|policy| says(policy, false));
         let is_at_home = (self.buckets.get(bucket)).is_none_or(|bucket| bucket.owner == self.tenant_of(credential));
-        match (&of_role, &of_user) {
-            (Some(of_role), _) => says(of_role, false) || by_bucket,
+        match (held.role.zip(of_role), &of_user) {
+            // Named policies give the rights of a shared user, and a role's own policy those of a key without a user.
+            (Some((role, all)), _) => match &self.roles[role].grants.inline {
+                None => says(&all, false) && (is_at_home || by_bucket),
+                Some(own) => says(own, false) || by_bucket || (says(&all, false) && is_at_home),
+            },
             (None, Some(of_user)) => says(of_user, false) && by_key && (is_at_home || by_bucket),
             (None, None) => by_key || by_bucket,
         }

@@ -234,7 +234,7 @@ fn i4_a_key_of_the_same_id_and_secret_gets_no_session_no_trust_and_no_made_keys(
     assert!(replaces_secret());
     assert_eq!(sessions.each_ref().map(|key| site.rights(key)), ["get put list"; 2]);
     site.operate("DELETE", "keys/laptop", Value::Null);
-    site.key(request);
+    assert_eq!(site.status("POST", "keys?reuse=true", request), 201);
     assert_eq!(site.rights(&key), "get put list");
     assert_eq!(sessions.each_ref().map(|key| site.rights(key)), [""; 2]);
     assert!(key.try_temporary(&site.0, AS_ROLE).is_err());

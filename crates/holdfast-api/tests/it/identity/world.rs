@@ -18,7 +18,7 @@ use crate::client::Reply;
 use crate::credentials::Key;
 use crate::server::{KEY, SECRET, Server};
 use crate::sign::{Call, call};
-use crate::teams::{ROOT, policy, rest_ok};
+use crate::teams::policy;
 
 /// Each bucket has this object.
 pub const OBJECT: &str = "plan";
@@ -61,7 +61,9 @@ impl World {
     #[track_caller]
     pub fn operate(&self, method: &'static str, path: &str, body: &Value) -> Value {
         println!("operator: {method} {path} {body}");
-        rest_ok(&self.server, ROOT, method, path, body)
+        let reply = Key::new(KEY, SECRET).rest(&self.server, method, path, body);
+        assert!(reply.status < 300, "{}", reply.text());
+        reply.json()
     }
 
     /// Lets the operator delete a user, group or policy, which must be refused exactly if it is in use.
@@ -188,7 +190,7 @@ impl World {
         if let Some(user) = user {
             body["user"] = self.oracle.users[user].name.into();
         }
-        let secrets = Key::of(&self.operate("POST", "keys", &body));
+        let secrets = Key::of(&self.operate("POST", "keys?reuse=true", &body));
         self.note_key(key, secrets);
     }
 
