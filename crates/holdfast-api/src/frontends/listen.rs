@@ -86,7 +86,7 @@ impl BindError {
     }
 }
 
-/// Limits the number of connections on all ports.
+/// Limits the number of connections on the ports that share it.
 #[derive(Clone)]
 pub(super) struct ConnectionLimit {
     permits: Arc<Semaphore>,
@@ -97,12 +97,12 @@ pub(super) struct ConnectionLimit {
     rejections: Arc<Semaphore>,
     tls_rejections: Arc<Semaphore>,
     limits: ApiLimits,
-    /// Unlike the other fields, this one differs between ports.
+    /// Holds back the requests of these connections.
     hold: Option<RequestHold>,
 }
 
 impl ConnectionLimit {
-    pub(super) fn new(limits: &ApiLimits) -> Self {
+    pub(super) fn new(limits: &ApiLimits, hold: Option<RequestHold>) -> Self {
         let permits = limits.connections_max.min(Semaphore::MAX_PERMITS);
         Self {
             permits: Arc::new(Semaphore::new(permits)),
@@ -111,13 +111,8 @@ impl ConnectionLimit {
             rejections: Arc::new(Semaphore::new(REJECTIONS_MAX)),
             tls_rejections: Arc::new(Semaphore::new(TLS_REJECTIONS_MAX)),
             limits: *limits,
-            hold: None,
+            hold,
         }
-    }
-
-    /// The same limit, for a port that may hold back its requests.
-    pub(super) fn with_hold(&self, hold: Option<RequestHold>) -> Self {
-        Self { hold, ..self.clone() }
     }
 
     /// Acquires a permit for a connection, if there is one.

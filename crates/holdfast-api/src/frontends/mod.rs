@@ -32,7 +32,7 @@ use crate::http::{ApiConfig, ApiLimits, RequestHold, ShutdownSignal, TlsReloader
 use crate::rest::RestApp;
 use crate::s3::S3App;
 use connection::Protocol;
-use listen::Listener;
+use listen::{ConnectionLimit, Listener};
 use rest_port::RestPort;
 
 /// How long a stop waits for the last write of the usage history, which fails if the other nodes stop, too.
@@ -45,7 +45,8 @@ pub struct Frontends {
     own_metrics: OwnMetrics,
     s3: FrontendPort,
     rest: FrontendPort,
-    /// The ports of [`Self::hold_requests`].
+    /// Set by [`Self::hold_requests`], like the private ports.
+    hold: Option<RequestHold>,
     private_ports: Vec<FrontendPort>,
     private_stopping: ShutdownSignal,
     tls: Option<TlsReloader>,
@@ -59,7 +60,6 @@ struct FrontendPort {
     listener: Listener,
     protocol: Protocol,
     tls: Option<Acceptor>,
-    hold: Option<RequestHold>,
 }
 
 /// The way in for a program that fills the store, while other clients wait. Dropping it closes the ports.
@@ -113,7 +113,6 @@ impl Frontends {
             listener: s3_listener,
             protocol: Protocol::S3(Arc::new(S3App::new(&config, Arc::clone(&backend)))),
             tls: acceptor(Alpn::Http1)?,
-            hold: None,
         };
         let rest_app = RestApp::new(&config, Arc::clone(&backend), tls.clone());
         let (watch, own_metrics) = (Arc::clone(&rest_app.watch), rest_app.own_metrics.clone());
@@ -121,7 +120,6 @@ impl Frontends {
             listener,
             protocol: Protocol::Rest(Arc::new(RestPort::new(&config, &backend, rest_app))),
             tls: acceptor(Alpn::Http2)?,
-            hold: None,
         };
         Ok(Self {
             backend,
@@ -129,6 +127,7 @@ impl Frontends {
             own_metrics,
             s3,
             rest,
+            hold: None,
             private_ports: Vec::new(),
             private_stopping: ShutdownSignal::default(),
             tls,
@@ -145,18 +144,17 @@ impl Frontends {
     pub async fn hold_requests(&mut self) -> Result<PrivatePorts, BindError> {
         let hold = RequestHold::default();
         let mut addresses = [SocketAddr::from(([127, 0, 0, 1], 0)); 2];
-        let ports = [("S3", &mut self.s3), ("REST", &mut self.rest)];
+        let ports = [("S3", &self.s3), ("REST", &self.rest)];
         for ((front_end, port), address) in ports.into_iter().zip(&mut addresses) {
             let listener = Listener::bind(front_end, &[*address]).await?;
             *address = listener.addresses().pop().ok_or(BindError::NoAddress { front_end })?;
-            port.hold = Some(hold.clone());
             self.private_ports.push(FrontendPort {
                 listener,
                 protocol: port.protocol.clone(),
                 tls: None,
-                hold: None,
             });
         }
+        self.hold = Some(hold.clone());
         let [s3, rest] = addresses;
         let stopping = self.private_stopping.clone();
         Ok(PrivatePorts {
@@ -211,17 +209,19 @@ impl Frontends {
 
     /// Serves until `shutdown` resolves, then gives running requests time to finish.
     pub async fn run(self, shutdown: impl Future<Output = ()> + Send) {
-        let limit = listen::ConnectionLimit::new(&self.limits);
+        let public_limit = ConnectionLimit::new(&self.limits, self.hold);
+        // Held requests keep their connections, so a shared limit would lock out the program that they wait for.
+        let private_limit = ConnectionLimit::new(&self.limits, None);
+        let public = [self.s3, self.rest].map(|port| (port, &public_limit, &self.stopping));
+        let private = (self.private_ports.into_iter()).map(|port| (port, &private_limit, &self.private_stopping));
         let mut ports = JoinSet::new();
-        let public = [self.s3, self.rest].map(|port| (port, self.stopping.clone()));
-        let private = (self.private_ports.into_iter()).map(|port| (port, self.private_stopping.clone()));
-        for (port, stopping) in public.into_iter().chain(private) {
+        for (port, limit, stopping) in public.into_iter().chain(private) {
             ports.spawn(port.listener.serve(
                 port.protocol,
                 port.tls,
                 self.proxies.clone(),
-                limit.with_hold(port.hold),
-                stopping,
+                limit.clone(),
+                stopping.clone(),
             ));
         }
         let jobs = features::start_jobs(&self.backend);

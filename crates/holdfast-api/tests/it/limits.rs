@@ -3,8 +3,12 @@
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
+use holdfast_api::frontends::Frontends;
+use holdfast_api::http::ApiConfig;
+use holdfast_objects::server::MemoryNode;
+
 use crate::client::{Client, exchange};
-use crate::server::{Server, TOKEN};
+use crate::server::{KEY, SECRET, Server, TOKEN};
 use crate::sign::call;
 
 /// Sends a minimal request to REST.
@@ -84,6 +88,32 @@ fn one_connection_too_many_is_turned_away_with_a_reason() {
         assert!(Instant::now() < deadline, "the places were never given back");
         std::thread::sleep(Duration::from_millis(20));
     }
+}
+
+/// Clients that waited for the import at a start could take every connection, and so lock that import out.
+#[test]
+fn held_requests_leave_the_private_ports_open() {
+    let any = vec![SocketAddr::from(([127, 0, 0, 1], 0))];
+    let mut config = ApiConfig {
+        s3_addresses: any.clone(),
+        rest_addresses: any,
+        ..ApiConfig::default()
+    };
+    config.limits.connections_max = 1;
+    let runtime = tokio::runtime::Runtime::new().unwrap();
+    let binding = Frontends::bind(config, MemoryNode::start(KEY, SECRET));
+    let mut frontends = runtime.block_on(binding).unwrap();
+    let private = runtime.block_on(frontends.hold_requests()).unwrap();
+    let public = frontends.s3_addresses()[0];
+    runtime.spawn(frontends.run(std::future::pending()));
+
+    let request = call("GET", "/").bytes();
+    let mut waiting = Client::connect(public);
+    waiting.send(&request);
+    assert_eq!(exchange(public, &request).status, 503);
+    assert_eq!(exchange(private.s3, &request).status, 200);
+    private.hold.release();
+    assert_eq!(waiting.reply(false).unwrap().status, 200);
 }
 
 /// Operators must be able to reach a node whose S3 port is flooded.
