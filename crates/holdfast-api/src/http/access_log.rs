@@ -22,10 +22,10 @@ use holdfast_status::stats::requests::{self, FinishedRequest};
 use http::{Extensions, HeaderMap, HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http_body::{Body, Frame, SizeHint};
 
+use super::ConnectionInfo;
 use super::client_io::ResponseGuard;
 use super::request_audit::{AuditedRequest, RequestAudit, RequestEnd};
 use super::request_kind::{kind_of, outcome_of};
-use super::{ConnectionInfo, status_in_trailers};
 
 /// The target of the access log's lines.
 pub const ACCESS_TARGET: &str = "access";
@@ -329,7 +329,8 @@ impl<B: Body<Data = Bytes> + Unpin> Body for MeteredBody<B> {
                 this.log_entry.bytes_out += bytes;
                 this.log_entry.whole = this.body.is_end_stream();
                 // gRPC reports its status after the body.
-                if let Some(status) = frame.trailers_ref().and_then(status_in_trailers) {
+                #[cfg(feature = "grpc")]
+                if let Some(status) = frame.trailers_ref().and_then(super::status_in_trailers) {
                     this.log_entry.set_status(status);
                 }
             }

@@ -8,6 +8,7 @@ mod config;
 mod connection_info;
 mod document;
 mod fair_shares;
+#[cfg(feature = "grpc")]
 mod grpc_status;
 mod hold;
 pub(crate) mod prometheus;
@@ -26,6 +27,7 @@ pub use config::{ApiConfig, ApiLimits, TlsFiles};
 pub(crate) use connection_info::ConnectionInfo;
 pub(crate) use document::{document, large_document};
 pub(crate) use fair_shares::{answer_costly, charged_bytes};
+#[cfg(feature = "grpc")]
 pub(crate) use grpc_status::status_in_trailers;
 pub use hold::RequestHold;
 pub(crate) use prometheus::metrics_page;
