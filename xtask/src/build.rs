@@ -12,9 +12,8 @@ pub const CHECKED: &str = "checked";
 /// What `cargo install` builds.
 pub const RELEASE: &str = "release";
 
-/// What `ci` builds and tests at once: all programs, examples and tests. There are no tests in
-/// documentation.
-const EVERYTHING: &[&str] = &["--workspace", "--lib", "--bins", "--examples", "--tests"];
+/// With `--examples`, dependencies get the features that tests want, so `--tests` compiles none of them again.
+const PROGRAMS: &[&str] = &["--workspace", "--lib", "--bins", "--examples"];
 
 /// `fast-md5` takes longer to compile than any other dependency, and [`programs_alone`] tests it.
 const FEATURES: &[&str] = &["--no-default-features", "--features", "holdfast/grpc,holdfast/mimalloc"];
@@ -24,23 +23,37 @@ const FEATURES: &[&str] = &["--no-default-features", "--features", "holdfast/grp
 static IS_ONE_BUILD: AtomicBool = AtomicBool::new(false);
 static IS_BUILT: AtomicBool = AtomicBool::new(false);
 
-/// From now on programs come from the one build of everything, tests included. `ci` wants this.
+/// From now on programs come from the one build that the tests share. `ci` wants this.
 /// A developer who works on one program waits less if it is built alone.
 pub fn everything_at_once() {
     IS_ONE_BUILD.store(true, Ordering::Relaxed);
 }
 
-/// Builds what `ci` runs.
-pub fn everything() -> Outcome {
-    process::run(&mut of_everything())
+/// Builds all programs. Later steps then run no cargo for them, which would wait for the lock of [`tests`].
+pub fn programs() -> Outcome {
+    process::run(&mut of_programs())?;
+    IS_BUILT.store(true, Ordering::Relaxed);
+    Ok(())
 }
 
-/// The command that builds what `ci` runs. Our programs and tests are compiled by clippy's driver with
+/// Builds the Rust tests, in the processor time that other steps leave.
+pub fn tests() -> Outcome {
+    process::run(&mut process::in_spare_time(&of_tests()))
+}
+
+/// There are no tests in documentation.
+pub fn of_tests() -> Command {
+    let mut build = of_programs();
+    build.arg("--tests");
+    build
+}
+
+/// Our programs and tests are compiled by clippy's driver with
 /// warnings denied, as `cargo clippy` sets it up. A separate `cargo clippy` would check every crate and every
 /// dependency a second time, which takes a quarter of the budget.
-pub fn of_everything() -> Command {
+fn of_programs() -> Command {
     let mut build = cargo();
-    build.args(["build", "--locked", "--profile", CHECKED]).args(EVERYTHING);
+    build.args(["build", "--locked", "--profile", CHECKED]).args(PROGRAMS);
     build.args(FEATURES);
     build
         .env(
@@ -69,14 +82,10 @@ pub fn programs_alone() -> Outcome {
 
 /// Builds a package's program, and says where it is.
 pub fn program(package: &str, profile: &str) -> Outcome<PathBuf> {
-    let is_one_build = IS_ONE_BUILD.load(Ordering::Relaxed);
-    if !IS_BUILT.load(Ordering::Relaxed) {
-        if is_one_build && profile == CHECKED {
-            everything()?;
-        } else {
-            process::run(cargo().args(["build", "--locked", "--profile", profile, "-p", package]))?;
-        }
-        IS_BUILT.store(is_one_build && profile == CHECKED, Ordering::Relaxed);
+    if !IS_ONE_BUILD.load(Ordering::Relaxed) || profile != CHECKED {
+        process::run(cargo().args(["build", "--locked", "--profile", profile, "-p", package]))?;
+    } else if !IS_BUILT.load(Ordering::Relaxed) {
+        programs()?;
     }
     Ok(process::target_dir().join(directory(profile)).join(package))
 }

@@ -12,8 +12,9 @@ use crate::sequence::Sequence;
 use crate::step::{Outcome, Step, StepFailure};
 use crate::{containers, lint, pytest, rust_tests, setup, sim, sim_jobs, skipped, tidy};
 
-/// The order keeps compilers away from tests that read real clocks. Only the simulator runs beside
-/// those, at the lowest priority. The installation of tools begins first, because `fmt` and `tidy` use one core.
+/// The guards wait for much of their time, so the Rust tests are compiled beside them. That and the simulator run at
+/// the lowest priority, because other tests read real clocks. The installation of tools begins first, because `fmt` and
+/// `tidy` use one core.
 const STEPS: &[Step] = &[
     Step {
         name: "setup",
@@ -47,9 +48,15 @@ const STEPS: &[Step] = &[
     },
     Step {
         name: "build",
-        proves: "all programs and tests compile, and clippy has no warning",
+        proves: "all programs compile",
         is_beside: false,
-        run: build::everything,
+        run: build::programs,
+    },
+    Step {
+        name: "clippy",
+        proves: "all tests compile, and clippy has no warning about them or their libraries",
+        is_beside: true,
+        run: build::tests,
     },
     Step {
         name: "sim",
@@ -70,16 +77,16 @@ const STEPS: &[Step] = &[
         run: sim_jobs::smoke,
     },
     Step {
-        name: "test",
-        proves: "unit, property and integration tests, except the long repeats",
-        is_beside: false,
-        run: rust_tests::guards,
-    },
-    Step {
         name: "guards",
         proves: "real processes keep each promise, before real clients and a browser, and under faults",
         is_beside: false,
         run: pytest::guards,
+    },
+    Step {
+        name: "test",
+        proves: "unit, property and integration tests, except the long repeats",
+        is_beside: false,
+        run: rust_tests::guards,
     },
     Step {
         name: "others",
@@ -149,11 +156,11 @@ mod tests {
         assert_eq!(names("--only features").unwrap(), ["features"]);
         assert_eq!(
             names("--from planted").unwrap(),
-            ["planted", "sim-jobs", "test", "guards"]
+            ["planted", "sim-jobs", "guards", "test"]
         );
         assert_eq!(
             names("--all --from guards").unwrap(),
-            ["guards", "others", "containers", "features"]
+            ["guards", "test", "others", "containers", "features"]
         );
         assert!(names("--only nonsense").unwrap_err().to_string().contains("tidy"));
     }

@@ -190,7 +190,7 @@ pub fn soak() -> Outcome {
 }
 
 fn run(extent: Extent) -> Outcome {
-    let messages = process::output(build::of_everything().arg("--message-format=json-render-diagnostics"))?;
+    let messages = process::output(build::of_tests().arg("--message-format=json-render-diagnostics"))?;
     let mut programs: Vec<TestProgram> = messages.lines().filter_map(TestProgram::announced_by).collect();
     if programs.is_empty() {
         return Err(StepFailure::new("cargo announced no test program", ""));
