@@ -13,6 +13,35 @@ class AcceptedClock(TypedDict):
     time: str
 
 
+class AccessStep(TypedDict):
+    """What one policy or rule says about a request"""
+    decides: bool
+    note: NotRequired[str]
+    outcome: Literal["allows", "denies", "silent"]
+    source: str
+    statement: NotRequired[str]
+
+
+class AccessExplanation(TypedDict):
+    """Whether a request would be allowed, and why"""
+    allowed: bool
+    status: Success
+    steps: list[AccessStep]
+    summary: str
+    what_to_do: NotRequired[str]
+
+
+class AccessQuestion(TypedDict):
+    """A request that shall be judged, but not carried out"""
+    access_key_id: NotRequired[str | None]
+    action: str
+    address: NotRequired[str | None]
+    bucket: NotRequired[str | None]
+    key: NotRequired[str | None]
+    tls: NotRequired[bool]
+    version: NotRequired[str | None]
+
+
 class AuditRecord(TypedDict):
     """Who did what, to which key, and when"""
     address: NotRequired[str | None]
@@ -205,6 +234,7 @@ class BucketConfiguration(TypedDict):
 
 class BucketDefaults(TypedDict):
     """What holds for the buckets that say nothing else"""
+    admin_apis: bool
     cors_origins: list[str]
     drop_leading_slashes: bool
     ignore_acl_headers: bool
@@ -554,6 +584,15 @@ class CopySettings(TypedDict):
     origin_id: str
 
 
+class DeletedNames(TypedDict):
+    """The names and ids that were deleted, and have not been used again"""
+    groups: list[str]
+    keys: list[str]
+    policies: list[str]
+    status: Success
+    users: list[str]
+
+
 class BatchDeletion(TypedDict):
     """An object to delete"""
     key: str
@@ -874,6 +913,31 @@ class FreeingSpace(TypedDict):
     status: Success
     wait_s: int
     warning: str
+
+
+class GroupChange(TypedDict):
+    """What shall change in a group. The rest stays as it is"""
+    attach: NotRequired[list[str]]
+    detach: NotRequired[list[str]]
+    inline_policies: NotRequired[dict[str, str | None]]
+    policies: NotRequired[list[str] | None]
+    state: NotRequired[Literal["enabled", "disabled"]]
+
+
+class Group(TypedDict):
+    """A group of users"""
+    inline_policies: dict[str, str]
+    members: list[str]
+    name: str
+    policies: list[str]
+    state: Literal["enabled", "disabled"]
+
+
+class GroupList(TypedDict):
+    """All groups, or the one that was asked for"""
+    groups: list[Group]
+    status: Success
+    warnings: list[str]
 
 
 class Healthy(TypedDict):
@@ -1205,6 +1269,7 @@ class NamedSettings(TypedDict):
 
 class NewBucketDefaults(TypedDict):
     """The defaults that shall change. The others stay as they are"""
+    admin_apis: NotRequired[bool | None]
     cors_origins: NotRequired[list[str] | None]
     drop_leading_slashes: NotRequired[bool | None]
     ignore_acl_headers: NotRequired[bool | None]
@@ -1223,6 +1288,13 @@ class NewBucketPolicy(TypedDict):
 class NewConfiguration(TypedDict):
     """The new configuration of a bucket"""
     configuration: Any
+
+
+class NewGroup(TypedDict):
+    """The settings of a new group"""
+    inline_policies: NotRequired[dict[str, str]]
+    policies: NotRequired[list[str]]
+    state: NotRequired[Literal["enabled", "disabled"]]
 
 
 RightName: TypeAlias = Literal["read", "write", "admin", "replicate"]
@@ -1258,10 +1330,18 @@ class KeyRights(TypedDict):
     until: NotRequired[str | None]
 
 
+class NewPolicy(TypedDict):
+    """The content of a named policy"""
+    allows: KeyRights
+    description: NotRequired[str | None]
+    dialect: NotRequired[Literal["aws", "minio"]]
+
+
 class NewRole(TypedDict):
     """The rights of a role, and the clients that may assume it"""
-    allows: KeyRights
+    allows: NotRequired[KeyRights]
     duration_s_max: NotRequired[int | None]
+    policies: NotRequired[list[str] | None]
     trusts: list[str]
 
 
@@ -1271,6 +1351,16 @@ class NewSecret(TypedDict):
     keep_old_s: NotRequired[int | None]
     skip_down: NotRequired[bool | None]
     value: NotRequired[str | None]
+
+
+class NewUser(TypedDict):
+    """The settings of a new user"""
+    boundary: NotRequired[str | None]
+    groups: NotRequired[list[str]]
+    inline_policies: NotRequired[dict[str, str]]
+    kind: NotRequired[Literal["tenant", "shared"]]
+    policies: NotRequired[list[str]]
+    state: NotRequired[Literal["enabled", "disabled"]]
 
 
 class ObjectTags(TypedDict):
@@ -1447,6 +1537,27 @@ class PartTaken(TypedDict):
     status: Success
 
 
+class Policy(TypedDict):
+    """A named policy, and who has it"""
+    built_in: bool
+    description: str
+    dialect: Literal["aws", "minio"]
+    groups: list[str]
+    makes_operator: bool
+    name: str
+    policy: str
+    roles: list[str]
+    users: list[str]
+    warnings: list[str]
+
+
+class PolicyList(TypedDict):
+    """All named policies, or the one that was asked for"""
+    policies: list[Policy]
+    status: Success
+    warnings: list[str]
+
+
 class ProviderConfig(TypedDict):
     """An OpenID Connect provider"""
     ca: NotRequired[str | None]
@@ -1454,6 +1565,7 @@ class ProviderConfig(TypedDict):
     client_secret: NotRequired[str | None]
     console: NotRequired[bool]
     groups_claim: NotRequired[str | None]
+    groups_name_policies: NotRequired[bool]
     issuer: str
     keys: NotRequired[str | None]
     other_origins: NotRequired[list[str]]
@@ -1823,6 +1935,7 @@ class Role(TypedDict):
     arn: str
     duration_s_max: int
     name: str
+    policies: list[str]
     policy: str
     trusts: list[str]
     until: NotRequired[str | None]
@@ -2040,6 +2153,19 @@ class UploadGivenUp(TypedDict):
     upload: str
 
 
+class UserChange(TypedDict):
+    """What shall change in a user. The rest stays as it is"""
+    attach: NotRequired[list[str]]
+    boundary: NotRequired[str | None]
+    detach: NotRequired[list[str]]
+    groups: NotRequired[list[str] | None]
+    inline_policies: NotRequired[dict[str, str | None]]
+    join: NotRequired[list[str]]
+    leave: NotRequired[list[str]]
+    policies: NotRequired[list[str] | None]
+    state: NotRequired[Literal["enabled", "disabled"]]
+
+
 class UserQuota(TypedDict):
     """The limits of a user over all its buckets. Absent or null: none, or for buckets the default"""
     buckets: NotRequired[int | None]
@@ -2048,20 +2174,28 @@ class UserQuota(TypedDict):
 
 
 class User(TypedDict):
-    """A user, what it stores, and its limits"""
+    """A user, its rights, what it stores, and its limits"""
+    boundary: NotRequired[str]
     buckets: int
     buckets_max: int
     bytes: NotRequired[int | None]
+    groups: list[str]
+    inline_policies: dict[str, str]
     keys_max: NotRequired[int]
+    kind: Literal["tenant", "shared"]
     name: str
     objects: NotRequired[int | None]
+    policies: list[str]
     quota: UserQuota
+    state: Literal["enabled", "disabled"]
+    warnings: list[str]
 
 
 class UserList(TypedDict):
     """All users, or the one that was asked for"""
     status: Success
     users: list[User]
+    warnings: list[str]
 
 
 class ListedVersion(TypedDict):

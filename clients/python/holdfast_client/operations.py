@@ -116,7 +116,7 @@ class Operations(Transport):
     def delete_bucket(self, bucket: str) -> models.BucketDeleted:
         """Delete an empty bucket
 
-        A bucket with a quota needs the admin token or the root key.
+        A bucket with a quota needs an operator.
         """
         return self._json(Request("DELETE", "/v1/buckets/{}", [bucket]))
 
@@ -535,8 +535,8 @@ class Operations(Transport):
     def accept_clock(self) -> models.AcceptedClock:
         """Declare that the cluster's clock is right
 
-        Ends the finding `clock_jumped`. Objects and audit records then expire, and retentions end, by the present time. Needs the
-        admin token or the root key.
+        Ends the finding `clock_jumped`. Objects and audit records then expire, and retentions end, by the present time. Needs an
+        operator.
         """
         return self._json(Request("POST", "/v1/cluster/accept-clock"))
 
@@ -548,7 +548,7 @@ class Operations(Transport):
         """Change the defaults of buckets
 
         `ObjectWriter` and `BucketOwnerPreferred` turn ACLs on in buckets that are created later. The other defaults also hold for
-        existing buckets. Needs the admin token or the root key.
+        existing buckets. Needs an operator.
         """
         return self._json(Request("PUT", "/v1/cluster/bucket-defaults", json=body))
 
@@ -564,7 +564,7 @@ class Operations(Transport):
         """Make a join token
 
         A node that joins gets all keys of the cluster. The token ends after a day, or when the secret `token-key` is replaced. Needs
-        the admin token or the root key.
+        an operator.
         """
         return self._json(Request("POST", "/v1/cluster/join-token"))
 
@@ -575,29 +575,28 @@ class Operations(Transport):
     def preview_maintenance(self, member: str) -> models.MaintenancePreview:
         """Ask whether a member may be stopped
 
-        Changes nothing. Members that are down, damaged or in maintenance count as stopped, too. Needs the admin token or the root
-        key.
+        Changes nothing. Members that are down, damaged or in maintenance count as stopped, too. Needs an operator.
         """
         return self._json(Request("GET", "/v1/cluster/members/{}/maintenance", [member]))
 
     def begin_maintenance(self, member: str) -> models.Maintained:
         """Put a member in maintenance
 
-        All members learn that it is down on purpose. This lasts until somebody ends it. Needs the admin token or the root key.
+        All members learn that it is down on purpose. This lasts until somebody ends it. Needs an operator.
         """
         return self._json(Request("POST", "/v1/cluster/members/{}/maintenance", [member]))
 
     def recovery(self) -> models.Recovery:
         """Propose the safest step after a failure
 
-        Changes nothing. Needs the admin token or the root key.
+        Changes nothing. Needs an operator.
         """
         return self._json(Request("GET", "/v1/cluster/recovery"))
 
     def recover(self, body: models.RecoveryRequest) -> models.ChangeApplied:
         """Carry out a proposed recovery
 
-        Acts only if the cluster would still propose the same step. The data move afterwards. Needs the admin token or the root key.
+        Acts only if the cluster would still propose the same step. The data move afterwards. Needs an operator.
         """
         return self._json(Request("POST", "/v1/cluster/recovery", json=body))
 
@@ -614,6 +613,13 @@ class Operations(Transport):
         Lines that begin with `:` are comments. One comes after 15 seconds without events.
         """
         return self._stream(Request("GET", "/v1/cluster/stream"))
+
+    def list_deleted_names(self) -> models.DeletedNames:
+        """List the deleted names
+
+        A request with `once=true` cannot take them.
+        """
+        return self._json(Request("GET", "/v1/deleted-names"))
 
     def list_encryption_keys(self) -> models.EncryptionKeyList:
         """List the encryption keys"""
@@ -634,14 +640,50 @@ class Operations(Transport):
         """
         return self._json(Request("PUT", "/v1/encryption-keys/{}", [name]))
 
+    def explain_access(self, body: models.AccessQuestion) -> models.AccessExplanation:
+        """Explain why a request is allowed or refused
+
+        Judges a request as S3 would, and names the statement that decides. It changes nothing. Needs an operator.
+        """
+        return self._json(Request("POST", "/v1/explain", json=body))
+
     def free_space(self) -> models.FreeingSpace:
         """Free the space of deleted objects now
 
         Skips the hour for which deleted and overwritten objects stay for their readers, so running downloads of them may break. Every
         member must still confirm that it does not need the data. Covers what was deleted so far of the keys that this node stores:
-        ask every node. Needs the admin token or the root key.
+        ask every node. Needs an operator.
         """
         return self._json(Request("POST", "/v1/free-space"))
+
+    def list_groups(self) -> models.GroupList:
+        """List the groups"""
+        return self._json(Request("GET", "/v1/groups"))
+
+    def delete_group(self, name: str) -> models.GroupList:
+        """Delete a group
+
+        It must have no members.
+        """
+        return self._json(Request("DELETE", "/v1/groups/{}", [name]))
+
+    def group_info(self, name: str) -> models.GroupList:
+        """Get a group"""
+        return self._json(Request("GET", "/v1/groups/{}", [name]))
+
+    def change_group(self, name: str, body: models.GroupChange | None = None) -> models.GroupList:
+        """Change a group
+
+        Once answered, the change holds for all its members, on every node and gateway.
+        """
+        return self._json(Request("PATCH", "/v1/groups/{}", [name], json=body))
+
+    def create_group(self, name: str, body: models.NewGroup | None = None, *, once: bool | None = None) -> models.GroupList:
+        """Create a group
+
+        It is refused if the group exists. Users join it by `PATCH /v1/users/{name}`.
+        """
+        return self._json(Request("PUT", "/v1/groups/{}", [name], query={"once": once}, json=body))
 
     def list_imports(self) -> models.ImportList:
         """List the imports"""
@@ -677,17 +719,19 @@ class Operations(Transport):
     def list_keys(self) -> models.Keys:
         """List access keys
 
-        Returns no secrets. Needs the admin token or the root key. A user's key without a policy gets the keys of that user.
+        Returns no secrets. Needs an operator. A user's key without a policy gets the keys of that user.
         """
         return self._json(Request("GET", "/v1/keys"))
 
-    def create_key(self, body: models.NewKey | None = None) -> models.KeyCreated:
+    def create_key(
+        self, body: models.NewKey | None = None, *, reuse: bool | None = None, once: bool | None = None, minio_dialect: bool | None = None,
+    ) -> models.KeyCreated:
         """Create an access key
 
-        Only this response contains the secret. An id is never used twice, not even that of a deleted key. Needs the admin token or
-        the root key. A user's key without a policy may create keys for that user, which expire no later than itself.
+        Only this response contains the secret. The id of a deleted key is refused, unless `reuse` is set. Needs an operator. A user's
+        key without a policy may create keys for that user, which expire no later than itself.
         """
-        return self._json(Request("POST", "/v1/keys", json=body))
+        return self._json(Request("POST", "/v1/keys", query={"reuse": reuse, "once": once, "minio_dialect": minio_dialect}, json=body))
 
     def delete_key(self, id: str) -> models.KeyChanged:
         """Delete an access key
@@ -742,30 +786,29 @@ class Operations(Transport):
     def apply_layout(self, body: models.ChangeRequest) -> models.ChangeApplied:
         """Change the members, a bucket's copies, or an erasure code
 
-        Takes the `change` of a preview, and returns when the members have chosen the new layout. The data move afterwards. Needs the
-        admin token or the root key.
+        Takes the `change` of a preview, and returns when the members have chosen the new layout. The data move afterwards. Needs an
+        operator.
         """
         return self._json(Request("POST", "/v1/layout/apply", json=body))
 
     def preview_layout(self, body: models.ChangeRequest) -> models.ChangePreviewed:
         """Preview a change of the members, of a bucket's copies, or of an erasure code
 
-        Changes nothing. A replaced member that is down is added to `remove`. Needs the admin token or the root key.
+        Changes nothing. A replaced member that is down is added to `remove`. Needs an operator.
         """
         return self._json(Request("POST", "/v1/layout/preview", json=body))
 
     def rename_host(self, body: models.HostRenaming) -> models.ChangeApplied:
         """Rename a host
 
-        All its members get the new host, also those that are down. They keep their own names, and no data move. Needs the admin token
-        or the root key.
+        All its members get the new host, also those that are down. They keep their own names, and no data move. Needs an operator.
         """
         return self._json(Request("POST", "/v1/layout/rename-host", json=body))
 
     def layout_status(self) -> models.LayoutStatus:
         """Get the roles of the members and the progress of a change
 
-        Needs the admin token or the root key.
+        Needs an operator.
         """
         return self._json(Request("GET", "/v1/layout/status"))
 
@@ -778,7 +821,7 @@ class Operations(Transport):
 
         Their records exist, but no node has an intact copy of some chunk, or their master key was given up. The list has what reads
         and repairs have found, in pages of 1,000, without what was written again or deleted since. In a bucket with versions, each
-        lost version is listed until it is removed by its id. Needs the admin token or the root key.
+        lost version is listed until it is removed by its id. Needs an operator.
         """
         return self._json(Request("GET", "/v1/lost-objects", query={"after": after}))
 
@@ -796,8 +839,8 @@ class Operations(Transport):
     def set_provider(self, name: str, body: models.ProviderConfig) -> models.ProviderList:
         """Add or replace an OpenID Connect provider
 
-        The server first reads the provider's keys. Another issuer, client id or claim for groups, or one trusted client fewer, ends
-        the temporary keys that were issued before.
+        The server first reads the provider's keys. Another issuer, client id or claim for groups, one trusted client fewer, or
+        turning `groups_name_policies` off, ends the temporary keys that were issued before.
         """
         return self._json(Request("PUT", "/v1/oidc/{}", [name], json=body))
 
@@ -808,8 +851,8 @@ class Operations(Transport):
     def count_orphans(self) -> models.OrphanCounts:
         """Count the orphans on a node
 
-        Orphans are objects that nodes took while they could not hear that the bucket was deleted. Needs the admin token or the root
-        key, like all requests about orphans.
+        Orphans are objects that nodes took while they could not hear that the bucket was deleted. Needs an operator, like all
+        requests about orphans.
         """
         return self._json(Request("GET", "/v1/orphans"))
 
@@ -860,6 +903,31 @@ class Operations(Transport):
         """
         return self._json(Request("GET", "/v1/overview"))
 
+    def list_policies(self) -> models.PolicyList:
+        """List the named policies
+
+        The list includes the built-in ones.
+        """
+        return self._json(Request("GET", "/v1/policies"))
+
+    def delete_policy(self, name: str) -> models.PolicyList:
+        """Delete a named policy
+
+        No user, group or role may have it. Temporary keys that got it by a group of their provider end.
+        """
+        return self._json(Request("DELETE", "/v1/policies/{}", [name]))
+
+    def policy_info(self, name: str) -> models.PolicyList:
+        """Get a named policy"""
+        return self._json(Request("GET", "/v1/policies/{}", [name]))
+
+    def set_policy(self, name: str, body: models.NewPolicy, *, once: bool | None = None) -> models.PolicyList:
+        """Create or replace a named policy
+
+        Once answered, it holds for all users, groups and roles that have it, on every node and gateway.
+        """
+        return self._json(Request("PUT", "/v1/policies/{}", [name], query={"once": once}, json=body))
+
     def list_remotes(self) -> models.RemoteList:
         """List the remotes"""
         return self._json(Request("GET", "/v1/remotes"))
@@ -888,7 +956,7 @@ class Operations(Transport):
     def repair_report(self) -> models.RepairTold:
         """Get the progress of the repair, or the result of the last one
 
-        Needs the admin token or the root key.
+        Needs an operator.
         """
         return self._json(Request("GET", "/v1/repair"))
 
@@ -896,7 +964,7 @@ class Operations(Transport):
         """Start a repair of the node
 
         The node reads all its data, compares it with every other member, and repairs what is damaged or missing. If a repair is
-        running, the request joins it. Needs the admin token or the root key.
+        running, the request joins it. Needs an operator.
         """
         return self._json(Request("POST", "/v1/repair", query={"check_objects": check_objects}))
 
@@ -1001,14 +1069,15 @@ class Operations(Transport):
     def set_role(self, name: str, body: models.NewRole) -> models.RoleList:
         """Create or replace a role
 
-        Once answered, the change also holds for temporary keys that were issued before.
+        Once answered, the change also holds for temporary keys that were issued before. A request without `policies` is refused if
+        the role has some.
         """
         return self._json(Request("PUT", "/v1/roles/{}", [name], json=body))
 
     def list_secrets(self) -> models.SecretList:
         """List secrets
 
-        Returns no values. Needs the admin token or the root key.
+        Returns no values. Needs an operator.
         """
         return self._json(Request("GET", "/v1/secrets"))
 
@@ -1016,7 +1085,7 @@ class Operations(Transport):
         """Get fingerprints of stored secrets
 
         Covers access keys other than the root key, webhooks, remotes and OpenID Connect providers. Each answer has a new salt. Needs
-        the admin token or the root key.
+        an operator.
         """
         return self._json(Request("GET", "/v1/secrets/fingerprints"))
 
@@ -1024,7 +1093,7 @@ class Operations(Transport):
         """Replace a secret
 
         Takes some seconds. Every node and gateway then refuses the old value, and the sessions, grants and links that were made with
-        it. Needs the admin token or the root key.
+        it. Needs an operator.
         """
         return self._json(Request("POST", "/v1/secrets/{}/replace", [name], json=body))
 
@@ -1046,16 +1115,39 @@ class Operations(Transport):
     def list_users(self) -> models.UserList:
         """List the users
 
-        Returns every user that has a key, a bucket or a quota, with what it stores.
+        Returns every user with its rights and what it stores. A tenant exists as soon as it has a key, a bucket or a quota.
         """
         return self._json(Request("GET", "/v1/users"))
+
+    def delete_user(self, name: str) -> models.UserList:
+        """Delete a user
+
+        Its keys, its sessions and its quota go with it. It must own no bucket. Repeating the request completes a deletion that was
+        interrupted.
+        """
+        return self._json(Request("DELETE", "/v1/users/{}", [name]))
 
     def user_info(self, name: str) -> models.UserList:
         """Get a user
 
-        Needs the admin token, the root key, or a key of this user that has no policy.
+        Needs an operator, or a key of this user that has no policy. Such a key gets no boundary, and no figures if policies restrict
+        its user.
         """
         return self._json(Request("GET", "/v1/users/{}", [name]))
+
+    def change_user(self, name: str, body: models.UserChange | None = None) -> models.UserList:
+        """Change a user
+
+        The whole change is made at once. Once answered, it holds on every node and gateway.
+        """
+        return self._json(Request("PATCH", "/v1/users/{}", [name], json=body))
+
+    def create_user(self, name: str, body: models.NewUser | None = None, *, once: bool | None = None) -> models.UserList:
+        """Create a user
+
+        It is refused if a user or an access key has this name. The user has no key yet.
+        """
+        return self._json(Request("PUT", "/v1/users/{}", [name], query={"once": once}, json=body))
 
     def set_user_key_limit(self, name: str, body: models.KeyLimit) -> models.UserList:
         """Replace a user's limit of access keys
