@@ -9,7 +9,7 @@ use holdfast_core::types::condition::Unmet;
 use holdfast_core::wire::request::{ReadFault, StateChange, WriteError, WriteFault};
 use holdfast_node::cluster::DeleteBucketFault;
 use holdfast_objects::access::authentication::SignerError;
-use holdfast_objects::admin::identity::IdentityError;
+use holdfast_objects::admin::identity::AdminError;
 use holdfast_objects::error::{OperationError, RequestError};
 use holdfast_s3::error::{ErrorCode, ErrorReason, REASON_HEADER, S3Error};
 use holdfast_status::layout_change::ChangeRefusal;
@@ -540,8 +540,8 @@ impl From<RequestError> for Problem {
     }
 }
 
-impl From<IdentityError> for Problem {
-    fn from(error: IdentityError) -> Self {
+impl From<AdminError> for Problem {
+    fn from(error: AdminError) -> Self {
         RequestError::from(error).into()
     }
 }

@@ -311,6 +311,8 @@ fn a_user_quota_covers_new_and_given_buckets() {
         json!([{
             "name": "team", "buckets": 2, "buckets_max": 2, "keys_max": 20, "objects": 2, "bytes": 100,
             "quota": {"bytes": 100, "objects": null, "buckets": 2},
+            "kind": "tenant", "state": "enabled", "policies": ["full-access"], "inline_policies": {}, "groups": [],
+            "warnings": [],
         }])
     );
     let metrics = team.read("/metrics").text();

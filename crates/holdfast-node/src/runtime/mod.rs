@@ -252,15 +252,13 @@ impl RunningNode {
         completions.attach(&inner);
         inner.gossip(listener.local_addr().map_err(StartError::NodePort)?, gossip)?;
         tokio::spawn(timer::run(Arc::downgrade(&inner)));
-        let client = ClusterClient::new(
-            inner.clone(),
-            ClusterClientConfig {
-                root: inner.cluster.root.clone(),
-                context_key: inner.identity.secret.context_key(),
-                body_bytes_max: config.body_bytes_max,
-                commit_within_ms: config.gc.commit_within_ms,
-            },
-        );
+        let client_config = ClusterClientConfig {
+            root: inner.cluster.root.clone(),
+            context_key: inner.identity.secret.context_key(),
+            body_bytes_max: config.body_bytes_max,
+            commit_within_ms: config.gc.commit_within_ms,
+        };
+        let client = ClusterClient::new(inner.clone(), client_config);
         let _ = inner.client.set(WeakClusterClient::of(&client));
         client.set_second_context_key(inner.keys.keyring().used().second_context_key());
         tokio::spawn(layouts::bucket_copies::follow(

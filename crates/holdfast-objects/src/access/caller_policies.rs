@@ -243,7 +243,7 @@ mod tests {
 
     fn answers_in(is_tenants: bool, caller: &Caller, action: &'static str, key: &str) -> (Permission, Permission) {
         let wanted = WantedAction::on_object(action, key);
-        let resource = wanted.resource("b");
+        let resource = wanted.resource("bucket");
         let request = caller.request(wanted, &resource);
         let answers = caller.ask_policies(&PolicyCache::default(), &request, &|policy, request| {
             policy.parsed.permission(request)
@@ -267,9 +267,9 @@ mod tests {
     #[test]
     fn a_role_keeps_only_the_denials_and_the_boundary_of_its_parents_user() {
         let mut user = user(&["read-access"], &[]);
-        let denial = policy("Deny", "*", "b/${aws:username}");
+        let denial = policy("Deny", "*", "bucket/${aws:username}");
         user.grants.inline.insert("own".into(), denial);
-        user.boundary = Some(policy("Allow", "*", "b/a*"));
+        user.boundary = Some(policy("Allow", "*", "bucket/a*"));
         let of_role = vec![policy("Allow", "PutObject", "*").into()];
         let role = caller(user, None).assume_roles(vec!["r".into()], of_role, Vec::new(), true);
         assert_eq!(answers(&role, "PutObject", "a"), (Allowed, Allowed));

@@ -48,15 +48,15 @@ pub struct Explanation {
     /// One sentence.
     pub summary: String,
     pub what_to_do: Option<String>,
-    pub steps: Vec<Step>,
+    pub steps: Vec<JudgedStep>,
 }
 
 /// What one policy, ACL or rule says.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Step {
+pub struct JudgedStep {
     /// Such as "the policy readers, through the group staff".
     pub source: String,
-    pub outcome: Outcome,
+    pub outcome: StepOutcome,
     pub decides: bool,
     /// As JSON, in AWS's dialect.
     pub statement: Option<String>,
@@ -64,7 +64,7 @@ pub struct Step {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Outcome {
+pub enum StepOutcome {
     Allows,
     Denies,
     Silent,
@@ -210,7 +210,7 @@ fn locked_out(source: &str, why: &str, what_to_do: String) -> Explanation {
         is_allowed: false,
         summary: format!("Every request is refused, because {why}."),
         what_to_do: Some(what_to_do),
-        steps: vec![Step::deciding(source, Outcome::Denies)],
+        steps: vec![JudgedStep::deciding(source, StepOutcome::Denies)],
     }
 }
 
@@ -240,8 +240,8 @@ async fn judge(
     }
 }
 
-impl Step {
-    fn deciding(source: &str, outcome: Outcome) -> Self {
+impl JudgedStep {
+    fn deciding(source: &str, outcome: StepOutcome) -> Self {
         Self {
             source: source.to_owned(),
             outcome,
@@ -255,9 +255,9 @@ impl Step {
         Self {
             source: finding.source.clone(),
             outcome: match finding.permission {
-                Permission::Allowed => Outcome::Allows,
-                Permission::Denied => Outcome::Denies,
-                Permission::Unstated => Outcome::Silent,
+                Permission::Allowed => StepOutcome::Allows,
+                Permission::Denied => StepOutcome::Denies,
+                Permission::Unstated => StepOutcome::Silent,
             },
             decides,
             statement: finding.statement.as_ref().map(|(_, statement)| statement.clone()),
@@ -325,16 +325,16 @@ impl Case<'_> {
                 Decider::Layer(layer) => finding.layer == layer,
                 Decider::Rule(_) => false,
             };
-            Step::of(finding, decides)
+            JudgedStep::of(finding, decides)
         };
-        let mut steps: Vec<Step> = findings.iter().enumerate().map(step).collect();
+        let mut steps: Vec<JudgedStep> = findings.iter().enumerate().map(step).collect();
         let (verdict, outcome) = if is_allowed {
-            ("Allowed", Outcome::Allows)
+            ("Allowed", StepOutcome::Allows)
         } else {
-            ("Refused", Outcome::Denies)
+            ("Refused", StepOutcome::Denies)
         };
         if let Decider::Rule(source) = cause.decider {
-            steps.push(Step::deciding(source, outcome));
+            steps.push(JudgedStep::deciding(source, outcome));
         }
         let mut unknown: Vec<&str> = (findings.iter().flat_map(|it| &it.unknown_facts).map(String::as_str)).collect();
         unknown.sort_unstable();

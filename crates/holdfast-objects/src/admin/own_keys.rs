@@ -18,7 +18,7 @@ use serde_json::Value;
 use tracing::info;
 
 use super::identity::key_rows::{self, DeletedId};
-use super::identity::{IdentityError, IdentityResult, KeyChange, Kind};
+use super::identity::{AdminError, AdminResult, KeyChange, Kind};
 use super::secrets::end_sessions;
 use crate::access::authentication::revocation;
 use crate::access::identity::{KeyDetails, UserKind, named_policy};
@@ -190,15 +190,15 @@ impl<'a> KeyOwner<'a> {
 
     /// Changes a key of the user. Each key may be renamed, disabled or limited further. Its secret may be replaced, and
     /// a limit lifted, only if the client's key is among its makers and no operator has set its limits.
-    pub async fn change(&self, id: &str, change: &KeyChange) -> IdentityResult<AccessKey> {
+    pub async fn change(&self, id: &str, change: &KeyChange) -> AdminResult<AccessKey> {
         self.require_permitted().await?;
         self.require_other_key(id)?;
         let seen = self.get(id).await?;
-        let seen = seen.ok_or_else(|| IdentityError::NoSuch(Kind::Key, id.to_owned()))?;
+        let seen = seen.ok_or_else(|| AdminError::NoSuch(Kind::Key, id.to_owned()))?;
         let makers = key_makers::makers_of(&self.backend.client, &seen).await?;
         let own = self.own_key().await?;
         let is_maker = makers.is_some_and(|makers| has_made(&own, &seen, &makers));
-        let edit = |key: &mut AccessKey| -> IdentityResult<()> {
+        let edit = |key: &mut AccessKey| -> AdminResult<()> {
             let old = key.clone();
             change.apply(key)?;
             if key.policy != old.policy {
@@ -237,7 +237,7 @@ impl<'a> KeyOwner<'a> {
         };
         match key_rows::delete(self.backend, &seen).await {
             Ok(key) => Ok(Some(key)),
-            Err(IdentityError::NoSuch(..)) => Ok(None),
+            Err(AdminError::NoSuch(..)) => Ok(None),
             Err(error) => Err(error.into()),
         }
     }

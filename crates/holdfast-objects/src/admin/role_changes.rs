@@ -10,7 +10,7 @@ use holdfast_core::wire::IDENTITY_LEVEL;
 use holdfast_s3::limits::ATTACHED_POLICIES_MAX;
 use holdfast_s3::model::names::{check_policy_name, check_user_name};
 
-use super::identity::{Identities, IdentityError, IdentityResult, confirm_policy};
+use super::identity::{AdminError, AdminResult, Identities, confirm_policy};
 use crate::access::identity::{Row, named_policy, user_row};
 use crate::access::policy_review::role_warnings;
 use crate::access::sts::roles::{self, StoredRole};
@@ -26,7 +26,7 @@ pub async fn set_role(
     name: &str,
     mut role: StoredRole,
     policies: Option<Vec<String>>,
-) -> IdentityResult<StoredRole> {
+) -> AdminResult<StoredRole> {
     let setting = [roles::PREFIX, name].concat();
     let before = backend.client.confirmed_setting(&setting).await?;
     if policies.is_none() && !policies_in(before.as_ref()).is_empty() {
@@ -42,7 +42,7 @@ pub async fn set_role(
     roles::set(backend, operator, name, role.clone()).await?;
     for (policy, stamp) in &role.policies {
         let confirmed = confirm_policy(backend, policy, *stamp).await;
-        if matches!(confirmed, Err(IdentityError::NoSuch(..))) {
+        if matches!(confirmed, Err(AdminError::NoSuch(..))) {
             // The whole change is taken back, because the role without this policy might allow more than was meant.
             let undo = |stored: Option<&Arc<str>>| {
                 let is_ours = policies_in(stored) == role.policies;
@@ -64,15 +64,15 @@ async fn references_to(
     backend: &Backend,
     operator: Operator,
     names: Vec<String>,
-) -> IdentityResult<BTreeMap<String, u64>> {
+) -> AdminResult<BTreeMap<String, u64>> {
     if names.len() > ATTACHED_POLICIES_MAX {
-        return Err(IdentityError::LimitExceeded(format!(
+        return Err(AdminError::LimitExceeded(format!(
             "a role may have at most {ATTACHED_POLICIES_MAX} policies"
         )));
     }
     let mut references = BTreeMap::new();
     for name in names {
-        check_policy_name(&name).map_err(|error| IdentityError::Invalid(error.message))?;
+        check_policy_name(&name).map_err(|error| AdminError::Invalid(error.message))?;
         backend.require_level(IDENTITY_LEVEL)?;
         let stamp = Identities::of(backend, operator).policy(&name).await?.stamp;
         references.insert(name, stamp);

@@ -9,7 +9,7 @@ use futures_util::{FutureExt, StreamExt, stream};
 use holdfast_core::types::bucket::Bucket;
 use holdfast_s3::model::names::check_user_name;
 
-use super::identity::{Identities, IdentityError, IdentityResult};
+use super::identity::{AdminError, AdminResult, Identities};
 use crate::access::Caller;
 use crate::access::identity::{Grants, StoredUser, UserKind, user_row};
 use crate::backend::Backend;
@@ -33,7 +33,7 @@ struct SoundRows {
 }
 
 impl SoundRows {
-    async fn read(identities: Identities<'_>) -> IdentityResult<Self> {
+    async fn read(identities: Identities<'_>) -> AdminResult<Self> {
         let (mut policies, mut groups) = (HashMap::new(), HashMap::new());
         for (name, policy) in identities.policies().await? {
             policies.insert(name, policy.stamp);
@@ -59,7 +59,7 @@ fn has_all(stamps: &HashMap<String, u64>, references: &BTreeMap<String, u64>) ->
 }
 
 /// All users, sorted by name.
-pub async fn report_all(backend: &Backend, operator: Operator) -> IdentityResult<Vec<UserReport>> {
+pub async fn report_all(backend: &Backend, operator: Operator) -> AdminResult<Vec<UserReport>> {
     let identities = Identities::of(backend, operator);
     let (users, sound) = (identities.users().await?, SoundRows::read(identities).await?);
     let mut buckets = by_user(backend.client.buckets().await?);
@@ -83,7 +83,7 @@ pub async fn report_all(backend: &Backend, operator: Operator) -> IdentityResult
 }
 
 /// For an operator, and for a key of this user that has no policy of its own.
-pub async fn report_by_name(backend: &Backend, caller: &Caller, name: &str) -> IdentityResult<UserReport> {
+pub async fn report_by_name(backend: &Backend, caller: &Caller, name: &str) -> AdminResult<UserReport> {
     if !caller.manages_keys() && caller.user() == Some(name) && (caller.manages_own_keys() || !caller.has_policy()) {
         let row = user_row(&backend.client, name).await?;
         let mut user = row.live().unwrap_or_else(StoredUser::implied_tenant);
@@ -95,7 +95,7 @@ pub async fn report_by_name(backend: &Backend, caller: &Caller, name: &str) -> I
         return Ok(report);
     }
     let operator = caller.require_operator()?;
-    check_user_name(name).map_err(|error| IdentityError::Invalid(error.message))?;
+    check_user_name(name).map_err(|error| AdminError::Invalid(error.message))?;
     let user = Identities::of(backend, operator).user(name).await?;
     report_one(backend, operator, name, user).await
 }
@@ -106,7 +106,7 @@ pub async fn report_one(
     operator: Operator,
     name: &str,
     user: StoredUser,
-) -> IdentityResult<UserReport> {
+) -> AdminResult<UserReport> {
     let warnings = Identities::of(backend, operator).warnings(&user).await?;
     report_with(backend, name, user, warnings).await
 }
@@ -116,7 +116,7 @@ async fn report_with(
     name: &str,
     user: StoredUser,
     warnings: Vec<String>,
-) -> IdentityResult<UserReport> {
+) -> AdminResult<UserReport> {
     let owned = match user.kind {
         UserKind::Tenant => by_user(backend.client.buckets().await?).remove(name),
         UserKind::Shared => None,

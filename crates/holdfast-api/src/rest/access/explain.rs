@@ -4,7 +4,7 @@
 use axum::body::Body;
 use axum::extract::State;
 use holdfast_client::types::identity::{ALLOWS, AccessExplanation, AccessQuestion, AccessStep, DENIES, SILENT};
-use holdfast_objects::access::explain::{Outcome, Question, Step, explain};
+use holdfast_objects::access::explain::{JudgedStep, Question, StepOutcome, explain};
 
 use crate::http::document;
 use crate::json::SortedJson;
@@ -52,11 +52,11 @@ pub(crate) async fn ask(State(app): App, caller: By, body: Body) -> ApiResult<So
     Ok(SortedJson(answer))
 }
 
-fn step_json(step: Step) -> AccessStep {
+fn step_json(step: JudgedStep) -> AccessStep {
     let outcome = match step.outcome {
-        Outcome::Allows => ALLOWS,
-        Outcome::Denies => DENIES,
-        Outcome::Silent => SILENT,
+        StepOutcome::Allows => ALLOWS,
+        StepOutcome::Denies => DENIES,
+        StepOutcome::Silent => SILENT,
     };
     let mut shown = AccessStep::default();
     (shown.source, shown.outcome, shown.decides) = (step.source, outcome.to_owned(), step.decides);

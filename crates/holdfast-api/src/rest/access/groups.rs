@@ -6,7 +6,7 @@ use axum::body::Body;
 use axum::extract::{Path, State};
 use holdfast_client::types::identity::{GroupChange, GroupJson, GroupList, NewGroup};
 use holdfast_objects::access::identity::{Grants, StoredGroup};
-use holdfast_objects::admin::identity::{Change, Identities, IdentityError, NameChange};
+use holdfast_objects::admin::identity::{AdminError, Identities, IdentityChange, NameChange};
 use holdfast_s3::model::names::check_group_name;
 use serde::Deserialize;
 use utoipa::IntoParams;
@@ -53,7 +53,7 @@ async fn one_group(identities: &Identities<'_>, name: String, group: StoredGroup
     for (policy, stamp) in &group.grants.policies {
         match identities.policy(policy).await {
             Ok(stored) if stored.stamp == *stamp => {}
-            Ok(_) | Err(IdentityError::NoSuch(..)) => list.warnings.push(format!(
+            Ok(_) | Err(AdminError::NoSuch(..)) => list.warnings.push(format!(
                 "its policy {policy} was deleted, so all requests of its members are refused until you detach that name"
             )),
             Err(error) => return Err(error.into()),
@@ -120,11 +120,11 @@ pub(crate) async fn create(
 ) -> ApiResult<SortedJson<GroupList>> {
     let identities = Identities::of(&app.backend, caller.require_operator()?).reusing_names(!query.once);
     let (name, new) = (name.checked()?, document::<NewGroup>(body).await?);
-    let change = Change {
+    let change = IdentityChange {
         is_enabled: enables(new.state.as_deref())?,
         policies: adding(new.policies),
         inline: adding_inline(new.inline_policies),
-        ..Change::default()
+        ..IdentityChange::default()
     };
     let group = identities.create_group(&name, &change).await?;
     let mut notes = ChangeNotes::default();
@@ -155,7 +155,7 @@ pub(crate) async fn change(
 ) -> ApiResult<SortedJson<GroupList>> {
     let identities = Identities::of(&app.backend, caller.require_operator()?);
     let (name, wanted) = (name.checked()?, document::<GroupChange>(body).await?);
-    let change = Change {
+    let change = IdentityChange {
         is_enabled: enables(wanted.state.as_deref())?,
         policies: NameChange {
             replace: wanted.policies,
@@ -163,7 +163,7 @@ pub(crate) async fn change(
             remove: wanted.detach,
         },
         inline: wanted.inline_policies,
-        ..Change::default()
+        ..IdentityChange::default()
     };
     let group = identities.change_group(&name, &change).await?;
     let mut notes = ChangeNotes::default();

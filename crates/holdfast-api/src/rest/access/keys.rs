@@ -14,7 +14,7 @@ use holdfast_objects::access::identity::{KeyDetails, UserKind};
 use holdfast_objects::access::keys::new_secret;
 use holdfast_objects::access::policy_review::{key_policy_warnings, key_warnings, made_keys_warning};
 use holdfast_objects::access::tickets::LONG_REQUESTS;
-use holdfast_objects::admin::identity::{Identities, IdentityError, IdentityResult, Kind};
+use holdfast_objects::admin::identity::{AdminError, AdminResult, Identities, Kind};
 use holdfast_objects::admin::own_keys::KeyOwner;
 use holdfast_objects::backend::Backend;
 use holdfast_s3::admin::chosen_keys::check_key_of;
@@ -108,7 +108,7 @@ pub(crate) async fn create(
         identities.create_key_once(key).await
     };
     match stored {
-        Err(taken @ IdentityError::Exists(Kind::Key, _)) if !query.reuse => Err(Problem::new(
+        Err(taken @ AdminError::Exists(Kind::Key, _)) if !query.reuse => Err(Problem::new(
             StatusCode::CONFLICT,
             "key_exists",
             taken.to_string(),
@@ -290,9 +290,9 @@ async fn change(
 }
 
 /// Leaves a missing key to [`changed`], whose refusal older clients know.
-fn if_it_exists(result: IdentityResult<AccessKey>) -> ApiResult<Option<AccessKey>> {
+fn if_it_exists(result: AdminResult<AccessKey>) -> ApiResult<Option<AccessKey>> {
     match result {
-        Err(IdentityError::NoSuch(Kind::Key, _)) => Ok(None),
+        Err(AdminError::NoSuch(Kind::Key, _)) => Ok(None),
         other => Ok(Some(other?)),
     }
 }

@@ -5,7 +5,7 @@ use axum::extract::{Path, State};
 use holdfast_client::types::access::KeyRights;
 use holdfast_client::types::identity::{NewPolicy, PolicyJson, PolicyList};
 use holdfast_objects::access::identity::{Labels, StoredPolicy};
-use holdfast_objects::admin::identity::{Identities, IdentityError, IfExists};
+use holdfast_objects::admin::identity::{AdminError, Identities, IfExists};
 use holdfast_objects::backend::Backend;
 use holdfast_s3::model::names::check_policy_name;
 use holdfast_s3::policy::built_in::built_in;
@@ -120,7 +120,7 @@ pub(crate) async fn set(
     if let Some(description) = new.description {
         // IAM may have given the policy a path and tags, which stay.
         let old = match identities.policy(&name).await {
-            Err(IdentityError::NoSuch(..)) => Labels::default(),
+            Err(AdminError::NoSuch(..)) => Labels::default(),
             found => found?.labels,
         };
         labels = Some(Labels { description, ..old });

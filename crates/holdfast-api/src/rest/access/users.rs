@@ -5,7 +5,7 @@ use axum::extract::{Path, State};
 use holdfast_client::types::access::{KeyLimit, UserQuotaJson};
 use holdfast_client::types::identity::{NewUser, SHARED, TENANT, UserChange, UserDetails, UserDetailsList};
 use holdfast_objects::access::identity::{Grants, StoredUser, UserKind};
-use holdfast_objects::admin::identity::{Change, Identities, NameChange};
+use holdfast_objects::admin::identity::{Identities, IdentityChange, NameChange};
 use holdfast_objects::admin::own_keys::set_keys_max;
 use holdfast_objects::admin::user_reports::{UserReport, report_all, report_by_name, report_one};
 use holdfast_objects::backend::Backend;
@@ -135,7 +135,7 @@ pub(crate) async fn create(
         Some(TENANT) => UserKind::Tenant,
         Some(_) => return Err(Problem::bad_request("`kind` is unknown", "write shared or tenant")),
     };
-    let change = Change {
+    let change = IdentityChange {
         is_enabled: enables(new.state.as_deref())?,
         policies: adding(new.policies),
         groups: adding(new.groups),
@@ -176,7 +176,7 @@ pub(crate) async fn change(
     let operator = caller.require_operator()?;
     check_user_name(&name)?;
     let wanted: UserChange = document(body).await?;
-    let change = Change {
+    let change = IdentityChange {
         is_enabled: enables(wanted.state.as_deref())?,
         policies: NameChange {
             replace: wanted.policies,

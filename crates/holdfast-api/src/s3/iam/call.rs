@@ -3,7 +3,7 @@
 use holdfast_objects::access::Caller;
 use holdfast_objects::access::authentication::SignerError;
 use holdfast_objects::access::identity::Labels;
-use holdfast_objects::admin::identity::{Identities, IdentityError, IdentityResult};
+use holdfast_objects::admin::identity::{AdminError, AdminResult, Identities};
 use holdfast_objects::error::{OperationError, RequestError};
 use holdfast_s3::error::ErrorCode::{
     AccessDenied, ConditionalRequestConflict, DeleteConflict, EntityAlreadyExists, InvalidInput, LimitExceeded,
@@ -56,10 +56,10 @@ impl IamCall<'_> {
 }
 
 /// Turns the error for something that does not exist into `None`.
-pub(super) fn if_exists<T>(result: IdentityResult<T>) -> IamResult<Option<T>> {
+pub(super) fn if_exists<T>(result: AdminResult<T>) -> IamResult<Option<T>> {
     match result {
         Ok(found) => Ok(Some(found)),
-        Err(IdentityError::NoSuch(..)) => Ok(None),
+        Err(AdminError::NoSuch(..)) => Ok(None),
         Err(error) => Err(error.into()),
     }
 }
@@ -127,17 +127,17 @@ impl From<RequestError> for IamError {
     }
 }
 
-impl From<IdentityError> for IamError {
-    fn from(error: IdentityError) -> Self {
+impl From<AdminError> for IamError {
+    fn from(error: AdminError) -> Self {
         let code = match error {
-            IdentityError::Request(error) => return error.into(),
-            IdentityError::NoSuch(..) => NoSuchEntity,
-            IdentityError::Exists(..) => EntityAlreadyExists,
-            IdentityError::InUse { .. } => DeleteConflict,
-            IdentityError::BuiltIn(_) => InvalidInput,
-            IdentityError::Invalid(_) => ValidationError,
-            IdentityError::MalformedPolicy(_) => MalformedPolicyDocument,
-            IdentityError::LimitExceeded(_) => LimitExceeded,
+            AdminError::Request(error) => return error.into(),
+            AdminError::NoSuch(..) => NoSuchEntity,
+            AdminError::Exists(..) => EntityAlreadyExists,
+            AdminError::InUse { .. } => DeleteConflict,
+            AdminError::BuiltIn(_) => InvalidInput,
+            AdminError::Invalid(_) => ValidationError,
+            AdminError::MalformedPolicy(_) => MalformedPolicyDocument,
+            AdminError::LimitExceeded(_) => LimitExceeded,
         };
         Self(code.because(error.to_string()))
     }

@@ -2,7 +2,7 @@
 //! `GroupName`, and otherwise the user.
 
 use holdfast_objects::access::identity::Grants;
-use holdfast_objects::admin::identity::Change;
+use holdfast_objects::admin::identity::IdentityChange;
 use holdfast_s3::error::ErrorCode::NoSuchEntity;
 use holdfast_s3::iam::{Elements, PolicyArn, Value};
 
@@ -24,7 +24,7 @@ async fn read(call: &IamCall<'_>) -> IamResult<Grants> {
     })
 }
 
-async fn write(call: &IamCall<'_>, change: &Change) -> IamResult<Elements> {
+async fn write(call: &IamCall<'_>, change: &IdentityChange) -> IamResult<Elements> {
     match holder(call) {
         ("GroupName", name) => {
             call.identities.change_group(name, change).await?;
@@ -38,7 +38,7 @@ async fn write(call: &IamCall<'_>, change: &Change) -> IamResult<Elements> {
 
 pub(super) async fn attach(call: &IamCall<'_>) -> IamResult<Elements> {
     let (name, _) = named_policy(call).await?;
-    let mut change = Change::default();
+    let mut change = IdentityChange::default();
     change.policies.add.push(name.to_owned());
     write(call, &change).await
 }
@@ -53,7 +53,7 @@ pub(super) async fn detach(call: &IamCall<'_>) -> IamResult<Elements> {
         );
         return Err(NoSuchEntity.because(message).into());
     }
-    let mut change = Change::default();
+    let mut change = IdentityChange::default();
     change.policies.remove.push(name.to_owned());
     write(call, &change).await
 }
@@ -81,7 +81,7 @@ async fn read_inline(call: &IamCall<'_>) -> IamResult<String> {
 
 /// `None` deletes the policy.
 async fn write_inline(call: &IamCall<'_>, text: Option<&str>) -> IamResult<Elements> {
-    let mut change = Change::default();
+    let mut change = IdentityChange::default();
     let name = call.request.text("PolicyName");
     change.inline.insert(name.to_owned(), text.map(str::to_owned));
     write(call, &change).await

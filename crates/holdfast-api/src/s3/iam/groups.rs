@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_objects::access::identity::{Labels, StoredGroup};
-use holdfast_objects::admin::identity::Change;
+use holdfast_objects::admin::identity::IdentityChange;
 use holdfast_s3::iam::{Elements, Entity, EntityKind, Value};
 
 use super::call::{IamCall, IamResult, if_exists, refuse_dependents};
@@ -29,9 +29,9 @@ pub(super) fn describe(name: &str, group: &StoredGroup) -> Value {
 
 pub(super) async fn create(call: &IamCall<'_>) -> IamResult<Elements> {
     let name = call.request.text("GroupName");
-    let change = Change {
+    let change = IdentityChange {
         labels: Some(call.edited(Labels::default())),
-        ..Change::default()
+        ..IdentityChange::default()
     };
     let group = call.identities.create_group(name, &change).await?;
     Ok(vec![("Group", describe(name, &group))])
@@ -51,9 +51,9 @@ pub(super) async fn update(call: &IamCall<'_>) -> IamResult<Elements> {
     let name = call.request.text("GroupName");
     let group = call.identities.group(name).await?;
     call.refuse_renaming(name, "NewGroupName")?;
-    let change = Change {
+    let change = IdentityChange {
         labels: Some(call.edited(group.labels)),
-        ..Change::default()
+        ..IdentityChange::default()
     };
     call.identities.change_group(name, &change).await?;
     Ok(Vec::new())
@@ -79,7 +79,7 @@ pub(super) async fn list(call: &IamCall<'_>) -> IamResult<Elements> {
 
 pub(super) async fn add_user(call: &IamCall<'_>) -> IamResult<Elements> {
     let user_name = call.user_name()?;
-    let mut change = Change::default();
+    let mut change = IdentityChange::default();
     change.groups.add.push(call.request.text("GroupName").to_owned());
     call.identities.change_user(user_name, &change).await?;
     Ok(Vec::new())
@@ -89,7 +89,7 @@ pub(super) async fn remove_user(call: &IamCall<'_>) -> IamResult<Elements> {
     let (user_name, name) = (call.user_name()?, call.request.text("GroupName"));
     let user = call.identities.user(user_name).await?;
     if user.groups.contains_key(name) {
-        let mut change = Change::default();
+        let mut change = IdentityChange::default();
         change.groups.remove.push(name.to_owned());
         call.identities.change_user(user_name, &change).await?;
     } else {

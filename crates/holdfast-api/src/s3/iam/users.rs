@@ -1,7 +1,7 @@
 //! IAM's actions on users. The users that it creates are shared ones.
 
 use holdfast_objects::access::identity::{Labels, StoredUser, UserKind};
-use holdfast_objects::admin::identity::Change;
+use holdfast_objects::admin::identity::IdentityChange;
 use holdfast_s3::iam::{Elements, Entity, EntityKind, Value};
 
 use super::call::{IamCall, IamResult, if_exists, refuse_dependents};
@@ -20,9 +20,9 @@ pub(super) fn describe(name: &str, user: &StoredUser) -> Value {
 
 pub(super) async fn create(call: &IamCall<'_>) -> IamResult<Elements> {
     let name = call.user_name()?;
-    let change = Change {
+    let change = IdentityChange {
         labels: Some(call.edited(Labels::default())),
-        ..Change::default()
+        ..IdentityChange::default()
     };
     let user = call.identities.create_user(name, UserKind::Shared, &change).await?;
     Ok(vec![("User", describe(name, &user))])
@@ -41,9 +41,9 @@ pub(super) async fn change_labels(call: &IamCall<'_>) -> IamResult<Elements> {
     let name = call.user_name()?;
     let user = call.identities.user(name).await?;
     call.refuse_renaming(name, "NewUserName")?;
-    let change = Change {
+    let change = IdentityChange {
         labels: Some(call.edited(user.labels)),
-        ..Change::default()
+        ..IdentityChange::default()
     };
     call.identities.change_user(name, &change).await?;
     Ok(Vec::new())

@@ -1,7 +1,7 @@
 //! Errors with the codes that MinIO's admin clients compare.
 
 use holdfast_core::wire::request::ReadFault;
-use holdfast_objects::admin::identity::{IdentityError, Kind};
+use holdfast_objects::admin::identity::{AdminError, Kind};
 use holdfast_objects::error::{OperationError, RequestError};
 use holdfast_s3::error::ErrorCode::{AccessDenied, MalformedPolicy, NotImplemented, ServiceUnavailable};
 use holdfast_s3::error::S3Error;
@@ -41,24 +41,24 @@ impl AdminError {
     }
 }
 
-impl From<IdentityError> for AdminError {
-    fn from(error: IdentityError) -> Self {
+impl From<AdminError> for AdminError {
+    fn from(error: AdminError) -> Self {
         let message = error.to_string();
         let (missing, refused) = (StatusCode::NOT_FOUND, StatusCode::BAD_REQUEST);
         let (status, code) = match error {
-            IdentityError::Request(error) => return error.into(),
-            IdentityError::NoSuch(Kind::Key, _) => return Self::no_such_service_account(),
+            AdminError::Request(error) => return error.into(),
+            AdminError::NoSuch(Kind::Key, _) => return Self::no_such_service_account(),
             // Terraform's provider for MinIO looks for the words "group does not exist".
-            IdentityError::NoSuch(Kind::Group, _) => {
+            AdminError::NoSuch(Kind::Group, _) => {
                 let message = "The group does not exist. See `mc admin group ls`";
                 return Self::new(missing, "XMinioAdminNoSuchGroup", message);
             }
-            IdentityError::NoSuch(Kind::User, _) => (missing, "XMinioAdminNoSuchUser"),
-            IdentityError::NoSuch(..) => (missing, "XMinioAdminNoSuchPolicy"),
-            IdentityError::Exists(Kind::Key, _) => (refused, KEY_NOT_ALLOWED),
-            IdentityError::InUse { kind: Kind::Policy, .. } => (refused, "XMinioIAMPolicyInUse"),
-            IdentityError::InUse { kind: Kind::Group, .. } => (refused, "XMinioAdminGroupNotEmpty"),
-            IdentityError::MalformedPolicy(_) => (refused, MalformedPolicy.name()),
+            AdminError::NoSuch(Kind::User, _) => (missing, "XMinioAdminNoSuchUser"),
+            AdminError::NoSuch(..) => (missing, "XMinioAdminNoSuchPolicy"),
+            AdminError::Exists(Kind::Key, _) => (refused, KEY_NOT_ALLOWED),
+            AdminError::InUse { kind: Kind::Policy, .. } => (refused, "XMinioIAMPolicyInUse"),
+            AdminError::InUse { kind: Kind::Group, .. } => (refused, "XMinioAdminGroupNotEmpty"),
+            AdminError::MalformedPolicy(_) => (refused, MalformedPolicy.name()),
             _ => (refused, INVALID_ARGUMENT),
         };
         Self::new(status, code, message)

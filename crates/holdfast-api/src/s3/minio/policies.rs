@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use holdfast_node::clock::unix_ms;
 use holdfast_objects::access::identity::Grants;
-use holdfast_objects::admin::identity::{Change, Holder, IdentityError, IfExists, Kind, NameChange};
+use holdfast_objects::admin::identity::{AdminError, Holder, IdentityChange, IfExists, Kind, NameChange};
 use holdfast_s3::policy::AccessPolicy;
 use holdfast_s3::policy::dialect::Dialect;
 use http::StatusCode;
@@ -59,7 +59,7 @@ pub(super) async fn remove(input: &CallInput<'_>) -> Reply {
     let name = input.required("name")?;
     input.audit(name, "");
     match input.identities()?.delete_policy(name).await {
-        Ok(()) | Err(IdentityError::NoSuch(Kind::Policy, _)) => Ok(String::new()),
+        Ok(()) | Err(AdminError::NoSuch(Kind::Policy, _)) => Ok(String::new()),
         Err(error) => Err(error.into()),
     }
 }
@@ -130,9 +130,9 @@ async fn change_policies(
     named: &[String],
 ) -> AdminResult<[Grants; 2]> {
     let (identities, named) = (input.identities()?, named.join(", "));
-    let change = Change {
+    let change = IdentityChange {
         policies,
-        ..Change::default()
+        ..IdentityChange::default()
     };
     match holder {
         Holder::User(name) => {
@@ -163,7 +163,7 @@ pub(super) async fn entities(input: &CallInput<'_>) -> Reply {
     let mut user_mappings = Vec::new();
     for &name in &users {
         let user = match identities.user(name).await {
-            Err(IdentityError::NoSuch(..)) => continue,
+            Err(AdminError::NoSuch(..)) => continue,
             found => found?,
         };
         let inherited = Vec::from_iter(user.groups.keys().filter_map(|group| of_groups.get(group)));

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use holdfast_core::types::bucket::{AccessKey, KeyState};
 use holdfast_node::clock::unix_ms;
 use holdfast_objects::access::identity::KeyDetails;
-use holdfast_objects::admin::identity::{Identities, IdentityError, KeyChange, new_key};
+use holdfast_objects::admin::identity::{AdminError, Identities, KeyChange, new_key};
 use holdfast_objects::admin::own_keys::KeyOwner;
 use holdfast_s3::encoding::written_time::WrittenTime;
 use holdfast_s3::error::ErrorCode::AccessDenied;
@@ -195,7 +195,7 @@ pub(super) async fn list_by_user(input: &CallInput<'_>) -> Reply {
         let mut users = vec![root_id.clone()];
         match named[..] {
             [name] if !wants_all => match identities.user(name).await {
-                Err(IdentityError::NoSuch(..)) => {}
+                Err(AdminError::NoSuch(..)) => {}
                 found => users.push(found.map(|_| name.to_owned())?),
             },
             _ => users.extend(identities.users().await?.into_iter().map(|(name, _)| name)),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use holdfast_objects::access::identity::StoredUser;
-use holdfast_objects::admin::identity::{Change, IdentityError, NameChange};
+use holdfast_objects::admin::identity::{AdminError, IdentityChange, NameChange};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
@@ -113,14 +113,14 @@ pub(super) async fn update_members(input: &CallInput<'_>) -> Reply {
         identities.group(&group).await?;
         groups.remove.push(group);
     } else {
-        match identities.create_group(&group, &Change::default()).await {
-            Ok(_) | Err(IdentityError::Exists(..)) => groups.add.push(group),
+        match identities.create_group(&group, &IdentityChange::default()).await {
+            Ok(_) | Err(AdminError::Exists(..)) => groups.add.push(group),
             Err(error) => return Err(error.into()),
         }
     }
-    let change = Change {
+    let change = IdentityChange {
         groups,
-        ..Change::default()
+        ..IdentityChange::default()
     };
     for member in &members {
         identities.change_user(member, &change).await?;
@@ -156,16 +156,16 @@ fn refuse_own_user(input: &CallInput<'_>, name: &str) -> AdminResult<()> {
     Ok(())
 }
 
-fn status_change(input: &CallInput<'_>, name: &str) -> AdminResult<Change> {
+fn status_change(input: &CallInput<'_>, name: &str) -> AdminResult<IdentityChange> {
     let is_enabled = match input.required("status")? {
         "enabled" => true,
         "disabled" => false,
         _ => return Err(AdminError::invalid("The status is unknown. Send enabled or disabled")),
     };
     input.audit(name, status_name(is_enabled));
-    Ok(Change {
+    Ok(IdentityChange {
         is_enabled: Some(is_enabled),
-        ..Change::default()
+        ..IdentityChange::default()
     })
 }
 

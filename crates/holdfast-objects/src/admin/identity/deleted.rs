@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use holdfast_core::types::bucket::KeyState;
 
-use super::error::IdentityResult;
+use super::error::AdminResult;
 use super::{Identities, rows};
 use crate::access::identity::{GROUP_PREFIX, POLICY_PREFIX, USER_PREFIX};
 
@@ -17,7 +17,7 @@ pub struct Tombstones {
 }
 
 impl Identities<'_> {
-    pub async fn tombstones(&self) -> IdentityResult<Tombstones> {
+    pub async fn tombstones(&self) -> AdminResult<Tombstones> {
         let mut keys = self.backend.client.stored_access_keys().await?;
         keys.retain(|key| key.state == KeyState::Deleted);
         Ok(Tombstones {

@@ -8,7 +8,7 @@ use holdfast_s3::limits::{ATTACHED_POLICIES_MAX, INLINE_BYTES_MAX, USER_GROUPS_M
 use holdfast_s3::model::names::check_policy_name;
 use holdfast_s3::policy::{AccessPolicy, PolicyHolder};
 
-use super::error::{IdentityError, IdentityResult};
+use super::error::{AdminError, AdminResult};
 use crate::access::identity::{Grants, Labels, StoredGroup, StoredUser};
 
 // The limits of labels are those of AWS's IAM API. All but the first count characters.
@@ -28,7 +28,7 @@ pub struct NameChange {
 
 /// A change of a user or a group, which takes effect as a whole. Only users have `groups` and a `boundary`.
 #[derive(Clone, Default, Debug)]
-pub struct Change {
+pub struct IdentityChange {
     pub is_enabled: Option<bool>,
     pub policies: NameChange,
     pub groups: NameChange,
@@ -72,19 +72,19 @@ impl NameChange {
     }
 }
 
-impl Change {
+impl IdentityChange {
     /// Checks all that does not depend on the row, so that an oversized change costs no reads.
-    pub(super) fn check(&self) -> IdentityResult<()> {
+    pub(super) fn check(&self) -> AdminResult<()> {
         check_counts(self.policies.wanted().len(), self.groups.wanted().len())?;
         check_inline_size(self.inline.values().flatten())?;
         for (name, text) in &self.inline {
             if let Some(text) = text {
-                check_policy_name(name).map_err(IdentityError::invalid)?;
-                AccessPolicy::parse(text, PolicyHolder::AccessKey).map_err(IdentityError::malformed)?;
+                check_policy_name(name).map_err(AdminError::invalid)?;
+                AccessPolicy::parse(text, PolicyHolder::AccessKey).map_err(AdminError::malformed)?;
             }
         }
         if let Some(Some(text)) = &self.boundary {
-            AccessPolicy::parse(text, PolicyHolder::AccessKey).map_err(IdentityError::malformed)?;
+            AccessPolicy::parse(text, PolicyHolder::AccessKey).map_err(AdminError::malformed)?;
         }
         self.labels.as_ref().map_or(Ok(()), check_labels)
     }
@@ -97,7 +97,7 @@ impl Change {
             || self.inline.values().any(Option::is_some)
     }
 
-    pub(super) fn edit_user(&self, old: &StoredUser, targets: &Targets, now_ms: u64) -> IdentityResult<StoredUser> {
+    pub(super) fn edit_user(&self, old: &StoredUser, targets: &Targets, now_ms: u64) -> AdminResult<StoredUser> {
         let mut user = old.clone();
         self.edit_grants(&mut user.grants, targets)?;
         self.groups.apply(&mut user.groups, &targets.groups);
@@ -111,10 +111,10 @@ impl Change {
         Ok(user)
     }
 
-    pub(super) fn edit_group(&self, old: &StoredGroup, targets: &Targets, now_ms: u64) -> IdentityResult<StoredGroup> {
+    pub(super) fn edit_group(&self, old: &StoredGroup, targets: &Targets, now_ms: u64) -> AdminResult<StoredGroup> {
         if !self.groups.wanted().is_empty() || matches!(self.boundary, Some(Some(_))) {
             let why = "only a user can be in a group or have a boundary";
-            return Err(IdentityError::Invalid(why.to_owned()));
+            return Err(AdminError::Invalid(why.to_owned()));
         }
         let mut group = old.clone();
         self.edit_grants(&mut group.grants, targets)?;
@@ -126,7 +126,7 @@ impl Change {
         Ok(group)
     }
 
-    fn edit_grants(&self, grants: &mut Grants, targets: &Targets) -> IdentityResult<()> {
+    fn edit_grants(&self, grants: &mut Grants, targets: &Targets) -> AdminResult<()> {
         self.policies.apply(&mut grants.policies, &targets.policies);
         for (name, text) in &self.inline {
             match text {
@@ -139,7 +139,7 @@ impl Change {
     }
 }
 
-fn check_counts(policies: usize, groups: usize) -> IdentityResult<()> {
+fn check_counts(policies: usize, groups: usize) -> AdminResult<()> {
     let why = if policies > ATTACHED_POLICIES_MAX {
         format!("a user or group may have at most {ATTACHED_POLICIES_MAX} named policies")
     } else if groups > USER_GROUPS_MAX {
@@ -147,22 +147,22 @@ fn check_counts(policies: usize, groups: usize) -> IdentityResult<()> {
     } else {
         return Ok(());
     };
-    Err(IdentityError::LimitExceeded(why))
+    Err(AdminError::LimitExceeded(why))
 }
 
-fn check_inline_size<'a>(texts: impl Iterator<Item = &'a String>) -> IdentityResult<()> {
+fn check_inline_size<'a>(texts: impl Iterator<Item = &'a String>) -> AdminResult<()> {
     if texts.map(String::len).sum::<usize>() > INLINE_BYTES_MAX {
-        return Err(IdentityError::LimitExceeded(format!(
+        return Err(AdminError::LimitExceeded(format!(
             "the inline policies of a user or group may have {INLINE_BYTES_MAX} bytes together, so make one a named policy"
         )));
     }
     Ok(())
 }
 
-pub(super) fn check_labels(labels: &Labels) -> IdentityResult<()> {
+pub(super) fn check_labels(labels: &Labels) -> AdminResult<()> {
     if labels.tags.len() > TAGS_MAX {
         let why = format!("a user, group or policy may have at most {TAGS_MAX} tags");
-        return Err(IdentityError::LimitExceeded(why));
+        return Err(AdminError::LimitExceeded(why));
     }
     for (key, value) in &labels.tags {
         check_text("the key of a tag", key, TAG_KEY_CHARS_MAX)?;
@@ -173,7 +173,7 @@ pub(super) fn check_labels(labels: &Labels) -> IdentityResult<()> {
 }
 
 /// Descriptions that come from files of Terraform have line breaks.
-pub(super) fn check_description(text: &str) -> IdentityResult<()> {
+pub(super) fn check_description(text: &str) -> AdminResult<()> {
     check_text(
         "a description",
         &text.replace(['\t', '\n', '\r'], " "),
@@ -181,9 +181,9 @@ pub(super) fn check_description(text: &str) -> IdentityResult<()> {
     )
 }
 
-pub(super) fn check_text(what: &str, text: &str, chars_max: usize) -> IdentityResult<()> {
+pub(super) fn check_text(what: &str, text: &str, chars_max: usize) -> AdminResult<()> {
     if text.chars().count() > chars_max || text.contains(char::is_control) {
-        return Err(IdentityError::Invalid(format!(
+        return Err(AdminError::Invalid(format!(
             "{what} must have at most {chars_max} characters and no control characters"
         )));
     }
@@ -198,7 +198,7 @@ mod tests {
         list.split_whitespace().map(str::to_owned).collect()
     }
 
-    fn edited(user: &StoredUser, change: &Change, now_ms: u64) -> IdentityResult<StoredUser> {
+    fn edited(user: &StoredUser, change: &IdentityChange, now_ms: u64) -> AdminResult<StoredUser> {
         let stamps = |names: &NameChange| names.wanted().into_iter().map(|name| (name.to_owned(), 7)).collect();
         let targets = Targets {
             policies: stamps(&change.policies),
@@ -220,9 +220,9 @@ mod tests {
                 add: names(add),
                 remove: names(remove),
             };
-            let change = Change {
+            let change = IdentityChange {
                 policies,
-                ..Change::default()
+                ..IdentityChange::default()
             };
             let once = edited(&StoredUser::implied_tenant(), &change, 1).unwrap();
             assert_eq!(Vec::from_iter(once.grants.policies.keys().cloned()), names(wanted));
@@ -238,7 +238,11 @@ mod tests {
         full.groups = (0..USER_GROUPS_MAX).map(|index| (index.to_string(), 0)).collect();
         full.grants.inline.insert("0".to_owned(), " ".repeat(INLINE_BYTES_MAX));
         for (name, fits) in [("0", true), ("new", false)] {
-            let mut changes = [Change::default(), Change::default(), Change::default()];
+            let mut changes = [
+                IdentityChange::default(),
+                IdentityChange::default(),
+                IdentityChange::default(),
+            ];
             changes[0].policies.add = names(name);
             changes[1].groups.add = names(name);
             changes[2].inline.insert(name.to_owned(), Some("{}".to_owned()));

@@ -8,7 +8,7 @@ use http::StatusCode;
 
 use crate::error::{OperationError, RequestError};
 
-pub type IdentityResult<T> = Result<T, IdentityError>;
+pub type AdminResult<T> = Result<T, AdminError>;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Kind {
@@ -18,9 +18,9 @@ pub enum Kind {
     Key,
 }
 
-/// Nothing has changed, unless [`IdentityError::Request`] says otherwise.
+/// Nothing has changed, unless [`AdminError::Request`] says otherwise.
 #[derive(Debug)]
-pub enum IdentityError {
+pub enum AdminError {
     NoSuch(Kind, String),
     Exists(Kind, String),
     /// `by` completes the sentence, as in `the user ada`.
@@ -37,7 +37,7 @@ pub enum IdentityError {
     Request(RequestError),
 }
 
-impl IdentityError {
+impl AdminError {
     pub(super) fn invalid(error: S3Error) -> Self {
         Self::Invalid(error.message)
     }
@@ -58,7 +58,7 @@ impl fmt::Display for Kind {
     }
 }
 
-impl fmt::Display for IdentityError {
+impl fmt::Display for AdminError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             // A client may have sent a name of any length.
@@ -86,9 +86,9 @@ fn describe(error: &RequestError, f: &mut fmt::Formatter<'_>) -> fmt::Result {
     }
 }
 
-impl From<IdentityError> for RequestError {
-    fn from(error: IdentityError) -> Self {
-        use IdentityError as E;
+impl From<AdminError> for RequestError {
+    fn from(error: AdminError) -> Self {
+        use AdminError as E;
         let message = error.to_string();
         let (missing, conflict, bad) = (StatusCode::NOT_FOUND, StatusCode::CONFLICT, StatusCode::BAD_REQUEST);
         let (status, code, what_to_do) = match error {
@@ -121,34 +121,34 @@ impl From<IdentityError> for RequestError {
     }
 }
 
-impl From<RequestError> for IdentityError {
+impl From<RequestError> for AdminError {
     fn from(error: RequestError) -> Self {
         Self::Request(error)
     }
 }
 
-impl From<OperationError> for IdentityError {
+impl From<OperationError> for AdminError {
     fn from(error: OperationError) -> Self {
         Self::Request(error.into())
     }
 }
 
-impl From<ReadFault> for IdentityError {
+impl From<ReadFault> for AdminError {
     fn from(fault: ReadFault) -> Self {
         Self::Request(fault.into())
     }
 }
 
-impl From<WriteError> for IdentityError {
+impl From<WriteError> for AdminError {
     fn from(error: WriteError) -> Self {
         Self::Request(error.into())
     }
 }
 
 /// Marks the failure of a step that follows a write.
-pub(super) fn unfinished(error: IdentityError) -> IdentityError {
+pub(super) fn unfinished(error: AdminError) -> AdminError {
     match error {
-        IdentityError::Request(cause @ RequestError::Failed(_)) => {
+        AdminError::Request(cause @ RequestError::Failed(_)) => {
             cause.unfinished("repeat it when a majority of the nodes is up").into()
         }
         refusal => refusal,

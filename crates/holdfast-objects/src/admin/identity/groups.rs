@@ -2,23 +2,23 @@
 
 use holdfast_node::clock::unix_ms;
 
-use super::edits::{Change, Targets};
-use super::error::{IdentityError, IdentityResult, Kind};
+use super::edits::{IdentityChange, Targets};
+use super::error::{AdminError, AdminResult, Kind};
 use super::references::{confirm_or_undo, delete_marked, mark, remove_references, require_unused, targets_of};
 use super::{Changed, Identities, rows};
 use crate::access::identity::{Grants, Labels, Row, StoredGroup, StoredUser};
 
 impl Identities<'_> {
-    pub async fn groups(&self) -> IdentityResult<Vec<(String, StoredGroup)>> {
+    pub async fn groups(&self) -> AdminResult<Vec<(String, StoredGroup)>> {
         rows::all(self.backend).await
     }
 
-    pub async fn group(&self, name: &str) -> IdentityResult<StoredGroup> {
+    pub async fn group(&self, name: &str) -> AdminResult<StoredGroup> {
         rows::live(rows::leased(self.backend, name).await?, name)
     }
 
     /// This reads all users. For the members of many groups, use [`Self::users`].
-    pub async fn members(&self, group: &str) -> IdentityResult<Vec<String>> {
+    pub async fn members(&self, group: &str) -> AdminResult<Vec<String>> {
         let stamp = self.group(group).await?.stamp;
         let mut users = rows::all::<StoredUser>(self.backend).await?;
         users.retain(|(_, user)| user.groups.get(group) == Some(&stamp));
@@ -26,16 +26,16 @@ impl Identities<'_> {
     }
 
     /// The group is enabled, unless `change` says otherwise.
-    pub async fn create_group(&self, name: &str, change: &Change) -> IdentityResult<StoredGroup> {
-        let exists = || IdentityError::Exists(Kind::Group, name.to_owned());
+    pub async fn create_group(&self, name: &str, change: &IdentityChange) -> AdminResult<StoredGroup> {
+        let exists = || AdminError::Exists(Kind::Group, name.to_owned());
         match self.group(name).await {
             Ok(_) => return Err(exists()),
-            Err(IdentityError::NoSuch(..)) => rows::require_room::<StoredGroup>(self.backend, name).await?,
+            Err(AdminError::NoSuch(..)) => rows::require_room::<StoredGroup>(self.backend, name).await?,
             Err(error) => return Err(error),
         }
         let targets = targets_of(self.backend, change).await?;
         let (now_ms, later_stamp) = (unix_ms(), rows::later_stamp());
-        let create = |row: Row<StoredGroup>| -> IdentityResult<Row<StoredGroup>> {
+        let create = |row: Row<StoredGroup>| -> AdminResult<Row<StoredGroup>> {
             let stamp = match row {
                 Row::Unwritten => 0,
                 Row::Deleted if self.reuses_names => later_stamp,
@@ -64,10 +64,10 @@ impl Identities<'_> {
         Ok(group)
     }
 
-    pub async fn change_group(&self, name: &str, change: &Change) -> IdentityResult<Changed<StoredGroup>> {
+    pub async fn change_group(&self, name: &str, change: &IdentityChange) -> AdminResult<Changed<StoredGroup>> {
         self.group(name).await?;
         let (targets, now_ms) = (targets_of(self.backend, change).await?, unix_ms());
-        let edit = |row: Row<StoredGroup>| -> IdentityResult<Row<StoredGroup>> {
+        let edit = |row: Row<StoredGroup>| -> AdminResult<Row<StoredGroup>> {
             Ok(Row::Live(change.edit_group(
                 &rows::live(row, name)?,
                 &targets,
@@ -85,7 +85,7 @@ impl Identities<'_> {
     }
 
     /// Deletes a group that has no members.
-    pub async fn delete_group(&self, name: &str) -> IdentityResult<()> {
+    pub async fn delete_group(&self, name: &str) -> AdminResult<()> {
         let stamp = self.group(name).await?.stamp;
         // The first check only spares a group that is in use the write of a mark.
         self.require_empty(name).await?;
@@ -94,7 +94,7 @@ impl Identities<'_> {
         delete_marked::<StoredGroup>(self.backend, name, token).await
     }
 
-    async fn require_empty(&self, name: &str) -> IdentityResult<()> {
+    async fn require_empty(&self, name: &str) -> AdminResult<()> {
         let members = self.members(name).await?;
         let members = Vec::from_iter(members.iter().map(|user| format!("the user {user}")));
         require_unused(Kind::Group, name, &members)

@@ -8,7 +8,7 @@ use holdfast_s3::model::names::check_user_name;
 use holdfast_s3::policy::dialect::translate_for_key;
 
 use super::edits::{check_description, check_text};
-use super::error::{IdentityError, IdentityResult};
+use super::error::{AdminError, AdminResult};
 use crate::access::identity::KeyDetails;
 use crate::access::keys::{KEY_TEXTS_BYTES_MAX, new_secret};
 
@@ -27,8 +27,8 @@ pub struct KeyChange {
 }
 
 /// An enabled key that is not stored yet. A missing id or secret is drawn at random.
-pub fn new_key(id: Option<String>, secret: Option<String>, user: Option<&str>) -> IdentityResult<AccessKey> {
-    user.map_or(Ok(()), check_user_name).map_err(IdentityError::invalid)?;
+pub fn new_key(id: Option<String>, secret: Option<String>, user: Option<&str>) -> AdminResult<AccessKey> {
+    user.map_or(Ok(()), check_user_name).map_err(AdminError::invalid)?;
     let key = AccessKey {
         id: id.unwrap_or_else(|| key_id(random_u128())),
         secret: secret.unwrap_or_else(new_secret),
@@ -45,20 +45,20 @@ pub fn new_key(id: Option<String>, secret: Option<String>, user: Option<&str>) -
     Ok(key)
 }
 
-pub(super) fn check_credentials(key: &AccessKey, secret: &str) -> IdentityResult<()> {
+pub(super) fn check_credentials(key: &AccessKey, secret: &str) -> AdminResult<()> {
     check_key_of(key.user.as_deref(), &key.id, secret, is_valid_key_id)
-        .map_err(|why| IdentityError::Invalid(why.to_owned()))
+        .map_err(|why| AdminError::Invalid(why.to_owned()))
 }
 
 /// Refuses a key whose texts do not fit its row. An `old` key that is too large can still be disabled or shortened.
-pub(super) fn require_fit(key: &AccessKey, old: Option<&AccessKey>) -> IdentityResult<()> {
+pub(super) fn require_fit(key: &AccessKey, old: Option<&AccessKey>) -> AdminResult<()> {
     let texts_bytes = |key: &AccessKey| -> usize {
         let details = key.identity.as_ref().and_then(|identity| identity.details.as_ref());
         let texts = key.policy.iter().chain(&key.boundary).chain(details);
         details.map_or(0, |_| texts.map(|text| text.len()).sum())
     };
     if texts_bytes(key) > old.map_or(0, texts_bytes).max(KEY_TEXTS_BYTES_MAX) {
-        return Err(IdentityError::LimitExceeded(format!(
+        return Err(AdminError::LimitExceeded(format!(
             "a key's policy, its translation, its boundary and its description may have {KEY_TEXTS_BYTES_MAX} bytes \
              together, so give the user a named policy instead"
         )));
@@ -68,7 +68,7 @@ pub(super) fn require_fit(key: &AccessKey, old: Option<&AccessKey>) -> IdentityR
 
 impl KeyChange {
     /// Edits a stored key, or fills a new one. After an error the key may be edited in part.
-    pub fn apply(&self, key: &mut AccessKey) -> IdentityResult<()> {
+    pub fn apply(&self, key: &mut AccessKey) -> AdminResult<()> {
         let mut details = KeyDetails::of(key);
         if let Some(secret) = &self.secret {
             check_credentials(key, secret)?;
@@ -89,13 +89,13 @@ impl KeyChange {
         }
         if let Some(text) = &self.minio_policy {
             let translated = text.as_deref().map(translate_for_key).transpose();
-            key.policy = translated.map_err(IdentityError::malformed)?.map(Into::into);
+            key.policy = translated.map_err(AdminError::malformed)?.map(Into::into);
             details.minio_policy.clone_from(text);
         }
         if let Some(expires_s) = self.expires_s {
             if expires_s.is_some_and(|expires_s| expires_s <= unix_ms() / 1_000) {
                 let why = "the expiry is in the past; choose a later time, or disable the key to end it now";
-                return Err(IdentityError::Invalid(why.to_owned()));
+                return Err(AdminError::Invalid(why.to_owned()));
             }
             key.expires_s = expires_s;
         }

@@ -11,7 +11,7 @@ use holdfast_core::wire::IDENTITY_LEVEL;
 use holdfast_node::cluster::is_secret_of;
 use parking_lot::Mutex;
 
-use super::error::{IdentityError, IdentityResult, Kind, unfinished};
+use super::error::{AdminError, AdminResult, Kind, unfinished};
 use super::key_edits::require_fit;
 use super::rows;
 use crate::access::identity::{Row, StoredUser, user_row};
@@ -29,7 +29,7 @@ pub(in crate::admin) enum DeletedId {
     Reuse,
 }
 
-pub(super) fn named_like_user(id: &str) -> IdentityError {
+pub(super) fn named_like_user(id: &str) -> AdminError {
     let message = format!("{id} is the name of a user, and policies name users and keys alike");
     RequestError::conflict("key_exists", message, "choose another id").into()
 }
@@ -39,9 +39,9 @@ pub(in crate::admin) async fn insert(
     backend: &Backend,
     key: AccessKey,
     deleted_id: DeletedId,
-) -> IdentityResult<AccessKey> {
+) -> AdminResult<AccessKey> {
     let (client, id) = (&backend.client, key.id.as_str());
-    let taken = || IdentityError::Exists(Kind::Key, id.to_owned());
+    let taken = || AdminError::Exists(Kind::Key, id.to_owned());
     require_fit(&key, None)?;
     let is_plain = is_key_id(id) && !key.needs_versions_level() && key.identity.is_none();
     if key.identity.is_some() {
@@ -80,27 +80,27 @@ pub(in crate::admin) async fn insert(
 }
 
 /// The new stamp ends the sessions, links and role trusts of the dead key (rule I4), and voids its makers.
-async fn replace_dead(backend: &Backend, dead: &AccessKey, mut key: AccessKey) -> IdentityResult<AccessKey> {
+async fn replace_dead(backend: &Backend, dead: &AccessKey, mut key: AccessKey) -> AdminResult<AccessKey> {
     key.identity.get_or_insert_default().stamp = rows::later_stamp();
     let replace = |stored: Option<AccessKey>| {
         let is_dead = stored.is_some_and(|stored| stored.state == KeyState::Deleted || is_same_life(&stored, dead));
         is_dead.then(|| key.clone())
     };
     let stored = backend.client.change_access_key(&key.id, replace).await?;
-    (stored.filter(|stored| is_same_life(stored, &key))).ok_or_else(|| IdentityError::Exists(Kind::Key, key.id.clone()))
+    (stored.filter(|stored| is_same_life(stored, &key))).ok_or_else(|| AdminError::Exists(Kind::Key, key.id.clone()))
 }
 
 /// Follows the write that has given a key to its user. The key is deleted if that user has gone meanwhile.
-pub(super) async fn settle(backend: &Backend, key: AccessKey) -> IdentityResult<AccessKey> {
+pub(super) async fn settle(backend: &Backend, key: AccessKey) -> AdminResult<AccessKey> {
     let Some(user) = key.user.clone() else { return Ok(key) };
     let row = user_row(&backend.client, &user).await;
     let row = row.map_err(|fault| unfinished(fault.into()))?;
     let aligned = align(backend, &key, &row).await.map_err(unfinished)?;
-    aligned.ok_or_else(|| IdentityError::NoSuch(Kind::User, user.to_string()))
+    aligned.ok_or_else(|| AdminError::NoSuch(Kind::User, user.to_string()))
 }
 
 /// Follows a write of a user's row. Returns whether the user's name had any key that is not deleted.
-pub(super) async fn align_keys(backend: &Backend, user: &str) -> IdentityResult<bool> {
+pub(super) async fn align_keys(backend: &Backend, user: &str) -> AdminResult<bool> {
     let is_its_key = |key: &AccessKey| key.state != KeyState::Deleted && key.user.as_deref() == Some(user);
     let keys = keys_where(backend, &is_its_key).await?;
     if keys.is_empty() {
@@ -120,8 +120,8 @@ pub(super) async fn align_keys(backend: &Backend, user: &str) -> IdentityResult<
 
 /// Deletes a key of an earlier user, and rewrites one of a user with a row so that older gateways refuse it (rule I7).
 /// `None`: the key is gone.
-async fn align(backend: &Backend, key: &AccessKey, row: &Row<StoredUser>) -> IdentityResult<Option<AccessKey>> {
-    let add_identity = |key: &mut AccessKey| -> IdentityResult<()> {
+async fn align(backend: &Backend, key: &AccessKey, row: &Row<StoredUser>) -> AdminResult<Option<AccessKey>> {
+    let add_identity = |key: &mut AccessKey| -> AdminResult<()> {
         key.identity.get_or_insert_default();
         Ok(())
     };
@@ -133,13 +133,13 @@ async fn align(backend: &Backend, key: &AccessKey, row: &Row<StoredUser>) -> Ide
         Ok(Some(key.clone()))
     };
     match aligned {
-        Err(IdentityError::NoSuch(..)) => Ok(None),
+        Err(AdminError::NoSuch(..)) => Ok(None),
         aligned => aligned,
     }
 }
 
-pub(in crate::admin) async fn delete(backend: &Backend, seen: &AccessKey) -> IdentityResult<AccessKey> {
-    let delete = |key: &mut AccessKey| -> IdentityResult<()> {
+pub(in crate::admin) async fn delete(backend: &Backend, seen: &AccessKey) -> AdminResult<AccessKey> {
+    let delete = |key: &mut AccessKey| -> AdminResult<()> {
         key.state = KeyState::Deleted;
         Ok(())
     };
@@ -150,10 +150,10 @@ pub(in crate::admin) async fn delete(backend: &Backend, seen: &AccessKey) -> Ide
 pub(in crate::admin) async fn edit(
     backend: &Backend,
     seen: &AccessKey,
-    edit: &(dyn Fn(&mut AccessKey) -> IdentityResult<()> + Sync),
-) -> IdentityResult<AccessKey> {
-    let missing = || IdentityError::NoSuch(Kind::Key, seen.id.clone());
-    let edited = |stored: Option<&AccessKey>| -> IdentityResult<AccessKey> {
+    edit: &(dyn Fn(&mut AccessKey) -> AdminResult<()> + Sync),
+) -> AdminResult<AccessKey> {
+    let missing = || AdminError::NoSuch(Kind::Key, seen.id.clone());
+    let edited = |stored: Option<&AccessKey>| -> AdminResult<AccessKey> {
         let stored = stored.filter(|key| key.state != KeyState::Deleted && is_same_life(key, seen));
         let old = stored.ok_or_else(missing)?;
         let mut key = old.clone();

@@ -8,8 +8,8 @@ use holdfast_core::types::bucket::{AccessKey, KeyIdentity, KeyState, is_key_id};
 use holdfast_node::cluster::is_secret_of;
 use holdfast_s3::model::names::check_user_name;
 
-use super::edits::Change;
-use super::error::{IdentityError, IdentityResult, Kind, unfinished};
+use super::edits::IdentityChange;
+use super::error::{AdminError, AdminResult, Kind, unfinished};
 use super::key_edits::{KeyChange, check_credentials, new_key};
 use super::key_rows::{self, DeletedId, named_like_user};
 use super::{Identities, rows};
@@ -20,7 +20,7 @@ use crate::error::RequestError;
 
 impl Identities<'_> {
     /// All keys but the root key. This asks a majority, because a lease may lack a new key that has no user.
-    pub async fn keys(&self) -> IdentityResult<Vec<AccessKey>> {
+    pub async fn keys(&self) -> AdminResult<Vec<AccessKey>> {
         let client = &self.backend.client;
         let mut keys = client.stored_access_keys().await?;
         let mut users = BTreeMap::new();
@@ -36,7 +36,7 @@ impl Identities<'_> {
     }
 
     /// From memory, where a lease allows it. A user that does not exist has no keys.
-    pub async fn keys_of(&self, user: &str) -> IdentityResult<Vec<AccessKey>> {
+    pub async fn keys_of(&self, user: &str) -> AdminResult<Vec<AccessKey>> {
         if check_user_name(user).is_err() {
             return Ok(Vec::new());
         }
@@ -48,43 +48,43 @@ impl Identities<'_> {
     }
 
     /// The root key is not found here.
-    pub async fn key(&self, id: &str) -> IdentityResult<AccessKey> {
+    pub async fn key(&self, id: &str) -> AdminResult<AccessKey> {
         let client = &self.backend.client;
         let (key, root) = (live_key(client, id).await?, client.root_key().await?);
-        (key.filter(|key| key.id != root.id)).ok_or_else(|| IdentityError::NoSuch(Kind::Key, id.to_owned()))
+        (key.filter(|key| key.id != root.id)).ok_or_else(|| AdminError::NoSuch(Kind::Key, id.to_owned()))
     }
 
     /// Stores a key, which may take the id of a deleted one. A user that does not exist becomes a tenant.
-    pub async fn create_key(&self, key: AccessKey) -> IdentityResult<AccessKey> {
+    pub async fn create_key(&self, key: AccessKey) -> AdminResult<AccessKey> {
         self.create_with_user(key, DeletedId::Reuse).await
     }
 
     /// Like [`Self::create_key`], but the id of a deleted key is refused. Repeated imports rely on that to revive none.
-    pub async fn create_key_once(&self, key: AccessKey) -> IdentityResult<AccessKey> {
+    pub async fn create_key_once(&self, key: AccessKey) -> AdminResult<AccessKey> {
         self.create_with_user(key, DeletedId::Refuse).await
     }
 
     /// Like [`Self::create_key`], for a user that the caller has read. If that user is deleted meanwhile, the key is
     /// refused instead of founding a tenant.
-    pub async fn create_key_of(&self, user: &StoredUser, mut key: AccessKey) -> IdentityResult<AccessKey> {
+    pub async fn create_key_of(&self, user: &StoredUser, mut key: AccessKey) -> AdminResult<AccessKey> {
         self.require_free_id(&key, user.kind == UserKind::Shared).await?;
         stamp_for(&mut key, Some(user));
         Box::pin(key_rows::insert(self.backend, key, DeletedId::Reuse)).await
     }
 
     /// The id is checked first, so that a refused key founds no tenant.
-    async fn create_with_user(&self, mut key: AccessKey, deleted_id: DeletedId) -> IdentityResult<AccessKey> {
+    async fn create_with_user(&self, mut key: AccessKey, deleted_id: DeletedId) -> AdminResult<AccessKey> {
         let name = key.user.clone();
         let mut is_shared = false;
         if let Some(name) = &name {
-            check_user_name(name).map_err(IdentityError::invalid)?;
+            check_user_name(name).map_err(AdminError::invalid)?;
             let row = rows::leased::<StoredUser>(self.backend, name).await?;
             let has_id = |stored: &AccessKey| stored.id == key.id;
             if matches!(row, Row::Deleted)
                 && deleted_id == DeletedId::Refuse
                 && self.backend.client.any_access_key(&has_id).await?
             {
-                return Err(IdentityError::Exists(Kind::Key, key.id.clone()));
+                return Err(AdminError::Exists(Kind::Key, key.id.clone()));
             }
             is_shared = row.live().is_some_and(|user| user.kind == UserKind::Shared);
         }
@@ -94,7 +94,7 @@ impl Identities<'_> {
         Box::pin(key_rows::insert(self.backend, key, deleted_id)).await
     }
 
-    async fn require_free_id(&self, key: &AccessKey, is_of_shared_user: bool) -> IdentityResult<()> {
+    async fn require_free_id(&self, key: &AccessKey, is_of_shared_user: bool) -> AdminResult<()> {
         let (client, id) = (&self.backend.client, key.id.as_str());
         check_credentials(key, &key.secret)?;
         let names_user = if key.user.as_deref() == Some(id) {
@@ -109,18 +109,18 @@ impl Identities<'_> {
             return Err(named_like_user(id));
         }
         if !is_key_id(id) && live_key(client, id).await?.is_some() {
-            return Err(IdentityError::Exists(Kind::Key, id.to_owned()));
+            return Err(AdminError::Exists(Kind::Key, id.to_owned()));
         }
         Ok(())
     }
 
-    async fn user_or_new_tenant(&self, name: Option<&str>) -> IdentityResult<Option<StoredUser>> {
+    async fn user_or_new_tenant(&self, name: Option<&str>) -> AdminResult<Option<StoredUser>> {
         let Some(name) = name else { return Ok(None) };
-        check_user_name(name).map_err(IdentityError::invalid)?;
+        check_user_name(name).map_err(AdminError::invalid)?;
         let row = rows::leased::<StoredUser>(self.backend, name).await?;
         let user = match row {
             Row::Live(user) => user,
-            Row::Deleted => Box::pin(self.user_or_create(name, UserKind::Tenant, &Change::default())).await?,
+            Row::Deleted => Box::pin(self.user_or_create(name, UserKind::Tenant, &IdentityChange::default())).await?,
             Row::Unwritten => {
                 self.require_free_name(name).await?;
                 StoredUser::implied_tenant()
@@ -130,9 +130,9 @@ impl Identities<'_> {
     }
 
     /// Creates a user, or returns the one of this kind that has the name.
-    async fn user_or_create(&self, name: &str, kind: UserKind, change: &Change) -> IdentityResult<StoredUser> {
+    async fn user_or_create(&self, name: &str, kind: UserKind, change: &IdentityChange) -> AdminResult<StoredUser> {
         match self.create_user(name, kind, change).await {
-            Err(exists @ IdentityError::Exists(..)) => {
+            Err(exists @ AdminError::Exists(..)) => {
                 let user = rows::confirmed::<StoredUser>(self.backend, name).await?.live();
                 user.filter(|user| user.kind == kind).ok_or(exists)
             }
@@ -142,11 +142,11 @@ impl Identities<'_> {
 
     /// Creates a shared user and the key of the same name, as MinIO's `add-user` does. A repeat replaces the secret and
     /// the user's state, and keeps its policies. A tenant of this name is refused.
-    pub async fn put_user_with_key(&self, name: &str, secret: &str, is_enabled: bool) -> IdentityResult<StoredUser> {
+    pub async fn put_user_with_key(&self, name: &str, secret: &str, is_enabled: bool) -> AdminResult<StoredUser> {
         let key = new_key(Some(name.to_owned()), Some(secret.to_owned()), Some(name))?;
-        let state = Change {
+        let state = IdentityChange {
             is_enabled: Some(is_enabled),
-            ..Change::default()
+            ..IdentityChange::default()
         };
         let mut user = Box::pin(self.user_or_create(name, UserKind::Shared, &state)).await?;
         // A user is disabled before its secret is replaced, and enabled afterwards, so a crash lets no wrong secret in.
@@ -160,9 +160,9 @@ impl Identities<'_> {
         Ok(user)
     }
 
-    async fn put_key(&self, user: &StoredUser, key: AccessKey) -> IdentityResult<()> {
+    async fn put_key(&self, user: &StoredUser, key: AccessKey) -> AdminResult<()> {
         let taken = match self.create_key_of(user, key.clone()).await {
-            Err(taken @ IdentityError::Exists(..)) => taken,
+            Err(taken @ AdminError::Exists(..)) => taken,
             created => return created.map(drop),
         };
         let old = live_key(&self.backend.client, &key.id).await?;
@@ -180,12 +180,12 @@ impl Identities<'_> {
     }
 
     /// A change with a secret ends the key's sessions, links and temporary keys.
-    pub async fn change_key(&self, id: &str, change: &KeyChange) -> IdentityResult<AccessKey> {
+    pub async fn change_key(&self, id: &str, change: &KeyChange) -> AdminResult<AccessKey> {
         let seen = self.changeable_key(id).await?;
         self.change_seen_key(&seen, change).await
     }
 
-    async fn change_seen_key(&self, seen: &AccessKey, change: &KeyChange) -> IdentityResult<AccessKey> {
+    async fn change_seen_key(&self, seen: &AccessKey, change: &KeyChange) -> AdminResult<AccessKey> {
         let edit = |key: &mut AccessKey| {
             if change.sets_limits() {
                 end_self_management(key);
@@ -200,9 +200,9 @@ impl Identities<'_> {
     }
 
     /// Sets the state, the policy in AWS's dialect, the boundary or the expiry of a key.
-    pub async fn limit_key(&self, id: &str, limit: &(dyn Fn(&mut AccessKey) + Sync)) -> IdentityResult<AccessKey> {
+    pub async fn limit_key(&self, id: &str, limit: &(dyn Fn(&mut AccessKey) + Sync)) -> AdminResult<AccessKey> {
         let seen = self.changeable_key(id).await?;
-        let edit = |key: &mut AccessKey| -> IdentityResult<()> {
+        let edit = |key: &mut AccessKey| -> AdminResult<()> {
             let old_policy = key.policy.clone();
             limit(key);
             end_self_management(key);
@@ -216,14 +216,14 @@ impl Identities<'_> {
     }
 
     /// Gives a key to a user, or to none. A user that does not exist becomes a tenant.
-    pub async fn set_key_user(&self, id: &str, user: Option<&str>) -> IdentityResult<AccessKey> {
+    pub async fn set_key_user(&self, id: &str, user: Option<&str>) -> AdminResult<AccessKey> {
         let seen = self.changeable_key(id).await?;
         if seen.user.as_deref() == Some(id) && user != Some(id) {
             let why = format!("the key {id} has the name of its user, so it cannot leave that user");
-            return Err(IdentityError::Invalid(why));
+            return Err(AdminError::Invalid(why));
         }
         let row = self.user_or_new_tenant(user).await?;
-        let give = |key: &mut AccessKey| -> IdentityResult<()> {
+        let give = |key: &mut AccessKey| -> AdminResult<()> {
             key.user = user.map(Into::into);
             end_self_management(key);
             stamp_for(key, row.as_ref());
@@ -233,12 +233,12 @@ impl Identities<'_> {
         key_rows::settle(self.backend, key).await
     }
 
-    pub async fn delete_key(&self, id: &str) -> IdentityResult<AccessKey> {
+    pub async fn delete_key(&self, id: &str) -> AdminResult<AccessKey> {
         let seen = self.changeable_key(id).await?;
         key_rows::delete(self.backend, &seen).await
     }
 
-    async fn changeable_key(&self, id: &str) -> IdentityResult<AccessKey> {
+    async fn changeable_key(&self, id: &str) -> AdminResult<AccessKey> {
         if self.backend.client.root_key().await?.id == id {
             let message = "the root key cannot be disabled or deleted, and takes no policy or user";
             let advice = "use another access key for this client";

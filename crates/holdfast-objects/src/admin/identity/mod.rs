@@ -27,8 +27,8 @@ mod users;
 mod tests;
 
 pub use deleted::Tombstones;
-pub use edits::{Change, NameChange};
-pub use error::{IdentityError, IdentityResult, Kind};
+pub use edits::{IdentityChange, NameChange};
+pub use error::{AdminError, AdminResult, Kind};
 pub use key_edits::{KeyChange, new_key};
 pub use policies::PolicyUses;
 pub use references::confirm_policy;

@@ -8,7 +8,7 @@ use holdfast_s3::policy::built_in::{BUILT_IN, FULL_ACCESS, READ_ACCESS, built_in
 use holdfast_s3::policy::dialect::{Dialect, translate};
 
 use super::edits::check_labels;
-use super::error::{IdentityError, IdentityResult, Kind};
+use super::error::{AdminError, AdminResult, Kind};
 use super::references::{delete_marked, mark, require_unused};
 use super::{Identities, IfExists, rows};
 use crate::access::identity::{Labels, Row, StoredGroup, StoredPolicy, StoredUser};
@@ -24,7 +24,7 @@ pub struct PolicyUses {
 
 impl Identities<'_> {
     /// All policies by name, with the built-in ones.
-    pub async fn policies(&self) -> IdentityResult<Vec<(String, StoredPolicy)>> {
+    pub async fn policies(&self) -> AdminResult<Vec<(String, StoredPolicy)>> {
         let mut policies = BTreeMap::new();
         for name in BUILT_IN.iter().map(|policy| policy.name) {
             policies.extend(StoredPolicy::built_in(name).map(|policy| (name.to_owned(), policy)));
@@ -33,7 +33,7 @@ impl Identities<'_> {
         Ok(policies.into_iter().collect())
     }
 
-    pub async fn policy(&self, name: &str) -> IdentityResult<StoredPolicy> {
+    pub async fn policy(&self, name: &str) -> AdminResult<StoredPolicy> {
         let stored = rows::leased::<StoredPolicy>(self.backend, name).await?.live();
         (stored.or_else(|| StoredPolicy::built_in(name))).ok_or_else(|| rows::missing::<StoredPolicy>(name))
     }
@@ -46,21 +46,21 @@ impl Identities<'_> {
         dialect: Dialect,
         labels: Option<Labels>,
         if_exists: IfExists,
-    ) -> IdentityResult<StoredPolicy> {
+    ) -> AdminResult<StoredPolicy> {
         require_changeable(name)?;
         check_text(text, dialect)?;
         labels.as_ref().map_or(Ok(()), check_labels)?;
         match self.policy(name).await {
-            Err(IdentityError::NoSuch(..)) => rows::require_room::<StoredPolicy>(self.backend, name).await?,
+            Err(AdminError::NoSuch(..)) => rows::require_room::<StoredPolicy>(self.backend, name).await?,
             found => drop(found?),
         }
         let (now_ms, later_stamp) = (unix_ms(), rows::later_stamp());
-        let put = |row: Row<StoredPolicy>| -> IdentityResult<Row<StoredPolicy>> {
+        let put = |row: Row<StoredPolicy>| -> AdminResult<Row<StoredPolicy>> {
             let was_deleted = matches!(row, Row::Deleted);
             let stamp = if was_deleted { later_stamp } else { 0 };
             let old = row.live().or_else(|| StoredPolicy::built_in(name));
             if (old.is_some() && if_exists == IfExists::Refuse) || (was_deleted && !self.reuses_names) {
-                return Err(IdentityError::Exists(Kind::Policy, name.to_owned()));
+                return Err(AdminError::Exists(Kind::Policy, name.to_owned()));
             }
             let mut new = old.clone().unwrap_or_else(|| StoredPolicy {
                 stamp,
@@ -91,10 +91,10 @@ impl Identities<'_> {
         name: &str,
         seen: &StoredPolicy,
         edit: &(dyn Fn(&mut StoredPolicy) + Sync),
-    ) -> IdentityResult<StoredPolicy> {
+    ) -> AdminResult<StoredPolicy> {
         require_changeable(name)?;
         let now_ms = unix_ms();
-        let change = |row: Row<StoredPolicy>| -> IdentityResult<Row<StoredPolicy>> {
+        let change = |row: Row<StoredPolicy>| -> AdminResult<Row<StoredPolicy>> {
             let old = row.live().or_else(|| StoredPolicy::built_in(name));
             let old = old.filter(|old| old.stamp == seen.stamp);
             let old = old.ok_or_else(|| rows::missing::<StoredPolicy>(name))?;
@@ -112,9 +112,9 @@ impl Identities<'_> {
     }
 
     /// Deletes a policy that no user, group or role has.
-    pub async fn delete_policy(&self, name: &str) -> IdentityResult<()> {
+    pub async fn delete_policy(&self, name: &str) -> AdminResult<()> {
         if built_in(name).is_some() {
-            return Err(IdentityError::BuiltIn(name.to_owned()));
+            return Err(AdminError::BuiltIn(name.to_owned()));
         }
         let stamp = self.policy(name).await?.stamp;
         // The first check only spares a policy that is in use the write of a mark.
@@ -124,7 +124,7 @@ impl Identities<'_> {
         delete_marked::<StoredPolicy>(self.backend, name, token).await
     }
 
-    async fn require_unattached(&self, name: &str) -> IdentityResult<()> {
+    async fn require_unattached(&self, name: &str) -> AdminResult<()> {
         let users = rows::all::<StoredUser>(self.backend).await?;
         let uses = self.uses_with(users).await?.remove(name).unwrap_or_default();
         let mut holders = Vec::new();
@@ -135,12 +135,12 @@ impl Identities<'_> {
     }
 
     /// Has an entry for every policy. A reference to an earlier policy of the same name does not count.
-    pub async fn policy_uses(&self) -> IdentityResult<BTreeMap<String, PolicyUses>> {
+    pub async fn policy_uses(&self) -> AdminResult<BTreeMap<String, PolicyUses>> {
         let users = self.users().await?;
         self.uses_with(users).await
     }
 
-    async fn uses_with(&self, users: Vec<(String, StoredUser)>) -> IdentityResult<BTreeMap<String, PolicyUses>> {
+    async fn uses_with(&self, users: Vec<(String, StoredUser)>) -> AdminResult<BTreeMap<String, PolicyUses>> {
         let groups = rows::all::<StoredGroup>(self.backend).await?;
         let roles = roles::list(&self.backend.client, "").await?;
         let mut all = BTreeMap::new();
@@ -170,17 +170,17 @@ impl Identities<'_> {
 }
 
 /// Tenants without a row rely on `full-access`, and tools that know AWS also on `read-access`.
-fn require_changeable(name: &str) -> IdentityResult<()> {
+fn require_changeable(name: &str) -> AdminResult<()> {
     if [FULL_ACCESS, READ_ACCESS].contains(&name) {
-        return Err(IdentityError::BuiltIn(name.to_owned()));
+        return Err(AdminError::BuiltIn(name.to_owned()));
     }
     Ok(())
 }
 
-fn check_text(text: &str, dialect: Dialect) -> IdentityResult<()> {
+fn check_text(text: &str, dialect: Dialect) -> AdminResult<()> {
     if text.len() > POLICY_BYTES_MAX {
         let why = format!("a policy may have at most {POLICY_BYTES_MAX} bytes");
-        return Err(IdentityError::LimitExceeded(why));
+        return Err(AdminError::LimitExceeded(why));
     }
-    translate(text, dialect).map(drop).map_err(IdentityError::malformed)
+    translate(text, dialect).map(drop).map_err(AdminError::malformed)
 }

@@ -13,8 +13,8 @@ use holdfast_node::random::random_u64;
 use holdfast_s3::policy::built_in::built_in;
 
 use super::Changed;
-use super::edits::{Change, Targets};
-use super::error::{IdentityError, IdentityResult, Kind, unfinished};
+use super::edits::{IdentityChange, Targets};
+use super::error::{AdminError, AdminResult, Kind, unfinished};
 use super::rows::{self, Stored};
 use crate::access::identity::{Row, StoredGroup, StoredPolicy};
 use crate::backend::Backend;
@@ -49,7 +49,7 @@ impl Target for StoredGroup {
 }
 
 /// Checks a change, and looks up the policies and groups that it attaches.
-pub(super) async fn targets_of(backend: &Backend, change: &Change) -> IdentityResult<Targets> {
+pub(super) async fn targets_of(backend: &Backend, change: &IdentityChange) -> AdminResult<Targets> {
     change.check()?;
     let mut targets = Targets::default();
     for name in change.policies.wanted() {
@@ -67,14 +67,14 @@ pub(super) async fn targets_of(backend: &Backend, change: &Change) -> IdentityRe
 }
 
 /// Keeps a policy from being deleted, after a reference to it was written. `NoSuch`: the reference must be taken back.
-pub async fn confirm_policy(backend: &Backend, name: &str, stamp: u64) -> IdentityResult<()> {
+pub async fn confirm_policy(backend: &Backend, name: &str, stamp: u64) -> AdminResult<()> {
     if built_in(name).is_some() {
         return Ok(());
     }
     confirm::<StoredPolicy>(backend, name, stamp).await
 }
 
-async fn confirm<T: Target>(backend: &Backend, name: &str, stamp: u64) -> IdentityResult<()> {
+async fn confirm<T: Target>(backend: &Backend, name: &str, stamp: u64) -> AdminResult<()> {
     let same_life = |row: Row<T>| {
         let target = row.live().filter(|target| target.stamp() == stamp);
         target.ok_or_else(|| rows::missing::<T>(name))
@@ -82,7 +82,7 @@ async fn confirm<T: Target>(backend: &Backend, name: &str, stamp: u64) -> Identi
     if same_life(rows::confirmed(backend, name).await?)?.mark().is_none() {
         return Ok(());
     }
-    let clear = |row: Row<T>| -> IdentityResult<Row<T>> {
+    let clear = |row: Row<T>| -> AdminResult<Row<T>> {
         let mut target = same_life(row)?;
         *target.mark() = None;
         Ok(Row::Live(target))
@@ -91,10 +91,10 @@ async fn confirm<T: Target>(backend: &Backend, name: &str, stamp: u64) -> Identi
 }
 
 /// The targets that were deleted while they were being attached.
-async fn lost_targets(backend: &Backend, targets: &Targets) -> IdentityResult<Targets> {
-    let is_lost = |confirmed: IdentityResult<()>| match confirmed {
+async fn lost_targets(backend: &Backend, targets: &Targets) -> AdminResult<Targets> {
+    let is_lost = |confirmed: AdminResult<()>| match confirmed {
         Ok(()) => Ok(false),
-        Err(IdentityError::NoSuch(..)) => Ok(true),
+        Err(AdminError::NoSuch(..)) => Ok(true),
         Err(error) => Err(unfinished(error)),
     };
     let mut lost = Targets::default();
@@ -119,14 +119,14 @@ pub(super) async fn confirm_or_undo<T: Stored>(
     changed: &Changed<Option<T>>,
     targets: &Targets,
     detach: fn(&mut T, &Targets),
-) -> IdentityResult<()> {
+) -> AdminResult<()> {
     let lost = lost_targets(backend, targets).await?;
     let refusal = match (lost.policies.keys().next(), lost.groups.keys().next()) {
-        (Some(policy), _) => IdentityError::NoSuch(Kind::Policy, policy.clone()),
-        (_, Some(group)) => IdentityError::NoSuch(Kind::Group, group.clone()),
+        (Some(policy), _) => AdminError::NoSuch(Kind::Policy, policy.clone()),
+        (_, Some(group)) => AdminError::NoSuch(Kind::Group, group.clone()),
         (None, None) => return Ok(()),
     };
-    let undo = |row: Row<T>| -> IdentityResult<Row<T>> {
+    let undo = |row: Row<T>| -> AdminResult<Row<T>> {
         Ok(match row {
             Row::Live(now) if Some(&now) == changed.after.as_ref() => {
                 changed.before.clone().map_or(Row::Deleted, Row::Live)
@@ -148,9 +148,9 @@ pub(super) fn remove_references(references: &mut BTreeMap<String, u64>, lost: &B
 
 /// Begins a deletion, and returns its token. It keeps the token of a concurrent or crashed deletion: references that were
 /// confirmed before that token are stored by now, and later ones clear it.
-pub(super) async fn mark<T: Target>(backend: &Backend, name: &str, stamp: u64) -> IdentityResult<u64> {
+pub(super) async fn mark<T: Target>(backend: &Backend, name: &str, stamp: u64) -> AdminResult<u64> {
     let token = random_u64();
-    let mark = |row: Row<T>| -> IdentityResult<Row<T>> {
+    let mark = |row: Row<T>| -> AdminResult<Row<T>> {
         let target = row.live().filter(|target| target.stamp() == stamp);
         let mut target = target.ok_or_else(|| rows::missing::<T>(name))?;
         target.mark().get_or_insert(token);
@@ -161,8 +161,8 @@ pub(super) async fn mark<T: Target>(backend: &Backend, name: &str, stamp: u64) -
 }
 
 /// Ends a deletion that has found no reference since it got its token.
-pub(super) async fn delete_marked<T: Target>(backend: &Backend, name: &str, token: u64) -> IdentityResult<()> {
-    let delete = |row: Row<T>| -> IdentityResult<Row<T>> {
+pub(super) async fn delete_marked<T: Target>(backend: &Backend, name: &str, token: u64) -> AdminResult<()> {
+    let delete = |row: Row<T>| -> AdminResult<Row<T>> {
         if row.live().is_some_and(|mut target| *target.mark() != Some(token)) {
             require_unused(T::KIND, name, &["a change that is in progress".to_owned()])?;
         }
@@ -172,7 +172,7 @@ pub(super) async fn delete_marked<T: Target>(backend: &Backend, name: &str, toke
 }
 
 /// Refuses a deletion unless `holders` is empty. Each reads like `the user ada`.
-pub(super) fn require_unused(kind: Kind, name: &str, holders: &[String]) -> IdentityResult<()> {
+pub(super) fn require_unused(kind: Kind, name: &str, holders: &[String]) -> AdminResult<()> {
     let (named, others) = holders.split_at(holders.len().min(NAMED_HOLDERS_MAX));
     let by = match (named.len(), others.len()) {
         (0, _) => return Ok(()),
@@ -180,5 +180,5 @@ pub(super) fn require_unused(kind: Kind, name: &str, holders: &[String]) -> Iden
         (_, more) => format!("{} and {more} more", named.join(", ")),
     };
     let name = name.to_owned();
-    Err(IdentityError::InUse { kind, name, by })
+    Err(AdminError::InUse { kind, name, by })
 }

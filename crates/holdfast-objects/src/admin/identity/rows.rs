@@ -18,7 +18,7 @@ use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use super::Changed;
-use super::error::{IdentityError, IdentityResult, Kind};
+use super::error::{AdminError, AdminResult, Kind};
 use crate::access::identity::{GROUP_PREFIX, POLICY_PREFIX, Row, StoredGroup, StoredPolicy, StoredUser, USER_PREFIX};
 use crate::backend::Backend;
 
@@ -56,32 +56,32 @@ impl Stored for StoredPolicy {
     const CHECK_NAME: fn(&str) -> S3Result<()> = check_policy_name;
 }
 
-pub(super) fn missing<T: Stored>(name: &str) -> IdentityError {
-    IdentityError::NoSuch(T::KIND, name.to_owned())
+pub(super) fn missing<T: Stored>(name: &str) -> AdminError {
+    AdminError::NoSuch(T::KIND, name.to_owned())
 }
 
 /// A malformed name has no row, and must not become the key of a read.
-fn setting_of<T: Stored>(name: &str) -> IdentityResult<String> {
+fn setting_of<T: Stored>(name: &str) -> AdminResult<String> {
     (T::CHECK_NAME)(name).map_err(|_| missing::<T>(name))?;
     Ok([T::PREFIX, name].concat())
 }
 
 /// The row as this server's lease has it. Every change waits for the leases, so it has all that have returned.
-pub(super) async fn leased<T: Stored>(backend: &Backend, name: &str) -> IdentityResult<Row<T>> {
+pub(super) async fn leased<T: Stored>(backend: &Backend, name: &str) -> AdminResult<Row<T>> {
     let setting = setting_of::<T>(name)?;
     let text = backend.client.setting(&setting).await?;
     Ok(Row::<T>::decode(text.as_deref())?)
 }
 
 /// The row as a majority has it now.
-pub(super) async fn confirmed<T: Stored>(backend: &Backend, name: &str) -> IdentityResult<Row<T>> {
+pub(super) async fn confirmed<T: Stored>(backend: &Backend, name: &str) -> AdminResult<Row<T>> {
     let setting = setting_of::<T>(name)?;
     let text = backend.client.confirmed_setting(&setting).await?;
     Ok(Row::<T>::decode(text.as_deref())?)
 }
 
 /// All rows that are not deleted, by name.
-pub(super) async fn all<T: Stored>(backend: &Backend) -> IdentityResult<Vec<(String, T)>> {
+pub(super) async fn all<T: Stored>(backend: &Backend) -> AdminResult<Vec<(String, T)>> {
     let mut rows = Vec::new();
     for (name, text) in backend.client.leased_settings(T::PREFIX).await? {
         let row = Row::<T>::decode(Some(&*text))?.live();
@@ -91,7 +91,7 @@ pub(super) async fn all<T: Stored>(backend: &Backend) -> IdentityResult<Vec<(Str
 }
 
 /// The names of the deleted rows of one kind.
-pub(super) async fn deleted(backend: &Backend, prefix: &str) -> IdentityResult<BTreeSet<String>> {
+pub(super) async fn deleted(backend: &Backend, prefix: &str) -> AdminResult<BTreeSet<String>> {
     let mut names = BTreeSet::new();
     for (name, text) in backend.client.leased_settings(prefix).await? {
         names.extend((&*text == TOMBSTONE).then(|| name[prefix.len()..].to_owned()));
@@ -100,14 +100,14 @@ pub(super) async fn deleted(backend: &Backend, prefix: &str) -> IdentityResult<B
 }
 
 /// Refuses a new row whose name is malformed, or that the cluster has no room for.
-pub(super) async fn require_room<T: Stored>(backend: &Backend, name: &str) -> IdentityResult<()> {
-    (T::CHECK_NAME)(name).map_err(IdentityError::invalid)?;
+pub(super) async fn require_room<T: Stored>(backend: &Backend, name: &str) -> AdminResult<()> {
+    (T::CHECK_NAME)(name).map_err(AdminError::invalid)?;
     backend.require_level(IDENTITY_LEVEL)?;
     let is_live = |text: &str| text != TOMBSTONE;
     if backend.client.count_settings(T::PREFIX, &is_live).await? >= T::COUNT_MAX {
         let (kind, count_max) = (T::KIND, T::COUNT_MAX);
         let why = format!("there is no room for another {kind}, because a cluster may have at most {count_max}");
-        return Err(IdentityError::LimitExceeded(why));
+        return Err(AdminError::LimitExceeded(why));
     }
     Ok(())
 }
@@ -121,16 +121,16 @@ pub(super) fn later_stamp() -> u64 {
 pub(super) async fn change<T: Stored>(
     backend: &Backend,
     name: &str,
-    edit: &(dyn Fn(Row<T>) -> IdentityResult<Row<T>> + Sync),
-) -> IdentityResult<Changed<Row<T>>> {
-    let edit_text = |stored: Option<&Arc<str>>| -> IdentityResult<Text> {
+    edit: &(dyn Fn(Row<T>) -> AdminResult<Row<T>> + Sync),
+) -> AdminResult<Changed<Row<T>>> {
+    let edit_text = |stored: Option<&Arc<str>>| -> AdminResult<Text> {
         let text = match edit(Row::<T>::decode(stored.map(|text| &**text))?)? {
             Row::Unwritten => return Ok(stored.cloned()),
             Row::Deleted => TOMBSTONE.to_owned(),
             Row::Live(row) => json!(row).to_string(),
         };
         if text.len() > SETTING_BYTES_MAX {
-            return Err(IdentityError::LimitExceeded(format!(
+            return Err(AdminError::LimitExceeded(format!(
                 "the {} {name} would take more than {SETTING_BYTES_MAX} bytes with its policy texts and tags",
                 T::KIND
             )));
@@ -148,11 +148,11 @@ pub(super) async fn change<T: Stored>(
 async fn change_text(
     backend: &Backend,
     setting: &str,
-    edit: &(dyn Fn(Option<&Arc<str>>) -> IdentityResult<Text> + Sync),
-) -> IdentityResult<Changed<Text>> {
+    edit: &(dyn Fn(Option<&Arc<str>>) -> AdminResult<Text> + Sync),
+) -> AdminResult<Changed<Text>> {
     backend.require_level(IDENTITY_LEVEL)?;
     // `change_setting` calls `attempt` before it succeeds, so this first value is never returned.
-    let outcome = Mutex::new(Err::<Changed<Text>, _>(IdentityError::Invalid(String::new())));
+    let outcome = Mutex::new(Err::<Changed<Text>, _>(AdminError::Invalid(String::new())));
     let attempt = |stored: Option<&Arc<str>>| -> Text {
         let mut outcome = outcome.lock();
         let is_own_write = outcome.as_ref().is_ok_and(|last| last.after.as_ref() == stored);
@@ -170,6 +170,6 @@ async fn change_text(
 }
 
 /// The value that a row must have.
-pub(super) fn live<T: Stored>(row: Row<T>, name: &str) -> IdentityResult<T> {
+pub(super) fn live<T: Stored>(row: Row<T>, name: &str) -> AdminResult<T> {
     row.live().ok_or_else(|| missing::<T>(name))
 }

@@ -4,7 +4,7 @@ use holdfast_core::types::bucket::{AccessKey, KeyState};
 use holdfast_s3::policy::dialect::Dialect;
 
 use super::references::{confirm_or_undo, delete_marked, mark, targets_of};
-use super::{Change, Changed, Identities, IdentityError, IfExists, KeyChange, Kind, new_key, rows};
+use super::{AdminError, Changed, Identities, IdentityChange, IfExists, KeyChange, Kind, new_key, rows};
 use crate::access::authentication::key_secret_name;
 use crate::access::identity::{Row, StoredPolicy, StoredUser, UserKind};
 use crate::access::{Caller, RequestSource};
@@ -20,8 +20,8 @@ fn new_backend() -> Backend {
     features::new_backend(MemoryNode::start("key", "secret"), &BackendConfig::default())
 }
 
-fn attaching(policies: &[&str]) -> Change {
-    let mut change = Change::default();
+fn attaching(policies: &[&str]) -> IdentityChange {
+    let mut change = IdentityChange::default();
     change.policies.add = policies.iter().map(|&name| name.to_owned()).collect();
     change
 }
@@ -32,7 +32,7 @@ async fn put_policy(all: Identities<'_>, name: &str) {
 }
 
 async fn write_user(backend: &Backend, name: &str, row: Row<StoredUser>) {
-    let write = |_: Row<StoredUser>| Ok::<_, IdentityError>(row.clone());
+    let write = |_: Row<StoredUser>| Ok::<_, AdminError>(row.clone());
     rows::change::<StoredUser>(backend, name, &write).await.unwrap();
 }
 
@@ -44,7 +44,7 @@ async fn an_attachment_stops_a_deletion_that_has_missed_it() {
     let token = mark::<StoredPolicy>(&backend, "reads", 0).await.unwrap();
     all.create_group("staff", &attaching(&["reads"])).await.unwrap();
     let deleted = delete_marked::<StoredPolicy>(&backend, "reads", token).await;
-    assert!(matches!(deleted, Err(IdentityError::InUse { .. })), "{deleted:?}");
+    assert!(matches!(deleted, Err(AdminError::InUse { .. })), "{deleted:?}");
     assert_eq!(all.policy("reads").await.unwrap().deletion, None);
 }
 
@@ -55,7 +55,7 @@ async fn a_change_that_attaches_a_deleted_policy_is_undone_as_a_whole() {
     put_policy(all, "reads").await;
     let change = attaching(&["reads", "full-access"]);
     let before = all
-        .create_user("ada", UserKind::Shared, &Change::default())
+        .create_user("ada", UserKind::Shared, &IdentityChange::default())
         .await
         .unwrap();
     let targets = targets_of(&backend, &change).await.unwrap();
@@ -69,7 +69,7 @@ async fn a_change_that_attaches_a_deleted_policy_is_undone_as_a_whole() {
         after: Some(after),
     };
     let confirmed = confirm_or_undo::<StoredUser>(&backend, "ada", &changed, &targets, |_, _| ()).await;
-    assert!(matches!(confirmed, Err(IdentityError::NoSuch(Kind::Policy, _))));
+    assert!(matches!(confirmed, Err(AdminError::NoSuch(Kind::Policy, _))));
     assert_eq!(all.user("ada").await.unwrap(), before);
 }
 
@@ -86,12 +86,12 @@ async fn the_keys_of_a_deleted_user_stay_dead_and_free_their_ids() {
     assert_ne!(all.create_key(key("robot", None)).await.unwrap().stamp(), 0);
     all.delete_user("ada").await.unwrap();
     assert_eq!(backend.client.access_key("ada").await, Ok(None));
-    assert!(matches!(all.delete_user("ada").await, Err(IdentityError::NoSuch(..))));
+    assert!(matches!(all.delete_user("ada").await, Err(AdminError::NoSuch(..))));
 
     let second = all.put_user_with_key("ada", "second secret", true).await.unwrap();
     assert_ne!(second.stamp, first.stamp);
     let late = all.create_key_of(&first, key("late", Some("ada"))).await;
-    assert!(matches!(late, Err(IdentityError::NoSuch(Kind::User, _))), "{late:?}");
+    assert!(matches!(late, Err(AdminError::NoSuch(Kind::User, _))), "{late:?}");
     assert_eq!(all.keys_of("ada").await.unwrap().len(), 1);
 }
 
@@ -107,7 +107,7 @@ async fn a_new_user_adopts_nothing_and_a_tenants_first_row_reaches_its_keys() {
             "{name}"
         );
         assert!(
-            all.create_user(name, UserKind::Tenant, &Change::default())
+            all.create_user(name, UserKind::Tenant, &IdentityChange::default())
                 .await
                 .is_err(),
             "{name}"
@@ -118,7 +118,7 @@ async fn a_new_user_adopts_nothing_and_a_tenants_first_row_reaches_its_keys() {
         ..StoredUser::implied_tenant()
     };
     write_user(&backend, "ada", Row::Live(disabled)).await;
-    all.change_user("ada", &Change::default()).await.unwrap();
+    all.change_user("ada", &IdentityChange::default()).await.unwrap();
     assert!(all.key(&key.id).await.unwrap().identity.is_some());
 }
 
@@ -159,7 +159,7 @@ async fn a_user_lifts_its_own_limits_but_not_those_of_an_operator() {
     assert!(owner.change("robot", &state(true)).await.is_err());
     assert!(owner.delete("robot").await.unwrap().is_some());
 
-    all.create_user("bob", UserKind::Shared, &Change::default())
+    all.create_user("bob", UserKind::Shared, &IdentityChange::default())
         .await
         .unwrap();
     for id in ["robot", "ada", "bob", "key"] {
@@ -176,10 +176,7 @@ async fn a_deleted_id_is_refused_unless_its_reuse_is_asked_for() {
     all.create_key_once(key()).await.unwrap();
     all.delete_user("ada").await.unwrap();
     let refused = all.create_key_once(key()).await;
-    assert!(
-        matches!(refused, Err(IdentityError::Exists(Kind::Key, _))),
-        "{refused:?}"
-    );
+    assert!(matches!(refused, Err(AdminError::Exists(Kind::Key, _))), "{refused:?}");
     assert!(all.user("ada").await.is_err());
     assert_ne!(all.create_key(key()).await.unwrap().stamp(), 0);
 }
@@ -189,7 +186,7 @@ async fn tenants_may_have_the_reserved_names_as_in_earlier_releases() {
     let backend = new_backend();
     let all = Identities::of(&backend, Operator::CHECKED);
     assert!(
-        all.create_user("anonymous", UserKind::Shared, &Change::default())
+        all.create_user("anonymous", UserKind::Shared, &IdentityChange::default())
             .await
             .is_err()
     );
@@ -244,7 +241,7 @@ async fn the_texts_of_a_key_must_fit_its_row_on_every_path() {
         description: Some("a robot".to_owned()),
         ..KeyChange::default()
     };
-    let is_too_long = |answer: Result<AccessKey, _>| matches!(answer, Err(IdentityError::LimitExceeded(_)));
+    let is_too_long = |answer: Result<AccessKey, _>| matches!(answer, Err(AdminError::LimitExceeded(_)));
     let lengthen = |key: &mut AccessKey| {
         key.policy.clone_from(&long);
         key.boundary.clone_from(&long);

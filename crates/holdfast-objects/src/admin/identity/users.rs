@@ -12,8 +12,8 @@ use holdfast_core::types::bucket::{AccessKey, KeyState};
 use holdfast_node::clock::unix_ms;
 use holdfast_s3::model::names::check_user_name;
 
-use super::edits::{Change, Targets};
-use super::error::{IdentityError, IdentityResult, Kind, unfinished};
+use super::edits::{IdentityChange, Targets};
+use super::error::{AdminError, AdminResult, Kind, unfinished};
 use super::key_rows::align_keys;
 use super::references::{confirm_or_undo, remove_references, require_unused, targets_of};
 use super::{Changed, Identities, rows};
@@ -23,7 +23,7 @@ use crate::features::quotas::users::{SETTING_PREFIX as QUOTA_PREFIX, all_users};
 
 impl Identities<'_> {
     /// All users by name, with the tenants that have no row.
-    pub async fn users(&self) -> IdentityResult<Vec<(String, StoredUser)>> {
+    pub async fn users(&self) -> AdminResult<Vec<(String, StoredUser)>> {
         let mut users = BTreeMap::new();
         for name in all_users(self.backend).await?.into_keys() {
             users.insert(name.to_string(), StoredUser::implied_tenant());
@@ -32,7 +32,7 @@ impl Identities<'_> {
         Ok(users.into_iter().collect())
     }
 
-    pub async fn user(&self, name: &str) -> IdentityResult<StoredUser> {
+    pub async fn user(&self, name: &str) -> AdminResult<StoredUser> {
         let row = rows::leased::<StoredUser>(self.backend, name).await?;
         if matches!(row, Row::Unwritten) && self.is_implied(name).await? {
             return Ok(StoredUser::implied_tenant());
@@ -40,7 +40,7 @@ impl Identities<'_> {
         rows::live(row, name)
     }
 
-    pub(super) async fn is_implied(&self, name: &str) -> IdentityResult<bool> {
+    pub(super) async fn is_implied(&self, name: &str) -> AdminResult<bool> {
         let is_its_key = |key: &AccessKey| key.state != KeyState::Deleted && key.user.as_deref() == Some(name);
         let quota = [QUOTA_PREFIX, name].concat();
         Ok(!keys_where(self.backend, &is_its_key).await?.is_empty()
@@ -49,31 +49,31 @@ impl Identities<'_> {
     }
 
     /// Each entry reads like `the bucket photos`.
-    async fn owned_buckets(&self, name: &str) -> IdentityResult<Vec<String>> {
+    async fn owned_buckets(&self, name: &str) -> AdminResult<Vec<String>> {
         let mut buckets = self.backend.client.buckets().await?;
         buckets.retain(|bucket| bucket.access.ownership.user.as_deref() == Some(name));
         Ok(buckets.iter().map(|it| format!("the bucket {}", it.name)).collect())
     }
 
     /// Policies name users and keys alike, so their names must stay apart.
-    pub(super) async fn require_free_name(&self, name: &str) -> IdentityResult<()> {
-        check_user_name(name).map_err(IdentityError::invalid)?;
+    pub(super) async fn require_free_name(&self, name: &str) -> AdminResult<()> {
+        check_user_name(name).map_err(AdminError::invalid)?;
         let key = live_key(&self.backend.client, name).await?;
         if key.is_some_and(|key| key.user.as_deref() != Some(name)) {
             let why = format!("{name} is the id of an access key, so choose another name for the user");
-            return Err(IdentityError::Invalid(why));
+            return Err(AdminError::Invalid(why));
         }
         Ok(())
     }
 
     /// The user is enabled, unless `change` says otherwise. A tenant for which it names neither a policy nor a group gets
     /// `full-access` (rule I2).
-    pub async fn create_user(&self, name: &str, kind: UserKind, change: &Change) -> IdentityResult<StoredUser> {
-        check_user_name(name).map_err(IdentityError::invalid)?;
+    pub async fn create_user(&self, name: &str, kind: UserKind, change: &IdentityChange) -> AdminResult<StoredUser> {
+        check_user_name(name).map_err(AdminError::invalid)?;
         // The key of a shared user takes its name, and policies give this id to unsigned requests.
         if kind == UserKind::Shared && name == "anonymous" {
             let why = "anonymous is reserved for unsigned requests, so choose another name for the user";
-            return Err(IdentityError::Invalid(why.to_owned()));
+            return Err(AdminError::Invalid(why.to_owned()));
         }
         let targets = targets_of(self.backend, change).await?;
         let is_first_life = self.vacate(name).await?;
@@ -89,12 +89,12 @@ impl Identities<'_> {
             empty.grants = Grants::default();
         }
         let new = change.edit_user(&empty, &targets, now_ms)?;
-        let create = |row: Row<StoredUser>| -> IdentityResult<Row<StoredUser>> {
+        let create = |row: Row<StoredUser>| -> AdminResult<Row<StoredUser>> {
             let stamp = match row {
                 Row::Unwritten if is_first_life => 0,
                 Row::Unwritten => later_stamp,
                 Row::Deleted if self.reuses_names => later_stamp,
-                Row::Deleted | Row::Live(_) => return Err(IdentityError::Exists(Kind::User, name.to_owned())),
+                Row::Deleted | Row::Live(_) => return Err(AdminError::Exists(Kind::User, name.to_owned())),
             };
             Ok(Row::Live(StoredUser { stamp, ..new.clone() }))
         };
@@ -103,7 +103,7 @@ impl Identities<'_> {
             name,
         )?;
         // A key may have been created meanwhile, with this name as its id or as its implied tenant.
-        if let Err(taken @ IdentityError::Invalid(_)) = self.require_free_name(name).await {
+        if let Err(taken @ AdminError::Invalid(_)) = self.require_free_name(name).await {
             self.write_tombstone(name, user.stamp).await.map_err(unfinished)?;
             return Err(taken);
         }
@@ -117,8 +117,8 @@ impl Identities<'_> {
     }
 
     /// Refuses a name that is in use, and completes the deletion of its last user. Returns whether the name is new.
-    async fn vacate(&self, name: &str) -> IdentityResult<bool> {
-        let exists = || IdentityError::Exists(Kind::User, name.to_owned());
+    async fn vacate(&self, name: &str) -> AdminResult<bool> {
+        let exists = || AdminError::Exists(Kind::User, name.to_owned());
         let row = rows::leased::<StoredUser>(self.backend, name).await?;
         let is_new = match row {
             Row::Live(_) => return Err(exists()),
@@ -141,10 +141,10 @@ impl Identities<'_> {
     }
 
     /// A tenant without a row gets one with its first change. A user's kind never changes.
-    pub async fn change_user(&self, name: &str, change: &Change) -> IdentityResult<Changed<StoredUser>> {
+    pub async fn change_user(&self, name: &str, change: &IdentityChange) -> AdminResult<Changed<StoredUser>> {
         let is_implied = self.user(name).await? == StoredUser::implied_tenant();
         let (targets, now_ms) = (targets_of(self.backend, change).await?, unix_ms());
-        let edit = |row: Row<StoredUser>| -> IdentityResult<Row<StoredUser>> {
+        let edit = |row: Row<StoredUser>| -> AdminResult<Row<StoredUser>> {
             if !(is_implied && matches!(row, Row::Unwritten)) {
                 return Ok(Row::Live(change.edit_user(
                     &rows::live(row, name)?,
@@ -175,7 +175,7 @@ impl Identities<'_> {
     }
 
     /// Deletes a user that owns no bucket, with its keys and its quota. Returns warnings.
-    pub async fn delete_user(&self, name: &str) -> IdentityResult<Vec<String>> {
+    pub async fn delete_user(&self, name: &str) -> AdminResult<Vec<String>> {
         let row = rows::leased::<StoredUser>(self.backend, name).await?;
         if matches!(row, Row::Deleted) {
             if !self.remove_leftovers(name).await? {
@@ -201,8 +201,8 @@ impl Identities<'_> {
     }
 
     /// Leaves a later user of the same name as it is.
-    async fn write_tombstone(&self, name: &str, stamp: u64) -> IdentityResult<()> {
-        let delete = |row: Row<StoredUser>| -> IdentityResult<Row<StoredUser>> {
+    async fn write_tombstone(&self, name: &str, stamp: u64) -> AdminResult<()> {
+        let delete = |row: Row<StoredUser>| -> AdminResult<Row<StoredUser>> {
             Ok(match row {
                 Row::Live(later) if later.stamp != stamp => Row::Live(later),
                 _ => Row::Deleted,
@@ -212,7 +212,7 @@ impl Identities<'_> {
     }
 
     /// Removes the keys and the quota of a deleted user. Returns whether it had any.
-    async fn remove_leftovers(&self, name: &str) -> IdentityResult<bool> {
+    async fn remove_leftovers(&self, name: &str) -> AdminResult<bool> {
         let had_keys = align_keys(self.backend, name).await?;
         let (client, setting) = (&self.backend.client, [QUOTA_PREFIX, name].concat());
         let quota = client.setting(&setting).await?;
@@ -227,7 +227,7 @@ impl Identities<'_> {
     }
 
     /// What keeps an enabled user from doing anything (rules I2 and I3).
-    pub async fn warnings(&self, user: &StoredUser) -> IdentityResult<Vec<String>> {
+    pub async fn warnings(&self, user: &StoredUser) -> AdminResult<Vec<String>> {
         let (client, mut faults) = (&self.backend.client, Vec::new());
         let mut holders = vec![("the user".to_owned(), user.grants.clone())];
         for (name, stamp) in &user.groups {

@@ -292,7 +292,7 @@ fn a_key_without_a_user_does_not_pass_a_deny_by_name() {
     ];
     let text = translate_for_key(&text_of(&statements)).unwrap();
     let policy = AccessPolicy::parse(&text, PolicyHolder::AccessKey).unwrap();
-    let get = |user| ask_as(&policy, user, ("", ""), "GetObject", "home/root/a");
+    let get = |user| ask_as(&policy, user, ("", ""), "GetObject", "home/admin/a");
     assert_eq!([get(Some("ann")), get(None)], [Permission::Allowed, Permission::Denied]);
 }
 
