@@ -9,7 +9,7 @@ use std::sync::Arc;
 use holdfast_core::types::bucket::AccessKey;
 use holdfast_core::wire::request::ReadFault;
 use holdfast_s3::policy::built_in::FULL_ACCESS;
-use holdfast_s3::policy::dialect::{AdminRights, Dialect, Translation, translate};
+use holdfast_s3::policy::dialect::{AdminRights, Dialect, Translation, translate_stored};
 use tracing::warn;
 
 use super::rows::{Grants, Row, StoredGroup, StoredUser, UserKind};
@@ -26,7 +26,7 @@ pub(crate) struct NamedPolicy {
 impl NamedPolicy {
     /// A stored policy that cannot be parsed is one of a newer release.
     pub(crate) fn parse(name: &str, stamp: u64, text: &str, dialect: Dialect) -> Result<Arc<Self>, ReadFault> {
-        let translation = translate(text, dialect).map_err(|error| {
+        let translation = translate_stored(text, dialect).map_err(|error| {
             warn!(
                 policy = name,
                 why = error.message,

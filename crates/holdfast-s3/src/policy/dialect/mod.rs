@@ -69,8 +69,19 @@ pub struct Translation {
 
 /// Reads a named policy. It is refused with `MalformedPolicy` if it cannot do here what it says.
 pub fn translate(text: &str, dialect: Dialect) -> S3Result<Translation> {
+    translate_with(text, dialect, AccessPolicy::parse)
+}
+
+/// Reads a named policy that was accepted before, so that a later release's stricter review locks out no user.
+pub fn translate_stored(text: &str, dialect: Dialect) -> S3Result<Translation> {
+    translate_with(text, dialect, AccessPolicy::stored)
+}
+
+type Parser = fn(&str, PolicyHolder<'_>) -> S3Result<AccessPolicy>;
+
+fn translate_with(text: &str, dialect: Dialect, parse: Parser) -> S3Result<Translation> {
     if dialect == Dialect::Aws {
-        let policy = AccessPolicy::parse(text, PolicyHolder::AccessKey)?;
+        let policy = parse(text, PolicyHolder::AccessKey)?;
         return Ok(Translation {
             text: text.to_owned(),
             notes: policy.warnings(),
@@ -90,7 +101,7 @@ pub fn translate(text: &str, dialect: Dialect) -> S3Result<Translation> {
     let text = joined.named_text();
     let printable = |note: &String| format!("{note:.400}").replace(char::is_control, "\u{FFFD}");
     Ok(Translation {
-        policy: parse_translated(&text)?,
+        policy: parse_translated(&text, parse)?,
         text,
         admin: statements.iter().map(admin_rights).max().unwrap_or_default(),
         lists_buckets: joined.lists_buckets(),
@@ -115,7 +126,7 @@ fn joined_for_key(texts: &[&str], subject: Subject<'_>) -> S3Result<String> {
         add_all(&mut joined, &document.statements, subject)?;
     }
     let text = joined.key_text();
-    parse_translated(&text)?;
+    parse_translated(&text, AccessPolicy::parse)?;
     Ok(text)
 }
 
@@ -132,12 +143,12 @@ fn add_all(joined: &mut JoinedPolicy, statements: &[Value], subject: Subject<'_>
     Ok(())
 }
 
-fn parse_translated(text: &str) -> S3Result<AccessPolicy> {
+fn parse_translated(text: &str, parse: Parser) -> S3Result<AccessPolicy> {
     if text.len() > POLICY_BYTES_MAX {
         return Err(malformed(&format!(
             "its translation from MinIO's dialect is longer than {POLICY_BYTES_MAX} bytes; split it, or use fewer \
              resources"
         )));
     }
-    AccessPolicy::parse(text, PolicyHolder::AccessKey)
+    parse(text, PolicyHolder::AccessKey)
 }
