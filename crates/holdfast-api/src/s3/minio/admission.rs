@@ -17,7 +17,7 @@ use tokio::time::timeout;
 
 use super::BUCKET;
 use super::calls::{CALLS, SET_CONFIG};
-use super::errors::{AdminError, AdminResult};
+use super::errors::{MinioError, MinioResult};
 use super::service::{AdminAnswer, AdminRequest};
 use crate::http::{BodyError, ConnectionInfo, RequestBody, RequestInfo};
 use crate::s3::S3App;
@@ -103,7 +103,7 @@ impl S3App {
         mut arrival: Arrival<'_>,
         request: &S3Head,
         body: RequestBody,
-    ) -> AdminResult<AdminAnswer> {
+    ) -> MinioResult<AdminAnswer> {
         let (version, path) = versioned_call(request).unwrap_or_default();
         let method = request.head.method.as_str();
         let Some(call) = CALLS.iter().find(|call| call.path == path && call.method == method) else {
@@ -119,7 +119,7 @@ impl S3App {
         if version != VERSION {
             // Newer Go clients try version 4 first, and fall back on this status.
             let message = "This server has version 3 of the admin API. Send the request to /minio/admin/v3/";
-            return Err(AdminError::new(
+            return Err(MinioError::new(
                 StatusCode::UPGRADE_REQUIRED,
                 "XMinioAdminVersionMismatch",
                 message,
@@ -160,7 +160,7 @@ fn versioned_call(request: &S3Head) -> Option<(u8, &str)> {
 }
 
 /// mc prints the message. `why` leads up to the command.
-fn not_served(path: &str, why: &str) -> AdminError {
+fn not_served(path: &str, why: &str) -> MinioError {
     let known = COMMANDS.iter().find(|(word, _)| path.contains(word));
     let command = known.map_or("holdfast --help", |(_, command)| command);
     NotImplemented

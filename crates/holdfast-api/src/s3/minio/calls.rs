@@ -7,7 +7,7 @@ use holdfast_objects::backend::Backend;
 use holdfast_s3::error::ErrorCode::AccessDenied;
 use http::StatusCode;
 
-use super::errors::AdminResult;
+use super::errors::MinioResult;
 use super::input::{CallInput, Reply};
 use super::{policies, service_accounts as accounts, settings, users};
 use Sealed::{Answer, Both, Nothing, Request};
@@ -117,7 +117,7 @@ impl AdminCall {
     }
 
     /// Refuses a client before its body is read or a key is derived. The handlers need their own proof of the right.
-    pub(super) fn authorize(&self, backend: &Backend, caller: &Caller) -> AdminResult<()> {
+    pub(super) fn authorize(&self, backend: &Backend, caller: &Caller) -> MinioResult<()> {
         if !caller.manages_keys() {
             if !self.is_for_users {
                 let message = "Access Denied. Use the root key, or a key of a user with the policy consoleAdmin";

@@ -12,15 +12,15 @@ use crate::problem::Problem;
 const INVALID_ARGUMENT: &str = "XMinioAdminInvalidArgument";
 const KEY_NOT_ALLOWED: &str = "XMinioIAMServiceAccountNotAllowed";
 
-pub(super) type AdminResult<T> = Result<T, AdminError>;
+pub(super) type MinioResult<T> = Result<T, MinioError>;
 
-pub(super) struct AdminError {
+pub(super) struct MinioError {
     pub(super) status: StatusCode,
     pub(super) code: &'static str,
     pub(super) message: String,
 }
 
-impl AdminError {
+impl MinioError {
     pub(super) fn new(status: StatusCode, code: &'static str, message: impl Into<String>) -> Self {
         let message = message.into();
         Self { status, code, message }
@@ -41,7 +41,7 @@ impl AdminError {
     }
 }
 
-impl From<AdminError> for AdminError {
+impl From<AdminError> for MinioError {
     fn from(error: AdminError) -> Self {
         let message = error.to_string();
         let (missing, refused) = (StatusCode::NOT_FOUND, StatusCode::BAD_REQUEST);
@@ -65,7 +65,7 @@ impl From<AdminError> for AdminError {
     }
 }
 
-impl From<RequestError> for AdminError {
+impl From<RequestError> for MinioError {
     fn from(error: RequestError) -> Self {
         let problem = match error {
             RequestError::Failed(error) => return error.into(),
@@ -83,19 +83,19 @@ impl From<RequestError> for AdminError {
     }
 }
 
-impl From<S3Error> for AdminError {
+impl From<S3Error> for MinioError {
     fn from(error: S3Error) -> Self {
         Self::new(error.code.status(), error.code.name(), error.message)
     }
 }
 
-impl From<OperationError> for AdminError {
+impl From<OperationError> for MinioError {
     fn from(error: OperationError) -> Self {
         S3Error::from(error).into()
     }
 }
 
-impl From<ReadFault> for AdminError {
+impl From<ReadFault> for MinioError {
     fn from(fault: ReadFault) -> Self {
         OperationError::Read(fault).into()
     }

@@ -7,13 +7,13 @@ use holdfast_s3::encoding::url::Parameters;
 use parking_lot::Mutex;
 use serde::de::DeserializeOwned;
 
-use super::errors::{AdminError, AdminResult};
+use super::errors::{MinioError, MinioResult};
 
 /// Clients choose the texts of an audit record, so they are cut.
 const AUDITED_BYTES_MAX: usize = 1_024;
 
 /// The body of a successful answer, before it is sealed.
-pub(super) type Reply = AdminResult<String>;
+pub(super) type Reply = MinioResult<String>;
 
 pub(super) struct CallInput<'a> {
     pub(super) backend: &'a Backend,
@@ -25,12 +25,12 @@ pub(super) struct CallInput<'a> {
 }
 
 impl CallInput<'_> {
-    pub(super) fn identities(&self) -> AdminResult<Identities<'_>> {
+    pub(super) fn identities(&self) -> MinioResult<Identities<'_>> {
         Ok(Identities::of(self.backend, self.caller.require_operator()?))
     }
 
-    pub(super) fn required(&self, name: &str) -> AdminResult<&str> {
-        let missing = || AdminError::invalid(format!("This call needs the parameter {name}. Add it"));
+    pub(super) fn required(&self, name: &str) -> MinioResult<&str> {
+        let missing = || MinioError::invalid(format!("This call needs the parameter {name}. Add it"));
         self.query.get(name).ok_or_else(missing)
     }
 
@@ -41,10 +41,10 @@ impl CallInput<'_> {
     }
 
     /// The parser's own message is left out, because it may quote a secret.
-    pub(super) fn json<T: DeserializeOwned>(&self) -> AdminResult<T> {
+    pub(super) fn json<T: DeserializeOwned>(&self) -> MinioResult<T> {
         serde_json::from_slice(self.body).map_err(|error| {
             let (line, column) = (error.line(), error.column());
-            AdminError::invalid(format!(
+            MinioError::invalid(format!(
                 "The body is not the JSON of this call. Correct line {line}, column {column}"
             ))
         })

@@ -11,7 +11,7 @@ use http::StatusCode;
 use serde::Deserialize;
 use serde_json::json;
 
-use super::errors::{AdminError, AdminResult};
+use super::errors::{MinioError, MinioResult};
 use super::input::{CallInput, Reply, given};
 use crate::json::time;
 
@@ -72,7 +72,7 @@ pub(super) async fn attach(input: &CallInput<'_>, is_attach: bool) -> Reply {
         (Some(user), None) => Holder::User(user),
         (None, Some(group)) => Holder::Group(group),
         _ => {
-            return Err(AdminError::invalid(
+            return Err(MinioError::invalid(
                 "The call names both a user and a group, or neither. Name one",
             ));
         }
@@ -81,7 +81,7 @@ pub(super) async fn attach(input: &CallInput<'_>, is_attach: bool) -> Reply {
     if let Holder::Group(name) = holder
         && !input.identities()?.group(name).await?.is_enabled
     {
-        return Err(AdminError::invalid("The group is disabled. Enable it first"));
+        return Err(MinioError::invalid("The group is disabled. Enable it first"));
     }
     let mut change = NameChange::default();
     let (names, field) = if is_attach {
@@ -100,7 +100,7 @@ pub(super) async fn attach(input: &CallInput<'_>, is_attach: bool) -> Reply {
             "XMinioAdminPolicyChangeAlreadyApplied",
             "The policy change is already in effect",
         );
-        return Err(AdminError::new(StatusCode::BAD_REQUEST, code, message));
+        return Err(MinioError::new(StatusCode::BAD_REQUEST, code, message));
     }
     Ok(json!({ field: changed, "updatedAt": time(unix_ms()) }).to_string())
 }
@@ -128,7 +128,7 @@ async fn change_policies(
     holder: Holder<'_>,
     policies: NameChange,
     named: &[String],
-) -> AdminResult<[Grants; 2]> {
+) -> MinioResult<[Grants; 2]> {
     let (identities, named) = (input.identities()?, named.join(", "));
     let change = IdentityChange {
         policies,

@@ -9,7 +9,7 @@ use holdfast_node::cluster::{FairPool, PoolShare, Tenant};
 use holdfast_s3::error::ErrorCode::SlowDown;
 use tokio::sync::Mutex;
 
-use super::errors::AdminResult;
+use super::errors::MinioResult;
 
 /// One operator may take half of these, which is three times what Terraform sends at once.
 const OPERATOR_PLACES: usize = 64;
@@ -42,7 +42,7 @@ impl DerivationQueue {
     }
 
     /// Refuses at once if the queue is full.
-    pub(super) fn enter(&self, tenant: Tenant, is_operator: bool) -> AdminResult<QueuePlace> {
+    pub(super) fn enter(&self, tenant: Tenant, is_operator: bool) -> MinioResult<QueuePlace> {
         let places = if is_operator {
             &self.operator_places
         } else {

@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::calls::{AdminCall, CALLS, SET_CONFIG, Sealed};
-use super::errors::{AdminError, AdminResult};
+use super::errors::{MinioError, MinioResult};
 use super::input::CallInput;
 use super::queue::{DerivationQueue, QueuePlace};
 use super::sealing::{KeyRecipe, SealingKey};
@@ -48,8 +48,8 @@ pub(super) struct AdminAnswer {
     pub(super) body: Vec<u8>,
 }
 
-impl From<AdminError> for AdminAnswer {
-    fn from(error: AdminError) -> Self {
+impl From<MinioError> for AdminAnswer {
+    fn from(error: MinioError) -> Self {
         let body = json!({ "Code": error.code, "Message": error.message });
         Self {
             status: error.status.as_u16(),
@@ -98,7 +98,7 @@ impl MinioAdmin {
         request: &AdminRequest,
         source: &RequestSource,
         audited: &Mutex<[String; 2]>,
-    ) -> AdminResult<AdminAnswer> {
+    ) -> MinioResult<AdminAnswer> {
         let backend = self.authenticator.backend();
         let mut caller = self.authorized(call, request, source).await?;
         let place = (call.sealed != Sealed::Nothing).then(|| self.queue.enter(caller.tenant(), caller.manages_keys()));
@@ -148,7 +148,7 @@ impl MinioAdmin {
         call: &AdminCall,
         request: &AdminRequest,
         source: &RequestSource,
-    ) -> AdminResult<Caller> {
+    ) -> MinioResult<Caller> {
         let redeeming = self
             .authenticator
             .redeem(&request.ticket, LONG_REQUESTS, source.clone());
@@ -157,7 +157,7 @@ impl MinioAdmin {
         Ok(caller)
     }
 
-    async fn derive(&self, place: &QueuePlace, caller: &Caller, recipe: KeyRecipe) -> AdminResult<SealingKey> {
+    async fn derive(&self, place: &QueuePlace, caller: &Caller, recipe: KeyRecipe) -> MinioResult<SealingKey> {
         let secret = own_secret(self.authenticator.backend(), caller).await?;
         let key = self.queue.run(place, move || recipe.derive(&secret)).await.flatten();
         let message = "This server is stopping, or lacks 64 MiB of memory for a sealed request. Use another node.";
@@ -165,7 +165,7 @@ impl MinioAdmin {
     }
 
     /// A gateway may ask only for changes that it could make itself if it had the secret.
-    async fn execute_forwarded(&self, message: &[u8]) -> AdminResult<AdminAnswer> {
+    async fn execute_forwarded(&self, message: &[u8]) -> MinioResult<AdminAnswer> {
         let (head, body) = parted(message);
         let request: AdminRequest = serde_json::from_slice(head).map_err(|_| ReadFault::Damaged)?;
         let call = CALLS.iter().find(|call| call.path == request.call);
@@ -187,14 +187,14 @@ impl ForwardedRequests for MinioAdmin {
                 return message;
             }
             let too_long = "The answer has more than the 7 MiB that a gateway can pass on. Ask a node";
-            let refusal = AdminAnswer::from(AdminError::invalid(too_long));
+            let refusal = AdminAnswer::from(MinioError::invalid(too_long));
             joined(&json!(refusal), &refusal.body)
         })
     }
 }
 
-fn not_sealed() -> AdminError {
-    AdminError::invalid(
+fn not_sealed() -> MinioError {
+    MinioError::invalid(
         "The body is damaged, or not sealed with the secret of this key. Send it with mc or an admin SDK",
     )
 }

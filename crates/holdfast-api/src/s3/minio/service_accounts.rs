@@ -15,7 +15,7 @@ use holdfast_s3::error::ErrorCode::AccessDenied;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
-use super::errors::{AdminError, AdminResult};
+use super::errors::{MinioError, MinioResult};
 use super::input::{CallInput, Reply, given};
 use crate::json::time;
 
@@ -39,12 +39,12 @@ struct AccountFields {
 }
 
 impl AccountFields {
-    fn into_change(self) -> AdminResult<KeyChange> {
+    fn into_change(self) -> MinioResult<KeyChange> {
         let is_enabled = match given(self.new_status).as_deref() {
             None => None,
             Some("on" | "enabled") => Some(true),
             Some("off" | "disabled") => Some(false),
-            Some(_) => return Err(AdminError::invalid("The status is unknown. Send on or off")),
+            Some(_) => return Err(MinioError::invalid("The status is unknown. Send on or off")),
         };
         Ok(KeyChange {
             secret: given(self.secret_key),
@@ -69,7 +69,7 @@ enum ManagedKeys<'a> {
 }
 
 impl<'a> ManagedKeys<'a> {
-    async fn of(input: &CallInput<'a>) -> AdminResult<Self> {
+    async fn of(input: &CallInput<'a>) -> MinioResult<Self> {
         let Ok(operator) = input.caller.require_operator() else {
             return Ok(Self::Own(KeyOwner::of(input.backend, input.caller)?));
         };
@@ -79,7 +79,7 @@ impl<'a> ManagedKeys<'a> {
     }
 
     /// The service accounts of one parent, or of all. Those of a user come from memory, because scripts ask for each.
-    async fn accounts(&self, parent: Option<&str>) -> AdminResult<Vec<AccessKey>> {
+    async fn accounts(&self, parent: Option<&str>) -> MinioResult<Vec<AccessKey>> {
         let mut keys = match (self, parent) {
             (Self::All { identities, root_id }, Some(user)) if user != root_id.as_str() => {
                 identities.keys_of(user).await?
@@ -91,13 +91,13 @@ impl<'a> ManagedKeys<'a> {
         Ok(keys)
     }
 
-    async fn get(&self, id: &str) -> AdminResult<AccessKey> {
+    async fn get(&self, id: &str) -> MinioResult<AccessKey> {
         let key = match self {
             Self::All { identities, .. } => Some(identities.key(id).await?),
             Self::Own(owner) => owner.get(id).await?,
         };
         key.filter(is_service_account)
-            .ok_or_else(AdminError::no_such_service_account)
+            .ok_or_else(MinioError::no_such_service_account)
     }
 
     fn parent_of<'k>(&'k self, key: &'k AccessKey) -> &'k str {
@@ -108,7 +108,7 @@ impl<'a> ManagedKeys<'a> {
     }
 
     /// The user that a call names, or else the client's own.
-    fn parent<'n>(&self, input: &'n CallInput<'_>, named: Option<&'n str>) -> AdminResult<&'n str> {
+    fn parent<'n>(&self, input: &'n CallInput<'_>, named: Option<&'n str>) -> MinioResult<&'n str> {
         let own = input.caller.user().unwrap_or(input.caller.principal());
         match named.filter(|name| !name.is_empty() && *name != own) {
             Some(_) if matches!(self, Self::Own(_)) => {
@@ -150,7 +150,7 @@ pub(super) async fn add(input: &CallInput<'_>) -> Reply {
     input.audit(&key.id, &format!("named {}, user {parent}{policy}", key.name));
     if key.id == parent {
         let message = "A service account cannot have the name of its user as its id. Choose another";
-        return Err(AdminError::key_not_allowed(message));
+        return Err(MinioError::key_not_allowed(message));
     }
     let key = match &keys {
         ManagedKeys::All { identities, .. } if is_of_root => identities.create_key(key).await?,
@@ -251,7 +251,7 @@ pub(super) async fn delete(input: &CallInput<'_>) -> Reply {
         ManagedKeys::Own(owner) => owner
             .delete(id)
             .await?
-            .ok_or_else(AdminError::no_such_service_account)?,
+            .ok_or_else(MinioError::no_such_service_account)?,
     };
     Ok(String::new())
 }
@@ -271,11 +271,11 @@ fn is_blank(policy: &Value) -> bool {
 }
 
 /// The epoch and Go's zero time, which lies before it, mean never.
-fn expiry_s(text: &str) -> AdminResult<Option<u64>> {
+fn expiry_s(text: &str) -> MinioResult<Option<u64>> {
     match WrittenTime::parse_with_zone(text).map(|time| time.unix_ms() / 1_000) {
         Some(0) => Ok(None),
         Some(expiry_s) if expiry_s > unix_ms() / 1_000 => Ok(Some(expiry_s)),
-        _ => Err(AdminError::invalid(
+        _ => Err(MinioError::invalid(
             "The expiration is no time in the future. Write it like 2040-01-31T12:00:00Z",
         )),
     }

@@ -15,7 +15,7 @@ use holdfast_s3::sts::{NAME_RULE, is_name};
 use serde::Deserialize;
 use serde_json::{Map, json};
 
-use super::errors::{AdminError, AdminResult};
+use super::errors::{MinioError, MinioResult};
 use super::input::{CallInput, Reply};
 
 /// Buckets that are not counted by then are missing from the sums.
@@ -48,7 +48,7 @@ pub(super) async fn set_quota(input: &CallInput<'_>) -> Reply {
     let new = input.json::<NewQuota>()?;
     let bytes = Some(if new.size > 0 { new.size } else { new.quota }).filter(|bytes| *bytes > 0);
     if bytes.is_some() && new.quotatype != "hard" {
-        return Err(AdminError::invalid(
+        return Err(MinioError::invalid(
             "The type of the quota is unknown. Send the quotatype hard",
         ));
     }
@@ -75,7 +75,7 @@ pub(super) async fn quota(input: &CallInput<'_>) -> Reply {
     Ok(quota.to_string())
 }
 
-async fn stored_quota(input: &CallInput<'_>, bucket: &OpenBucket) -> AdminResult<Quota> {
+async fn stored_quota(input: &CallInput<'_>, bucket: &OpenBucket) -> MinioResult<Quota> {
     match input.backend.configuration_document(bucket, QUOTA).await? {
         Some(document) => Ok(*input.backend.parsed::<Quota>(document)?),
         None => Ok(Quota::default()),
@@ -103,14 +103,14 @@ pub(super) async fn set_config(input: &CallInput<'_>) -> Reply {
                 webhooks::delete(backend.client_for(operator), operator, &name).await?;
             }
         }
-        _ => return Err(AdminError::invalid("The value of enable is unknown. Write on or off")),
+        _ => return Err(MinioError::invalid("The value of enable is unknown. Write on or off")),
     }
     Ok(String::new())
 }
 
 /// Reads `notify_webhook:NAME KEY=VALUE…`. mc drops the shell's quotes, so a value runs up to the next known key.
 /// No error quotes the line, because it may hold a token.
-fn parse_webhook_line(line: &str) -> AdminResult<(String, BTreeMap<&'static str, String>)> {
+fn parse_webhook_line(line: &str) -> MinioResult<(String, BTreeMap<&'static str, String>)> {
     let mut words = line.trim().split(' ').filter(|word| !word.is_empty());
     let target = words.next().unwrap_or_default();
     let (subsystem, name) = target.split_once(':').unwrap_or((target, DEFAULT_TARGET));
@@ -120,7 +120,7 @@ fn parse_webhook_line(line: &str) -> AdminResult<(String, BTreeMap<&'static str,
         return Err(NotImplemented.because(message).into());
     }
     if !is_name(name) {
-        return Err(AdminError::invalid(format!(
+        return Err(MinioError::invalid(format!(
             "A webhook's name has {NAME_RULE}. Choose another"
         )));
     }
@@ -137,7 +137,7 @@ fn parse_webhook_line(line: &str) -> AdminResult<(String, BTreeMap<&'static str,
             value.extend([" ", word]);
         } else {
             let keys = WEBHOOK_KEYS.join(", ");
-            return Err(AdminError::invalid(format!(
+            return Err(MinioError::invalid(format!(
                 "A key of notify_webhook is unknown. Use only {keys}"
             )));
         }
@@ -146,10 +146,10 @@ fn parse_webhook_line(line: &str) -> AdminResult<(String, BTreeMap<&'static str,
     Ok((name.to_owned(), fields.into_iter().map(unquoted).collect()))
 }
 
-fn changed_webhook(mut webhook: Webhook, fields: &BTreeMap<&'static str, String>) -> AdminResult<Webhook> {
+fn changed_webhook(mut webhook: Webhook, fields: &BTreeMap<&'static str, String>) -> MinioResult<Webhook> {
     let is_set = |key: &str| fields.get(key).is_some_and(|value| !value.is_empty());
     if is_set("client_cert") || is_set("client_key") {
-        return Err(AdminError::invalid(
+        return Err(MinioError::invalid(
             "Holdfast shows no client certificate. Give the webhook an auth_token",
         ));
     }
@@ -164,7 +164,7 @@ fn changed_webhook(mut webhook: Webhook, fields: &BTreeMap<&'static str, String>
     }
     match webhook.validate() {
         Ok(()) => Ok(webhook),
-        Err(why) => Err(AdminError::invalid(format!(
+        Err(why) => Err(MinioError::invalid(format!(
             "The webhook cannot be used: {why}. Check its endpoint and auth_token"
         ))),
     }

@@ -7,7 +7,7 @@ use holdfast_objects::admin::identity::{AdminError, IdentityChange, NameChange};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::errors::{AdminError, AdminResult};
+use super::errors::{MinioError, MinioResult};
 use super::input::{CallInput, Reply};
 use crate::json::time;
 
@@ -147,20 +147,20 @@ pub(super) async fn list_groups(input: &CallInput<'_>) -> Reply {
 }
 
 /// As in MinIO, an operator cannot lock itself out by one call.
-fn refuse_own_user(input: &CallInput<'_>, name: &str) -> AdminResult<()> {
+fn refuse_own_user(input: &CallInput<'_>, name: &str) -> MinioResult<()> {
     if input.caller.user() == Some(name) {
-        return Err(AdminError::invalid(
+        return Err(MinioError::invalid(
             "A user cannot remove or disable itself. Use the root key",
         ));
     }
     Ok(())
 }
 
-fn status_change(input: &CallInput<'_>, name: &str) -> AdminResult<IdentityChange> {
+fn status_change(input: &CallInput<'_>, name: &str) -> MinioResult<IdentityChange> {
     let is_enabled = match input.required("status")? {
         "enabled" => true,
         "disabled" => false,
-        _ => return Err(AdminError::invalid("The status is unknown. Send enabled or disabled")),
+        _ => return Err(MinioError::invalid("The status is unknown. Send enabled or disabled")),
     };
     input.audit(name, status_name(is_enabled));
     Ok(IdentityChange {
