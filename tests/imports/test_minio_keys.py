@@ -8,7 +8,8 @@ from datetime import UTC, datetime, timedelta
 import pytest
 import requests
 from botocore.exceptions import ClientError
-from fixtures.cluster import until
+from fixtures.cluster import running, until
+from fixtures.site import Site
 
 BUCKETS = ["home", "plain", "secret", "versions"]
 SECRET = "a b c d+"
@@ -265,6 +266,25 @@ def test_an_import_that_stopped_before_the_keys_is_completed(minio, cluster, hol
     holdfast("user", "create", "ann", "--group", "staff")
     assert "created 2 access keys\n" in import_keys(minio, holdfast, work)
     assert is_allowed(store_of(cluster, minio).s3("of-ann", SECRET).get_object, Bucket="plain", Key="file")
+
+
+@pytest.mark.soak
+def test_an_import_during_an_upgrade_stores_only_what_the_old_member_can_read(minio, binary, old_binary, work):
+    add_team(minio, work)
+    statements = [statement("Allow", "PutObject", "plain/*"), *POLICIES["get-by-tag"]]
+    minio.mc("admin", "policy", "create", "old", "team", write_policy(work, "team", statements))
+    with running(old_binary, work.parent) as cluster:
+        site = Site(old_binary, cluster, work)
+        site.kill(0)
+        site.binary = binary
+        site.restart_nodes()
+        site.wait_until_deaths_are_noticed()
+        assert "the policy team loses an Allow with a condition on a tag" in import_keys(minio, site.holdfast, work)
+        ann = store_of(cluster, minio).s3("ann", SECRET)
+        assert is_allowed(ann.put_object, Bucket="plain", Key="new") and not is_allowed(ann.get_object, Bucket="plain", Key="new")
+        by_hand = statement("Allow", "GetObject", "plain/*", Condition={"StringEquals": {"minio:ExistingObjectTag/kind": "open"}})
+        refused = site.holdfast("key", "create", "--policy", write_policy(work, "by-hand", [by_hand]), check=False)
+        assert refused.returncode != 0 and "upgrade" in refused.stderr, refused
 
 
 @pytest.mark.soak

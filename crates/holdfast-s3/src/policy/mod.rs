@@ -341,6 +341,11 @@ impl AccessPolicy {
         self.findings.is_new
     }
 
+    /// Whether it has a key that begins with `minio:`, which release 0.3.0 cannot parse.
+    pub fn has_minio_keys(&self) -> bool {
+        self.keys().any(ConditionKey::is_case_sensitive)
+    }
+
     /// Whether a judgement can depend on [`PolicyRequest::upload`] or [`PolicyRequest::default_encryption`].
     pub const fn judges_new_objects(&self) -> bool {
         self.judges_new_objects

@@ -10,7 +10,7 @@ use super::conditions::{Subject, entries, texts};
 use super::document::Document;
 use super::identity::{JoinedPolicy, differences};
 use super::statement::{Statement, policy_text};
-use super::{Dialect, translate};
+use super::{Dialect, parse_translated, translate};
 use crate::error::S3Result;
 use crate::policy::{AccessPolicy, PolicyHolder};
 
@@ -24,8 +24,9 @@ pub struct NarrowedPolicy {
     pub flaw: Option<String>,
 }
 
-/// The notes call the policy `label`.
-pub fn narrow_policy(label: &str, policy: &Value) -> NarrowedPolicy {
+/// The notes call the policy `label`. `awaits_upgrade`: a member of release 0.3.0 must be able to parse the translation.
+pub fn narrow_policy(label: &str, policy: &Value, awaits_upgrade: bool) -> NarrowedPolicy {
+    let check = |statement: &Value| check_statement(statement, awaits_upgrade);
     let refused = |why: &str| NarrowedPolicy {
         text: policy_text([deny_all()]),
         notes: Vec::new(),
@@ -54,7 +55,7 @@ pub fn narrow_policy(label: &str, policy: &Value) -> NarrowedPolicy {
             Err(what) if statement["Effect"] == "Allow" => notes.push(format!("{label} loses an Allow with {what}")),
             Err(what) => {
                 flaw = Some(format!("{label} has a Deny with {what}, which is widened here"));
-                kept.push(widened(statement));
+                kept.push(widened(statement, &|deny| check(deny).is_ok()));
             }
         }
     }
@@ -66,22 +67,27 @@ pub fn narrow_policy(label: &str, policy: &Value) -> NarrowedPolicy {
     }
 }
 
-fn check(statement: &Value) -> Result<(), String> {
-    JoinedPolicy::default().add(statement, Subject::AnyUser)
+fn check_statement(statement: &Value, awaits_upgrade: bool) -> Result<(), String> {
+    let mut joined = JoinedPolicy::default();
+    joined.add(statement, Subject::AnyUser)?;
+    if awaits_upgrade && parse_translated(&joined.named_text()).is_ok_and(|policy| policy.has_minio_keys()) {
+        return Err("a condition on a tag that only upgraded members can read".to_owned());
+    }
+    Ok(())
 }
 
 /// A `Deny` that covers at least what this one does. It loses its conditions, then its resources, then its actions.
-fn widened(mut deny: Value) -> Value {
+fn widened(mut deny: Value, is_expressible: &dyn Fn(&Value) -> bool) -> Value {
     for given_up in ["Condition", "NotResource"] {
         if let Some(elements) = deny.as_object_mut() {
             elements.remove(given_up);
         }
-        if check(&deny).is_ok() {
+        if is_expressible(&deny) {
             return deny;
         }
     }
     deny["Resource"] = json!(["arn:aws:s3:::*"]);
-    if check(&deny).is_ok() { deny } else { deny_all() }
+    if is_expressible(&deny) { deny } else { deny_all() }
 }
 
 fn deny_all() -> Value {

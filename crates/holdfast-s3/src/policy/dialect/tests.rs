@@ -30,7 +30,7 @@ fn named(statements: &[Value]) -> S3Result<Translation> {
 
 /// The policy of a plain key for the imported user `ann@example.org`, the reason to disable the key, and the notes.
 fn translated(statements: &[Value]) -> (String, Option<String>, Vec<String>) {
-    let narrowed = narrow_policy("p", &json!({ "Statement": statements }));
+    let narrowed = narrow_policy("p", &json!({ "Statement": statements }), false);
     let text = translate_for_name(&[&narrowed.text], "ann@example.org").unwrap();
     (text, narrowed.flaw, narrowed.notes)
 }

@@ -337,7 +337,8 @@ impl<'a> Planner<'a> {
         rights.key.disabled |= !matches!(account.status.as_str(), "on" | "enabled");
         rights.key.expires = expires.map(|time| time.to_string());
         if let Some(json) = account.own_policy() {
-            let own = narrow_policy(&format!("the policy of the key {id}"), json);
+            let label = format!("the policy of the key {id}");
+            let own = narrow_policy(&label, json, self.given.cluster.awaits_upgrade);
             self.plan.notes.extend(own.notes);
             let translated = match rights.key.user {
                 Some(_) => translate_for_key(&own.text),

@@ -72,7 +72,7 @@ impl<'a> Catalog<'a> {
         };
         let mut reserved = export.policies.keys().cloned().collect();
         for (name, json) in &export.policies {
-            let narrowed = narrow_policy(&format!("the policy {name}"), json);
+            let narrowed = narrow_policy(&format!("the policy {name}"), json, cluster.awaits_upgrade);
             let wanted = meaning(&narrowed.text, Dialect::Minio);
             let means_same = |here: &PolicyJson| {
                 Dialect::from_name(&here.dialect).is_some_and(|dialect| meaning(&here.policy, dialect) == wanted)

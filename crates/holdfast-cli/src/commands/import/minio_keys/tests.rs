@@ -178,6 +178,29 @@ fn before_the_upgrade_keys_get_the_rights_and_the_state_of_their_users() {
     assert_eq!(Vec::from_iter(disabled), ["bob", "eve", "of-eve", "of-root"]);
 }
 
+/// Conditions on tags became `minio:` keys, for which a member of release 0.3.0 would have failed every request.
+#[test]
+fn before_the_upgrade_no_key_gets_a_condition_on_a_tag() {
+    let tagged = |effect| {
+        let condition = json!({ "StringEquals": { "s3:ExistingObjectTag/kind": "open" } });
+        json!({ "Statement": [with(statement(effect, "s3:GetObject", "one/*"), "Condition", condition)] })
+    };
+    let mut files = export_files();
+    files["policies"]["read"] = tagged("Allow");
+    files["svcaccts"]["of-ann"]["sessionPolicy"] = tagged("Deny");
+    for awaits_upgrade in [false, true] {
+        let cluster = IdentityInventory {
+            awaits_upgrade,
+            ..IdentityInventory::default()
+        };
+        let plan = plan_of(&files, &cluster, "", &[]);
+        let mut texts = (plan.keys.iter()).flat_map(|key| key.new.policy.iter().chain(&key.new.boundary));
+        assert_eq!(texts.any(|text| text.contains("minio:")), !awaits_upgrade);
+        assert_eq!(has_note(&plan, "the policy read loses an Allow"), awaits_upgrade);
+        assert_eq!(key(&plan, "of-ann").is_off, awaits_upgrade);
+    }
+}
+
 #[test]
 fn a_name_that_is_too_long_for_a_user_becomes_a_plain_key() {
     let (mut files, name) = (export_files(), "n".repeat(64));
