@@ -7,15 +7,17 @@ import subprocess
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
+from io import BytesIO
 from pathlib import Path
 from threading import Event
 
 import pytest
+import urllib3
 from clients.receiver import Receiver
 from fixtures.cluster import until
 from fixtures.site import wait_for_status
 from fixtures.stores import bare_environment
-from minio import crypto
+from minio import Minio, crypto
 from minio_clients import Admin, as_minio, document, error_of, is_allowed, through
 
 pytestmark = [pytest.mark.soak, pytest.mark.cluster(nodes=1)]
@@ -264,6 +266,14 @@ def test_the_switch_and_a_bucket_named_minio(site, holdfast):
     s3.put_object(Bucket="minio", Key="admin/v3/info", Body=b"an object")
     assert json.loads(root.info())["buckets"]["count"] == 2
     assert s3.get_object(Bucket="minio", Key="admin/v3/info")["Body"].read() == b"an object"
+
+    # An application with the root key may let its users name the objects that it stores or presigns.
+    key, call = "admin/v3/update-group-members", b'{"group": "staff"}'
+    application = Minio(holdfast.url.removeprefix("http://"), *root.key, secure=False, region="us-east-1")
+    application.put_object("minio", key, BytesIO(call), len(call))
+    link = application.presigned_put_object("minio", key)
+    assert urllib3.request("PUT", link, body=call + b" ", headers={"User-Agent": "madmin-go"}).status == 200
+    assert s3.get_object(Bucket="minio", Key=key)["Body"].read() == call + b" " and json.loads(root.group_list()) == []
 
     site.holdfast("cluster", "defaults", "--admin-apis", "off")
     done = mc(holdfast, f"admin user add root ann {SECRET}")

@@ -9,7 +9,7 @@ use holdfast_objects::access::RequestSource;
 use holdfast_objects::access::tickets::LONG_REQUESTS;
 use holdfast_s3::body::{BodyKind, DeclaredBody};
 use holdfast_s3::encoding::headers;
-use holdfast_s3::error::ErrorCode::{AccessDenied, MaxMessageLengthExceeded, NotImplemented};
+use holdfast_s3::error::ErrorCode::{MaxMessageLengthExceeded, NotImplemented};
 use holdfast_s3::error::S3Result;
 use holdfast_s3::request::S3Head;
 use http::{Response, StatusCode};
@@ -50,15 +50,17 @@ const COMMANDS: [(&str, &str); 13] = [
 impl S3App {
     /// Whether the request is for the admin API, and not for an object in a bucket named `minio`.
     pub(in crate::s3) async fn is_minio_admin(&self, request: &S3Head) -> bool {
-        if versioned_call(request).is_none() {
+        // A presigned URL is for an object. Its holder chooses the body and the user agent, and must manage nothing.
+        let is_presigned = |name| request.parameter(name).is_some();
+        if versioned_call(request).is_none() || is_presigned("X-Amz-Signature") || is_presigned("Signature") {
             return false;
         }
         let has = |header: &str, text: &str| request.header(header).is_some_and(|value| value.contains(text));
         if has("user-agent", "madmin") || matches!(Box::pin(self.backend.has_bucket(BUCKET)).await, Ok(false)) {
             return true;
         }
-        // minio-py names itself alike in both of its clients. Other admin clients sign for an empty region.
-        (has("user-agent", "minio-py") || has("authorization", "//s3/aws4_request"))
+        // minio-py names itself alike in both of its clients, but only the admin client signs for an empty region.
+        has("authorization", "//s3/aws4_request")
             && !matches!(self.backend.cluster_defaults().await, Ok(defaults) if !defaults.admin_apis)
     }
 
@@ -127,12 +129,6 @@ impl S3App {
         }
         arrival.name = call.name;
         arrival.note.identify(call.name, None);
-        // SigV2 does not cover the parameters, which say what a call changes.
-        if request.parameter("Signature").is_some() {
-            return Err(AccessDenied
-                .because("Access Denied. Sign admin requests with SigV4.")
-                .into());
-        }
         let signature = request.signature(&self.endpoint, unix_ms() / 1000)?;
         let (caller, payload) = self.signer(&arrival, &signature).await?;
         self.begin(&arrival, &caller, request).await?;
