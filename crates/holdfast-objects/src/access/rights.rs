@@ -430,7 +430,7 @@ pub(crate) fn is_in_scope(backend: &Backend, caller: &Caller, name: &str) -> boo
 }
 
 /// All buckets, or those in which the client is no guest, unless it is an operator. Without `ListAllMyBuckets`, only
-/// those of them that its policies name or that it may list.
+/// those of them that its policies name or that it may list. MinIO's policies must allow listing or locating one.
 pub async fn visible_buckets(backend: &Backend, caller: &Caller) -> BackendResult<Vec<Arc<Bucket>>> {
     let wanted = WantedAction::on_bucket("ListAllMyBuckets");
     let ruling = rule(backend, caller, "", None, wanted)?;
@@ -439,23 +439,18 @@ pub async fn visible_buckets(backend: &Backend, caller: &Caller) -> BackendResul
     }
     let mut buckets = backend.client.buckets().await?;
     buckets.retain(|bucket| !is_hidden(&bucket.name) && (caller.manages_keys || !caller.is_guest_in(bucket)));
+    let is_as_in_minio = (caller.user_rights.as_ref()).is_some_and(|rights| rights.has_only_minio_policies());
     buckets.retain(|bucket| {
+        let may = |wanted| rule(backend, caller, &bucket.name, Some(bucket), wanted) == Ok(Ruling::Allowed);
+        if is_as_in_minio && ruling != Ruling::Allowed {
+            return may(WantedAction::list("", "/", 1)) || may(WantedAction::on_bucket("GetBucketLocation"));
+        }
         // A named policy of a role must not reveal the names of tenants' buckets.
         let may_show = caller.role_policies.is_empty() || bucket.access.ownership.user.is_none();
         (may_show && (ruling == Ruling::Allowed || is_in_scope(backend, caller, &bucket.name)))
-            || may_list(backend, caller, bucket)
+            || may(WantedAction::on_bucket("ListBucket"))
     });
     Ok(buckets)
-}
-
-fn may_list(backend: &Backend, caller: &Caller, bucket: &Bucket) -> bool {
-    rule(
-        backend,
-        caller,
-        &bucket.name,
-        Some(bucket),
-        WantedAction::on_bucket("ListBucket"),
-    ) == Ok(Ruling::Allowed)
 }
 
 fn policy_of(backend: &Backend, bucket: &Bucket) -> BackendResult<Option<Arc<AccessPolicy>>> {

@@ -114,6 +114,10 @@ impl UserRights {
         !self.policies.is_empty() && self.admin != AdminRights::Denied
     }
 
+    pub(crate) fn has_only_minio_policies(&self) -> bool {
+        (self.policies.iter()).all(|held| held.policy.translation.dialect == Dialect::Minio)
+    }
+
     pub(crate) fn lists_buckets(&self) -> bool {
         self.policies.iter().any(|held| held.policy.translation.lists_buckets)
     }

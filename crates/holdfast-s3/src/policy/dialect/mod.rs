@@ -57,6 +57,8 @@ impl Dialect {
 /// What a named policy means.
 #[derive(Debug)]
 pub struct Translation {
+    /// The dialect of the source.
+    pub dialect: Dialect,
     /// In AWS's dialect, for [`PolicyHolder::AccessKey`].
     pub text: String,
     pub policy: AccessPolicy,
@@ -83,6 +85,7 @@ fn translate_with(text: &str, dialect: Dialect, parse: Parser) -> S3Result<Trans
     if dialect == Dialect::Aws {
         let policy = parse(text, PolicyHolder::AccessKey)?;
         return Ok(Translation {
+            dialect,
             text: text.to_owned(),
             notes: policy.warnings(),
             policy,
@@ -101,6 +104,7 @@ fn translate_with(text: &str, dialect: Dialect, parse: Parser) -> S3Result<Trans
     let text = joined.named_text();
     let printable = |note: &String| format!("{note:.400}").replace(char::is_control, "\u{FFFD}");
     Ok(Translation {
+        dialect,
         policy: parse_translated(&text, parse)?,
         text,
         admin: statements.iter().map(admin_rights).max().unwrap_or_default(),
