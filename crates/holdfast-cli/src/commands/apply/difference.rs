@@ -228,12 +228,24 @@ pub fn allowed_buckets(policy: &Value) -> Vec<String> {
 
 /// The statements of a policy without their ids, which mean nothing.
 pub fn statements(policy: &Value) -> Vec<Value> {
-    let mut all = match &policy["Statement"] {
-        Value::Array(all) => all.clone(),
-        one => Vec::from_iter(one.is_object().then(|| one.clone())),
+    let mut all = match &with_usual_case(policy, "Statement")["Statement"] {
+        Value::Array(all) => all.iter().map(|one| with_usual_case(one, "Effect")).collect(),
+        one => Vec::from_iter(one.is_object().then(|| with_usual_case(one, "Effect"))),
     };
     all.iter_mut().for_each(|statement| drop(take(statement, "Sid")));
     all
+}
+
+/// MinIO's dialect reads the names of elements in any case, so `effect` must count as `Effect`.
+fn with_usual_case(object: &Value, element: &str) -> Value {
+    let Some(fields) = object.as_object() else {
+        return object.clone();
+    };
+    let renamed = fields.iter().map(|(name, value)| {
+        let is_element = name.eq_ignore_ascii_case(element);
+        (if is_element { element } else { name.as_str() }, value.clone())
+    });
+    renamed.collect()
 }
 
 /// What finds a key without a declared id. Users choose the names of their keys, so a name alone would let any user

@@ -5,7 +5,9 @@
 //!
 //! **Weak**: a key that is new or gets another user has its rights before the bucket policies of the same file restrict
 //! them, unless the file also gives it a policy. A named policy that both allows and denies is attached and detached
-//! whole, so its `Allow` may act a moment before the `Deny` of another such policy, or a moment after it.
+//! whole, so its `Allow` may act a moment before the `Deny` of another such policy, or a moment after it. A new
+//! named policy reaches the groups of a provider before the same file turns its `groups_name_policies` off. An interim
+//! state has the denials of both sides, so it may exceed a limit that each side keeps; the run then stops.
 
 use std::collections::BTreeSet;
 

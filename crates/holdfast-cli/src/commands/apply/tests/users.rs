@@ -126,6 +126,16 @@ fn losing_a_denial_is_marked_and_losing_a_right_is_not() {
     assert_eq!(marks(TEAM, "users.ada.groups = false"), "");
 }
 
+/// MinIO accepts `statement` and `effect`. Such a policy once seemed empty, so it was detached first and without a mark.
+#[test]
+fn a_denial_counts_in_any_case_of_its_elements() {
+    let before = TEAM.replace("policy.Statement = [{ Effect", "policy.statement = [{ effect");
+    let before = format!("{before}policies.keep.dialect = 'minio'");
+    assert!(marks(&before, "users.ada.policies = false").contains("may allow"));
+    let moved = "groups.design.policies = ['editors', 'keep']\nusers.ada.policies = false";
+    assert_eq!(order(&before, moved, false), ["groups.design", "users.ada"]);
+}
+
 #[test]
 fn each_way_to_a_new_operator_is_marked() {
     let of_policy = "[policies.editors]\ndialect = 'minio'
