@@ -9,7 +9,7 @@ use holdfast_core::types::bucket::AccessKey;
 use holdfast_core::wire::request::ReadFault;
 use holdfast_s3::model::names::{check_group_name, check_policy_name, check_user_name};
 use holdfast_s3::policy::built_in::{BUILT_IN, FULL_ACCESS, READ_ACCESS, built_in};
-use holdfast_s3::policy::dialect::{Dialect, translate};
+use holdfast_s3::policy::dialect::{Dialect, translate_stored};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -183,12 +183,12 @@ impl SavedIdentities {
     /// Refuses a policy that this release cannot parse, because every request of its holders would fail.
     pub(super) fn check_policies(&self) -> RequestResult<()> {
         for policy in self.policies.values().flatten() {
-            translate(&policy.text, policy.dialect()?).map_err(|error| invalid_document(error.message))?;
+            translate_stored(&policy.text, policy.dialect()?).map_err(|error| invalid_document(error.message))?;
         }
         let of_groups = (self.groups.values().flatten()).flat_map(|group| group.inline_policies.values());
         let users = self.users.values().flatten();
         for text in of_groups.chain(users.flat_map(|user| user.inline_policies.values().chain(&user.boundary))) {
-            translate(text, Dialect::Aws).map_err(|error| invalid_document(error.message))?;
+            translate_stored(text, Dialect::Aws).map_err(|error| invalid_document(error.message))?;
         }
         Ok(())
     }
