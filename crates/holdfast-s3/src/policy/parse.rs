@@ -243,7 +243,10 @@ impl<'a> StatementReader<'a> {
         let service = text.split_once(':').map(|(service, _)| service.to_ascii_lowercase());
         match service.filter(|service| service != "s3" && is_service(service)) {
             Some(service) if is_of_key => {
-                let why = format!("the actions of {service} match nothing here, so they neither allow nor deny");
+                let mut why = format!("the actions of {service} match nothing here, so they neither allow nor deny");
+                if service == "admin" {
+                    why.push_str("; they count only in a named policy that is set with --dialect minio");
+                }
                 self.findings.warn(&why);
                 Ok(())
             }
