@@ -4,9 +4,12 @@ import json
 from contextlib import suppress
 
 import pytest
+import requests
+from clients.oidc_provider import CLIENT_ID, Provider
 from fixtures.cluster import running, until
 from fixtures.site import GATEWAY_PORT_OFFSET, Site
 from identity.rest_calls import NO_SECRET, answer_of, client_of, fill_photos, new_user, policy, send, status_at, temporary_key
+from identity.test_roles import web
 
 pytestmark = pytest.mark.soak
 
@@ -35,6 +38,13 @@ CHANGES = [
 def site(old_binary, work):
     with running(old_binary, work.parent, NODES) as cluster:
         yield Site(old_binary, cluster, work)
+
+
+@pytest.fixture
+def provider():
+    with Provider() as server:
+        yield server
+        server.shutdown()
 
 
 def keys_of_old_release(site):
@@ -136,3 +146,41 @@ def test_keys_keep_their_answers_and_an_old_gateway_refuses_what_it_cannot_judge
             assert [status_at(s3, keys["alice"], method, "/alices/cat") for method in ("GET", "PUT")] == [200, 403]
             assert all([status_at(s3, key, "GET", f"/photos/{name}") for name in ("cat", "secret")] == [200, 403] for key in new_keys)
         assert_unchanged(set(keys) - of_alice)
+
+
+@pytest.mark.parametrize("change", ["role", "reused name", "provider"])
+def test_an_old_gateway_refuses_roles_and_providers_with_named_policies(new_site, old_binary, provider, change):
+    """docs/operate/upgrade.md states these answers."""
+    site = new_site()
+    fill_photos(site)
+    node, plain = site.cluster.s3_endpoints[0], site.rest("POST", "/v1/keys", {"access_key_id": "plain"})
+    site.rest("PUT", "/v1/oidc/corp", {"issuer": provider.issuer, "client_id": CLIENT_ID})
+    role = {"trusts": ["key:plain", "subject:corp:ada"], "allows": {"rights": ["read"]}, "policies": []}
+    for name in ("job", "other"):
+        site.rest("PUT", f"/v1/roles/{name}", role)
+    keys = [plain, temporary_key(node, plain, ROLE), web(site, provider.token({}), "other")]
+    second = {"issuer": provider.issuer, "client_id": "second"}
+
+    def sign_in(gateway, **named_role):
+        form = {"Action": "AssumeRoleWithWebIdentity", "Version": "2011-06-15", "WebIdentityToken": provider.token({})}
+        return requests.post(gateway, data=form | named_role, timeout=60).status_code
+
+    def outcomes(gateway):
+        gets = [status_at(gateway, key, "GET", "/photos/cat") for key in keys]
+        return gets, [sign_in(gateway), sign_in(gateway, RoleArn="arn:aws:iam:::role/other", RoleSessionName="test")]
+
+    with Site(old_binary, site.cluster, site.work).gateway() as gateway:
+        assert outcomes(gateway) == ([200, 200, 200], [200, 200])
+        if change == "provider":
+            site.rest("PUT", "/v1/oidc/second", second | {"groups_name_policies": True})
+            assert outcomes(gateway) == ([200, 200, 500], [500, 500])
+        else:
+            site.rest("PUT", "/v1/users/bob", {})
+            site.rest("DELETE", "/v1/users/bob")
+            site.rest("PUT", "/v1/users/bob", {})
+            more = {"policies": ["read-access"]} if change == "role" else {"trusts": [*role["trusts"], "user:bob"]}
+            site.rest("PUT", "/v1/roles/job", role | more)
+            assert outcomes(gateway) == ([200, 500, 200], [500, 200])
+        site.rest("PUT", "/v1/oidc/second", second)
+        site.rest("PUT", "/v1/roles/job", role)
+        assert outcomes(gateway) == ([200, 200, 200], [200, 200])
