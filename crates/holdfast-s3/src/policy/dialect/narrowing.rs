@@ -70,7 +70,9 @@ pub fn narrow_policy(label: &str, policy: &Value, awaits_upgrade: bool) -> Narro
 fn check_statement(statement: &Value, awaits_upgrade: bool) -> Result<(), String> {
     let mut joined = JoinedPolicy::default();
     joined.add(statement, Subject::AnyUser)?;
-    if awaits_upgrade && parse_translated(&joined.named_text()).is_ok_and(|policy| policy.has_minio_keys()) {
+    if awaits_upgrade
+        && parse_translated(&joined.named_text(), AccessPolicy::parse).is_ok_and(|policy| policy.has_minio_keys())
+    {
         return Err("a condition on a tag that only upgraded members can read".to_owned());
     }
     Ok(())
