@@ -33,7 +33,7 @@ export function filteredTable({ caption, columns, row, words, terms, hint, isLin
     const found = all.filter((item) => wanted.every((part) => words(item).toLowerCase().includes(part.toLowerCase()) || terms(item).includes(part)));
     put(rows, found.length ? table(caption, columns, found.slice(0, ROWS_MAX).map(row)) : empty("Nothing matches the filter."));
     put(summary, found.length > ROWS_MAX ? `The first ${ROWS_MAX} of ${count(found.length)} are shown. Filter to find the others.`
-      : wanted.length > 0 && `${count(found.length)} of ${count(all.length)} match.`);
+      : wanted.length > 0 && `The filter shows ${count(found.length)} of ${count(all.length)}.`);
   }
   filter.input.addEventListener("input", () => {
     if (isLinkable) go(location.pathname + (filter.value() && `?${new URLSearchParams({ filter: filter.value() })}`), { replace: true, quiet: true });

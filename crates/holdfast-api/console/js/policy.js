@@ -8,6 +8,7 @@ const ACTIONS = new Map(Object.entries({
   "*": "do anything", "s3:*": "do anything", "s3:GetObject": "read", "s3:GetObject*": "read", "s3:PutObject": "write and overwrite",
   "s3:DeleteObject": "delete", "s3:ListBucket": "list objects", "s3:GetBucketLocation": "ask for the region",
   "s3:ListBucketMultipartUploads": "list uploads", "s3:AbortMultipartUpload": "abort uploads", "s3:ListMultipartUploadParts": "list parts",
+  "s3:ListBucketVersions": "list versions", "s3:Get*": "read objects and settings", "s3:List*": "list",
 }));
 const SUBJECTS = new Map(Object.entries({
   "aws:CurrentTime": "the time", "aws:SourceIp": "the connection's address", "aws:SecureTransport": "the use of TLS",
@@ -54,8 +55,8 @@ export const inWords = (policy, holder = "this key") =>
   h("ol", { class: "statements break" }, [JSON.parse(policy).Statement].flat().map((one) => statement(one, holder)));
 
 /** A policy or a statement in JSON, folded under a title. */
-export const policyText = (title, json, isOpen = false) =>
-  h("details", { class: "policy-text", open: isOpen }, h("summary", {}, title), h("pre", {}, JSON.stringify(JSON.parse(json), null, 2)));
+export const policyText = (title, json, isOpen = false, notes = []) =>
+  h("details", { class: "policy-text", open: isOpen }, h("summary", {}, title), h("pre", {}, JSON.stringify(JSON.parse(json), null, 2)), policyWarnings(notes));
 
 /** What the node has found wrong with a policy. */
 export const policyWarnings = (warnings = []) =>

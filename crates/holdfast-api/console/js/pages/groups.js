@@ -38,7 +38,7 @@ export function show(main, { signal }) {
   return showSheets(main, "Groups", signal, collectionSheet({
     title: "Teams and their policies", noun: "group", about: "The members of a group have its policies, beside their own.",
     load: async () => /** @type {Group[]} */ ((await get("/v1/groups", {}, signal)).groups),
-    columns: [["State"], ["Rights", "break optional"], ["Members", "break optional"]],
+    columns: [["State"], ["Rights", "break name"], ["Members", "break optional"]],
     cells: (group) => [stateSign(group), policyLines(group),
       group.members.length ? nameLinks("users", group.members, paths.filtered("users", `group:${group.name}`)) : "none"],
     search: { terms: holderTerms, hint: "Such as staff or policy:read-access" },

@@ -19,21 +19,36 @@ import { paths } from "../router.js";
 /** The other built-in policies are MinIO's, which its scripts overwrite. */
 const UNCHANGEABLE = ["full-access", "read-access"];
 
+/** @type {(policy: Policy) => boolean} */
+const isUsed = ({ users, groups, roles }) => users.length + groups.length + roles.length > 0;
+
 /** @type {(policy: Policy) => unknown} */
-function uses({ name, users, groups, roles }) {
-  if (!users.length && !groups.length && !roles.length) return h("span", { class: "dim" }, "nobody");
+function uses(policy) {
+  const { name, users, groups, roles } = policy;
+  if (!isUsed(policy)) return h("span", { class: "dim" }, "nobody");
   return [groups.length > 0 && labelled("Groups", nameLinks("groups", groups, paths.filtered("groups", `policy:${name}`))),
     users.length > 0 && labelled("Users", nameLinks("users", users, paths.filtered("users", `policy:${name}`))),
     roles.length > 0 && labelled("Roles", h("a", { href: "/console/roles" }, roles.join(", ")))];
 }
 
 /** @type {(policy: Policy) => unknown} */
-const rights = (policy) => [
-  policy.description && h("p", {}, policy.description),
-  // The words describe AWS's meaning of a statement, and MinIO's can differ.
-  policy.dialect === "aws" ? inWords(policy.policy, "its holder") : policyText("In MinIO's dialect", policy.policy),
-  policy.built_in && h("span", { class: "tag" }, "built in"), " ", policy.makes_operator && h("span", { class: "tag watch" }, "makes an operator"),
-  policyWarnings(policy.warnings)];
+function rights(policy) {
+  // Every cluster has MinIO's built-in policies, so their warnings stay folded until somebody has one.
+  const isFolded = policy.built_in && policy.dialect === "minio" && !isUsed(policy);
+  return [
+    policy.description && h("p", { class: "dim" }, policy.description),
+    h("div", { class: "policy-rights" },
+      // The words describe AWS's meaning of a statement, and MinIO's can differ.
+      policy.dialect === "aws" ? inWords(policy.policy, "its holder") : policyText("In MinIO's dialect", policy.policy, false, isFolded ? policy.warnings : []),
+      policy.built_in && h("span", { class: "tag" }, "built in"), policy.makes_operator && h("span", { class: "tag watch" }, "makes an operator")),
+    !isFolded && policyWarnings(policy.warnings)];
+}
+
+/**
+ * The operator's own policies come first, and MinIO's built-in ones last.
+ * @type {(policy: Policy) => number}
+ */
+const rank = ({ built_in: isBuiltIn, name }) => (!isBuiltIn ? 0 : UNCHANGEABLE.includes(name) ? 1 : 2);
 
 /** @type {(policy: Policy | undefined) => Editor} */
 function editor(policy) {
@@ -55,7 +70,7 @@ function editor(policy) {
 export function show(main, { signal }) {
   return showSheets(main, "Policies", signal, collectionSheet({
     title: "Named policies", noun: "policy", about: "Write rights once, and attach them to groups, users and roles.",
-    load: async () => /** @type {Policy[]} */ ((await get("/v1/policies", {}, signal)).policies).toSorted((a, b) => Number(a.built_in) - Number(b.built_in)),
+    load: async () => /** @type {Policy[]} */ ((await get("/v1/policies", {}, signal)).policies).toSorted((a, b) => rank(a) - rank(b)),
     columns: [["Rights", "break optional"], ["Used by", "break name"]],
     cells: (policy) => [rights(policy), uses(policy)],
     search: { terms: ({ users, groups }) => [...users.map((name) => `user:${name}`), ...groups.map((name) => `group:${name}`)], hint: "Such as readers or group:staff" },

@@ -107,7 +107,7 @@ export function show(main, { signal }) {
     title: "Who has which rights", noun: "user",
     about: "A user may do what its policies and those of its groups allow. Shared users work in the buckets that have no owner. A tenant owns the buckets that it creates.",
     load: () => load(signal),
-    columns: [["Kind", "optional"], ["State"], ["Rights", "break optional"], ["Keys", "optional"], ["Use", "optional"]], cells,
+    columns: [["Kind", "optional"], ["State"], ["Rights", "break name"], ["Keys", "optional"], ["Stores", "optional"]], cells,
     search: {
       terms: (user) => [`kind:${user.kind}`, ...holderTerms(user), ...user.groups.map((name) => `group:${name}`)],
       hint: "Such as ada, group:staff or state:disabled",

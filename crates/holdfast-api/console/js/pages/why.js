@@ -48,7 +48,7 @@ function questionForm(query) {
 function chainStep({ source, outcome, decides, statement, note }) {
   const [level, word] = OUTCOMES[outcome];
   return h("li", { "aria-current": decides ? "step" : null }, sign(level), h("div", { class: "break" },
-    h("p", {}, h("strong", {}, sentence(source)), " ", h("span", { class: "dim" }, word), " ", decides && h("span", { class: "tag" }, "decides")),
+    h("p", {}, h("strong", {}, sentence(source), ":"), " ", h("span", { class: "dim" }, word), " ", decides && h("span", { class: "tag" }, "decides")),
     note && h("p", {}, sentence(note)),
     statement && [inWords(`{"Statement": ${statement}}`), policyText("The statement in JSON", statement, decides)]));
 }
@@ -57,7 +57,9 @@ function chainStep({ source, outcome, decides, statement, note }) {
 const answer = ({ allowed, summary, what_to_do: advice, steps }) =>
   h("section", { class: allowed ? "sheet verdict" : "sheet verdict refused", "aria-label": "Answer" },
     h("h2", {}, allowed ? state("good", "Allowed") : state("alarm", "Refused")),
-    h("p", { class: "break" }, sentence(summary)), advice && h("p", { class: "break" }, h("strong", {}, "What to do: "), withCode(advice)),
+    // The summary begins with the word of the heading.
+    h("p", { class: "break" }, sentence(summary.replace(/^(Allowed|Refused), /, ""))),
+    advice && h("p", { class: "break" }, h("strong", {}, "What to do: "), withCode(advice.replace(/\.?$/, "."))),
     h("ol", { class: "chain", "aria-label": "Steps" }, steps.map(chainStep)));
 
 /** @type {(main: HTMLElement, route: { query: URLSearchParams, signal: AbortSignal }) => Promise<void>} */
@@ -70,5 +72,7 @@ export async function show(main, { query, signal }) {
   const question = { ...Object.fromEntries(TEXT_FIELDS.map((name) => [name, query.get(name) || undefined])), tls: query.has("tls") };
   await told.run(async () => {
     put(result, answer(await send("POST", "/v1/explain", question, { signal })));
+    // On a small screen the form fills the window.
+    result.querySelector("p")?.scrollIntoView({ block: "nearest" });
   });
 }
