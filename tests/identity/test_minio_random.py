@@ -1,16 +1,25 @@
 """Seeded random admin commands go to real MinIO and to Holdfast, each followed by S3 requests of every key.
 
 Holdfast must never allow more. Where it allows less, or answers a command differently, the cause must be one of `DIFFERENCES`.
+`HOLDFAST_SEEDS=20` runs more seeds.
 """
 
 import json
+import os
 import random
+import re
 from collections import Counter
+from datetime import UTC, datetime
+from hashlib import sha256
 from itertools import count
 from pathlib import Path
+from urllib.parse import urlsplit
 
 import pytest
-from minio_clients import Admin, as_minio, document, error_of, is_allowed
+import urllib3
+from minio.credentials import Credentials
+from minio.signer import sign_v4_s3
+from minio_clients import Admin, as_minio, document, error_of
 
 pytestmark = [pytest.mark.soak, pytest.mark.cluster(nodes=1)]
 
@@ -28,6 +37,12 @@ SECRETS = ["first-password", "second-password"]
 ACTIONS = ["s3:*", "s3:GetObject", "s3:PutObject", "s3:DeleteObject", "s3:ListBucket"]
 RESOURCES = [["*"], ["red", "red/*"], ["blue", "blue/*"], ["red", "red/public/*"], ["blue", "blue/${aws:username}/*"]]
 OBJECTS = [("red", "public/a"), ("red", "private/a"), ("blue", "ann/a")]
+REQUESTS = [
+    *(("GET", f"{bucket}/{name}") for bucket, name in OBJECTS),
+    *((method, f"{bucket}/{name}-new") for bucket, name in OBJECTS for method in ("PUT", "DELETE")),
+    *(("GET", f"{bucket}?list-type=2") for bucket in ("red", "blue")),
+]
+EMPTY_SHA256 = sha256().hexdigest()
 # Only the latest service accounts are chosen and probed, so that a step's time has a bound.
 ACCOUNTS_MAX = 5
 
@@ -37,7 +52,7 @@ class Comparison:
 
     def __init__(self, stores, seed):
         self.stores, self.random, self.numbers = stores, random.Random(seed), count()
-        self.roots, self.clients = [Admin(store) for store in stores], {}
+        self.roots, self.pool = [Admin(store) for store in stores], urllib3.PoolManager(retries=False, timeout=60)
         self.secrets, self.parents, self.limited, self.kept_policies = {}, {}, set(), set()
         self.history, self.seen = [], Counter()
 
@@ -118,15 +133,19 @@ class Comparison:
         self.random.choices(commands, weights)[0]()
 
     def allowed(self, index, key):
-        if (index, key) not in self.clients:
-            self.clients[index, key] = self.stores[index].s3(*key)
-        s3, requests = self.clients[index, key], {}
-        for bucket, name in OBJECTS:
-            requests[f"get {bucket}/{name}"] = is_allowed(s3.get_object, Bucket=bucket, Key=name)
-            requests[f"put {bucket}/{name}"] = is_allowed(s3.put_object, Bucket=bucket, Key=f"{name}-new")
-            requests[f"delete {bucket}/{name}"] = is_allowed(s3.delete_object, Bucket=bucket, Key=f"{name}-new")
-        requests |= {f"list {bucket}": is_allowed(s3.list_objects_v2, Bucket=bucket) for bucket in ("red", "blue")}
-        return {request for request, outcome in requests.items() if outcome}
+        """The requests that succeed, and the buckets that ListBuckets shows. boto3 would take most of the test's time."""
+        store, credentials = self.stores[index], Credentials(*key)
+
+        def send(method, path):
+            url, now = urlsplit(f"{store.url}/{path}"), datetime.now(UTC)
+            headers = {"Host": url.netloc, "x-amz-date": f"{now:%Y%m%dT%H%M%SZ}", "x-amz-content-sha256": EMPTY_SHA256}
+            signed = {"region": store.region, "credentials": credentials, "content_sha256": EMPTY_SHA256, "date": now}
+            answer = self.pool.request(method, url.geturl(), headers=sign_v4_s3(method=method, url=url, headers=headers, **signed))
+            assert answer.status in (200, 204, 403), self.story(f"{method} {url.geturl()}: {answer.status} {answer.data}")
+            return answer
+
+        shown = re.findall("<Name>(.*?)</Name>", send("GET", "").data.decode())
+        return {request for request in REQUESTS if send(*request).status != 403} | {("see", bucket) for bucket in shown}
 
     def cause_of_fewer_rights(self, key_id):
         if key_id in self.kept_policies:
@@ -147,7 +166,7 @@ class Comparison:
             self.seen[cause] += 1
 
 
-@pytest.mark.parametrize("seed", range(4))
+@pytest.mark.parametrize("seed", range(int(os.environ.get("HOLDFAST_SEEDS", "4"))))
 def test_holdfast_never_allows_more_than_minio(site, minio, seed):
     comparison = Comparison([minio, as_minio(site)], seed)
     for s3 in (store.s3() for store in comparison.stores):
