@@ -7,9 +7,11 @@ import subprocess
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import nullcontext
+from functools import partial
 from io import BytesIO
 from pathlib import Path
 from threading import Event
+from timeit import repeat, timeit
 
 import pytest
 import urllib3
@@ -294,7 +296,10 @@ def test_a_flood_of_sealed_requests_leaves_memory_gets_and_operators_alone(site,
     root.user_add("ann", SECRET)
     root.attach_policy(["readwrite"], user="ann")
     # Only the derived key shows that this body is not sealed with the user's secret.
-    body, statuses = bytes(133), Counter()
+    body, statuses, calls_s, gets_s = bytes(133), Counter(), [], []
+
+    def get():
+        assert s3.get_object(Bucket="app", Key="kept")["Body"].read() == b"kelp"
 
     def flood():
         while not ends.wait(0.05):
@@ -305,13 +310,15 @@ def test_a_flood_of_sealed_requests_leaves_memory_gets_and_operators_alone(site,
         try:
             until(lambda: statuses[503])
             for number in range(10):
-                root.user_add(f"user-{number}", SECRET)
-                for _ in range(10):
-                    assert s3.get_object(Bucket="app", Key="kept")["Body"].read() == b"kelp"
+                calls_s.append(timeit(partial(root.user_add, f"user-{number}", SECRET), number=1))
+                gets_s += repeat(get, number=1, repeat=10)
         finally:
             ends.set()
     for each in floods:
         each.result()
+    growth_mib = resident_mib(site, "VmHWM") - before_mib
+    print(f"{dict(statuses)}; memory has grown from {before_mib} MiB by at most {growth_mib} MiB")
+    print(f"the slowest get took {max(gets_s):.3f} s, and the slowest call of the operator {max(calls_s):.3f} s")
     assert set(statuses) == {400, 503}
-    assert resident_mib(site, "VmHWM") - before_mib < 2 * 64 + 48
+    assert growth_mib < 2 * 64 + 48
     until(lambda: resident_mib(site, "VmRSS") - before_mib < 48)

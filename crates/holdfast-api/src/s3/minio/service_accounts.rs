@@ -171,6 +171,10 @@ pub(super) async fn info(input: &CallInput<'_>) -> Reply {
     let (mut account, as_sent) = (keys.describe(&key), KeyDetails::of(&key).minio_policy);
     account["policy"] = as_sent.as_deref().or(key.policy.as_deref()).unwrap_or_default().into();
     account["userProvider"] = "builtin".into();
+    if let (None, Value::Object(fields)) = (key.expires_s, &mut account) {
+        // Only in lists does MinIO write the epoch for never.
+        fields.remove("expiration");
+    }
     Ok(account.to_string())
 }
 
