@@ -109,6 +109,19 @@ def test_why_agrees_with_the_request_and_names_the_statement(site, ada):
     assert typo.returncode == USAGE and "did you mean GetObject?" in typo.stderr
 
 
+def test_a_command_says_if_it_does_something_else_than_it_seems(site, ada):
+    assert "adaa is a new tenant" in site.holdfast("key", "create", "--user", "adaa").stderr
+    assert "tenant" not in site.holdfast("key", "create", "--user", "ada").stderr
+    assert "its groups: design" in site.holdfast("policy", "detach", "editors", "--user", "ada").stdout
+    assert "limits nothing" in site.holdfast("user", "set", "ada", "--quota", "1GB").stderr
+    assert "limits nothing" not in site.holdfast("user", "set", "adaa", "--quota", "1GB").stderr
+    assert "only roles replicate" in site.holdfast("policy", "set", "fill", "--rights", "replicate").stderr
+    assert "the name of a key or of its user" in site.holdfast("why", "ada", "GetObject", "hf://photos/a").stdout
+    for line, advice in [("user create ..", "neither . nor .."), ("key create app --policy editors", "through its --user")]:
+        done = site.holdfast(*line.split(), check=False)
+        assert done.returncode == USAGE and advice in done.stderr, line
+
+
 def test_nobody_becomes_an_operator_without_a_question(site, ada):
     (site.work / "admin.json").write_text(json.dumps(ADMIN), encoding="utf-16")
     assert "--dialect minio" in site.holdfast("policy", "set", "p", "--file", "admin.json", check=False).stderr

@@ -313,7 +313,7 @@ pub fn policy_advice(reason: Option<ErrorReason>) -> Option<&'static str> {
             "if the key is limited to a prefix, name all of it, as in hf://BUCKET/PREFIX/; an administrator sees the rights with `holdfast key rights ID` and `holdfast bucket policy BUCKET`"
         }
         ErrorReason::ActionDenied => {
-            "use another key, or ask an administrator: `holdfast key rights ID` and `holdfast bucket policy BUCKET` show what is allowed, and until when"
+            "use another key, or ask an administrator: `holdfast key rights ID` and `holdfast bucket policy BUCKET` show what is allowed, and `holdfast why` explains a refusal"
         }
         ErrorReason::BucketProtected => {
             "ask an administrator to delete the bucket; `holdfast rm -r hf://BUCKET` empties it"

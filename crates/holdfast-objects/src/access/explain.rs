@@ -169,7 +169,8 @@ async fn caller_of(
                 "ask about the access key that it came from, and see `holdfast role list`",
             ));
         }
-        return of_key("no access key has this id", "compare the id with `holdfast key list`");
+        let advice = "take the id from `holdfast key list`; the name of a key or of its user does not work here";
+        return of_key("no access key has this id", advice);
     };
     if key.state != KeyState::Enabled {
         return of_key("the key is disabled", &format!("run `holdfast key enable {id}`"));

@@ -12,7 +12,7 @@ use holdfast_s3::policy::built_in::FULL_ACCESS;
 use holdfast_terminal::failure::{Changes, Failure};
 use holdfast_terminal::input::arguments::user_name;
 use holdfast_terminal::input::secret_file;
-use holdfast_terminal::print::{Printer, escape_control, print_warnings, short_date, table};
+use holdfast_terminal::print::{Printer, escape_control, note, print_warnings, short_date, table};
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
@@ -113,7 +113,14 @@ pub async fn run(command: KeyCommand, json: bool) -> Result<(), Failure> {
                 secret_access_key: secret_file.as_deref().map(secret_file::read).transpose()?,
                 ..NewKey::default()
             };
-            let created = create(&rest.client_or_key()?, new, limits.rights()?, reuse_id).await?;
+            let (rest, limits) = (rest.client_or_key()?, limits.rights()?);
+            let new_tenant = unknown_user(&rest, new.user.as_deref()).await;
+            let created = create(&rest, new, limits, reuse_id).await?;
+            if let Some(name) = new_tenant {
+                note(format_args!(
+                    "note: {name} is a new tenant, which owns the buckets that it creates and sees no others"
+                ));
+            }
             print_warnings(&created.key.warnings);
             let mut lines = format!(
                 "export AWS_ACCESS_KEY_ID={}",
@@ -148,6 +155,12 @@ pub async fn run(command: KeyCommand, json: bool) -> Result<(), Failure> {
         }
     }
     out.finish()
+}
+
+/// The name, if a key for it founds a tenant, which a typing error also does. A failure only costs a note.
+async fn unknown_user(rest: &RestClient, name: Option<&str>) -> Option<String> {
+    let error = rest.user_in_detail(name?).await.err()?;
+    name.filter(|_| error.has_code("no_such_user")).map(str::to_owned)
 }
 
 async fn create(

@@ -77,7 +77,13 @@ impl KeyLimitArgs {
     /// `None` if no flag was given.
     pub fn rights(&self) -> Result<Option<KeyRights>, Failure> {
         if let Some(path) = &self.policy {
-            let policy = Some(policy_file::read(path, PolicyHolder::AccessKey)?);
+            // `user create` and `group create` take the name of a policy with the same flag.
+            let policy = Some(policy_file::read(path, PolicyHolder::AccessKey).map_err(|failure| {
+                if path.as_os_str() == "-" || path.extension().is_some() || path.exists() {
+                    return failure;
+                }
+                failure.with_advice("name a file; a key gets named policies through its --user, and a role by --attach")
+            })?);
             return Ok(Some(KeyRights {
                 policy,
                 ..KeyRights::default()

@@ -180,6 +180,9 @@ async fn set(args: &PolicySetArgs, out: &mut Printer) -> Result<(), Failure> {
         new.allows = scoped_rights(&args.rights, &args.bucket, args.prefix.clone());
     }
     let answer = rest.set_policy(name, &new).await?;
+    if args.rights.iter().any(|right| matches!(right, RightArg::Replicate)) {
+        note("warning: a named policy lets only roles replicate; a key needs --rights replicate of its own");
+    }
     let text = match &holders[..] {
         [] => format!("{name} is set. Attach it with: holdfast policy attach {name} --user USER, or --group GROUP"),
         holders => format!("{name} is replaced for {}", some_of(holders)),
@@ -223,7 +226,12 @@ async fn change_holder(
         (change.attach, change.detach) = (attach, detach);
         let answer = rest.change_user(name, &change).await.map_err(or_too_old)?;
         let policies = (answer.users.first()).map(|user| policy_names(&user.policies, &user.inline_policies));
-        return user::print(&answer, &in_words(name, policies), out);
+        let mut text = in_words(name, policies);
+        // Detaching a policy from the user does not take it away if a group has it.
+        if let Some(user) = answer.users.first().filter(|user| !user.groups.is_empty()) {
+            text += &format!("\nIt also has those of its groups: {}", or_none(&user.groups));
+        }
+        return user::print(&answer, &text, out);
     }
     // The command line requires either --user or --group.
     let (name, mut change) = (args.group.as_deref().unwrap_or_default(), GroupChange::default());

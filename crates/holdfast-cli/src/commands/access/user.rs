@@ -11,7 +11,7 @@ use holdfast_terminal::confirm::confirm;
 use holdfast_terminal::failure::Failure;
 use holdfast_terminal::input::arguments::{group_name, policy_name, user_name};
 use holdfast_terminal::input::policy_file;
-use holdfast_terminal::print::{Printer, escape_control, print_warnings, table};
+use holdfast_terminal::print::{Printer, escape_control, note, print_warnings, table};
 use holdfast_terminal::wording::{amount, some_of};
 use serde_json::{Value, json};
 
@@ -63,7 +63,7 @@ pub struct UserArgs {
 #[derive(Args, Debug)]
 pub struct UserCreateArgs {
     /// Name of the user
-    #[arg(value_parser = user_name)]
+    #[arg(value_parser = new_user_name)]
     name: String,
     /// The user owns the buckets that it creates, and sees no others. Without --policy and --group, it gets full-access
     #[arg(long)]
@@ -81,6 +81,14 @@ pub struct UserCreateArgs {
     rest: RestArgs,
 }
 
+/// The name is a part of the URL, from which the client removes `.` and `..`.
+fn new_user_name(text: &str) -> Result<String, String> {
+    if matches!(text, "." | "..") {
+        return Err("The name of a new user is neither . nor ..".to_owned());
+    }
+    user_name(text)
+}
+
 /// Runs `user …`.
 pub async fn run(command: UserCommand, json: bool) -> Result<(), Failure> {
     let mut out = Printer::new(json);
@@ -90,6 +98,11 @@ pub async fn run(command: UserCommand, json: bool) -> Result<(), Failure> {
         UserCommand::Show(args) => show(&args, &mut out).await?,
         UserCommand::Set(args) => {
             let answer = RestAnswer::from_json(user_quota::set(&args).await?.into_json())?;
+            if args.sets_quota() && answer.users.iter().any(UserDetails::is_shared) {
+                note(
+                    "warning: a shared user owns no buckets, so its quota limits nothing; use `holdfast bucket set --quota`",
+                );
+            }
             print_table(&answer, user_quota::markers_of(&args).await, &mut out)?;
         }
         UserCommand::Disable(args) => set_state(&args, DISABLED, &mut out).await?,

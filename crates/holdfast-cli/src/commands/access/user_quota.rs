@@ -45,6 +45,13 @@ pub struct UserSetArgs {
     rest: RestArgs,
 }
 
+impl UserSetArgs {
+    pub fn sets_quota(&self) -> bool {
+        let flags = [self.quota, self.quota_objects, self.max_buckets];
+        flags.iter().flatten().any(|limit| limit.0.is_some())
+    }
+}
+
 /// Parses `--max-buckets` and `--max-keys`. They take `default` instead of `off`, because there is always a limit.
 fn count_or_default(text: &str) -> Result<OrOff<u64>, &'static str> {
     if text.trim().eq_ignore_ascii_case("default") {
