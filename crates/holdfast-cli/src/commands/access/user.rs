@@ -97,7 +97,7 @@ pub async fn run(command: UserCommand, json: bool) -> Result<(), Failure> {
         UserCommand::List { rest } => print_table(&rest.client()?.users_in_detail().await?, None, &mut out)?,
         UserCommand::Show(args) => show(&args, &mut out).await?,
         UserCommand::Set(args) => {
-            let answer = RestAnswer::from_json(user_quota::set(&args).await?.into_json())?;
+            let answer = RestAnswer::<UserDetailsList>::from_json(user_quota::set(&args).await?.into_json())?;
             if args.sets_quota() && answer.users.iter().any(UserDetails::is_shared) {
                 note(
                     "warning: a shared user owns no buckets, so its quota limits nothing; use `holdfast bucket set --quota`",
