@@ -461,7 +461,7 @@ impl Case<'_> {
             user => format!("arn:aws:iam:::user/{user}"),
         };
         Cause::new(
-            Decider::Rule("the bucket's owner"),
+            Decider::Rule("the bucket"),
             format!("{who}, and neither the bucket's policy nor an ACL allows it{blocked}"),
             Some(format!("{allow_it} to {principal} in the bucket's policy")),
         )

@@ -108,12 +108,12 @@ pub(crate) fn names_client(backend: &Backend, bucket: &Bucket, name: &str) -> bo
 }
 
 /// Refuses a shared user as the owner of a bucket (rule I1).
-pub(crate) async fn require_tenant(backend: &Backend, name: &str) -> BackendResult<()> {
+pub(crate) async fn require_tenant(backend: &Backend, name: &str, bucket: &str, remedy: &str) -> BackendResult<()> {
     let user = user_row(&backend.client, name).await?.live();
     if user.is_some_and(|user| user.kind == UserKind::Shared) {
         let message = format!(
-            "Here {name} is a shared user, which works in the buckets without an owner and cannot own one. Give the \
-             bucket to a tenant, or to nobody."
+            "The bucket {bucket} cannot belong to {name}. Here {name} is a shared user, which works in the buckets \
+             without an owner. {remedy}"
         );
         return Err(InvalidArgument.because(message).into());
     }

@@ -22,7 +22,13 @@ pub async fn give_bucket(
 ) -> BackendResult<BucketAccess> {
     require_users(backend, user.into_iter().collect()).await?;
     if let Some(user) = user {
-        require_tenant(backend, user).await?;
+        require_tenant(
+            backend,
+            user,
+            &bucket.name,
+            "Give the bucket to a tenant, or to nobody.",
+        )
+        .await?;
         require_no_audit_target(backend, bucket, user).await?;
         require_room_for_bucket(backend, bucket, user).await?;
     }

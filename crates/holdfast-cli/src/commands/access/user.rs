@@ -50,7 +50,7 @@ pub enum UserCommand {
 #[derive(Args, Debug)]
 pub struct UserArgs {
     /// Name of the user
-    #[arg(value_parser = user_name)]
+    #[arg(value_parser = name_in_url)]
     name: String,
     #[command(flatten)]
     rest: RestArgs,
@@ -63,7 +63,7 @@ pub struct UserArgs {
 #[derive(Args, Debug)]
 pub struct UserCreateArgs {
     /// Name of the user
-    #[arg(value_parser = new_user_name)]
+    #[arg(value_parser = name_in_url)]
     name: String,
     /// The user owns the buckets that it creates, and sees no others. Without --policy and --group, it gets full-access
     #[arg(long)]
@@ -82,9 +82,9 @@ pub struct UserCreateArgs {
 }
 
 /// The name is a part of the URL, from which the client removes `.` and `..`.
-fn new_user_name(text: &str) -> Result<String, String> {
+fn name_in_url(text: &str) -> Result<String, String> {
     if matches!(text, "." | "..") {
-        return Err("The name of a new user is neither . nor ..".to_owned());
+        return Err("This command cannot take . or .. as the name of a user".to_owned());
     }
     user_name(text)
 }

@@ -362,7 +362,8 @@ pub(super) async fn translate(
     definition: &mut BucketDefinition,
 ) -> RequestResult<Vec<String>> {
     if let Some(user) = &definition.user {
-        require_tenant(backend, user).await?;
+        let remedy = "Delete that user and restore again, or restore only the other buckets.";
+        require_tenant(backend, user, name, remedy).await?;
     }
     let (old, mut warnings) = (definition.name.as_str(), Vec::new());
     let mut translation = Translation {
