@@ -24,10 +24,10 @@ def policy_of_size(size):
     return written([1 + size - len(written([1]))])
 
 
-def assert_refused(site, limit, method, path, document):
+def assert_refused(site, limit, method, path, document, error="bad_request"):
     before = [site.rest("GET", f"/v1/{kind}") for kind in ("users", "groups", "policies", "roles")]
     status, answer = answer_of(site, 0, method, path, document)
-    assert (status, answer.get("error")) in [(409, "limit_exceeded"), (400, "bad_request")], (path, answer)
+    assert (status, answer.get("error")) in [(409, "limit_exceeded"), (400, error)], (path, answer)
     assert re.search(limit, answer["message"]) and answer["what_to_do"], answer
     assert [site.rest("GET", f"/v1/{kind}") for kind in ("users", "groups", "policies", "roles")] == before
 
@@ -55,7 +55,7 @@ def test_the_sizes_of_policies_and_names(site):
     # The server may store AWS's dialect without its spaces.
     for dialect in ("aws", "minio"):
         large = {"allows": {"policy": policy_of_size(21 * 1024)}, "dialect": dialect}
-        assert_refused(site, "20,?480|20 Ki?B", "PUT", "policies/large", large)
+        assert_refused(site, "20,?480|20 Ki?B", "PUT", "policies/large", large, "malformed_policy")
     halves = {name: policy_of_size(5 * 1024) for name in ("first", "second")}
     for holder in ("users/ada", "groups/staff"):
         site.rest("PUT", f"/v1/{holder}", {"inline_policies": halves})

@@ -145,6 +145,8 @@ def test_keys_keep_their_answers_and_an_old_gateway_refuses_what_it_cannot_judge
         for s3, _ in of_nodes:
             assert [status_at(s3, keys["alice"], method, "/alices/cat") for method in ("GET", "PUT")] == [200, 403]
             assert all([status_at(s3, key, "GET", f"/photos/{name}") for name in ("cat", "secret")] == [200, 403] for key in new_keys)
+        # The gateway cannot list a role that it cannot read. All its other answers stay.
+        before["root", of_gateway]["GET /v1/roles"] = 500
         assert_unchanged(set(keys) - of_alice)
 
 
