@@ -41,7 +41,7 @@ async fn policy_list(
     identities: &Identities<'_>,
     policies: Vec<(String, StoredPolicy)>,
 ) -> ApiResult<SortedJson<PolicyList>> {
-    let (mut list, mut uses) = (PolicyList::default(), identities.policy_uses().await?);
+    let (mut list, mut uses) = (PolicyList::default(), identities.uses_of(&policies).await?);
     for (name, stored) in policies {
         let mut shown = PolicyJson::default();
         if let Some(uses) = uses.remove(&name) {

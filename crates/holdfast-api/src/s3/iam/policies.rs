@@ -80,7 +80,7 @@ pub(super) async fn create(call: &IamCall<'_>) -> IamResult<Elements> {
 
 pub(super) async fn get(call: &IamCall<'_>) -> IamResult<Elements> {
     let (name, policy) = named_policy(call).await?;
-    let uses = call.identities.policy_uses().await?;
+    let uses = call.identities.uses_of(&[(name.to_owned(), policy.clone())]).await?;
     Ok(vec![("Policy", describe(name, &policy, uses.get(name)))])
 }
 
@@ -92,7 +92,7 @@ pub(super) async fn delete(call: &IamCall<'_>) -> IamResult<Elements> {
 
 pub(super) async fn list(call: &IamCall<'_>) -> IamResult<Elements> {
     let mut policies = call.identities.policies().await?;
-    let uses = call.identities.policy_uses().await?;
+    let uses = call.identities.uses_of(&policies).await?;
     let request = &call.request;
     policies.retain(|(name, policy)| {
         let other_scope = if built_in(name).is_some() { "Local" } else { "AWS" };

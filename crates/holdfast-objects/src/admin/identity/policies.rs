@@ -118,15 +118,16 @@ impl Identities<'_> {
         }
         let stamp = self.policy(name).await?.stamp;
         // The first check only spares a policy that is in use the write of a mark.
-        self.require_unattached(name).await?;
+        self.require_unattached(name, stamp).await?;
         let token = mark::<StoredPolicy>(self.backend, name, stamp).await?;
-        self.require_unattached(name).await?;
+        self.require_unattached(name, stamp).await?;
         delete_marked::<StoredPolicy>(self.backend, name, token).await
     }
 
-    async fn require_unattached(&self, name: &str) -> AdminResult<()> {
+    async fn require_unattached(&self, name: &str, stamp: u64) -> AdminResult<()> {
         let users = rows::all::<StoredUser>(self.backend).await?;
-        let uses = self.uses_with(users).await?.remove(name).unwrap_or_default();
+        let mut uses = self.uses_with(users, vec![(name, stamp)]).await?;
+        let uses = uses.remove(name).unwrap_or_default();
         let mut holders = Vec::new();
         for (kind, names) in [("user", uses.users), ("group", uses.groups), ("role", uses.roles)] {
             holders.extend(names.iter().map(|name| format!("the {kind} {name}")));
@@ -136,16 +137,25 @@ impl Identities<'_> {
 
     /// Has an entry for every policy. A reference to an earlier policy of the same name does not count.
     pub async fn policy_uses(&self) -> AdminResult<BTreeMap<String, PolicyUses>> {
-        let users = self.users().await?;
-        self.uses_with(users).await
+        self.uses_of(&self.policies().await?).await
     }
 
-    async fn uses_with(&self, users: Vec<(String, StoredUser)>) -> AdminResult<BTreeMap<String, PolicyUses>> {
+    /// Like [`Self::policy_uses`], but only for these policies, so that a request for one does not read all others.
+    pub async fn uses_of(&self, policies: &[(String, StoredPolicy)]) -> AdminResult<BTreeMap<String, PolicyUses>> {
+        let stamps = Vec::from_iter(policies.iter().map(|(name, policy)| (name.as_str(), policy.stamp)));
+        self.uses_with(self.users().await?, stamps).await
+    }
+
+    async fn uses_with(
+        &self,
+        users: Vec<(String, StoredUser)>,
+        stamps: Vec<(&str, u64)>,
+    ) -> AdminResult<BTreeMap<String, PolicyUses>> {
         let groups = rows::all::<StoredGroup>(self.backend).await?;
         let roles = roles::list(&self.backend.client, "").await?;
         let mut all = BTreeMap::new();
-        for (name, policy) in self.policies().await? {
-            all.insert(name, (policy.stamp, PolicyUses::default()));
+        for (name, stamp) in stamps {
+            all.insert(name.to_owned(), (stamp, PolicyUses::default()));
         }
         let mut count = |holder: &str, held: &BTreeMap<String, u64>, list: fn(&mut PolicyUses) -> &mut Vec<String>| {
             for (name, stamp) in held {
