@@ -9,6 +9,7 @@ const ACTIONS = new Map(Object.entries({
   "s3:DeleteObject": "delete", "s3:ListBucket": "list objects", "s3:GetBucketLocation": "ask for the region",
   "s3:ListBucketMultipartUploads": "list uploads", "s3:AbortMultipartUpload": "abort uploads", "s3:ListMultipartUploadParts": "list parts",
   "s3:ListBucketVersions": "list versions", "s3:Get*": "read objects and settings", "s3:List*": "list",
+  "s3:PutObjectTagging": "set tags", "s3:DeleteObjectTagging": "remove tags",
 }));
 const SUBJECTS = new Map(Object.entries({
   "aws:CurrentTime": "the time", "aws:SourceIp": "the connection's address", "aws:SecureTransport": "the use of TLS",

@@ -19,7 +19,7 @@ export async function show(main, { query, session, signal }) {
       h("p", { class: "dim" }, "You are signed in as ", h("code", {}, session.principal), ".")));
   }
   const keysMax = isOperator ? Infinity : (await get(`/v1/users/${encodeURIComponent(session.user)}`, {}, signal)).users[0].keys_max;
-  const [list, opened, made, told] = [h("div", { class: "sheet" }), h("div"), h("div", { "aria-live": "polite" }), feedback()];
+  const [list, opened, made, told] = [h("div", { class: "sheet key-list" }), h("div"), h("div", { "aria-live": "polite" }), feedback()];
   told.node.classList.add("new");
   const name = text("Name of the new key", { placeholder: "Purpose", maxlength: 200 });
   // The page Users links to the keys of one user, and a key that is made there is meant for that user.
