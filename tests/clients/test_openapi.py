@@ -188,13 +188,22 @@ with check("the stream of the whole cluster is as the document says"):
     figures = json.load(ask("/v1/stats"))["average"]
     assert stats and all(told.keys() == figures.keys() for told in stats.values()), stats
 
+
+def with_stated_maximum(schema):
+    """An unsigned field has the format int64 and a greater maximum. Schemathesis would replace that by the format's."""
+    if schema.get("format") == "int64" and schema.get("maximum", 0) >= 2**63:
+        del schema["format"]
+    return schema
+
+
 with check("thousands of requests made from the document are answered as it says"):
     # What the examples name, so that they find something.
     ask("/v1/buckets/photos", "PUT")
     ask("/v1/buckets/photos/objects/cat.jpg", "PUT", b"meow", {**BEARER, "Content-Type": "image/jpeg"})
     (WORK / "schemathesis.toml").write_text(CONFIG)
+    (WORK / "openapi.json").write_text(json.dumps(json.loads(json.dumps(document), object_hook=with_stated_maximum)))
     command = [Path(sys.executable).parent / "schemathesis", "--config-file", WORK / "schemathesis.toml", "run"]
-    command += [f"{REST}/v1/openapi.json", "-H", f"Authorization: Bearer {ADMIN_TOKEN}", "--checks", "all", *EXCLUDED]
+    command += [WORK / "openapi.json", "--url", REST, "-H", f"Authorization: Bearer {ADMIN_TOKEN}", "--checks", "all", *EXCLUDED]
     # One worker: with several, CPython 3.11 loses count in `ast.parse`, which hypothesis calls from all of them.
     command += ["--max-examples", EXAMPLES, "--seed", "1", "--no-color"]
     done = subprocess.run([str(word) for word in command], cwd=WORK, capture_output=True, text=True, timeout=RUN_S_MAX)

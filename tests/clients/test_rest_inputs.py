@@ -862,6 +862,41 @@ def _(op: str, name: str) -> None:
     assert call(op, name=named).status_code == (409 if is_creation else 200)
 
 
+@probe("create_user create_group set_policy", "once")
+def _(op: str, name: str) -> None:
+    given = allowing(SCOPE) if op == "set_policy" else {"name": fresh()}
+    ok(op, given, once="true")
+    assert call(f"delete_{op.split('_')[1]}", name=given["name"]).ok
+    assert call(op, given, once="true").status_code == 409
+    ok(op, given)
+
+
+@probe("create_key", "once")
+def _(op: str, name: str) -> None:
+    given = {".user": fresh()}
+    ok(op, given, once="true")
+    ok("delete_user", name=given[".user"])
+    assert call(op, given, once="true").status_code in (404, 409)
+    ok(op, given)
+
+
+@probe("create_key", "reuse")
+def _(op: str, name: str) -> None:
+    given = {".access_key_id": fresh(), ".secret_access_key": "a chosen secret"}
+    assert call("delete_key", id=ok(op, given)["access_key_id"]).ok
+    assert call(op, given).status_code == 409
+    ok(op, given, reuse="true")
+
+
+@probe("create_key", "minio_dialect")
+def _(op: str, name: str) -> None:
+    # In MinIO's dialect, this resource also covers the bucket.
+    statement = {"Effect": "Allow", "Action": ["s3:*"], "Resource": ["arn:aws:s3:::probed/*"]}
+    given = {".policy": json.dumps({"Version": "2012-10-17", "Statement": [statement]})}
+    for dialect, covers_bucket in (("true", True), ("false", False)):
+        assert ('"arn:aws:s3:::probed"' in ok(op, given, minio_dialect=dialect)["policy"]) == covers_bucket
+
+
 CONDITION = {"IpAddress": {"aws:SourceIp": "192.0.2.0/24"}, "Bool": {"aws:SecureTransport": "true"}}
 ASKED_VERSION = new_version("explained")["version_id"]
 ONE_VERSION = {"Effect": "Allow", "Action": "s3:GetObjectVersion", "Resource": "arn:aws:s3:::locks/explained", "Condition": CONDITION}

@@ -184,6 +184,8 @@ holdfast(
     "role set over --rights admin --for 2s --trust group:corp:readers",
     *(f"role set {name} --rights read,write {TRUSTED}" for name in ("narrowed", "deleted")),
 )
+# The role `over` must have expired, however quickly the commands have returned.
+time.sleep(2)
 
 with check("a role gives its rights to those that it trusts, and to nobody else"):
     assert rights(assume(STRANGER, "readers")) == rights(assume(DISABLED, "readers")) == rights(assume(MEMBER, "readers")) == "get"

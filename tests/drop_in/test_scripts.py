@@ -260,3 +260,26 @@ def test_an_import_that_fails_late_stops_no_client_and_brings_no_bucket_back(hos
         assert bucket_names(store.s3()) == ["sound", "troubled"]
         assert_serves(store.s3(), start=2)
         assert "is complete" not in host.log.read_text() and "see the server's log" not in holdfast("cluster", "status", "--details")
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize("host", ["minio"], indirect=True)
+def test_users_and_groups_come_along_at_the_start_and_a_later_one_undoes_no_change(host, binary):
+    with host.serving(SERVER, ROOT_KEY) as store:
+        store.s3().create_bucket(Bucket="app")
+        store.s3().put_object(Bucket="app", Key="a", Body=b"one")
+        host.initialise(f"""
+            mc admin user add store ann {PASSWORD}
+            mc admin group add store staff ann
+            mc admin policy attach store readonly --group staff""")
+    (host.directory / "bin/minio").unlink()
+    (host.directory / "bin/minio").symlink_to(binary)
+    importing = ROOT_KEY | {"HOLDFAST_IMPORT_MINIO": "yes"}
+    with host.serving(SERVER, importing) as store:
+        ann = store.s3("ann", PASSWORD)
+        assert ann.get_object(Bucket="app", Key="a")["Body"].read() == b"one"
+        assert refusal(ann.put_object, Bucket="app", Key="b") == (403, "AccessDenied")
+        until(lambda: "is complete" in host.log.read_text(), 120)
+        host.initialise("mc admin policy detach store readonly --group staff")
+    with host.serving(SERVER, importing) as store:
+        assert refusal(store.s3("ann", PASSWORD).get_object, Bucket="app", Key="a") == (403, "AccessDenied")

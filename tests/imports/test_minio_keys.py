@@ -283,7 +283,7 @@ def test_an_import_during_an_upgrade_stores_only_what_the_old_member_can_read(mi
         ann = store_of(cluster, minio).s3("ann", SECRET)
         assert is_allowed(ann.put_object, Bucket="plain", Key="new") and not is_allowed(ann.get_object, Bucket="plain", Key="new")
         by_hand = statement("Allow", "GetObject", "plain/*", Condition={"StringEquals": {"minio:ExistingObjectTag/kind": "open"}})
-        refused = site.holdfast("key", "create", "--policy", write_policy(work, "by-hand", [by_hand]), check=False)
+        refused = site.holdfast("key", "create", "tags", "--policy", write_policy(work, "by-hand", [by_hand]), check=False)
         assert refused.returncode != 0 and "upgrade" in refused.stderr, refused
 
 
