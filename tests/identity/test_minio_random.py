@@ -1,4 +1,4 @@
-"""Seeded random admin commands go to real MinIO and to Holdfast, each followed by S3 requests of every key.
+"""Seeded random admin commands go to real MinIO and to Holdfast, and each that succeeds is followed by S3 requests of every key.
 
 Holdfast must never allow more. Where it allows less, or answers a command differently, the cause must be one of `DIFFERENCES`.
 `HOLDFAST_SEEDS=20` runs more seeds.
@@ -28,7 +28,8 @@ MANUAL = Path(__file__).parents[2] / "docs/reference/minio.md"
 DISABLED_GROUP = "A disabled group refuses every request of its members."
 KEPT_POLICY = "An update without a policy keeps the policy"
 OWN_KEYS = "A user's own keys follow Holdfast's rules."
-DIFFERENCES = (DISABLED_GROUP, KEPT_POLICY, OWN_KEYS)
+NO_INTERNAL_ERROR = "Attaching to a disabled group, detaching from one, and removing a built-in policy fail with 400, not 500."
+DIFFERENCES = (DISABLED_GROUP, KEPT_POLICY, OWN_KEYS, NO_INTERNAL_ERROR)
 
 STEPS = 120
 USERS, GROUPS, OWN_POLICIES = ["ann", "bob", "eve"], ["staff", "guests"], ["first", "second", "third"]
@@ -52,15 +53,21 @@ class Comparison:
 
     def __init__(self, stores, seed):
         self.stores, self.random, self.numbers = stores, random.Random(seed), count()
-        self.roots, self.pool = [Admin(store) for store in stores], urllib3.PoolManager(retries=False, timeout=60)
+        self.roots = [Admin(store) for store in stores]
+        # MinIO resets some connections between two requests. Holdfast gets no second try.
+        self.pools = [urllib3.PoolManager(retries=retries, timeout=60) for retries in (3, False)]
         self.secrets, self.parents, self.limited, self.kept_policies = {}, {}, set(), set()
-        self.history, self.seen = [], Counter()
+        self.history, self.seen, self.has_changed = [], Counter(), False
 
     def both(self, method, *arguments, **options):
         """Makes a call with both root keys, and returns whether it has succeeded."""
         self.history.append(f"{method} {arguments} {options}")
         expected, found = (error_of(getattr(root, method), *arguments, **options) for root in self.roots)
+        if "Specified group is disabled" in expected.get("Message", ""):
+            expected["Code"] = "XMinioAdminInvalidArgument"
+            self.seen[NO_INTERNAL_ERROR] += 1
         assert found.get("Code") == expected.get("Code"), self.story(f"MinIO: {expected}, Holdfast: {found}")
+        self.has_changed |= not found
         return not found
 
     def story(self, end):
@@ -96,7 +103,7 @@ class Comparison:
                 return
         elif not self.both("add_account", **fields):
             return
-        self.secrets[key_id], self.parents[key_id] = SECRETS[0], user
+        self.secrets[key_id], self.parents[key_id], self.has_changed = SECRETS[0], user, True
         self.limited |= {key_id} if policy else set()
 
     def update_account(self, key_id):
@@ -134,17 +141,20 @@ class Comparison:
 
     def allowed(self, index, key):
         """The requests that succeed, and the buckets that ListBuckets shows. boto3 would take most of the test's time."""
-        store, credentials = self.stores[index], Credentials(*key)
+        store, pool, credentials = self.stores[index], self.pools[index], Credentials(*key)
 
         def send(method, path):
             url, now = urlsplit(f"{store.url}/{path}"), datetime.now(UTC)
             headers = {"Host": url.netloc, "x-amz-date": f"{now:%Y%m%dT%H%M%SZ}", "x-amz-content-sha256": EMPTY_SHA256}
             signed = {"region": store.region, "credentials": credentials, "content_sha256": EMPTY_SHA256, "date": now}
-            answer = self.pool.request(method, url.geturl(), headers=sign_v4_s3(method=method, url=url, headers=headers, **signed))
+            answer = pool.request(method, url.geturl(), headers=sign_v4_s3(method=method, url=url, headers=headers, **signed))
             assert answer.status in (200, 204, 403), self.story(f"{method} {url.geturl()}: {answer.status} {answer.data}")
             return answer
 
-        shown = re.findall("<Name>(.*?)</Name>", send("GET", "").data.decode())
+        buckets = send("GET", "").data.decode()
+        if "InvalidAccessKeyId" in buckets:
+            return set()
+        shown = re.findall("<Name>(.*?)</Name>", buckets)
         return {request for request in REQUESTS if send(*request).status != 403} | {("see", bucket) for bucket in shown}
 
     def cause_of_fewer_rights(self, key_id):
@@ -155,6 +165,7 @@ class Comparison:
         return DISABLED_GROUP if any(json.loads(minio.group_info(group))["status"] == "disabled" for group in groups) else None
 
     def compare_rights(self):
+        self.has_changed = False
         for key_id in [*USERS, *self.accounts()]:
             expected, found = (self.allowed(index, (key_id, self.secrets[key_id])) for index in range(2))
             assert found <= expected, self.story(f"only Holdfast allows {key_id} to {sorted(found - expected)}")
@@ -180,7 +191,8 @@ def test_holdfast_never_allows_more_than_minio(site, minio, seed):
         assert comparison.both("attach_policy", [policy], user=user)
     for _ in range(STEPS):
         comparison.command()
-        comparison.compare_rights()
+        if comparison.has_changed:
+            comparison.compare_rights()
     print(comparison.seen)
     assert comparison.seen["equal, and some allowed"] > STEPS / 4, "the run has compared too few rights"
 
