@@ -39,6 +39,7 @@ INIT_SCRIPT = f"""
     admin group add root readers bob eve
     admin policy attach root read-app --group readers
     admin user disable root eve
+    admin policy attach root readwrite --user eve
     admin user ls root
     admin user info root bob
     admin user info root nobody

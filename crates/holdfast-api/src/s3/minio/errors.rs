@@ -10,6 +10,7 @@ use http::StatusCode;
 use crate::problem::Problem;
 
 const INVALID_ARGUMENT: &str = "XMinioAdminInvalidArgument";
+pub(super) const NO_SUCH_USER: &str = "XMinioAdminNoSuchUser";
 const KEY_NOT_ALLOWED: &str = "XMinioIAMServiceAccountNotAllowed";
 
 pub(super) type MinioResult<T> = Result<T, MinioError>;
@@ -53,7 +54,7 @@ impl From<AdminError> for MinioError {
                 let message = "The group does not exist. See `mc admin group ls`";
                 return Self::new(missing, "XMinioAdminNoSuchGroup", message);
             }
-            AdminError::NoSuch(Kind::User, _) => (missing, "XMinioAdminNoSuchUser"),
+            AdminError::NoSuch(Kind::User, _) => (missing, NO_SUCH_USER),
             AdminError::NoSuch(..) => (missing, "XMinioAdminNoSuchPolicy"),
             AdminError::Exists(Kind::Key, _) => (refused, KEY_NOT_ALLOWED),
             AdminError::InUse { kind: Kind::Policy, .. } => (refused, "XMinioIAMPolicyInUse"),

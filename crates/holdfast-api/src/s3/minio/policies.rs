@@ -13,6 +13,7 @@ use serde_json::json;
 
 use super::errors::{MinioError, MinioResult};
 use super::input::{CallInput, Reply, given};
+use super::users::enabled_user;
 use crate::json::time;
 
 #[derive(Deserialize)]
@@ -137,6 +138,7 @@ async fn change_policies(
     match holder {
         Holder::User(name) => {
             input.audit(name, &format!("policies of the user: {named}"));
+            enabled_user(input, name).await?;
             let changed = identities.change_user(name, &change).await?;
             Ok([changed.before.grants, changed.after.grants])
         }

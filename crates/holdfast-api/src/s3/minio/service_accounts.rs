@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 
 use super::errors::{MinioError, MinioResult};
 use super::input::{CallInput, Reply, given};
+use super::users::enabled_user;
 use crate::json::time;
 
 /// The body of both a creation and an update, which puts `new` before the names.
@@ -156,7 +157,7 @@ pub(super) async fn add(input: &CallInput<'_>) -> Reply {
         ManagedKeys::All { identities, .. } if is_of_root => identities.create_key(key).await?,
         ManagedKeys::All { identities, .. } => {
             // Through `create_key`, a misspelled name would become a tenant.
-            let user = identities.user(parent).await?;
+            let user = enabled_user(input, parent).await?;
             identities.create_key_of(&user, key).await?
         }
         ManagedKeys::Own(owner) => owner.create(key).await?,

@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 
 use holdfast_objects::access::identity::StoredUser;
 use holdfast_objects::admin::identity::{AdminError, IdentityChange, NameChange};
+use http::StatusCode;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::errors::{MinioError, MinioResult};
+use super::errors::{MinioError, MinioResult, NO_SUCH_USER};
 use super::input::{CallInput, Reply};
 use crate::json::time;
 
@@ -144,6 +145,16 @@ pub(super) async fn group_info(input: &CallInput<'_>) -> Reply {
 pub(super) async fn list_groups(input: &CallInput<'_>) -> Reply {
     let groups = input.identities()?.groups().await?;
     Ok(json!(Vec::from_iter(groups.into_iter().map(|(name, _)| name))).to_string())
+}
+
+/// MinIO gives a disabled user neither policies nor keys. Here it would otherwise have more rights once it is enabled.
+pub(super) async fn enabled_user(input: &CallInput<'_>, name: &str) -> MinioResult<StoredUser> {
+    let user = input.identities()?.user(name).await?;
+    if !user.is_enabled {
+        let message = "The user is disabled. Enable it first";
+        return Err(MinioError::new(StatusCode::NOT_FOUND, NO_SUCH_USER, message));
+    }
+    Ok(user)
 }
 
 /// As in MinIO, an operator cannot lock itself out by one call.
