@@ -183,7 +183,8 @@ fn before_the_upgrade_keys_get_the_rights_and_the_state_of_their_users() {
 fn before_the_upgrade_no_key_gets_a_condition_on_a_tag() {
     let tagged = |effect| {
         let condition = json!({ "StringEquals": { "s3:ExistingObjectTag/kind": "open" } });
-        json!({ "Statement": [with(statement(effect, "s3:GetObject", "one/*"), "Condition", condition)] })
+        let by_tag = with(statement(effect, "s3:GetObject", "one/*"), "Condition", condition);
+        json!({ "Statement": [statement("Allow", "s3:PutObject", "*"), by_tag] })
     };
     let mut files = export_files();
     files["policies"]["read"] = tagged("Allow");
