@@ -155,12 +155,9 @@ impl RunningNode {
     async fn prepare_row(&self, hello: &Hello, put: &mut Put) -> Result<(), WriteFault> {
         let mut row = registry_filter::permitted_row(put).ok_or(WriteFault::Damaged)?;
         self.check_locks(&row).await?;
-        if let RegistryEntry::Key(key) = &row.entry
-            && !knows_users(hello)
-        {
-            // Such a gateway would write the key without its identity, and then accept it whatever its user may do.
-            let needs_identity = self.client.needs_identity(key).await;
-            if needs_identity.map_err(|_| WriteFault::Overloaded)? {
+        if !knows_users(hello) {
+            let drops_limits = self.drops_limits(&row.entry).await;
+            if drops_limits.map_err(|_| WriteFault::Overloaded)? {
                 return Err(WriteFault::NeedsUpgrade);
             }
         }
@@ -175,6 +172,19 @@ impl RunningNode {
             *body = StoredBody::Inline(encode_entry_with(&row.entry, &row.extensions).into());
         }
         Ok(())
+    }
+
+    /// Whether an older gateway that writes this entry would drop a key's identity, or the named policies of a role.
+    /// It may still delete the role.
+    async fn drops_limits(&self, entry: &RegistryEntry) -> Result<bool, ReadFault> {
+        match entry {
+            RegistryEntry::Key(key) => self.client.needs_identity(key).await,
+            RegistryEntry::Setting(role) if role.name.starts_with("role/") && role.value.as_deref() != Some("null") => {
+                let stored = self.client.confirmed_setting(&role.name).await?;
+                Ok(stored.is_some_and(|json| json.contains(r#""policies":"#)))
+            }
+            RegistryEntry::Setting(_) | RegistryEntry::Bucket(_) => Ok(false),
+        }
     }
 }
 
