@@ -33,5 +33,5 @@ def layout(opened: Browser) -> None:
         page.get_by_role("progressbar").wait_for()
         page.get_by_role("heading", name="No change is under way").wait_for(timeout=120_000)
         assert "<b>attic" in members.inner_text() and "node-4" not in members.inner_text()
-        assert page.get_by_role("row", name="scratch").get_by_role("cell").first.inner_text() == "2"
+        assert page.get_by_role("row", name="scratch").get_by_role("cell").nth(1).inner_text() == "2"
         opened.assert_no_complaints()
