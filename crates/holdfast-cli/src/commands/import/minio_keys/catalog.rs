@@ -79,7 +79,7 @@ impl<'a> Catalog<'a> {
             };
             let target = Target::choose(name, &mut reserved, &|name| match cluster.policies.get(name) {
                 Some(here) if means_same(here) => Some(Step::Adopt),
-                Some(here) => is_spare_built_in(here).then_some(Step::Overwrite),
+                Some(here) => (is_spare_built_in(here) && !cluster.tokens_name_policies).then_some(Step::Overwrite),
                 None => (check_policy_name(name).is_ok() && !cluster.deleted.policies.contains(name))
                     .then_some(Step::Create),
             });

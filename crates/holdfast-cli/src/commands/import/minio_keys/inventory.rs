@@ -18,6 +18,8 @@ pub(super) struct IdentityInventory {
     pub groups: BTreeMap<String, GroupJson>,
     pub policies: BTreeMap<String, PolicyJson>,
     pub deleted: DeletedNames,
+    /// The groups of a provider's tokens name policies, so any policy may be in use.
+    pub tokens_name_policies: bool,
 }
 
 impl IdentityInventory {
@@ -43,6 +45,8 @@ impl IdentityInventory {
             let policies = rest.policies().await?.into_typed().policies;
             inventory.policies = policies.into_iter().map(|it| (it.name.clone(), it)).collect();
             inventory.deleted = rest.deleted_names().await?.into_typed();
+            let providers = rest.providers_in_detail().await?.into_typed().providers;
+            inventory.tokens_name_policies = providers.values().any(|provider| provider.groups_name_policies);
         }
         Ok(inventory)
     }

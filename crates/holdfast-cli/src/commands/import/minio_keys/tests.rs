@@ -271,11 +271,15 @@ fn a_built_in_policy_is_overwritten_only_if_nothing_uses_it() {
     let mut files = export_files();
     files["policies"]["readwrite"] = files["policies"]["read"].clone();
     files["user_mappings"]["new"] = json!({ "policy": "readwrite" });
-    for (users, name, overwrites) in [
-        (vec![], "readwrite", true),
-        (vec!["zoe".to_owned()], "readwrite-minio", false),
+    for (users, tokens_name_policies, name, overwrites) in [
+        (vec![], false, "readwrite", true),
+        (vec![], true, "readwrite-minio", false),
+        (vec!["zoe".to_owned()], false, "readwrite-minio", false),
     ] {
-        let mut cluster = IdentityInventory::default();
+        let mut cluster = IdentityInventory {
+            tokens_name_policies,
+            ..IdentityInventory::default()
+        };
         BUILT_IN
             .iter()
             .for_each(|it| put_policy(&mut cluster, it.name, it.text));
