@@ -4,7 +4,6 @@ Holdfast must never allow more. Where it allows less, or answers a command diffe
 `HOLDFAST_SEEDS=20` runs more seeds.
 """
 
-import json
 import os
 import random
 import re
@@ -25,11 +24,10 @@ pytestmark = [pytest.mark.soak, pytest.mark.cluster(nodes=1)]
 
 MANUAL = Path(__file__).parents[2] / "docs/reference/minio.md"
 # Each is a sentence of the manual.
-DISABLED_GROUP = "A disabled group refuses every request of its members."
 KEPT_POLICY = "An update without a policy keeps the policy"
 OWN_KEYS = "A user's own keys follow Holdfast's rules."
 NO_INTERNAL_ERROR = "Attaching to a disabled group, detaching from one, and removing a built-in policy fail with 400, not 500."
-DIFFERENCES = (DISABLED_GROUP, KEPT_POLICY, OWN_KEYS, NO_INTERNAL_ERROR)
+DIFFERENCES = (KEPT_POLICY, OWN_KEYS, NO_INTERNAL_ERROR)
 
 STEPS = 120
 USERS, GROUPS, OWN_POLICIES = ["ann", "bob", "eve"], ["staff", "guests"], ["first", "second", "third"]
@@ -157,13 +155,6 @@ class Comparison:
         shown = re.findall("<Name>(.*?)</Name>", buckets)
         return {request for request in REQUESTS if send(*request).status != 403} | {("see", bucket) for bucket in shown}
 
-    def cause_of_fewer_rights(self, key_id):
-        if key_id in self.kept_policies:
-            return KEPT_POLICY
-        minio = self.roots[0]
-        groups = json.loads(minio.user_info(self.parents.get(key_id, key_id))).get("memberOf", [])
-        return DISABLED_GROUP if any(json.loads(minio.group_info(group))["status"] == "disabled" for group in groups) else None
-
     def compare_rights(self):
         self.has_changed = False
         for key_id in [*USERS, *self.accounts()]:
@@ -172,9 +163,8 @@ class Comparison:
             if found == expected:
                 self.seen["equal, and some allowed" if found else "equal, and none allowed"] += 1
                 continue
-            cause = self.cause_of_fewer_rights(key_id)
-            assert cause, self.story(f"only MinIO allows {key_id} to {sorted(expected - found)}")
-            self.seen[cause] += 1
+            assert key_id in self.kept_policies, self.story(f"only MinIO allows {key_id} to {sorted(expected - found)}")
+            self.seen[KEPT_POLICY] += 1
 
 
 @pytest.mark.parametrize("seed", range(int(os.environ.get("HOLDFAST_SEEDS", "4"))))
