@@ -56,7 +56,7 @@ pub struct Explanation {
 pub struct JudgedStep {
     /// Such as "the policy readers, through the group staff".
     pub source: String,
-    pub outcome: StepOutcome,
+    pub outcome: StepVerdict,
     pub decides: bool,
     /// As JSON, in AWS's dialect.
     pub statement: Option<String>,
@@ -64,7 +64,7 @@ pub struct JudgedStep {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum StepOutcome {
+pub enum StepVerdict {
     Allows,
     Denies,
     Silent,
@@ -211,7 +211,7 @@ fn locked_out(source: &str, why: &str, what_to_do: String) -> Explanation {
         is_allowed: false,
         summary: format!("Every request is refused, because {why}."),
         what_to_do: Some(what_to_do),
-        steps: vec![JudgedStep::deciding(source, StepOutcome::Denies)],
+        steps: vec![JudgedStep::deciding(source, StepVerdict::Denies)],
     }
 }
 
@@ -242,7 +242,7 @@ async fn judge(
 }
 
 impl JudgedStep {
-    fn deciding(source: &str, outcome: StepOutcome) -> Self {
+    fn deciding(source: &str, outcome: StepVerdict) -> Self {
         Self {
             source: source.to_owned(),
             outcome,
@@ -256,9 +256,9 @@ impl JudgedStep {
         Self {
             source: finding.source.clone(),
             outcome: match finding.permission {
-                Permission::Allowed => StepOutcome::Allows,
-                Permission::Denied => StepOutcome::Denies,
-                Permission::Unstated => StepOutcome::Silent,
+                Permission::Allowed => StepVerdict::Allows,
+                Permission::Denied => StepVerdict::Denies,
+                Permission::Unstated => StepVerdict::Silent,
             },
             decides,
             statement: finding.statement.as_ref().map(|(_, statement)| statement.clone()),
@@ -330,9 +330,9 @@ impl Case<'_> {
         };
         let mut steps: Vec<JudgedStep> = findings.iter().enumerate().map(step).collect();
         let (verdict, outcome) = if is_allowed {
-            ("Allowed", StepOutcome::Allows)
+            ("Allowed", StepVerdict::Allows)
         } else {
-            ("Refused", StepOutcome::Denies)
+            ("Refused", StepVerdict::Denies)
         };
         if let Decider::Rule(source) = cause.decider {
             steps.push(JudgedStep::deciding(source, outcome));

@@ -4,7 +4,7 @@
 use axum::body::Body;
 use axum::extract::State;
 use holdfast_client::types::identity::{ALLOWS, AccessExplanation, AccessQuestion, AccessStep, DENIES, SILENT};
-use holdfast_objects::access::explain::{JudgedStep, Question, StepOutcome, explain};
+use holdfast_objects::access::explain::{JudgedStep, Question, StepVerdict, explain};
 
 use crate::http::document;
 use crate::json::SortedJson;
@@ -54,9 +54,9 @@ pub(crate) async fn ask(State(app): App, caller: By, body: Body) -> ApiResult<So
 
 fn step_json(step: JudgedStep) -> AccessStep {
     let outcome = match step.outcome {
-        StepOutcome::Allows => ALLOWS,
-        StepOutcome::Denies => DENIES,
-        StepOutcome::Silent => SILENT,
+        StepVerdict::Allows => ALLOWS,
+        StepVerdict::Denies => DENIES,
+        StepVerdict::Silent => SILENT,
     };
     let mut shown = AccessStep::default();
     (shown.source, shown.outcome, shown.decides) = (step.source, outcome.to_owned(), step.decides);
