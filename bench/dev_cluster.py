@@ -1,6 +1,8 @@
-"""Starts and stops the nodes of `holdfast dev`, for the benchmarks and for the fixtures of the tests."""
+"""Starts and stops the nodes of `holdfast dev`, for the benchmarks, the generators and the fixtures of the tests."""
 
+import random
 import re
+import socket
 import subprocess
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
@@ -8,6 +10,26 @@ from pathlib import Path
 
 # A slow machine that is also compiling needs a while.
 READY_S_MAX = 120
+# Node i listens on base + 10·i, +1 and +2. The rest is for the nodes and gateways that a test adds.
+PORTS_PER_CLUSTER = 250
+# These lie below the range that the kernel hands out for outgoing connections.
+PORT_BASES = range(18_000, 30_000, PORTS_PER_CLUSTER)
+
+
+@contextmanager
+def reserved_ports() -> Iterator[int]:
+    """The first of a range of free TCP ports. The UDP port of the same number is the lock that keeps other workers out."""
+    for base in random.sample(PORT_BASES, len(PORT_BASES)):
+        with socket.socket(type=socket.SOCK_DGRAM) as lock:
+            try:
+                lock.bind(("127.0.0.1", base))
+                for port in range(base, base + PORTS_PER_CLUSTER):
+                    socket.create_server(("127.0.0.1", port)).close()
+            except OSError:
+                continue
+            yield base
+            return
+    raise RuntimeError("no range of ports is free")
 
 
 @contextmanager

@@ -13,7 +13,6 @@ Invariant: the pages depend on the program alone, and not on the machine, the en
 import argparse
 import json
 import re
-import socket
 import ssl
 import subprocess
 import sys
@@ -27,7 +26,7 @@ from typing import Any
 ROOT = Path(__file__).resolve().parents[1]
 sys.path.append(str(ROOT / "bench"))
 
-from dev_cluster import dev_cluster, read_environment  # noqa: E402
+from dev_cluster import dev_cluster, read_environment, reserved_ports  # noqa: E402
 
 Json = dict[str, Any]
 
@@ -178,9 +177,7 @@ def main() -> None:
     binary = parser.parse_args().binary.resolve()
     if not binary.is_file():
         parser.error(f"{binary} does not exist: run `cargo build`, and pass target/debug/holdfast")
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        port_base = probe.getsockname()[1]
-    with tempfile.TemporaryDirectory() as directory:
+    with reserved_ports() as port_base, tempfile.TemporaryDirectory() as directory:
         env_file = Path(directory, "cluster.env")
         with dev_cluster(binary, Path(directory, "data"), env_file, 1, port_base, ["--tls"]):
             pages = generate(Node(binary, read_environment(env_file)))

@@ -9,13 +9,16 @@ import argparse
 import json
 import keyword
 import re
-import socket
-import subprocess
+import sys
 import tempfile
 import textwrap
 import urllib.request
 from pathlib import Path
 from typing import Any
+
+sys.path.append(str(Path(__file__).resolve().parents[2] / "bench"))
+
+from dev_cluster import dev_cluster, reserved_ports  # noqa: E402
 
 Json = dict[str, Any]
 
@@ -248,17 +251,11 @@ class Operations(Transport):
 
 def served_document(binary: str) -> Json:
     """Starts a cluster of one node, and stops it again."""
-    with socket.create_server(("127.0.0.1", 0)) as probe:
-        rest_port = probe.getsockname()[1]
-    with tempfile.TemporaryDirectory() as directory:
-        data = f"--data={directory}/data"
-        subprocess.run([binary, "dev", "--detach", "--nodes=1", f"--port-base={rest_port - 1}", data], check=True, stdout=subprocess.PIPE)
-        try:
+    with reserved_ports() as port_base, tempfile.TemporaryDirectory() as directory:
+        with dev_cluster(binary, Path(directory, "data"), Path(directory, "cluster.env"), 1, port_base):
             direct = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-            with direct.open(f"http://127.0.0.1:{rest_port}/v1/openapi.json", timeout=30) as answer:
+            with direct.open(f"http://127.0.0.1:{port_base + 1}/v1/openapi.json", timeout=30) as answer:
                 return dict(json.load(answer))
-        finally:
-            subprocess.run([binary, "dev", "stop", data], check=True, stdout=subprocess.PIPE)
 
 
 def main() -> None:
