@@ -43,6 +43,9 @@ def is_script(item):
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection_modifyitems(config, items):
+    for item in items:
+        if "old_binary" in item.fixturenames:
+            item.add_marker("last_release")
     if only := config.getoption("only"):
         names = {short_name(item) for item in items}
         if unknown := set(only) - names:

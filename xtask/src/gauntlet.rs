@@ -31,7 +31,7 @@ pub fn run(arguments: &[String]) -> Outcome {
 }
 
 /// Builds the last release from git's history, unless an earlier run has. Only the program is kept.
-fn last_release() -> Outcome<PathBuf> {
+pub fn last_release() -> Outcome<PathBuf> {
     let directory = process::target_dir().join("releases").join(LAST_RELEASE);
     let (program, source) = (directory.join("holdfast"), directory.join("source"));
     if program.exists() {

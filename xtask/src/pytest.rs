@@ -24,9 +24,9 @@ pub fn others() -> Outcome {
     run_with(&["-m", "soak and not heavy", WORKERS], &[])
 }
 
-/// The step of `soak`.
-pub fn soak() -> Outcome {
-    run_with(&["--long", WORKERS], &[])
+/// A step of `soak`: the tests that these arguments choose, at full length.
+pub fn soak(choice: &[&str]) -> Outcome {
+    run_with(&[&["--long", WORKERS], choice].concat(), &[])
 }
 
 pub fn run(arguments: &[String]) -> Outcome {

@@ -16,7 +16,7 @@ impl Sequence {
     pub fn run(&self, arguments: &[String]) -> Outcome {
         if process::has_flag(arguments, "--list") {
             for step in self.steps {
-                println!("{:<10} {}", step.name, step.proves);
+                println!("{:<14} {}", step.name, step.proves);
             }
             return Ok(());
         }
@@ -83,7 +83,7 @@ fn run_all(command: &'static str, steps: &[&'static Step]) -> Outcome {
     );
     for Timing { name, took, is_beside } in timings {
         let beside = if is_beside { "  beside others" } else { "" };
-        println!("  {name:<10} {:>8.1} s{beside}", took.as_secs_f64());
+        println!("  {name:<14} {:>8.1} s{beside}", took.as_secs_f64());
     }
     Ok(())
 }

@@ -2,6 +2,9 @@
 //!
 //! It runs every test that `ci` leaves out, and repeats with more keys, seeds, cases or minutes what
 //! `ci` proves with few.
+//!
+//! Invariant: each step builds and installs what it needs, because `.github/workflows/soak.yaml` gives
+//! every step of `--list` a fresh machine. Split a step that takes an hour on two cores.
 
 use crate::build::{self, CHECKED};
 use crate::process::{self, cargo};
@@ -9,6 +12,9 @@ use crate::sequence::Sequence;
 use crate::step::{Outcome, Step};
 use crate::{apps, book, containers, faults, gauntlet, pytest, rust_tests, setup, sim, sim_jobs, skipped};
 use std::time::{SystemTime, UNIX_EPOCH};
+
+/// Building the last release takes long, so the tests that need it share one step.
+const WITHOUT_UPGRADES: &str = "not last_release";
 
 const SOAK: Sequence = Sequence {
     command: "soak",
@@ -38,10 +44,58 @@ const SOAK: Sequence = Sequence {
             run: models,
         },
         Step {
-            name: "pytest",
-            proves: "all tests on real processes, at full length: every client, page and story of faults",
+            name: "tests/clients",
+            proves: "real clients can use every feature",
             is_beside: false,
-            run: pytest::soak,
+            run: || pytest::soak(&["tests/clients", "-m", "not heavy and not last_release"]),
+        },
+        Step {
+            name: "heavy",
+            proves: "the longest tests of tests/clients, such as lost disks in every shape of cluster",
+            is_beside: false,
+            run: || pytest::soak(&["tests/clients", "-m", "heavy and not last_release"]),
+        },
+        Step {
+            name: "tests/backups",
+            proves: "backups restore everything, and replicas miss no write",
+            is_beside: false,
+            run: || pytest::soak(&["tests/backups", "-m", WITHOUT_UPGRADES]),
+        },
+        Step {
+            name: "tests/console",
+            proves: "every page works in a real browser",
+            is_beside: false,
+            run: || pytest::soak(&["tests/console", "-m", WITHOUT_UPGRADES]),
+        },
+        Step {
+            name: "tests/faults",
+            proves: "real processes survive failing disks and each story of faults",
+            is_beside: false,
+            run: || pytest::soak(&["tests/faults", "-m", WITHOUT_UPGRADES]),
+        },
+        Step {
+            name: "tests/identity",
+            proves: "only an operator widens rights, also in races and crashes",
+            is_beside: false,
+            run: || pytest::soak(&["tests/identity", "-m", WITHOUT_UPGRADES]),
+        },
+        Step {
+            name: "tests/imports",
+            proves: "imports from real stores lose nothing",
+            is_beside: false,
+            run: || pytest::soak(&["tests/imports", "-m", WITHOUT_UPGRADES]),
+        },
+        Step {
+            name: "pytest",
+            proves: "the tests on real processes in all other directories",
+            is_beside: false,
+            run: other_directories,
+        },
+        Step {
+            name: "upgrades",
+            proves: "the tests of all directories that need the program of the last release",
+            is_beside: false,
+            run: upgrades,
         },
         Step {
             name: "containers",
@@ -112,9 +166,24 @@ const SOAK: Sequence = Sequence {
 };
 
 pub fn run(arguments: &[String]) -> Outcome {
-    setup::run()?;
+    if !process::has_flag(arguments, "--list") {
+        setup::run()?;
+    }
     build::everything_at_once();
     skipped::summarised(|| SOAK.run(arguments))
+}
+
+/// Leaves out the directories after which a step is named, so that a new directory needs no entry here.
+fn other_directories() -> Outcome {
+    let own_steps = SOAK.steps.iter().filter(|step| step.name.starts_with("tests/"));
+    let mut choice = vec!["-m", WITHOUT_UPGRADES];
+    choice.extend(own_steps.flat_map(|step| ["--ignore", step.name]));
+    pytest::soak(&choice)
+}
+
+fn upgrades() -> Outcome {
+    let old_binary = format!("--old-binary={}", gauntlet::last_release()?.display());
+    pytest::soak(&["-m", "last_release", &old_binary])
 }
 
 fn models() -> Outcome {
