@@ -32,7 +32,7 @@ jobs:
           rustup toolchain install "$version" --profile minimal
           rustup default "$version"
       - run: cargo xtask release
-      - name: Store an object with the archive, the package and the image
+      - name: Store an object with the archive, the package and both images
         env:
           FROM_RELEASE: target/release-files
         run: |
@@ -49,6 +49,7 @@ jobs:
     if: github.ref_type == 'tag'
     needs: build
     runs-on: ubuntu-24.04
+    timeout-minutes: 15
     permissions:
       contents: write
     steps:

@@ -1,0 +1,49 @@
+# Runs each step of `cargo xtask soak` on a machine of its own, every night and on demand.
+name: soak
+
+on:
+  schedule:
+    - cron: "17 1 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  list:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    outputs:
+      steps: ${{ steps.list.outputs.steps }}
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/tools
+      - name: List the steps
+        id: list
+        shell: bash
+        run: |
+          steps=$(cargo xtask soak --list | jq --raw-input --null-input --compact-output '[inputs | split(" ")[0]]')
+          echo "steps=$steps" >> "$GITHUB_OUTPUT"
+
+  soak:
+    needs: list
+    strategy:
+      fail-fast: false
+      matrix:
+        step: ${{ fromJSON(needs.list.outputs.steps) }}
+    runs-on: ubuntu-24.04
+    # An hour for the step, and the rest for its builds.
+    timeout-minutes: 90
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          # The last release is built from the history.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: ./.github/actions/tools
+      # Without root, all that needs network namespaces or loop devices would be skipped.
+      - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" cargo xtask soak --only "$STEP"
+        env:
+          STEP: ${{ matrix.step }}
