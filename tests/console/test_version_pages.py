@@ -54,6 +54,8 @@ def inspect(page, name):
     # The test goes on with the last of these.
     for size, theme in sorted(product(browser.SIZES, ("light", "dark")), key=lambda screen: screen == own):
         page.set_viewport_size(browser.SIZES[size])
+        # A new size keeps the old offset, at which the sticky status bar may cover half of a button.
+        page.evaluate("window.scrollTo(0, 0)")
         page.emulate_media(color_scheme=theme)
         browser.picture(page, f"{name}-{size}-{theme}", full=size == "narrow")
         assert browser.violations(page) == [] and browser.overflows(page) <= 0, (name, size, theme)
