@@ -31,10 +31,10 @@ def client_of(site, key, service="s3", endpoint=None):
     )
 
 
-def send(site, key, method, path, document=None):
+def send(site, key, method, path, document=None, endpoint=None):
     """A REST request that is signed with this key, or for `None` has the admin token."""
     body = b"" if document is None else json.dumps(document).encode()
-    request = AWSRequest(method, f"{site.cluster.rest_endpoints[0]}/v1/{path}", data=body)
+    request = AWSRequest(method, f"{endpoint or site.cluster.rest_endpoints[0]}/v1/{path}", data=body)
     if key:
         S3SigV4Auth(credentials_of(key), "s3", "us-east-1").add_auth(request)
     else:

@@ -147,8 +147,7 @@ def test_keys_keep_their_answers_and_an_old_gateway_refuses_what_it_cannot_judge
             assert all([status_at(s3, key, "GET", f"/photos/{name}") for name in ("cat", "secret")] == [200, 403] for key in new_keys)
         # The gateway once replaced such a role, and dropped its Deny without a word.
         role = {"trusts": ["user:bob"], "allows": {"policy": GETS}}
-        as_operator = {"Authorization": f"Bearer {site.cluster.environment['HOLDFAST_ADMIN_TOKEN']}"}
-        assert requests.put(f"{of_gateway[1]}/v1/roles/named", json=role, headers=as_operator, timeout=60).status_code == 503
+        assert send(site, keys["root"], "PUT", "roles/named", role, of_gateway[1]).status_code == 503
         assert ["no-secret"] in [listed["policies"] for listed in site.rest("GET", "/v1/roles")["roles"]]
         # The gateway cannot list a role that it cannot read. All its other answers stay.
         before["root", of_gateway]["GET /v1/roles"] = 500
