@@ -57,7 +57,7 @@ with check("a drain tells its progress to the end, through the node that leaves"
 with check("the advice for a dead node names the command and the autopilot"):
     nodes.kill(3)
     health_with("`holdfast recover`, which proposes the safest step. The autopilot replaces it in about 2 h")
-    says("drain node-3 --yes", 1, "holdfast cluster remove")
+    says("drain node-3 --yes", 1, "holdfast recover")
 
 with check("a change that needs the dead node is stuck, and can be cancelled"):
     says("drain node-2 --yes --no-wait", 0, "down: node-3")
