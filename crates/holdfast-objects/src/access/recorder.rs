@@ -28,7 +28,7 @@ const KNOWN_FACTS: [&str; 15] = [
     "jwt:",
 ];
 
-/// The part that a source of rights plays in rule I1.
+/// Whose policy or ACL a finding comes from. Rule I1 combines the answers of these layers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Layer {
     User,

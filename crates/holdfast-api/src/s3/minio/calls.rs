@@ -125,7 +125,7 @@ impl AdminCall {
             }
             KeyOwner::of(backend, caller)?;
         }
-        // As through REST, a gateway must not choose an address that nodes call.
+        // Nodes connect to a webhook's URL, so a gateway may not set one. The REST route has the same rule.
         if self.path == SET_CONFIG {
             backend.require_node("webhooks")?;
         }

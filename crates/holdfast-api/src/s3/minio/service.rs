@@ -31,7 +31,7 @@ pub(super) struct AdminRequest {
     /// The path of the call.
     pub(super) call: String,
     pub(super) query: String,
-    /// Names the client, and ends with its secret.
+    /// Identifies the client. It becomes invalid when the client's secret is replaced.
     pub(super) ticket: String,
     #[serde(skip)]
     pub(super) body: Vec<u8>,
@@ -85,7 +85,7 @@ impl MinioAdmin {
         let outcome = Box::pin(self.try_execute(call, request, source, &audited)).await;
         let mut answer = outcome.unwrap_or_else(AdminAnswer::from);
         let [subject, detail] = audited.into_inner();
-        // The answer to a forwarded request has them already.
+        // The answer to a forwarded request already has the subject and detail that the node recorded.
         if !subject.is_empty() {
             (answer.subject, answer.detail) = (subject, detail);
         }

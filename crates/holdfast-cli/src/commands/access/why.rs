@@ -98,7 +98,7 @@ fn check_target(action: &str, target: Option<&HfUri>) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The verdict, what decides it, the other sources, and what to do.
+/// Formats an explanation for a terminal: the verdict, the deciding statement, the other policies, and the next step.
 fn in_words(explanation: &AccessExplanation, request: &str) -> String {
     let verdict = if explanation.allowed { "ALLOWED" } else { "REFUSED" };
     let mut lines = vec![format!("{verdict}: {request}"), explanation.summary.clone()];

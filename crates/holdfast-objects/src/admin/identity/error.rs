@@ -61,7 +61,7 @@ impl fmt::Display for Kind {
 impl fmt::Display for AdminError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            // A client may have sent a name of any length.
+            // The name is truncated, because it comes from the client and was not validated.
             Self::NoSuch(kind, name) => write!(f, "the {kind} {name:.128} does not exist"),
             Self::Exists(Kind::Key, id) => write!(f, "the cluster has or had an access key with the id {id}"),
             Self::Exists(kind, name) => write!(f, "the {kind} {name} exists already"),

@@ -73,7 +73,7 @@ pub(super) async fn leased<T: Stored>(backend: &Backend, name: &str) -> AdminRes
     Ok(Row::<T>::decode(text.as_deref())?)
 }
 
-/// The row as a majority has it now.
+/// Reads the row from a majority of the members, bypassing the cache.
 pub(super) async fn confirmed<T: Stored>(backend: &Backend, name: &str) -> AdminResult<Row<T>> {
     let setting = setting_of::<T>(name)?;
     let text = backend.client.confirmed_setting(&setting).await?;

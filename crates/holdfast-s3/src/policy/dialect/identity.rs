@@ -84,7 +84,8 @@ fn shows_buckets(statement: &Statement) -> bool {
         && admits_empty_prefix(&statement.conditions)
 }
 
-/// Where statements that can be expressed still act otherwise than in MinIO. The notes call the policy `label`.
+/// Returns a note for each way in which the translated statements behave differently from MinIO. `label` is the
+/// policy's name in those notes.
 pub(super) fn differences(label: &str, statements: &[Value]) -> BTreeSet<String> {
     let subject = Subject::AnyUser;
     let sources = Vec::from_iter(statements.iter().map(|json| SourceStatement { json, subject }));

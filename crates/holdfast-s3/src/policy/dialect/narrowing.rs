@@ -14,7 +14,7 @@ use super::{Dialect, parse_translated, translate};
 use crate::error::S3Result;
 use crate::policy::{AccessPolicy, PolicyHolder};
 
-/// A policy that [`translate`] accepts. Its sentences quote the policy, so escape them for a terminal.
+/// A policy that [`translate`] accepts. Its messages quote the user's text, so escape them before printing.
 #[derive(Debug)]
 pub struct NarrowedPolicy {
     pub text: String,
@@ -24,7 +24,7 @@ pub struct NarrowedPolicy {
     pub flaw: Option<String>,
 }
 
-/// The notes call the policy `label`. `awaits_upgrade`: a member of release 0.3.0 must be able to parse the translation.
+/// `label` is the policy's name in the notes. With `awaits_upgrade`, the result uses only what release 0.3.0 can parse.
 pub fn narrow_policy(label: &str, policy: &Value, awaits_upgrade: bool) -> NarrowedPolicy {
     let check = |statement: &Value| check_statement(statement, awaits_upgrade);
     let refused = |why: &str| NarrowedPolicy {

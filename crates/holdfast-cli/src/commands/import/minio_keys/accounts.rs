@@ -52,7 +52,7 @@ pub(super) struct PlannedKey {
     pub minio_policy: Option<String>,
     /// The key or its user is disabled.
     pub is_off: bool,
-    /// Why it is not created.
+    /// Why the import will not create this account.
     pub obstacle: Option<Obstacle>,
 }
 

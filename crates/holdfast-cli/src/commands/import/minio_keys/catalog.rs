@@ -57,7 +57,7 @@ pub(super) struct PolicyWrite {
     pub overwrites: bool,
 }
 
-/// The names in MinIO of some policies and groups.
+/// A set of policies and groups, by the names that they have in MinIO.
 #[derive(Clone, Default)]
 pub(super) struct Attachments<'a> {
     pub policies: BTreeSet<&'a str>,
