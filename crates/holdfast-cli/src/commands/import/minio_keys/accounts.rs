@@ -52,7 +52,7 @@ pub(super) struct PlannedKey {
     pub minio_policy: Option<String>,
     /// The key or its user is disabled.
     pub is_off: bool,
-    /// Why the import will not create this account.
+    /// Why the import will not create this key.
     pub obstacle: Option<Obstacle>,
 }
 
