@@ -27,7 +27,7 @@ use holdfast_core::types::storage::{
 use holdfast_core::wire::load::Load;
 
 use crate::chunks::{CachedRead, ChunkAppender, ChunkReader, RemovalTarget, RemoveJob, SegmentFiles, WriteJob};
-use crate::chunks::{Scrubber, finish_drops, list_chunks, recover};
+use crate::chunks::{Drops, Scrubber, finish_drops, list_chunks, recover};
 use crate::completions::{ChunkSlice, Completions, StoreFailure};
 use crate::data_dir::StoreFormat;
 use crate::disk::Disk;
@@ -123,10 +123,10 @@ impl Engine {
         }
         data_dir.finish(&disk)?;
         let of_rows = |error| OpenError::from_io(&data_dir.rows(), error);
-        let had_drops = finish_drops(&disk, &files, &rows).map_err(|failure| of_rows(failure.into_io()))?;
-        let tail = recover(&disk, &files, &rows, options.segment_bytes_max)?;
+        let drops = finish_drops(&disk, &files, &rows).map_err(|failure| of_rows(failure.into_io()))?;
+        let tail = recover(&disk, &files, &rows, options.segment_bytes_max, drops)?;
         let mut journal = Journal::open(&disk, &data_dir.rows()).map_err(of_rows)?;
-        if had_drops {
+        if drops != Drops::None {
             journal.sync().map_err(of_rows)?;
         }
 

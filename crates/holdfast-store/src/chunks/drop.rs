@@ -13,7 +13,7 @@ use tracing::warn;
 
 use super::append::ChunkAppender;
 use super::remove::{FoundPiece, Removal, make_holes, sync_holes};
-use super::{ChunkLocation, SegmentFiles, index};
+use super::{ChunkLocation, SegmentFiles, index, read};
 use crate::completions::StoreFailure;
 use crate::disk::Disk;
 use crate::rows::{Change, KeyspaceId, RowStore};
@@ -44,22 +44,49 @@ fn free_records(disk: &Disk, files: &SegmentFiles, locations: &[&ChunkLocation])
             return Ok(Vec::new());
         }
     }
-    let removal = |location: &&ChunkLocation| (KeyspaceId::Chunks, index::marker_key(location.id()), None);
-    Ok(locations.iter().map(removal).collect())
+    Ok(locations.iter().copied().map(marker_removal).collect())
 }
 
-/// Finishes the drops that a crash has interrupted, before a scan could restore their records. Returns whether there
-/// were any. Then the caller must sync the journal, because the same piece may be written to the same place again.
-pub(crate) fn finish_drops(disk: &Disk, files: &SegmentFiles, rows: &RowStore) -> Result<bool, StoreFailure> {
-    let (mut locations, (from, to)) = (Vec::new(), index::marker_range());
-    // A marker that cannot be read costs only the space of its record.
-    let _ = rows.scan(KeyspaceId::Chunks, &from, &to, &mut |key, value| {
-        locations.extend(index::decode_marker(key, value));
+/// What a start has done about drop markers.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum Drops {
+    /// There were no markers.
+    None,
+    /// The markers are removed. The same piece may be written to the same place again once the journal is synced.
+    Finished,
+    /// Markers may be left, and a later start makes their holes. So no record may take the place of an earlier one.
+    Unfinished,
+}
+
+/// Finishes the drops that a crash has interrupted, before a scan could restore their records.
+pub(crate) fn finish_drops(disk: &Disk, files: &SegmentFiles, rows: &RowStore) -> Result<Drops, StoreFailure> {
+    let (mut markers, (from, to)) = (Vec::new(), index::marker_range());
+    let scanned = rows.scan(KeyspaceId::Chunks, &from, &to, &mut |key, value| {
+        markers.extend(index::decode_marker(key, value));
         Visit::Next
     });
-    if locations.is_empty() {
-        return Ok(false);
+    if scanned.is_ok() && markers.is_empty() {
+        return Ok(Drops::None);
     }
-    rows.commit(free_records(disk, files, &locations.iter().collect::<Vec<_>>())?)?;
-    Ok(true)
+    let (mut dropped, mut removals) = (Vec::new(), Vec::new());
+    for marker in &markers {
+        match read::locate(rows, marker.id()) {
+            // A start that could not read the marker has restored the entry, and this node may have confirmed the piece.
+            Ok(Some(entry)) if entry == *marker => removals.push(marker_removal(marker)),
+            Ok(_) => dropped.push(marker),
+            Err(_) => {}
+        }
+    }
+    removals.extend(free_records(disk, files, &dropped)?);
+    let is_finished = scanned.is_ok() && removals.len() == markers.len();
+    rows.commit(removals)?;
+    Ok(if is_finished {
+        Drops::Finished
+    } else {
+        Drops::Unfinished
+    })
+}
+
+fn marker_removal(marker: &ChunkLocation) -> Change {
+    (KeyspaceId::Chunks, index::marker_key(marker.id()), None)
 }

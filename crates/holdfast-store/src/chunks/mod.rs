@@ -41,7 +41,7 @@ mod write;
 
 pub use admission::RANGE_BYTES;
 pub(crate) use append::ChunkAppender;
-pub(crate) use drop::finish_drops;
+pub(crate) use drop::{Drops, finish_drops};
 pub(crate) use files::SegmentFiles;
 pub(crate) use index::{list_chunks, seal_range};
 pub(crate) use open_segment::Tail;

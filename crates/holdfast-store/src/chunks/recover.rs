@@ -18,6 +18,7 @@ use holdfast_core::types::storage::ReadError;
 use tracing::{info, warn};
 
 use super::append::{entry, seal};
+use super::drop::Drops;
 use super::open_segment::{Tail, reopen};
 use super::record::{
     SEGMENT_HEADER_BYTES, SegmentIdentity, identity_of_first_record, read_record, read_record_of, segment_identity,
@@ -38,6 +39,7 @@ pub(crate) fn recover(
     files: &SegmentFiles,
     rows: &RowStore,
     segment_bytes_max: u64,
+    drops: Drops,
 ) -> Result<Tail, OpenError> {
     let numbers = files
         .list()
@@ -57,7 +59,7 @@ pub(crate) fn recover(
         let Some((identity, end)) = recover_segment(disk, files, rows, number, number.0 < last)? else {
             continue;
         };
-        let may_grow = number.0 == last && end < segment_bytes_max;
+        let may_grow = number.0 == last && end < segment_bytes_max && drops != Drops::Unfinished;
         if let (true, Some(identity)) = (may_grow, identity) {
             let reopened =
                 reopen(files, identity, end).map_err(|error| OpenError::from_io(&files.path(number), error))?;
@@ -169,8 +171,8 @@ fn scan(
     Ok((end, missing))
 }
 
-/// Whether a drop marker names the record, which stays if the disk has refused its hole. A later start makes that hole,
-/// and would destroy a piece that this node has confirmed meanwhile (rule E6).
+/// Whether a drop marker names the record, which stays if the disk has refused its hole. An unreadable marker counts as
+/// none, because a damaged index must not hide live records. `finish_drops` then spares the restored piece.
 fn is_dropped(rows: &RowStore, record: &ChunkLocation) -> bool {
     let key = index::marker_key(record.id());
     let marker = rows.get(KeyspaceId::Chunks, &key).ok().flatten();

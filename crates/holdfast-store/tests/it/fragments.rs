@@ -14,6 +14,10 @@ use crate::power_cut::copy_tree;
 use crate::remove::taken_bytes;
 use crate::subject::{BLOCK, OnDisk, Subject, TempDir, chunk, cut, fragment, next_token, other_parity, piece_id};
 
+/// The first bytes of keys in the chunk index.
+const KIND_ENTRY: u8 = 1;
+const KIND_MARKER: u8 = 2;
+
 fn format_file(subject: &OnDisk) -> String {
     fs::read_to_string(subject.directory.join("FORMAT")).expect("readable")
 }
@@ -304,43 +308,129 @@ fn an_interrupted_drop_leaves_neither_an_entry_nor_a_record() {
     }
 }
 
+/// Refuses holes in a segment as a full disk does. A sealed file in memory stands for it, because it refuses even root.
+#[cfg(target_os = "linux")]
+struct RefusedHoles {
+    path: PathBuf,
+    aside: PathBuf,
+    _sealed: std::os::fd::OwnedFd,
+}
+
+#[cfg(target_os = "linux")]
+impl RefusedHoles {
+    fn in_first_segment(subject: &mut OnDisk) -> Self {
+        use rustix::fs::{MemfdFlags, SealFlags, fcntl_add_seals, memfd_create};
+        use std::os::fd::AsRawFd;
+
+        subject.close();
+        let (path, aside) = (segment(subject, 1), subject.directory.with_extension("segment"));
+        let sealed = memfd_create("segment", MemfdFlags::ALLOW_SEALING | MemfdFlags::CLOEXEC).expect("created");
+        let sealed_path = format!("/proc/self/fd/{}", sealed.as_raw_fd());
+        fs::write(&sealed_path, fs::read(&path).expect("readable")).expect("written");
+        fcntl_add_seals(&sealed, SealFlags::WRITE).expect("sealed");
+        fs::rename(&path, &aside).expect("moved");
+        std::os::unix::fs::symlink(&sealed_path, &path).expect("linked");
+        subject.open();
+        Self {
+            path,
+            aside,
+            _sealed: sealed,
+        }
+    }
+
+    fn end(self, subject: &mut OnDisk) {
+        subject.close();
+        fs::rename(&self.aside, &self.path).expect("moved back");
+        subject.open();
+    }
+}
+
 /// A full disk refused the hole of a dropped piece, so a start restored its entry. Once there was room, the next start
-/// made the hole under that entry. A sealed file in memory stands for the disk, because it refuses even root.
+/// made the hole under that entry.
 #[test]
 #[cfg(target_os = "linux")]
 fn a_dropped_piece_stays_gone_while_its_hole_is_refused() {
-    use rustix::fs::{MemfdFlags, SealFlags, fcntl_add_seals, memfd_create};
-    use std::os::fd::AsRawFd;
-
     let mut subject = OnDisk::new("refused-hole");
     let (header, body) = chunk(1, 4 * BLOCK);
     let [dropped, kept] = [0, 1].map(|index| cut(&body, fragment(2, 1, index)));
     for piece in [&dropped, &kept] {
         assert_eq!(subject.write_piece(&header, piece), Ok(()));
     }
-    subject.close();
-    let (path, aside) = (segment(&subject, 1), subject.directory.with_extension("segment"));
-    let sealed = memfd_create("segment", MemfdFlags::ALLOW_SEALING | MemfdFlags::CLOEXEC).expect("created");
-    let sealed_path = format!("/proc/self/fd/{}", sealed.as_raw_fd());
-    fs::write(&sealed_path, fs::read(&path).expect("readable")).expect("written");
-    fcntl_add_seals(&sealed, SealFlags::WRITE).expect("sealed");
-    fs::rename(&path, &aside).expect("moved");
-    std::os::unix::fs::symlink(&sealed_path, &path).expect("linked");
-
-    subject.open();
+    let refused = RefusedHoles::in_first_segment(&mut subject);
     assert_eq!(subject.remove_pieces(&header, &[dropped.piece]), Ok(()));
     subject.reopen();
     assert_eq!(subject.whole_piece(&header, dropped.piece), Ok(None));
-    let has_record = || {
-        let bytes = fs::read(&path).expect("readable");
-        bytes.windows(64).any(|window| *window == dropped.bytes[..64])
-    };
+    let path = segment(&subject, 1);
+    let has_record = || find(&fs::read(&path).expect("readable"), &dropped.bytes[..64]).is_some();
     assert!(has_record());
 
-    subject.close();
-    fs::rename(&aside, &path).expect("moved back");
-    subject.open();
+    refused.end(&mut subject);
     assert!(!has_record());
     assert_eq!(subject.whole_piece(&header, dropped.piece), Ok(None));
     assert_eq!(subject.whole_piece(&header, kept.piece), Ok(Some(kept)));
+}
+
+/// Of two holes one was refused, so both markers stayed. A start cut off the other hole, the piece was written there
+/// again, and the next start destroyed it.
+#[test]
+#[cfg(target_os = "linux")]
+fn a_piece_is_not_written_again_where_a_drop_marker_points() {
+    let temporary = TempDir::new("rewritten");
+    let options = Options {
+        segment_bytes_max: 7 * BLOCK as u64,
+        ..Options::default()
+    };
+    let mut subject = OnDisk::at(&temporary.path().join("data"), options);
+    let (header, body) = chunk(1, 8 * BLOCK);
+    let [stuck, rewritten] = [0, 1].map(|index| cut(&body, fragment(2, 1, index)));
+    for piece in [&stuck, &rewritten] {
+        assert_eq!(subject.write_piece(&header, piece), Ok(()));
+    }
+    let refused = RefusedHoles::in_first_segment(&mut subject);
+    assert_eq!(subject.remove_pieces(&header, &[stuck.piece, rewritten.piece]), Ok(()));
+    subject.reopen();
+    assert_eq!(subject.write_piece(&header, &rewritten), Ok(()));
+    let is_in = |number| {
+        find(
+            &fs::read(segment(&subject, number)).expect("readable"),
+            &rewritten.bytes[..64],
+        )
+        .is_some()
+    };
+    // In its old place, only an index entry would protect it, and a power cut can take that.
+    assert!(!is_in(2) && is_in(3));
+
+    refused.end(&mut subject);
+    assert_eq!(subject.whole_piece(&header, stuck.piece), Ok(None));
+    assert!(subject.whole_piece(&header, rewritten.piece) == Ok(Some(rewritten)));
+}
+
+/// A start that cannot read a marker restores the entry, and leaves both.
+#[test]
+fn a_drop_marker_spares_a_piece_whose_entry_was_restored() {
+    let mut subject = OnDisk::new("restored");
+    let (header, body) = chunk(1, 4 * BLOCK);
+    let piece = cut(&body, fragment(2, 1, 0));
+    assert_eq!(subject.write_piece(&header, &piece), Ok(()));
+    subject.close();
+    {
+        let database = fjall::Database::builder(subject.directory.join("rows"))
+            .open()
+            .expect("opens");
+        let chunks = database
+            .keyspace("chunks", fjall::KeyspaceCreateOptions::default)
+            .expect("there");
+        let (key, value) = chunks
+            .prefix([KIND_ENTRY])
+            .next()
+            .expect("an entry")
+            .into_inner()
+            .expect("readable");
+        chunks
+            .insert([&[KIND_MARKER], &key[1..]].concat(), value)
+            .expect("written");
+        database.persist(fjall::PersistMode::SyncAll).expect("synced");
+    }
+    subject.open();
+    assert!(subject.whole_piece(&header, piece.piece) == Ok(Some(piece)));
 }
