@@ -14,6 +14,7 @@ use holdfast_core::node::{HandoverStage, MoveStats, Owed, RoundStats};
 use holdfast_core::types::bucket::Bucket;
 use holdfast_core::types::erasure::PieceStats;
 use holdfast_core::types::ids::{BucketId, ChunkId, NodeId, Position};
+use holdfast_core::types::member::facts::Trust;
 use holdfast_core::types::member::state::MemberState;
 use holdfast_core::types::repair::RepairReport;
 use holdfast_core::wire::request::{Location, ObjectCount, ReadFault};
@@ -119,6 +120,10 @@ impl Server for NodeServer {
         let members = layout.voters().count();
         if reached < members / 2 + 1 && node.half().is_none() {
             return Err(NotReady::Minority { reached, members });
+        }
+        // Whoever waits for all nodes after a start expects that they answer reads.
+        if node.trust() == Trust::Unconfirmed && node.half().is_none() {
+            return Err(NotReady::Unconfirmed);
         }
         let is_far = |distance_ms| distance_ms > SERVING_CLOCK_OFF_MS_MAX;
         if node.clock_off_ms().is_some() && HostClocks::of(&self.view(), &layout).most_are(is_far) {

@@ -31,6 +31,9 @@ pub enum NotReady {
         /// All members.
         members: usize,
     },
+    /// The members have not answered the announcement of this node's start, so it abstains from reads (rule S1).
+    #[error("this node has just started, and waits for the members to confirm its disk")]
+    Unconfirmed,
     /// This node has only the reserve of its disk left, and refuses writes.
     #[error("this node has too little free disk space, and refuses writes")]
     DiskFull,
@@ -54,6 +57,9 @@ impl NotReady {
     pub const fn advice(self) -> &'static str {
         match self {
             Self::Minority { .. } => "use another node; start the missing nodes or repair the network",
+            Self::Unconfirmed => {
+                "use another node, or wait a few seconds; `holdfast cluster status` names slow members"
+            }
             Self::DiskFull => "use another node; delete objects or give this node a larger disk",
             Self::ClockOff => "use another node; run `timedatectl set-ntp true` on this one",
             Self::NoMasterKey => "use another node; put the master key into this node's --master-key-file",
