@@ -62,18 +62,11 @@ class Namespace:
         return {pod["metadata"]["name"]: pod for pod in pods}
 
     def wait_for_members(self, *names, pod="holdfast-0"):
-        wait_while(lambda: set(names) - {name for name, member in self.members(pod).items() if member["state"] == "up"})
+        """Gossip's `state` can be `up` before DNS has a new pod's address, but the field `up` also needs a connection."""
+        wait_while(lambda: set(names) - {name for name, member in self.members(pod).items() if member["up"]})
 
     def change_members(self, *change, pod="holdfast-0"):
-        """The others reach a new pod only when DNS has its address. Until then they refuse the change, and say to wait."""
-        ends = []
-
-        def is_too_early():
-            ends[:] = [self.holdfast("cluster", *change, "--yes", pod=pod, check=False)]
-            return "is down, and cannot take data" in ends[0].stderr
-
-        wait_while(is_too_early)
-        assert ends[0].returncode == 0, ends[0]
+        self.holdfast("cluster", *change, "--yes", pod=pod)
 
     def wait_until_green(self, count):
         """So many pods are ready, each has a green status, and no container has ended by itself."""

@@ -7,7 +7,7 @@ from itertools import pairwise
 import pytest
 import yaml
 from application import Application, s3_client
-from containers.chart import CHART, example
+from containers.chart import example
 from fixtures.manual import blocks_by_heading
 from fixtures.programs import ROOT
 from fixtures.stores import run
@@ -17,7 +17,8 @@ from namespace import OLD_VERSION, VERSION
 pytestmark = [pytest.mark.soak, pytest.mark.heavy, pytest.mark.alone, pytest.mark.timeout(2400)]
 OLD_COMMIT = "76c31b5"
 MANUAL = blocks_by_heading("operate/helm.md")
-DEFAULTS = yaml.safe_load((CHART / "values.yaml").read_text())
+# CoreDNS may answer with a pod's old address for this long.
+DNS_CACHE_S = 30
 
 
 def install_as_printed(storage, values):
@@ -29,7 +30,8 @@ def install_as_printed(storage, values):
 def install_the_old_release(storage, values):
     deploy = storage.work / "deploy"
     shutil.rmtree(deploy)
-    run(["git", "archive", "--output", storage.work / "old.tar", OLD_COMMIT, "deploy"], ROOT)
+    # Under sudo, the checkout belongs to another user.
+    run(["git", "-c", f"safe.directory={ROOT}", "archive", "--output", storage.work / "old.tar", OLD_COMMIT, "deploy"], ROOT)
     run(["tar", "-xf", "old.tar"], storage.work)
     # That release refuses a machine with a long name, and a volume with `.snapshot`.
     storage.kubernetes.add_volumes(2, values["persistence"]["storageClass"], entries="lost+found")
@@ -76,7 +78,7 @@ def test_a_release_is_upgraded_repaired_resized_and_installed_again(new_namespac
         storage.upgrade(values, "--wait")
         storage.wait_until_green(3)
     assert versions(storage) == {VERSION}
-    assert min(pauses_of_the_rollout(storage)) >= DEFAULTS["minReadySeconds"]
+    assert min(pauses_of_the_rollout(storage)) >= DNS_CACHE_S
 
     with application.undisturbed():
         storage.kubectl("delete", "pod", "holdfast-1")
@@ -93,6 +95,7 @@ def test_a_release_is_upgraded_repaired_resized_and_installed_again(new_namespac
     with application.undisturbed():
         notes = storage.upgrade(values, "--wait").stdout
         assert "cluster add holdfast-3 holdfast-4\n" in notes
+        storage.wait_for_members("holdfast-3", "holdfast-4")
         storage.change_members("add", "holdfast-3", "holdfast-4")
         storage.wait_until_green(5)
     assert before < pod_ids(storage)

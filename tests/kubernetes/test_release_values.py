@@ -14,6 +14,7 @@ from fixtures.stores import run
 from kubelets import CONTROL_ADDRESS
 
 pytestmark = [pytest.mark.soak, pytest.mark.heavy, pytest.mark.alone, pytest.mark.timeout(1500)]
+UNAVAILABLE = 4
 
 
 def test_pods_gain_a_disk_and_have_one_replaced(new_namespace):
@@ -37,8 +38,16 @@ def test_pods_gain_a_disk_and_have_one_replaced(new_namespace):
         disks.change_members("add", *spares)
         disks.wait_until_green(3)
 
+    # Its volumes tie the pod to its machine, so it stays away while all objects are read.
+    machine = disks.pods()["holdfast-1"]["spec"]["nodeName"]
+    disks.kubectl("cordon", machine)
+    try:
+        with application.undisturbed():
+            disks.kubectl("delete", "pvc/data-d3-holdfast-1", "pod/holdfast-1")
+        assert not disks.members()["holdfast-1-d1"]["up"]
+    finally:
+        disks.kubectl("uncordon", machine)
     with application.undisturbed():
-        disks.kubectl("delete", "pvc/data-d3-holdfast-1", "pod/holdfast-1")
         disks.wait_for_members("holdfast-1-d3-2")
         disks.wait_until_green(3)
     assert [member["role"] for member in disks.members().values()] == ["serving"] * 9
@@ -48,7 +57,7 @@ def test_the_job_declares_the_values_and_an_ingress_is_trusted(new_namespace):
     declared = new_namespace("declared")
     # The test takes the place of the ingress controller, and there is no Prometheus Operator.
     values = {name: example()[name] for name in ("buckets", "keys", "ingress", "dashboard")}
-    values |= {"replicas": 1, "minReadySeconds": 0, "trustedProxies": [CONTROL_ADDRESS]}
+    values |= {"replicas": 1, "minReadySeconds": 15, "trustedProxies": [CONTROL_ADDRESS]}
     values["buckets"] |= {"big.example.org": {"quota_objects": 5_000_000, "expire": "30d"}, "plain": {}}
     values["keys"] |= {"ann-laptop": {"user": "ann", "rights": "all"}}
     values["apply"] = {"tables": {"users": {"ann": {"quota": "1TB"}}, "audit": {"bucket": "plain"}}}
@@ -59,6 +68,8 @@ def test_the_job_declares_the_values_and_an_ingress_is_trusted(new_namespace):
 
     # Without --wait, the Job starts before the node serves, and must be repeated.
     declared.upgrade(values)
+    early = declared.get("pods", "--selector=job-name=holdfast-apply", "--field-selector=status.phase=Failed")["items"]
+    assert {pod["status"]["containerStatuses"][0]["state"]["terminated"]["exitCode"] for pod in early} == {UNAVAILABLE}
     key, first = declared.secret("holdfast-key-gallery"), log_of_job("Succeeded")
     assert "created buckets.photos" in first and key["AWS_SECRET_ACCESS_KEY"] not in first and "AWS_SECRET_ACCESS_KEY" not in first
     declared.upgrade(values)
