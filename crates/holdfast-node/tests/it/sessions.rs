@@ -277,5 +277,7 @@ async fn only_dials_after_a_slow_failure_take_turns() {
     }
     // A dial times out after 5 s, and a turn lasts 2 s. In turns, the first dials would take 6 s.
     assert!(times[MEMBERS - 1] < Duration::from_secs(5), "{times:?}");
-    assert!(times[MEMBERS + 4] >= Duration::from_millis(5_250), "{times:?}");
+    // The fifth retry waits for a turn. If the first four kept theirs until their timeout, it would come after 10 s.
+    let after_one_turn = Duration::from_millis(6_500)..Duration::from_millis(9_900);
+    assert!(after_one_turn.contains(&times[MEMBERS + 4]), "{times:?}");
 }
