@@ -39,8 +39,10 @@ jobs:
           FROM_RELEASE: target/release-files
         run: |
           python3 -m venv target/venv
-          target/venv/bin/pip install --constraint tests/clients/requirements.txt boto3
+          target/venv/bin/pip install --requirement tests/clients/requirements.txt
           target/venv/bin/python tests/containers/test_first_object.py
+      - name: Resolve names with the static program
+        run: sudo target/venv/bin/python -m pytest tests/platforms/test_static_names.py --binary="$(echo target/*-linux-gnu/dist/holdfast)"
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.architecture }}

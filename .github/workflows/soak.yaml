@@ -43,6 +43,8 @@ jobs:
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/tools
+      # In a user namespace, root has no special rights over the files of the runner.
+      - run: chmod o+x "$HOME"
       # Without root, all that needs network namespaces or loop devices would be skipped, which fails the step.
       - run: sudo --preserve-env env "PATH=$PATH" "HOME=$HOME" cargo xtask soak --only "$STEP"
         env:

@@ -9,7 +9,7 @@
 use crate::process::{self, answers, command};
 use crate::rust_tests::TestProgram;
 use crate::step::{Outcome, StepFailure};
-use crate::{image, setup};
+use crate::{image, setup, skipped};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -66,6 +66,7 @@ pub fn run() -> Outcome {
     let binary = format!("--binary={}", directory().join(TARGET).join("demo/holdfast").display());
     let mut pytest = machine.command(&setup::python());
     pytest.args(["-m", "pytest", "--verbose", &binary]).args(PYTHON_TESTS);
+    pytest.arg(format!("--note-skips={}", skipped::file()?.display()));
     process::run(pytest.env("CC", C_COMPILER))
 }
 

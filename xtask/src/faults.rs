@@ -85,7 +85,7 @@ pub fn run_script(script: &mut Command) -> Outcome {
         Some(0) => Ok(()),
         Some(code) if code == i32::from(CANNOT_RUN) => Err(StepFailure::new(
             "the faults cannot run on this machine",
-            "run it as root on a Linux that lets root make network namespaces",
+            "provide what is named above; they need root, and a Linux that lets root make network namespaces",
         )
         .with_exit_status(CANNOT_RUN)),
         _ => Err(StepFailure::new(

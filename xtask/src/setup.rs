@@ -75,6 +75,15 @@ const TOOLS: &[Tool] = &[
         package: "e2fsprogs",
     },
     Tool {
+        program: "faketime",
+        probe: &["--version"],
+        package: "faketime",
+    },
+];
+
+/// What only the tests of `soak` need.
+const SOAK_TOOLS: &[Tool] = &[
+    Tool {
         program: "mkfs.xfs",
         probe: &["-V"],
         package: "xfsprogs",
@@ -84,15 +93,6 @@ const TOOLS: &[Tool] = &[
         probe: &["-V"],
         package: "btrfs-progs",
     },
-    Tool {
-        program: "faketime",
-        probe: &["--version"],
-        package: "faketime",
-    },
-];
-
-/// What only the tests of `soak` need.
-const SOAK_TOOLS: &[Tool] = &[
     Tool {
         program: "jq",
         probe: &["--version"],

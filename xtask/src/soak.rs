@@ -227,7 +227,7 @@ pub fn run(arguments: &[String]) -> Outcome {
 /// Leaves out the directories after which a step is named, so that a new directory needs no entry here.
 fn other_directories() -> Outcome {
     let own_steps = SOAK.steps.iter().filter(|step| step.name.starts_with("tests/"));
-    let mut choice = vec!["-m", WITHOUT_UPGRADES];
+    let mut choice = vec!["-m", WITHOUT_UPGRADES, "--ignore", "tests/containers"];
     choice.extend(own_steps.flat_map(|step| ["--ignore", step.name]));
     pytest::soak(&choice)
 }
