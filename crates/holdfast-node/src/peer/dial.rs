@@ -536,6 +536,8 @@ async fn detect_loss(mut reader: FrameReader, peer: Arc<Peer>) -> WireError {
     let mut asked: Option<Instant> = None;
     loop {
         tokio::select! {
+            // If this process was the slow one, the pong is waiting when the timeout is noticed.
+            biased;
             frame = reader.next() => match frame {
                 Ok(frame) if frame.kind == FrameKind::Pong => {
                     if let Some(asked) = asked.take() {
