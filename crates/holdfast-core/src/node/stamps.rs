@@ -2,6 +2,9 @@
 //!
 //! **Invariant**: all answers that make up a quorum were given in one layout. A home does not serve
 //! a request of another layout, and a coordinator that adopts a layout asks again.
+//!
+//! A layout of 255 members has half a megabyte. So a member that is behind fetches it from one other member, instead of
+//! getting it from all that it talks to.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
@@ -27,13 +30,17 @@ use crate::wire::piece_message::{PieceReply, PieceRequest};
 const WAITING_MAX: usize = 512;
 /// The same for messages with the bytes of a chunk.
 const WAITING_CHUNKS_MAX: usize = 16;
+/// A layout is sent or fetched again after this long, which is in time for the next retry of a request.
+const REPEAT_MS: u64 = RESEND_MS / 2;
 
 /// Traffic with members that have another layout.
 #[derive(Default)]
 pub(super) struct OtherStamps {
     waiting: VecDeque<(NodeId, Envelope)>,
-    /// Before this time a member is neither sent the layout again, nor asked for it again.
-    quiet_until_us: BTreeMap<NodeId, u64>,
+    /// Before this time a member is not sent the layout again.
+    next_send_us: BTreeMap<NodeId, u64>,
+    /// Before this time this node asks no member for its layout.
+    next_fetch_us: u64,
 }
 
 impl Node {
@@ -111,7 +118,11 @@ impl Turn<'_> {
             if !envelope.message.needs_same_layout() || self.is_stamp_ignored(&envelope.message) {
                 return Some(envelope);
             }
-            self.send_layout(from);
+            if is_report(&envelope.message) {
+                self.send_layout(from);
+            } else {
+                self.send_stamp(from);
+            }
             return None;
         }
         if self.step.is_planted(Planted::CodeOutsideLayout)
@@ -119,8 +130,13 @@ impl Turn<'_> {
         {
             return Some(envelope);
         }
-        // Any request with this node's older stamp makes the member send its layout.
-        self.send_rarely(from, LayoutRequest::Report);
+        self.fetch_layout(from);
+        if is_report(&envelope.message)
+            && matches!(envelope.message, Message::Layout { op, .. } if op == OpId::default())
+        {
+            // No operation waits for the answer.
+            return None;
+        }
         let is_chunk = |envelope: &Envelope| match &envelope.message {
             Message::Piece { ask, .. } => matches!(**ask, PieceRequest::Write(..)),
             Message::PieceReply { reply, .. } => matches!(**reply, PieceReply::Read { .. }),
@@ -165,15 +181,26 @@ impl Turn<'_> {
     }
 
     fn send_layout(&mut self, to: NodeId) {
-        self.send_rarely(to, LayoutRequest::Adopt(self.step.config().layout.clone()));
+        let next_send_us = self.other_stamps.next_send_us.entry(to).or_default();
+        if *next_send_us <= self.step.now().mono_us {
+            *next_send_us = self.step.now().after_ms(REPEAT_MS);
+            let adopt = LayoutRequest::Adopt(self.step.config().layout.clone());
+            ask_about_layout(self.step.replica_mut(), to, OpId::default(), adopt);
+        }
     }
 
-    fn send_rarely(&mut self, to: NodeId, ask: LayoutRequest) {
-        let quiet_until_us = self.other_stamps.quiet_until_us.entry(to).or_default();
-        if *quiet_until_us <= self.step.now().mono_us {
-            *quiet_until_us = self.step.now().after_ms(RESEND_MS / 2);
-            ask_about_layout(self.step.replica_mut(), to, OpId::default(), ask);
+    /// Asks a member that has a newer layout for it, unless one is on its way.
+    fn fetch_layout(&mut self, from: NodeId) {
+        if !self.step.layouts().is_behind() && self.other_stamps.next_fetch_us <= self.step.now().mono_us {
+            self.other_stamps.next_fetch_us = self.step.now().after_ms(REPEAT_MS);
+            self.send_stamp(from);
         }
+    }
+
+    /// Sends a small request for the sake of its stamp. A member that is ahead answers it with its layout, and one that
+    /// is behind fetches this node's. Every release does so.
+    fn send_stamp(&mut self, to: NodeId) {
+        ask_about_layout(self.step.replica_mut(), to, OpId::default(), LayoutRequest::Report);
     }
 
     /// This node has just replaced `before` by a newer layout.
@@ -205,4 +232,8 @@ impl Turn<'_> {
             self.handle(Input::Peer(from, envelope));
         }
     }
+}
+
+fn is_report(message: &Message) -> bool {
+    matches!(message, Message::Layout { ask, .. } if matches!(**ask, LayoutRequest::Report))
 }

@@ -1,12 +1,12 @@
-//! What single tasks cost that involve every member: a change of the registry, a read of it, and one
-//! collection of garbage. The cluster is otherwise idle.
+//! What single tasks cost that involve every member: a change of the registry, a read of it, one
+//! collection of garbage, and a change of the layout. The cluster is otherwise idle.
 
 use std::sync::Arc;
 
-use holdfast_core::layout::Layout;
+use holdfast_core::layout::{Layout, LayoutChange, LayoutEdit, LayoutStamp};
 
 use super::START_S;
-use super::cluster::CountedCluster;
+use super::cluster::{CountedCluster, SECOND_US};
 use super::counts::{TrafficKind, Volume};
 use super::load::SteadyLoad;
 
@@ -51,4 +51,26 @@ impl Chores {
             collection_round_trips: collection.gc_requests_us.len(),
         }
     }
+}
+
+/// How often one new layout is sent, if the members adopt it one after the other within a second.
+///
+/// # Panics
+///
+/// If a member does not adopt it.
+#[must_use]
+pub fn layouts_sent_for_a_change(layout: Arc<Layout>) -> u64 {
+    let settings = layout.settings().with_throttle(1 << 20);
+    let mut cluster = CountedCluster::start(layout);
+    cluster.run_for_s(START_S);
+    cluster.spread_disk_times(SECOND_US);
+    let counts = cluster.count(|cluster| {
+        cluster.change_layout(LayoutChange {
+            edits: vec![LayoutEdit::Tune(settings)],
+            ..LayoutChange::default()
+        });
+        cluster.run_for_s(START_S);
+    });
+    assert!(cluster.have_all_left(LayoutStamp::FOUNDING));
+    counts.layouts
 }

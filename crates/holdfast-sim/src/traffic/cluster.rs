@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use holdfast_core::config::{COLLECTION_PARTS_MAX, COMPARE_EVERY_MS, LIVES_KEPT, NodeConfig, SCRUB_EVERY_MS};
-use holdfast_core::layout::Layout;
+use holdfast_core::layout::{Layout, LayoutChange, LayoutStamp};
 use holdfast_core::node::{Input, Node};
 use holdfast_core::types::erasure::BLOCK_BYTES;
 use holdfast_core::types::fingerprint::FingerprintKey;
@@ -39,6 +39,8 @@ struct Member {
     store: MemoryStore,
     /// When the next `Timer` input is planned.
     timer_us: Option<u64>,
+    /// The time that an operation of its disk takes.
+    disk_us: u64,
 }
 
 /// The node at index `i` has the id `i + 1`. All clocks show the true time.
@@ -68,6 +70,7 @@ impl CountedCluster {
                 node,
                 store,
                 timer_us: None,
+                disk_us: LATENCY_US,
             });
         }
         Self {
@@ -97,6 +100,25 @@ impl CountedCluster {
         };
         let input = Input::Client(ClientToken(self.last_request), request);
         self.inputs.push(self.now_us + after_us, (at, input));
+    }
+
+    /// From now on, the disks take between nothing and this long for each operation.
+    pub(super) fn spread_disk_times(&mut self, longest_us: u64) {
+        let count = self.members.len() as u64;
+        for (rank, member) in (1..).zip(&mut self.members) {
+            member.disk_us = longest_us * rank / count;
+        }
+    }
+
+    /// Plans an operator's change of the layout.
+    pub(super) fn change_layout(&mut self, change: LayoutChange) {
+        self.last_request += 1;
+        let input = Input::ChangeLayout(ClientToken(self.last_request), change);
+        self.inputs.push(self.now_us, (0, input));
+    }
+
+    pub(super) fn have_all_left(&self, stamp: LayoutStamp) -> bool {
+        self.members.iter().all(|member| member.node.layout().stamp() > stamp)
     }
 
     /// Lets the member with the highest id gossip that it holds hints for a partition.
@@ -131,7 +153,12 @@ impl CountedCluster {
     }
 
     fn feed(&mut self, at: usize, input: Input) {
-        let Member { node, store, timer_us } = &mut self.members[at];
+        let Member {
+            node,
+            store,
+            timer_us,
+            disk_us,
+        } = &mut self.members[at];
         let now = Now {
             wall_ms: EPOCH_MS + self.now_us / 1_000,
             mono_us: self.now_us,
@@ -140,7 +167,7 @@ impl CountedCluster {
         node.handle(now, input, store, &mut effects);
         self.counts.batches += store.last_write().0 - written.0;
         for event in store.take_events() {
-            self.inputs.push(self.now_us + LATENCY_US, (at, input_of(event)));
+            self.inputs.push(self.now_us + *disk_us, (at, input_of(event)));
         }
         if let Some(wanted_us) = node.next_timer_us().map(|wanted_us| wanted_us.max(now.mono_us + 1))
             && timer_us.is_none_or(|planned_us| wanted_us < planned_us)

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use holdfast_core::wire::format::chord::CHORD_DATAGRAM;
 use holdfast_core::wire::format::message::encode;
+use holdfast_core::wire::layout_message::LayoutRequest;
 use holdfast_core::wire::message::{Envelope, Message};
 
 /// The work that a message serves. A reply counts with its request.
@@ -92,6 +93,8 @@ pub struct TrafficCounts {
     sent: Vec<[Volume; TrafficKind::ALL.len()]>,
     /// Batches that all nodes together wrote to their disks.
     pub batches: u64,
+    /// How often a chosen layout was sent.
+    pub(super) layouts: u64,
     /// The moments at which a collector sent requests.
     pub(super) gc_requests_us: BTreeSet<u64>,
 }
@@ -101,6 +104,7 @@ impl TrafficCounts {
         Self {
             sent: vec![Default::default(); members],
             batches: 0,
+            layouts: 0,
             gc_requests_us: BTreeSet::new(),
         }
     }
@@ -108,6 +112,9 @@ impl TrafficCounts {
     pub(super) fn add_message(&mut self, now_us: u64, sender: usize, envelope: &Envelope) {
         if matches!(envelope.message, Message::GcRequest { .. }) {
             self.gc_requests_us.insert(now_us);
+        }
+        if matches!(&envelope.message, Message::Layout { ask, .. } if matches!(**ask, LayoutRequest::Adopt(_))) {
+            self.layouts += 1;
         }
         let (head, payload) = encode(envelope);
         self.add(sender, TrafficKind::of(&envelope.message), head.len() + payload.len());

@@ -1,6 +1,6 @@
 //! What a node sends must not grow with the number of members, unless its work does.
 
-use holdfast_sim::traffic::chores::Chores;
+use holdfast_sim::traffic::chores::{Chores, layouts_sent_for_a_change};
 use holdfast_sim::traffic::counts::TrafficKind::{
     Chord, Chunks, Comparisons, GarbageCollection, Gets, Gossip, Listings, Other, Writes,
 };
@@ -52,4 +52,11 @@ fn a_collection_takes_as_many_round_trips_among_four_times_the_disks() {
         "{few:?} {many:?}"
     );
     assert_eq!(many.collection_round_trips, few.collection_round_trips);
+}
+
+/// Each member that had adopted a layout once sent it to each that was still syncing it, which overloaded 96 members.
+#[test]
+fn a_member_gets_a_new_layout_only_a_few_times() {
+    let sent = layouts_sent_for_a_change(layout_of_disks(48));
+    assert!((47..=5 * 48).contains(&sent), "{sent}");
 }
