@@ -11,6 +11,8 @@
 //! Dials that follow a slow failure take turns. When a large cluster starts, all its handshakes would otherwise
 //! share the CPU until all of them time out, and begin again. Other dials take no turn, so that frozen members
 //! do not delay the living (promise P2).
+//!
+//! **Weak**: once a living member has failed slowly, it waits behind the frozen ones, half a second for each.
 
 use super::frame::{FrameKind, Hello, Lane};
 use super::frame_io::{FrameReader, FrameWriter, WireError};
