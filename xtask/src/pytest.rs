@@ -21,6 +21,7 @@ pub fn guards() -> Outcome {
 
 /// The step that `ci --all` adds.
 pub fn others() -> Outcome {
+    setup::for_soak()?;
     run_with(&["-m", "soak and not heavy", WORKERS], &[])
 }
 
