@@ -3,8 +3,8 @@
 //! **Invariant**: all answers that make up a quorum were given in one layout. A home does not serve
 //! a request of another layout, and a coordinator that adopts a layout asks again.
 //!
-//! A layout of 255 members has half a megabyte. So a member that is behind fetches it from one other member, instead of
-//! getting it from all that it talks to.
+//! A layout of 255 members has half a megabyte. So a member that is behind fetches it from one other member at a time,
+//! although all of them announce themselves and compare after a change.
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::sync::Arc;
@@ -118,10 +118,12 @@ impl Turn<'_> {
             if !envelope.message.needs_same_layout() || self.is_stamp_ignored(&envelope.message) {
                 return Some(envelope);
             }
-            if is_report(&envelope.message) {
-                self.send_layout(from);
-            } else {
+            // These go to all members at once. Any other request gets the layout itself, because a read takes the
+            // silence of this node for a failure unless its coordinator has the layout by then (rule Q3).
+            if matches!(envelope.message, Message::Announce { .. } | Message::Compare { .. }) {
                 self.send_stamp(from);
+            } else {
+                self.send_layout(from);
             }
             return None;
         }
@@ -131,8 +133,7 @@ impl Turn<'_> {
             return Some(envelope);
         }
         self.fetch_layout(from);
-        if is_report(&envelope.message)
-            && matches!(envelope.message, Message::Layout { op, .. } if op == OpId::default())
+        if matches!(&envelope.message, Message::Layout { op, ask } if *op == OpId::default() && matches!(**ask, LayoutRequest::Report))
         {
             // No operation waits for the answer.
             return None;
@@ -191,14 +192,15 @@ impl Turn<'_> {
 
     /// Asks a member that has a newer layout for it, unless one is on its way.
     fn fetch_layout(&mut self, from: NodeId) {
-        if !self.step.layouts().is_behind() && self.other_stamps.next_fetch_us <= self.step.now().mono_us {
+        let can_help = self.step.membership().is_connected(from) && !self.step.layouts().is_behind();
+        if can_help && self.other_stamps.next_fetch_us <= self.step.now().mono_us {
             self.other_stamps.next_fetch_us = self.step.now().after_ms(REPEAT_MS);
             self.send_stamp(from);
         }
     }
 
     /// Sends a small request for the sake of its stamp. A member that is ahead answers it with its layout, and one that
-    /// is behind fetches this node's. Every release does so.
+    /// is behind fetches this node's. Every release with layouts does so.
     fn send_stamp(&mut self, to: NodeId) {
         ask_about_layout(self.step.replica_mut(), to, OpId::default(), LayoutRequest::Report);
     }
@@ -232,8 +234,4 @@ impl Turn<'_> {
             self.handle(Input::Peer(from, envelope));
         }
     }
-}
-
-fn is_report(message: &Message) -> bool {
-    matches!(message, Message::Layout { ask, .. } if matches!(**ask, LayoutRequest::Report))
 }
