@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, VecDeque};
 
 use holdfast_core::layout::N_ALL;
 use holdfast_core::types::bucket::{BucketSettings, Copies};
+use holdfast_core::types::content::AmendedHeader;
 use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::{BucketId, Dot, NodeId, RequestId, SYSTEM_BUCKET, VersionId};
 use holdfast_core::types::place::Place;
-use holdfast_core::types::record::Record;
+use holdfast_core::types::record::{Record, Sibling};
 use holdfast_core::types::storage::{Space, Storage};
 use holdfast_core::wire::effect::ClientToken;
 use holdfast_core::wire::format::hint::decode_hint;
@@ -353,12 +354,20 @@ impl World {
             merged
         };
         let is_outdated = version.is_null() && shown.has_replaced_value(write.request, write.dot, &write.context)
-            || write.is_object && shown.is_empty(version) && !self.may_be_deleted(write, read.begun_us);
+            || write.is_object && shown.is_empty(version) && !self.may_be_deleted(write, &merged(), read.begun_us);
         is_outdated && !self.holders_of(read, write).is_empty() || shown.lacks(version, write.dot, merged)
     }
 
-    /// Whether any disk has held a deletion or a marker since then that can hide a write.
-    fn may_be_deleted(&self, write: &AckedWrite, since_us: u64) -> bool {
+    /// Whether any disk has held a deletion or a marker since then that can hide a write. `stored` is the record of its
+    /// version on all disks together.
+    fn may_be_deleted(&self, write: &AckedWrite, stored: &Record, since_us: u64) -> bool {
+        // No retry or second pass lifts a version that a round has locked or found (rules V2, V7; "What is not promised").
+        let is_held_by_round =
+            |own: &Sibling| own.content.is_amended(AmendedHeader::Lock) || own.content.revision.is_found;
+        let kept = stored
+            .find_request(write.request)
+            .filter(|own| !write.place.version.is_null() && is_held_by_round(own));
+        let tick = kept.map_or(write.dot.tick, |own| own.dot.tick.min(write.dot.tick));
         let key = write.place.of_key();
         let is_of_key = |row: &[u8]| Place::parse(row).is_some_and(|(place, _)| place.of_key() == key);
         let hides = |record: Record| {
@@ -366,7 +375,7 @@ impl World {
             if record.version() == write.place.version {
                 deletions.any(|deletion| !record.version().is_null() || !write.context.covers(deletion.dot))
             } else {
-                deletions.any(|deletion| deletion.content.is_marker() && deletion.dot.tick >= write.dot.tick)
+                deletions.any(|deletion| deletion.content.is_marker() && deletion.dot.tick >= tick)
             }
         };
         let recent = (self.reads.changes.iter().rev()).take_while(|(at_us, ..)| *at_us >= since_us);
