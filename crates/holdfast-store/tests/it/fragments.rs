@@ -14,10 +14,6 @@ use crate::power_cut::copy_tree;
 use crate::remove::taken_bytes;
 use crate::subject::{BLOCK, OnDisk, Subject, TempDir, chunk, cut, fragment, next_token, other_parity, piece_id};
 
-/// The first bytes of keys in the chunk index.
-const KIND_ENTRY: u8 = 1;
-const KIND_MARKER: u8 = 2;
-
 fn format_file(subject: &OnDisk) -> String {
     fs::read_to_string(subject.directory.join("FORMAT")).expect("readable")
 }
@@ -405,32 +401,45 @@ fn a_piece_is_not_written_again_where_a_drop_marker_points() {
     assert!(subject.whole_piece(&header, rewritten.piece) == Ok(Some(rewritten)));
 }
 
+/// Gives each index entry a drop marker, in the format of docs/internals/format-store.md, and removes the first entry.
+fn mark_all_entries(subject: &OnDisk) {
+    const KIND_ENTRY: u8 = 1;
+    const KIND_MARKER: u8 = 2;
+    const KEYSPACE: u8 = 255;
+    let database = fjall::Database::builder(subject.directory.join("rows"))
+        .open()
+        .expect("opens");
+    let chunks = database
+        .keyspace("chunks", fjall::KeyspaceCreateOptions::default)
+        .expect("there");
+    let entries = Vec::from_iter(
+        chunks
+            .prefix([KIND_ENTRY])
+            .map(|row| row.into_inner().expect("readable")),
+    );
+    for (key, stored) in &entries {
+        let (marker, value) = ([&[KIND_MARKER], &key[1..]].concat(), &stored[5..]);
+        let covered = [&[KEYSPACE], &marker[..], value].concat();
+        let checksum = crc_fast::checksum(crc_fast::CrcAlgorithm::Crc32Iscsi, &covered) as u32;
+        let row = [&stored[..1], &checksum.to_le_bytes(), value].concat();
+        chunks.insert(marker, row).expect("written");
+    }
+    chunks.remove(entries[0].0.clone()).expect("removed");
+    database.persist(fjall::PersistMode::SyncAll).expect("synced");
+}
+
 /// A start that cannot read a marker restores the entry, and leaves both.
 #[test]
 fn a_drop_marker_spares_a_piece_whose_entry_was_restored() {
     let mut subject = OnDisk::new("restored");
     let (header, body) = chunk(1, 4 * BLOCK);
-    let piece = cut(&body, fragment(2, 1, 0));
-    assert_eq!(subject.write_piece(&header, &piece), Ok(()));
-    subject.close();
-    {
-        let database = fjall::Database::builder(subject.directory.join("rows"))
-            .open()
-            .expect("opens");
-        let chunks = database
-            .keyspace("chunks", fjall::KeyspaceCreateOptions::default)
-            .expect("there");
-        let (key, value) = chunks
-            .prefix([KIND_ENTRY])
-            .next()
-            .expect("an entry")
-            .into_inner()
-            .expect("readable");
-        chunks
-            .insert([&[KIND_MARKER], &key[1..]].concat(), value)
-            .expect("written");
-        database.persist(fjall::PersistMode::SyncAll).expect("synced");
+    let [dropped, restored] = [0, 1].map(|index| cut(&body, fragment(2, 1, index)));
+    for piece in [&dropped, &restored] {
+        assert_eq!(subject.write_piece(&header, piece), Ok(()));
     }
+    subject.close();
+    mark_all_entries(&subject);
     subject.open();
-    assert!(subject.whole_piece(&header, piece.piece) == Ok(Some(piece)));
+    assert_eq!(subject.whole_piece(&header, dropped.piece), Ok(None));
+    assert!(subject.whole_piece(&header, restored.piece) == Ok(Some(restored)));
 }
