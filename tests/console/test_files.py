@@ -319,6 +319,8 @@ def test_emptying_a_bucket_says_what_stays(s3, page):  # noqa: F811
     assert s3.list_objects_v2(Bucket="vault")["KeyCount"] == 0 and len(s3.list_object_versions(Bucket="vault")["Versions"]) == 4
 
     press(page, "More")
+    # The list is reloaded after a task, which once closed an open menu.
+    shows(page)
     press(page, "Empty bucket…")
     page.get_by_label("Also destroy all old versions").check()
     page.get_by_text("a legal hold stays").wait_for()

@@ -75,7 +75,7 @@ export function fileGrid(shown, entries) {
 export function keepingFocus(part, draw) {
   const focused = /** @type {HTMLElement | null} */ (part.contains(document.activeElement) ? document.activeElement : null);
   draw();
-  if (!focused) return;
+  if (!focused || focused === document.activeElement) return;
   const candidates = /** @type {HTMLElement[]} */ ([...part.querySelectorAll("[data-focus]")]);
   (candidates.find((one) => one.dataset.focus === focused.dataset.focus) ?? candidates[0] ?? part.closest("main"))?.focus({ preventScroll: true });
 }
