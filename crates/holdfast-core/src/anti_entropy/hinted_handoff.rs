@@ -285,6 +285,9 @@ impl Operation<AntiEntropyLayer> for HandoffOp {
 
     fn peer_down(&mut self, step: &mut AntiEntropyStep<'_>, node: NodeId) -> Progress {
         if node == self.home {
+            // A walk that waits for its disk hears of the loss late. If the home has returned meanwhile, its return
+            // has begun no new walk, because this one still counted as running.
+            step.io_mut().follow_ups.handoffs.push(self.home);
             return self.finish(step);
         }
         Progress::Until(step.now().after_ms(WALK_PAUSE_MS))
