@@ -44,7 +44,7 @@ pub enum Exemption {
     LoadOvertaken,
     /// `LoadedFirst`: the disk has had damage, whose repair recounts whole ranges (rule Q5).
     DamagedDiskRead,
-    /// `PiecesAtHome`: a power cut kept a copy without its row of the worklist, and the run is too short for a sweep (rule E6).
+    /// `PiecesAtHome`: a power cut kept a piece without its row of the worklist, and the run is too short for a sweep (rule E6).
     StrayAwaitsSweep,
     /// `DeadSeenDown`: the observer is late by less than the time in which it was isolated and had to judge nobody (rule F3).
     ObserverWasIsolated,

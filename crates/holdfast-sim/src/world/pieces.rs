@@ -256,7 +256,7 @@ impl World {
         let find = |is_lenient: bool| {
             monitor.chunks.by_id.values().find_map(|chunk| {
                 let was_hinted = |machine: usize| self.members[machine].disk.was_hinted(chunk.id);
-                // A copy may be synced before its row of the worklist. It was not acknowledged then, and the sweep finds it.
+                // A piece may be synced before its row of the worklist. It was not acknowledged then, and the sweep finds it.
                 let awaits_sweep =
                     |machine: usize| is_lenient && self.members[machine].has_lost_batches && !self.plan.forgets();
                 pieces::check_at_rest(
