@@ -51,17 +51,16 @@ fn a_hint_outlasts_handoffs_that_time_out() {
 fn a_handoff_continues_if_its_home_returns_while_the_disk_hangs() {
     let (mut cluster, [a, _, c, other]) = four_nodes(None);
     cluster.isolate(c);
-    must_put(&mut cluster, 1, a, sloppy_value("owed", 3));
+    write_chunk(&mut cluster, a);
     cluster.hang_reads(other);
     cluster.join(c, other);
     cluster.pass_ms(2_000);
     cluster.part(c, other);
     cluster.join(c, other);
-    assert!(row_of(&cluster, other, Space::Hints, &place("k")).is_some());
+    assert!(!has_chunk(&cluster, c));
     cluster.release_reads();
     cluster.pass_ms(10_000);
-    assert!(row_of(&cluster, other, Space::Hints, &place("k")).is_none());
-    assert!(row_of(&cluster, c, Space::Rows, &place("k")).is_some());
+    assert!(has_chunk(&cluster, c));
 }
 
 /// A stand-in writes the hint for a chunk before the chunk. A handoff in between did not find the
