@@ -72,7 +72,7 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::ConfirmAnyPiece, &[Erasure], &[Kill], 0),
     (Planted::CollectsWantedOnly, &[Erasure, Collection], &[Partition], 0),
     (Planted::OnlyHomesCounted, &[Plain, BudgetSpent], &[ShiftingOutage, Partition], 42),
-    (Planted::EarlierRemovalForgotten, &[Erasure, DeadMember, BudgetSpent], &[SlowDisk], 1),
+    (Planted::EarlierRemovalForgotten, &[Erasure, DeadMember, BudgetSpent], &[SlowDisk], 0),
     (Planted::TwoFragmentsOnOneDisk, &[FiveCopies], &[ShiftingOutage], 0),
     (Planted::FragmentStandInIgnoresHosts, &[FiveCopies, Hosts], &[HostPowerCut, Kill], 27),
     (Planted::FallbackNeedsThreeHosts, &[FiveCopies, BudgetSpent], &[HostCutOff], 9),
