@@ -203,6 +203,7 @@ class Run:
         ending.await_expiry(self.cluster.store, self.oracle)
         found = ending.compare("the cluster", self.cluster, self.oracle)
         self.figures["versions"] = sum(map(len, found.values()))
+        ending.doubt_unlogged_expiries(self.cluster, self.oracle)
         surpluses = ending.in_parallel(partial(ending.sync, self.cluster, self.oracle), BUCKETS)
         ending.compare("the replica after a pass", self.replica, self.oracle, "-replica")
         # A deletion with an unknown outcome may never have been queued, and only a prune repeats it (rule M12).

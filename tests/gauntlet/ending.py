@@ -1,6 +1,7 @@
 """The end of a run: every site must equal the oracle. Then all is deleted, and the space must return."""
 
 import json
+import re
 import time
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
@@ -46,6 +47,17 @@ def await_expiry(store, oracle):
         ]
 
     wait_for("the lifecycle rules", unexpired)
+
+
+def doubt_unlogged_expiries(cluster, oracle):
+    """An expiry is logged once it is queued. One without that line has an unknown outcome, so the replica may keep the object (rule M12)."""
+    logs = "".join(log.read_text(errors="replace") for log in cluster.servers[0].log.parent.glob("host*.log"))
+    logged = set(re.findall(r'deleted: bucket="([^"]+)" object="([^"]+)" by="\(cluster\)"', logs))
+    for place, key in oracle.keys.items():
+        # Without any match, the format of the line may have changed, which must not excuse every key.
+        if logged and key.must_expire and not key.has_versions and place not in logged:
+            cluster.tally.say(f"{key} has expired with an unknown outcome")
+            key.doubt((key.expiring,))
 
 
 def await_queues(cluster):
