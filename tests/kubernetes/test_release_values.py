@@ -130,4 +130,6 @@ def test_one_node_with_tls_a_master_key_and_secrets_of_its_own(new_namespace):
     assert "Apache License" in own.holdfast("cat", "hf://vault/text").stdout
     assert "AES256" in own.holdfast("stat", "hf://vault/text").stdout
     assert "file" in next(line for line in own.holdfast("secret", "list").stdout.splitlines() if "master-key" in line)
-    assert '"level":"WARN"' not in own.kubectl("logs", "holdfast-0").stdout
+    # The volumes of these tests lie in memory, which the node must notice.
+    (warning,) = (line for line in own.kubectl("logs", "holdfast-0").stdout.splitlines() if '"level":"WARN"' in line)
+    assert "/data lies in memory (tmpfs)" in warning
