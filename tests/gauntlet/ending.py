@@ -50,7 +50,7 @@ def await_expiry(store, oracle):
 
 
 def doubt_unlogged_expiries(cluster, oracle):
-    """An expiry is logged once it is queued. One without that line has an unknown outcome, so the replica may keep the object (rule M12)."""
+    """An expiry is logged once it is queued. Without that line its outcome is unknown, so the replica may keep the object (rule M12)."""
     logs = "".join(log.read_text(errors="replace") for log in cluster.servers[0].log.parent.glob("host*.log"))
     logged = set(re.findall(r'deleted: bucket="([^"]+)" object="([^"]+)" by="\(cluster\)"', logs))
     for place, key in oracle.keys.items():
