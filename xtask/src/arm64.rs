@@ -4,7 +4,7 @@
 //! itself, and any other runs them under qemu-user.
 //!
 //! **Weak**: qemu keeps the memory order and the kernel of its host, and version 7.2 lacks `preadv2`, so every read may wait.
-//! The tested program is not optimised, so a fault that only the optimiser causes stays hidden.
+//! The tests run an unoptimised build, so they miss bugs that appear only with compiler optimisations.
 
 use crate::process::{self, answers, command};
 use crate::rust_tests::TestProgram;

@@ -285,8 +285,8 @@ impl Operation<AntiEntropyLayer> for HandoffOp {
 
     fn peer_down(&mut self, step: &mut AntiEntropyStep<'_>, node: NodeId) -> Progress {
         if node == self.home {
-            // A walk that waits for its disk hears of the loss late. If the home has returned meanwhile, its return
-            // has begun no new walk, because this one still counted as running.
+            // `PeerDown` is queued while this operation waits for a disk read. If the home has reconnected meanwhile,
+            // `begin_handoffs` has skipped it because this operation was still running, so it must be called again.
             step.io_mut().follow_ups.handoffs.push(self.home);
             return self.finish(step);
         }

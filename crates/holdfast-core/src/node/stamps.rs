@@ -30,16 +30,16 @@ use crate::wire::piece_message::{PieceReply, PieceRequest};
 const WAITING_MAX: usize = 512;
 /// The same for messages with the bytes of a chunk.
 const WAITING_CHUNKS_MAX: usize = 16;
-/// A layout is sent or fetched again after this long, which is in time for the next retry of a request.
+/// The minimum interval between two transfers or fetches of a layout. It is shorter than a request's retry interval.
 const REPEAT_MS: u64 = RESEND_MS / 2;
 
 /// Traffic with members that have another layout.
 #[derive(Default)]
 pub(super) struct OtherStamps {
     waiting: VecDeque<(NodeId, Envelope)>,
-    /// Before this time a member is not sent the layout again.
+    /// For each member, the earliest time at which this node may send it the layout again.
     next_send_us: BTreeMap<NodeId, u64>,
-    /// Before this time this node asks no member for its layout.
+    /// The earliest time at which this node may request a newer layout from any member.
     next_fetch_us: u64,
 }
 
@@ -118,8 +118,8 @@ impl Turn<'_> {
             if !envelope.message.needs_same_layout() || self.is_stamp_ignored(&envelope.message) {
                 return Some(envelope);
             }
-            // These go to all members at once. Any other request gets the layout itself, because a read takes the
-            // silence of this node for a failure unless its coordinator has the layout by then (rule Q3).
+            // Announcements and comparisons go to all members at once, so they get only the stamp. Other requests get
+            // the layout, because a read times out on this node unless its coordinator has the layout by then (rule Q3).
             if matches!(envelope.message, Message::Announce { .. } | Message::Compare { .. }) {
                 self.send_stamp(from);
             } else {
@@ -135,7 +135,7 @@ impl Turn<'_> {
         self.fetch_layout(from);
         if matches!(&envelope.message, Message::Layout { op, ask } if *op == OpId::default() && matches!(**ask, LayoutRequest::Report))
         {
-            // No operation waits for the answer.
+            // This request comes from `send_stamp`. No operation awaits its reply, so it is not queued.
             return None;
         }
         let is_chunk = |envelope: &Envelope| match &envelope.message {
@@ -199,7 +199,7 @@ impl Turn<'_> {
         }
     }
 
-    /// Sends a small request for the sake of its stamp. A member that is ahead answers it with its layout, and one that
+    /// Sends a `Report` request only to convey this node's stamp. A member that is ahead answers it with its layout, and one that
     /// is behind fetches this node's. Every release with layouts does so.
     fn send_stamp(&mut self, to: NodeId) {
         ask_about_layout(self.step.replica_mut(), to, OpId::default(), LayoutRequest::Report);

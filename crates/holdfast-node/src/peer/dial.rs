@@ -43,7 +43,7 @@ const PONG_WITHIN: Duration = Duration::from_secs(5);
 /// Time for connection, TLS and greetings together. A node that needs longer is of no use as a
 /// replica.
 const DIAL_WITHIN: Duration = Duration::from_secs(5);
-/// A connection attempt that takes this long to fail counts as a timeout, so its retry waits for a turn.
+/// A connection attempt that takes this long to fail counts as a timeout. Its retry needs one of the [`DIAL_TURNS`].
 const SLOW_FAILURE: Duration = Duration::from_secs(2);
 /// How many peers are dialled at once after a slow failure.
 pub const DIAL_TURNS: usize = 4;
@@ -538,7 +538,7 @@ async fn detect_loss(mut reader: FrameReader, peer: Arc<Peer>) -> WireError {
     let mut asked: Option<Instant> = None;
     loop {
         tokio::select! {
-            // If this process was the slow one, the pong is waiting when the timeout is noticed.
+            // Poll the socket first: after this process was descheduled, both the pong and the timeout are ready.
             biased;
             frame = reader.next() => match frame {
                 Ok(frame) if frame.kind == FrameKind::Pong => {

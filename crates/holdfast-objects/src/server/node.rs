@@ -121,7 +121,7 @@ impl Server for NodeServer {
         if reached < members / 2 + 1 && node.half().is_none() {
             return Err(NotReady::Minority { reached, members });
         }
-        // Whoever waits for all nodes after a start expects that they answer reads.
+        // A node abstains from reads until its disk is confirmed (rule S1), and scripts read as soon as all nodes are ready.
         if node.trust() == Trust::Unconfirmed && node.half().is_none() {
             return Err(NotReady::Unconfirmed);
         }

@@ -57,7 +57,7 @@ impl Chores {
 ///
 /// # Panics
 ///
-/// If a member does not adopt it.
+/// If a member still has the founding layout at the end of the run.
 #[must_use]
 pub fn layouts_sent_for_a_change(layout: Arc<Layout>) -> u64 {
     let settings = layout.settings().with_throttle(1 << 20);

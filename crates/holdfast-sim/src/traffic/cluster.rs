@@ -102,7 +102,7 @@ impl CountedCluster {
         self.inputs.push(self.now_us + after_us, (at, input));
     }
 
-    /// From now on, the disks take between nothing and this long for each operation.
+    /// Gives each member's disk a different latency, evenly spaced up to `longest_us`.
     pub(super) fn spread_disk_times(&mut self, longest_us: u64) {
         let count = self.members.len() as u64;
         for (rank, member) in (1..).zip(&mut self.members) {
@@ -110,7 +110,7 @@ impl CountedCluster {
         }
     }
 
-    /// Plans an operator's change of the layout.
+    /// Queues an operator's request to change the layout as the first member's next input.
     pub(super) fn change_layout(&mut self, change: LayoutChange) {
         self.last_request += 1;
         let input = Input::ChangeLayout(ClientToken(self.last_request), change);

@@ -54,7 +54,7 @@ fn a_collection_takes_as_many_round_trips_among_four_times_the_disks() {
     assert_eq!(many.collection_round_trips, few.collection_round_trips);
 }
 
-/// Each member that had adopted a layout once sent it to each that was still syncing it, which overloaded 96 members.
+/// The transfers of a new layout must grow linearly with the members, also if some disks sync it slowly.
 #[test]
 fn a_member_gets_a_new_layout_only_a_few_times() {
     let sent = layouts_sent_for_a_change(layout_of_disks(48));

@@ -47,14 +47,14 @@ fn free_records(disk: &Disk, files: &SegmentFiles, locations: &[&ChunkLocation])
     Ok(locations.iter().copied().map(marker_removal).collect())
 }
 
-/// What a start has done about drop markers.
+/// The outcome of [`finish_drops`], which tells recovery whether space in a segment may be reused.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) enum Drops {
     /// There were no markers.
     None,
-    /// The markers are removed. The same piece may be written to the same place again once the journal is synced.
+    /// All holes are punched and all markers deleted. Their offsets may be reused once the journal is synced.
     Finished,
-    /// Markers may be left, and a later start makes their holes. So no record may take the place of an earlier one.
+    /// A marker may remain, and a later start would punch a hole at its offset. So recovery must not reuse any offset.
     Unfinished,
 }
 

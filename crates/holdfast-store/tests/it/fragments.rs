@@ -393,7 +393,7 @@ fn a_piece_is_not_written_again_where_a_drop_marker_points() {
         )
         .is_some()
     };
-    // In its old place, only an index entry would protect it, and a power cut can take that.
+    // The piece must be in a new segment. At its old offset the marker would punch it if a power cut lost its index entry.
     assert!(!is_in(2) && is_in(3));
 
     refused.end(&mut subject);
@@ -401,7 +401,8 @@ fn a_piece_is_not_written_again_where_a_drop_marker_points() {
     assert!(subject.whole_piece(&header, rewritten.piece) == Ok(Some(rewritten)));
 }
 
-/// Gives each index entry a drop marker, in the format of docs/internals/format-store.md, and removes the first entry.
+/// Writes a drop marker for every piece directly into the chunk index (docs/internals/format-store.md). Only the first
+/// piece loses its index entry, as in a real drop.
 fn mark_all_entries(subject: &OnDisk) {
     const KIND_ENTRY: u8 = 1;
     const KIND_MARKER: u8 = 2;
@@ -428,7 +429,8 @@ fn mark_all_entries(subject: &OnDisk) {
     database.persist(fjall::PersistMode::SyncAll).expect("synced");
 }
 
-/// A start that cannot read a marker restores the entry, and leaves both.
+/// If recovery cannot read a drop marker, it restores the piece's index entry. The next start finds both entry and
+/// marker, and must not punch the piece.
 #[test]
 fn a_drop_marker_spares_a_piece_whose_entry_was_restored() {
     let mut subject = OnDisk::new("restored");

@@ -46,7 +46,8 @@ fn a_hint_outlasts_handoffs_that_time_out() {
     });
 }
 
-/// The walk waited for its disk while the home was lost and returned. It then heard of the loss, and ended for good.
+/// A home disconnected and reconnected while the handoff waited for a disk read. The delayed `PeerDown` then ended the
+/// handoff, and nothing restarted it.
 #[test]
 fn a_handoff_continues_if_its_home_returns_while_the_disk_hangs() {
     let (mut cluster, [a, _, c, other]) = four_nodes(None);
