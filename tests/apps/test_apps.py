@@ -58,7 +58,7 @@ PORT = NODE_PORTS[-1] + 10
 def use_only_the_page() -> None:
     """Removes the harness's S3 settings, which would hide one that the page lacks."""
     Path(os.environ["AWS_CONFIG_FILE"]).unlink()
-    prefixes = ("AWS_ACCESS", "AWS_SECRET", "AWS_DEFAULT", "HOLDFAST_", "PG", "XDG_")
+    prefixes = ("AWS_ACCESS", "AWS_SECRET", "AWS_DEFAULT", "AWS_MAX_ATTEMPTS", "HOLDFAST_", "PG", "XDG_")
     for name in [name for name in os.environ if name.startswith(prefixes)]:
         del os.environ[name]
     os.environ.update(pair.split("=", 1) for pair in Settings("Keys", PORT).text.split()[1:])
@@ -88,7 +88,7 @@ os.chdir(harness.WORK)
 use_only_the_page()
 
 with gateway(PORT), gateway(PORT + 10):
-    s3 = harness.s3_client(f"http://127.0.0.1:{PORT}", retries={"mode": "standard"})
+    s3 = harness.s3_client(f"http://127.0.0.1:{PORT}")
     for heading in chosen:
         with check(heading):
             settings = Settings(heading, PORT)

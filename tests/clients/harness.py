@@ -38,6 +38,7 @@ os.environ.update(
     AWS_SECRET_ACCESS_KEY=SECRET_KEY,
     AWS_DEFAULT_REGION=REGION,
     AWS_EC2_METADATA_DISABLED="true",
+    AWS_MAX_ATTEMPTS="1",
     AWS_CONFIG_FILE=str(WORK / "aws-config"),
     AWS_SHARED_CREDENTIALS_FILE=str(WORK / "no-credentials"),
     # awscrt is installed for its checksums only. The clients must behave as they do without it.

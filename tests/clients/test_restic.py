@@ -10,6 +10,7 @@ def restic(*words, node=0, **options):
         "--no-cache",
         *(["--cacert", harness.CA_FILE] if harness.CA_FILE else []),
         *words,
+        never_complains="retrying",
         RESTIC_REPOSITORY=f"s3:{S3_ENDPOINTS[node]}/restic",
         RESTIC_PASSWORD="hold fast",
         **options,

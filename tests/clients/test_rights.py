@@ -24,6 +24,7 @@ from minio import Minio
 from probes import fresh
 from s3_operations import OPERATIONS, TABLE, document
 from s3_wire import checksum
+from urllib3 import PoolManager
 
 GATEWAY = Gateway(0)
 S3_URLS, REST_URLS = [*S3_ENDPOINTS, GATEWAY.s3], [*REST_ENDPOINTS, GATEWAY.rest]
@@ -198,7 +199,7 @@ def restrict_by_aws(urls: list[str]) -> None:
 
 
 def minio(key: Key) -> Minio:
-    return Minio(S3_URLS[1].removeprefix("http://"), *key, secure=False)
+    return Minio(S3_URLS[1].removeprefix("http://"), *key, secure=False, http_client=PoolManager(retries=False))
 
 
 def publish_by_minio() -> None:

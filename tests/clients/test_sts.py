@@ -27,6 +27,7 @@ from minio import Minio
 from minio.credentials import AssumeRoleProvider, WebIdentityProvider
 from oidc_provider import CLIENT_ID, KEYS, Provider, private_tls
 from s3_wire import Client, Response
+from urllib3 import PoolManager
 
 GATEWAY = Gateway(0)
 S3_URLS, REST_URLS = [*S3_ENDPOINTS[:2], GATEWAY.s3], [*REST_ENDPOINTS[:2], GATEWAY.rest]
@@ -227,11 +228,13 @@ with check("the aws cli, boto3, minio-py and holdfast get and use temporary keys
     for key in (MEMBER, assume(MEMBER)):
         assert b":user/ada<" in fetch(client(key).generate_presigned_url("get_caller_identity", HttpMethod="GET")).body
     assert "corp:ada" in run(sys.executable, "-c", program, **there)
+    pool = PoolManager(retries=False)
     for source in (
-        AssumeRoleProvider(sts_endpoint=GATEWAY.s3, access_key=READER.id, secret_key=READER.secret),
-        WebIdentityProvider(jwt_provider_func=lambda: {"id_token": CORP.token(), "expires_in": "86400"}, sts_endpoint=GATEWAY.s3),
+        AssumeRoleProvider(sts_endpoint=GATEWAY.s3, access_key=READER.id, secret_key=READER.secret, http_client=pool),
+        WebIdentityProvider(jwt_provider_func=lambda: {"id_token": CORP.token(), "expires_in": "86400"}, sts_endpoint=GATEWAY.s3, http_client=pool),
     ):
-        assert Minio(endpoint=urlsplit(S3_URLS[0]).netloc, credentials=source, secure=False).stat_object(bucket_name="photos", object_name="kept").size == 40 * KIB
+        minio = Minio(endpoint=urlsplit(S3_URLS[0]).netloc, credentials=source, secure=False, http_client=pool)
+        assert minio.stat_object(bucket_name="photos", object_name="kept").size == 40 * KIB
     variables = dict(zip(("AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AWS_SESSION_TOKEN"), assume(STRANGER, "narrowed")), HOLDFAST_ADMIN_TOKEN="")
     (WORK / "up").write_bytes(harness.random_bytes(20 * MIB))
     run(nodes.BINARY, "cp", "up", "hf://photos/large", **variables)

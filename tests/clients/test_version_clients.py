@@ -24,6 +24,7 @@ from minio.error import S3Error
 from minio.objectlockconfig import DAYS, ObjectLockConfig
 from minio.retention import Retention
 from minio.versioningconfig import VersioningConfig
+from urllib3 import PoolManager
 
 pytestmark = [pytest.mark.soak, pytest.mark.cluster(nodes=5)]
 
@@ -48,6 +49,8 @@ class Programs:
         environment |= {"AWS_ACCESS_KEY_ID": key_id, "AWS_SECRET_ACCESS_KEY": secret, "AWS_DEFAULT_REGION": "us-east-1", **variables}
         done = subprocess.run(command, env=environment, cwd=self.work, stdin=subprocess.DEVNULL, capture_output=True, text=True)
         assert (done.returncode != 0) == fails, f"{command} ended with {done.returncode}: {done.stdout[-1500:]} {done.stderr[-1500:]}"
+        # restic has no option that turns its retries off.
+        assert fails or "retrying" not in done.stderr, f"{command} said: {done.stderr[-1500:]}"
         return done.stdout + done.stderr if fails else done.stdout
 
     def holdfast(self, *words):
@@ -178,7 +181,8 @@ def test_the_aws_command_line_undoes_a_recursive_removal(programs, work):
 
 def test_minio_py_uses_versions_and_locks(programs):
     endpoints = programs.cluster.s3_endpoints
-    writer, reader = (Minio(endpoints[node].removeprefix("http://"), *programs.root, secure=False) for node in (WRITER, READER))
+    options = {"secure": False, "http_client": PoolManager(retries=False)}
+    writer, reader = (Minio(endpoints[node].removeprefix("http://"), *programs.root, **options) for node in (WRITER, READER))
     writer.make_bucket("minio")
     writer.set_bucket_versioning("minio", VersioningConfig(ENABLED))
     writer.set_object_lock_config("minio", ObjectLockConfig(GOVERNANCE, 2, DAYS))

@@ -272,7 +272,8 @@ def test_the_switch_and_a_bucket_named_minio(site, holdfast):
 
     # An application with the root key may let its users name the objects that it stores or presigns.
     key, call = "admin/v3/update-group-members", b'{"group": "staff"}'
-    application = Minio(holdfast.url.removeprefix("http://"), *root.key, secure=False, region="us-east-1")
+    pool = urllib3.PoolManager(retries=False)
+    application = Minio(holdfast.url.removeprefix("http://"), *root.key, secure=False, region="us-east-1", http_client=pool)
     application.put_object("minio", key, BytesIO(call), len(call))
     link = application.presigned_put_object("minio", key)
     assert urllib3.request("PUT", link, body=call + b" ", headers={"User-Agent": "madmin-go"}).status == 200

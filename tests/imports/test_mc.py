@@ -7,6 +7,7 @@ import pytest
 from fixtures.cluster import until
 from minio import Minio, S3Error
 from minio.commonconfig import SnowballObject
+from urllib3 import PoolManager
 
 pytestmark = [pytest.mark.soak, pytest.mark.cluster(nodes=1)]
 
@@ -52,7 +53,7 @@ def test_refusals_say_what_to_do(ours, minio):
     ):
         with pytest.raises(AssertionError, match=advice):
             ours.mc(*command.split(), "old/box")
-    client = Minio(ours.url.removeprefix("http://"), access_key=ours.access_key, secret_key=ours.secret_key, secure=False)
+    client = Minio(ours.url.removeprefix("http://"), ours.access_key, ours.secret_key, secure=False, http_client=PoolManager(retries=False))
     with pytest.raises(S3Error, match="one by one"):
         client.upload_snowball_objects("box", [SnowballObject("a", data=io.BytesIO(b"a"), length=1)])
     assert not list(client.list_objects("box"))

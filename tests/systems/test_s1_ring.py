@@ -135,6 +135,9 @@ def load(worker):
             if status in (200, 201):
                 acked[key] = body
                 break
+            if status != 503:
+                failed.append((key, status, told))
+                break
         else:
             failed.append(key)
         count += 1
