@@ -283,11 +283,12 @@ impl Operation<AntiEntropyLayer> for HandoffOp {
         self.walk(step)
     }
 
+    fn is_ended_by(&self, event: &OperationEvent) -> bool {
+        matches!(event, OperationEvent::PeerDown(node) if *node == self.home)
+    }
+
     fn peer_down(&mut self, step: &mut AntiEntropyStep<'_>, node: NodeId) -> Progress {
         if node == self.home {
-            // `PeerDown` is queued while this operation waits for a disk read. If the home has reconnected meanwhile,
-            // `begin_handoffs` has skipped it because this operation was still running, so it must be called again.
-            step.io_mut().follow_ups.handoffs.push(self.home);
             return self.finish(step);
         }
         Progress::Until(step.now().after_ms(WALK_PAUSE_MS))

@@ -1,7 +1,7 @@
 //! The table of operations in flight, with a timer for each.
 //!
 //! An operation whose next event reads rows is suspended until they are in memory (rule Q5). Its events
-//! wait in order, so to the operation that is a pause of the process.
+//! wait in order, so to the operation that is a pause of the process. Only an event that ends it does not wait.
 
 use alloc::boxed::Box;
 use alloc::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -203,7 +203,8 @@ impl Turn<'_> {
             return;
         };
         let (waiting, content_ms) = (&mut running.waiting, self.step.io().content_ms);
-        match (waiting.front(), event) {
+        let must_wait = |_: &_| !dispatch!(&running.op, op => op.is_ended_by(&event));
+        match (waiting.front().filter(must_wait), event) {
             (None, event) => {
                 if let Some(running) = self.operations.take(id) {
                     self.run(Running { content_ms, ..running }, event);

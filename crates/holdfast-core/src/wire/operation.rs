@@ -88,6 +88,13 @@ pub(crate) trait Operation<L: Layer>: Send {
         Load::NONE
     }
 
+    /// Whether this event ends the operation without a read of rows. Such an event is delivered even while the operation is
+    /// suspended. If it were queued, the operation would first act on outdated replies, and keep its successor from starting.
+    fn is_ended_by(&self, event: &OperationEvent) -> bool {
+        let _ = event;
+        false
+    }
+
     /// See [`OperationEvent::Start`].
     fn start(&mut self, step: &mut L::Step<'_>) -> Progress;
 

@@ -462,6 +462,13 @@ impl Operation<AntiEntropyLayer> for CompareOp {
         list.and(load_for_pieces(step.replica(), self.peer, what, range))
     }
 
+    fn is_ended_by(&self, event: &OperationEvent) -> bool {
+        match event {
+            OperationEvent::PeerDown(node) => *node == self.peer,
+            other => matches!(other, OperationEvent::LayoutChanged),
+        }
+    }
+
     fn start(&mut self, step: &mut AntiEntropyStep<'_>) -> Progress {
         self.next(step)
     }

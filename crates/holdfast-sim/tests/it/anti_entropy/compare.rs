@@ -4,6 +4,7 @@
 
 use bytes::Bytes;
 use holdfast_core::bodies::placement::chunk_partition;
+use holdfast_core::layout::LayoutEdit;
 use holdfast_core::types::bucket::BucketSettings;
 use holdfast_core::types::context::Context;
 use holdfast_core::types::ids::{BucketId, ChunkId, ObjectKey, PartId};
@@ -13,6 +14,7 @@ use holdfast_core::types::storage::{ChunkHeader, ChunkToken, ReadError, Space, S
 use holdfast_core::wire::message::Message;
 use holdfast_core::wire::request::{Answer, Put, Request};
 
+use crate::members::edits;
 use crate::one_key::{etags, four_nodes_with_bucket, must_put, stored, value};
 use crate::planted::holds_only_without;
 use crate::small_cluster::{
@@ -400,4 +402,40 @@ fn a_comparison_finds_a_missing_older_sibling() {
             stored(cluster, c, "k").is_some_and(|record| etags(&record) == ["older", "newer"])
         },
     );
+}
+
+/// Node 0 compares with node 2, which has missed some keys, and `interrupt` runs while node 0 waits for its disk.
+fn assert_catches_up_after(interrupt: impl Fn(&mut SmallCluster)) {
+    let mut cluster = SmallCluster::new(3);
+    cluster.isolate(2);
+    put_all(&mut cluster, 0..10);
+    cluster.pass_ms(30_000);
+    cluster.hang_reads(0);
+    cluster.join(0, 2);
+    cluster.join(1, 2);
+    cluster.pass_ms(2_000);
+    assert_eq!(cluster.nodes[0].0.not_caught_up(), [node_at(2)]);
+    interrupt(&mut cluster);
+    cluster.release_reads();
+    cluster.pass_ms(30_000);
+    assert_eq!(cluster.nodes[0].0.not_caught_up(), []);
+}
+
+/// The member's return started no comparison, because the suspended one counted as running. That one then ended too.
+#[test]
+fn a_comparison_restarts_if_its_member_returns_while_the_disk_hangs() {
+    assert_catches_up_after(|cluster| {
+        cluster.part(0, 2);
+        cluster.join(0, 2);
+    });
+}
+
+#[test]
+fn a_comparison_restarts_if_the_layout_changes_while_the_disk_hangs() {
+    assert_catches_up_after(|cluster| {
+        let mut tuned = cluster.layout.settings();
+        tuned.move_bytes_per_s += 1 << 20;
+        let change = edits(&[LayoutEdit::Tune(tuned)]);
+        cluster.change(1, change).expect("a majority chooses it");
+    });
 }
