@@ -11,6 +11,7 @@ use alloc::vec::Vec;
 use crate::coordinators::CoordinatorStep;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
+use crate::stand_ins::host_of;
 use crate::types::bucket::{BucketSettings, Copies};
 use crate::types::ids::{NodeId, Partition};
 use crate::types::planted::Planted;
@@ -51,14 +52,47 @@ pub(crate) fn likely_holders(
     if !has_returned && !has_hints {
         return Vec::new();
     }
-    let is_asked = |node: &NodeId| step.is_up(*node) && !members.is_long_silent(step.now(), *node);
-    let others = (layout.preference_list(partition)).filter(|node| !layout.is_home(*node, partition, n));
-    let stand_ins = others.filter(is_asked).take(if has_returned {
-        layout.settled_settings(*settings).w.into()
-    } else {
-        0
-    });
-    layout.homes(partition, n).filter(is_asked).chain(stand_ins).collect()
+    let mut holders = Vec::from_iter(layout.homes(partition, n));
+    if has_returned {
+        holders.extend(likely_stand_ins(step, settings, partition));
+    }
+    holders.retain(|node| is_answering(step, *node));
+    holders
+}
+
+fn is_answering(step: &CoordinatorStep<'_>, node: NodeId) -> bool {
+    step.is_up(node) && !step.membership().is_long_silent(step.now(), node)
+}
+
+/// The members that a recent write has probably chosen as stand-ins, including those that are down now.
+///
+/// **Weak:** a write also skips members that are full, slow or cut off from its coordinator alone. Only gossip reveals that.
+fn likely_stand_ins(step: &CoordinatorStep<'_>, settings: &BucketSettings, partition: Partition) -> Vec<NodeId> {
+    let (layout, n) = (step.layout(), settings.copies());
+    let w = usize::from(layout.settled_settings(*settings).w);
+    let has_returned = |node: &NodeId| step.membership().has_just_returned(step.now(), *node);
+    let others = || (layout.preference_list(partition)).filter(|node| !layout.is_home(*node, partition, n));
+    let (mut stand_ins, mut steady_count, mut returned_count) = (Vec::new(), 0, 0);
+    // A write may have skipped a member that has just returned, so the walk ends only after W others. After this node's
+    // start all members have just returned, and the limit keeps each read from asking the whole cluster.
+    for node in others() {
+        let is_steady = is_answering(step, node) && !has_returned(&node);
+        if is_steady || returned_count < 2 * w {
+            stand_ins.push(node);
+            steady_count += usize::from(is_steady);
+            returned_count += usize::from(is_answering(step, node) && !is_steady);
+        }
+        if steady_count == w {
+            break;
+        }
+    }
+    // A write prefers another disk of the absent home's host, wherever that is in the list (rule K6).
+    let returned_homes = layout.homes(partition, n).filter(has_returned);
+    for host in returned_homes.filter_map(|home| host_of(layout, home)) {
+        let neighbour = others().find(|node| host_of(layout, *node) == Some(host) && is_answering(step, *node));
+        stand_ins.extend(neighbour.filter(|node| !stand_ins.contains(node)));
+    }
+    stand_ins
 }
 
 /// How many members are down that hold hints for a partition, or usually take them. Beside these, fewer slow members
@@ -67,10 +101,8 @@ pub(crate) fn absent_stand_ins(step: &CoordinatorStep<'_>, settings: &BucketSett
     if !settings.sloppy || step.is_planted(Planted::AbsentStandInIgnored) {
         return 0;
     }
-    let (layout, n) = (step.layout(), settings.copies());
-    let others = (layout.preference_list(partition)).filter(|node| !layout.is_home(*node, partition, n));
-    let w = layout.settled_settings(*settings).w;
-    let stand_ins = BTreeSet::from_iter(others.take(w.into()).chain(holders_of(step, partition, n)));
+    let mut stand_ins = BTreeSet::from_iter(likely_stand_ins(step, settings, partition));
+    stand_ins.extend(holders_of(step, partition, settings.copies()));
     stand_ins.into_iter().filter(|node| !step.is_up(*node)).count()
 }
 

@@ -24,7 +24,7 @@ fn disks(hosts: &str) -> Vec<Member> {
     (1..).zip(hosts.chars()).map(disk).collect()
 }
 
-fn cluster_of(hosts: &str, fault: Option<Planted>) -> SmallCluster {
+pub(crate) fn cluster_of(hosts: &str, fault: Option<Planted>) -> SmallCluster {
     SmallCluster::founded(Layout::of_disks(disks(hosts), PARTITION_BITS), fault, |_| {})
 }
 

@@ -16,6 +16,7 @@ mod hosts;
 mod idle;
 mod imports;
 mod invariants;
+mod likely_stand_ins;
 mod lost_disk;
 mod member_races;
 mod members;

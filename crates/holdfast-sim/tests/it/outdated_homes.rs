@@ -59,7 +59,7 @@ fn conditional(text: &str) -> Put {
     }
 }
 
-fn get(settings: BucketSettings) -> Request {
+pub(crate) fn get(settings: BucketSettings) -> Request {
     Request::Get(Get {
         settings,
         key: key("k"),
@@ -69,7 +69,7 @@ fn get(settings: BucketSettings) -> Request {
     })
 }
 
-fn list(settings: BucketSettings) -> Request {
+pub(crate) fn list(settings: BucketSettings) -> Request {
     Request::List(List {
         settings,
         prefix: String::new(),
@@ -82,7 +82,7 @@ fn list(settings: BucketSettings) -> Request {
 }
 
 /// The ETag of `k` in an answer.
-fn shown(answer: Answer) -> String {
+pub(crate) fn shown(answer: Answer) -> String {
     let record = match answer {
         Answer::Got(got) => got.record,
         Answer::Page(page) => match page.entries.first() {

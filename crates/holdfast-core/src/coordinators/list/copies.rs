@@ -6,6 +6,7 @@ use crate::coordinators::CoordinatorStep;
 use crate::coordinators::half::read_tally;
 use crate::coordinators::hint_holders::{HOLDERS_MAX, absent_stand_ins, holders_of, likely_holders};
 use crate::coordinators::list::ListOp;
+use crate::membership::READ_PATIENCE_US;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::stand_ins::{HostRanking, seat_stand_in};
@@ -85,6 +86,19 @@ impl ListOp {
             && !self.is_counted(node, fetches)
             && !step.membership().is_long_silent(step.now(), node)
             && (step.layouts().is_behind() || self.slow == 1 && may_be_last_holder())
+    }
+
+    /// Stops asking those late members that the quorum does not need, once they have been silent for as long as a read
+    /// must wait. Each timeout doubles the next one, so dropping five of them one by one would exceed the deadline.
+    pub(super) fn drop_silent_holders(&mut self, step: &CoordinatorStep<'_>, late: &[NodeId]) {
+        if self.whole.is_some() || step.now().mono_us < self.asked_us + READ_PATIENCE_US {
+            return;
+        }
+        for (node, fetches) in self.asked.iter().filter(|(node, _)| late.contains(node)) {
+            if !self.is_counted(*node, fetches) && !self.retries_holder(step, *node, fetches) {
+                self.silent_holders.push(*node);
+            }
+        }
     }
 
     /// Whether a node can be asked about a shard.

@@ -540,6 +540,7 @@ impl Operation<CoordinatorLayer> for ListOp {
                 if self.needs_slow_member(step) || self.retries_holder(step, slow, &fetches) {
                     return self.advance(step);
                 }
+                self.drop_silent_holders(step, &late);
                 self.avoid.retain(|node| *node != slow);
                 self.avoid_and_retry(step, slow, &fetches)
             }

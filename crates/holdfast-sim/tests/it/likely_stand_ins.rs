@@ -1,0 +1,73 @@
+//! After homes have returned, a read must guess their stand-ins until gossip reports the hints (rule Q3).
+
+use crate::hosts::cluster_of;
+use crate::one_key::{must_put, place, sloppy_value};
+use crate::outdated_homes::{get, list, shown};
+use crate::small_cluster::{SmallCluster, settings};
+
+/// Waits until no member counts as just returned, and returns the key's preference list.
+fn settled_roles(cluster: &mut SmallCluster) -> Vec<usize> {
+    cluster.pass_ms(20_000);
+    let list = cluster.layout.preference_list(place("k").partition);
+    list.map(|node| node.0 as usize - 1).collect()
+}
+
+/// The members in `away` miss a write, and then return to the reader.
+fn miss_write(cluster: &mut SmallCluster, away: &[usize], writer: usize, reader: usize) {
+    away.iter().for_each(|node| cluster.isolate(*node));
+    must_put(cluster, 1, writer, sloppy_value("new", 2));
+    away.iter().for_each(|node| cluster.join(reader, *node));
+    assert_eq!(cluster.nodes[reader].0.hint_holders(place("k").partition), []);
+}
+
+/// The usual stand-ins had been away with the homes. A read asked only those, and missed a write that the next ones held.
+#[test]
+fn a_read_asks_beyond_the_stand_ins_that_have_returned_with_the_homes() {
+    for read in [get(settings(2)), list(settings(2))] {
+        let mut cluster = SmallCluster::new(11);
+        let roles = settled_roles(&mut cluster);
+        miss_write(&mut cluster, &roles[..7], roles[7], roles[10]);
+        assert_eq!(shown(cluster.ask(roles[10], read)), "new");
+    }
+}
+
+/// Only the first two stand-ins could count as absent, so a read gave up on the last holder within milliseconds.
+#[test]
+fn a_slow_stand_in_is_waited_for_if_the_other_holders_are_down() {
+    let mut cluster = SmallCluster::new(9);
+    let roles = settled_roles(&mut cluster);
+    let (slow, reader) = (roles[7], roles[8]);
+    miss_write(&mut cluster, &roles[..5], roles[5], reader);
+    roles[5..7].iter().for_each(|holder| cluster.isolate(*holder));
+    cluster.hold(slow, reader);
+    cluster.begin(2, reader, get(settings(2)));
+    cluster.pass_ms(1_000);
+    cluster.release(slow, reader);
+    assert_eq!(shown(cluster.answer()), "new");
+}
+
+/// A write chose other disks of the homes' hosts, and a read asked the hosts that follow in the preference list.
+#[test]
+fn a_read_asks_the_other_disks_of_the_returned_homes() {
+    let mut cluster = cluster_of("aabbccddee", None);
+    let roles = settled_roles(&mut cluster);
+    let (neighbour_of_first_home, reader) = (roles[0] ^ 1, roles[3]);
+    miss_write(&mut cluster, &roles[..3], neighbour_of_first_home, reader);
+    assert_eq!(shown(cluster.ask(reader, get(settings(2)))), "new");
+}
+
+/// A listing dropped one silent member at each timeout, and reached its deadline although all homes answered.
+#[test]
+fn many_silent_stand_ins_do_not_fail_a_listing() {
+    let mut cluster = SmallCluster::new(9);
+    let roles = settled_roles(&mut cluster);
+    let reader = roles[0];
+    must_put(&mut cluster, 1, reader, sloppy_value("new", 2));
+    for node in &roles[1..7] {
+        cluster.part(reader, *node);
+        cluster.join(reader, *node);
+    }
+    roles[3..].iter().for_each(|node| cluster.hold(*node, reader));
+    cluster.deadline_ms = 6_000;
+    assert_eq!(shown(cluster.ask(reader, list(settings(2)))), "new");
+}
