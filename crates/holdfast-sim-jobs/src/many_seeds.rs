@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::ops::Range;
 use std::process::Command;
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::mpsc;
 
 use holdfast_core::types::planted::Planted;
 
@@ -38,17 +40,40 @@ fn run(workload: &JobWorkload, seed: u64, planted: Option<Planted>) -> RunReport
     })
 }
 
+/// Runs one seed on each core at a time, and passes the reports to `each` in the order in which they finish.
+fn run_in_parallel(
+    workload: &JobWorkload,
+    seeds: &Range<u64>,
+    planted: Option<Planted>,
+    mut each: impl FnMut(u64, RunReport),
+) {
+    let next = &AtomicU64::new(seeds.start);
+    let (sender, reports) = mpsc::channel();
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
+    std::thread::scope(|scope| {
+        for sender in vec![sender; cores] {
+            scope.spawn(move || {
+                for seed in std::iter::repeat_with(|| next.fetch_add(1, Relaxed)).take_while(|seed| *seed < seeds.end) {
+                    let mut report = run(workload, seed, planted);
+                    if (seed - seeds.start).is_multiple_of(REPLAY_EVERY) && run(workload, seed, planted) != report {
+                        report.violation =
+                            Some("Replays: two runs of the same seed produced different traces".to_owned());
+                    }
+                    sender.send((seed, report)).expect("the receiver outlives the scope");
+                }
+            });
+        }
+        reports.iter().for_each(|(seed, report)| each(seed, report));
+    });
+}
+
 /// Runs these seeds of each workload. Returns whether all promises held.
 pub fn run_all(workloads: &[&JobWorkload], seeds: Range<u64>, planted: Option<Planted>) -> bool {
     let (count, mut violations, mut simulated_ms) = (seeds.end - seeds.start, 0, 0);
     for workload in workloads {
         let mut cases: BTreeMap<String, u64> = workload.cases.iter().map(|case| ((*case).to_owned(), 0)).collect();
         cases.extend(SITE_CASES.map(|(_, case)| (case.to_owned(), 0)));
-        for seed in seeds.clone() {
-            let mut report = run(workload, seed, planted);
-            if (seed - seeds.start).is_multiple_of(REPLAY_EVERY) && run(workload, seed, planted) != report {
-                report.violation = Some("Replays: two runs of the same seed produced different traces".to_owned());
-            }
+        run_in_parallel(workload, &seeds, planted, |seed, report| {
             if let Some(violation) = report.violation {
                 violations += 1;
                 println!(
@@ -60,7 +85,7 @@ pub fn run_all(workloads: &[&JobWorkload], seeds: Range<u64>, planted: Option<Pl
             for (case, times) in report.cases {
                 *cases.entry(case).or_default() += times;
             }
-        }
+        });
         for (case, times) in cases {
             let is_missed = times == 0 && count >= COVERING_SEEDS;
             violations += u64::from(is_missed);
