@@ -1,4 +1,4 @@
-# Makes the files of a release on both architectures. For a tag, it attaches them to a draft, which a person publishes.
+# Makes the files of a release on both architectures. For a tag, it publishes them once both builds have passed their tests.
 name: release
 
 on:
@@ -41,6 +41,8 @@ jobs:
           python3 -m venv target/venv
           target/venv/bin/pip install --requirement tests/clients/requirements.txt
           target/venv/bin/python tests/containers/test_first_object.py
+      # In a user namespace, root has no special rights over the files of the runner.
+      - run: chmod o+x "$HOME"
       - name: Resolve names with the static program
         run: sudo target/venv/bin/python -m pytest tests/platforms/test_static_names.py --binary="$(echo target/*-linux-gnu/dist/holdfast)"
       - uses: actions/upload-artifact@v4
@@ -49,7 +51,7 @@ jobs:
           path: target/release-files
           if-no-files-found: error
 
-  draft:
+  publish:
     if: github.ref_type == 'tag'
     needs: build
     runs-on: ubuntu-24.04
@@ -68,8 +70,8 @@ jobs:
           done
           cd files
           sha256sum holdfast* > SHA256SUMS
-      - name: Create the draft
+      - name: Publish the release
         env:
           GH_TOKEN: ${{ github.token }}
           GH_REPO: ${{ github.repository }}
-        run: gh release create "$GITHUB_REF_NAME" files/* --draft --verify-tag --title "Holdfast ${GITHUB_REF_NAME#v}" --notes "See CHANGELOG.md."
+        run: gh release create "$GITHUB_REF_NAME" files/* --verify-tag --title "Holdfast ${GITHUB_REF_NAME#v}" --notes "See CHANGELOG.md."
