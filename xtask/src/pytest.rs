@@ -50,6 +50,7 @@ pub fn console(arguments: &[String]) -> Outcome {
         "--only=overview_page",
         "--only=audit_page",
         "--only=forms",
+        "--only=identity_pages",
         "--only=disks_pages",
         "--only=erasure_pages",
         "--only=recovery_pages",

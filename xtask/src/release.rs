@@ -30,13 +30,17 @@ pub fn run(arguments: &[String]) -> Outcome {
         Some(path) => process::workspace_root().join(path),
         None => image::build(image::PROFILE)?,
     };
-    let dir = process::target_dir().join("release-files");
+    let dir = files_dir();
     assemble(&tools, &binary, &format!("holdfast:{VERSION}"), &dir)?;
     println!("\n{}", process::output(command("du").args(["-ah"]).arg(&dir))?);
     if !system_files::libraries_of(&binary).is_empty() {
         println!("   This binary is not static. Use these files for tests only.");
     }
     Ok(())
+}
+
+pub fn files_dir() -> PathBuf {
+    process::target_dir().join("release-files")
 }
 
 pub struct ReleaseTools {

@@ -94,6 +94,11 @@ const SOAK_TOOLS: &[Tool] = &[
         package: "btrfs-progs",
     },
     Tool {
+        program: "fusermount3",
+        probe: &["-V"],
+        package: "fuse3",
+    },
+    Tool {
         program: "jq",
         probe: &["--version"],
         package: "jq",

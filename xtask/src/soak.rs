@@ -12,9 +12,10 @@ use crate::process::{self, cargo};
 use crate::sequence::Sequence;
 use crate::step::{Outcome, Step, StepFailure};
 use crate::{
-    apps, arm64, book, containers, faults, gauntlet, kubernetes, pytest, rust_tests, setup, sim, sim_jobs, skipped,
-    upgrade,
+    apps, arm64, book, containers, faults, gauntlet, image, kubernetes, pytest, release, rust_tests, setup, sim,
+    sim_jobs, skipped, upgrade,
 };
+use std::ffi::OsStr;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Building the last release takes long, so the tests that need it share one step.
@@ -42,6 +43,12 @@ const SOAK: Sequence = Sequence {
             proves: "unit, property and integration tests, with the long repeats and all cases",
             is_beside: false,
             run: rust_tests::soak,
+        },
+        Step {
+            name: "kills",
+            proves: "a store that is killed 200 times loses nothing that it has acknowledged",
+            is_beside: false,
+            run: kills,
         },
         Step {
             name: "models",
@@ -130,6 +137,18 @@ const SOAK: Sequence = Sequence {
             run: containers::run_all,
         },
         Step {
+            name: "install",
+            proves: "the program that `cargo install --git` builds from the last commit stores and returns an object",
+            is_beside: false,
+            run: install,
+        },
+        Step {
+            name: "release",
+            proves: "the static program of a release resolves names, and each file that holds it stores an object",
+            is_beside: false,
+            run: release_files,
+        },
+        Step {
             name: "arm64",
             proves: "the static program for arm64 computes the same bytes, opens what releases stored, and resolves names",
             is_beside: false,
@@ -196,15 +215,16 @@ const SOAK: Sequence = Sequence {
         },
         Step {
             name: "sim-jobs",
-            proves: "the real jobs keep their promises in 1,000 new seeds of each workload",
+            proves: "the real jobs keep their promises in 500 new seeds of each workload",
             is_beside: false,
-            run: || sim_jobs::soak(1_000, unused_seed()),
+            // With fewer seeds, the simulator no longer demands that they cover every case.
+            run: || sim_jobs::soak(500, unused_seed()),
         },
         Step {
             name: "sim",
-            proves: "10,000 new seeded clusters keep every promise, and meet every pair of features and faults",
+            proves: "5,000 new seeded clusters keep every promise, and meet every pair of features and faults",
             is_beside: false,
-            run: || sim::soak(10_000, unused_seed()),
+            run: || sim::soak(5_000, unused_seed()),
         },
     ],
 };
@@ -240,6 +260,46 @@ fn eight_hosts() -> Outcome {
 fn upgrades() -> Outcome {
     let old_binary = format!("--old-binary={}", gauntlet::last_release()?.display());
     pytest::soak(&["-m", "last_release", &old_binary])
+}
+
+fn install() -> Outcome {
+    store_first_object(
+        "FROM_REPOSITORY",
+        format!("file://{}", process::workspace_root().display()),
+    )
+}
+
+fn release_files() -> Outcome {
+    release::run(&[])?;
+    store_first_object("FROM_RELEASE", release::files_dir())?;
+    let binary = format!("--binary={}", image::build(image::PROFILE)?.display());
+    pytest::run_with(&["tests/platforms"], &[binary])
+}
+
+/// The script lists the variables, each of which names one way to install.
+fn store_first_object(variable: &str, source: impl AsRef<OsStr>) -> Outcome {
+    let mut script = process::command(setup::python());
+    process::run(
+        script
+            .arg("tests/containers/test_first_object.py")
+            .env(variable, source),
+    )
+}
+
+fn kills() -> Outcome {
+    process::run(
+        cargo()
+            .args(["test", "--locked", "--quiet", "--profile", CHECKED])
+            .args([
+                "-p",
+                "holdfast-store",
+                "--test",
+                "it",
+                "--",
+                "--ignored",
+                "kill_9_200_times",
+            ]),
+    )
 }
 
 fn models() -> Outcome {

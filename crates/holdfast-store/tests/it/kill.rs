@@ -27,7 +27,7 @@ fn kill_9_loses_nothing_acknowledged() {
     cycles(15, 1);
 }
 
-/// The long form: `cargo test -p holdfast-store --test it -- --ignored kill_9_200_times`.
+/// The long form, which `cargo xtask soak --only kills` runs.
 #[test]
 #[ignore = "takes minutes"]
 fn kill_9_200_times() {
