@@ -232,7 +232,7 @@ with check("strict: of an abort and a completion that race, exactly one succeeds
         abort_beside_completion(f"aborted-{number}")
 
 OPERATIONS = ("put_object", "copy_object", "complete_multipart_upload", "delete_object")
-SDKS = {name: harness.s3_client(GATEWAY.s3, retries={"mode": "standard"}) for name in OPERATIONS}
+SDKS = {name: harness.s3_client(GATEWAY.s3, retries={"mode": "standard", "total_max_attempts": 2}) for name in OPERATIONS}
 for mode in MODES:
     with check(f"{mode}: boto3 retries a lost answer elsewhere, is told of its success, and writes once"):
         everywhere(lambda index: retry_after_overwrite(mode, OPERATIONS[index]))
