@@ -200,7 +200,8 @@ def test_a_full_file_system_loses_nothing_and_gets_its_space_back(place, new_mac
         machine.launch([place], *flags)
         delete(machine, deleted)
         machine.wait_for(lambda: shutil.disk_usage(place).free, lambda free: free > 0.9 * len(deleted) * SIZES[0])
-        assert not set(deleted) & {piece.key for piece in pieces_in(place)}
+        # The collection may still be removing the last tenth.
+        machine.wait_for(lambda: set(deleted) & {piece.key for piece in pieces_in(place)}, lambda left: not left)
     machine.wait_for_members(1)
     again = fill(machine, "again")
     print(f"{kind}: {len(large)} large objects fit, and after the deletion of {len(deleted)} another {len(again[:: len(SIZES)])}")
