@@ -60,7 +60,13 @@ const SOAK: Sequence = Sequence {
             name: "tests/clients",
             proves: "real clients can use every feature",
             is_beside: false,
-            run: || pytest::soak(&["tests/clients", "-m", "not heavy and not last_release"]),
+            run: || clients("not script or alone"),
+        },
+        Step {
+            name: "scripts",
+            proves: "the same, by those scripts of tests/clients that can share the machine",
+            is_beside: false,
+            run: || clients("script and not alone"),
         },
         Step {
             name: "heavy",
@@ -250,6 +256,11 @@ fn other_directories() -> Outcome {
     let mut choice = vec!["-m", WITHOUT_UPGRADES, "--ignore", "tests/containers"];
     choice.extend(own_steps.flat_map(|step| ["--ignore", step.name]));
     pytest::soak(&choice)
+}
+
+fn clients(markers: &str) -> Outcome {
+    let markers = format!("({markers}) and not heavy and {WITHOUT_UPGRADES}");
+    pytest::soak(&["tests/clients", "-m", &markers])
 }
 
 fn eight_hosts() -> Outcome {
