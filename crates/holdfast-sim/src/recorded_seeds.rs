@@ -77,7 +77,7 @@ const HUNTS: &[(Planted, &[Feature], &[FaultKind], u64)] = &[
     (Planted::FragmentStandInIgnoresHosts, &[FiveCopies, Hosts], &[HostPowerCut, Kill], 27),
     (Planted::FallbackNeedsThreeHosts, &[FiveCopies, BudgetSpent], &[HostCutOff], 9),
     (Planted::FillingWaitsForThree, &[FiveCopies, BudgetSpent], &[Kill], 9),
-    (Planted::AutopilotWaitsWhileJoint, &[FiveCopies, Members, BudgetSpent], &[Kill], 19),
+    (Planted::AutopilotWaitsWhileJoint, &[FiveCopies, Members, BudgetSpent], &[Kill], 57),
     (Planted::HalfWrites, &[Hosts, BudgetSpent], &[Kill], 1),
     (Planted::SegmentsMovedAside, &[Erasure, Rollback], &[Kill], 0),
     (Planted::OldRowsMerged, &[Plain, Rollback], &[Kill], 1),
