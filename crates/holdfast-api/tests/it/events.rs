@@ -144,20 +144,19 @@ fn a_backlog_is_bounded_shows_and_delays_no_other_bucket() {
         "320 events wait for a webhook: hook.",
     ];
     eventually(|| (messages() == expected).then_some(()));
-    let metrics = request(&server, "GET", "/metrics", &[], b"").text();
-    assert!(metrics.contains("\nholdfast_events_waiting 320\n"));
+    // A scan can count the quiet bucket's event between its delivery and its removal from the queue.
+    let metrics = || request(&server, "GET", "/metrics", &[], b"").text();
+    eventually(|| metrics().contains("\nholdfast_events_waiting 320\n").then_some(()));
     let backlog_of =
         |bucket| get(&server, &format!("/v1/buckets/{bucket}/configurations/notification"))["backlog"].take();
     eventually(|| (backlog_of("noisy")[0]["full"] == true).then_some(()));
-    assert_eq!(backlog_of("quiet"), json!([]));
+    eventually(|| (backlog_of("quiet") == json!([])).then_some(()));
     // The first scan may count the backlog before any delivery has failed. The next one has the cause.
     let listed = eventually(|| {
-        Some(get(&server, "/v1/webhooks")["webhooks"][0].take()).filter(|hook| !hook["failure"].is_null())
+        Some(get(&server, "/v1/webhooks")["webhooks"][0].take())
+            .filter(|hook| !hook["failure"].is_null() && hook["late"] == 320)
     });
-    assert_eq!(
-        (&listed["late"], &listed["backlog"][0]["bucket"]),
-        (&json!(320), &json!("noisy"))
-    );
+    assert_eq!(listed["backlog"][0]["bucket"], "noisy");
     assert_eq!(listed["failure"], "it answers 400 Bad Request");
 
     let refused = eventually(|| Some(call("DELETE", "/noisy/probe").s3(&server)).filter(|reply| reply.status != 204));
