@@ -197,3 +197,31 @@ fn what_a_write_has_replaced_is_no_reason_to_write_it_again() {
         },
     );
 }
+
+/// A client retries through a home whose clock is behind, and gets a tick that an earlier handover has covered. A merge then
+/// drops the sibling of the retry but applies its context, so the write that the retry replaced is lost without a successor.
+#[test]
+#[ignore = "fails: a known violation, see docs/internals/testing.md"]
+fn a_covered_retry_does_not_delete_a_later_write() {
+    let (mut cluster, [a, b, c, _]) = four_nodes(None);
+    cluster.set_clock(c, -5_000);
+    cluster.loses = |_, to, message| to == roles()[2] && matches!(message, Message::Write(_));
+    cluster.isolate(c);
+    leave_an_attempt(&mut cluster);
+    // The client does not get this answer.
+    acknowledged(cluster.answer());
+    must_put(&mut cluster, 3, b, value("older"));
+    cluster.join(b, c);
+    let concurrent = Put {
+        context: Some(Context::new()),
+        ..value("acknowledged")
+    };
+    must_put(&mut cluster, 4, c, concurrent);
+    cluster.hold(a, c);
+    cluster.hold(b, c);
+    cluster.begin(FORWARDED, c, Request::Put(value("forwarded")));
+    cluster.drop_held(a, c);
+    cluster.drop_held(b, c);
+    kill(&mut cluster, c);
+    assert_ne!(read(&mut cluster, b, 3), ["older"]);
+}
