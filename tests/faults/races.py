@@ -124,6 +124,7 @@ class Races:
             for fault in faults:
                 await asyncio.to_thread(self.run.lift, fault)
             self.faults += 1
+            self.run.say(f"so far {self.races} races, and increments {self.increments} of {self.length.increments}")
             await asyncio.to_thread(self.run.run_actions)
             if not self.goes_on(self.races, self.length.races) and not any(
                 self.goes_on(self.increments[bucket], self.length.increments[bucket]) for bucket in MODES
