@@ -287,7 +287,7 @@ fn release_files() -> Outcome {
     pytest::run_with(&["tests/platforms"], &[binary])
 }
 
-/// The script lists the variables, each of which names one way to install.
+/// Installs Holdfast from `source` and stores an object. The environment variable selects the installation method.
 fn store_first_object(variable: &str, source: impl AsRef<OsStr>) -> Outcome {
     let mut script = process::command(setup::python());
     process::run(

@@ -64,9 +64,10 @@ fn is_answering(step: &CoordinatorStep<'_>, node: NodeId) -> bool {
     step.is_up(node) && !step.membership().is_long_silent(step.now(), node)
 }
 
-/// The members that a recent write has probably chosen as stand-ins, including those that are down now.
+/// The members that a recent write has probably chosen as stand-ins. Some of them may be down now.
 ///
 /// **Weak:** a write also skips members that are full, slow or cut off from its coordinator alone. Only gossip reveals that.
+/// Of a returned home's host, only the first answering disk is added, so a holder there that is down can go uncounted.
 fn likely_stand_ins(step: &CoordinatorStep<'_>, settings: &BucketSettings, partition: Partition) -> Vec<NodeId> {
     let (layout, n) = (step.layout(), settings.copies());
     let w = usize::from(layout.settled_settings(*settings).w);

@@ -421,7 +421,7 @@ fn assert_catches_up_after(interrupt: impl Fn(&mut SmallCluster)) {
     assert_eq!(cluster.nodes[0].0.not_caught_up(), []);
 }
 
-/// The member's return started no comparison, because the suspended one counted as running. That one then ended too.
+/// A reconnect started no new comparison while the old one was suspended. The queued `PeerDown` then ended the old one.
 #[test]
 fn a_comparison_restarts_if_its_member_returns_while_the_disk_hangs() {
     assert_catches_up_after(|cluster| {
