@@ -46,6 +46,8 @@ pub(crate) struct ChunkRepair {
     candidates: Vec<NodeId>,
     waiting_for: Option<NodeId>,
     is_writing: bool,
+    /// Whether this node was a home when the repair began. It may be none by the time that its disk has the copy.
+    was_home: bool,
     /// The outcome if the repair ended now.
     outcome: RepairOutcome,
 }
@@ -55,6 +57,8 @@ impl ChunkRepair {
         let others = sources(step.layout(), header.partition).filter(|node| *node != step.me());
         let mut candidates: Vec<NodeId> = others.collect();
         candidates.reverse();
+        let copies = step.buckets().copies_of(header.owner.bucket);
+        let was_home = step.layout().is_home(step.me(), header.partition, copies);
         Self {
             id: step.new_op(),
             header,
@@ -62,6 +66,7 @@ impl ChunkRepair {
             candidates,
             waiting_for: None,
             is_writing: false,
+            was_home,
             outcome: RepairOutcome::Failed,
         }
     }
@@ -106,8 +111,12 @@ impl ChunkRepair {
 
     fn write(&mut self, step: &mut ReplicaStep<'_>, body: Bytes) -> Progress {
         self.is_writing = true;
-        step.chunks_mut()
-            .write(ChunkWaiter::Own(self.id), self.header.clone(), body);
+        let (waiter, header) = (ChunkWaiter::Own(self.id), self.header.clone());
+        if self.was_home {
+            step.chunks_mut().write_as_home(waiter, header, body);
+        } else {
+            step.chunks_mut().write(waiter, header, body);
+        }
         Self::wait(step)
     }
 

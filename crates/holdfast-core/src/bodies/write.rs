@@ -186,18 +186,19 @@ impl WriteChunkOp {
             owes.clear();
         }
         if home == step.me() {
+            let (waiter, header, body) = (ChunkWaiter::Own(self.id), self.header.clone(), self.body.clone());
             if owes.is_empty() {
-                self.owed = note_if_stray(step, &self.header, Piece::Copy);
-            } else {
-                let key = chunk_key(self.header.partition, self.header.id);
-                let Ok(owed) = step.hints_mut().owe_chunk(&key, &owes) else {
-                    self.tally.set(home, Vote::No);
-                    return;
-                };
+                self.owed = note_if_stray(step, &header, Piece::Copy);
+                step.chunks_mut().write_as_home(waiter, header, body);
+            } else if let Ok(owed) = step
+                .hints_mut()
+                .owe_chunk(&chunk_key(header.partition, header.id), &owes)
+            {
                 self.owed = owed;
+                step.chunks_mut().write(waiter, header, body);
+            } else {
+                self.tally.set(home, Vote::No);
             }
-            step.chunks_mut()
-                .write(ChunkWaiter::Own(self.id), self.header.clone(), self.body.clone());
         } else {
             let message = Message::WriteChunk {
                 op: self.id,

@@ -11,6 +11,7 @@ use holdfast_core::types::planted::Planted;
 use holdfast_core::types::storage::{Space, Storage};
 use holdfast_core::wire::registry_change::RegistryRow;
 use holdfast_core::wire::request::{Answer, Get, Put, PutValue, Request, WantedBodies, WriteChunk};
+use holdfast_store::memory::StoreEvent;
 use std::collections::BTreeMap;
 
 use crate::small_cluster::{SmallCluster, key, node_at, settings};
@@ -401,6 +402,27 @@ fn a_chunk_that_reaches_a_former_home_late_is_handed_over_too() {
             envelope.header.epoch = cluster.nodes[2].0.layout().epoch();
         }
         cluster.deliver(2, late);
+        cluster.pass_ms(MINUTE_MS);
+        assert_eq!(chunk_count(&cluster) == 3 * 30, planted.is_none());
+    }
+}
+
+/// Only copies that other members had sent restarted the handover, so a coordinator kept its own.
+#[test]
+fn a_coordinator_hands_over_the_copy_that_its_disk_finishes_late() {
+    for planted in [None, Some(Planted::LateChunkKept)] {
+        let mut cluster = cluster(3, 1, planted);
+        cluster.loses_comparisons = true;
+        // The writes of clients have even tokens.
+        cluster.stall_chunks(
+            0,
+            |event| matches!(event, StoreEvent::ChunkWritten(token, _) if token.0 % 2 == 0),
+        );
+        write_chunks(&mut cluster, 30);
+        cluster.change(0, edits(&[Add(node_at(3))])).expect("chosen");
+        cluster.pass_ms(MINUTE_MS);
+        assert_eq!(chunk_count(&cluster), 3 * 30);
+        cluster.resume_chunks();
         cluster.pass_ms(MINUTE_MS);
         assert_eq!(chunk_count(&cluster) == 3 * 30, planted.is_none());
     }

@@ -148,7 +148,7 @@ impl Chunks<'_> {
         self.io_mut().storage.write_piece(token, header, body);
     }
 
-    /// Like [`Self::write`], for a sender that believes this node to be a home of the chunk.
+    /// Like [`Self::write`], for a home of the chunk. If this node is none when the write ends, it hands the copy over.
     pub(crate) fn write_as_home(&mut self, waiter: ChunkWaiter, header: ChunkHeader, body: Bytes) {
         let of = (header.partition, header.owner.bucket);
         self.write(waiter, header, body);
