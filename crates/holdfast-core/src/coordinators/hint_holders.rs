@@ -67,33 +67,39 @@ fn is_answering(step: &CoordinatorStep<'_>, node: NodeId) -> bool {
 /// The members that a recent write has probably chosen as stand-ins. Some of them may be down now.
 ///
 /// **Weak:** a write also skips members that are full, slow or cut off from its coordinator alone. Only gossip reveals that.
-/// Of a returned home's host, only the first answering disk is added, so a holder there that is down can go uncounted.
 fn likely_stand_ins(step: &CoordinatorStep<'_>, settings: &BucketSettings, partition: Partition) -> Vec<NodeId> {
     let (layout, n) = (step.layout(), settings.copies());
     let w = usize::from(layout.settled_settings(*settings).w);
     let has_returned = |node: &NodeId| step.membership().has_just_returned(step.now(), *node);
     let others = || (layout.preference_list(partition)).filter(|node| !layout.is_home(*node, partition, n));
-    let (mut stand_ins, mut steady_count, mut returned_count) = (Vec::new(), 0, 0);
-    // A write may have skipped a member that has just returned, so the walk ends only after W others. After this node's
-    // start all members have just returned, and the limit keeps each read from asking the whole cluster.
-    for node in others() {
-        let is_steady = is_answering(step, node) && !has_returned(&node);
-        if is_steady || returned_count < 2 * w {
-            stand_ins.push(node);
-            steady_count += usize::from(is_steady);
-            returned_count += usize::from(is_answering(step, node) && !is_steady);
-        }
-        if steady_count == w {
-            break;
-        }
-    }
+    let mut stand_ins = up_to_steady(step, others(), w);
     // A write prefers another disk of the absent home's host, wherever that is in the list (rule K6).
     let returned_homes = layout.homes(partition, n).filter(has_returned);
     for host in returned_homes.filter_map(|home| host_of(layout, home)) {
-        let neighbour = others().find(|node| host_of(layout, *node) == Some(host) && is_answering(step, *node));
-        stand_ins.extend(neighbour.filter(|node| !stand_ins.contains(node)));
+        let mut neighbours = up_to_steady(step, others().filter(|node| host_of(layout, *node) == Some(host)), 1);
+        neighbours.retain(|node| !stand_ins.contains(node));
+        stand_ins.extend(neighbours);
     }
     stand_ins
+}
+
+/// The first candidates, until `wanted` of them are steady: they answer, and have not just returned. A write may have
+/// chosen or skipped each of the others. After this node's start all members have just returned, so a limit on those keeps
+/// each read from asking the whole cluster.
+fn up_to_steady(step: &CoordinatorStep<'_>, candidates: impl Iterator<Item = NodeId>, wanted: usize) -> Vec<NodeId> {
+    let (mut chosen, mut steady_count, mut returned_count) = (Vec::new(), 0, 0);
+    for node in candidates {
+        let is_steady = is_answering(step, node) && !step.membership().has_just_returned(step.now(), node);
+        if is_steady || returned_count < 2 * wanted {
+            chosen.push(node);
+            steady_count += usize::from(is_steady);
+            returned_count += usize::from(is_answering(step, node) && !is_steady);
+        }
+        if steady_count == wanted {
+            break;
+        }
+    }
+    chosen
 }
 
 /// How many members are down that hold hints for a partition, or usually take them. Beside these, fewer slow members

@@ -1,16 +1,11 @@
 //! After homes have returned, a read must guess their stand-ins until gossip reports the hints (rule Q3).
 
+use holdfast_core::wire::message::Message;
+
 use crate::hosts::cluster_of;
-use crate::one_key::{must_put, place, sloppy_value};
+use crate::one_key::{must_put, place, settled_roles, sloppy_value};
 use crate::outdated_homes::{get, list, shown};
 use crate::small_cluster::{SmallCluster, settings};
-
-/// Waits until no member counts as just returned, and returns the key's preference list.
-fn settled_roles(cluster: &mut SmallCluster) -> Vec<usize> {
-    cluster.pass_ms(20_000);
-    let list = cluster.layout.preference_list(place("k").partition);
-    list.map(|node| node.0 as usize - 1).collect()
-}
 
 /// The members in `away` miss a write, and then return to the reader.
 fn miss_write(cluster: &mut SmallCluster, away: &[usize], writer: usize, reader: usize) {
@@ -70,4 +65,36 @@ fn many_silent_stand_ins_do_not_fail_a_listing() {
     roles[3..].iter().for_each(|node| cluster.hold(*node, reader));
     cluster.deadline_ms = 6_000;
     assert_eq!(shown(cluster.ask(reader, list(settings(2)))), "new");
+}
+
+/// A listing gave up on the first of two silent holders after one timeout, and the second one never answered.
+#[test]
+fn a_listing_waits_for_each_of_its_silent_holders() {
+    for (slow, silent) in [(3, 4), (4, 3)] {
+        let mut cluster = SmallCluster::new(5);
+        let roles = settled_roles(&mut cluster);
+        let reader = roles[0];
+        miss_write(&mut cluster, &roles[..3], roles[3], reader);
+        for holder in &roles[3..] {
+            cluster.hold(*holder, reader);
+            cluster.join(*holder, reader);
+        }
+        cluster.freeze(roles[silent]);
+        cluster.delay(|_, _, message| matches!(message, Message::Write(_)));
+        cluster.begin(2, reader, list(settings(2)));
+        cluster.pass_ms(1_500);
+        cluster.release(roles[slow], reader);
+        assert_eq!(shown(cluster.answer()), "new");
+    }
+}
+
+/// The second disk of each host had been away with the home. A read asked only that one, and the third held the write.
+#[test]
+fn a_read_asks_beyond_the_disks_that_have_returned_with_a_home() {
+    let mut cluster = cluster_of("aaabbbcccdddeee", None);
+    let roles = settled_roles(&mut cluster);
+    let disks_beside = |home: usize| Vec::from_iter(roles.iter().copied().filter(|disk| disk / 3 == home / 3));
+    let away = Vec::from_iter(roles[..3].iter().flat_map(|home| [*home, disks_beside(*home)[1]]));
+    miss_write(&mut cluster, &away, disks_beside(roles[0])[2], roles[3]);
+    assert_eq!(shown(cluster.ask(roles[3], get(settings(2)))), "new");
 }

@@ -30,6 +30,13 @@ pub(crate) fn roles() -> [usize; 4] {
     *ROLES
 }
 
+/// Waits until no member counts as just returned, and returns the key's preference list.
+pub(crate) fn settled_roles(cluster: &mut SmallCluster) -> Vec<usize> {
+    cluster.pass_ms(20_000);
+    let list = cluster.layout.preference_list(place("k").partition);
+    list.map(|node| node.0 as usize - 1).collect()
+}
+
 /// Four nodes and their [`roles`]. Their comparisons are lost, so that copies differ for as long
 /// as a story needs, and they [`collect_soon`].
 pub(crate) fn four_nodes(fault: Option<Planted>) -> (SmallCluster, [usize; 4]) {

@@ -13,7 +13,7 @@ use holdfast_core::wire::request::{Answer, Get, List, Listed, PageEntry, Put, Pu
 use holdfast_sim::rng::{Rng, Stream};
 
 use crate::members::{BUCKET, edits, with_bucket_and_spares};
-use crate::one_key::{must_put, place, sloppy_value};
+use crate::one_key::{must_put, place, settled_roles, sloppy_value};
 use crate::planted::holds_only_without;
 use crate::small_cluster::{PARTITION_BITS, SmallCluster, key, member, node_at, settings};
 use crate::writes::uploads::{complete, create};
@@ -27,9 +27,7 @@ pub(crate) fn five_nodes(fault: Option<Planted>) -> (SmallCluster, [usize; 5]) {
 
 /// Lets the start become history, and returns the preference list.
 fn with_roles(mut cluster: SmallCluster) -> (SmallCluster, [usize; 5]) {
-    cluster.pass_ms(20_000);
-    let list = cluster.layout.preference_list(place("k").partition);
-    let roles: Vec<usize> = list.map(|node| node.0 as usize - 1).collect();
+    let roles = settled_roles(&mut cluster);
     (cluster, roles.try_into().expect("five members"))
 }
 

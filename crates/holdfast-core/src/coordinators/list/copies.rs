@@ -88,6 +88,23 @@ impl ListOp {
             && (step.layouts().is_behind() || self.slow == 1 && may_be_last_holder())
     }
 
+    /// Whether so many members are late that a write could lie on them alone. None of them is given up then, until they
+    /// have been silent for as long as a read must wait (rule Q3). Only early fetches wait, so that the page meets its deadline.
+    pub(super) fn waits_for_holders(&self, step: &CoordinatorStep<'_>, late: &[NodeId]) -> bool {
+        let is_awaited_holder = |(node, fetches): (&NodeId, &Vec<usize>)| {
+            late.contains(node)
+                && !self.is_counted(*node, fetches)
+                && !step.membership().is_long_silent(step.now(), *node)
+        };
+        let patience_us = READ_PATIENCE_US.min(self.deadline_us.saturating_sub(self.asked_us) / 3);
+        self.whole.is_none()
+            && self.slow == 0
+            && self.asked_us < self.short_page_us
+            && late.len() >= self.list.settings.w.into()
+            && self.asked.iter().any(is_awaited_holder)
+            && step.now().mono_us < self.asked_us + patience_us
+    }
+
     /// Stops asking those late members that the quorum does not need, once they have been silent for as long as a read
     /// must wait. Each timeout doubles the next one, so dropping five of them one by one would exceed the deadline.
     pub(super) fn drop_silent_holders(&mut self, step: &CoordinatorStep<'_>, late: &[NodeId]) {
@@ -116,6 +133,7 @@ impl ListOp {
     fn add_holders(&self, step: &CoordinatorStep<'_>, shard: usize, copies: &mut Vec<NodeId>) {
         let (partition, n) = (self.partitions[shard], self.list.settings.copies());
         let mut holders = holders_of(step, partition, n);
+        holders.retain(|node| self.can_be_asked(step, shard, *node));
         holders.truncate(HOLDERS_MAX);
         let mut likely = likely_holders(step, &self.list.settings, partition);
         // One silent member cannot hide a write, so the listing need not wait for its timeout.

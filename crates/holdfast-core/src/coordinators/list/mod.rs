@@ -531,6 +531,16 @@ impl Operation<CoordinatorLayer> for ListOp {
         if step.remove_queued(DiskWork::Listing, &mut late, self.asked_us) {
             return self.next_wake(step);
         }
+        if self.waits_for_holders(step, &late) {
+            step.note_unanswered(&late, self.asked_us);
+            // A question may have been lost. But one that waits for a busy disk must not be queued twice.
+            if late.len() == self.asked.len() && !late.contains(&step.me()) {
+                let first_asked_us = self.asked_us;
+                self.send_questions(step);
+                self.asked_us = first_asked_us;
+            }
+            return self.next_wake(step);
+        }
         match late.first().and_then(|node| self.asked.remove_entry(node)) {
             Some((slow, fetches)) => {
                 if slow != step.me() {
