@@ -25,6 +25,8 @@ pub(crate) enum Origin {
         /// The highest tick that earlier homes may have given to this write. 0: none of them had a
         /// lease.
         granted_up_to: Tick,
+        /// When the client asked that node, in Unix milliseconds of its clock. Every home is told the same time.
+        received_ms: u64,
     },
     /// This node itself. Nobody waits for an answer.
     Internal,
@@ -46,6 +48,19 @@ impl Origin {
         if let Self::Forwarded { by, op: forward, .. } = self {
             step.send(by, Message::LeaseRequest { op, forward, up_to }, About::default());
         }
+    }
+
+    /// Whether this node has forwarded the request.
+    pub(crate) fn is_forwarded_by(self, node: NodeId) -> bool {
+        matches!(self, Self::Forwarded { by, .. } if by == node)
+    }
+
+    /// The same origin with a new lease.
+    pub(crate) const fn with_lease(mut self, end_us: u64, tick_max: Tick) -> Self {
+        if let Self::Forwarded { until_us, up_to, .. } = &mut self {
+            (*until_us, *up_to) = (end_us, tick_max);
+        }
+        self
     }
 
     /// Whether the lease allows a dot with this tick.

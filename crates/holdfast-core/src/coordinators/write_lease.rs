@@ -14,7 +14,7 @@ use crate::coordinators::forward::attempt::NEXT_HOME_MS;
 use crate::coordinators::put::IncomingPut;
 use crate::coordinators::{CoordinatorLayer, CoordinatorStep};
 use crate::origin::Origin;
-use crate::replica::step::{About, Step};
+use crate::replica::step::Step;
 use crate::types::ids::{NodeId, Tick};
 use crate::types::planted::Planted;
 use crate::wire::message::{Message, OpId};
@@ -45,11 +45,8 @@ enum LeasedWork {
 /// A request for a lease.
 pub(crate) struct WriteLeaseOp {
     id: OpId,
-    by: NodeId,
-    forward: OpId,
+    origin: Origin,
     work: Option<LeasedWork>,
-    /// The highest tick that earlier homes may have given to this write.
-    granted_up_to: Tick,
     /// The highest tick of the lease. A higher one needs another lease.
     up_to: Tick,
     /// When this node asked, in Unix milliseconds. The grant shows that the write is still wanted,
@@ -70,62 +67,32 @@ pub(crate) const fn with_room(tick: Tick) -> Tick {
 
 impl WriteLeaseOp {
     /// Asks for a lease, and begins the request once it is granted.
-    pub(crate) fn spawn(
-        step: &mut CoordinatorStep<'_>,
-        by: NodeId,
-        forward: OpId,
-        granted_up_to: Tick,
-        request: ClientRequest,
-    ) {
+    pub(crate) fn spawn(step: &mut CoordinatorStep<'_>, origin: Origin, request: ClientRequest) {
         if step.is_planted(Planted::ClaimLeftOut) {
-            let origin = Origin::Forwarded {
-                by,
-                op: forward,
-                until_us: u64::MAX,
-                up_to: Tick(u64::MAX),
-                granted_up_to,
-            };
-            return step.begin(origin, request);
+            return step.begin(origin.with_lease(u64::MAX, Tick(u64::MAX)), request);
         }
         let up_to = lease_tick_max(step);
-        Self::ask(step, by, forward, granted_up_to, up_to, LeasedWork::Request(request));
+        Self::ask(step, origin, up_to, LeasedWork::Request(request));
     }
 
     /// Asks for a lease with higher ticks, because the key has seen ticks that are further ahead of
     /// this node's clock. Then the write starts from the beginning.
     pub(crate) fn spawn_renewal(step: &mut CoordinatorStep<'_>, incoming: IncomingPut, tick: Tick) {
-        let Origin::Forwarded {
-            by,
-            op: forward,
-            granted_up_to,
-            ..
-        } = incoming.origin
-        else {
-            return;
-        };
+        let origin = incoming.origin;
         let up_to = lease_tick_max(step).max(with_room(tick));
         let work = if incoming.multipart.is_empty() {
             LeasedWork::Request(incoming.into_request())
         } else {
             LeasedWork::Completion(Box::new(incoming))
         };
-        Self::ask(step, by, forward, granted_up_to, up_to, work);
+        Self::ask(step, origin, up_to, work);
     }
 
-    fn ask(
-        step: &mut CoordinatorStep<'_>,
-        by: NodeId,
-        forward: OpId,
-        granted_up_to: Tick,
-        up_to: Tick,
-        work: LeasedWork,
-    ) {
+    fn ask(step: &mut CoordinatorStep<'_>, origin: Origin, up_to: Tick, work: LeasedWork) {
         let op = Self {
             id: step.new_op(),
-            by,
-            forward,
+            origin,
             work: Some(work),
-            granted_up_to,
             up_to,
             asked_ms: step.now().wall_ms,
             until_us: step.now().after_ms(LEASE_MS),
@@ -155,26 +122,20 @@ impl Operation<CoordinatorLayer> for WriteLeaseOp {
     }
 
     fn start(&mut self, step: &mut CoordinatorStep<'_>) -> Progress {
-        let (op, forward, up_to) = (self.id, self.forward, self.up_to);
-        step.send(self.by, Message::LeaseRequest { op, forward, up_to }, About::default());
+        self.origin.request_lease(step, self.id, self.up_to);
         Progress::Until(self.until_us)
     }
 
     fn reply(&mut self, step: &mut CoordinatorStep<'_>, from: NodeId, message: Message) -> Progress {
-        if from != self.by || !matches!(message, Message::LeaseGrant { .. }) {
+        if !self.origin.is_forwarded_by(from) || !matches!(message, Message::LeaseGrant { .. }) {
             return Progress::Until(self.until_us);
         }
-        let origin = Origin::Forwarded {
-            by: self.by,
-            op: self.forward,
-            until_us: if self.has_no_time_limit() {
-                u64::MAX
-            } else {
-                self.until_us
-            },
-            up_to: self.up_to,
-            granted_up_to: self.granted_up_to,
+        let end_us = if self.has_no_time_limit() {
+            u64::MAX
+        } else {
+            self.until_us
         };
+        let origin = self.origin.with_lease(end_us, self.up_to);
         if step.now().mono_us < self.until_us {
             match self.work.take() {
                 Some(LeasedWork::Request(request)) => {
@@ -195,7 +156,7 @@ impl Operation<CoordinatorLayer> for WriteLeaseOp {
     }
 
     fn peer_down(&mut self, _: &mut CoordinatorStep<'_>, node: NodeId) -> Progress {
-        if node == self.by {
+        if self.origin.is_forwarded_by(node) {
             Progress::Done
         } else {
             Progress::Until(self.until_us)

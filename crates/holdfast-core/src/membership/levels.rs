@@ -34,6 +34,11 @@ impl Membership {
         node == self.me || self.level_of(node) >= Some(level.into())
     }
 
+    /// Whether a member was last seen with a lower format level than this.
+    pub(crate) fn is_known_to_lack(&self, node: NodeId, level: u16) -> bool {
+        node != self.me && self.level_of(node).is_some_and(|known| known < level.into())
+    }
+
     /// Whether this is a spare that has joined, but that gossip has never reported as running.
     pub(crate) fn is_unstarted_spare(&self, layout: &Layout, node: NodeId) -> bool {
         layout.is_spare_or_drained_spare(node) && self.level_of(node).is_none()

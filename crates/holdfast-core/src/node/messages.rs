@@ -27,7 +27,7 @@ use crate::types::planted::Planted;
 use crate::types::response_times::DiskWork;
 use crate::types::storage::{Batch, ChunkToken, ChunkWriteError, PieceSlice, ReadError, ScrubFindings, WriteSeq};
 use crate::wire::load::{Load, LoadToken};
-use crate::wire::message::{Envelope, Message, OpId, Refusal};
+use crate::wire::message::{Envelope, Message, Refusal};
 use crate::wire::operation::OperationEvent;
 use crate::wire::piece_message::{PieceReply, PieceRequest};
 use crate::wire::request::ClientRequest;
@@ -91,7 +91,15 @@ impl Turn<'_> {
             } => {
                 request.deadline_ms = request.deadline_ms.min(envelope.header.deadline_ms);
                 if self.step.coordinators_mut().is_new_forward(from, op) {
-                    self.request_lease(from, op, granted_up_to, request);
+                    let origin = Origin::Forwarded {
+                        by: from,
+                        op,
+                        until_us: 0,
+                        up_to: Tick(0),
+                        granted_up_to,
+                        received_ms: envelope.header.content_ms,
+                    };
+                    self.request_lease(origin, request);
                 }
             }
             Message::LeaseRequest {
@@ -193,29 +201,14 @@ impl Turn<'_> {
     /// Asks the forwarding node whether its write is still wanted, and begins the write once it
     /// says so (rule D7). An overloaded node refuses instead, so the forwarding node tries another
     /// home.
-    fn request_lease(&mut self, from: NodeId, op: OpId, granted_up_to: Tick, request: ClientRequest) {
+    fn request_lease(&mut self, origin: Origin, request: ClientRequest) {
         if !request.what.needs_lease() {
-            let origin = Origin::Forwarded {
-                by: from,
-                op,
-                until_us: u64::MAX,
-                up_to: Tick(u64::MAX),
-                granted_up_to,
-            };
-            return self.begin_unless_overloaded(origin, request);
+            return self.begin_unless_overloaded(origin.with_lease(u64::MAX, Tick(u64::MAX)), request);
         }
         if self.is_overloaded() {
-            // There is no lease: this origin only carries the refusal.
-            let origin = Origin::Forwarded {
-                by: from,
-                op,
-                until_us: 0,
-                up_to: Tick(0),
-                granted_up_to,
-            };
             return self.refuse(origin, &request);
         }
-        WriteLeaseOp::spawn(self.step.coordinators_mut(), from, op, granted_up_to, request);
+        WriteLeaseOp::spawn(self.step.coordinators_mut(), origin, request);
     }
 
     /// Rule G2: a message with records expires. A late one could bring back a key that all homes

@@ -6,7 +6,7 @@
 //! entry leaves only by garbage collection (rule G1).
 //!
 //! If two homes may have done the same client write, the write has an entry of its own, which
-//! claims every attempt at it up to a tick, on any node (rule D7).
+//! claims every attempt of that forwarding up to a tick, on any node (rule D7).
 
 use alloc::vec::Vec;
 
@@ -178,7 +178,7 @@ const LOCK_FENCE: Dot = Dot {
 /// Marks an entry for attempts at a client write. Lives are times and never have this bit.
 const ATTEMPTS: u64 = 1 << 63;
 
-/// The key of the entry for attempts at a client write.
+/// The key of the entry for attempts at a client write. It includes the nonce, so each forwarding has its own entry.
 pub(crate) const fn attempts_at(request: RequestId) -> (ActorId, Life) {
     (ActorId((request.0 >> 64) as u64), Tick(request.0 as u64 | ATTEMPTS))
 }

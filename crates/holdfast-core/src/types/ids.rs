@@ -6,6 +6,8 @@
 use alloc::string::String;
 use core::fmt;
 
+pub use crate::types::request_id::RequestId;
+
 macro_rules! id {
     ($(#[$doc:meta])* $name:ident($inner:ty), $format:literal) => {
         $(#[$doc])*
@@ -42,11 +44,6 @@ id!(
 id!(
     /// A bucket: hash of its name and of how often that name was deleted before, so racing creations agree (rule B1).
     BucketId(u64), "{:016x}"
-);
-
-id!(
-    /// Identity of one client write, kept in the sibling so that a retry recognises itself (rule D7).
-    RequestId(u128), "{:032x}"
 );
 
 id!(

@@ -2,7 +2,7 @@
 //!
 //! They are plain values with pure functions. Their bytes are defined in [`crate::wire::format`].
 //!
-//! Objects: `ids`, `dot_text`, `place`, `context`, `record`, `content`, `sealed`, `condition`, `bucket`. Versions:
+//! Objects: `ids`, `request_id`, `dot_text`, `place`, `context`, `record`, `content`, `sealed`, `condition`, `bucket`. Versions:
 //! `version`, `lock`, `amendment`. Replication:
 //! `quorum`, `paxos`, `fingerprint`, `garbage`. Erasure coding: `erasure`, `coding`. Members: `member`, `announcement`, `old_copy`. Reports to operators:
 //! `event`, `invariant`, `repair`, `scrub`. The environment: `storage`, `disk_class`, `time`, `random`. `codec` has the primitives of
@@ -34,8 +34,8 @@ pub mod planted;
 pub mod quorum;
 pub(crate) mod random;
 pub mod record;
-
 pub mod repair;
+mod request_id;
 pub(crate) mod response_times;
 pub mod scrub;
 pub mod sealed;

@@ -246,6 +246,8 @@ pub enum Planted {
     AttemptsNotCovered,
     /// D7: a write covers an earlier attempt by its dot, and so all earlier dots of that life.
     AttemptCoveredByDot,
+    /// D7: the entry for the attempts of one forwarding also covers the later retries of its client.
+    RetryCoveredAsAttempt,
     /// D4: a home that holds only an earlier attempt at a write does not show its context.
     AttemptNotShown,
     /// D4: a home that has merged an earlier attempt away does not show its context.

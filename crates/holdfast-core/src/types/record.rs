@@ -338,7 +338,7 @@ impl Record {
                 one.class(),
                 one.content.revision.is_found,
                 one.dot,
-                one.request,
+                one.request.0,
                 one.modified_ms(),
             )
         };

@@ -3,6 +3,7 @@
 
 use bytes::Bytes;
 use holdfast_core::types::dot_text::{dot_text, parse_dot};
+use holdfast_core::types::ids::RequestId;
 use holdfast_core::types::record::{Record, Sibling};
 
 use super::{Attributes, MutableAttribute};
@@ -14,6 +15,13 @@ pub(crate) struct SideLines(String);
 /// D7).
 fn identity(sibling: &Sibling) -> String {
     format!("{:032x}/{}", sibling.request.0, sibling.content.etag)
+}
+
+/// Whether an identity names this sibling. Request ids are not compared as text, because a retry may have another nonce.
+fn is_identity_of(identity: &str, sibling: &Sibling) -> bool {
+    identity.split_once('/').is_some_and(|(request, etag)| {
+        etag == sibling.content.etag && u128::from_str_radix(request, 16).map(RequestId) == Ok(sibling.request)
+    })
 }
 
 /// Splits a line into identity, dot and value.
@@ -44,25 +52,21 @@ impl SideLines {
     }
 
     pub(crate) fn text_of(&self, sibling: &Sibling) -> Option<&str> {
-        if self.0.is_empty() {
-            return None;
-        }
-        let wanted = identity(sibling);
         let mut lines = self.0.lines().map(fields);
-        lines.find_map(|[id, _, value]| (id == wanted).then_some(value))
+        lines.find_map(|[id, _, value]| is_identity_of(id, sibling).then_some(value))
     }
 
     /// Drops the lines of siblings that the object's record has superseded.
     pub(crate) fn still_in(&self, record: &Record) -> Self {
         self.filtered(|[id, dot, _]| {
             let is_seen = parse_dot(dot).is_some_and(|dot| record.context().covers(dot));
-            !is_seen || record.siblings().iter().any(|live| identity(live) == id)
+            !is_seen || record.siblings().iter().any(|live| is_identity_of(id, live))
         })
     }
 
     pub(crate) fn with<A: MutableAttribute>(&self, sibling: &Sibling, value: &A) -> Self {
         let changed = identity(sibling);
-        let Self(others) = self.filtered(|[id, ..]| id != changed);
+        let Self(others) = self.filtered(|[id, ..]| !is_identity_of(id, sibling));
         Self(format!(
             "{others}{changed} {} {}\n",
             dot_text(sibling.dot),

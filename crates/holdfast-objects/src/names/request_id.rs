@@ -55,7 +55,7 @@ pub(crate) fn for_body(request: RequestId, sha256: &[u8; 32]) -> RequestId {
 /// The name under which clients know a write. It is a hash, so that it reveals nothing that the writer has sent.
 #[must_use]
 pub fn write_name(request: RequestId) -> String {
-    blake3::hash(&request.0.to_le_bytes()).to_hex()[..32].to_owned()
+    blake3::hash(&request.identity().to_le_bytes()).to_hex()[..32].to_owned()
 }
 
 fn of_hash(hasher: &blake3::Hasher) -> RequestId {

@@ -154,14 +154,15 @@ impl PutOp {
             return Err(incoming.refuse(step, WriteFault::DiskFull));
         }
         let before = step.hints().read_held(&place, &role).map_err(|_| NotBegun::Damaged)?;
+        let id = match &put.value {
+            PutValue::Imported(imported) => imported.sibling_request(),
+            _ => *request,
+        };
         let mut op = Box::new(Self {
             id: step.new_op(),
             request: PutRequest {
                 origin: *origin,
-                id: match &put.value {
-                    PutValue::Imported(imported) => imported.sibling_request(),
-                    _ => *request,
-                },
+                id,
                 settings,
                 may_have_begun: incoming.may_have_begun,
                 is_blind: put.context.is_none() && !put.is_by_import(),
@@ -182,6 +183,7 @@ impl PutOp {
             place,
             role,
             sibling: OwnSibling {
+                request: id,
                 dot: Dot {
                     actor: step.disk().identity().actor,
                     life: Tick(0),
@@ -226,6 +228,9 @@ impl PutOp {
         before: Option<LocalCopy>,
         context: Option<&Context>,
     ) -> Result<(), NotBegun> {
+        if let Some(nonce) = self.attempts_nonce(step) {
+            self.sibling.request = self.request.id.with_nonce(nonce);
+        }
         let earlier = before
             .as_ref()
             .and_then(|copy| copy.record.find_request(self.request.id))

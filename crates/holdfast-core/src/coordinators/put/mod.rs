@@ -122,6 +122,8 @@ impl PutRequest {
 
 /// The sibling that this write makes, or that an earlier attempt at it has made.
 struct OwnSibling {
+    /// The id of the request, with the nonce of this attempt (rule D7).
+    request: RequestId,
     dot: Dot,
     content: Content,
     body: Bytes,
@@ -223,7 +225,7 @@ impl PutOp {
             });
         }
         if !step.is_planted(Planted::AttemptsNotCovered) {
-            own.cover_attempts(self.request.id, self.request.granted_up_to);
+            own.cover_attempts(self.sibling.request, self.request.granted_up_to);
         }
         let highest = self.own_highest(step).map_err(|_| NotBegun::Damaged)?;
         let seen = copy
@@ -261,7 +263,7 @@ impl PutOp {
     fn own_sibling(&self) -> Sibling {
         Sibling {
             dot: self.sibling.dot,
-            request: self.request.id,
+            request: self.sibling.request,
             content: self.sibling.content.clone(),
         }
     }

@@ -6,21 +6,54 @@ use bytes::Bytes;
 
 use crate::coordinators::CoordinatorStep;
 use crate::coordinators::put::{NotBegun, Phase, PutOp};
+use crate::origin::Origin;
 use crate::replica::parts::Parts;
 use crate::replica::rows::copies::LocalCopy;
 use crate::replica::serve::write::must_be_shown;
 use crate::replica::step::Step;
 use crate::types::context::Context;
-use crate::types::ids::Dot;
+use crate::types::ids::{Dot, Tick};
 use crate::types::planted::Planted;
+use crate::types::random::SeededRandom;
 use crate::types::record::{Record, Sibling};
 use crate::types::storage::Batch;
+use crate::wire::EVIDENCE_LEVEL;
 use crate::wire::fault::timed_out_write;
 use crate::wire::message::RecordCopy;
 use crate::wire::operation::Progress;
 use crate::wire::request::{WantedBodies, WriteFault};
 
 impl PutOp {
+    /// The nonce of the attempts that may cover each other: those of one forwarding, or those with the same context.
+    /// Any other retry may replace later writes, and must then not be dropped as an earlier attempt.
+    pub(super) fn attempts_nonce(&self, step: &CoordinatorStep<'_>) -> Option<u32> {
+        let request = &self.request;
+        let (receiver, received_ms) = match request.origin {
+            Origin::Forwarded { by, received_ms, .. } => (by, received_ms),
+            // No other node has made an attempt, and none will cover this one.
+            _ if request.is_blind && request.granted_up_to == Tick(0) => return None,
+            _ => (step.me(), request.content_ms),
+        };
+        // Release 0.3.0 would neither recognise nor cover an attempt with a nonce.
+        let mut coordinators = self.pass.tally.homes().chain([receiver]);
+        let has_older = coordinators.any(|node| step.membership().is_known_to_lack(node, EVIDENCE_LEVEL));
+        // All attempts of these have the same dot, so their bytes must be the same, too.
+        let has_fixed_dot = request.fixed_dot.is_some() || request.is_expiry;
+        if has_older || has_fixed_dot || step.is_planted(Planted::RetryCoveredAsAttempt) {
+            return None;
+        }
+        let mix = |hash: u64, number: u64| SeededRandom::new(hash ^ number).next();
+        let hash = if request.is_blind {
+            mix(0, receiver.0).wrapping_add(received_ms)
+        } else {
+            let entries = request.given.entries();
+            entries
+                .flat_map(|(actor, life, tick)| [actor.0, life.0, tick.0])
+                .fold(0, mix)
+        };
+        Some(hash as u32)
+    }
+
     /// Continues an earlier attempt: the same dot, W synced copies, and rule D4 as for any write.
     /// This node does not know what the first attempt had seen. If its sibling is alone, it has
     /// replaced all else that the copy covers, and a blind retry may claim that. If siblings are
@@ -50,8 +83,8 @@ impl PutOp {
         let replaced = replaced.filter(|_| !step.is_planted(Planted::RetryOmitsWhatItReplaced));
         self.own_context = context.or(replaced).cloned().unwrap_or_default();
         self.own_context.add(self.sibling.dot);
-        let attempts = copy.record.context().attempts_known(self.request.id);
-        self.own_context.cover_attempts(self.request.id, attempts);
+        let attempts = copy.record.context().attempts_known(earlier.request);
+        self.own_context.cover_attempts(earlier.request, attempts);
         if step.is_planted(Planted::RetryClaimsOnlyItsDot) {
             self.own_context = Context::new();
             self.own_context.add(earlier.dot);

@@ -198,30 +198,94 @@ fn what_a_write_has_replaced_is_no_reason_to_write_it_again() {
     );
 }
 
-/// A client retries through a home whose clock is behind, and gets a tick that an earlier handover has covered. A merge then
-/// drops the sibling of the retry but applies its context, so the write that the retry replaced is lost without a successor.
-#[test]
-#[ignore = "fails: a known violation, see docs/internals/testing.md"]
-fn a_covered_retry_does_not_delete_a_later_write() {
-    let (mut cluster, [a, b, c, _]) = four_nodes(None);
+/// The third home, whose clock is behind, misses a forwarded write that needs two homes, and the write that replaces it.
+/// The client of the forwarded write gets no answer.
+fn miss_a_forwarded_write(cluster: &mut SmallCluster) {
+    let [_, b, c, _] = roles();
     cluster.set_clock(c, -5_000);
     cluster.loses = |_, to, message| to == roles()[2] && matches!(message, Message::Write(_));
     cluster.isolate(c);
-    leave_an_attempt(&mut cluster);
-    // The client does not get this answer.
+    leave_an_attempt(cluster);
     acknowledged(cluster.answer());
-    must_put(&mut cluster, 3, b, value("older"));
-    cluster.join(b, c);
-    let concurrent = Put {
-        context: Some(Context::new()),
-        ..value("acknowledged")
-    };
-    must_put(&mut cluster, 4, c, concurrent);
-    cluster.hold(a, c);
-    cluster.hold(b, c);
-    cluster.begin(FORWARDED, c, Request::Put(value("forwarded")));
-    cluster.drop_held(a, c);
-    cluster.drop_held(b, c);
-    kill(&mut cluster, c);
-    assert_ne!(read(&mut cluster, b, 3), ["older"]);
+    must_put(cluster, 3, b, value("older"));
+}
+
+/// A client's retry got a tick that the first forwarding had covered. A merge dropped the sibling of the retry but applied
+/// its context, so the write that the retry had replaced was lost without a successor.
+#[test]
+fn a_retry_that_has_replaced_a_write_is_not_dropped_as_an_attempt() {
+    holds_only_without(Planted::RetryCoveredAsAttempt, four_nodes, |cluster, [a, b, c, _]| {
+        miss_a_forwarded_write(cluster);
+        cluster.join(b, c);
+        let concurrent = Put {
+            context: Some(Context::new()),
+            ..value("acknowledged")
+        };
+        must_put(cluster, 4, c, concurrent);
+        cluster.hold(a, c);
+        cluster.hold(b, c);
+        cluster.begin(FORWARDED, c, Request::Put(value("forwarded")));
+        cluster.drop_held(a, c);
+        cluster.drop_held(b, c);
+        kill(cluster, c);
+        read(cluster, b, 3) == ["forwarded", "older"]
+    });
+}
+
+/// The same beyond a partition, where the retry is even acknowledged. The same node forwards it again.
+#[test]
+fn a_second_forwarding_is_not_covered_by_the_first() {
+    holds_only_without(
+        Planted::RetryCoveredAsAttempt,
+        four_nodes,
+        |cluster, [a, b, c, other]| {
+            miss_a_forwarded_write(cluster);
+            cluster.isolate(c);
+            cluster.isolate(other);
+            cluster.join(c, other);
+            must_put(cluster, 4, other, sloppy_value("acknowledged", 2));
+            must_put(cluster, FORWARDED, other, sloppy_value("forwarded", 2));
+            cluster.join(a, c);
+            cluster.join(b, c);
+            read(cluster, b, 3) == ["forwarded", "older"]
+        },
+    );
+}
+
+/// A client may also read again, and repeat its request id with the newer context.
+#[test]
+fn a_retry_with_a_newer_context_is_not_dropped_as_an_attempt() {
+    holds_only_without(
+        Planted::RetryCoveredAsAttempt,
+        four_nodes,
+        |cluster, [_, b, c, other]| {
+            let replacing = |context| Put {
+                context: Some(context),
+                ..sloppy_value("forwarded", 1)
+            };
+            cluster.set_clock(c, -5_000);
+            cluster.isolate(c);
+            cluster.loses = loses_answers_of_the_first_home;
+            must_put(cluster, FORWARDED, other, replacing(Context::new()));
+            must_put(cluster, 3, b, value("older"));
+            let newer = must_put(cluster, 4, c, sloppy_value("acknowledged", 1)).context;
+            must_put(cluster, FORWARDED, c, replacing(newer));
+            cluster.join(b, c);
+            read(cluster, b, 3) == ["forwarded", "older"]
+        },
+    );
+}
+
+/// The forwarding node has no message from which to take the nonce of its own attempt.
+#[test]
+fn a_forwarding_node_that_stands_in_covers_the_attempt_of_a_home() {
+    holds_only_without(Planted::AttemptsNotCovered, four_nodes, |cluster, [a, b, .., other]| {
+        cluster.loses = loses_answers_of_the_first_home;
+        cluster.begin(FORWARDED, other, Request::Put(sloppy_value("forwarded", 1)));
+        cluster.isolate(other);
+        assert_eq!(acknowledged(cluster.answer()).coordinator, node_at(other));
+        cluster.join(a, other);
+        cluster.pass_ms(20_000);
+        read(cluster, b, 3) == ["forwarded"]
+    });
 }
