@@ -189,9 +189,33 @@ pub fn soak() -> Outcome {
     run(Extent::Soak)
 }
 
-fn run(extent: Extent) -> Outcome {
+/// Runs some tests of one program. They come from the build that all steps share, which `cargo test -p` would not use.
+pub fn run_chosen(name: &str, arguments: &[&str], environment: &[(&str, &str)]) -> Outcome {
+    let program = built_programs()?.into_iter().find(|program| program.name == name);
+    let program = program.ok_or_else(|| StepFailure::new(format!("cargo announced no test program {name}"), ""))?;
+    let tests = || {
+        let mut tests = command(&program.file);
+        tests.args(arguments).envs(environment.iter().copied());
+        tests
+            .current_dir(&program.crate_dir)
+            .env("CARGO_MANIFEST_DIR", &program.crate_dir);
+        tests
+    };
+    // The harness also succeeds if its filter matches nothing.
+    if !process::output(tests().arg("--list"))?.contains(": test") {
+        let what = format!("no test of {name} matches `{}`", arguments.join(" "));
+        return Err(StepFailure::new(what, "correct the step in xtask/src/soak.rs"));
+    }
+    process::run(&mut tests())
+}
+
+fn built_programs() -> Outcome<Vec<TestProgram>> {
     let messages = process::output(build::of_tests().arg("--message-format=json-render-diagnostics"))?;
-    let mut programs: Vec<TestProgram> = messages.lines().filter_map(TestProgram::announced_by).collect();
+    Ok(messages.lines().filter_map(TestProgram::announced_by).collect())
+}
+
+fn run(extent: Extent) -> Outcome {
+    let mut programs = built_programs()?;
     if programs.is_empty() {
         return Err(StepFailure::new("cargo announced no test program", ""));
     }

@@ -7,7 +7,7 @@
 //! every step of `--list` a fresh machine. Split a step that takes an hour on two cores. Nobody reads
 //! the log of a night that has passed, so a skipped test fails the run.
 
-use crate::build::{self, CHECKED, RELEASE};
+use crate::build::{self, RELEASE};
 use crate::process::{self, cargo};
 use crate::sequence::Sequence;
 use crate::step::{Outcome, Step, StepFailure};
@@ -298,19 +298,7 @@ fn store_first_object(variable: &str, source: impl AsRef<OsStr>) -> Outcome {
 }
 
 fn kills() -> Outcome {
-    process::run(
-        cargo()
-            .args(["test", "--locked", "--quiet", "--profile", CHECKED])
-            .args([
-                "-p",
-                "holdfast-store",
-                "--test",
-                "it",
-                "--",
-                "--ignored",
-                "kill_9_200_times",
-            ]),
-    )
+    rust_tests::run_chosen("holdfast-store/it", &["--ignored", "kill_9_200_times"], &[])
 }
 
 fn models() -> Outcome {
@@ -318,31 +306,19 @@ fn models() -> Outcome {
 }
 
 fn property() -> Outcome {
-    process::run(
-        cargo()
-            .args(["test", "--locked", "--quiet", "--profile", CHECKED])
-            .args(["-p", "holdfast-core", "--test", "it"])
-            .env("PROPTEST_CASES", "25600"),
-    )
+    let cases = [("PROPTEST_CASES", "25600")];
+    rust_tests::run_chosen("holdfast-core/holdfast_core", &["--quiet", "types::record"], &cases)?;
+    rust_tests::run_chosen("holdfast-core/it", &["--quiet"], &cases)
 }
 
 fn expiry() -> Outcome {
-    process::run(
-        cargo()
-            .args(["test", "--locked", "--quiet", "--profile", CHECKED])
-            .args(["-p", "holdfast-sim", "--test", "it", "expiry"])
-            .env("HOLDFAST_SEEDS", "500"),
-    )
+    rust_tests::run_chosen("holdfast-sim/it", &["expiry"], &[("HOLDFAST_SEEDS", "500")])
 }
 
 fn fuzz() -> Outcome {
-    process::run(
-        cargo()
-            .args(["test", "--locked", "--profile", CHECKED])
-            .args(["-p", "holdfast-s3", "--test", "it", "fuzz", "--", "--nocapture"])
-            .env("FUZZ_SECONDS", "600")
-            .env("FUZZ_SEED", unused_seed().to_string()),
-    )
+    let seed = unused_seed().to_string();
+    let environment = [("FUZZ_SECONDS", "600"), ("FUZZ_SEED", &seed)];
+    rust_tests::run_chosen("holdfast-s3/it", &["fuzz", "--nocapture"], &environment)
 }
 
 /// A seed from which on nobody is likely to have looked.
