@@ -92,8 +92,8 @@ fn puts_go_to_other_homes_and_the_late_loads_write_nothing() {
     let Answer::Got(got) = cluster.ask(hanging, get()) else {
         panic!("the key cannot be read");
     };
-    let requests: Vec<u128> = got.record.siblings().iter().map(|sibling| sibling.request.0).collect();
-    assert_eq!(requests, [4]);
+    let requests: Vec<RequestId> = got.record.siblings().iter().map(|sibling| sibling.request).collect();
+    assert_eq!(requests, [RequestId(4)]);
 }
 
 #[test]
