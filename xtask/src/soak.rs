@@ -13,7 +13,7 @@ use crate::sequence::Sequence;
 use crate::step::{Outcome, Step, StepFailure};
 use crate::{
     apps, arm64, book, containers, faults, gauntlet, image, kubernetes, pytest, release, rust_tests, setup, sim,
-    sim_jobs, skipped, upgrade,
+    sim_jobs, skipped, system_files, upgrade,
 };
 use std::ffi::OsStr;
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -281,6 +281,7 @@ fn install() -> Outcome {
 }
 
 fn release_files() -> Outcome {
+    setup::install_packages(&system_files::missing_packages())?;
     release::run(&[])?;
     store_first_object("FROM_RELEASE", release::files_dir())?;
     let binary = format!("--binary={}", image::build(image::PROFILE)?.display());
