@@ -88,21 +88,31 @@ pub(crate) fn update_piece_facts(step: &mut ReplicaStep<'_>) {
     if !step.layout().has_codes() && (!is_refilling || step.is_planted(Planted::RefillEndsWithRows)) {
         return;
     }
-    let (refilled_by, mut batch) = (&step.chunks().pieces().refilled_by, Batch::default());
-    let awaited = refilled_by.as_ref().and_then(|members| awaited_member(step, members));
-    match (refilled_by, step.disk().trust().is_filling()) {
-        (None, true) => {
+    let (work, mut batch) = (step.chunks().pieces(), Batch::default());
+    let awaited = work
+        .refilled_by
+        .as_ref()
+        .and_then(|members| awaited_member(step, members));
+    match (&work.refilled_by, work.refill_ends_in, step.disk().trust().is_filling()) {
+        (None, _, true) | (_, Some(_), true) => {
             batch.put(Space::Meta, REFILLING_KEY.to_vec(), Bytes::new());
-            step.chunks_mut().pieces_mut().refilled_by = Some(BTreeSet::new());
+            step.disk_mut().write_changes(batch);
+            let work = step.chunks_mut().pieces_mut();
+            (work.refilled_by, work.refill_ends_in) = (Some(BTreeSet::new()), None);
         }
-        (Some(_), false) if awaited.is_none() => {
+        (Some(_), None, false) if awaited.is_none() => {
             batch.remove(Space::Meta, REFILLING_KEY.to_vec());
-            step.chunks_mut().pieces_mut().refilled_by = None;
+            step.chunks_mut().pieces_mut().refill_ends_in = Some(step.disk_mut().write_changes(batch));
+        }
+        // Before the sync, a power cut would restart the refill, so the budget must not count on this disk yet (rule T1).
+        (_, Some(seq), false) if step.disk().is_synced(seq) || step.is_planted(Planted::RefillEndsUnsynced) => {
+            let work = step.chunks_mut().pieces_mut();
+            (work.refilled_by, work.refill_ends_in) = (None, None);
         }
         _ => {}
     }
-    step.chunks_mut().pieces_mut().refill_awaits = awaited;
-    step.disk_mut().write_changes(batch);
+    let work = step.chunks_mut().pieces_mut();
+    work.refill_awaits = awaited.filter(|_| work.refilled_by.is_some());
     let mut facts = step.chunks().pieces().facts();
     // Without codes, a member may run a release that rejects gossip with this flag.
     let can_read = |node| step.layout().has_codes() || step.membership().is_known_to_have(node, EVIDENCE_LEVEL);

@@ -71,6 +71,8 @@ pub enum Planted {
     HandoverSkipsAbsentHomes,
     /// T1: without codes, a wiped disk counts again before it has its chunks.
     RefillEndsWithRows,
+    /// T1: a refilled disk counts in the budget before it has synced the end of its refill.
+    RefillEndsUnsynced,
     /// E8: a refill ends without the members that are down.
     RefillSkipsAbsentMembers,
     /// E8: a member that cannot read the chunks that a refill lacks does not count as damaged.

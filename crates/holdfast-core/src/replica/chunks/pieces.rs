@@ -12,7 +12,7 @@ use crate::replica::step::Step;
 use crate::types::erasure::{Piece, PieceId, PieceStats};
 use crate::types::ids::{ChunkId, NodeId};
 use crate::types::member::facts::PieceFacts;
-use crate::types::storage::{ReadError, Space, Storage, Visit};
+use crate::types::storage::{ReadError, Space, Storage, Visit, WriteSeq};
 
 /// A row of [`Space::Meta`] that exists from the loss of a disk until it has all its pieces again.
 pub(crate) const REFILLING_KEY: &[u8] = b"refilling-pieces";
@@ -46,6 +46,8 @@ pub(crate) struct PieceWork {
     pub(crate) refilled_by: Option<BTreeSet<NodeId>>,
     /// A member whose comparison the refill still needs, preferably one that is down.
     pub(crate) refill_awaits: Option<NodeId>,
+    /// The batch that ends the refill, until it is synced.
+    pub(crate) refill_ends_in: Option<WriteSeq>,
     damaged: BTreeSet<(ChunkId, Piece)>,
     unmade: BTreeSet<(ChunkId, Piece)>,
 }

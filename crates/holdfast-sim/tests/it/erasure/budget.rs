@@ -209,6 +209,29 @@ fn a_wiped_disk_counts_as_lost_until_it_has_its_chunks() {
     });
 }
 
+/// The budget recovered before the end of a refill was synced. After a power cut and the loss of another disk, the refill
+/// waited for that disk, and an operator could remove it only by giving up.
+#[test]
+fn a_power_cut_does_not_take_back_the_budget_after_a_refill() {
+    holds_only_without(Planted::RefillEndsUnsynced, copied::<3>, |cluster, [a, b, c]| {
+        write(cluster, a);
+        cluster.delay(|_, _, message| matches!(message, Message::Piece { .. }));
+        cluster.wipe(b, true);
+        cluster.pass_ms(4 * MINUTE_MS);
+        assert_eq!(cluster.nodes[b].0.trust(), Trust::Sound);
+        assert_eq!(cluster.nodes[b].0.budget().disks, 0);
+        cluster.stall_disk(b);
+        cluster.end_delays();
+        cluster.pass_ms(1_500);
+        let may_lose_one = cluster.nodes[b].0.budget().disks == 1;
+        cluster.isolate(c);
+        cluster.cut_power(b);
+        cluster.isolate(c);
+        cluster.pass_ms(20_000);
+        !(may_lose_one && cluster.nodes[a].0.budget().is_exceeded)
+    });
+}
+
 /// Read errors outlasted the comparisons of a refill. The sentence then recovered, with one unreadable copy left.
 #[test]
 fn a_disk_that_cannot_read_what_a_refill_lacks_counts_as_damaged() {
