@@ -58,6 +58,8 @@ with check("one node grows to three"):
     load.assert_served()
 
 with check("three nodes grow to twenty, with even shares, in the middle of an upload and a download"):
+    # The nodes stand for twenty machines, but share the throttle of one host. This gives each the default of 64 MiB/s.
+    cluster(f"tune --throttle {64 * len(NAMES)}MiB --yes")
     with paused_cp(large, f"hf://{BUCKET}/meanwhile"), paused_cp(f"hf://{BUCKET}/before", fetched):
         grow(*range(3, 20))
     assert harness.file_digest(fetched) == harness.file_digest(large)
