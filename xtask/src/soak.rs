@@ -291,6 +291,8 @@ fn release_files() -> Outcome {
 /// Installs Holdfast from `source` and stores an object. The environment variable selects the installation method.
 fn store_first_object(variable: &str, source: impl AsRef<OsStr>) -> Outcome {
     let mut script = process::command(setup::python());
+    // `.cargo/config.toml` sets this for us, but `cargo install --git` does not read that file.
+    script.env_remove("AWS_LC_SYS_NO_JITTER_ENTROPY");
     process::run(
         script
             .arg("tests/containers/test_first_object.py")

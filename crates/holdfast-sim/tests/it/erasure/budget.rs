@@ -228,7 +228,14 @@ fn a_power_cut_does_not_take_back_the_budget_after_a_refill() {
         cluster.cut_power(b);
         cluster.isolate(c);
         cluster.pass_ms(20_000);
-        !(may_lose_one && cluster.nodes[a].0.budget().is_exceeded)
+        let is_exceeded = cluster.nodes[a].0.budget().is_exceeded;
+        cluster.restart(c);
+        assert!(happens(cluster, 10 * MINUTE_MS, |cluster| cluster.nodes[a]
+            .0
+            .budget()
+            .disks
+            == 1));
+        !(may_lose_one && is_exceeded)
     });
 }
 
