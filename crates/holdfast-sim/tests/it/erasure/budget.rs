@@ -224,17 +224,16 @@ fn a_power_cut_does_not_take_back_the_budget_after_a_refill() {
         cluster.end_delays();
         cluster.pass_ms(1_500);
         let may_lose_one = cluster.nodes[b].0.budget().disks == 1;
-        cluster.isolate(c);
+        cluster.isolate(b);
         cluster.cut_power(b);
+        cluster.isolate(b);
         cluster.isolate(c);
+        cluster.join(a, b);
         cluster.pass_ms(20_000);
         let is_exceeded = cluster.nodes[a].0.budget().is_exceeded;
         cluster.restart(c);
-        assert!(happens(cluster, 10 * MINUTE_MS, |cluster| cluster.nodes[a]
-            .0
-            .budget()
-            .disks
-            == 1));
+        let has_refilled = |cluster: &SmallCluster| cluster.nodes[a].0.budget().disks == 1;
+        assert!(happens(cluster, 10 * MINUTE_MS, has_refilled));
         !(may_lose_one && is_exceeded)
     });
 }
