@@ -50,12 +50,12 @@ impl Origin {
         }
     }
 
-    /// Whether this node has forwarded the request.
+    /// Whether `node` is the member or gateway that forwarded the request.
     pub(crate) fn is_forwarded_by(self, node: NodeId) -> bool {
         matches!(self, Self::Forwarded { by, .. } if by == node)
     }
 
-    /// The same origin with a new lease.
+    /// Sets the expiry and the highest tick of a forwarded request's lease. Other origins are unchanged.
     pub(crate) const fn with_lease(mut self, end_us: u64, tick_max: Tick) -> Self {
         if let Self::Forwarded { until_us, up_to, .. } = &mut self {
             (*until_us, *up_to) = (end_us, tick_max);

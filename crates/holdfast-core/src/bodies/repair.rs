@@ -46,7 +46,7 @@ pub(crate) struct ChunkRepair {
     candidates: Vec<NodeId>,
     waiting_for: Option<NodeId>,
     is_writing: bool,
-    /// Whether this node was a home when the repair began. It may be none by the time that its disk has the copy.
+    /// Whether this node was a home when the repair began. The layout may change before the write completes.
     was_home: bool,
     /// The outcome if the repair ended now.
     outcome: RepairOutcome,

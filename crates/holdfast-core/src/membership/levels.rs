@@ -34,7 +34,7 @@ impl Membership {
         node == self.me || self.level_of(node) >= Some(level.into())
     }
 
-    /// Whether a member was last seen with a lower format level than this.
+    /// Whether the last known format level of `node` is below `level`. False if its level is unknown.
     pub(crate) fn is_known_to_lack(&self, node: NodeId, level: u16) -> bool {
         node != self.me && self.level_of(node).is_some_and(|known| known < level.into())
     }

@@ -18,7 +18,7 @@ impl RequestId {
         self.0 ^ mask(self.0 as u32)
     }
 
-    /// An equal id with another nonce.
+    /// Replaces the nonce of this request id. The result still compares equal to `self`.
     #[must_use]
     pub const fn with_nonce(self, nonce: u32) -> Self {
         Self(self.identity() ^ mask(nonce))

@@ -533,7 +533,7 @@ impl Operation<CoordinatorLayer> for ListOp {
         }
         if self.waits_for_holders(step, &late) {
             step.note_unanswered(&late, self.asked_us);
-            // A question may have been lost. But one that waits for a busy disk must not be queued twice.
+            // Resend the list requests in case they were lost, unless one is still queued for a busy disk.
             if late.len() == self.asked.len() && !late.contains(&step.me()) {
                 let first_asked_us = self.asked_us;
                 self.send_questions(step);

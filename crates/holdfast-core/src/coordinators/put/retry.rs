@@ -24,13 +24,14 @@ use crate::wire::operation::Progress;
 use crate::wire::request::{WantedBodies, WriteFault};
 
 impl PutOp {
-    /// The nonce of the attempts that may cover each other: those of one forwarding, or those with the same context.
-    /// Any other retry may replace later writes, and must then not be dropped as an earlier attempt.
+    /// The nonce for the sibling's request id. Blind attempts share it if they stem from one forwarded request, and
+    /// other attempts if they have the same causal context. Only attempts with equal nonces are deduplicated.
+    /// A retry with another nonce may have overwritten newer siblings, so a merge must keep it.
     pub(super) fn attempts_nonce(&self, step: &CoordinatorStep<'_>) -> Option<u32> {
         let request = &self.request;
         let (receiver, received_ms) = match request.origin {
             Origin::Forwarded { by, received_ms, .. } => (by, received_ms),
-            // No other node has made an attempt, and none will cover this one.
+            // No other home had a lease for this request, so there is nothing to deduplicate.
             _ if request.is_blind && request.granted_up_to == Tick(0) => return None,
             _ => (step.me(), request.content_ms),
         };

@@ -46,7 +46,7 @@ pub(crate) struct PieceWork {
     pub(crate) refilled_by: Option<BTreeSet<NodeId>>,
     /// A member whose comparison the refill still needs, preferably one that is down.
     pub(crate) refill_awaits: Option<NodeId>,
-    /// The batch that ends the refill, until it is synced.
+    /// The batch that deletes the stored refill marker. The refill lasts until this batch is synced.
     pub(crate) refill_ends_in: Option<WriteSeq>,
     damaged: BTreeSet<(ChunkId, Piece)>,
     unmade: BTreeSet<(ChunkId, Piece)>,
