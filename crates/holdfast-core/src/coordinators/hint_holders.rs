@@ -9,6 +9,7 @@ use alloc::collections::BTreeSet;
 use alloc::vec::Vec;
 
 use crate::coordinators::CoordinatorStep;
+use crate::membership::READ_PATIENCE_US;
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::stand_ins::host_of;
@@ -100,6 +101,11 @@ fn up_to_steady(step: &CoordinatorStep<'_>, candidates: impl Iterator<Item = Nod
         }
     }
     chosen
+}
+
+/// When a read stops waiting for silent holders that it asked at `asked_us`. Half of its remaining time is kept for the answer.
+pub(crate) fn holders_deadline_us(asked_us: u64, deadline_us: u64) -> u64 {
+    asked_us + READ_PATIENCE_US.min(deadline_us.saturating_sub(asked_us) / 2)
 }
 
 /// How many members are down that hold hints for a partition, or usually take them. Beside these, fewer slow members

@@ -88,6 +88,30 @@ fn a_listing_waits_for_each_of_its_silent_holders() {
     }
 }
 
+/// A listing waited for its holders only until its first timeout. A slow home used that up, and a holder was dropped after 1.4 s.
+#[test]
+fn a_listing_waits_for_its_holders_after_a_home_has_timed_out() {
+    for (slow, silent) in [(3, 4), (4, 3)] {
+        let mut cluster = SmallCluster::new(6);
+        let roles = settled_roles(&mut cluster);
+        let reader = roles[5];
+        cluster.isolate(reader);
+        miss_write(&mut cluster, &roles[..3], roles[3], reader);
+        for member in &roles[..5] {
+            cluster.hold(*member, reader);
+        }
+        roles[3..5].iter().for_each(|holder| cluster.join(*holder, reader));
+        cluster.freeze(roles[silent]);
+        cluster.delay(|_, _, message| matches!(message, Message::Write(_)));
+        cluster.begin(2, reader, list(settings(2)));
+        cluster.pass_ms(800);
+        roles[..3].iter().for_each(|home| cluster.release(*home, reader));
+        cluster.pass_ms(1_700);
+        cluster.release(roles[slow], reader);
+        assert_eq!(shown(cluster.answer()), "new");
+    }
+}
+
 /// The second disk of each host had been away with the home. A read asked only that one, and the third held the write.
 #[test]
 fn a_read_asks_beyond_the_disks_that_have_returned_with_a_home() {

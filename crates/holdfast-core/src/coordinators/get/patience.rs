@@ -2,8 +2,7 @@
 
 use crate::coordinators::CoordinatorStep;
 use crate::coordinators::get::{GetOp, OwnRead, hedge_us};
-use crate::coordinators::hint_holders::absent_stand_ins;
-use crate::membership::READ_PATIENCE_US;
+use crate::coordinators::hint_holders::{absent_stand_ins, holders_deadline_us};
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::types::planted::Planted;
@@ -23,7 +22,7 @@ impl GetOp {
             && awaited().count() + self.unavailable_count(step) >= self.settings.w.into()
         {
             return step.layouts().is_behind()
-                || waited_us < READ_PATIENCE_US.min(self.deadline_us.saturating_sub(self.asked_us) / 2);
+                || step.now().mono_us < holders_deadline_us(self.asked_us, self.deadline_us);
         }
         // This node's own disk has had its time before the others were asked.
         let is_prompt = |home| home != step.me() && !step.is_unresponsive(home);

@@ -4,7 +4,9 @@ use alloc::vec::Vec;
 
 use crate::coordinators::CoordinatorStep;
 use crate::coordinators::half::read_tally;
-use crate::coordinators::hint_holders::{HOLDERS_MAX, absent_stand_ins, holders_of, likely_holders};
+use crate::coordinators::hint_holders::{
+    HOLDERS_MAX, absent_stand_ins, holders_deadline_us, holders_of, likely_holders,
+};
 use crate::coordinators::list::ListOp;
 use crate::membership::READ_PATIENCE_US;
 use crate::replica::parts::Parts;
@@ -75,34 +77,27 @@ impl ListOp {
             || absent_stand_ins(step, settings, partition) > 0
     }
 
-    /// Whether a member that has timed out is asked again, although the quorum does not need it (rule Q3).
-    pub(super) fn retries_holder(&self, step: &CoordinatorStep<'_>, node: NodeId, fetches: &[usize]) -> bool {
-        let may_be_last_holder = || {
-            fetches
-                .iter()
-                .any(|at| self.lacks_a_holder(step, self.fetch[*at].shard))
-        };
-        self.whole.is_none()
-            && !self.is_counted(node, fetches)
-            && !step.membership().is_long_silent(step.now(), node)
-            && (step.layouts().is_behind() || self.slow == 1 && may_be_last_holder())
+    /// Whether a member is asked only because it may hold a newer write, and has not been silent for too long (rule Q3).
+    fn is_awaited_holder(&self, step: &CoordinatorStep<'_>, node: NodeId, fetches: &[usize]) -> bool {
+        self.whole.is_none() && !self.is_counted(node, fetches) && !step.membership().is_long_silent(step.now(), node)
     }
 
-    /// Whether so many members are late that a write could lie on them alone. None of them is given up then, until they
-    /// have been silent for as long as a read must wait (rule Q3). Only early fetches wait, so that the page meets its deadline.
+    /// Whether a holder that has timed out is asked again, because it does not answer in this node's old layout (rule L4).
+    pub(super) fn retries_holder(&self, step: &CoordinatorStep<'_>, node: NodeId, fetches: &[usize]) -> bool {
+        step.layouts().is_behind() && self.is_awaited_holder(step, node, fetches)
+    }
+
+    /// Whether the listing keeps waiting, because so many members are late or absent that only they may hold a write (rule Q3).
     pub(super) fn waits_for_holders(&self, step: &CoordinatorStep<'_>, late: &[NodeId]) -> bool {
-        let is_awaited_holder = |(node, fetches): (&NodeId, &Vec<usize>)| {
+        let are_w_silent = late.len() + self.silent_holders.len() >= self.list.settings.w.into();
+        let lacks_a_holder = |at: &usize| self.lacks_a_holder(step, self.fetch[*at].shard);
+        let may_hide_a_write = |(node, fetches): (&NodeId, &Vec<usize>)| {
             late.contains(node)
-                && !self.is_counted(*node, fetches)
-                && !step.membership().is_long_silent(step.now(), *node)
+                && self.is_awaited_holder(step, *node, fetches)
+                && (are_w_silent || fetches.iter().any(lacks_a_holder))
         };
-        let patience_us = READ_PATIENCE_US.min(self.deadline_us.saturating_sub(self.asked_us) / 3);
-        self.whole.is_none()
-            && self.slow == 0
-            && self.asked_us < self.short_page_us
-            && late.len() >= self.list.settings.w.into()
-            && self.asked.iter().any(is_awaited_holder)
-            && step.now().mono_us < self.asked_us + patience_us
+        step.now().mono_us < holders_deadline_us(self.asked_us, self.deadline_us)
+            && self.asked.iter().any(may_hide_a_write)
     }
 
     /// Stops asking those late members that the quorum does not need, once they have been silent for as long as a read

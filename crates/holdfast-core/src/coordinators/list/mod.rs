@@ -15,6 +15,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use crate::anti_entropy::read_repair::ReadRepairOp;
+use crate::coordinators::hint_holders::holders_deadline_us;
 use crate::coordinators::list::versions::{VersionWalks, agreed_walk};
 use crate::coordinators::list::whole::WholeListing;
 use crate::coordinators::page::{CopyWalk, MergedWalk, PageMaker, ShardFeed, first_key, key_after, merge_walks};
@@ -539,7 +540,8 @@ impl Operation<CoordinatorLayer> for ListOp {
                 self.send_questions(step);
                 self.asked_us = first_asked_us;
             }
-            return self.next_wake(step);
+            let resend_us = step.now().after_ms(RESEND_MS);
+            return Progress::Until(resend_us.min(holders_deadline_us(self.asked_us, self.deadline_us)));
         }
         match late.first().and_then(|node| self.asked.remove_entry(node)) {
             Some((slow, fetches)) => {
