@@ -17,10 +17,6 @@ use crate::types::bucket::{BucketSettings, Copies};
 use crate::types::ids::{NodeId, Partition};
 use crate::types::planted::Planted;
 
-/// Holders asked by one read: the first ones of the preference list. The others are reported as
-/// silent.
-pub(crate) const HOLDERS_MAX: usize = 8;
-
 /// Other nodes that may hold hints for a partition of which they are no home, best first. They
 /// include nodes that are down.
 pub(crate) fn holders_of(step: &CoordinatorStep<'_>, partition: Partition, n: Copies) -> Vec<NodeId> {
@@ -136,7 +132,7 @@ impl HintHolders {
     pub(crate) fn of(step: &CoordinatorStep<'_>, partition: Partition, n: Copies) -> Self {
         let mut holders = Self::default();
         for node in holders_of(step, partition, n) {
-            if step.is_up(node) && holders.asked.len() < HOLDERS_MAX {
+            if step.is_up(node) {
                 holders.asked.push(node);
             } else {
                 holders.unheard.push(node);
@@ -165,7 +161,7 @@ impl HintHolders {
         &self.heard
     }
 
-    /// How many holders are up, but have refused to answer or were not asked.
+    /// How many holders are up, but have refused to answer.
     pub(crate) fn refused_count(&self, step: &CoordinatorStep<'_>) -> usize {
         self.unheard.iter().filter(|node| step.is_up(**node)).count()
     }

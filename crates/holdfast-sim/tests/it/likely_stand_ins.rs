@@ -4,7 +4,7 @@ use holdfast_core::wire::message::Message;
 
 use crate::hosts::cluster_of;
 use crate::one_key::{must_put, place, settled_roles, sloppy_value};
-use crate::outdated_homes::{get, list, shown};
+use crate::outdated_homes::{get, list, shown, stall_catching_up};
 use crate::small_cluster::{SmallCluster, settings};
 
 /// The members in `away` miss a write, and then return to the reader.
@@ -63,7 +63,7 @@ fn many_silent_stand_ins_do_not_fail_a_listing() {
         cluster.join(reader, *node);
     }
     roles[3..].iter().for_each(|node| cluster.hold(*node, reader));
-    cluster.deadline_ms = 6_000;
+    cluster.deadline_ms = 3_000;
     assert_eq!(shown(cluster.ask(reader, list(settings(2)))), "new");
 }
 
@@ -109,6 +109,48 @@ fn a_listing_waits_for_its_holders_after_a_home_has_timed_out() {
         cluster.pass_ms(1_700);
         cluster.release(roles[slow], reader);
         assert_eq!(shown(cluster.answer()), "new");
+    }
+}
+
+/// A listing skipped an unresponsive home, did not count it as silent, and dropped the other holder after 0.7 s.
+#[test]
+fn a_listing_that_skips_a_slow_home_waits_for_the_stand_in() {
+    let mut cluster = SmallCluster::new(4);
+    let roles = settled_roles(&mut cluster);
+    let (reader, slow_home, stand_in) = (roles[0], roles[2], roles[3]);
+    miss_write(&mut cluster, &roles[..2], slow_home, reader);
+    stall_catching_up(&mut cluster);
+    cluster.hold(slow_home, reader);
+    roles[2..].iter().for_each(|holder| cluster.join(*holder, reader));
+    // This listing marks the home as unresponsive.
+    assert_eq!(shown(cluster.ask(reader, list(settings(2)))), "new");
+    cluster.hold(stand_in, reader);
+    cluster.begin(2, reader, list(settings(2)));
+    cluster.pass_ms(1_500);
+    cluster.release(stand_in, reader);
+    assert_eq!(shown(cluster.answer()), "new");
+}
+
+/// A read asked only the first eight holders that gossip named, and missed a write on the ninth and tenth.
+#[test]
+fn a_read_asks_every_holder_that_gossip_names() {
+    for read in [get(settings(2)), list(settings(2))] {
+        let mut cluster = SmallCluster::new(14);
+        let roles = settled_roles(&mut cluster);
+        let reader = roles[13];
+        roles[3..13].iter().for_each(|holder| cluster.isolate(*holder));
+        stall_catching_up(&mut cluster);
+        for (request, pair) in (1..).zip(roles[3..13].chunks(2)) {
+            cluster.join(pair[0], pair[1]);
+            cluster.pass_ms(2_000);
+            let value = if pair[0] == roles[11] { "new" } else { "old" };
+            must_put(&mut cluster, request, pair[0], sloppy_value(value, 2));
+        }
+        cluster.pass_ms(5_000);
+        roles[3..13].iter().for_each(|holder| cluster.join(*holder, reader));
+        cluster.pass_ms(20_000);
+        assert_eq!(cluster.nodes[reader].0.hint_holders(place("k").partition).len(), 10);
+        assert_eq!(shown(cluster.ask(reader, read)), "new");
     }
 }
 

@@ -32,7 +32,7 @@ fn with_roles(mut cluster: SmallCluster) -> (SmallCluster, [usize; 5]) {
 }
 
 /// Comparisons, repairs and handoffs do not arrive, as if there were many other keys before this one.
-fn stall_catching_up(cluster: &mut SmallCluster) {
+pub(crate) fn stall_catching_up(cluster: &mut SmallCluster) {
     cluster.delay(|_, _, message| match message {
         Message::Write(write) => write.purpose != WritePurpose::Commit && write.stands_for.is_empty(),
         other => matches!(other, Message::Compare { .. } | Message::Read { to_merge: true, .. }),

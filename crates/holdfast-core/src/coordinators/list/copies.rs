@@ -4,11 +4,8 @@ use alloc::vec::Vec;
 
 use crate::coordinators::CoordinatorStep;
 use crate::coordinators::half::read_tally;
-use crate::coordinators::hint_holders::{
-    HOLDERS_MAX, absent_stand_ins, holders_deadline_us, holders_of, likely_holders,
-};
-use crate::coordinators::list::ListOp;
-use crate::membership::READ_PATIENCE_US;
+use crate::coordinators::hint_holders::{absent_stand_ins, holders_deadline_us, holders_of, likely_holders};
+use crate::coordinators::list::{ListOp, ShardFetch};
 use crate::replica::parts::Parts;
 use crate::replica::step::Step;
 use crate::stand_ins::{HostRanking, seat_stand_in};
@@ -77,6 +74,14 @@ impl ListOp {
             || absent_stand_ins(step, settings, partition) > 0
     }
 
+    /// Whether a fetch has left out a home or a likely stand-in because it was slow.
+    fn skips_a_slow_holder(&self, step: &CoordinatorStep<'_>, fetch: &ShardFetch) -> bool {
+        let (settings, partition) = (&self.list.settings, self.partitions[fetch.shard]);
+        (step.layout().homes(partition, settings.copies()))
+            .chain(likely_holders(step, settings, partition))
+            .any(|node| self.is_slow(step, node) && !fetch.copies.contains(&node))
+    }
+
     /// Whether a member is asked only because it may hold a newer write, and has not been silent for too long (rule Q3).
     fn is_awaited_holder(&self, step: &CoordinatorStep<'_>, node: NodeId, fetches: &[usize]) -> bool {
         self.whole.is_none() && !self.is_counted(node, fetches) && !step.membership().is_long_silent(step.now(), node)
@@ -90,7 +95,10 @@ impl ListOp {
     /// Whether the listing keeps waiting, because so many members are late or absent that only they may hold a write (rule Q3).
     pub(super) fn waits_for_holders(&self, step: &CoordinatorStep<'_>, late: &[NodeId]) -> bool {
         let are_w_silent = late.len() + self.silent_holders.len() >= self.list.settings.w.into();
-        let lacks_a_holder = |at: &usize| self.lacks_a_holder(step, self.fetch[*at].shard);
+        let lacks_a_holder = |at: &usize| {
+            let fetch = &self.fetch[*at];
+            self.lacks_a_holder(step, fetch.shard) || self.skips_a_slow_holder(step, fetch)
+        };
         let may_hide_a_write = |(node, fetches): (&NodeId, &Vec<usize>)| {
             late.contains(node)
                 && self.is_awaited_holder(step, *node, fetches)
@@ -103,7 +111,7 @@ impl ListOp {
     /// Stops asking those late members that the quorum does not need, once they have been silent for as long as a read
     /// must wait. Each timeout doubles the next one, so dropping five of them one by one would exceed the deadline.
     pub(super) fn drop_silent_holders(&mut self, step: &CoordinatorStep<'_>, late: &[NodeId]) {
-        if self.whole.is_some() || step.now().mono_us < self.asked_us + READ_PATIENCE_US {
+        if self.whole.is_some() || step.now().mono_us < holders_deadline_us(self.asked_us, self.deadline_us) {
             return;
         }
         for (node, fetches) in self.asked.iter().filter(|(node, _)| late.contains(node)) {
@@ -128,8 +136,6 @@ impl ListOp {
     fn add_holders(&self, step: &CoordinatorStep<'_>, shard: usize, copies: &mut Vec<NodeId>) {
         let (partition, n) = (self.partitions[shard], self.list.settings.copies());
         let mut holders = holders_of(step, partition, n);
-        holders.retain(|node| self.can_be_asked(step, shard, *node));
-        holders.truncate(HOLDERS_MAX);
         let mut likely = likely_holders(step, &self.list.settings, partition);
         // One silent member cannot hide a write, so the listing need not wait for its timeout.
         if likely.iter().filter(|node| self.is_slow(step, **node)).count() == 1 && !self.lacks_a_holder(step, shard) {
