@@ -120,8 +120,8 @@ fn a_listing_that_skips_a_slow_home_waits_for_the_stand_in() {
     let (reader, slow_home, stand_in) = (roles[0], roles[2], roles[3]);
     miss_write(&mut cluster, &roles[..2], slow_home, reader);
     stall_catching_up(&mut cluster);
-    cluster.hold(slow_home, reader);
     roles[2..].iter().for_each(|holder| cluster.join(*holder, reader));
+    cluster.freeze(slow_home);
     // This listing marks the home as unresponsive.
     assert_eq!(shown(cluster.ask(reader, list(settings(2)))), "new");
     cluster.hold(stand_in, reader);
@@ -142,7 +142,7 @@ fn a_read_asks_every_holder_that_gossip_names() {
         stall_catching_up(&mut cluster);
         for (request, pair) in (1..).zip(roles[3..13].chunks(2)) {
             cluster.join(pair[0], pair[1]);
-            cluster.pass_ms(2_000);
+            cluster.pass_whole_ms(100);
             let value = if pair[0] == roles[11] { "new" } else { "old" };
             must_put(&mut cluster, request, pair[0], sloppy_value(value, 2));
         }
