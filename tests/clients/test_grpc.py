@@ -308,11 +308,12 @@ with check("a node is killed: the others say so, go on, and it catches up"):
     while True:
         try:
             assert read(last, "grpc-bucket", "during")[1] == b"written while one was down"
-            assert len(first.put("grpc-bucket", "after", b"x", wait_all=True).replicas_written) == 3
-            break
-        except (AssertionError, grpc.RpcError):
-            assert time.monotonic() < until
-            time.sleep(0.5)
+            if len(first.put("grpc-bucket", "after", b"x", wait_all=True).replicas_written) == 3:
+                break
+        except grpc.RpcError as error:
+            assert error.code() == grpc.StatusCode.UNAVAILABLE, error
+        assert time.monotonic() < until, "the returned node takes no writes"
+        time.sleep(0.5)
 
 with check("calls are counted"):
     page = harness.run("curl", "-sS", *(["--cacert", CA] if CA else []), REST_ENDPOINTS[0] + "/metrics")

@@ -17,6 +17,7 @@ import urllib.request
 from concurrent.futures import ThreadPoolExecutor
 
 import harness
+from botocore.exceptions import BotoCoreError, ClientError
 from harness import IS_LONG, S3_ENDPOINTS, check, error_of, md5, s3_client
 from pace import Pace
 
@@ -113,9 +114,12 @@ def wait_until_it_answers(client, seconds_max=60):
         try:
             client.list_objects_v2(Bucket=BUCKET, MaxKeys=1)
             return time.monotonic() - began
-        except Exception:
-            assert time.monotonic() - began < seconds_max, "the restarted node does not answer"
-            time.sleep(0.05)
+        except ClientError as error:
+            assert error.response["ResponseMetadata"]["HTTPStatusCode"] == 503, error
+        except BotoCoreError:
+            pass
+        assert time.monotonic() - began < seconds_max, "the restarted node does not answer"
+        time.sleep(0.05)
 
 
 def overwrite_and_delete_through(victim, alive, tag):

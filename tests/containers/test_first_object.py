@@ -86,7 +86,7 @@ def by_package(stack: ExitStack, package: str) -> None:
 
 def by_cargo(stack: ExitStack, repository: str) -> None:
     began, root = time.monotonic(), stack.enter_context(tempfile.TemporaryDirectory())
-    run("cargo", "install", "--locked", "--root", root, "--git", repository, "holdfast")
+    subprocess.run(["cargo", "install", "--locked", "--root", root, "--git", repository, "holdfast"], cwd=root, check=True)
     program = Path(root, "bin/holdfast")
     way = f"cargo install ({program.stat().st_size / 1e6:.0f} MB)"
     store_object(start_program(stack, [str(program), "server"], root), way, began)

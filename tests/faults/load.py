@@ -12,6 +12,7 @@ import threading
 import time
 import uuid
 from dataclasses import dataclass
+from http.client import HTTPException
 
 import bodies
 from client import Refused
@@ -149,6 +150,7 @@ class Writer(threading.Thread):
             else:
                 self.front.put(address, BUCKET, key, body, write_id, timeout=ATTEMPT_S_MAX)
         except Refused as error:
+            self.note_refusal(error)
             return str(error)
         except Exception as error:  # no answer
             return f"{type(error).__name__}: {error}"
@@ -182,9 +184,17 @@ class Writer(threading.Thread):
         node = self.choose_node([])
         try:
             return ask(self.addresses[node])
-        except Exception:
-            self.reads_failed += 1
-            return None
+        except Refused as error:
+            self.note_refusal(error)
+        except (OSError, HTTPException):
+            pass
+        self.reads_failed += 1
+        return None
+
+    def note_refusal(self, error):
+        """A successful retry must not hide an internal error. Only a flipped bit on the last reachable copy explains one."""
+        if error.status == 500 and "damaged" not in str(error):
+            self.broken = f"{self.name} was answered with {error}"
 
 
 # Faults under which a request may reach a node late: it waits in a queue of somebody who is frozen or cannot be heard.

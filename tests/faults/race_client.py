@@ -32,7 +32,7 @@ class Response:
     body: bytes = b""
 
     def is_retried(self) -> bool:
-        return self.status == NO_ANSWER or self.status >= 500 or any(code in self.body for code in RETRIED_CODES)
+        return self.status in (NO_ANSWER, 503) or any(code in self.body for code in RETRIED_CODES)
 
 
 def body_of(value: str) -> bytes:

@@ -159,6 +159,8 @@ class Run:
         for thread in [*self.writers, *self.siblings.threads]:
             thread.join()
         self.broken += [writer.broken for writer in self.writers if writer.broken]
+        if sum(2 * writer.reads_failed - writer.reads for writer in self.writers) > 0:
+            self.broken.append("more than half of the reads beside the load failed")
 
     def settle(self):
         self.say("all faults are lifted, and the load has ended")

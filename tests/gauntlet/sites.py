@@ -115,8 +115,8 @@ class Deployment:
         except subprocess.TimeoutExpired as error:
             raise Unknown(f"`{line}` does not end: {error.stdout} {error.stderr}") from None
         self.tally.record(f"{server.host} $ {line} -> {done.returncode}\n{done.stdout}{done.stderr}")
-        if "panicked" in done.stderr:
-            raise Violation(f"`{line}`: {done.stderr}")
+        if "panicked" in done.stderr or done.returncode < 0:
+            raise Violation(f"`{line}` ends with {done.returncode}: {done.stderr}")
         if done.returncode not in ok:
             raise Unknown(f"`{line}` ends with {done.returncode}: {done.stdout}{done.stderr}")
         return done

@@ -47,14 +47,16 @@ ENABLED = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConfigu
 
 
 def write(writer: int, stop: threading.Event) -> dict[str, bytes]:
-    """Returns what must be read. A write may fail at one endpoint, but not at the next one too."""
+    """Returns what must be read. A write may get 503 or no answer at one endpoint, but not at the next one too."""
     stored: dict[str, bytes] = {}
     for number in itertools.takewhile(lambda _: not stop.wait(0.1), itertools.count()):
         key, body = f"load/{writer}/{number % 50}", random_bytes(100 if number % 7 else 40 * KIB, number)
         headers = {"amz-sdk-invocation-id": str(uuid.uuid4())}
-        try:
-            Client(URLS[writer], BUCKET).put(body, headers, key)
-        except (OSError, HTTPException, AssertionError):
+        status = None
+        with suppress(OSError, HTTPException):
+            status = Client(URLS[writer], BUCKET).ask("PUT", "", headers, body, key).status
+        assert status in (None, 200, 503), f"the put of {key} is answered with {status}"
+        if status != 200:
             Client(URLS[writer - 1], BUCKET).put(body, headers, key)
         stored[key] = body
     return stored
