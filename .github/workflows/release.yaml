@@ -1,4 +1,4 @@
-# Makes the files of a release on both architectures. For a tag, it publishes them once both builds have passed their tests.
+# Makes the files of a release on both architectures. For a tag, it publishes them once `ci` and the tests of both builds have passed.
 name: release
 
 on:
@@ -10,6 +10,9 @@ permissions:
   contents: read
 
 jobs:
+  ci:
+    uses: ./.github/workflows/ci.yaml
+
   build:
     strategy:
       matrix:
@@ -53,7 +56,7 @@ jobs:
 
   publish:
     if: github.ref_type == 'tag'
-    needs: build
+    needs: [ci, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
