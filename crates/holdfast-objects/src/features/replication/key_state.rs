@@ -124,6 +124,12 @@ fn proves_lifted_hold(entry: &QueueEntry, record: &Record, sends_removals: bool)
     }
 }
 
+/// Whether a removed version may rank above our current one at a replica. A replica ranks by dates, and within one
+/// millisecond only by the offered chain, which lacks the removed version. Tick 0 means that the tick is unknown.
+const fn may_outrank(removed: Tick, current: Tick) -> bool {
+    removed.0 == 0 || removed.millis() >= current.millis()
+}
+
 /// Rebuilds an acknowledged marker from its entry, unless the key has since got an object or a later marker.
 fn vanished_marker(entry: &QueueEntry, current: Option<&PortableVersion>) -> Option<PortableVersion> {
     let write = &entry.write;
@@ -261,7 +267,7 @@ impl KeyReader {
         for (entry, record) in vanished {
             let id = &entry.write.version;
             // A tombstone keeps the tick of its version (rule V2), so most expired versions need no check.
-            state.may_differ |= !(1..current.as_ref().map_or(0, tick_of)).contains(&record.tick_max().0);
+            state.may_differ |= may_outrank(record.tick_max(), Tick(current.as_ref().map_or(0, tick_of)));
             if versioning == Versioning::Locked
                 && proves_lifted_hold(entry, record, rule.sends_removals)
                 && !self.is_planted(Planted::LiftedHoldSkipped)
@@ -476,5 +482,15 @@ mod tests {
         assert!(proves(&amendment));
         amendment.write.dot = None;
         assert!(!proves(&amendment));
+    }
+
+    /// A fast clock gave a put and a later marker the same date. The put was removed, the replica went on serving it, and the
+    /// status reported no difference (seed 17987792780133 of the workload `replication`).
+    #[test]
+    fn a_removed_version_of_the_same_millisecond_is_checked_at_the_replica() {
+        let removed = Tick::from_millis(5);
+        assert!(may_outrank(removed, removed.next()));
+        assert!(!may_outrank(removed, Tick::from_millis(6)));
+        assert!(may_outrank(Tick(0), removed) && may_outrank(removed, Tick(0)));
     }
 }
