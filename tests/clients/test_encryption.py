@@ -171,8 +171,7 @@ with check("the master key moves into a file and is replaced there, and a server
     assert error_of(harness.s3_client(gateway.s3).get_object, Bucket="bodies-all-up", Key="s3/1") == ("ServiceUnavailable", 503)
     assert 'kind="master_key_missing"} 1' in requests.get(f"{gateway.rest}/metrics").text
     master.write_bytes(second)
-    # For one second, the status reuses the members' reports that the replacement has asked for.
-    wait_until(lambda: "has lost the key on node-0, node-1 and node-2" in holdfast("cluster", "status", ok=(4,)), seconds=5)
+    assert "has lost the key on node-0, node-1 and node-2" in holdfast("cluster", "status", ok=(4,))
     holdfast("secret", "replace", "master-key")
     gateway.kill()
     gateway.start()

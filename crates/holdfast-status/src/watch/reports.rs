@@ -29,6 +29,8 @@ use crate::stats::most_owed;
 /// The minimum interval between two requests for reports. `/metrics` needs no credentials, so its readers
 /// must not decide how much work the members do.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
+/// The same interval for `cluster status`, which waits for the next request instead of reusing the last one.
+const STATUS_ASKS_AGAIN_AFTER: Duration = Duration::from_millis(100);
 /// Readers that poll on every node, such as Prometheus, reuse the reports for this time multiplied by the
 /// number of members. So a node sends at most ten requests and ten reports a second for them.
 const REUSED_PER_MEMBER: Duration = Duration::from_millis(100);
@@ -67,12 +69,22 @@ impl MemberReports {
 }
 
 impl WatchState {
-    /// The view of this node and the health of the cluster, with fresh reports of the members.
+    /// The view of this node and the health of the cluster, by reports that were requested within the last second.
     pub async fn current_health(&self) -> (ClusterView, HealthSummary) {
         let view = self.backend.server.view();
         self.refresh_reports(&view).await;
         let health = self.health(&view);
         (view, health)
+    }
+
+    /// Like [`Self::current_health`], but the reports are requested after this call. Concurrent calls share one request.
+    pub async fn fresh_health(&self) -> (ClusterView, HealthSummary) {
+        let (began, asked_at) = (Instant::now(), self.reports().members.asked_at);
+        if let Some(pause) = asked_at.and_then(|at| STATUS_ASKS_AGAIN_AFTER.checked_sub(at.elapsed())) {
+            tokio::time::sleep(pause).await;
+        }
+        self.reports().members.asked_at.take_if(|at| *at < began);
+        self.current_health().await
     }
 
     /// Like [`Self::current_health`], for readers that poll on every node.

@@ -26,7 +26,7 @@ use crate::rest::{App, By, RestState};
     responses((status = 200, description = "The cluster as seen by the node asked", body = ClusterStatus))
 )]
 pub(crate) async fn view(State(app): App) -> SortedJson<ClusterStatus> {
-    let (view, health) = app.watch.state().current_health().await;
+    let (view, health) = app.watch.state().fresh_health().await;
     SortedJson(cluster_status(&app.backend, &view, &health))
 }
 
