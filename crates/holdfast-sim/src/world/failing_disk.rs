@@ -64,11 +64,10 @@ impl World {
     /// From now on no sync, chunk operation or uncached load of this process completes. It still gossips.
     /// With `is_final`, the member does not start again.
     pub(super) fn hang_disk(&mut self, monitor: &mut Monitor, member: usize, is_final: bool) {
-        // The safety phase waits for a hang, so none may begin after the planned faults. A workload of the jobs'
-        // simulator can end the faults earlier than planned.
+        // The safety phase waits for a hang, so none may begin after the planned faults.
         let is_late = (self.faults_from_us).is_none_or(|from_us| from_us + self.plan.window_us < self.now_us);
         let of = &mut self.members[member];
-        if is_late || self.healed || of.is_down() || of.is_disk_hung {
+        if is_late || of.is_down() || of.is_disk_hung {
             return;
         }
         (of.is_disk_hung, of.hung_since_us) = (true, self.now_us);

@@ -195,6 +195,10 @@ impl World {
 
     /// The victim's end begins. It loses power, or its disk refuses a write or hangs.
     pub(super) fn doom_victim(&mut self, monitor: &mut Monitor) {
+        // A workload of the jobs' simulator can end the faults earlier than planned.
+        if self.healed {
+            return;
+        }
         let has_autopilot = self.plan.changes.is_some_and(|changes| changes.has_autopilot);
         if has_autopilot && self.plan.seed % 4 == 1 {
             self.hang_disk(monitor, self.victim(), true);
