@@ -37,7 +37,9 @@ const RETRY_AFTER: Duration = Duration::from_secs(2);
 const KEY_ATTEMPTS_MAX: usize = 3;
 /// A pass that left keys behind is repeated after this fraction of a day, which is ten minutes.
 const REPEATS_PER_DAY: u64 = 144;
-/// It also waits this multiple of its duration, so that one bad key does not keep a large bucket in passes.
+/// A pass with gaps is repeated after a minute, because the bucket can count as behind until a pass has heard enough members.
+const GAP_REPEATS_PER_DAY: u64 = 1_440;
+/// Each repetition also waits this multiple of the last duration, so that one bad key does not keep a large bucket in passes.
 const REPEAT_PAUSE_FACTOR: u64 = 10;
 
 /// The pass to run now: the one under way if it still counts, or a new one.
@@ -56,7 +58,9 @@ fn due_pass(
         let pause_ms = ended_ms.saturating_sub(last.began_ms) * REPEAT_PAUSE_FACTOR;
         let wait_ms = if progress.differing.forgotten_since_ms().is_some() {
             pause_ms
-        } else if last.has_gaps || last.problems.count > 0 {
+        } else if last.has_gaps {
+            pause_ms.max(day_ms / GAP_REPEATS_PER_DAY)
+        } else if last.problems.count > 0 {
             pause_ms.max(day_ms / REPEATS_PER_DAY)
         } else {
             day_ms
@@ -565,6 +569,21 @@ mod tests {
         progress.forget_future(10);
         assert!(due_pass(&progress, ReplicationOrders::default(), 1_000, 11).is_some());
         assert_eq!(progress.floor_ms, 0);
+    }
+
+    /// Two nodes were away for seconds during the first pass, and the status reported a growing lag for ten minutes.
+    #[test]
+    fn a_short_pass_with_gaps_is_repeated_after_a_minute() {
+        let progress = ReplicationProgress {
+            last_pass: Some(PassProgress {
+                began_ms: 1_000,
+                has_gaps: true,
+                ..PassProgress::default()
+            }),
+            ..ReplicationProgress::default()
+        };
+        let is_due = |now_ms| due_pass(&progress, ReplicationOrders::default(), 86_400_000, now_ms).is_some();
+        assert!(!is_due(60_999) && is_due(61_000));
     }
 
     #[test]
