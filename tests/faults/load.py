@@ -8,6 +8,7 @@ promised ("What users may rely on, and what not"): a request that a frozen or cu
 
 import json
 import random
+import re
 import threading
 import time
 import uuid
@@ -193,7 +194,7 @@ class Writer(threading.Thread):
 
     def note_refusal(self, error):
         """A successful retry must not hide an internal error. Only a flipped bit on the last reachable copy explains one."""
-        if error.status == 500 and "damaged" not in str(error):
+        if (error.status == 500 or "InternalError" in str(error)) and not re.search("(is|are) damaged", str(error)):
             self.broken = f"{self.name} was answered with {error}"
 
 
