@@ -35,6 +35,7 @@ pub mod ledger;
 mod pass;
 mod queue;
 mod queued_key;
+mod removed_markers;
 mod replica_key;
 pub mod replicas;
 pub mod rules;

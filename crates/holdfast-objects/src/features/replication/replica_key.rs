@@ -9,9 +9,11 @@ use holdfast_core::types::ids::KEY_BYTES_MAX;
 use holdfast_core::types::lock::{LOCK_HEADER, Lock};
 use holdfast_core::types::planted::Planted;
 use holdfast_s3::portable::PortableVersion;
+use parking_lot::Mutex;
 
 use super::differences::{KeyDifference, version_lock};
 use super::key_state::KeyState;
+use super::removed_markers::RemovedMarkers;
 use super::target::SendResult;
 use super::to_replica::{ReplicaWrites, list_replica};
 use crate::features::portable::export::position_after;
@@ -89,12 +91,13 @@ impl ReplicaWrites<'_> {
     }
 
     /// Compares the current versions. After a queued removal, it first removes the markers that hide our object only there,
-    /// and adds their ids to `removed`.
+    /// and adds their ids to `removed`. A removed marker that stays current there is added to `kept`.
     pub(super) async fn reconcile(
         &self,
         key: &str,
         follows_removal: bool,
         removed: &mut BTreeSet<String>,
+        kept: &Mutex<RemovedMarkers>,
     ) -> SendResult<Option<KeyDifference>> {
         let ours = self.reader.current(key).await?;
         let undeletes = follows_removal && !self.reader.is_planted(Planted::MarkerRemovalUnsent);
@@ -102,6 +105,11 @@ impl ReplicaWrites<'_> {
             let theirs = self.newest(key).await?;
             let difference = KeyDifference::at_replica(ours.as_ref(), &theirs);
             if difference != Some(KeyDifference::DeletedThere) || !undeletes {
+                if let Some(top) = theirs.first().filter(|top| undeletes && top.is_marker)
+                    && ours.as_ref().is_none_or(|own| own.id != top.id)
+                {
+                    kept.lock().insert(key, top.date_ms);
+                }
                 return Ok(difference);
             }
             let markers = Vec::from_iter(theirs.into_iter().map_while(|held| held.is_marker.then_some(held.id)));

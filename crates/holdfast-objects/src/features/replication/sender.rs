@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use futures_core::future::BoxFuture;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
+use holdfast_core::types::ids::Tick;
 use metrics::counter;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -20,6 +21,7 @@ use super::differences::KeyDifference;
 use super::key_state::{KeyReader, KeyState, KeyWork};
 use super::late_requests::LateRequests;
 use super::queued_key::ChangeKind;
+use super::removed_markers::RemovedMarkers;
 use super::state::ReplicationProgress;
 use super::store_probes::StoreProbes;
 use super::surplus::SurplusVersions;
@@ -71,6 +73,7 @@ pub(super) struct KeySender {
     pub(super) probes: StoreProbes,
     pub(super) surplus: Mutex<SurplusVersions>,
     pub(super) late_requests: Mutex<LateRequests>,
+    removed_markers: Mutex<RemovedMarkers>,
     lookups: Semaphore,
     progress: Arc<Mutex<ReplicationProgress>>,
 }
@@ -110,6 +113,7 @@ impl KeySender {
             probes: StoreProbes::default(),
             surplus: Mutex::default(),
             late_requests: Mutex::default(),
+            removed_markers: Mutex::default(),
             lookups: Semaphore::new(LOOKUP_SLOTS),
             progress,
         }
@@ -209,7 +213,15 @@ impl KeySender {
                 .await?;
         }
         state.may_differ |= self.progress.lock().differing.names(&work.key);
+        state.may_differ |= self.may_be_hidden(work);
         Ok(state)
+    }
+
+    /// Whether a removed marker may rank above one of these puts at the replica.
+    fn may_be_hidden(&self, work: &KeyWork) -> bool {
+        let markers = self.removed_markers.lock();
+        let mut puts = work.entries.iter().filter(|entry| entry.write.kind == ChangeKind::Put);
+        puts.any(|put| markers.may_hide(&work.key, Tick(put.write.tick).millis()))
     }
 
     /// Until when a late request can undo what was sent for these entries from `begun` on. A replica orders objects and
@@ -255,7 +267,8 @@ impl KeySender {
     /// Records whether the target serves something else for a key that has been sent, and is still claimed.
     async fn check(&self, reader: &KeyReader, work: &KeyWork) -> SendResult<()> {
         let (key, _slot) = (&work.key, self.lookups.acquire().await);
-        let follows_removal = work.entries.iter().any(|entry| entry.write.kind == ChangeKind::Removal);
+        let follows_removal =
+            work.entries.iter().any(|entry| entry.write.kind == ChangeKind::Removal) || self.may_be_hidden(work);
         if !follows_removal && !self.progress.lock().differing.is_worth_checking(key) {
             return Ok(());
         }
@@ -263,7 +276,7 @@ impl KeySender {
             let mut removed = BTreeSet::new();
             let difference = self
                 .to_replica(reader)
-                .reconcile(key, follows_removal, &mut removed)
+                .reconcile(key, follows_removal, &mut removed, &self.removed_markers)
                 .await?;
             self.note_deleted(key, &removed);
             difference
