@@ -1,9 +1,11 @@
 """A target serves what its origin serves, or the status names the key (rules M12, M13)."""
 
+import glob
 import json
 
 import pytest
 from fixtures import contents, stores
+from fixtures.cluster import until
 from fixtures.comparison import inventory, read, refusal
 from fixtures.contents import MIB, days_from_now, put
 from fixtures.faulty_proxy import error, proxying
@@ -57,6 +59,35 @@ def test_an_undelete_reaches_the_replica(site, new_site, versioning):
     assert not sync(site)
     site.holdfast("undelete", "hf://photos/cat")
     assert not named(assert_equal(site, replica, "photos"))
+
+
+@one_node
+def test_a_put_after_the_clock_stepped_back_is_not_hidden_by_removed_markers(site, new_site, work):
+    """After the origin's clock stepped back, a put got the same date as delete markers that only the replica still had.
+
+    It ranked below them there, so the replica answered 404 while the status said up to date.
+    """
+    libraries = glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1") or pytest.skip("libfaketime is not installed")
+    (work / "clock").write_text("+0\n")
+    (work / "earlier").write_text("-9\n")
+    clock = {"FAKETIME_TIMESTAMP_FILE": str(work / "clock"), "FAKETIME_NO_CACHE": "1", "FAKETIME_DONT_FAKE_MONOTONIC": "1"}
+    site.stop()
+    site.holdfast("dev", "start-node", "0", "--data", site.cluster.data, LD_PRELOAD=libraries[0], **clock)
+    replica, s3 = new_site(), versioned_bucket(site)
+    there = replica.s3()
+    replicate(site, replica, "photos")
+    wait_for(site, is_sent)
+
+    put(s3, "photos", "cat")
+    (work / "earlier").replace(work / "clock")
+    markers = [delete(s3, "cat") for _ in range(3)]
+    wait_for_status(lambda: there.list_object_versions(Bucket="photos").get("DeleteMarkers", []), lambda found: len(found) == 3)
+    for marker in markers[1:]:
+        delete(s3, "cat", marker)
+    wait_for(site, is_sent)
+    s3.put_object(Bucket="photos", Key="cat", Body=b"last")
+    wait_for(site, is_sent)
+    until(lambda: keys_of(there, "photos") and read(there, "photos", "cat") == b"last")
 
 
 @one_node
