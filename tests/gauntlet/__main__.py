@@ -130,6 +130,9 @@ class Run:
         for bucket in WITH_LIFECYCLE:
             patiently("a lifecycle rule", partial(self.cluster.store.send, "PUT", bucket, LIFECYCLE, lifecycle=""))
         self.cluster.command("import", "offsite", "--bucket=imported", "--yes")
+        for key in list(self.oracle.keys.values()):
+            if key.bucket == "imported":
+                key.imported_ids = [version.id for version in key.state if isinstance(version.id, str)]
         self.buckets.append("imported")
 
     def finish_import(self):

@@ -51,6 +51,7 @@ class Key:
         self.bucket, self.name, self.has_versions = bucket, name, has_versions
         self.states = [()]
         self.is_retired = False
+        self.imported_ids = []
         # The version that a lifecycle rule may select, and whether the tag that selects it was acknowledged.
         self.expiring, self.must_expire = None, False
 
@@ -67,6 +68,14 @@ class Key:
 
     def after_delete(self, marker_id=ANY):
         return (*self.state, MARKER._replace(id=marker_id)) if self.has_versions else ()
+
+    def with_lower_rank(self, version):
+        """The states in which a plain write has failed before it was lifted above the earlier ones (rule V3).
+
+        Their ticks can be up to 20 s ahead of the clock after a restart. Imported versions always rank lowest.
+        """
+        lowest = sum(one.id is not ANY and one.id in self.imported_ids for one in self.state)
+        return [(*self.state[:at], version, *self.state[at:]) for at in range(lowest, len(self.state))]
 
     def acknowledge(self, state):
         self.states = [state]

@@ -40,6 +40,15 @@ def test_a_deleted_object_that_returns_and_an_unwritten_key_are_seen():
     assert oracle.differences("the site", {("bucket", "other"): before})
 
 
+def test_a_failed_put_may_rank_low_but_displaces_nothing():
+    oracle, key = written(OLD, NEW, HIDDEN)
+    key.imported_ids = [OLD.id]
+    key.doubt(*key.with_lower_rank(Version(digest="late")))
+    assert accepts(oracle, OLD, LATE, NEW, HIDDEN) and accepts(oracle, OLD, NEW, LATE, HIDDEN)
+    for state in [(LATE, OLD, NEW, HIDDEN), (OLD, LATE, HIDDEN), (OLD, LATE, HIDDEN, NEW), (OLD, LATE, NEW, LATE, HIDDEN)]:
+        assert not accepts(oracle, *state), state
+
+
 def test_an_unknown_outcome_excuses_only_its_own_write():
     oracle, key = written(OLD, NEW)
     key.doubt(key.after_put(Version(digest="late")))
