@@ -161,7 +161,7 @@ impl HintHolders {
         &self.heard
     }
 
-    /// How many holders are up, but have refused to answer.
+    /// How many hint holders are up, but have refused this read.
     pub(crate) fn refused_count(&self, step: &CoordinatorStep<'_>) -> usize {
         self.unheard.iter().filter(|node| step.is_up(**node)).count()
     }

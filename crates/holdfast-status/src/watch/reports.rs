@@ -29,7 +29,7 @@ use crate::stats::most_owed;
 /// The minimum interval between two requests for reports. `/metrics` needs no credentials, so its readers
 /// must not decide how much work the members do.
 const ASK_AGAIN_AFTER: Duration = Duration::from_secs(1);
-/// The same interval for `cluster status`, which waits for the next request instead of reusing the last one.
+/// The minimum interval between the report requests of `cluster status`. An earlier call is delayed, and uses no cached reports.
 const STATUS_ASKS_AGAIN_AFTER: Duration = Duration::from_millis(100);
 /// Readers that poll on every node, such as Prometheus, reuse the reports for this time multiplied by the
 /// number of members. So a node sends at most ten requests and ten reports a second for them.

@@ -74,7 +74,7 @@ impl ListOp {
             || absent_stand_ins(step, settings, partition) > 0
     }
 
-    /// Whether a fetch has left out a home or a likely stand-in because it was slow.
+    /// Whether the listing has not queried a home or likely stand-in of this shard, because that member timed out earlier.
     fn skips_a_slow_holder(&self, step: &CoordinatorStep<'_>, fetch: &ShardFetch) -> bool {
         let (settings, partition) = (&self.list.settings, self.partitions[fetch.shard]);
         (step.layout().homes(partition, settings.copies()))
@@ -82,7 +82,7 @@ impl ListOp {
             .any(|node| self.is_slow(step, node) && !fetch.copies.contains(&node))
     }
 
-    /// Whether a member is asked only because it may hold a newer write, and has not been silent for too long (rule Q3).
+    /// Whether `node` is queried in addition to the read quorum, and has not yet been unresponsive for 2 s (rule Q3).
     fn is_awaited_holder(&self, step: &CoordinatorStep<'_>, node: NodeId, fetches: &[usize]) -> bool {
         self.whole.is_none() && !self.is_counted(node, fetches) && !step.membership().is_long_silent(step.now(), node)
     }

@@ -37,9 +37,11 @@ const RETRY_AFTER: Duration = Duration::from_secs(2);
 const KEY_ATTEMPTS_MAX: usize = 3;
 /// A pass that left keys behind is repeated after this fraction of a day, which is ten minutes.
 const REPEATS_PER_DAY: u64 = 144;
-/// A pass with gaps is repeated after a minute, because the bucket can count as behind until a pass has heard enough members.
+/// A pass whose listings may have missed writes (rule M11) is retried after this fraction of a day, which is one minute.
+/// The status can report a replication lag until a pass with complete listings has ended.
 const GAP_REPEATS_PER_DAY: u64 = 1_440;
-/// Each repetition also waits this multiple of the last duration, so that one bad key does not keep a large bucket in passes.
+/// The backoff before a retry is at least this multiple of the last pass's duration. Otherwise one key that always fails
+/// would make the job scan a large bucket continuously.
 const REPEAT_PAUSE_FACTOR: u64 = 10;
 
 /// The pass to run now: the one under way if it still counts, or a new one.

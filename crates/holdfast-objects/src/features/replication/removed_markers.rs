@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-/// Only the markers of the last seconds matter, so the oldest are evicted beyond this count.
+/// The capacity of the set. The oldest delete marker is evicted first, because it is the least likely to outrank a new put.
 const MARKERS_MAX: usize = 1_024;
 
 /// The date and the key of each marker.
@@ -22,7 +22,7 @@ impl RemovedMarkers {
         }
     }
 
-    /// Whether a marker may rank above a put of this key and date.
+    /// Whether `key` has a removed delete marker dated `put_ms` or later, which the replica may rank above that put.
     pub(super) fn may_hide(&self, key: &str, put_ms: u64) -> bool {
         self.0.range((put_ms, String::new())..).any(|(_, marked)| marked == key)
     }
